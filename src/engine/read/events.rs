@@ -146,7 +146,7 @@ fn first_unknown(segment: &Segment, stream: &StreamName, from: Seq) -> Result<Se
 
 /// The error of a read that meets lost records.
 pub(super) fn lost_records(Range { start, end }: &Range<Seq>) -> Error {
-    lost(format_args!("records from {start} to {} are lost, and reads can go on at {end}", end.0 - 1))
+    lost(format_args!("records from {start} to {} are lost; resume reading at {end}", end.0 - 1))
 }
 
 fn walk_by_runs(

@@ -127,7 +127,7 @@ impl KeyProofs {
 fn check_limit(limit: usize) -> Result<()> {
     match limit {
         1..=LIMIT_MAX => Ok(()),
-        _ => Err(Error::new(Code::Malformed, format!("limit is 1 to {LIMIT_MAX}, not {limit}"))),
+        _ => Err(Error::new(Code::Malformed, format!("limit must be 1 to {LIMIT_MAX}, got {limit}"))),
     }
 }
 
@@ -136,10 +136,13 @@ async fn head_for(mapping: &Mapping, to: u64) -> Result<Checked> {
     let progress = mapping.wait_for_head(to).await;
     let trouble = progress.trouble();
     progress.checked.filter(|checked| checked.reaches(to)).ok_or_else(|| {
-        let why =
-            trouble.unwrap_or_else(|| "ask again; ledger.key_proofs has to be on at the leader too".into());
+        let why = trouble.unwrap_or_else(|| {
+            "retry, and check that ledger.key_proofs is also enabled on the leader".into()
+        });
         let mapped = mapping.mapped();
-        let what = format!("the key map has {mapped} records, and no head for a proof of {to} yet: {why}");
+        let what = format!(
+            "a key proof for ledger size {to} is not available yet (the key map is at size {mapped}): {why}"
+        );
         Error::new(Code::Unavailable, what).retry_after(RETRY_AFTER)
     })
 }
@@ -155,7 +158,7 @@ impl PendingKeyProof {
         let snapshot = self.checked.as_ref().map_or(&empty, |checked| &checked.snapshot);
         let tail = self.positions_of(key_hash, Seq(start.max(snapshot.size()))..Seq(end), meter)?;
         let (start, runs) = snapshot.prove(key_hash, start..end, &tail, self.limit).map_err(|error| {
-            let why = format!("the key map is being rebuilt, ask again: {error}");
+            let why = format!("the key map is being rebuilt, retry later: {error}");
             self.mapping.report_damage(error);
             Error::new(Code::Unavailable, why).retry_after(RETRY_AFTER)
         })?;

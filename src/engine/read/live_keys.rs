@@ -133,7 +133,7 @@ impl Inner {
                 };
             }
             Err(error) => {
-                base::warn!(%error, "keys could not be counted");
+                base::warn!(%error, "failed to count keys");
                 schedule.next = Some(Instant::now() + RETRY);
                 drop(schedule);
                 // The next count may find it repaired.

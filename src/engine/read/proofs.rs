@@ -190,8 +190,7 @@ impl Proofs {
     pub fn segment_file(&self, id: SegmentId) -> Result<Arc<dyn File>> {
         if self.segment(id)?.stub().is_some() {
             let why = format!(
-                "the records of segment {id} have left this node for its archive: take them from there, or from another \
-                 member"
+                "segment {id} was moved from this node to the archive: read it from the archive or from another member"
             );
             return Err(Error::new(Code::Unavailable, why));
         }
@@ -210,7 +209,7 @@ impl Proofs {
         let segment = self.segment(id)?;
         let Signed { size, root, note, .. } = self.checkpoint_at(segment.summary().end_seq)?;
         if root.0 != segment.summary().root_after {
-            let what = format!("segment {id} ends with another root than the tree of {size} records has");
+            let what = format!("root hash mismatch between segment {id} and the Merkle tree of size {size}");
             return Err(Error::new(Code::Corrupt, what));
         }
         Ok(note)
@@ -218,10 +217,9 @@ impl Proofs {
 
     /// A checkpoint of a size that is proven, signed by this member.
     pub(super) fn checkpoint_at(&self, size: Seq) -> Result<Signed> {
-        let signer = self
-            .signer
-            .as_ref()
-            .ok_or_else(|| Error::new(Code::NotFound, "nobody signs checkpoints of this ledger"))?;
+        let signer = self.signer.as_ref().ok_or_else(|| {
+            Error::new(Code::NotFound, "no checkpoint is available: this ledger has no signing key")
+        })?;
         let root = self.tree.root_at(size)?;
         let note = Checkpoint::new(signer.name(), size.0, root)?.sign(signer)?.to_string();
         Ok(Signed { size, root, note, cosigners: Default::default() })
@@ -361,7 +359,7 @@ impl Proofs {
 
     fn leaf(&self, seq: Seq, meter: Meter<'_>) -> Result<Leaf> {
         let leaf = self.leaves(seq..seq.plus(1), meter)?.pop();
-        leaf.ok_or_else(|| Error::new(Code::NotFound, format!("there is no record {seq}")))
+        leaf.ok_or_else(|| Error::new(Code::NotFound, format!("record {seq} not found")))
     }
 
     /// The leaves of a range that is applied.

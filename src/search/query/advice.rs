@@ -98,8 +98,8 @@ impl Query {
             _ => None,
         })?;
         Some(format!(
-            "sender!={name:?} does not exclude a key from `scribe access create`, whose name ends in #ID; \
-             a pattern such as sender!~\"ann(#.*)?\" does"
+            "sender!={name:?} does not exclude API keys from `scribe access create`, because their names end in #ID; \
+             use a pattern such as sender!~\"ann(#.*)?\""
         ))
     }
 
@@ -108,14 +108,15 @@ impl Query {
     pub fn advice_if_empty(&self) -> Option<String> {
         let log = self.log()?;
         if log.uses_sender() {
-            let advice = "an API key's name ends in #ID, as in sender=~\"ann#.*\"; an event's own field is sender_extracted";
+            let advice = "API key names end in #ID, so use a pattern such as sender=~\"ann#.*\"; for an event field called \
+                 sender, use sender_extracted";
             return Some(advice.to_owned());
         }
         let parsed = log.stages.iter().skip_while(|stage| !matches!(stage, Stage::Extract(Format::Json)));
         let name = parsed
             .flat_map(Stage::reads)
             .find(|name| is_reserved(name.as_bytes()) && !name.starts_with('_'))?;
-        Some(format!("{name} is the ledger's own label; an event's field of that name is {name}_extracted"))
+        Some(format!("{name} is a built-in label; for an event field of that name, use {name}_extracted"))
     }
 }
 
@@ -211,8 +212,9 @@ impl Advisor {
             sample.otlp_stream.as_ref().filter(|_| self.log.may_lack_line_field(self.is_empty))
         {
             warnings.push(format!(
-                "{stream} has OpenTelemetry's events and no line_field, so line filters and parsers see their whole JSON: run \
-                 `scribe streams set {stream} --line-field body` for the body, or choose the view stored"
+                "{stream} has OpenTelemetry events and no line_field, so line filters and parsers see the whole JSON. \
+                 To search only the body, run `scribe streams set {stream} --line-field body`. To keep the JSON, use \
+                 view=stored or --view stored"
             ));
         }
         warnings
@@ -250,10 +252,10 @@ impl Advisor {
             other_case(used, field).filter(|_| self.is_empty)
         } else if !is_line && sample.has_pushed {
             Some(format!(
-                "{name} is a field of pushed entries, which a query sees with view=line, or --view line"
+                "{name} is a field of entries pushed through the Loki API; to query it, use view=line or --view line"
             ))
         } else {
-            Some(format!("no | {parser} comes before the field {name}, so it is empty in every event"))
+            Some(format!("the field {name} is empty in every event: add | {parser} before it"))
         }
     }
 
@@ -279,7 +281,7 @@ impl Advisor {
         let parser = field.parsers.first().filter(|_| !is_given && !is_parsed);
         let behind = parser.map_or_else(String::new, |parser| format!(", after | {parser}"));
         (is_meant && !is_known).then(|| {
-            format!("{name} is the ledger's own label; the events' field of that name is {own}{behind}")
+            format!("{name} is a built-in label; for the event field of that name, use {own}{behind}")
         })
     }
 }
@@ -288,7 +290,7 @@ fn other_case(Use { name, test, .. }: &Use, field: &Field) -> Option<String> {
     let Some(TextTest { expected: Expected::Text(wanted), is_negated: false }) = test else { return None };
     let lower = (!field.values.contains(wanted)).then(|| wanted.to_lowercase())?;
     let other = field.values.iter().find(|value| value.to_lowercase() == lower)?;
-    Some(format!("case counts, and {name} has the value {other:?}"))
+    Some(format!("matching is case-sensitive, and {name} has the value {other:?}"))
 }
 
 fn missing(Use { name, is_parsed, is_in_selector, .. }: &Use, sample: &FieldSample) -> String {
@@ -319,7 +321,7 @@ fn missing(Use { name, is_parsed, is_in_selector, .. }: &Use, sample: &FieldSamp
         nearest(name, names()).map_or_else(String::new, |other| format!("; did you mean {other}?"))
     };
     let advice = if advice.is_empty() && !is_in_selector && !is_parsed {
-        ", and no | json or | logfmt comes before it".to_owned()
+        "; to extract fields, add | json or | logfmt before it".to_owned()
     } else {
         advice
     };

@@ -32,7 +32,7 @@ impl Unreadable {
         let (seq, value, flaw) = self.example.as_ref()?;
         let fate = if are_left_out { "are left out" } else { "take their time of arrival" };
         let cause = flaw.describe(value);
-        Some(format!("events without a readable time {fate}: the one at position {seq} {cause}"))
+        Some(format!("events without a readable time {fate}: the event at position {seq} {cause}"))
     }
 }
 

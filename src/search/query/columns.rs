@@ -149,7 +149,7 @@ impl Columns {
         let bytes: usize = names.iter().map(|name| name.as_ref().len()).sum();
         if !(1..=PATHS_MAX).contains(&names.len()) || bytes > QUERY_BYTES_MAX {
             return Err(refusal(format!(
-                "give 1 to {PATHS_MAX} columns, of at most {QUERY_BYTES_MAX} bytes in all"
+                "expected 1 to {PATHS_MAX} columns, of at most {QUERY_BYTES_MAX} bytes in total"
             )));
         }
         let names: Vec<_> = names.iter().map(|name| name.as_ref().trim().to_owned()).collect();

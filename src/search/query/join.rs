@@ -69,7 +69,8 @@ impl Join {
                 .collect(),
             Operator::Values(_) if on_left.len() < left.len() || on_right.len() < right.len() => {
                 return Err(refusal(
-                    "several series on one side of an operator match alike: group both sides by the same labels",
+                    "several series on one side of an operator have the same matching labels: group both sides by the \
+                     same labels",
                 ));
             }
             Operator::Values(arithmetic) => samples

@@ -45,7 +45,7 @@ impl FromStr for View {
         match name {
             "stored" => Ok(Self::Stored),
             "line" => Ok(Self::Line),
-            _ => Err(refusal("view is line or stored")),
+            _ => Err(refusal("view must be line or stored")),
         }
     }
 }

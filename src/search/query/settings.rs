@@ -71,7 +71,7 @@ impl StreamSettings {
                 .any(|path| path.len() > PATH_BYTES_MAX)
         {
             return Err(refusal(format!(
-                "a stream has at most {COLUMNS_MAX} columns, and a path at most {PATH_BYTES_MAX} bytes"
+                "a stream can have at most {COLUMNS_MAX} columns, each with a path of at most {PATH_BYTES_MAX} bytes"
             )));
         }
         if self.line_field.is_some() && LineField::of(self).is_none() {
@@ -155,7 +155,7 @@ impl SettingsTable {
         if self.0.len() > PATTERNS_MAX || self.encode().len() > TABLE_BYTES_MAX {
             let limits = format!("{PATTERNS_MAX} patterns and {} KiB", TABLE_BYTES_MAX >> 10);
             return Err(refusal(format!(
-                "the settings of all streams have at most {limits}: join some by a prefix, such as app-*"
+                "stream settings are limited to {limits} in total: combine some under a prefix, such as app-*"
             )));
         }
         Ok(self)

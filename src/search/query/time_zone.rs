@@ -57,7 +57,7 @@ pub(super) enum Zone {
 impl Zone {
     /// What a user is told about a zone that is refused.
     pub const UNKNOWN: &str =
-        "unknown time zone: give a name such as Europe/Berlin or UTC, or an offset such as +02:00";
+        "unknown time zone: use a name such as Europe/Berlin or UTC, or an offset such as +02:00";
 
     /// The zone of a setting. Its spelling is strict, because members of earlier versions have to understand it, too.
     pub fn parse(text: &str) -> Option<Self> {

@@ -19,12 +19,12 @@ pub(super) fn metrics() -> impl Iterator<Item = (&'static str, &'static str, f64
         ("scribe_cpu_cores", "Cores that the process may use.", cores),
         (
             "scribe_cpu_machine_idle_seconds_total",
-            "Idle time of the machine's average core, in seconds.",
+            "CPU idle time of the machine, averaged over its cores, in seconds.",
             idle,
         ),
         (
             "scribe_cpu_worker_busy_seconds_total",
-            "Time for which the busiest of node.worker_threads has had work, in seconds.",
+            "Busy time of the busiest worker thread (node.worker_threads), in seconds.",
             busy.map(|busy| busy.as_secs_f64()),
         ),
     ]

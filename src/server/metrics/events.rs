@@ -70,7 +70,7 @@ impl EventTotals {
         let mut stats = vec![Stat {
             group: "events",
             name: "refused_requests_total",
-            help: "Requests with events that were answered with a 4xx status, after which most senders drop them.",
+            help: "Event requests rejected with a 4xx status; most senders then drop the events.",
             label: None,
             value: self.refused_requests.load(Relaxed) as f64,
         }];

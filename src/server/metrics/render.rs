@@ -170,7 +170,7 @@ impl Metrics {
             (
                 "scribe_traces_dropped_total",
                 "counter",
-                "Traces that found the queue full, or that the collector did not accept.",
+                "Traces dropped because the queue was full or the collector did not accept them.",
                 self.tracer().map_or(0, |tracer| tracer.dropped.load(Relaxed)) as f64,
             ),
             (
@@ -219,7 +219,7 @@ impl Metrics {
         by_share(
             "scribe_request_memory_refusals_total",
             "counter",
-            "Reservations that the memory budget refused.",
+            "Memory reservations rejected because the request memory budget was exhausted.",
             |usage| usage.refusals as f64,
         );
         // One name's samples stand together under one head, whatever order they came in.

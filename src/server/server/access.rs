@@ -110,7 +110,7 @@ impl Upkeep {
         if !open.is_empty() && open != self.open_members {
             base::warn!(
                 members = ?open,
-                "some members ask for no credentials, which opens the whole ledger: set security.auth.enabled on them"
+                "some members do not require authentication, which exposes the whole ledger: set security.auth.enabled on them"
             );
         }
         self.open_members = open;

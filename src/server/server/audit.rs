@@ -58,7 +58,7 @@ pub(super) async fn run(
     audit.flush();
     audit.record(system("stop"));
     if timeout(STOP_PATIENCE, writer.write_waiting()).await.is_err() || writer.pending.is_some() {
-        base::warn!("the last audit events could not be written to the ledger: they are in this log only");
+        base::warn!("failed to write the last audit events to the ledger; they are in this log only");
     }
 }
 
@@ -135,7 +135,7 @@ impl Writer<'_> {
             let Some(events) = &self.pending else { return };
             match self.put(events).await {
                 Err(error) if error.code() != Code::PreconditionFailed => {
-                    return base::debug!(%error, "audit events wait for the ledger");
+                    return base::debug!(%error, "failed to write audit events to the ledger; will retry");
                 }
                 _ => self.pending = None,
             }

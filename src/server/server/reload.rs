@@ -199,7 +199,7 @@ fn check_bucket_key(old: &Settings, new: &Settings) -> Result<()> {
         return Ok(());
     }
     let why =
-        "the access key of storage.s3 can be changed in a running node, but not added or removed: restart it";
+        "adding or removing the storage.s3 access key requires a restart; a reload can only change the key";
     Err(Error::new(Code::InvalidConfig, why))
 }
 

@@ -39,7 +39,7 @@ pub async fn notify_when_ready(node: NodeInfo) {
     let mut last_code = None;
     while let Err(error) = check_ready(&node).await {
         if last_code.replace(error.code()) != Some(error.code()) {
-            base::info!(why = error.message(), "the service manager is kept waiting");
+            base::info!(why = error.message(), "delaying readiness notification to the service manager");
         }
         sleep(PAUSE).await;
     }
@@ -55,7 +55,7 @@ async fn check_ready(node: &NodeInfo) -> Result<()> {
 pub fn notify(state: State) {
     let Some(socket) = std::env::var_os(SOCKET_VARIABLE) else { return };
     if let Err(error) = send(&socket, state) {
-        base::warn!(%error, ?socket, ?state, "the service manager could not be told of the node's state");
+        base::warn!(%error, ?socket, ?state, "failed to notify the service manager");
     }
 }
 

@@ -13,7 +13,7 @@ pub(super) struct Signals {
 
 impl Signals {
     pub fn catch(tasks: &Tasks) -> Result<Self> {
-        let catch = |kind| signal(kind).map_err(|e| Error::io("catching signals", &e));
+        let catch = |kind| signal(kind).map_err(|e| Error::io("installing signal handlers", &e));
         // A file that reaches the size limit has to be a failed write, not a killed process. The handler outlives the stream.
         catch(SignalKind::from_raw(libc::SIGXFSZ)).map(drop)?;
         let shutdown = Shutdown {
@@ -47,6 +47,6 @@ impl Shutdown {
 /// Takes a signal that would end the process, for as long as that lasts.
 async fn outlive(mut signal: Signal) {
     while signal.recv().await.is_some() {
-        base::info!("a signal has come that may ask for a new log: log lines go to standard error");
+        base::info!("ignoring log rotation signal; logs go to standard error");
     }
 }

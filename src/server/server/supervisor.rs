@@ -141,7 +141,7 @@ impl Supervisor<'_> {
                 Ended::Restart(why) => Ok(Next::Restart(why)),
             },
             why = membership.refused() => Err(why),
-            cluster_id = membership.adopted() => Ok(Next::Restart(format!("cluster {cluster_id} has adopted the node"))),
+            cluster_id = membership.adopted() => Ok(Next::Restart(format!("the node has joined cluster {cluster_id}"))),
             () = self.shutdown.requested() => Ok(Next::Exit),
         };
         readiness.stop().await;
@@ -172,7 +172,7 @@ impl Supervisor<'_> {
         if is_in_memory(data_dir) {
             base::warn!(
                 data_dir = %data_dir.display(),
-                "the data directory is on a memory file system: all of the ledger is gone when the machine stops"
+                "the data directory is on a memory file system: all data will be lost when the machine stops"
             );
         }
         tracing::event!(

@@ -132,9 +132,9 @@ impl Exporter {
             };
             match &posted {
                 Err(why) if works => {
-                    base::warn!(why, "traces are dropped: check the collector at tracing.endpoint")
+                    base::warn!(why, "dropping traces: check the collector at tracing.endpoint")
                 }
-                Ok(()) if !works => base::info!("traces reach the collector again"),
+                Ok(()) if !works => base::info!("trace export recovered"),
                 _ => {}
             }
             works = posted.is_ok();
@@ -158,7 +158,7 @@ impl Exporter {
                     format!("the collector is busy: status {status}")
                 }
                 Ok((status, ..)) => {
-                    return Err(format!("the collector answers {status} to POST {}", self.path));
+                    return Err(format!("the collector returned {status} for POST {}", self.path));
                 }
                 Err(error) => error.to_string(),
             };

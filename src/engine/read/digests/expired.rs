@@ -176,8 +176,10 @@ impl Digests {
             digest.link.is_some_and(|link| link == *own || link.previous == link_hash(Some(own)))
         };
         if !links.last().is_some_and(follows) {
-            let what =
-                format!("the pieces of stream {stream} do not lead to its digest of size {}", digest.size);
+            let what = format!(
+                "digest mismatch: the stored hashes of stream {stream} do not match its digest at ledger size {}",
+                digest.size
+            );
             return Err(loss.unwrap_or_else(|| Error::new(Code::Corrupt, what)));
         }
         Ok(LinkedPiece { before, links, digest: value, inclusion })

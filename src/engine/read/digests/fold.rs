@@ -185,7 +185,7 @@ impl Digests {
         {
             let segment = self.searcher.reader().state.sealed().segment_of(Seq(end.0 - 1));
             let Some(segment) = segment.filter(|_| end <= size) else { return Err(error) };
-            base::warn!(%stream, start = %end, %error, "a stream's digests begin anew behind lost events");
+            base::warn!(%stream, start = %end, %error, "restarting stream digests after lost events");
             (chain, from) = (Chain { start: Start::behind(segment.summary()), link: None }, end);
         }
         Ok(chain.digest(stream, &template))

@@ -215,8 +215,8 @@ pub async fn prove_stream(digests: &Digests, proofs: &Proofs, request: ProofRequ
     let last = Digest::decode(closing.value.as_bytes())?;
     if start.0 < last.start {
         let why = format!(
-            "digests cover this stream from position {} on, and the range begins at {start}: begin later, or export \
-             evidence without --digests",
+            "the range starts at position {start}, but digests cover this stream only from position {}: start later, or \
+             export evidence without --digests",
             last.start
         );
         return Err(Error::new(Code::Conflict, why));
@@ -269,7 +269,7 @@ impl Digests {
                 };
             let Some(at) = self.read(find).await? else {
                 let what = if from == end { "has no digest yet" } else { "has lost its newest digest" };
-                let advice = "ask for one with POST, or set ledger.digest_secs";
+                let advice = "send this request as a POST to create one, or set ledger.digest_secs";
                 return Err(Error::new(Code::NotFound, format!("stream {stream} {what}: {advice}")));
             };
             match self.proven_digest(proofs, at).await {
@@ -338,8 +338,9 @@ impl Digests {
         }
         if chain.link != last.link {
             loss.map_or(Ok(()), Err)?;
-            let what =
-                format!("the stored events of stream {stream} do not lead to its digest of size {size}");
+            let what = format!(
+                "digest mismatch: the stored events of stream {stream} do not match its digest at ledger size {size}"
+            );
             base::error!("{what}");
             return Err(Error::new(
                 Code::Corrupt,
@@ -400,7 +401,10 @@ impl Digests {
                 let hashed = self.hash_pieces(piece.positions, Streams::One(stream.clone())).await?.pop();
                 let hashes = hashed.map(|(_, piece)| piece.hashes).filter(|hashes| hashes.root == link.root);
                 let what = || {
-                    format!("the events of stream {stream} up to {} differ from their piece", link.last_seq)
+                    format!(
+                        "hash mismatch: the events of stream {stream} up to position {} do not match their stored hash",
+                        link.last_seq
+                    )
                 };
                 hashes.ok_or_else(|| Error::new(Code::Corrupt, what()))?.pages
             }

@@ -50,10 +50,7 @@ impl Digests {
             });
             bytes += measure.await? + DIGEST_BYTES;
             if bytes > bytes_max {
-                return Err(too_large(&format!(
-                    ", which needs fewer than these {} retention records",
-                    versions.len()
-                )));
+                return Err(too_large(&format!(" (this range needs {} retention records)", versions.len())));
             }
         }
         Ok(bytes)

@@ -286,7 +286,8 @@ impl Searcher {
             clock.note_unreadable(first);
             warning = clock.warning();
         }
-        let counter = counter.ok_or_else(|| Error::new(Code::Internal, "a count has lost its result"))?;
+        let counter = counter
+            .ok_or_else(|| Error::new(Code::Internal, "internal error: the result of a count is missing"))?;
         let ((lines, bytes), series) = self.caller.run(|| (counter.totals(), counter.finish())).await?;
         // Columns have no sizes, and other streams can decide which zones have columns.
         let bytes = if may_use_columns { 0 } else { bytes };

@@ -115,7 +115,7 @@ impl LabelSets {
             if self.bytes > self.bytes_max {
                 return Err(Error::new(
                     Code::Malformed,
-                    "there are too many sets of labels: name a stream in the selector, or give a later start",
+                    "too many label sets: specify a stream in the selector, or use a later start time",
                 ));
             }
             self.by_stream.entry(stream.to_owned()).or_default().insert(set.into_owned());

@@ -65,7 +65,7 @@ impl Pool {
             })
             .build()
             .map_err(|error| {
-                Error::new(Code::Overloaded, format!("cannot start the threads of searches: {error}"))
+                Error::new(Code::Overloaded, format!("failed to start search threads: {error}"))
             })?;
         Ok(slot.get_or_init(|| Self {
             threads,

@@ -25,7 +25,7 @@ impl Shape {
             }
         }
         if shape.names().next().is_none() {
-            return Err("it needs a named capture, such as <status>");
+            return Err("expected a named capture, such as <status>");
         }
         Ok(shape)
     }

@@ -18,7 +18,8 @@ pub(super) const TEXT_OPERATORS: [&str; 4] = ["=", "!=", "=~", "!~"];
 const NUMBER_OPERATORS: [&str; 5] = ["==", "<", "<=", ">", ">="];
 
 pub(super) fn utf8(text: &[u8]) -> Result<&str, String> {
-    str::from_utf8(text).map_err(|_| "only |= and != on the line take bytes that are not UTF-8".to_owned())
+    str::from_utf8(text)
+        .map_err(|_| "invalid UTF-8: only the line filters |= and != accept arbitrary bytes".to_owned())
 }
 
 impl Parser<'_> {
@@ -86,7 +87,7 @@ impl Parser<'_> {
         self.patterns += 1;
         if self.patterns > PATTERNS_MAX {
             return Err(self.error(format_args!(
-                "a query has at most {PATTERNS_MAX} regular expressions: join some with |"
+                "a query can have at most {PATTERNS_MAX} regular expressions: combine some with |"
             )));
         }
         let mut allowance = std::mem::take(&mut self.allowance);
@@ -100,7 +101,7 @@ impl Parser<'_> {
 
     fn addresses(&mut self) -> Result<Addresses> {
         let invalid =
-            "ip takes an address, a range such as 10.0.0.1-10.0.0.9, or a network such as 10.0.0.0/8";
+            "ip() expects an address, a range such as 10.0.0.1-10.0.0.9, or a network such as 10.0.0.0/8";
         self.parenthesized(|parser| parser.string(|text| Ok(Addresses::parse(utf8(text)?).ok_or(invalid)?)))
     }
 

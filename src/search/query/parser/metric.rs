@@ -74,7 +74,11 @@ impl Parser<'_> {
                 (Operand::Number(number), Operator::Values(arithmetic), Operand::Metric(metric)) => {
                     Operand::Metric(metric.then(Operation::NumberBefore(number, arithmetic)))
                 }
-                _ => return Err(self.error("and, or and unless take no number: write vector(0)")),
+                _ => {
+                    return Err(self.error(
+                        "`and`, `or` and `unless` do not accept a plain number: write it as in vector(0)",
+                    ));
+                }
             };
         }
     }
@@ -83,7 +87,7 @@ impl Parser<'_> {
         match operand {
             Operand::Metric(metric) if metric.size() > NESTING_MAX => Err(self.too_deep()),
             Operand::Metric(metric) if metric.logs().count() > RANGES_MAX => {
-                Err(self.error(format_args!("a query has at most {RANGES_MAX} ranges such as [5m]")))
+                Err(self.error(format_args!("a query can have at most {RANGES_MAX} ranges such as [5m]")))
             }
             _ => Ok(()),
         }

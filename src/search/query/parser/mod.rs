@@ -183,7 +183,7 @@ impl<'a> Parser<'a> {
         if self.is_any(&["group_left", "group_right"]) {
             self.error(format_args!("{found} is not supported"))
         } else if self.is_unwrap() {
-            self.error("`unwrap` is the last stage within a function such as sum_over_time")
+            self.error("`unwrap` must be the last stage within a function such as sum_over_time")
         } else if self.is("'") {
             self.error("put strings in double quotes or backticks")
         } else {
@@ -231,7 +231,9 @@ impl<'a> Parser<'a> {
         };
         if text.len() > NAME_BYTES_MAX {
             let advice = "give the field a shorter name with | json name=\"path\"";
-            return Err(self.error(format_args!("a label name has at most {NAME_BYTES_MAX} bytes: {advice}")));
+            return Err(
+                self.error(format_args!("a label name can have at most {NAME_BYTES_MAX} bytes: {advice}"))
+            );
         }
         self.next += 1;
         if self.is_any(&[".", "-"]) && self.ahead(1).kind == Kind::Name {

@@ -34,7 +34,7 @@ impl Parser<'_> {
             if let Function::Quantile(quantile) = &mut function {
                 *quantile = parser.number()?.to_f64();
                 if !(0.0..=1.0).contains(quantile) {
-                    return Err(parser.error("a quantile is from 0 to 1"));
+                    return Err(parser.error("the quantile must be from 0 to 1"));
                 }
                 parser.expect(",")?;
             }
@@ -47,7 +47,7 @@ impl Parser<'_> {
                 return Err(self.error(format_args!("{name} needs | unwrap FIELD before its range")));
             }
             (Function::Count | Function::Bytes, Some(_)) => {
-                return Err(self.error(format_args!("{name} takes no unwrap: use sum_over_time")));
+                return Err(self.error(format_args!("{name} does not support unwrap: use sum_over_time")));
             }
             _ => {}
         }

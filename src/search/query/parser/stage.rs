@@ -34,8 +34,9 @@ impl Parser<'_> {
         if stages.iter().filter(|stage| matches!(stage, Stage::Extract(_) | Stage::Unpack)).count()
             > PARSERS_MAX
         {
-            return Err(self
-                .error(format_args!("a query has at most {PARSERS_MAX} parsers, such as json and logfmt")));
+            return Err(self.error(format_args!(
+                "a query can have at most {PARSERS_MAX} parsers, such as json and logfmt"
+            )));
         }
         Ok(())
     }
@@ -91,7 +92,7 @@ impl Parser<'_> {
         } else if self.eat("line_format") {
             self.template().map(Stage::LineFormat)
         } else if self.is("distinct") {
-            Err(self.error(format_args!("`distinct` is not supported: a stage is {STAGES}")))
+            Err(self.error(format_args!("`distinct` is not supported: expected {STAGES}")))
         } else if self.peek().kind == Kind::Name {
             self.label_filter().map(Stage::Filter)
         } else {
@@ -128,7 +129,7 @@ impl Parser<'_> {
             Ok((unreserved(name), path))
         })?;
         if parameters.len() > PATHS_MAX {
-            return Err(self.error(format_args!("a json stage has at most {PATHS_MAX} paths")));
+            return Err(self.error(format_args!("a json stage can have at most {PATHS_MAX} paths")));
         }
         let (names, paths) = parameters.into_iter().unzip();
         Ok(Format::JsonPaths { names, paths })

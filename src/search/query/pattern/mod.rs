@@ -29,7 +29,7 @@ const NESTING_MAX: u32 = 64;
 const STATES_BYTES_MIN: usize = 32 << 10;
 const STATES_BYTES_MAX: usize = 512 << 10;
 
-const TOO_LARGE: &str = "it is too large; use smaller repetition counts";
+const TOO_LARGE: &str = "the pattern is too large; use smaller repetition counts";
 
 /// The work that a selector's pattern may take in one step of a search, and what each name of a stream adds to that.
 const NAMES_WORK: u64 = 20_000_000;

@@ -160,7 +160,7 @@ fn advice_names_the_setting_and_knows_its_fields() {
     for stored in [stored, pushed("")] {
         assert_eq!(advice("{service_name=`other`}", &none, &stored, true), "");
     }
-    assert!(advice("{service_name=`Error-Pages`}", &none, &pushed(""), true).contains("case counts"));
+    assert!(advice("{service_name=`Error-Pages`}", &none, &pushed(""), true).contains("case-sensitive"));
 }
 
 proptest! {

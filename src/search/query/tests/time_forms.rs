@@ -100,35 +100,33 @@ fn the_zone_of_the_setting_explains_an_abbreviation() {
 #[test]
 fn the_warning_has_the_true_cause() {
     assert!(read("2026-03-01 09:00:00", None).unwrap_err().contains("needs time_zone"));
-    assert!(
-        read("2026-03-01 09:00:00 IST", None).unwrap_err().contains("the zone that uses it in time_zone")
-    );
+    assert!(read("2026-03-01 09:00:00 IST", None).unwrap_err().contains("specify the zone with time_zone"));
     for (text, cause) in [
-        ("2026-03-01 09:00:00 CST", "ambiguous or unknown, and the zone that is set"),
-        ("2026-03-01T09:00:00[Europe/Bonn]", "no time zone has that name"),
+        ("2026-03-01 09:00:00 CST", "ambiguous or unknown, and the configured zone"),
+        ("2026-03-01T09:00:00[Europe/Bonn]", "the time zone is unknown"),
         ("4/5/2021 8:45:34 AM", "the day or the month"),
         ("05-04-2021", "the day or the month"),
-        ("Mar  1 09:00:00", "no year"),
+        ("Mar  1 09:00:00", "year is missing"),
         ("2026-02-30T09:00:00Z", "no such date"),
         ("13/13/2026", "no such date"),
         ("2026-03-01 13:00 PM", "no such date"),
-        ("46082.375", "not plausible"),
-        ("20261301", "not plausible"),
-        ("0", "not plausible"),
-        ("-1772352000", "not plausible"),
-        ("9999999999", "not plausible"),
-        ("639079488000000000", "not plausible"),
+        ("46082.375", "not a Unix time"),
+        ("20261301", "not a Unix time"),
+        ("0", "not a Unix time"),
+        ("-1772352000", "not a Unix time"),
+        ("9999999999", "not a Unix time"),
+        ("639079488000000000", "not a Unix time"),
         ("0001-01-01T00:00:00Z", "after 1970 and before 2262"),
         ("9999-12-31 23:59:59", "after 1970 and before 2262"),
-        ("2026-03-01 09:00:00 UTC+25", "no known form"),
-        ("2026-03-01 09:00:00 UTC + 02:00", "no known form"),
-        ("2026-03-01 09:00:00 UTC −05:00", "no known form"),
-        ("2026-07-01 09:00:00 GMT Daylight Time", "no known form"),
-        ("/Date(2678400000)/", "not plausible"),
-        ("2026-03-01 09:00:00 EST-5", "no known form"),
-        ("4/19/21 8:45", "no known form"),
-        ("2026-03-01T09", "no known form"),
-        ("soon", "no known form"),
+        ("2026-03-01 09:00:00 UTC+25", "format is not recognized"),
+        ("2026-03-01 09:00:00 UTC + 02:00", "format is not recognized"),
+        ("2026-03-01 09:00:00 UTC −05:00", "format is not recognized"),
+        ("2026-07-01 09:00:00 GMT Daylight Time", "format is not recognized"),
+        ("/Date(2678400000)/", "not a Unix time"),
+        ("2026-03-01 09:00:00 EST-5", "format is not recognized"),
+        ("4/19/21 8:45", "format is not recognized"),
+        ("2026-03-01T09", "format is not recognized"),
+        ("soon", "format is not recognized"),
     ] {
         for zone in ["Europe/Berlin", "+01:00"] {
             let warning = read(text, Some(zone)).unwrap_err();

@@ -25,20 +25,22 @@ impl Flaw {
             Self::Missing => return "lacks the field".to_owned(),
             Self::NoZone => "a time without a zone needs time_zone, or --time-zone",
             Self::Abbreviation { is_zone_set: false } => {
-                "the abbreviation of its zone is ambiguous or unknown: name the zone that uses it in time_zone, or --time-zone"
+                "the time zone abbreviation is ambiguous or unknown: specify the zone with time_zone or --time-zone"
             }
             Self::Abbreviation { is_zone_set: true } => {
-                "the abbreviation of its zone is ambiguous or unknown, and the zone that is set does not use it on that day"
+                "the time zone abbreviation is ambiguous or unknown, and the configured zone does not use it on that day"
             }
-            Self::UnknownZone => "no time zone has that name",
+            Self::UnknownZone => "the time zone is unknown",
             Self::DateOrder => {
                 "either the day or the month could come first: choose a field that begins with the year"
             }
-            Self::NoYear => "that has no year",
+            Self::NoYear => "the year is missing",
             Self::NoSuchTime => "no such date or time of day exists",
-            Self::ImplausibleNumber => "that number is not plausible as a Unix time, from 1980 to 2099",
+            Self::ImplausibleNumber => "the number is not a Unix time between 1980 and 2099",
             Self::OutOfRange => "only times after 1970 and before 2262 can be used",
-            Self::UnknownForm => "that is no known form of a time, such as 2026-03-01T09:00:00Z",
+            Self::UnknownForm => {
+                "the time format is not recognized (expected one such as 2026-03-01T09:00:00Z)"
+            }
         };
         format!("has {value:?}; {cause}")
     }

@@ -52,7 +52,7 @@ pub trait Backend: Send + Sync + 'static {
     /// # Errors
     /// [`Code::Unavailable`] for any other backend.
     fn live(&self) -> Result<&Live> {
-        Err(Error::new(Code::Unavailable, "the node does not serve yet"))
+        Err(Error::new(Code::Unavailable, "the node is not ready yet"))
     }
 
     /// See [`Ingest::permit_of`].

@@ -44,7 +44,7 @@ impl Starting {
         let seconds = self.since.elapsed().as_secs();
         Error::new(
             Code::Unavailable,
-            format!("the node does not serve yet, after {seconds} s: {}", self.note.get()),
+            format!("the node is not ready yet after {seconds} s: {}", self.note.get()),
         )
         .retry_after(Duration::from_secs(1))
     }

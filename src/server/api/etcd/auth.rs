@@ -108,7 +108,7 @@ pub(in crate::api) async fn authenticate(call: Call, _: Messages) -> Result<Answ
                 token: login.password.clone(),
             }))
         }
-        _ => Err(Problem::new(Code::Unauthorized, "this key has another name")),
+        _ => Err(Problem::new(Code::Unauthorized, "the user name does not match the API key's name")),
     }
 }
 

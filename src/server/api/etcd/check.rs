@@ -106,7 +106,10 @@ fn check_put(scope: &Scope, put: &pb::PutRequest) -> Result<()> {
         return Err(malformed("lease is provided"));
     }
     if put.value.len() > VALUE_BYTES_MAX {
-        return Err(Problem::new(Code::TooLarge, format!("a value has at most {VALUE_BYTES_MAX} bytes")));
+        return Err(Problem::new(
+            Code::TooLarge,
+            format!("the value exceeds the limit of {VALUE_BYTES_MAX} bytes"),
+        ));
     }
     check_client_key(&put.key)?;
     if put.prev_kv {

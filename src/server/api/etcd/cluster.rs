@@ -43,7 +43,7 @@ pub(in crate::api) async fn status(call: &Call, _: pb::StatusRequest) -> Result<
 pub(in crate::api) async fn alarm(call: &Call, request: pb::AlarmRequest) -> Result<pb::AlarmResponse> {
     if known::<AlarmAction>("action", request.action)? != AlarmAction::Get {
         return Err(Problem::unimplemented(
-            "alarms are not set by hand: NOSPACE comes and goes with free disk space",
+            "alarms cannot be set manually: NOSPACE is raised and cleared automatically, based on free disk space",
         ));
     }
     let status = call.app.node.status();

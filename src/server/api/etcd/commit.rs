@@ -126,7 +126,7 @@ impl Plain {
         match write::submit(&call.app, &call.scope, permit, draft, options).await {
             // The guard has added a condition, for a caller that may only create.
             Err(problem) if problem.slug() == Code::PreconditionFailed.slug() && condition.is_none() => {
-                Err(Problem::new(Code::Forbidden, "append creates keys and changes none"))
+                Err(Problem::new(Code::Forbidden, "the append grant can only create keys, not change them"))
             }
             done => Ok(done?.written),
         }
@@ -160,9 +160,8 @@ async fn submit(call: &Call, room: &mut Room, txn: Txn) -> Result<Written> {
     // The expected records are audited as unconfirmed unless the outcome becomes known.
     let expected = audit(deletes);
     let outcome = timeout(call.app.limits.write_timeout(), permit.submit(draft)).await;
-    let outcome = outcome.map_err(|_| {
-        Problem::new(Code::OutcomeUnknown, "the write did not finish in time and may still happen")
-    })?;
+    let outcome = outcome
+        .map_err(|_| Problem::new(Code::OutcomeUnknown, "the write timed out and may still be committed"))?;
     if !outcome.as_ref().is_err_and(|error| error.code() == Code::OutcomeUnknown) {
         expected.cancel();
     }

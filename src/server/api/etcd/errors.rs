@@ -25,12 +25,12 @@ pub(crate) fn ttl_too_large() -> Problem {
 
 /// An error of the election service, which in etcd has neither a code nor the usual prefix.
 pub(crate) fn election(text: &str) -> Problem {
-    Problem::http(ELECTION, "The election is in another state", StatusCode::CONFLICT, text.into())
+    Problem::http(ELECTION, "Election state conflict", StatusCode::CONFLICT, text.into())
 }
 
 /// A limit that etcd does not have, so the text is ours.
 pub(crate) fn over_limit(detail: String) -> Problem {
-    Problem::http("over-limit", "A limit is reached", StatusCode::PAYLOAD_TOO_LARGE, detail)
+    Problem::http("over-limit", "Limit exceeded", StatusCode::PAYLOAD_TOO_LARGE, detail)
 }
 
 impl From<LeaseRefusal> for Problem {
@@ -38,15 +38,14 @@ impl From<LeaseRefusal> for Problem {
         match refusal {
             LeaseRefusal::NotFound => Self::new(error::Code::NotFound, "requested lease not found"),
             LeaseRefusal::Exists => Self::new(error::Code::Conflict, "lease already exists"),
-            LeaseRefusal::TooManyLeases => {
-                over_limit(format!("there are {LEASES_MAX} leases: revoke some, or let keys share one"))
-            }
+            LeaseRefusal::TooManyLeases => over_limit(format!(
+                "the limit of {LEASES_MAX} leases is reached: revoke some, or let keys share a lease"
+            )),
             LeaseRefusal::OverShare => over_limit(
-                "this identity holds its share of the leases or of the leased keys: revoke some leases"
-                    .into(),
+                "this identity has reached its quota of leases or leased keys: revoke some leases".into(),
             ),
             LeaseRefusal::TooManyKeys => over_limit(format!(
-                "a lease has at most {LEASE_KEYS_MAX} keys, and all together {LEASED_KEYS_MAX}: delete some"
+                "too many leased keys (at most {LEASE_KEYS_MAX} per lease and {LEASED_KEYS_MAX} in total): delete some"
             )),
         }
     }
@@ -61,9 +60,9 @@ pub fn unimplemented(path: &str) -> Problem {
     } else if is_about(&["member"]) {
         "use `scribe member`, or POST /api/v1/cluster/nodes"
     } else if is_about(&["auth"]) {
-        "users and roles are the ledger's keys and grants: use `scribe access`"
+        "API keys and grants replace users and roles: use `scribe access`"
     } else {
-        "docs/etcd.md lists what is"
+        "see docs/etcd.md for the supported calls"
     };
     Problem::unimplemented(format!("{path} is not implemented by Scribe Ledger; {advice}"))
 }

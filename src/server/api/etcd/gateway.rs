@@ -93,8 +93,8 @@ pub(crate) fn to_frames(path: &str, json: &[u8]) -> Result<Bytes> {
                 &options,
             )
         });
-        let message = message
-            .map_err(|error| malformed(format!("the body is no {} in JSON: {error}", input.name())))?;
+        let message =
+            message.map_err(|error| malformed(format!("invalid JSON body for {}: {error}", input.name())))?;
         frames.extend_from_slice(&frame(&message));
     }
     Ok(frames.into())
@@ -118,7 +118,7 @@ pub fn respond(path: &str, answer: Answer) -> Reply {
     let frames = match answer {
         Answer::One(frame) if frame.len() <= WHOLE_BYTES_MAX => {
             let json = whole(output, frame.slice(PREFIX_BYTES..))
-                .ok_or_else(|| internal("the answer has no JSON form"))?;
+                .ok_or_else(|| internal("failed to encode the response as JSON"))?;
             return Ok(reply(StatusCode::OK, json));
         }
         Answer::One(frame) => {

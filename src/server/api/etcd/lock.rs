@@ -212,7 +212,9 @@ impl Queue {
             Result::<()>::Ok(())
         };
         if !matches!(timeout(LEAVE_PATIENCE, leave).await, Ok(Ok(()))) {
-            base::debug!("the key of a contender that gave up stays until its lease ends");
+            base::debug!(
+                "failed to delete the key of a cancelled lock or election request; the key remains until its lease ends"
+            );
         }
     }
 }

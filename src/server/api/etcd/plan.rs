@@ -166,7 +166,7 @@ impl Planner<'_> {
         self.bytes_read += bytes;
         if self.deletes > TXN_DELETES_MAX {
             return Err(over_limit(format!(
-                "one request deletes at most {TXN_DELETES_MAX} keys: delete smaller ranges"
+                "a request can delete at most {TXN_DELETES_MAX} keys: delete smaller ranges"
             )));
         }
         if self.bytes_read > self.snapshot.call.app.limits.max_batch_request_bytes() {

@@ -122,10 +122,10 @@ impl<'a> Snapshot<'a> {
             count += page.len() as u64;
             selection.add(page);
             if selection.bytes > self.bytes_left {
-                let detail = "the answer would exceed limits.max_batch_request_bytes: read the range in pages, with a limit";
+                let detail = "the response would exceed limits.max_batch_request_bytes: read the range in pages, with a limit";
                 return Err(Problem::http(
                     "answer-too-large",
-                    "The answer is too large",
+                    "The response is too large",
                     StatusCode::PAYLOAD_TOO_LARGE,
                     detail.into(),
                 ));

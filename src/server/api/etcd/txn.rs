@@ -28,7 +28,7 @@ use crate::api::{
 pub(in crate::api) async fn put(call: &Call, request: pb::PutRequest, room: Room) -> Result<pb::PutResponse> {
     match alone(call, Request::RequestPut(request), room).await? {
         Some(Response::ResponsePut(response)) => Ok(response),
-        _ => Err(Problem::new(Code::Internal, "a put has no answer")),
+        _ => Err(Problem::new(Code::Internal, "internal error: missing response to a put")),
     }
 }
 
@@ -39,7 +39,7 @@ pub(in crate::api) async fn delete(
 ) -> Result<pb::DeleteRangeResponse> {
     match alone(call, Request::RequestDeleteRange(request), room).await? {
         Some(Response::ResponseDeleteRange(response)) => Ok(response),
-        _ => Err(Problem::new(Code::Internal, "a delete has no answer")),
+        _ => Err(Problem::new(Code::Internal, "internal error: missing response to a delete")),
     }
 }
 
@@ -73,7 +73,7 @@ pub(in crate::api) async fn txn(
         // From here on the write stands, and no error may say otherwise.
         return Replay { snapshot, branches, written }.txn(&request).await.map_err(|problem| {
             let why = problem.detail();
-            Problem::new(Code::Internal, format!("the write is made, but its answer cannot be read: {why}"))
+            Problem::new(Code::Internal, format!("the write succeeded, but reading its result failed: {why}"))
         });
     }
 }

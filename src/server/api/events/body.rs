@@ -175,7 +175,10 @@ fn coding(headers: &HeaderMap) -> Result<Coding, Problem> {
     };
     coding.filter(|_| names.next().is_none()).ok_or_else(|| {
         let accepted = "gzip, deflate, zstd, lz4, identity";
-        Problem::unsupported_coding(format!("Content-Encoding is one of {accepted}"), accepted)
+        Problem::unsupported_coding(
+            format!("unsupported Content-Encoding: expected one of {accepted}"),
+            accepted,
+        )
     })
 }
 
@@ -251,7 +254,9 @@ impl Format {
                 }
             }
             Self::Frames(held) if held.is_empty() => {}
-            Self::Frames(_) => return Err(Error::new(Code::Malformed, "the body ends inside a frame")),
+            Self::Frames(_) => {
+                return Err(Error::new(Code::Malformed, "truncated body: the last frame is incomplete"));
+            }
             Self::Whole(data) if protocol == Protocol::Plain => {
                 append.identity.has_unique_ids = true;
                 append.cover(3 * data.len()).await?;
@@ -330,7 +335,7 @@ fn first_frame(bytes: &[u8]) -> Result<Option<(&[u8], &[u8])>> {
         FrameHead { op, reserved: 0, key_len: 0, value_len } if op == Op::Put as u8 => {
             Ok(rest.split_at_checked(value_len as usize))
         }
-        _ => Err(Error::new(Code::Malformed, "the frame of an event is a put with an empty key")),
+        _ => Err(Error::new(Code::Malformed, "an event frame must be a put with an empty key")),
     }
 }
 

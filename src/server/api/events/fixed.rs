@@ -63,14 +63,17 @@ pub fn stream(scope: &Scope, headers: &HeaderMap) -> Result<StreamName> {
     let mut named = headers.get_all(SCRIBE_STREAM).iter();
     if let Some(name) = named.next() {
         if named.any(|other| other != name) {
-            return Err(Error::new(Code::Malformed, "Scribe-Stream names several streams: send it once"));
+            return Err(Error::new(
+                Code::Malformed,
+                "the Scribe-Stream header specifies several streams: send only one",
+            ));
         }
         return String::from_utf8_lossy(name.as_bytes()).parse();
     }
     let granted = if let Scope::Of(identity) = scope { identity.grants.only_append_prefix() } else { None };
     granted.and_then(StreamName::of_prefix).ok_or_else(|| {
-        let why = "the request names no stream: send the header or metadata \"Scribe-Stream: NAME\", or use an API key \
-                   with exactly one append grant, append@NAME/";
+        let why = "no stream specified: send the header or metadata \"Scribe-Stream: NAME\", or use an API key with exactly \
+             one append grant, append@NAME/";
         Error::new(Code::Malformed, why)
     })
 }

@@ -66,6 +66,6 @@ fn warn_once(stream: &StreamName, parameter: &'static str, value: &str, accepted
     let mut warned = WARNED.lock();
     if warned.len() < WARNINGS_MAX && warned.insert((stream.to_string(), parameter)) {
         let value: String = value.chars().take(VALUE_CHARS_MAX).collect();
-        base::warn!(%stream, parameter, value, accepted, "a sender's URL has an unknown value; the default applies");
+        base::warn!(%stream, parameter, value, accepted, "ignoring invalid parameter in a sender's URL; using the default");
     }
 }

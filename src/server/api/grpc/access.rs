@@ -18,7 +18,7 @@ use crate::api::{
 
 fn seconds(field: &str, secs: Option<u64>, min: u64) -> Result<Option<u64>> {
     if secs.is_some_and(|secs| !(min..=SECONDS_MAX).contains(&secs)) {
-        return Err(malformed(format!("{field} is from {min} to {SECONDS_MAX}")));
+        return Err(malformed(format!("{field} must be from {min} to {SECONDS_MAX}")));
     }
     Ok(secs)
 }

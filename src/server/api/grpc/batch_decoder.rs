@@ -113,7 +113,7 @@ impl BatchDecoder {
 /// Goes field by field, because a decoded list of tiny operations would take many times the size of the message.
 fn decode_fields(mut fields: Bytes, draft: &mut Draft) -> Result<pb::BatchRequest> {
     let bad = |error: DecodeError| malformed(error.to_string());
-    let mixed = || malformed("a batch has either frames or operations");
+    let mixed = || malformed("a batch must have either frames or operations, not both");
     let (mut request, mut has_frames) = (pb::BatchRequest::default(), !draft.is_empty());
     while !fields.is_empty() {
         let (tag, wire_type) = decode_key(&mut fields).map_err(bad)?;
@@ -122,7 +122,7 @@ fn decode_fields(mut fields: Bytes, draft: &mut Draft) -> Result<pb::BatchReques
             Some(_) if has_frames => return Err(mixed()),
             Some(operation) => push_operation(operation, draft)?,
             None if request.frames.is_empty() => {}
-            None if has_frames => return Err(malformed("a batch has the field frames once")),
+            None if has_frames => return Err(malformed("duplicate field \"frames\" in the batch")),
             None if !draft.is_empty() => return Err(mixed()),
             None => {
                 let mut frames = Frames::default();
@@ -140,7 +140,9 @@ fn push_operation(pb::Operation { op, key, value }: pb::Operation, draft: &mut D
     let pushed = match known("op", op)? {
         pb::Op::Put => draft.put(&key, &value),
         pb::Op::Delete if value.is_empty() => draft.delete(&key),
-        pb::Op::Delete => return Err(malformed(format!("operation {number}: a delete has no value"))),
+        pb::Op::Delete => {
+            return Err(malformed(format!("operation {number}: a delete must not have a value")));
+        }
     };
     Ok(pushed.map_err(|error| Error::new(error.code(), format!("operation {number}: {error}")))?)
 }

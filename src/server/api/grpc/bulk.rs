@@ -57,7 +57,7 @@ async fn admit(call: &Call, messages: &mut Messages, mut room: Room) -> Result<A
     let (draft, request) = decoder.finish()?;
     let options = write_options(call, None, request.idempotency_key, request.receipt)?;
     if options.condition.is_some() {
-        return Err(malformed("a batch takes no condition"));
+        return Err(malformed("conditions are not supported on a batch"));
     }
     Ok(Admitted { permit: room.take_permit(draft.bytes()).await?, draft, options })
 }
@@ -107,7 +107,9 @@ async fn next_batch(call: &Call, messages: &mut Messages) -> Result<Option<Admit
     }
     let batch = admit(call, messages, Room::new(call, call.app.limits.write_timeout())).await?;
     if batch.options.receipt.is_some() {
-        return Err(malformed("Append gives no receipts: use Batch, or InclusionProof afterwards"));
+        return Err(malformed(
+            "Append does not return receipts: use Batch, or call InclusionProof afterwards",
+        ));
     }
     Ok(Some(batch))
 }
@@ -116,7 +118,7 @@ async fn next_batch(call: &Call, messages: &mut Messages) -> Result<Option<Admit
 /// or be written although the first has failed.
 pub(crate) async fn append(mut call: Call, mut messages: Messages) -> Result<Answer> {
     if call.parts.headers.contains_key(IDEMPOTENCY_KEY) {
-        return Err(malformed("each batch of an Append has its own idempotency_key; the call takes none"));
+        return Err(malformed("set idempotency_key on each batch of an Append, not on the call"));
     }
     let mut total = pb::BatchResponse::default();
     let mut durable = 0_u64;

@@ -27,7 +27,7 @@ fn members(call: &Call) -> Vec<pb::Member> {
 }
 
 fn node_id(id: u64) -> Result<NodeId> {
-    if id == 0 { Err(malformed("the node id is missing: it is a whole number from 1")) } else { Ok(id) }
+    if id == 0 { Err(malformed("the node id is missing: expected a positive integer")) } else { Ok(id) }
 }
 
 pub(crate) async fn status(call: &Call, _: pb::StatusRequest) -> Result<pb::StatusResponse> {
@@ -42,7 +42,7 @@ pub(crate) async fn status(call: &Call, _: pb::StatusRequest) -> Result<pb::Stat
 pub(crate) async fn add_node(call: &Call, request: pb::AddNodeRequest) -> Result<pb::ChangeResponse> {
     let id = node_id(request.node_id)?;
     if !is_address(&request.address) {
-        return Err(malformed("address is HOST:PORT, as in \"127.0.0.1:9001\""));
+        return Err(malformed("address must be HOST:PORT, as in \"127.0.0.1:9001\""));
     }
     check_role(&call.app, id, request.learner)?;
     let added = add_member(&call.app, &call.scope, id, &request.address, request.learner).await?;

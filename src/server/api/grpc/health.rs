@@ -26,7 +26,7 @@ fn status(call: &Call, service: &str) -> ServingStatus {
 
 pub(crate) async fn check(call: &Call, request: HealthCheckRequest) -> Result<HealthCheckResponse> {
     match status(call, &request.service) {
-        ServingStatus::ServiceUnknown => Err(Problem::new(Code::NotFound, "there is no such service")),
+        ServingStatus::ServiceUnknown => Err(Problem::new(Code::NotFound, "service not found")),
         status => Ok(HealthCheckResponse { status: status.into() }),
     }
 }

@@ -58,12 +58,12 @@ pub(crate) fn write_options(
             Some(Kind::Exists(true)) => Condition::Present,
             Some(Kind::Exists(false)) => Condition::Absent,
             Some(Kind::Seq(seq)) => Condition::At(seq),
-            None => return Err(malformed("a condition sets exists or seq")),
+            None => return Err(malformed("a condition must set \"exists\" or \"seq\"")),
         });
     }
     if idempotency_key.len() > IDEMPOTENCY_KEY_BYTES_MAX || idempotency_key.chars().any(char::is_control) {
         return Err(malformed(format!(
-            "idempotency_key is text of at most {IDEMPOTENCY_KEY_BYTES_MAX} bytes"
+            "idempotency_key must be text of at most {IDEMPOTENCY_KEY_BYTES_MAX} bytes"
         )));
     }
     if !idempotency_key.is_empty() {
@@ -71,7 +71,7 @@ pub(crate) fn write_options(
     }
     options.receipt = receipt.map(|receipt| receipt.witnesses as usize).or(options.receipt);
     if options.receipt > Some(WITNESSES_MAX) {
-        return Err(malformed(format!("receipt.witnesses is at most {WITNESSES_MAX}")));
+        return Err(malformed(format!("receipt.witnesses must be at most {WITNESSES_MAX}")));
     }
     Ok(options)
 }

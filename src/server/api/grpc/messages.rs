@@ -130,7 +130,7 @@ impl Messages {
 
     /// Waits for the first byte of a call's only message.
     pub async fn expect_message(&mut self) -> Result<()> {
-        if self.has_more_soon().await? { Ok(()) } else { Err(malformed("the call has no message")) }
+        if self.has_more_soon().await? { Ok(()) } else { Err(malformed("the request message is missing")) }
     }
 
     /// Waits for the end behind a call's only message.
@@ -143,7 +143,7 @@ impl Messages {
     }
 
     async fn has_more_soon(&mut self) -> Result<bool> {
-        let late = |_| Problem::new(Code::Timeout, "the call's message and its end did not arrive in time");
+        let late = |_| Problem::new(Code::Timeout, "timed out waiting for the complete request message");
         timeout(self.read_timeout, self.has_more()).await.map_err(late)?
     }
 
@@ -153,7 +153,7 @@ impl Messages {
             match self.body.frame().await {
                 Some(Ok(frame)) => self.rest = frame.into_data().unwrap_or_default(),
                 None if self.body.is_end_stream() => return Ok(false),
-                None | Some(Err(_)) => return Err(malformed("the call breaks off")),
+                None | Some(Err(_)) => return Err(malformed("the request stream was interrupted")),
             }
         }
         Ok(true)
@@ -172,7 +172,7 @@ impl Messages {
 
         match (prefix[0], self.coding) {
             (0, _) => Ok(self.pieces(len)),
-            (1, None) => Err(Problem::unimplemented("grpc-encoding is gzip, deflate, zstd or identity")
+            (1, None) => Err(Problem::unimplemented("grpc-encoding must be gzip, deflate, zstd or identity")
                 .with_header((
                     HeaderName::from_static("grpc-accept-encoding"),
                     HeaderValue::from_static("gzip,deflate,zstd,identity"),
@@ -182,7 +182,7 @@ impl Messages {
                 let arrived = self.decompress(coding, compressed, room).await?;
                 Ok(Pieces { arrived, ..self.pieces(0) })
             }
-            _ => Err(malformed("the message's compression flag does not fit the call's grpc-encoding")),
+            _ => Err(malformed("the message's compression flag does not match the call's grpc-encoding")),
         }
     }
 
@@ -190,7 +190,7 @@ impl Messages {
         if len > self.bytes_max {
             return Err(Problem::new(
                 Code::TooLarge,
-                format!("a message of this method has at most {} bytes", self.bytes_max),
+                format!("the message exceeds this method's limit of {} bytes", self.bytes_max),
             ));
         }
         Ok(())
@@ -238,7 +238,7 @@ impl Pieces<'_> {
     pub async fn next(&mut self) -> Result<Option<Bytes>> {
         while self.arrived.is_empty() && self.missing > 0 {
             *self.rest =
-                self.body.next().await?.ok_or_else(|| malformed("the call ends inside a message"))?;
+                self.body.next().await?.ok_or_else(|| malformed("the request message is truncated"))?;
             self.arrived = self.rest.split_to(self.rest.len().min(self.missing));
             self.missing -= self.arrived.len();
         }

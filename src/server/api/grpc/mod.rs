@@ -145,11 +145,11 @@ pub(crate) fn malformed(detail: impl Into<String>) -> Problem {
 
 /// The value of an enum field. A number of a newer client is refused rather than taken for the default.
 pub(crate) fn known<E: TryFrom<i32>>(field: &str, number: i32) -> Result<E> {
-    E::try_from(number).map_err(|_| malformed(format!("{field} has no value {number}")))
+    E::try_from(number).map_err(|_| malformed(format!("invalid value {number} for {field}")))
 }
 
 pub(crate) fn stopped() -> Problem {
-    Problem::new(Code::Unavailable, "the node is stopping; go on at another member, or here later")
+    Problem::new(Code::Unavailable, "the node is stopping; resume on another member, or retry later")
 }
 
 #[cfg(test)]

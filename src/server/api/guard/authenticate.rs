@@ -11,12 +11,12 @@ use hyper::HeaderMap;
 
 use super::{Guard, Policy, credentials::credentials, hash_cache};
 
-const NOT_KNOWN: &str = "this key is not known here: it may have been revoked";
-const NOT_LOADED: &str = "this node cannot check the key now, because it is starting, hears no leader or cannot read the \
-                          ledger's keys: keep the key and try again, here or at another node";
+const NOT_KNOWN: &str = "unknown API key: it may have been revoked";
+const NOT_LOADED: &str = "this node cannot check the API key now: the node is starting, has no leader or cannot read the stored keys. Retry \
+     with the same key, here or on another node";
 
-const OTHER_LEDGER: &str = "this node has no records, and its archive holds another ledger: keep the key and try again after its \
-                            operator has run `scribe restore`";
+const OTHER_LEDGER: &str = "this node has no records, and its archive holds another ledger. Retry with the same API key after the operator has \
+     run `scribe restore`";
 
 impl Policy {
     pub(super) const fn stranger(&self, wrong: Option<&'static str>) -> Scope {
@@ -89,7 +89,7 @@ impl Guard {
             _ if !policy.asks => return,
             Scope::Of(identity) => identity,
             Scope::Open => {
-                *scope = Scope::Unverified("this node asks for credentials from now on: call again");
+                *scope = Scope::Unverified("this node now requires authentication: retry with credentials");
                 return;
             }
             Scope::Stranger { .. } | Scope::Unverified(_) => return,

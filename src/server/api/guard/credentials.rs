@@ -45,9 +45,9 @@ pub(crate) fn credentials(headers: &HeaderMap) -> Result<Option<Shown<'_>>, &'st
         return Ok(Some(Shown::ByProgram(key.map_or(rest.into(), Cow::Owned))));
     }
     if !scheme.eq_ignore_ascii_case(b"basic") {
-        return Err("Authorization begins with Bearer, Basic, ApiKey or Splunk here");
+        return Err("unsupported Authorization scheme: expected Bearer, Basic, ApiKey or Splunk");
     }
-    let wrong = "the credentials of Authorization: Basic are not NAME:KEY in base64";
+    let wrong = "invalid Basic credentials: expected NAME:KEY in base64";
     let mut pair = BASE64_STANDARD.decode(rest).map_err(|_| wrong)?;
     let colon = memchr::memchr(b':', &pair).ok_or(wrong)?;
     Ok(Some(Shown::ByBrowser(pair.split_off(colon + 1))))

@@ -124,8 +124,11 @@ impl Allowance {
     pub fn take(&self, scope: &Scope) -> Result<()> {
         let refusal = |what: &str, wait: Duration| {
             let who = scope.name().unwrap_or("this address");
-            Error::new(Code::RateLimited, format!("rate limit exceeded: {who} {what} than one client may"))
-                .retry_after(wait.max(Duration::from_millis(1)))
+            Error::new(
+                Code::RateLimited,
+                format!("rate limit exceeded: {who} {what} than allowed per client"),
+            )
+            .retry_after(wait.max(Duration::from_millis(1)))
         };
         if let Some(bytes) = &self.limiter.bytes {
             bytes.take(self.slot, 0).map_err(|wait| refusal("has sent and received more bytes", wait))?;

@@ -201,7 +201,7 @@ impl Guard {
             self.audit().refusal(Event { address: Some(peer), ..event });
             Error::new(
                 Code::RateLimited,
-                format!("one address may have {max} connections open: reuse or close one"),
+                format!("too many connections from this address (the limit is {max}): reuse or close one"),
             )
         })
     }
@@ -262,7 +262,7 @@ pub(crate) fn check_draft(scope: &Scope, draft: &mut Draft, condition: Option<Co
         }
         let place = if is_alone { String::new() } else { format!("operation {number}, counted from 0: ") };
         let why = match op == Op::Put && scope.allows(Act::Create, key) {
-            true => "append creates keys, one with each request, and changes none",
+            true => "the append grant can only create keys, one per request, not change them",
             false => error.message(),
         };
         return Err(Error::new(error.code(), place + why));

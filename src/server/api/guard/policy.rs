@@ -38,8 +38,8 @@ impl Policy {
         let (keys, tokens) = (auth.keys()?, auth.tokens()?);
         // An emptied file would lock every client out, and have a new first admin made.
         if auth.enabled && !auth.api_keys_path.is_empty() && keys.is_empty() && !before.keys.is_empty() {
-            let why = "security.auth.api_keys_path names a file without keys: is it complete? To do without such keys, \
-                       remove the setting and reload";
+            let why = "the file at security.auth.api_keys_path contains no keys. Check that the file is complete, or remove \
+                 the setting and reload";
             return Err(Error::new(Code::InvalidConfig, why));
         }
         let first_name = keys.identities().next().map(|identity| &identity.name);

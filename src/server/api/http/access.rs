@@ -89,8 +89,8 @@ pub async fn revoke(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: P
     let (seq, unconfirmed) = revoke_key(&app, &scope, id).await?;
     let warning = (!unconfirmed.is_empty()).then(|| {
         format!(
-            "members {unconfirmed:?} have not confirmed the revocation: one that is running and cut off accepts the key \
-             until it has caught up"
+            "members {unconfirmed:?} have not confirmed the revocation: a disconnected member still accepts the key \
+             until it catches up"
         )
     });
     json::ok(&json_value!({

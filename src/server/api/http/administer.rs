@@ -85,8 +85,9 @@ pub async fn remove_node(
     parts: Parts,
 ) -> Reply {
     no_query(&parts)?;
-    let id = parse_id(&id)
-        .ok_or_else(|| Problem::new(Code::Malformed, format!("{id:?} is no node id: {NODE_ID_FORM}")))?;
+    let id = parse_id(&id).ok_or_else(|| {
+        Problem::new(Code::Malformed, format!("invalid node id {id:?}: expected {NODE_ID_FORM}"))
+    })?;
     let changed = remove_member(&app, &scope, id).await?;
     // The node has left. A member that handed leadership over to remove itself may not have applied that yet.
     let mut members = app.node.members();

@@ -28,7 +28,7 @@ pub async fn post(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Par
     let records = read(&app, &parts, body, |body| Object::read(body, &["records"])?.count("records")).await?;
     let written = app.backend.next_seq();
     if records > written.0 {
-        let detail = format!("a backup cannot have {records} records: this node has {written}");
+        let detail = format!("the backup's record count ({records}) exceeds this node's ({written})");
         return Err(Error::new(Code::Malformed, detail).into());
     }
     let node = Arc::clone(&app.node);

@@ -73,7 +73,7 @@ impl Records {
         } else if JSON_TYPES.iter().any(|name| essence.eq_ignore_ascii_case(name.as_bytes())) {
             Ok(Self::Ndjson(Ndjson::default()))
         } else {
-            let detail = format!("Content-Type is {NDJSON} or {FRAMES}");
+            let detail = format!("Content-Type must be {NDJSON} or {FRAMES}");
             Err(Problem::unsupported_media(detail, "application/x-ndjson, application/vnd.scribe.batch"))
         }
     }
@@ -105,7 +105,7 @@ fn coding(headers: &HeaderMap) -> Result<Coding, Problem> {
     let mut values = headers.get_all(CONTENT_ENCODING).iter();
     let coding = values.next().map_or(Some(Coding::Identity), |value| Coding::from_header(value.as_bytes()));
     coding.filter(|_| values.next().is_none()).ok_or_else(|| {
-        let detail = "Content-Encoding is one of lz4, gzip, zstd or identity";
+        let detail = "Content-Encoding must be lz4, gzip, zstd or identity";
         Problem::unsupported_coding(detail, "lz4, gzip, zstd, identity")
     })
 }
@@ -185,7 +185,10 @@ async fn run(app: &App, scope: &Scope, request: Request<Body>) -> Reply {
         Query::parse(parts.uri.query(), &[])?;
         let options = WriteOptions::from_headers(&parts.headers)?;
         if options.condition.is_some() {
-            return Err(Problem::new(Code::Malformed, "a batch takes no If-Match or If-None-Match"));
+            return Err(Problem::new(
+                Code::Malformed,
+                "If-Match and If-None-Match are not supported on a batch",
+            ));
         }
         let mut permit = app.backend.permit(scope.holder(), 0)?;
         let draft = decode(app, scope.holder(), &mut body, &parts.headers, &mut permit).await?;

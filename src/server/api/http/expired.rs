@@ -42,7 +42,7 @@ fn required(query: &Query<'_>, name: &str) -> Result<Seq, Problem> {
 fn positions(query: &Query<'_>) -> Result<Range<Seq>, Problem> {
     let positions = required(query, "from")?..required(query, "to")?;
     if positions.is_empty() {
-        return Err(Problem::new(Code::Malformed, "\"from\" has to be less than \"to\""));
+        return Err(Problem::new(Code::Malformed, "\"from\" must be less than \"to\""));
     }
     Ok(positions)
 }

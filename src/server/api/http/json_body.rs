@@ -63,5 +63,5 @@ pub(crate) fn parse_json<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, P
         return Err(Problem::new(Code::Malformed, "the JSON body is not an object"));
     }
     serde_json::from_slice(bytes)
-        .map_err(|error| Problem::new(Code::Malformed, format!("the JSON body is wrong: {error}")))
+        .map_err(|error| Problem::new(Code::Malformed, format!("invalid JSON body: {error}")))
 }

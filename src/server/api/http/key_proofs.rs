@@ -33,7 +33,7 @@ pub async fn key(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
     let read = async {
         let hash = parts.uri.path().strip_prefix("/api/v1/proofs/key/").unwrap_or_default();
         let hash = hash.parse().map_err(|error| {
-            Problem::new(Code::Malformed, format!("a key is named by its SHA-256 here, and {error}"))
+            Problem::new(Code::Malformed, format!("expected the SHA-256 hash of the key: {error}"))
         })?;
         let query = Query::parse(parts.uri.query(), &["from", "to", "limit", "consistency"])?;
         let range = (query.number("from")?.unwrap_or(0), query.number("to")?);
@@ -70,7 +70,7 @@ fn limit(query: &Query<'_>, default: usize) -> Result<usize, Problem> {
 /// An answer that keeps its part of the reservation until the socket has it.
 fn reserved_json(value: &impl Serialize, mut reservation: Reservation) -> Reply {
     let body = serde_json::to_vec(value)
-        .map_err(|error| Problem::new(Code::Internal, format!("building the answer failed: {error}")))?;
+        .map_err(|error| Problem::new(Code::Internal, format!("failed to build the response: {error}")))?;
     let reservation = reservation.split(body.capacity());
     Ok(json::reply(StatusCode::OK, attach(body.into(), reservation)))
 }

@@ -56,16 +56,16 @@ fn parse_put(bytes: &[u8], key: &[u8], room: Reserve<'_>) -> Result<(Draft, usiz
     let named = body.key.take().map(|key| key.0.into_owned().into_bytes());
     for named in [named, key_b64.transpose()?].into_iter().flatten() {
         if named != key {
-            return Err(malformed("the key in the body is not the key in the path".to_owned()));
+            return Err(malformed("the key in the body does not match the key in the path".to_owned()));
         }
     }
     let given = [("value", body.value), ("value_text", body.value_text), ("value_b64", body.value_b64)];
     let mut given = given.into_iter().filter_map(|(name, text)| Some((name, text?.0)));
     let (name, text) = given.next().ok_or_else(|| {
-        malformed("the value is missing: give \"value_text\", or \"value\" in base64".to_owned())
+        malformed("the value is missing: set \"value_text\", or \"value\" in base64".to_owned())
     })?;
     if let Some((other, _)) = given.next() {
-        return Err(malformed(format!("give \"{name}\" or \"{other}\", not both")));
+        return Err(malformed(format!("use \"{name}\" or \"{other}\", not both")));
     }
     let is_text = name == "value_text";
     let bytes_max = if is_text { text.len() } else { text.len() / 4 * 3 + 3 };
@@ -83,7 +83,7 @@ fn parse_put(bytes: &[u8], key: &[u8], room: Reserve<'_>) -> Result<(Draft, usiz
     })?;
     decoded
         .then_some((draft, value_bytes))
-        .ok_or_else(|| malformed(format!("\"{name}\" is not base64: text goes into \"value_text\"")))
+        .ok_or_else(|| malformed(format!("\"{name}\" is not base64: for plain text, use \"value_text\"")))
 }
 
 /// The key of `/api/v1/kv/{key}` or, with a suffix, of a path below it, as it is spelt there.

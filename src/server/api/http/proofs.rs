@@ -109,7 +109,9 @@ pub async fn consistency(State(app): State<Arc<App>>, Scoped(scope): Scoped, par
         let query = Query::parse(parts.uri.query(), &["from", "to"])?;
         let malformed = |detail: &str| Problem::new(Code::Malformed, detail);
         let from = query.number("from")?.map(Seq);
-        let from = from.ok_or_else(|| malformed("query parameter \"from\" is missing: the earlier size"))?;
+        let from = from.ok_or_else(|| {
+            malformed("query parameter \"from\" is missing: set it to the earlier tree size")
+        })?;
         let to = query.number("to")?.map(Seq);
         if scope.admit(Need::Proofs).is_err() {
             check_signed(&app, &parts, [Some(from), to].into_iter().flatten())?;
@@ -141,8 +143,8 @@ fn check_signed(app: &App, parts: &Parts, mut sizes: impl Iterator<Item = Seq>) 
     let signed: Vec<_> = shown.chain(kept).chain(proofs.checkpoint().map(|newest| newest.size)).collect();
     let Some(size) = sizes.find(|size| !signed.contains(size)) else { return Ok(()) };
     let detail = format!(
-        "the grant evidence gets proofs only between sizes that this ledger has signed since its last restore, and \
-         Scribe-Checkpoints has no such checkpoint of {size} records"
+        "no signed checkpoint of size {size} found: send it in the Scribe-Checkpoints header. The evidence grant only \
+         allows proofs between checkpoints signed since the ledger's last restore"
     );
     Err(Problem::new(Code::Forbidden, detail))
 }
@@ -154,7 +156,7 @@ fn check_signed(app: &App, parts: &Parts, mut sizes: impl Iterator<Item = Seq>) 
 pub(crate) fn seq_in_path(parts: &Parts, before: &str) -> Result<Seq, Problem> {
     let part = parts.uri.path().strip_prefix(before).unwrap_or_default();
     parse_digits(part.as_bytes()).map(Seq).ok_or_else(|| {
-        let detail = format!("a record is named by its seq, a whole number, not {part:?}");
+        let detail = format!("invalid record seq {part:?}: expected a whole number");
         Problem::new(Code::Malformed, detail)
     })
 }

@@ -72,7 +72,12 @@ async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
     let page_limit = match query.bytes("format") {
         None | Some(b"json") => Some(page_limit(query.number("limit")?)?),
         Some(b"ndjson") if !keys_only => None,
-        Some(_) => return Err(Problem::new(Code::Malformed, "format is json, or ndjson without keys_only")),
+        Some(_) => {
+            return Err(Problem::new(
+                Code::Malformed,
+                "format must be json or ndjson, and keys_only requires json",
+            ));
+        }
     };
     let claimed = parts.headers.get(SCRIBE_PURPOSE).and_then(|name| Purpose::claimed(name.as_bytes()));
     let (stream, erased) = (query.stream("stream")?, query.on_erased()?);

@@ -73,7 +73,12 @@ pub async fn put(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
     }
     let expected = parts.headers.get(IF_MATCH).map(|tag| {
         let seq = tag.to_str().ok().and_then(|tag| tag.trim_matches('"').parse().ok());
-        seq.ok_or_else(|| Error::new(Code::Malformed, "If-Match is the seq of the policy, or 0 for none"))
+        seq.ok_or_else(|| {
+            Error::new(
+                Code::Malformed,
+                "If-Match must be the seq of the current policy, or 0 if there is none",
+            )
+        })
     });
     let seq =
         change(&app, &scope, ("set policy", reason), retainer.set_policy(policy, expected.transpose()?))
@@ -108,7 +113,7 @@ pub async fn request_erasure(
     if seqs.len() > POSITIONS_MAX {
         return Err(Error::new(
             Code::Malformed,
-            format!("a request names at most {POSITIONS_MAX} positions"),
+            format!("an erasure request can list at most {POSITIONS_MAX} positions"),
         )
         .into());
     }
@@ -133,7 +138,9 @@ pub async fn cancel_erasure(State(app): State<Arc<App>>, Scoped(scope): Scoped, 
 
 fn id_in_path(parts: &Parts) -> Result<u64> {
     let id = parts.uri.path().rsplit('/').next().and_then(|id| id.parse().ok());
-    id.ok_or_else(|| Error::new(Code::Malformed, "the id of a request is its position, a number"))
+    id.ok_or_else(|| {
+        Error::new(Code::Malformed, "invalid erasure request id: expected a number (the request's position)")
+    })
 }
 
 fn describe_coverage(policy: &Policy, coverage: &Coverage) -> Value {

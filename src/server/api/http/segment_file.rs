@@ -115,7 +115,7 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(mut scope): Scoped, parts: 
         Ok((tag, HeaderValue::try_from(format!("bytes {at}-{}/{bytes}", end.saturating_sub(1)))?))
     };
     let (tag, content_range) =
-        described().map_err(|_| Problem::new(Code::Internal, "a number is no header"))?;
+        described().map_err(|_| Problem::new(Code::Internal, "failed to build a response header"))?;
     let headers = response.headers_mut();
     headers.insert(CONTENT_LENGTH, HeaderValue::from(end - at));
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
@@ -154,7 +154,7 @@ fn id_in_path(parts: &Parts, ending: &str) -> Result<SegmentId, Problem> {
     let rest = parts.uri.path().strip_prefix("/api/v1/segments/").unwrap_or_default();
     let part = rest.strip_suffix(ending).unwrap_or(rest);
     parse_digits(part.as_bytes()).map(SegmentId).ok_or_else(|| {
-        Problem::new(Code::Malformed, format!("a segment is named by its number, not {part:?}"))
+        Problem::new(Code::Malformed, format!("invalid segment id {part:?}: expected a number"))
     })
 }
 

@@ -17,7 +17,7 @@ pub(super) fn measured(app: &App) -> MetricsSnapshot {
     node.stats.push(Stat {
         group: "security",
         name: "open_to_strangers",
-        help: "Whether others than this machine reach the node and nobody is asked for a key.",
+        help: "1 if the node is reachable from other machines without authentication, otherwise 0.",
         label: None,
         value: f64::from(u8::from(app.guard.warning().is_some())),
     });
@@ -32,7 +32,7 @@ pub(super) fn measured(app: &App) -> MetricsSnapshot {
     node.stats.extend(next_expiry_ms.map(|at_ms| Stat {
         group: "security",
         name: "api_key_expiry_timestamp_seconds",
-        help: "When the next API key expires that has no successor, in seconds since 1970.",
+        help: "Earliest expiry of an API key that has no replacement, in seconds since the Unix epoch.",
         label: None,
         value: (at_ms / 1_000) as f64,
     }));
@@ -45,7 +45,7 @@ fn tls_stats(tls: &NodeTls) -> Vec<Stat> {
     let expiries = server.expiries.iter().map(|expiry| Stat {
         group: "tls",
         name: "expiry_timestamp_seconds",
-        help: "When the first certificate of a file expires, or the next revocation list is due, in seconds since 1970.",
+        help: "Earliest certificate expiry or revocation list update due in the file, in seconds since the Unix epoch.",
         label: Some(("file", expiry.file.to_owned())),
         value: expiry.at_secs as f64,
     });
@@ -53,7 +53,7 @@ fn tls_stats(tls: &NodeTls) -> Vec<Stat> {
         Some(Stat {
             group: "tls",
             name: "lifetime_seconds",
-            help: "The whole validity period of the certificate of a file that expires first.",
+            help: "Total validity period of the file's earliest-expiring certificate, in seconds.",
             label: Some(("file", expiry.file.to_owned())),
             value: expiry.lifetime_secs? as f64,
         })
@@ -61,14 +61,14 @@ fn tls_stats(tls: &NodeTls) -> Vec<Stat> {
     let failed = Stat {
         group: "tls",
         name: "handshakes_failed_total",
-        help: "Handshakes on the client port that the node or the client has refused.",
+        help: "TLS handshakes on the client port that the node or the client rejected.",
         label: None,
         value: tls.failed_handshakes() as f64,
     };
     let unusable = Stat {
         group: "tls",
         name: "reload_failed",
-        help: "1 if the TLS files have changed and cannot be used, so that the previous ones stay in use, otherwise 0.",
+        help: "1 if reloading the changed TLS files failed and the previous ones are still in use, otherwise 0.",
         label: None,
         value: f64::from(u8::from(tls.are_files_unusable())),
     };

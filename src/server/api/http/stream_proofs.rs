@@ -63,7 +63,10 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
             accepts_erased: query.on_erased()? == OnErased::Mark,
         };
         if asked.every_secs == 0 {
-            return Err(Problem::new(Code::Malformed, "every is a number of seconds, at least 1"));
+            return Err(Problem::new(
+                Code::Malformed,
+                "query parameter \"every\" must be a number of seconds, at least 1",
+            ));
         }
         Ok(json::reply(
             StatusCode::OK,

@@ -149,7 +149,7 @@ pub(crate) fn is_file(method: &Method, path: &str) -> bool {
 
 fn give(path: &str, asked: &HeaderMap) -> Reply {
     let file = FILES.iter().find(|file| file.path == path).ok_or_else(|| {
-        let detail = format!("the dashboard has no {path:?}; it is at /ui");
+        let detail = format!("dashboard file {path:?} not found; the dashboard is at /ui");
         Problem::new(Code::NoSuchRoute, detail)
     })?;
     // A browser asks each time, and takes what it has while the program is the same.

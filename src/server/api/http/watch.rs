@@ -94,7 +94,9 @@ fn last_event(headers: &HeaderMap) -> Result<Option<Seq>, Problem> {
     }
     match parse_digits(id).and_then(|seq| seq.checked_add(1)) {
         Some(next) => Ok(Some(Seq(next))),
-        None => Err(Problem::new(Code::Malformed, "Last-Event-ID is the seq of the last event")),
+        None => {
+            Err(Problem::new(Code::Malformed, "Last-Event-ID must be the seq of the last event received"))
+        }
     }
 }
 
@@ -161,7 +163,7 @@ impl Watch {
         if matches!(self.scope, Scope::Unverified(_)) {
             return None;
         }
-        base::warn!(next = self.next.0, why = why.detail(), "a watch ends: records cannot be read");
+        base::warn!(next = self.next.0, why = why.detail(), "closing watch: failed to read records");
         Some(format!("event: error\ndata: {}\n\n", why.document()).into())
     }
 

@@ -100,8 +100,7 @@ impl Channel {
                 request.extensions_mut().insert(Vouched::Monitor);
             }
             Self::Tls { is_distrusted, .. } if is_distrusted.load(Relaxed) => {
-                let detail =
-                    "this connection has no client certificate that is still trusted: connect again with one";
+                let detail = "the client certificate is missing or no longer trusted: reconnect with a trusted certificate";
                 return Err(Problem::new(Code::Forbidden, detail).closing());
             }
             Self::Tls { certificate: Some(certificate), .. } => {

@@ -268,7 +268,7 @@ async fn run_http1(
     };
     shared.server.app.metrics.connections.timed_out.fetch_add(1, Relaxed);
     if slow_head {
-        let problem = Problem::new(Code::Timeout, "the request's head did not arrive in time");
+        let problem = Problem::new(Code::Timeout, "timed out waiting for the request headers");
         shared.server.app.metrics.error(problem.slug());
         say_and_close(conn.into_parts().io.into_inner().stream, &problem).await;
     }

@@ -60,7 +60,7 @@ impl Listeners {
         match (listeners.is_empty(), missing) {
             (false, _) => Ok(Self(listeners)),
             (true, Some(error)) => Err(error),
-            (true, None) => Err(io::Error::other("the name has no address")),
+            (true, None) => Err(io::Error::other("the host name does not resolve to an address")),
         }
     }
 

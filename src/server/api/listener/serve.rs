@@ -40,7 +40,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 const REFUSALS_MAX: usize = 256;
 
 const OUT_OF_DESCRIPTORS: &str =
-    "this process may open no more files: give it more than its limit (ulimit -n, LimitNOFILE= of systemd)";
+    "too many open files: raise the server's limit (ulimit -n, or LimitNOFILE= in systemd)";
 
 /// Whether clients have taken all descriptors that are theirs, or even half of the others. The system gives the lowest
 /// number that is free, so a connection with this number stands behind as many that are open.
@@ -116,7 +116,7 @@ pub(crate) async fn serve_with_handover(
                 false => {
                     short_of_descriptors.call_once(|| {
                         base::warn!(
-                            "{OUT_OF_DESCRIPTORS}: clients are turned away until files or connections close"
+                            "{OUT_OF_DESCRIPTORS}; rejecting new connections until files or connections close"
                         );
                     });
                     OUT_OF_DESCRIPTORS
@@ -169,7 +169,7 @@ pub(crate) async fn serve_with_handover(
     if !finished {
         base::warn!(
             connections = metrics.connections.open.load(Relaxed),
-            "requests were still under way when the time to stop was over; their connections are closed"
+            "shutdown timed out; closing connections with requests in flight"
         );
         let _ = stopper.send(Stop::Cut);
     }
@@ -181,7 +181,7 @@ async fn after_failed_accept(error: &io::Error) {
         // The client gave up between its connect and our accept.
         io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset | io::ErrorKind::Interrupted => {}
         _ => {
-            base::warn!(%error, "accepting a connection failed; trying again shortly");
+            base::warn!(%error, "failed to accept a connection; retrying");
             sleep(ACCEPT_PAUSE).await;
         }
     }

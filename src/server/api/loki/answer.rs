@@ -47,7 +47,7 @@ impl Room {
         self.bytes += bytes + PART_BYTES;
         if self.bytes > self.bytes_max && !is_first {
             return Err(malformed(format!(
-                "the answer is larger than {} MiB: {}",
+                "the response is larger than {} MiB: {}",
                 self.bytes_max >> 20,
                 self.advice
             )));

@@ -34,7 +34,8 @@ pub fn accept(request: &Parts) -> Reply {
         && lists(UPGRADE, "websocket")
         && headers.get(SEC_WEBSOCKET_VERSION) == Some(&VERSION);
     let Some(key) = headers.get(SEC_WEBSOCKET_KEY).filter(|_| is_upgrade) else {
-        let detail = "this route is a WebSocket of version 13 over HTTP/1.1; a proxy must pass on Upgrade and Connection";
+        let detail = "this route requires a WebSocket (version 13, over HTTP/1.1); a proxy must forward the Upgrade and \
+             Connection headers";
         return Err(Problem::new(Code::Malformed, detail).with_header((SEC_WEBSOCKET_VERSION, VERSION)));
     };
     let proof = BASE64_STANDARD.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, &[key.as_bytes(), GUID].concat()));

@@ -62,9 +62,10 @@ pub async fn values(
 pub async fn series(State(app): State<Arc<App>>, Scoped(scope): Scoped, params: Params) -> Reply {
     let texts: Vec<_> = params.all("match[]").chain(params.all("match")).collect();
     if texts.len() > SELECTORS_MAX {
-        return Err(
-            malformed(format!("give at most {SELECTORS_MAX} selectors; =~ matches many streams")).into()
-        );
+        return Err(malformed(format!(
+            "at most {SELECTORS_MAX} selectors are allowed; use =~ to match many streams with one"
+        ))
+        .into());
     }
     let selectors = Selectors::parse(&app, &scope, texts, Selector::parse).await?;
     reply(&app, scope, selectors, &params, Listed::Series).await

@@ -61,5 +61,5 @@ pub(crate) fn lacking_api(problem: Problem) -> Problem {
         return problem;
     }
     let advice = "Loki's routes are under /api: end the URL of logcli or Grafana with /api";
-    Problem::new(Code::Malformed, format!("{advice}. This path is a key: {}", problem.detail()))
+    Problem::new(Code::Malformed, format!("{advice}. This path was treated as a key: {}", problem.detail()))
 }

@@ -86,7 +86,7 @@ impl Params {
         expected: &str,
         parse: impl Fn(&str) -> Option<T>,
     ) -> Result<Option<T>> {
-        let wrong = |text| malformed(format!("the parameter {name:?} is {expected}, not {text:?}"));
+        let wrong = |text| malformed(format!("the parameter {name:?} must be {expected}, got {text:?}"));
         self.all(name).next().map(|text| parse(text).ok_or_else(|| wrong(text))).transpose()
     }
 
@@ -108,7 +108,7 @@ impl Params {
             None => end.saturating_sub(self.span("since")?.unwrap_or(SINCE_DEFAULT_NS)),
         };
         if end < start {
-            return Err(malformed("\"end\", which is now unless it is given, is before \"start\""));
+            return Err(malformed("\"end\" (default: now) is before \"start\""));
         }
         Ok(start..end)
     }
@@ -142,7 +142,7 @@ impl Params {
             [None | Some("time"), None, None] => searcher.clock_for(query).await,
             [Some("arrival"), None, None] => Ok(None),
             _ => Err(malformed(
-                "by is time or arrival; time_field needs by=time, and time_zone needs time_field",
+                "invalid parameters: \"by\" must be time or arrival, time_field needs by=time, and time_zone needs time_field",
             )),
         }
     }

@@ -65,9 +65,10 @@ pub async fn instant(State(app): State<Arc<App>>, Scoped(scope): Scoped, params:
         let admission = admit(&app, &scope).await?;
         let (query, _memory) = admission.parse(Share::Queries, params.query()?, Query::parse).await?;
         let Query::Metric(query) = query.with_view(params.view()?) else {
-            return Err(
-                malformed("an instant query is a metric query; send log queries to query_range").into()
-            );
+            return Err(malformed(
+                "an instant query must be a metric query; send log queries to query_range",
+            )
+            .into());
         };
         let time_ns = params.time("time")?.map_or_else(|| now_ns(&app), Ok)?;
         count(

@@ -61,7 +61,7 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
     let admission = admit(&app, &scope).await?;
     let (query, _memory) = admission.parse(Share::Tails, params.query()?, Query::parse).await?;
     let Query::Log(query) = query.with_view(params.view()?) else {
-        return Err(malformed("a tail follows a log query; send metric queries to query_range").into());
+        return Err(malformed("tail requires a log query; send metric queries to query_range").into());
     };
     let (start_ns, limit) = (params.event_range(now_ns(&app)?)?.start, params.limit(0)?);
     let searcher = admission.open(Consistency::Linearizable, Purpose::Tail).await?;
@@ -135,7 +135,7 @@ impl Tail {
                     sleep(RENEW_INTERVAL).await;
                 }
                 Err(error) => {
-                    base::warn!(next = self.next.0, reason = error.message(), "a tail failed");
+                    base::warn!(next = self.next.0, reason = error.message(), "tail request failed");
                     return Err(error);
                 }
             }

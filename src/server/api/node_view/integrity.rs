@@ -1,7 +1,7 @@
 //! The answer to "is my ledger intact?": in the status, in one sentence, and as metrics.
 
 use engine::{node::NodeInfo, scrub::Report};
-use proof::{time::Iso, types::TimestampMs};
+use proof::{plural::counted, time::Iso, types::TimestampMs};
 use serde::Serialize;
 
 use crate::metrics::Stat;
@@ -60,11 +60,6 @@ fn iso(time_ms: TimestampMs) -> String {
     Iso(time_ms).to_string()
 }
 
-fn counted(count: impl ToString, noun: &str) -> String {
-    let count = count.to_string();
-    format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
-}
-
 impl Facts {
     /// The state and its sentence.
     fn verdict(&self) -> (&'static str, String) {
@@ -102,7 +97,7 @@ impl Facts {
                 }
                 if archive.records < local.elsewhere {
                     notes.push(
-                        "some records were evicted after this member's last pass over the archive".to_owned(),
+                        "some records were evicted from local disk after this member last verified the archive".to_owned(),
                     );
                 }
             }
@@ -133,7 +128,8 @@ impl Facts {
             true => ("verified", "all".to_owned()),
             false => ("unverified", format!("{verified} of")),
         };
-        notes.insert(0, format!("{how_many} {} records verified as of {}", local.records, iso(as_of_ms)));
+        let records = counted(local.records, "record");
+        notes.insert(0, format!("{how_many} {records} verified as of {}", iso(as_of_ms)));
         (state, notes.join("; "))
     }
 }
@@ -178,15 +174,13 @@ pub(super) fn stats(node: &NodeInfo) -> Vec<Stat> {
         ("age_seconds", "Time since the scrub last completed a pass, in seconds.", |report| {
             report.age.as_secs_f64()
         }),
-        ("interval_seconds", "Configured time between two passes, in seconds.", |report| {
+        ("interval_seconds", "Configured time between scrub passes, in seconds.", |report| {
             report.interval.as_secs_f64()
         }),
-        ("verified_records", "Records that the last pass has verified.", |report| {
+        ("verified_records", "Records verified by the last scrub pass.", |report| {
             report.completed.map_or(0, |(_, tally)| tally.verified) as f64
         }),
-        ("unreadable_segments", "Segments that the scrub was not able to read.", |report| {
-            report.unreadable as f64
-        }),
+        ("unreadable_segments", "Segments that the scrub failed to read.", |report| report.unreadable as f64),
     ];
     let places = [
         ("local", node.local_scrub()),
@@ -210,17 +204,17 @@ pub(super) fn stats(node: &NodeInfo) -> Vec<Stat> {
         let rows = [
             (
                 "notice_seconds",
-                "Time until the notice of the last policy or erasure is over, in seconds.",
+                "Time until the notice period of the latest policy or erasure request ends, in seconds.",
                 times.notice,
             ),
             (
                 "overdue_seconds",
-                "Time for which the oldest record that is due has missed its removal, in seconds.",
+                "Time by which the oldest due removal is overdue, in seconds.",
                 times.overdue,
             ),
             (
                 "pending_seconds",
-                "Time for which removed records have been waiting to leave all files, in seconds.",
+                "Time that removed records have been waiting to be deleted from all files, in seconds.",
                 times.pending,
             ),
         ];

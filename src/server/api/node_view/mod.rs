@@ -97,7 +97,7 @@ pub trait NodeView: Send + Sync {
     /// [`Unavailable`](Code::Unavailable) while the node starts; the disk's.
     fn note_backup(&self, end: Seq) -> Result<(), Error> {
         let _ = end;
-        Err(Error::new(Code::Unavailable, "this node does not note backups now")
+        Err(Error::new(Code::Unavailable, "this node cannot record a backup right now: retry later")
             .retry_after(Duration::from_secs(1)))
     }
 }
@@ -232,7 +232,7 @@ impl From<Result<(), NoWrites>> for WritesStatus {
 
 impl Default for WritesStatus {
     fn default() -> Self {
-        Err(NoWrites::new(Reason::Starting, "the node does not serve yet")).into()
+        Err(NoWrites::new(Reason::Starting, "the node is not ready yet")).into()
     }
 }
 

@@ -58,7 +58,7 @@ pub(crate) async fn rotate_key(
 
 pub(crate) fn parse_id(id: &str) -> Result<KeyId> {
     KeyId::parse(id.as_bytes()).ok_or_else(|| {
-        Error::new(Code::Malformed, "an API key's ID is the 8 letters and digits after scribe_")
+        Error::new(Code::Malformed, "invalid API key ID: expected the 8 letters and digits after scribe_")
     })
 }
 

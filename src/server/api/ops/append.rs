@@ -222,7 +222,10 @@ impl<'a> Append<'a> {
         }
         let mut draft = draft.finish();
         if options.condition.is_some() {
-            return Err(Problem::new(Code::Malformed, "events take no If-Match or If-None-Match"));
+            return Err(Problem::new(
+                Code::Malformed,
+                "If-Match and If-None-Match are not supported for events",
+            ));
         }
         if draft.is_empty() {
             return Ok((None, counts));

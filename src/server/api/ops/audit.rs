@@ -59,7 +59,7 @@ pub(crate) async fn read_events(app: &Arc<App>, scope: Scope, wanted: Wanted<'_>
     if kind.is_some_and(|kind| !AuditEvent::NAMES.iter().any(|name| name.as_bytes() == kind)) {
         return Err(Problem::new(
             Code::Malformed,
-            format!("event is one of {}", AuditEvent::NAMES.join(", ")),
+            format!("unknown audit event type: expected one of {}", AuditEvent::NAMES.join(", ")),
         ));
     }
     app.backend.barrier(consistency).await?;
@@ -88,7 +88,10 @@ pub(crate) async fn read_events(app: &Arc<App>, scope: Scope, wanted: Wanted<'_>
     let mut events = Vec::new();
     for record in &page.records {
         let stored: Vec<Value> = serde_json::from_slice(&record.value).map_err(|error| {
-            Problem::new(Code::Corrupt, format!("record {} is no list of audit events: {error}", record.seq))
+            Problem::new(
+                Code::Corrupt,
+                format!("record {} is not a valid list of audit events: {error}", record.seq),
+            )
         })?;
         for mut event in stored {
             if event["time_ms"].as_u64() >= Some(since_ms)

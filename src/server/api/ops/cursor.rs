@@ -77,7 +77,7 @@ pub struct Cursor {
 /// Refuses a range that begins beyond the ledger's `end`.
 pub fn check_start(start: Seq, end: Seq) -> Result<Seq, Problem> {
     if start > end {
-        let detail = format!("there is nothing at {start} yet: the next record will be {end}");
+        let detail = format!("position {start} is not written yet: the next record will be {end}");
         return Err(Problem::new(Code::Malformed, detail));
     }
     Ok(start)
@@ -102,7 +102,7 @@ impl Cursor {
     ) -> Result<Self, Problem> {
         let Selection { from, to, since, until, stream, prefix, contains, newest } = selection;
         if stream.is_some() && !prefix.is_empty() {
-            return Err(Problem::new(Code::Malformed, "give a stream or a prefix, not both"));
+            return Err(Problem::new(Code::Malformed, "specify a stream or a prefix, not both"));
         }
         scope.allow_below(stream.as_ref().map_or(&prefix, StreamName::prefix))?;
         app.backend.barrier(consistency).await?;

@@ -53,7 +53,7 @@ async fn wait(app: Arc<App>, consistency: Consistency) -> Error {
             }
         };
         if timeout(PATIENCE, passed).await.is_err() {
-            let why = "this member has lost its leader or cannot apply, so it gets no new records: go on at another member";
+            let why = "this member has lost its leader or cannot apply new records: resume on another member";
             return Error::new(Code::Unavailable, why);
         }
         *live.current_at.lock() = Some(Instant::now());

@@ -93,7 +93,7 @@ pub async fn sent_record_at(
 }
 
 fn no_record(seq: Seq) -> Problem {
-    Problem::new(Code::NotFound, format!("there is no record {seq}"))
+    Problem::new(Code::NotFound, format!("record {seq} not found"))
 }
 
 /// A page of a key's versions, newest first, and the `before` of the next page.

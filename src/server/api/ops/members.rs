@@ -36,14 +36,14 @@ pub(crate) fn check_role(app: &App, id: NodeId, stays_learner: bool) -> Result<(
     let admin = app.backend.admin()?;
     if stays_learner && admin.votes(id) {
         let why = format!(
-            "node {id} is a member that votes, and does not become a read replica: remove it, and add it as one with \
-             an id of its own"
+            "node {id} is a voting member and cannot become a read replica: remove it, then add it as a read replica \
+             with a new id"
         );
         return Err(Problem::new(Code::Conflict, why));
     }
     if !stays_learner && admin.stays_learner(id) {
         let why = format!(
-            "node {id} is a read replica and stays one: POST /change-membership with it among the voters makes it vote"
+            "node {id} is already a read replica: to promote it, list it among the voters in POST /change-membership"
         );
         return Err(Problem::new(Code::Conflict, why));
     }
@@ -93,13 +93,13 @@ fn nobody_there(taken: Option<String>, id: NodeId, address: &str, error: &Error)
         Some(member) => Problem::new(
             Code::Conflict,
             format!(
-                "node id {id} is taken by the member at {member}, and nobody answers at {address}: add a new node under \
-                 a new id"
+                "node id {id} is taken by the member at {member}, and no node responds at {address}: add a new node \
+                 under a new id"
             ),
         ),
         None => Problem::unreachable(format!(
-            "no node answers at {address}, so node {id} was not added: start it there with this cluster's secret, and \
-             give its raft address ({})",
+            "no node answers at {address}, so node {id} was not added: start it with this cluster's secret, and specify \
+             its raft address ({})",
             error.message()
         )),
     }

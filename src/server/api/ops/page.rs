@@ -21,6 +21,6 @@ pub struct PageSize {
 pub fn page_limit(asked: Option<u64>) -> Result<usize, Problem> {
     match asked.unwrap_or(LIMIT_DEFAULT) {
         limit @ 1..=LIMIT_MAX => Ok(limit as usize),
-        limit => Err(Problem::new(Code::Malformed, format!("limit is 1 to {LIMIT_MAX}, not {limit}"))),
+        limit => Err(Problem::new(Code::Malformed, format!("limit must be 1 to {LIMIT_MAX}, got {limit}"))),
     }
 }

@@ -21,7 +21,7 @@ pub(crate) async fn newest_checkpoint(app: &App) -> Result<Arc<Signed>, Problem>
     let proofs = app.backend.proofs()?;
     let covering = proofs.covering(app.backend.next_seq(), CHECKPOINT_PATIENCE).await;
     let newest = covering.or_else(|| proofs.checkpoint());
-    newest.ok_or_else(|| Problem::new(Code::Unavailable, "no checkpoint is signed yet: ask again"))
+    newest.ok_or_else(|| Problem::new(Code::Unavailable, "no checkpoint is signed yet: retry"))
 }
 
 /// Proves a record in the tree of `size`, or else of the newest checkpoint.
@@ -33,12 +33,12 @@ pub(crate) async fn prove_inclusion(
 ) -> Result<Inclusion, Problem> {
     let proofs = app.backend.proofs()?.clone();
     if seq >= app.backend.next_seq() {
-        return Err(Problem::new(Code::NotFound, format!("there is no record {seq}")));
+        return Err(Problem::new(Code::NotFound, format!("record {seq} not found")));
     }
     let checkpoint = covering(app, &proofs, size.unwrap_or(seq.plus(1))).await?;
     let size = size.unwrap_or(checkpoint.size);
     if seq >= size {
-        let detail = format!("record {seq} is not among the first {size}: ask for a larger size");
+        let detail = format!("record {seq} is not in the tree of size {size}: use a larger size");
         return Err(Problem::new(Code::Malformed, detail));
     }
     Ok(blocking(app, holder, move |meter| proofs.inclusion(seq, size, meter)).await?)
@@ -67,11 +67,12 @@ pub(crate) async fn prove_consistency(
 pub(crate) async fn covering(app: &App, proofs: &Proofs, size: Seq) -> Result<Arc<Signed>, Problem> {
     let written = app.backend.next_seq();
     if size > written {
-        let detail = format!("the ledger has {written} records, not {size}: ask for less, or later");
+        let detail =
+            format!("size {size} exceeds the ledger's size of {written}: use a smaller size, or retry later");
         return Err(Problem::new(Code::Malformed, detail));
     }
     proofs.covering(size, PATIENCE).await.ok_or_else(|| {
-        let detail = format!("no checkpoint covers {size} records yet: ask again");
+        let detail = format!("no checkpoint covers size {size} yet: retry");
         Problem::new(Code::Unavailable, detail)
     })
 }
@@ -100,5 +101,5 @@ pub(crate) async fn prove(app: &App, holder: Holder, record: Record) -> Result<O
 }
 
 pub(crate) fn not_covered(record: &Record) -> String {
-    format!("no checkpoint covers record {} yet: ask again", record.seq)
+    format!("no checkpoint covers record {} yet: retry", record.seq)
 }

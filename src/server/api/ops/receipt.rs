@@ -29,8 +29,8 @@ impl Receipts {
         let (first, last) = (written.first_seq, written.first_seq.plus(written.count.saturating_sub(1)));
         let none = |why: &str| {
             Self::None(format!(
-                "it is written, and has no receipt: {why}; GET /api/v1/proofs/inclusion/{last} and /checkpoint give its \
-                 parts later"
+                "the write succeeded, but has no receipt: {why}. Get the proof later from \
+                 /api/v1/proofs/inclusion/{last} and /checkpoint"
             ))
         };
         let proofs = match app.backend.proofs() {
@@ -48,8 +48,10 @@ impl Receipts {
         };
         let Some(checkpoint) = waiting("checkpoint", covering).await else {
             return none(&match witnesses {
-                0 => format!("no checkpoint covered it within {PATIENCE:?}"),
-                _ => format!("not so many witnesses, {witnesses}, cosigned it within {PATIENCE:?}"),
+                0 => format!("timed out after {PATIENCE:?} waiting for a checkpoint"),
+                _ => format!(
+                    "timed out after {PATIENCE:?} waiting for witness cosignatures ({witnesses} required)"
+                ),
             });
         };
         let read = blocking(app, holder, move |meter| {

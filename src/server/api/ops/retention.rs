@@ -71,7 +71,7 @@ pub async fn change<T>(
     let late = |_| {
         Error::new(
             Code::OutcomeUnknown,
-            "the change was not committed in time and may still be: look before you repeat it",
+            "the change timed out and may still be committed: check `scribe retention show` before you retry",
         )
     };
     app.guard.audited(event, async { timeout(CHANGE_TIMEOUT, change).await.map_err(late)? }).await

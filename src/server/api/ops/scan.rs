@@ -51,7 +51,10 @@ pub(crate) async fn read_page(
     if let Some(at) = at {
         check_position(app, at)?;
         if scan.position.replace(at.plus(1)).is_some_and(|position| position != at.plus(1)) {
-            return Err(Problem::new(Code::Malformed, "the cursor is of a scan as of another position"));
+            return Err(Problem::new(
+                Code::Malformed,
+                "invalid cursor: it belongs to a scan at a different position",
+            ));
         }
     }
     if scan.position.is_some_and(|position| position > app.backend.next_seq()) {

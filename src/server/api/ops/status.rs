@@ -50,7 +50,8 @@ fn is_unspecified(host: &str) -> bool {
 }
 
 pub(crate) async fn reload(app: &App, scope: &Scope) -> Result<Reloaded> {
-    let unavailable = || Error::new(Code::Unavailable, "this server does not reload its configuration now");
+    let unavailable =
+        || Error::new(Code::Unavailable, "this server cannot reload its configuration right now");
     let (reply, outcome) = oneshot::channel();
     let request = ReloadRequest { by: scope.name().map(Into::into), reply };
     app.reloads.as_ref().ok_or_else(unavailable)?.send(request).await.map_err(|_| unavailable())?;

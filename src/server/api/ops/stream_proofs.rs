@@ -89,8 +89,8 @@ pub async fn prove(
         versions = retainer.versions_of_erasures(&stream, positions.clone()).await?;
     }
     if !sees_versions && !versions.is_empty() {
-        let why = "the range has an erased event, and the record of its erasure is shown only with the grant proofs. \
-                   For a proof without that record, add erased=mark, or export with a newer scribe";
+        let why = "the range contains an erased event, and these credentials may not read its erasure record. For a proof \
+             without that record, add erased=mark, or export with a newer scribe";
         return Err(Error::new(Code::Forbidden, why).of_removal(Gone::Erased));
     }
     let state = if is_in_use { retainer.state().await? } else { Arc::default() };
@@ -135,7 +135,7 @@ pub async fn prove(
 }
 
 fn unwritable(error: impl Display) -> Error {
-    Error::new(Code::Internal, format!("building the answer failed: {error}"))
+    Error::new(Code::Internal, format!("failed to build the response: {error}"))
 }
 
 /// Counts what is written to it.

@@ -37,7 +37,10 @@ async fn with_position(
 }
 
 pub fn not_found(pattern: &str) -> Error {
-    Error::new(Code::NotFound, format!("{pattern} has no settings; scribe streams settings lists them"))
+    Error::new(
+        Code::NotFound,
+        format!("{pattern} has no settings; list all settings with `scribe streams settings`"),
+    )
 }
 
 /// Replaces or removes the settings of a pattern, and returns the position of that record.
@@ -63,7 +66,10 @@ pub async fn change(
         }
     };
     let late = |_| {
-        Error::new(Code::OutcomeUnknown, "the change was not committed in time and may still be: repeat it")
+        Error::new(
+            Code::OutcomeUnknown,
+            "the change timed out and may still be committed; it is safe to retry",
+        )
     };
     app.guard
         .audited(event.by(scope.name()).on(pattern), async {
@@ -83,7 +89,7 @@ async fn try_change(
     let (mut table, live) = (Arc::unwrap_or_clone(table), app.backend.live()?);
     let (what, level) = match settings.as_ref().and_then(|settings| settings.line_field.as_ref()) {
         Some(_) => ("line fields", LEVEL_LINE_FIELD),
-        None => ("settings of streams", LEVEL_STREAM_SETTINGS),
+        None => ("stream settings", LEVEL_STREAM_SETTINGS),
     };
     if !live.has_level(level) {
         let why = format!("{what} need feature level {level}: finish the rolling upgrade of all members");

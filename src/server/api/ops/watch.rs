@@ -22,7 +22,9 @@ pub(crate) async fn start_of(app: &App, from: Option<Seq>, consistency: Consiste
     let end = app.backend.next_seq();
     let from = from.unwrap_or(end);
     if from > end {
-        let detail = format!("there is nothing at {from} to go on from: the next record will be {end}");
+        let detail = format!(
+            "cannot resume from position {from}, which is not written yet: the next record will be {end}"
+        );
         return Err(Problem::new(Code::Malformed, detail));
     }
     Ok(from)

@@ -66,8 +66,8 @@ pub async fn submit(
             return Err(Problem::new(
                 Code::OutcomeUnknown,
                 format!(
-                    "the write did not finish within {:?} and may still happen; repeating it with the same \
-                 Idempotency-Key is safe",
+                    "the write timed out after {:?} and may still be committed; it is safe to retry with the same \
+                     Idempotency-Key",
                     app.limits.write_timeout()
                 ),
             ));

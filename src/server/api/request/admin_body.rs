@@ -49,7 +49,8 @@ pub(crate) fn ids(body: &[u8]) -> Result<Vec<NodeId>, Problem> {
         return Err(malformed("the JSON body is not an array of node ids, as in [1,2,3]"));
     };
     let id = |(at, item): (usize, &Value)| {
-        id_of(item).ok_or_else(|| malformed(format!("[{at}] is {}: a node id is {ID_FORM}", shown(item))))
+        id_of(item)
+            .ok_or_else(|| malformed(format!("[{at}] is {}: a node id must be {ID_FORM}", shown(item))))
     };
     items.iter().enumerate().map(id).collect()
 }
@@ -69,7 +70,7 @@ impl Object {
         };
         match fields.keys().find(|name| !known.contains(&name.as_str())) {
             Some(name) => {
-                Err(malformed(format!("\"{}\" is not expected here, but {}", cut(name), quoted(known))))
+                Err(malformed(format!("unknown field \"{}\": expected {}", cut(name), quoted(known))))
             }
             None => Ok(Self(fields)),
         }
@@ -89,7 +90,7 @@ impl Object {
     /// 400 when it is missing or none.
     pub fn id(&self, name: &str) -> Result<NodeId, Problem> {
         let value = self.needed(name)?;
-        id_of(value).ok_or_else(|| wrong(name, value, &format!("a node id is {ID_FORM}")))
+        id_of(value).ok_or_else(|| wrong(name, value, &format!("a node id must be {ID_FORM}")))
     }
 
     /// How many there are of something.
@@ -98,7 +99,7 @@ impl Object {
     /// 400 when it is missing or no whole number.
     pub fn count(&self, name: &str) -> Result<u64, Problem> {
         let value = self.needed(name)?;
-        value.as_u64().ok_or_else(|| wrong(name, value, "it is a whole number from 0"))
+        value.as_u64().ok_or_else(|| wrong(name, value, "expected a whole number, 0 or more"))
     }
 
     /// A number of seconds from `min` to a hundred years, if it is there.
@@ -108,8 +109,9 @@ impl Object {
     pub fn seconds(&self, name: &str, min: u64) -> Result<Option<u64>, Problem> {
         let Some(value) = self.field(name) else { return Ok(None) };
         let secs = value.as_u64().filter(|secs| (min..=SECONDS_MAX).contains(secs));
-        secs.map(Some)
-            .ok_or_else(|| wrong(name, value, &format!("it is a whole number from {min} to {SECONDS_MAX}")))
+        secs.map(Some).ok_or_else(|| {
+            wrong(name, value, &format!("expected a whole number from {min} to {SECONDS_MAX}"))
+        })
     }
 
     /// A string.
@@ -118,7 +120,7 @@ impl Object {
     /// 400 when it is missing or none.
     pub fn text(&self, name: &str) -> Result<&str, Problem> {
         let value = self.needed(name)?;
-        value.as_str().ok_or_else(|| wrong(name, value, "it is a string"))
+        value.as_str().ok_or_else(|| wrong(name, value, "expected a string"))
     }
 
     /// A string, if it is there.
@@ -129,7 +131,7 @@ impl Object {
     /// A list of strings; empty if it is missing.
     pub fn texts(&self, name: &str) -> Result<Vec<String>, Problem> {
         let Some(value) = self.field(name) else { return Ok(Vec::new()) };
-        serde_json::from_value(value.clone()).map_err(|_| wrong(name, value, "it is an array of strings"))
+        serde_json::from_value(value.clone()).map_err(|_| wrong(name, value, "expected an array of strings"))
     }
 
     /// Where a node is reached, `HOST:PORT`.
@@ -139,7 +141,7 @@ impl Object {
     pub fn address(&self, name: &str) -> Result<&str, Problem> {
         let value = self.needed(name)?;
         let address = value.as_str().filter(|address| is_address(address));
-        address.ok_or_else(|| wrong(name, value, "an address is HOST:PORT, as in \"127.0.0.1:9001\""))
+        address.ok_or_else(|| wrong(name, value, "expected HOST:PORT, as in \"127.0.0.1:9001\""))
     }
 
     /// Yes or no; no where it is not said.
@@ -149,7 +151,7 @@ impl Object {
     pub fn flag(&self, name: &str) -> Result<bool, Problem> {
         match self.field(name) {
             None => Ok(false),
-            Some(value) => value.as_bool().ok_or_else(|| wrong(name, value, "it is true or false")),
+            Some(value) => value.as_bool().ok_or_else(|| wrong(name, value, "expected true or false")),
         }
     }
 
@@ -159,7 +161,7 @@ impl Object {
     /// 400 when it is none.
     pub fn ignored_text(&self, name: &str) -> Result<(), Problem> {
         match self.field(name) {
-            Some(value) if !value.is_string() => Err(wrong(name, value, "it is a string")),
+            Some(value) if !value.is_string() => Err(wrong(name, value, "expected a string")),
             _ => Ok(()),
         }
     }
@@ -248,7 +250,7 @@ mod tests {
             (r#"{"node_id":-2,"address":"h:1"}"#.to_owned(), "\"node_id\" is -2"),
             (r#"{"node_id":[2],"address":"h:1"}"#.to_owned(), "\"node_id\" is an array"),
             (r#"{"node_id":2,"address":"h:1","learner":"yes"}"#.to_owned(), "\"learner\" is \"yes\""),
-            (r#"{"node_id":2,"addr":"h:1"}"#.to_owned(), "\"addr\" is not expected"),
+            (r#"{"node_id":2,"addr":"h:1"}"#.to_owned(), "unknown field \"addr\""),
             (at("5"), "\"address\" is 5"),
             (at(&format!("\"{}\"", "x".repeat(5_000))), "HOST:PORT"),
         ] {

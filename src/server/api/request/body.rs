@@ -161,7 +161,7 @@ impl<Bd: Body<Data = Bytes> + Unpin> RequestBody<Bd> {
         }
         self.over = true;
         let detail = format!(
-            "the body paused for {:?}, or came slower than {BYTES_PER_SEC_MIN} bytes a second over that time",
+            "timed out reading the body: it stalled, or arrived at under {BYTES_PER_SEC_MIN} bytes per second, for {:?}",
             self.pause
         );
         Err(Problem::new(Code::Timeout, detail).closing())
@@ -255,7 +255,7 @@ fn broken_off() -> Problem {
 
 /// 413 with the bound.
 pub fn too_large(max: usize) -> Problem {
-    Problem::new(Code::TooLarge, format!("the body has more than {max} bytes"))
+    Problem::new(Code::TooLarge, format!("the body exceeds the limit of {max} bytes"))
 }
 
 /// For calls whose bodies are taken only as they are.
@@ -266,7 +266,7 @@ pub fn identity_only(headers: &HeaderMap) -> Result<(), Problem> {
     if let Some(value) = headers.get(CONTENT_ENCODING)
         && Coding::from_header(value.as_bytes()) != Some(Coding::Identity)
     {
-        let detail = "only POST /api/v1/batch and /api/v1/events take a Content-Encoding";
+        let detail = "Content-Encoding is supported only on POST /api/v1/batch and /api/v1/events";
         return Err(Problem::unsupported_coding(detail, "identity"));
     }
     refuse_form(headers)
@@ -280,8 +280,8 @@ pub fn refuse_form(headers: &HeaderMap) -> Result<(), Problem> {
     if let Some(value) = headers.get(CONTENT_TYPE)
         && is_form(value.as_bytes())
     {
-        let detail = "the body is a form (multipart/form-data) with a file in it, and would be stored with all of the form: \
-                      send the file alone, as curl -T FILE URL and curl -X PUT --data-binary @FILE URL do";
+        let detail = "file uploads as multipart/form-data are not supported, because the whole form would be stored. Send only \
+             the file: curl -T FILE URL, or curl -X PUT --data-binary @FILE URL";
         return Err(Problem::unsupported_media(detail, "application/octet-stream, application/json"));
     }
     Ok(())

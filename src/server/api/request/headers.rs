@@ -53,13 +53,13 @@ pub struct WriteOptions {
 /// Headers that make another write of a write, and that are not honoured here: to pass over one would store what its
 /// sender did not mean. (`Range` and `If-Modified-Since` are not among them: RFC 9110 has them ignored on a write.)
 const NOT_HONOURED: [(HeaderName, &str); 4] = [
+    (CONTENT_RANGE, "send the complete value without this header (curl: without -C and -r)"),
+    (HeaderName::from_static("if"), "use If-Match with the ETag of the expected version"),
+    (HeaderName::from_static("x-http-method-override"), "use the intended HTTP method directly"),
     (
-        CONTENT_RANGE,
-        "a value is written whole: send all of it, without this header (curl: without -C and -r)",
+        IF_UNMODIFIED_SINCE,
+        "a key can change many times per second, so use If-Match with the ETag of the expected version",
     ),
-    (HeaderName::from_static("if"), "use If-Match with the ETag of the version you mean"),
-    (HeaderName::from_static("x-http-method-override"), "send the request with the method that you mean"),
-    (IF_UNMODIFIED_SINCE, "a second may hold many versions: use If-Match with the ETag of the one you mean"),
 ];
 
 /// True of every header that [`WriteOptions`] reads or refuses. One pass with this is cheaper than a lookup for each.
@@ -73,7 +73,7 @@ fn refuse_what_is_not_honoured(headers: &HeaderMap) -> Result<()> {
     match NOT_HONOURED.iter().find(|(name, _)| headers.contains_key(name)) {
         // RFC 9110, section 13.1.4: it is ignored beside If-Match.
         Some((name, _)) if name == IF_UNMODIFIED_SINCE && headers.contains_key(IF_MATCH) => Ok(()),
-        Some((name, instead)) => Err(malformed(format!("{name} is not taken on a write: {instead}"))),
+        Some((name, instead)) => Err(malformed(format!("{name} is not supported on a write: {instead}"))),
         None => Ok(()),
     }
 }
@@ -110,9 +110,9 @@ fn write_condition(headers: &HeaderMap) -> Result<Option<Condition>> {
     let matches = single(headers, &IF_MATCH)?;
     match (matches, none_match) {
         (None, None) => Ok(None),
-        (Some(_), Some(_)) => Err(malformed("a write takes If-Match or If-None-Match, not both")),
+        (Some(_), Some(_)) => Err(malformed("use If-Match or If-None-Match on a write, not both")),
         (None, Some(value)) if value.trim_ascii() == b"*" => Ok(Some(Condition::Absent)),
-        (None, Some(_)) => Err(malformed("on a write, If-None-Match takes only * (create if absent)")),
+        (None, Some(_)) => Err(malformed("on a write, If-None-Match must be * (create if absent)")),
         (Some(value), None) if value.trim_ascii() == b"*" => Ok(Some(Condition::Present)),
         (Some(value), None) => match value.trim_ascii() {
             [b'"', digits @ .., b'"'] => {
@@ -124,7 +124,7 @@ fn write_condition(headers: &HeaderMap) -> Result<Option<Condition>> {
 }
 
 fn bad_if_match() -> Error {
-    malformed("on a write, If-Match takes * or one seq in double quotes, such as \"42\"")
+    malformed("on a write, If-Match must be * or one seq in double quotes, such as \"42\"")
 }
 
 fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>> {
@@ -132,7 +132,9 @@ fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>> {
     let length_ok = (1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&value.len());
     match std::str::from_utf8(value) {
         Ok(text) if length_ok && !text.chars().any(char::is_control) => Ok(Some(text.to_owned())),
-        _ => Err(malformed(format!("Idempotency-Key is text of 1 to {IDEMPOTENCY_KEY_BYTES_MAX} bytes"))),
+        _ => {
+            Err(malformed(format!("Idempotency-Key must be text of 1 to {IDEMPOTENCY_KEY_BYTES_MAX} bytes")))
+        }
     }
 }
 
@@ -144,7 +146,8 @@ fn wanted_receipt(headers: &HeaderMap) -> Result<Option<usize>> {
         None if value.eq_ignore_ascii_case(b"true") => Ok(Some(0)),
         None if value.eq_ignore_ascii_case(b"false") => Ok(None),
         _ => Err(malformed(format!(
-            "Scribe-Receipt is true, false, or witnesses=N: a receipt that so many have cosigned, 1 to {WITNESSES_MAX}"
+            "Scribe-Receipt must be true, false, or witnesses=N, where N is the number of cosignatures required (1 to \
+             {WITNESSES_MAX})"
         ))),
     }
 }
@@ -161,7 +164,7 @@ struct Tag<'a> {
 /// # Errors
 /// `Malformed` when it is not such a list.
 fn tags<'a>(mut rest: &'a [u8], header: &HeaderName) -> Result<Vec<Tag<'a>>> {
-    let bad = || malformed(format!("{header} is * or a list of entity tags in double quotes"));
+    let bad = || malformed(format!("{header} must be * or a list of entity tags in double quotes"));
     let mut tags = Vec::new();
     loop {
         rest = rest.trim_ascii_start();

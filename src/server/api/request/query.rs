@@ -108,7 +108,7 @@ impl<'a> Query<'a> {
             .map(|value| {
                 parse_digits(value).ok_or_else(|| {
                     let shown = String::from_utf8_lossy(value);
-                    malformed(format!("query parameter {name:?} is a whole number, not {shown:?}"))
+                    malformed(format!("query parameter {name:?} must be a whole number, got {shown:?}"))
                 })
             })
             .transpose()
@@ -137,7 +137,7 @@ impl<'a> Query<'a> {
             || text.rsplit_once(' ').and_then(|(time, offset)| parse(&format!("{time}+{offset}")));
         parse(&text).or_else(with_plus).map(Some).ok_or_else(|| {
             malformed(format!(
-                "query parameter {name:?} is an RFC 3339 time such as 2026-03-01T12:00:00Z, not {text:?}"
+                "query parameter {name:?} must be an RFC 3339 time such as 2026-03-01T12:00:00Z, got {text:?}"
             ))
         })
     }
@@ -160,7 +160,7 @@ impl<'a> Query<'a> {
             Some(b"" | b"true" | b"1") => Ok(true),
             Some(other) => {
                 let shown = String::from_utf8_lossy(other);
-                Err(malformed(format!("query parameter {name:?} is true or false, not {shown:?}")))
+                Err(malformed(format!("query parameter {name:?} must be true or false, got {shown:?}")))
             }
         }
     }
@@ -172,7 +172,7 @@ impl<'a> Query<'a> {
     pub fn text_or_b64(&self, name: &str) -> Result<Option<Vec<u8>>> {
         let name_b64 = format!("{name}_b64");
         match (self.bytes(name), self.bytes(&name_b64)) {
-            (Some(_), Some(_)) => Err(malformed(format!("give {name:?} or {name_b64:?}, not both"))),
+            (Some(_), Some(_)) => Err(malformed(format!("use {name:?} or {name_b64:?}, not both"))),
             (Some(text), None) => Ok(Some(text.to_vec())),
             (None, Some(b64)) => json::from_base64_any(b64)
                 .map(Some)
@@ -191,7 +191,7 @@ impl<'a> Query<'a> {
             Some(b"lease") => Ok(Consistency::Lease),
             Some(b"stale") => Ok(Consistency::Stale),
             Some(other) => Err(malformed(format!(
-                "consistency is linearizable, lease or stale, not {:?}",
+                "consistency must be linearizable, lease or stale, got {:?}",
                 String::from_utf8_lossy(other)
             ))),
         }
@@ -205,7 +205,7 @@ impl<'a> Query<'a> {
         match self.bytes("erased") {
             None => Ok(OnErased::Fail),
             Some(b"mark") => Ok(OnErased::Mark),
-            Some(_) => Err(malformed("erased can only be mark".to_owned())),
+            Some(_) => Err(malformed("query parameter \"erased\" must be \"mark\"".to_owned())),
         }
     }
 

@@ -118,7 +118,7 @@ pub fn reply(status: StatusCode, body: impl Into<Body>) -> Response<Body> {
 /// `Internal` when it has no JSON form, which the API's own types always have.
 pub fn ok(value: &impl Serialize) -> Result<Response<Body>, Problem> {
     let body = serde_json::to_vec(value)
-        .map_err(|error| Problem::new(Code::Internal, format!("building the answer failed: {error}")))?;
+        .map_err(|error| Problem::new(Code::Internal, format!("failed to build the response: {error}")))?;
     Ok(reply(StatusCode::OK, body))
 }
 

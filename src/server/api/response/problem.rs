@@ -62,14 +62,11 @@ impl Problem {
     /// 405, with the methods that the path does have.
     #[must_use]
     pub fn method_not_allowed(allow: &str) -> Self {
-        let detail =
-            format!("this path answers {allow}; to use its name as a key, write it behind /api/v1/kv/");
-        let mut problem = Self::http(
-            "method-not-allowed",
-            "The path does not have this method",
-            StatusCode::METHOD_NOT_ALLOWED,
-            detail,
+        let detail = format!(
+            "this path allows only {allow}; for a key of this name, use /api/v1/kv/ followed by the name"
         );
+        let mut problem =
+            Self::http("method-not-allowed", "Method not allowed", StatusCode::METHOD_NOT_ALLOWED, detail);
         problem.0.headers.extend(HeaderValue::from_str(allow).ok().map(|allow| (ALLOW, allow)));
         problem
     }
@@ -78,7 +75,7 @@ impl Problem {
     pub(crate) fn method_not_allowed_on_key(allow: &str) -> Self {
         let mut problem = Self::method_not_allowed(allow);
         problem.0.detail = format!(
-            "a key answers {allow}; POST many records to /api/v1/batch, and events to /api/v1/events/{{stream}}"
+            "a key allows only {allow}; POST batches of records to /api/v1/batch, and events to /api/v1/events/{{stream}}"
         );
         problem
     }
@@ -98,7 +95,7 @@ impl Problem {
     fn unsupported(detail: String, header: HeaderName, accepted: &'static str) -> Self {
         let problem = Self::http(
             "unsupported-media-type",
-            "The body's type or coding is not supported here",
+            "Unsupported content type or encoding",
             StatusCode::UNSUPPORTED_MEDIA_TYPE,
             detail,
         );
@@ -115,7 +112,7 @@ impl Problem {
     /// 400: clear HTTP on a port that takes TLS only.
     #[must_use]
     pub fn tls_required() -> Self {
-        let detail = "this port takes TLS only: use https:// (or see security.tls.plain)";
+        let detail = "this port accepts TLS only: use https:// (or see security.tls.plain)";
         Self::http("tls-required", "TLS is required", StatusCode::BAD_REQUEST, detail.to_owned()).closing()
     }
 
@@ -124,7 +121,7 @@ impl Problem {
     pub fn unreachable(detail: impl Into<String>) -> Self {
         Self::http(
             "unreachable",
-            "The other node does not answer",
+            "The other node is unreachable",
             StatusCode::SERVICE_UNAVAILABLE,
             detail.into(),
         )
@@ -135,9 +132,9 @@ impl Problem {
     pub fn transfer_coding() -> Self {
         Self::http(
             "unsupported-transfer-coding",
-            "The body's transfer coding is not supported",
+            "Unsupported transfer encoding",
             StatusCode::NOT_IMPLEMENTED,
-            "Transfer-Encoding is chunked and nothing else; compression is Content-Encoding".to_owned(),
+            "Transfer-Encoding must be chunked; for compression, use Content-Encoding".to_owned(),
         )
         .closing()
     }
@@ -223,28 +220,28 @@ impl Problem {
 /// Status and title of a code: the whole mapping.
 const fn describe(code: Code) -> (StatusCode, &'static str) {
     match code {
-        Code::Malformed => (StatusCode::BAD_REQUEST, "The request cannot be understood"),
-        Code::InvalidKey => (StatusCode::BAD_REQUEST, "The key cannot be used"),
-        Code::InvalidConfig => (StatusCode::BAD_REQUEST, "A setting is wrong"),
+        Code::Malformed => (StatusCode::BAD_REQUEST, "Invalid request"),
+        Code::InvalidKey => (StatusCode::BAD_REQUEST, "Invalid key"),
+        Code::InvalidConfig => (StatusCode::BAD_REQUEST, "Invalid configuration"),
         Code::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "The request is too large"),
         Code::NotFound => (StatusCode::NOT_FOUND, "Not found"),
         Code::NoSuchRoute => (StatusCode::NOT_FOUND, "No such path"),
-        Code::Conflict => (StatusCode::CONFLICT, "The cluster is in the way of the change"),
-        Code::PreconditionFailed => (StatusCode::PRECONDITION_FAILED, "The condition does not hold"),
+        Code::Conflict => (StatusCode::CONFLICT, "The request conflicts with the current state"),
+        Code::PreconditionFailed => (StatusCode::PRECONDITION_FAILED, "Precondition failed"),
         Code::IdempotencyMismatch => {
-            (StatusCode::UNPROCESSABLE_ENTITY, "The idempotency key was used with other content")
+            (StatusCode::UNPROCESSABLE_ENTITY, "The idempotency key was already used with different content")
         }
-        Code::Unauthorized => (StatusCode::UNAUTHORIZED, "Credentials are missing or wrong"),
-        Code::Forbidden => (StatusCode::FORBIDDEN, "Not allowed"),
-        Code::RateLimited => (StatusCode::TOO_MANY_REQUESTS, "This client is over its limit"),
+        Code::Unauthorized => (StatusCode::UNAUTHORIZED, "Credentials are missing or invalid"),
+        Code::Forbidden => (StatusCode::FORBIDDEN, "Permission denied"),
+        Code::RateLimited => (StatusCode::TOO_MANY_REQUESTS, "Rate limit exceeded"),
         Code::Overloaded => (StatusCode::SERVICE_UNAVAILABLE, "The node is overloaded"),
         Code::IdempotencyFull => (StatusCode::SERVICE_UNAVAILABLE, "The table of idempotency keys is full"),
         Code::NoQuorum => (StatusCode::SERVICE_UNAVAILABLE, "No leader or no quorum"),
         Code::DiskFull => (StatusCode::SERVICE_UNAVAILABLE, "The disk is full"),
-        Code::Unavailable => (StatusCode::SERVICE_UNAVAILABLE, "Not available now"),
+        Code::Unavailable => (StatusCode::SERVICE_UNAVAILABLE, "Temporarily unavailable"),
         Code::OutcomeUnknown => (StatusCode::GATEWAY_TIMEOUT, "The outcome of the write is unknown"),
-        Code::Timeout => (StatusCode::REQUEST_TIMEOUT, "The request came too slowly"),
-        Code::Corrupt => (StatusCode::INTERNAL_SERVER_ERROR, "Stored bytes are damaged"),
+        Code::Timeout => (StatusCode::REQUEST_TIMEOUT, "The request timed out"),
+        Code::Corrupt => (StatusCode::INTERNAL_SERVER_ERROR, "Stored data is corrupt"),
         Code::Io => (StatusCode::INTERNAL_SERVER_ERROR, "The disk or network failed"),
         Code::Internal => (StatusCode::INTERNAL_SERVER_ERROR, "Internal error"),
     }

@@ -46,5 +46,5 @@ pub(crate) fn unknown_method(dialect: Dialect, path: &str) -> Problem {
     if dialect != Dialect::Scribe {
         return etcd::errors::unimplemented(path);
     }
-    Problem::unimplemented(format!("there is no method {path}; server reflection lists the methods"))
+    Problem::unimplemented(format!("method {path} not found; use server reflection to list the methods"))
 }

@@ -116,7 +116,7 @@ impl Server {
         let mut response = match answered {
             Ok(response) => response,
             Err(_) => {
-                base::error!("a request handler panicked; the request was answered 500");
+                base::error!("request handler panicked; returned status 500");
                 Problem::new(Code::Internal, "internal error: a request handler panicked; see the node's log")
                     .into_response()
             }

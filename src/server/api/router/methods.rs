@@ -260,7 +260,7 @@ impl Method {
         let answer = match deadline {
             None => answer.await?,
             Some(time) => tokio::time::timeout(time, answer).await.map_err(|_| {
-                Problem::new(Code::OutcomeUnknown, "the call's deadline has passed; a write may still happen")
+                Problem::new(Code::OutcomeUnknown, "deadline exceeded; a write may still be committed")
             })??,
         };
         if dialect == Dialect::Gateway {

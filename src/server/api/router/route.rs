@@ -282,18 +282,18 @@ fn no_such_path(method: &Method, path: &str) -> Problem {
     } else if !writes_a_key
         && NOT_BUILT.iter().any(|known| path == *known || (known.ends_with('/') && path.starts_with(known)))
     {
-        Problem::new(Code::NoSuchRoute, format!("{path} is not built in this version"))
+        Problem::new(Code::NoSuchRoute, format!("{path} is not implemented in this version"))
     } else if !writes_a_key && path.starts_with(loki::PATH_PREFIX) {
         loki::no_such_route(path)
     } else if path.starts_with("/api/v1/") {
         Problem::new(
             Code::NoSuchRoute,
-            format!("there is no {path}; in /api/v1/kv/{{key}} the slashes of a key are written %2F"),
+            format!("path {path} not found; in /api/v1/kv/{{key}}, encode slashes in the key as %2F"),
         )
     } else {
         Problem::new(
             Code::InvalidKey,
-            "the first segment of this path is reserved; a key of that name is reached under /api/v1/kv/",
+            "the first segment of this path is reserved; for a key of that name, use /api/v1/kv/ followed by the key",
         )
     }
 }

@@ -60,7 +60,7 @@ impl SlowLog {
             steps.iter().map(|step| (step.name, step.took)).chain([("rest", took.saturating_sub(known))]);
         let waited: Vec<String> = steps.map(|(name, time)| format!("{name} {time:.1?}")).collect();
         let (waited, unsaid) = (waited.join(", "), (unsaid > 0).then_some(unsaid));
-        base::warn!(method, route, key_bytes, status, ?took, waited, unsaid, "a slow request");
+        base::warn!(method, route, key_bytes, status, ?took, waited, unsaid, "slow request");
     }
 }
 

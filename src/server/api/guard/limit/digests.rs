@@ -20,7 +20,8 @@ impl AskedDigests {
         let (mut asked, name) = (self.0.lock(), scope.name().unwrap_or_default());
         asked.retain(|_, at| at.elapsed() < ASK_EVERY);
         if asked.contains_key(name) {
-            let why = "a client may ask for one digest a second: retry, or use the newest one";
+            let why =
+                "rate limit exceeded (one digest per second per client): retry, or use the newest digest";
             return Err(Error::new(Code::RateLimited, why).retry_after(ASK_EVERY));
         }
         asked.insert(name.to_owned(), Instant::now());

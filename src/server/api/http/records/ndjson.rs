@@ -195,7 +195,7 @@ impl Transfer {
                 base::warn!(
                     next = self.source.left().start.0,
                     reason = problem.detail(),
-                    "an export of records failed"
+                    "record export failed"
                 );
                 return Err(io::Error::other(problem.detail()));
             }

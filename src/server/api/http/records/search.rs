@@ -96,8 +96,12 @@ fn filter(query: &Query<'_>, log: Option<LogQuery>, view: View, scope: &Scope) -
             scope.allow_below(&prefix)?;
             (LogQuery::new(Selector::all()), Some(prefix))
         }
-        (None, ..) => return Err(malformed("give a stream or a prefix, not both")),
-        (Some(_), ..) => return Err(malformed("a query names its streams: leave out stream and prefix")),
+        (None, ..) => return Err(malformed("specify a stream or a prefix, not both")),
+        (Some(_), ..) => {
+            return Err(malformed(
+                "query cannot be combined with stream or prefix: select the streams in the query",
+            ));
+        }
     };
     let contains = query.text_or_b64("contains")?.filter(|bytes| !bytes.is_empty());
     let is_text = query.bytes("contains").is_some();
@@ -123,10 +127,10 @@ fn columns(
 ) -> Result<Option<(Columns, Reservation)>> {
     let Some(names) = text(query, "columns")? else { return Ok(None) };
     if log.is_none() && query.bytes("stream").is_none() {
-        return Err(malformed("columns needs a query or a stream"));
+        return Err(malformed("the columns parameter needs a query or a stream"));
     }
     if query.flag("keys_only")? || query.bytes("format") == Some(b"ndjson") {
-        return Err(malformed("columns come in pages of JSON: leave out keys_only and format=ndjson"));
+        return Err(malformed("columns cannot be combined with keys_only or format=ndjson"));
     }
     let columns =
         Columns::new(&Vec::from_iter(names.split(',')), log.unwrap_or(&LogQuery::new(Selector::all())))?;
@@ -145,7 +149,7 @@ fn is_by_time(query: &Query<'_>) -> Result<bool> {
         Some(b"time") => Err(malformed("by=time needs a query or a stream")),
         None | Some(b"arrival") if has("cursor") => Err(malformed("cursor needs by=time")),
         None | Some(b"arrival") => Ok(false),
-        Some(_) => Err(malformed("by is arrival or time")),
+        Some(_) => Err(malformed("query parameter \"by\" must be arrival or time")),
     }
 }
 
@@ -167,7 +171,7 @@ impl Cursor {
                 end: Seq(end as u64),
                 fingerprint: rest.first().copied(),
             }),
-            _ => Err(malformed("cursor is not one that a page has given")),
+            _ => Err(malformed("invalid cursor: use the cursor from the previous page")),
         }
     }
 
@@ -175,7 +179,7 @@ impl Cursor {
     fn check_end(self, ledger_end: Seq) -> Result<()> {
         if self.end > ledger_end {
             let why = format!(
-                "this member has {ledger_end} records, and the cursor is of a search in {}: retry, or ask another member",
+                "this member is behind (its ledger size is {ledger_end}, the cursor needs {}): retry, or use another member",
                 self.end
             );
             return Err(Error::new(Code::Unavailable, why));
@@ -187,7 +191,7 @@ impl Cursor {
     fn check(self, fingerprint: u32) -> Result<TimeCursor> {
         if self.fingerprint.is_some_and(|own| own != i64::from(fingerprint)) {
             return Err(malformed(
-                "the time field or its zone has changed since the page that gave this cursor: begin the search again",
+                "invalid cursor: the time field or time zone has changed since the previous page; restart the search",
             ));
         }
         Ok(self.after)
@@ -221,7 +225,7 @@ impl Search {
         let order = match query.bytes("order") {
             None | Some(b"asc") => Order::Ascending,
             Some(b"desc") => Order::Descending,
-            Some(_) => return Err(malformed("order is asc or desc").into()),
+            Some(_) => return Err(malformed("order must be asc or desc").into()),
         };
         let admission = admit(app, &scope).await?;
         let (log, query_memory) = match text(query, "query")? {

@@ -120,17 +120,17 @@ fn trouble(node: &NodeInfo) -> Vec<Stat> {
             ),
             (
                 "eviction_stalled_seconds",
-                "Time for which this node has been above storage.tiering.local_bytes_max with evictions failing, in seconds.",
+                "Time spent above storage.tiering.local_bytes_max while evictions fail, in seconds.",
                 archive.eviction_stalled_for().as_secs_f64(),
             ),
             (
                 "busy_seconds",
-                "Time for which the current work with the archive has been running, in seconds; 0 when idle.",
+                "Running time of the current archive operation, in seconds; 0 when idle.",
                 archive.busy_for().as_secs_f64(),
             ),
             (
                 "other_ledger",
-                "1 if the archive holds another ledger than this node's, otherwise 0.",
+                "1 if the archive belongs to a different ledger, otherwise 0.",
                 f64::from(u8::from(archive.other_ledger().is_some())),
             ),
         ],
@@ -139,7 +139,7 @@ fn trouble(node: &NodeInfo) -> Vec<Stat> {
     stats.extend(Failure::ALL.map(|failure| Stat {
         group: "archive",
         name: "failing",
-        help: "1 if this node cannot write to or read from the archive for this kind of reason, otherwise 0.",
+        help: "1 if archive reads or writes are failing with this kind of error, otherwise 0.",
         label: Some(("kind", failure.name().to_owned())),
         value: f64::from(u8::from(failure.name() == state)),
     }));

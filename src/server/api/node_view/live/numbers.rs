@@ -33,7 +33,7 @@ pub(crate) fn of(node: &NodeInfo) -> MetricsSnapshot {
             "digests",
             [(
                 "failing",
-                "1 while this node leads and cannot write a round of stream digests.",
+                "1 if this node is the leader and is failing to write stream digests, otherwise 0.",
                 f64::from(node.digests_fail()),
             )],
         ),
@@ -134,7 +134,7 @@ fn storage(node: &NodeInfo) -> Vec<Stat> {
             ),
             (
                 "backpressure",
-                "1 if writes are delayed or wait until more is sealed (storage.unsealed_bytes_max), otherwise 0.",
+                "1 if writes are throttled or blocked until sealing catches up (storage.unsealed_bytes_max), otherwise 0.",
                 f64::from(u8::from(node.has_backpressure())),
             ),
             (
@@ -156,7 +156,7 @@ fn storage(node: &NodeInfo) -> Vec<Stat> {
 }
 
 fn proof(node: &NodeInfo) -> Vec<Stat> {
-    let help = "Number of Merkle tree mismatches with another member; any means that a replica has diverged.";
+    let help = "Number of Merkle tree mismatches with another member; above 0, a replica has diverged.";
     plain("proof", [("disputes_total", help, node.disputes() as f64)])
 }
 
@@ -170,17 +170,18 @@ fn key_map(node: &NodeInfo) -> Vec<Stat> {
             ("mapped", "Number of records in the key map.", mapping.mapped().0 as f64),
             (
                 "lag_records",
-                "Number of records behind the newest head that the key map has matched; from 256 on, key proofs wait.",
+                "Number of records written after the newest verified key map head; key proofs wait at 256 or more.",
                 node.applied().0.saturating_sub(provable) as f64,
             ),
             (
                 "errors_total",
-                "Number of errors after which the key map was opened again.",
+                "Number of times that the key map was reopened after an error.",
                 progress.errors as f64,
             ),
             (
                 "disputes_total",
-                "Number of heads that differed from a rebuilt key map; any means a false head or a faulty node.",
+                "Number of recorded key map heads that did not match a rebuilt map; above 0, a head is invalid or this \
+                 node is faulty.",
                 progress.disputes as f64,
             ),
         ],
@@ -241,7 +242,7 @@ fn raft(node: &NodeInfo) -> Vec<Stat> {
             ("applied", "Number of Raft log entries applied.", positions.applied as f64),
             (
                 "replication_stalled",
-                "1 if this member leads, a quorum answers its heartbeats, and no waiting entry was committed for 30 seconds, otherwise 0.",
+                "1 if this leader has a quorum but has committed none of its pending entries for 30 seconds, otherwise 0.",
                 f64::from(u8::from(node.consensus().is_replication_stalled())),
             ),
             (
@@ -275,12 +276,13 @@ fn clock(node: &NodeInfo) -> Vec<Stat> {
             ),
             (
                 "timestamp_seconds",
-                "What this node's clock shows, in seconds since 1970.",
+                "This node's system time, in seconds since the Unix epoch.",
                 node.consensus().clocks().own_ms() as f64 / 1e3,
             ),
             (
                 "ledger_offset_seconds",
-                "Time that a record would get now, minus this node's clock, in seconds; negative if the ledger is behind.",
+                "Offset of the ledger's clock, which timestamps records, from this node's clock, in seconds; negative \
+                 if the ledger is behind.",
                 seconds(node.ledger_offset_ms()),
             ),
         ],
@@ -311,7 +313,11 @@ fn witnesses(node: &NodeInfo) -> Vec<Stat> {
                 "1 if the witness has seen a conflicting history (split view), otherwise 0.",
                 Some(disputed),
             ),
-            stat("cosigned", "Records of the newest checkpoint that the witness has cosigned.", cosigned),
+            stat(
+                "cosigned",
+                "Size of the newest checkpoint that the witness has cosigned, in records.",
+                cosigned,
+            ),
             stat(
                 "failures_total",
                 "Requests that the witness did not answer with a cosignature.",
@@ -365,7 +371,7 @@ fn members(node: &NodeInfo) -> Vec<Stat> {
             stat("healthy", "1 if the member is healthy, otherwise 0.", healthy),
             stat(
                 "authentication",
-                "1 if the member asks clients for credentials, otherwise 0.",
+                "1 if the member requires client authentication, otherwise 0.",
                 member.authentication.map(|asks| f64::from(u8::from(asks))),
             ),
             stat(
@@ -376,7 +382,7 @@ fn members(node: &NodeInfo) -> Vec<Stat> {
             stat("lag", "Replication lag of the member, in Raft log entries.", lag),
             stat(
                 "lag_seconds",
-                "Replication lag of the member: how long the oldest entry that it lacks has been committed, in seconds.",
+                "Replication lag of the member: time since its oldest missing entry was committed, in seconds.",
                 member.lag_ms.map(|ms| ms as f64 / 1e3),
             ),
             stat(

@@ -14,12 +14,12 @@ pub(super) fn stats(node: &NodeInfo) -> Vec<Stat> {
             ("filters_built_total", "Search filters that this node has built.", sizes.built as f64),
             (
                 "column_events_total",
-                "Events that counts have taken from columns, without reading them.",
+                "Events counted from precomputed columns, without reading the events.",
                 sizes.column_events as f64,
             ),
             (
                 "filter_mismatches_total",
-                "Search filters with columns that the scrub has found to differ from their segment.",
+                "Search filters whose columns did not match their segment during a scrub.",
                 sizes.mismatches as f64,
             ),
             (
@@ -33,7 +33,7 @@ pub(super) fn stats(node: &NodeInfo) -> Vec<Stat> {
     stats.extend(lookups.map(|(filter, count)| Stat {
         group: "search",
         name: "filter_lookups_total",
-        help: "Segments whose filter a search has asked, by where the filter was.",
+        help: "Search filter lookups, one per segment searched, by filter location.",
         label: Some(("filter", filter.to_owned())),
         value: count as f64,
     }));
