@@ -94,7 +94,7 @@ impl DamagedObjects {
         let file = SmallFile::new(&**io, data_dir, DAMAGED_OBJECTS_FILE);
         let lines: String = self.confirmed().iter().map(|id| format!("{}\n", id.0)).collect();
         if let Err(error) = if lines.is_empty() { file.remove() } else { file.replace(lines.as_bytes()) } {
-            base::warn!(%error, "the list of damaged objects was not saved");
+            base::warn!(%error, "failed to save the list of damaged objects");
         }
     }
 }

@@ -176,7 +176,7 @@ impl DirectoryStore {
                 named => return named.map(|named| (unfinished, named)),
             }
         }
-        Err(io::Error::other(format!("its temporary file disappeared {WRITES_MAX} times")))
+        Err(io::Error::other(format!("the temporary file disappeared {WRITES_MAX} times")))
     }
 
     /// Gives the body its name; whether the name was free. Blocks.
@@ -214,7 +214,7 @@ impl DirectoryStore {
     /// An object's file, and its size. Blocks.
     fn open(&self, name: &Name) -> Result<(Arc<dyn File>, u64)> {
         if !self.io.is_file(&self.path(name)) {
-            let what = format!("{name} in {} is no regular file: it is not what was written", self.place);
+            let what = format!("{name} in {} is damaged: not a regular file", self.place);
             return Err(StoreError::new(Trouble::Broken, what));
         }
         let open = || {
@@ -229,7 +229,10 @@ impl DirectoryStore {
         let (file, size) = self.open(name)?;
         let missing = offset.checked_add(u64::from(bytes)).is_none_or(|end| end > size);
         if missing || bytes > RANGE_BYTES_MAX {
-            let what = format!("{name} in {} has {size} bytes, not {bytes} at {offset}", self.place);
+            let what = format!(
+                "{name} in {} is too short: cannot read {bytes} bytes at offset {offset} of a {size}-byte file",
+                self.place
+            );
             return Err(StoreError::new(Trouble::Broken, what));
         }
         let read = if bytes >= PAST_CACHE_BYTES_MIN {
@@ -250,13 +253,13 @@ impl DirectoryStore {
         // has been read once must not be gone behind a crash.
         match self.sync_dir_of(&self.path(name)) {
             Err(error) if error.kind() != ErrorKind::ReadOnlyFilesystem => {
-                return Err(self.failed("making sure of", name, &error));
+                return Err(self.failed("syncing the directory of", name, &error));
             }
             _ => {}
         }
         let bytes = u32::try_from(size).ok().filter(|bytes| *bytes as usize <= SMALL_BYTES_MAX);
         let Some(bytes) = bytes else {
-            let what = format!("{name} in {} has {size} bytes: it is not what was written", self.place);
+            let what = format!("{name} in {} is damaged: unexpectedly large ({size} bytes)", self.place);
             return Err(StoreError::new(Trouble::Broken, what));
         };
         let bytes = self.read(name, 0, bytes)?;
@@ -299,7 +302,10 @@ impl DirectoryStore {
                     return Err(self.judge("locking", LOCK_NAME, &error));
                 }
                 Err(_) if Instant::now() >= give_up => {
-                    let what = format!("{} has been held by another process for long", path.display());
+                    let what = format!(
+                        "timed out waiting for another process to release the lock {}",
+                        path.display()
+                    );
                     return Err(StoreError::new(Trouble::Away, what));
                 }
                 Err(_) => sleep(LOCK_AGAIN_AFTER).await,
@@ -313,26 +319,26 @@ impl DirectoryStore {
 
     fn judge(&self, doing: &str, name: &str, error: &io::Error) -> StoreError {
         let (trouble, advice) = match error.kind() {
-            ErrorKind::NotFound => (Trouble::NotFound, "there is no such object"),
+            ErrorKind::NotFound => (Trouble::NotFound, "object not found"),
             ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => {
-                (Trouble::Denied, "let this node's user read and write the directory")
+                (Trouble::Denied, "give this node's user read and write access to the directory")
             }
-            ErrorKind::NotADirectory => {
-                (Trouble::Denied, "there is something else than a directory: set storage.archive_dir to one")
-            }
+            ErrorKind::NotADirectory => (Trouble::Denied, "set storage.archive_dir to a directory"),
             ErrorKind::AlreadyExists => (
                 Trouble::Denied,
-                "there is something else than a directory, or a link that leads nowhere: mount what it leads to, or set \
-                 storage.archive_dir to a directory",
+                "the path is a file or a broken link. Mount the link's target, or set storage.archive_dir to a directory",
             ),
-            ErrorKind::Unsupported => {
-                (Trouble::Denied, "its file system has no hard links: take another one, or an object store")
+            ErrorKind::Unsupported => (
+                Trouble::Denied,
+                "the archive needs hard links, so use a file system that supports them, or an object store",
+            ),
+            ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
+                (Trouble::Full, "free some space on the archive's disk")
             }
-            ErrorKind::StorageFull | ErrorKind::QuotaExceeded => (Trouble::Full, "make room on its disk"),
             ErrorKind::UnexpectedEof | ErrorKind::IsADirectory => {
-                (Trouble::Broken, "something else than this ledger has changed it")
+                (Trouble::Broken, "the file was modified outside this ledger")
             }
-            _ => (Trouble::Away, "look at its disk, and whether it is mounted"),
+            _ => (Trouble::Away, "check that the archive's disk is healthy and mounted"),
         };
         StoreError::new(trouble, format!("{doing} {name} in {} failed: {error}; {advice}", self.place))
     }

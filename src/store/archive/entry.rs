@@ -89,18 +89,18 @@ impl Entry {
     /// # Errors
     /// What is wrong with the bytes.
     pub fn decode(bytes: &[u8]) -> Result<Self, &'static str> {
-        let bytes: &[u8; ENTRY_BYTES] = bytes.try_into().map_err(|_| "it has another size than an entry")?;
+        let bytes: &[u8; ENTRY_BYTES] = bytes.try_into().map_err(|_| "wrong size for a manifest entry")?;
         if bytes[..8] != MAGIC {
-            return Err("it is no entry of a manifest");
+            return Err("not a manifest entry");
         }
         if *blake3::hash(&bytes[..CHECKED_BYTES]).as_bytes() != bytes[CHECKED_BYTES..] {
-            return Err("it does not match its checksum");
+            return Err("checksum mismatch");
         }
         if bytes[8..10] != VERSION.to_le_bytes() {
-            return Err("it has a version that this build does not read");
+            return Err("unsupported format version");
         }
         if bytes[10..12] != [0; 2] || bytes[68..80] != [0; 12] {
-            return Err("its reserved bytes are not zero");
+            return Err("reserved bytes are not zero");
         }
         let word = |at| u64::from_le_bytes(part(bytes, at));
         let epoch = |at| Epoch(u32::from_le_bytes(part(bytes, at)));
@@ -121,7 +121,7 @@ impl Entry {
             },
         };
         if entry.end_seq < entry.first_seq || entry.object.epoch > entry.epoch {
-            return Err("its numbers cannot be true");
+            return Err("field values are out of range");
         }
         Ok(entry)
     }

@@ -90,12 +90,12 @@ async fn look(store: &dyn Store) -> Result<Option<(Claim, Object)>> {
             let place = store.place();
             let what = match object.bytes.starts_with(FIRST_LINE.as_bytes()) {
                 true => format!(
-                    "{name} in {place} is damaged, so that nobody can tell which cluster may write there: stop all \
-                     clusters of the ledger but the newest, and remove it; that one claims the archive anew"
+                    "{name} in {place} is damaged. This file records which cluster may write to the archive. Stop all \
+                     but the ledger's newest cluster, then remove the file; that cluster will recreate it"
                 ),
                 false => format!(
-                    "{name} in {place} is no fence: find out what wrote there, and put it right before anything is \
-                     archived"
+                    "{name} in {place} is not a valid fence file (it records which cluster may write to the archive). \
+                     Find out what overwrote it, and repair it so that archiving can resume"
                 ),
             };
             Err(StoreError::new(Trouble::Broken, what))
@@ -123,7 +123,11 @@ pub async fn claim(store: &dyn Store, own: Claim) -> Result<()> {
         // Whatever comes of it, the next look tells: also where two were let through.
         let _: Swap = store.compare_and_set(&layout::fence(), version, Bytes::from(own.encode())).await?;
     }
-    let what = format!("{} in {} changes all the time: try again later", layout::fence(), store.place());
+    let what = format!(
+        "{} in {} keeps being modified by another writer: try again later",
+        layout::fence(),
+        store.place()
+    );
     Err(StoreError::new(Trouble::Away, what))
 }
 
@@ -131,14 +135,14 @@ fn taken(store: &dyn Store, own: Claim, holder: Claim) -> StoreError {
     let (place, Claim { epoch, cluster }) = (store.place(), holder);
     let what = if epoch > own.epoch {
         format!(
-            "{place} belongs to epoch {} of the ledger now: the cluster {cluster} was restored from it and goes on \
-             there. This one, of epoch {}, archives no more; retire it, or give it another place",
+            "{place} now belongs to epoch {} of the ledger: cluster {cluster} was restored from this archive and has \
+             taken it over. This cluster (epoch {}) has stopped archiving. Retire it, or configure a different archive",
             epoch.0, own.epoch.0
         )
     } else {
         format!(
-            "epoch {} of the ledger in {place} belongs to the cluster {cluster}, not to {}: both were restored from \
-             the same archive. Give one of them another place, or restore it anew, into the next epoch",
+            "epoch {} of the ledger in {place} belongs to the cluster {cluster}, not to {}: both were restored from the \
+             same archive. Configure a different archive for one of them, or restore it again to start a new epoch",
             epoch.0, own.cluster
         )
     };
@@ -229,7 +233,7 @@ mod tests {
                     assert_eq!(error.trouble(), Trouble::Broken);
                     let says = "writer.fence in /archive is damaged";
                     assert!(
-                        error.to_string().contains(says) && error.to_string().contains("remove it"),
+                        error.to_string().contains(says) && error.to_string().contains("remove the file"),
                         "{error}"
                     );
                 }

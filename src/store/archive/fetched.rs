@@ -43,7 +43,7 @@ async fn fetch_once(store: &dyn Store, object: &ObjectRef) -> Result<Arc<dyn Fil
     let name = object.name();
     let size = match store.head(&name).await {
         Err(error) if error.trouble() == Trouble::NotFound => {
-            let what = format!("{name} in {} is missing, and the manifest names it; {ADVICE}", store.place());
+            let what = format!("{name} in {} is missing, but the manifest lists it. {ADVICE}", store.place());
             return Err(Error::new(Code::Corrupt, what));
         }
         head => head?,
@@ -78,7 +78,7 @@ async fn download(store: &dyn Store, name: &Name, bytes: u64) -> Result<(Arc<dyn
             hasher.update(&piece);
             spool.write_all(&piece)
         });
-        kept.map_err(|error| Error::io(format!("keeping {name} for a while"), &error))?;
+        kept.map_err(|error| Error::io(format!("writing {name} to a temporary file"), &error))?;
     }
     Ok((Arc::new(Fetched { bytes, spool: Mutex::new(spool) }), *hasher.finalize().as_bytes()))
 }
@@ -90,7 +90,8 @@ async fn download(store: &dyn Store, name: &Name, bytes: u64) -> Result<(Arc<dyn
 pub fn spool(write: impl FnOnce(&mut dyn Write) -> Result<()>) -> Result<Arc<dyn File>> {
     let mut spool = SpooledTempFile::new(MEMORY_BYTES_MAX);
     write(&mut spool)?;
-    let bytes = spool.stream_position().map_err(|error| Error::io("measuring a temporary file", &error))?;
+    let bytes =
+        spool.stream_position().map_err(|error| Error::io("reading the size of a temporary file", &error))?;
     Ok(Arc::new(Fetched { bytes, spool: Mutex::new(spool) }))
 }
 

@@ -103,10 +103,10 @@ impl Tip {
     /// What does not continue.
     pub fn follow(&mut self, entry: &Entry) -> Result<(), &'static str> {
         if entry.object.segment != self.next {
-            return Err("it is another segment's");
+            return Err("the entry belongs to another segment");
         }
         if entry.first_seq != self.end_seq || entry.digest_before != self.digest {
-            return Err("it does not continue the entry before it");
+            return Err("the entry does not continue the previous entry");
         }
         *self = Self {
             next: SegmentId(self.next.0.saturating_add(1)),
@@ -186,10 +186,12 @@ impl Manifest {
         };
         let entry = Entry::decode(&bytes).map_err(|what| self.spoiled(&name, what))?;
         if entry.ledger != self.ledger {
-            return Err(self.damaged(&name, &format!("it is of the ledger {}", entry.ledger)));
+            return Err(
+                self.damaged(&name, &format!("the entry belongs to another ledger ({})", entry.ledger))
+            );
         }
         if entry.epoch != self.epoch || entry.object.segment != id {
-            return Err(self.spoiled(&name, "it stands in the place of another"));
+            return Err(self.spoiled(&name, "the entry's epoch or segment does not match its file name"));
         }
         Ok(Some(entry))
     }
@@ -201,7 +203,7 @@ impl Manifest {
     /// missing before one that is there.
     pub async fn follow(&self, tip: Tip, each: impl FnMut(&Entry) -> Result<()>) -> Result<Tip> {
         let (tip, gap) = self.follow_to_gap(tip, each).await?;
-        gap.map_or(Ok(tip), |gap| Err(self.gone(&gap.missing, &format!("{} is there", gap.there))))
+        gap.map_or(Ok(tip), |gap| Err(self.gone(&gap.missing, &format!("{} exists", gap.there))))
     }
 
     /// As [`Manifest::follow`], up to the first entry that is missing before one that is there.
@@ -233,7 +235,7 @@ impl Manifest {
                     return Ok((tip, Some(Gap { missing, there })));
                 }
                 let Some(entry) = entry? else {
-                    return Err(self.damaged(&there, "it was listed, and is not there"));
+                    return Err(self.damaged(&there, "the file was listed, but was not found when read"));
                 };
                 tip.follow(&entry).map_err(|what| self.damaged(&there, what))?;
                 each(&entry)?;
@@ -295,7 +297,7 @@ impl Manifest {
         let sizes = checkpoints.iter().map(|note| checkpoint_size(note));
         let sizes = sizes.collect::<Result<Vec<_>, _>>().map_err(wrong)?;
         if let Some(size) = sizes.iter().find(|size| **size > segment.end_seq.0) {
-            return Err(wrong(format!("a checkpoint is of size {size}, beyond its end")));
+            return Err(wrong(format!("checkpoint size {size} is past the end of the segment")));
         }
         let source = source()?;
         let object = *source.object();
@@ -303,11 +305,11 @@ impl Manifest {
         let mut after = *tip;
         after.follow(&entry).map_err(|what| wrong(what.into()))?;
         if object.segment != segment.id() {
-            return Err(wrong("what was packed is another segment".into()));
+            return Err(wrong("the packed object contains a different segment".into()));
         }
         match source {
             Source::Staged(staged) if *staged.digest() != segment.digest => {
-                return Err(wrong("what was packed is another segment".into()));
+                return Err(wrong("the packed object contains a different segment".into()));
             }
             Source::Staged(staged) => staged.upload(&*self.store).await?,
             Source::There(object) => {
@@ -319,7 +321,9 @@ impl Manifest {
         let put = self.store.put_once(&name, Bytes::copy_from_slice(&entry.encode()).into()).await?;
         // From here on the ledger in the store ends with this segment, or with what another leader has made of it.
         let there = self.entry(segment.id()).await?;
-        let Some(there) = there else { return Err(self.damaged(&name, "it was written, and is not there")) };
+        let Some(there) = there else {
+            return Err(self.damaged(&name, "the file was not found right after it was written"));
+        };
         if put != Put::Conflict && there == entry {
             *tip = after;
             return Ok(entry);
@@ -353,9 +357,9 @@ impl Manifest {
             return error;
         }
         let what = format!(
-            "the manifest in {} has no entry of segment {}, whose file has left this node, and its object {} is not there \
-             to be entered again: {}. Bring the object back, let a member lead that still has the file, or set \
-             storage.archive_dir or storage.s3 to the archive that has the object",
+            "the manifest in {} has no entry for segment {}, and the entry cannot be rebuilt. This node no longer has \
+             the segment's file, and object {} is unreadable: {}. Restore the object, transfer leadership to a member \
+             that has the file, or set storage.archive_dir or storage.s3 to the archive that has the object",
             self.store.place(),
             object.segment,
             object.name(),
@@ -372,7 +376,7 @@ impl Manifest {
         let same = (entry.digest, entry.end_seq, entry.root_after, entry.last_log)
             == (segment.digest, segment.end_seq, segment.root_after, segment.last_log);
         if !same {
-            return Err(self.damaged(&name, "it is of another segment than this node has sealed"));
+            return Err(self.damaged(&name, "the entry does not match the segment that this node sealed"));
         }
         object::check(&*self.store, &entry.object).await?;
         *tip = after;
@@ -443,7 +447,7 @@ impl Manifest {
         let read = || async {
             let note = self.store.get(name).await?.bytes;
             if *blake3::hash(&note).as_bytes() != hash || checkpoint_size(&note) != Ok(size) {
-                return Err(self.spoiled(name, "its bytes are not those that its name stands for"));
+                return Err(self.spoiled(name, "the content does not match the hash in its name"));
             }
             Ok(note)
         };
@@ -452,39 +456,38 @@ impl Manifest {
 
     /// Two ledgers, or what no failure of a disk makes.
     fn damaged(&self, name: &Name, what: &str) -> Error {
-        let advice = "compare the archive with a member's segments before anything is archived or restored";
-        self.wrong(name, what, advice)
+        let advice = "Compare the archive with a member's segments before you archive or restore anything";
+        self.wrong(name, &format!("is invalid: {what}"), advice)
     }
 
     /// What a node can write again, but not over what is there.
     fn spoiled(&self, name: &Name, what: &str) -> Error {
         let advice = format!(
-            "while the cluster of epoch {} runs, move it away, and {WRITES_AGAIN}; where that cluster is lost, {BRING_BACK}",
+            "If the cluster of epoch {} is running, move the file away; {WRITES_AGAIN}. If that cluster is lost, {BRING_BACK}",
             self.epoch.0
         );
-        self.wrong(name, what, &advice)
+        self.wrong(name, &format!("is invalid: {what}"), &advice)
     }
 
     fn gone(&self, name: &Name, what: &str) -> Error {
         let advice = format!(
-            "while the cluster of epoch {} runs, {WRITES_AGAIN}; where it is lost, {BRING_BACK}",
+            "If the cluster of epoch {} is running, {WRITES_AGAIN}. If that cluster is lost, {BRING_BACK}",
             self.epoch.0
         );
-        self.wrong(name, &format!("it is missing, and {what}"), &advice)
+        self.wrong(name, &format!("is missing, although {what}"), &advice)
     }
 
     fn wrong(&self, name: &Name, what: &str, advice: &str) -> Error {
-        Error::new(Code::Corrupt, format!("{name} in {} is wrong: {what}; {advice}", self.store.place()))
+        Error::new(Code::Corrupt, format!("{name} in {} {what}. {advice}", self.store.place()))
     }
 }
 
 /// What becomes of entries and of the newest checkpoints that are not there, in the epoch that is archived.
-const WRITES_AGAIN: &str =
-    "its leader writes it anew when it starts, or at its next audit (storage.tiering.audit_interval_secs)";
+const WRITES_AGAIN: &str = "the leader rewrites the file at startup or at its next archive audit (storage.tiering.audit_interval_secs)";
 
 /// What an operator can do without the cluster.
-const BRING_BACK: &str = "bring it back from a copy of the archive, and remove nothing: scribe restore derives a lost entry \
-    from its object";
+const BRING_BACK: &str = "recover the file from a copy of the archive. Do not delete anything: scribe restore can rebuild a lost entry from \
+     its object";
 
 /// The most checkpoints of one size that are read.
 const CHECKPOINTS_MAX: usize = 64;
@@ -494,5 +497,5 @@ fn checkpoint_size(note: &[u8]) -> Result<u64, String> {
     let checkpoint: Result<Checkpoint, _> = Note::parse(note).and_then(|note| note.text().parse());
     checkpoint
         .map(|checkpoint| checkpoint.size())
-        .map_err(|error| format!("a checkpoint is not one: {error}"))
+        .map_err(|error| format!("invalid checkpoint file: {error}"))
 }

@@ -48,7 +48,7 @@ pub async fn mark(store: &dyn Store, ledger: LedgerId, node: NodeId) -> Result<b
     match store.put_once(&name, body).await? {
         Put::Created | Put::AlreadyThereSame => Ok(true),
         Put::Conflict => {
-            let what = format!("{name} in {} is not this member's mark: remove it", store.place());
+            let what = format!("{name} in {} is not this member's marker file: remove it", store.place());
             Err(Error::new(Code::Io, what))
         }
     }
@@ -64,8 +64,8 @@ pub async fn check(store: &dyn Store, ledger: LedgerId, id: StoreId, member: Nod
         Err(error) if error.trouble() != Trouble::NotFound => Err(error.into()),
         _ => {
             let what = format!(
-                "member {member} does not use {}, or has no storage.tiering.local_bytes_max: what only some members \
-                 can read stays",
+                "member {member} does not use {}, or has not set storage.tiering.local_bytes_max. Segments stay on \
+                 local disk until every member can read them from the archive",
                 store.place()
             );
             Err(Error::new(Code::NotFound, what))

@@ -35,7 +35,7 @@ impl Name {
     #[must_use]
     pub fn within(dir: &str, last: &str) -> Self {
         let text = if dir.is_empty() { last.to_owned() } else { format!("{dir}/{last}") };
-        Self::parse(&text).unwrap_or_else(|| panic!("{text:?} is not the name of an object"))
+        Self::parse(&text).unwrap_or_else(|| panic!("invalid object name {text:?}"))
     }
 
     /// As text.

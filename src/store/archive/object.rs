@@ -240,7 +240,7 @@ pub async fn check(store: &dyn Store, object: &ObjectRef) -> Result<()> {
 pub async fn read_twice<T, F: Future<Output = Result<T>>>(read: impl Fn() -> F) -> Result<T> {
     match read().await {
         Err(error) if error.code() == Code::Corrupt => {
-            base::debug!(%error, "reading it again");
+            base::debug!(%error, "read returned corrupt data; retrying");
             read().await
         }
         result => result,
@@ -253,7 +253,9 @@ pub async fn check_archive_is_there(store: &dyn Store, error: &Error) -> Result<
     match store.get(&layout::marker()).await {
         Ok(_) => Ok(()),
         Err(gone) if gone.trouble() == Trouble::NotFound => {
-            let what = format!("{error}, nor is the archive's marker there: is it mounted, and the same?");
+            let what = format!(
+                "{error}. The archive's marker file is also missing: check that the correct archive is mounted"
+            );
             Err(Error::new(Code::Io, what))
         }
         Err(away) => Err(away.into()),
@@ -281,7 +283,7 @@ async fn check_once(store: &dyn Store, object: &ObjectRef) -> Result<()> {
 /// # Errors
 /// [`Code::Corrupt`] when the segment is damaged; [`Code::Io`], [`Code::DiskFull`] of either.
 pub fn unpack(segment: &Segment, file: Arc<dyn File>) -> Result<()> {
-    let failed = |error| Error::io("writing a segment that was fetched", &error);
+    let failed = |error| Error::io("writing a downloaded segment", &error);
     let mut writer = Writer::new(file.clone());
     segment.pack(Packing::AsSealed, &mut writer)?;
     writer.finish().map_err(failed)?;
@@ -290,16 +292,16 @@ pub fn unpack(segment: &Segment, file: Arc<dyn File>) -> Result<()> {
 
 /// The error for an object that its name does not stand for.
 pub(super) fn not_itself(store: &dyn Store, name: &Name) -> Error {
-    damaged(store, name, "its bytes are not those that its name stands for")
+    damaged(store, name, "the content does not match the hash in its name")
 }
 
 fn damaged(store: &dyn Store, name: &Name, what: &str) -> Error {
-    Error::new(Code::Corrupt, format!("{name} in {} is damaged: {what}; {ADVICE}", store.place()))
+    Error::new(Code::Corrupt, format!("{name} in {} is damaged: {what}. {ADVICE}", store.place()))
 }
 
 /// What to do about an object that is damaged or missing.
-pub(super) const ADVICE: &str = "remove nothing: bring it back from a copy of the archive, or have a member that has the segment's \
-                                 file upload it again (docs/recovery.md, \"A damaged object\")";
+pub(super) const ADVICE: &str = "Do not delete anything. Recover the object from a copy of the archive, or upload it again from a member that has \
+     the segment's file (docs/recovery.md, \"A damaged object\")";
 
 /// Pieces of an object that are under way at once.
 const PIECES: usize = 3;
@@ -373,11 +375,11 @@ impl Cold {
         let name = object.name();
         let damaged = |what| damaged(&*store, &name, what);
         if object.bytes < (HEADER_BYTES + TRAILER_BYTES) as u64 {
-            return Err(damaged("it is too short to be a segment"));
+            return Err(damaged("the object is too short to be a segment"));
         }
         let end_at = object.bytes.saturating_sub(END_BYTES);
         let end = read(&*store, &name, end_at..object.bytes).await?;
-        let too_short = || damaged("it is too short to be a segment");
+        let too_short = || damaged("the object is too short to be a segment");
         let trailer = end.last_chunk::<TRAILER_BYTES>().ok_or_else(too_short)?;
         let footer_at = stored::footer(trailer, object.bytes).map_err(damaged)?;
         // The footer may begin before what was read.
@@ -395,7 +397,7 @@ impl Cold {
         let (summary, keyless) =
             stored::summary_and_keyless(header, &footer, trailer, object.bytes).map_err(damaged)?;
         if digest.is_some_and(|digest| summary.digest != *digest) || summary.id() != object.segment {
-            return Err(damaged("it is another segment"));
+            return Err(damaged("the object contains a different segment"));
         }
         Ok(Self {
             store,

@@ -67,15 +67,15 @@ fn warnings(place: &str, keeps_what_is_there: bool, compares_before_it_sets: boo
     let mut warnings = Vec::new();
     if !keeps_what_is_there {
         warnings.push(format!(
-            "{place} does not honour If-None-Match: two leaders at once may write over each other's objects there. \
-             Names have the hash of what they name, so nothing is lost; let no second ledger write there"
+            "{place} does not honour If-None-Match, so two concurrent leaders may overwrite each other's objects. No \
+             data is lost, because object names include a hash of the content. Do not let a second ledger write there"
         ));
     }
     if !compares_before_it_sets {
         warnings.push(format!(
-            "{place} does not honour If-Match: which cluster may write there is looked up before each segment, and not \
-             guaranteed in between. A cluster that is restored from it takes it over all the same, and the one before \
-             stops; of two that are restored at the same time both may write for a moment. Restore from it once at a time"
+            "{place} does not honour If-Match, so ownership of the archive is checked before each segment but not \
+             enforced in between. A restored cluster still takes the archive over from the old one. Run one restore at \
+             a time, or both restored clusters may briefly write to it"
         ));
     }
     warnings
@@ -100,14 +100,16 @@ async fn mark(store: &dyn Store, ledger: LedgerId, rng: &dyn Rng) -> Result<Stor
         Some(marker) if marker.ledger == ledger => Ok(marker.store),
         Some(marker) => {
             let what = format!(
-                "{place} is the archive of the ledger {}, not of {ledger}: take another bucket, prefix or directory",
+                "{place} is the archive of the ledger {}, not of {ledger}: use another bucket, prefix or directory",
                 marker.ledger
             );
             Err(StoreError::new(Trouble::Denied, what))
         }
         None => {
-            let what =
-                format!("{name} in {place} is no marker of an archive: take another place, or put it right");
+            let what = format!(
+                "{name} in {place} is not a valid archive marker: repair the file, or use another bucket, prefix or \
+                     directory"
+            );
             Err(StoreError::new(Trouble::Broken, what))
         }
     }
@@ -154,7 +156,7 @@ async fn compares_before_it_sets(store: &dyn Store, rng: &dyn Rng) -> Result<boo
             Err(error) => Err(error),
         };
     }
-    let what = format!("{name} in {} changes all the time: try again later", store.place());
+    let what = format!("{name} in {} keeps being modified by another writer: try again later", store.place());
     Err(StoreError::new(Trouble::Away, what))
 }
 

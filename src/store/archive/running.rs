@@ -80,8 +80,9 @@ pub async fn check_none_runs(
                 continue;
             }
             Some((cluster, time_ms)) => format!(
-                "the cluster {cluster} of epoch {} was still running at {}, so old objects are kept until {}. If this ledger is a \
-                 rehearsal, stop it. Otherwise retire that cluster, and wait or delete {name} in {place}",
+                "the cluster {cluster} of epoch {} was still running at {}, so old objects are kept until {}. If this \
+                 ledger is a test restore, stop it. Otherwise retire that cluster, then either wait or delete {name} in \
+                 {place}",
                 epoch.0,
                 Iso(time_ms),
                 Iso(time_ms.saturating_add(notice_ms))

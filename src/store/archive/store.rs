@@ -310,12 +310,12 @@ pub async fn is_same(store: &dyn Store, name: &Name, body: &Body) -> Result<bool
 /// The bytes of an object that is to be written cannot be read here.
 #[must_use]
 pub fn unreadable(name: &Name, error: &io::Error) -> StoreError {
-    StoreError::new(Trouble::Away, format!("what is to become {name} cannot be read on this node: {error}"))
+    StoreError::new(Trouble::Away, format!("cannot read the local data to upload as {name}: {error}"))
 }
 
 /// The advice for an object in a storage class that cannot be read at once.
-pub(super) const FROZEN: &str = "a lifecycle rule has moved the object to Glacier or another class that is not read at once: restore \
-    the object, and take the archive out of that rule";
+pub(super) const FROZEN: &str = "a lifecycle rule has moved the object to Glacier or another storage class without instant access. Restore the \
+     object, and exclude the archive from that rule";
 
 /// Whether a read has failed because the object is in a cold storage class.
 #[must_use]

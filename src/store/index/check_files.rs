@@ -85,7 +85,7 @@ fn check_names(dir: &Path, belongs: impl Fn(&str) -> bool) -> io::Result<()> {
         let entry = entry?;
         let name = entry.file_name();
         if entry.file_type()?.is_dir() && !name.to_str().is_some_and(&belongs) {
-            return Err(damaged(&format!("{} does not belong there", name.display())));
+            return Err(damaged(&format!("unexpected directory {}", name.display())));
         }
     }
     Ok(())
@@ -113,19 +113,21 @@ fn tables(keyspace: &Path) -> io::Result<Vec<Table>> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         Err(error) => return Err(error),
     };
-    let current: [u8; CURRENT_BYTES] = current.try_into().map_err(|_| damaged("current is too short"))?;
+    let current: [u8; CURRENT_BYTES] =
+        current.try_into().map_err(|_| damaged("the file `current` is too short"))?;
     let mut current = Fields(&current);
     let (id, sum) = (current.u64()?, current.u128()?);
     let list = read_at_most(&keyspace.join(format!("v{id}")), LIST_BYTES_MAX)?;
     if xxh3_128(&list) != sum || current.u8()? != 0 {
-        return Err(damaged(&format!("v{id} does not fit the checksum in current")));
+        return Err(damaged(&format!("v{id} does not match the checksum in the file `current`")));
     }
-    let archive =
-        sfa::Reader::from_reader(&mut Cursor::new(&list)).map_err(|_| damaged("the list is no archive"))?;
-    let section = archive.toc().section(b"tables").ok_or_else(|| damaged("the list has no tables"))?;
+    let archive = sfa::Reader::from_reader(&mut Cursor::new(&list))
+        .map_err(|_| damaged("cannot decode the table list"))?;
+    let section =
+        archive.toc().section(b"tables").ok_or_else(|| damaged("the table list has no `tables` section"))?;
     let place = usize::try_from(section.pos()).ok().zip(usize::try_from(section.len()).ok());
     let bytes = place.and_then(|(at, len)| list.get(at..)?.get(..len));
-    read_list(Fields(bytes.ok_or_else(|| damaged("the list ends early"))?))
+    read_list(Fields(bytes.ok_or_else(|| damaged("the table list is truncated"))?))
 }
 
 fn read_list(mut list: Fields<'_>) -> io::Result<Vec<Table>> {
@@ -144,18 +146,18 @@ fn read_list(mut list: Fields<'_>) -> io::Result<Vec<Table>> {
 fn check_table(path: &Path, sum: u128, depth: Depth) -> io::Result<()> {
     let mut file = File::open(path)?;
     let file_bytes = file.metadata()?.len();
-    let trailer_at = file_bytes.checked_sub(TRAILER_BYTES).ok_or_else(|| damaged("it is cut off"))?;
+    let trailer_at = file_bytes.checked_sub(TRAILER_BYTES).ok_or_else(|| damaged("the file is truncated"))?;
     let trailer = read_part(&mut file, trailer_at, TRAILER_BYTES)?;
     let mut trailer = Fields(&trailer);
     trailer.take(4 + 2)?;
     let (directory_sum, directory_at) = (trailer.u128()?, trailer.u64()?);
     let directory_bytes = trailer_at.checked_sub(directory_at).filter(|&bytes| bytes <= DIRECTORY_BYTES_MAX);
-    let directory_bytes = directory_bytes.ok_or_else(|| damaged("its directory cannot be where it says"))?;
+    let directory_bytes = directory_bytes.ok_or_else(|| damaged("invalid table directory offset"))?;
     if xxh3_128(&read_part(&mut file, directory_at, directory_bytes)?) != directory_sum {
-        return Err(damaged("its directory does not fit its checksum"));
+        return Err(damaged("table directory checksum mismatch"));
     }
     if depth == Depth::Whole && sum_of(&mut file)? != sum {
-        return Err(damaged("its bytes do not fit the checksum in the list of tables"));
+        return Err(damaged("the file does not match its checksum in the table list"));
     }
     Ok(())
 }
@@ -175,7 +177,7 @@ fn read_at_most(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     File::open(path)?.take(bytes_max + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > bytes_max {
-        return Err(damaged("it is too long"));
+        return Err(damaged("the file is too large"));
     }
     Ok(bytes)
 }

@@ -223,7 +223,7 @@ impl OnDisk {
                 Position::decode(&value).map(Some).map_err(|why| IndexError::damaged(self.home.path(), why))
             }
             None if self.fjall("reading the position", self.rows.is_empty())? => Ok(None),
-            None => Err(IndexError::damaged(self.home.path(), "it has rows and no position")),
+            None => Err(IndexError::damaged(self.home.path(), "the index has rows but no position")),
         }
     }
 
@@ -238,8 +238,10 @@ impl OnDisk {
     fn check_open(&self, intake: Intake) -> Result<()> {
         match intake {
             Intake::Open => Ok(()),
-            Intake::Broken => Err(IndexError::refused(self.home.path(), "an earlier run broke off")),
-            Intake::Closed => Err(IndexError::refused(self.home.path(), "it is closed")),
+            Intake::Broken => {
+                Err(IndexError::refused(self.home.path(), "an earlier write to the index was interrupted"))
+            }
+            Intake::Closed => Err(IndexError::refused(self.home.path(), "the index is closed")),
         }
     }
 

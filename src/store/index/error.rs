@@ -69,7 +69,7 @@ impl IndexError {
             fjall::Error::Io(error) | fjall::Error::Storage(fjall::LsmError::Io(error)) => {
                 Self::io(path, doing, error)
             }
-            fjall::Error::Locked => Self::refused(path, "another handle or process has it open"),
+            fjall::Error::Locked => Self::refused(path, "locked by another handle or process"),
             error => Self::damaged(path, format!("{doing}: {error:?}")),
         }
     }
@@ -98,12 +98,16 @@ impl fmt::Display for IndexError {
                 write!(f, "the index in {} is damaged ({why}): rebuild it from the segments", path.display())
             }
             Self::Refused { path, why } => {
-                write!(f, "the index in {} cannot be used now ({why}): open it again", path.display())
+                write!(f, "the index in {} is unavailable ({why}) and must be reopened", path.display())
             }
             Self::NoRoom { path } => {
-                write!(f, "the index in {} waits for disk space to merge its runs: make room", path.display())
+                write!(
+                    f,
+                    "the index in {} is waiting for disk space to merge its files: free some space",
+                    path.display()
+                )
             }
-            Self::BadRun { why } => write!(f, "the index was fed a run that {why}"),
+            Self::BadRun { why } => write!(f, "invalid index update: the batch {why}"),
             Self::Source(error) => error.fmt(f),
         }
     }

@@ -69,12 +69,15 @@ impl Home {
                 self.check_not_in_use()?;
                 self.begin()
             }
-            Ok(_) => Err(IndexError::damaged(&self.path, "FORMAT is not this program's")),
+            Ok(_) => Err(IndexError::damaged(&self.path, "unrecognized FORMAT file")),
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 let mut entries = self.io("listing", fs::read_dir(&self.path))?;
                 // A crash may have come before it had its name.
                 if entries.any(|entry| entry.map_or(true, |entry| entry.file_name() != "FORMAT.new")) {
-                    return Err(IndexError::damaged(&self.path, "it has no FORMAT, and is not empty"));
+                    return Err(IndexError::damaged(
+                        &self.path,
+                        "the directory is not empty but has no FORMAT file",
+                    ));
                 }
                 self.begin()
             }
@@ -102,7 +105,10 @@ impl Home {
         self.io("creating the directory", fs::create_dir_all(&self.path))?;
         if self.tables().exists() {
             if !self.format().exists() {
-                return Err(IndexError::refused(&self.path, "its tables are not an index's: move them away"));
+                return Err(IndexError::refused(
+                    &self.path,
+                    "the directory holds tables that do not belong to an index; move them away",
+                ));
             }
             self.check_not_in_use()?;
             self.remove(&self.removed())?;
@@ -118,7 +124,7 @@ impl Home {
         let Ok(lock) = File::open(self.tables().join("lock")) else { return Ok(()) };
         match lock.try_lock() {
             Err(fs::TryLockError::WouldBlock) => {
-                Err(IndexError::refused(&self.path, "another handle or process has it open"))
+                Err(IndexError::refused(&self.path, "locked by another handle or process"))
             }
             _ => Ok(()),
         }

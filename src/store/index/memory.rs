@@ -30,7 +30,7 @@ pub(super) struct InMemory {
 impl Rows for InMemory {
     fn wait_for_room(&self) -> Result<()> {
         if self.closed.load(Relaxed) {
-            return Err(IndexError::refused("in memory".as_ref(), "it is closed"));
+            return Err(IndexError::refused("in memory".as_ref(), "the index is closed"));
         }
         Ok(())
     }

@@ -153,9 +153,7 @@ impl Index {
         }
         let end_seq = here.map_or(Seq(0), |here| here.end_seq);
         if from > end_seq {
-            return Err(IndexError::bad_run(format!(
-                "begins at {from}, and the index has come to {end_seq}"
-            )));
+            return Err(IndexError::bad_run(format!("begins at {from}, but the index ends at {end_seq}")));
         }
         self.rows.wait_for_room()?;
         let shut = self.hot.shut();

@@ -112,13 +112,13 @@ impl Position {
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, String> {
         let row: &[u8; POSITION_BYTES] = bytes
             .try_into()
-            .map_err(|_| format!("the position row has {} bytes, not {POSITION_BYTES}", bytes.len()))?;
+            .map_err(|_| format!("the position row has {} bytes, expected {POSITION_BYTES}", bytes.len()))?;
         let version = u16::from_le_bytes(part(row, 4));
         if row[0..4] != MAGIC || version != VERSION || row[6..8] != [0; 2] {
-            return Err(format!("the position row is of version {version}, this program reads {VERSION}"));
+            return Err(format!("the position row has unsupported version {version}, expected {VERSION}"));
         }
         if crc_fast::crc32_iscsi(&row[..24]).to_le_bytes() != row[24..28] {
-            return Err("the position row does not fit its checksum".into());
+            return Err("position row checksum mismatch".into());
         }
         Ok(Self {
             end_seq: Seq(u64::from_le_bytes(part(row, 8))),

@@ -38,12 +38,12 @@ impl<I, F> Checked<I, F> {
             return Err(IndexError::bad_run(format!("has a key of {} bytes", key.len())));
         }
         if self.last_key.as_ref().is_some_and(|last| last >= key) {
-            return Err(IndexError::bad_run(format!("has {:?} behind a key that is not smaller", row.key)));
+            return Err(IndexError::bad_run(format!("has the key {:?} out of order", row.key)));
         }
         if !self.covers.contains(&newest.seq) || newest.seq > SEQ_MAX {
             let Range { start, end } = self.covers;
             return Err(IndexError::bad_run(format!(
-                "covers {start}..{end} and has a row of {}",
+                "covers {start}..{end} but has a row for position {}",
                 newest.seq
             )));
         }
@@ -56,9 +56,8 @@ impl<I, F> Checked<I, F> {
         // Asked once: what is covered has been looked at.
         self.covers = end..end;
         let is_whole = start >= end || self.newest.is_some_and(|seq| seq.plus(1) == end);
-        (!is_whole).then(|| {
-            Err(IndexError::bad_run(format!("covers {start}..{end} and ends without its last record")))
-        })
+        (!is_whole)
+            .then(|| Err(IndexError::bad_run(format!("covers {start}..{end} but lacks the last record"))))
     }
 }
 

@@ -144,7 +144,7 @@ impl KeyMap {
     /// As [`KeyMap::merge`]; [`Code::Internal`] for another size.
     pub fn snapshot(&mut self, size: u64) -> Result<Snapshot> {
         if size > self.size || !size.is_multiple_of(HEAD_STEP) {
-            let why = format!("a key map of {} records has no snapshot of {size}", self.size);
+            let why = format!("the key map (size {}) has no snapshot at size {size}", self.size);
             return Err(Error::new(Code::Internal, why));
         }
         while self.merge()? {}
@@ -175,7 +175,7 @@ impl KeyMap {
         self.runs.get(&(start, end)).cloned().ok_or_else(|| {
             Error::new(
                 Code::Internal,
-                format!("the key map has released its run of records {start} to {end}"),
+                format!("the key map no longer holds the data for records {start} to {end}"),
             )
         })
     }

@@ -73,7 +73,7 @@ impl Run {
     pub fn read_tile(&self, tile: usize, rows: &mut Vec<Row>) -> Result<()> {
         let pages = self.read(tile * TILE_BYTES, self.pages_in(tile) * PAGE_BYTES)?;
         if xxh3_64(&pages) != self.tiles[tile].pages_checksum {
-            return Err(self.damaged("a tile fails its checksum"));
+            return Err(self.damaged("tile checksum mismatch"));
         }
         rows.extend(Row::all_in(&pages));
         Ok(())
@@ -129,7 +129,7 @@ impl Run {
     fn table(&self, tile: usize) -> Result<Table> {
         let pages = self.pages_in(tile);
         let bytes = self.read(tile * TILE_BYTES + pages * PAGE_BYTES, pages * ENTRY_BYTES)?;
-        Table::decode(&bytes, &self.tiles[tile]).ok_or_else(|| self.damaged("a table fails its checksum"))
+        Table::decode(&bytes, &self.tiles[tile]).ok_or_else(|| self.damaged("table checksum mismatch"))
     }
 
     fn read_pages(&self, tile: usize, table: &Table, pages: Range<usize>) -> Result<Cow<'_, [u8]>> {

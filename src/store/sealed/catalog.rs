@@ -220,7 +220,7 @@ impl Catalog {
         let mut end = self.end.lock();
         let Ok(file) = self.io.open(&self.path, OpenMode::Buffered) else { return };
         *end = write(&*file, *end).unwrap_or_else(|error| {
-            base::debug!(%error, path = %self.path.display(), "the catalog was not written; the next start rebuilds it");
+            base::debug!(%error, path = %self.path.display(), "failed to write the segment catalog; it will be rebuilt at the next start");
             None
         });
     }

@@ -78,7 +78,7 @@ impl Sealed {
             Err(_) if is_closed() => Ok(false),
             Err(error @ IndexError::NoRoom { .. }) => {
                 if self.outage.note(error.to_string()) {
-                    base::warn!(%error, "new segments are not indexed for now, which makes reads slower");
+                    base::warn!(%error, "indexing of new segments is paused; reads will be slower");
                 }
                 Ok(false)
             }
@@ -122,7 +122,7 @@ impl Sealed {
     fn note_index_works(&self) {
         // A lookup may have met another failure meanwhile.
         if !self.doubted.load(Ordering::Acquire) && self.outage.end() {
-            base::info!("the index works again");
+            base::info!("the index has recovered");
         }
     }
 

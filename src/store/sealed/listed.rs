@@ -152,7 +152,7 @@ impl ListedSegment {
             return Ok(());
         }
         let what = format!(
-            "{} is not edition {} of its segment; if you have put it there, remove segments/catalog and restart",
+            "{} is not the expected edition ({}) of its segment. If you replaced the file, remove segments/catalog and restart",
             segment.path().display(),
             self.edition()
         );
@@ -188,8 +188,8 @@ impl ListedSegment {
             return Ok(());
         }
         let what = format!(
-            "{} lacks records: it was written by `scribe backup --skip-damaged`, and only `scribe restore` can use it. Move it out \
-             of this directory, and take the segment from a backup that was made before the damage",
+            "{} lacks records: it was written by `scribe backup --skip-damaged`, and only `scribe restore` can use it. \
+             Move it out of this directory, and copy the segment from a backup made before the damage",
             dir.join(file_name(self.summary().id())).display()
         );
         Err(Error::new(Code::Corrupt, what))
@@ -227,7 +227,7 @@ impl ListedSegment {
         let segment = segment.map_err(|error| error.of_damage(Some(id)))?;
         if segment.summary().digest != self.summary().digest {
             let what = format!(
-                "{} is not the segment that was sealed here; take this segment from another member or the archive",
+                "{} is not the segment that was sealed here; restore this segment from another member or the archive",
                 segment.path().display()
             );
             return Err(Error::new(Code::Corrupt, what).of_damage(Some(id)));

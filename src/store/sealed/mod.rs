@@ -296,7 +296,7 @@ impl Sealed {
                 (before.edition() != place.edition()).then(|| Arc::clone(place))
             }
             None => {
-                let what = format!("{} is not the segment that was there", path.display());
+                let what = format!("{} does not match the segment that it replaces", path.display());
                 return Err(Error::new(Code::Corrupt, what));
             }
         };
@@ -338,7 +338,7 @@ impl Sealed {
         let is_intact = matches!(error, IndexError::Refused { .. });
         self.is_index_damaged.fetch_or(!is_intact, Ordering::AcqRel);
         if !self.doubted.swap(true, Ordering::AcqRel) && self.outage.note(error.to_string()) {
-            base::warn!(%error, "the index does not answer; segments do in its place, more slowly, until it works again");
+            base::warn!(%error, "index lookup failed; reading segments directly, which is slower, until the index recovers");
         }
     }
 

@@ -159,7 +159,7 @@ impl ExistingSegments {
         let dir = data_dir.join(SEGMENTS_DIR);
         let in_dir = |what: &str| format!("{what} {}", dir.display());
         io.create_dir_all(&dir).map_err(|e| Error::io(in_dir("creating"), &e))?;
-        io.sync_dir(&data_dir).map_err(|e| Error::io(in_dir("making durable the name of"), &e))?;
+        io.sync_dir(&data_dir).map_err(|e| Error::io(in_dir("syncing the parent directory of"), &e))?;
         remove_unfinished(&*io, &dir)?;
         self.leftovers.iter().try_for_each(|name| remove(&*io, &dir.join(name)))?;
         cold.clear()?;
@@ -220,8 +220,8 @@ fn list_directory(io: &dyn Io, dir: &Path) -> Result<(Vec<bool>, Vec<String>)> {
             Some(id) if id < expected => leftovers.push(stub_name(id)),
             Some(_) => {
                 let what = format!(
-                    "{} is missing and has no stub, but later segments are there: restore it from a backup, another member or \
-                     the archive",
+                    "{} is missing and has no stub, but later segments exist: restore it from a backup, another member \
+                     or the archive",
                     dir.join(file_name(expected)).display()
                 );
                 return Err(Error::new(Code::Corrupt, what).of_damage(Some(expected)));
@@ -286,8 +286,8 @@ pub(super) fn check_follows(last: Option<&SegmentSummary>, next: &SegmentSummary
     Err(Error::new(
         Code::Corrupt,
         format!(
-            "{} does not continue the segment before it (number {} from position {}, expected {expected_id} from \
-             {expected_seq}): it belongs to another ledger; restore the right one",
+            "{} does not continue the previous segment: expected segment {expected_id} at position {expected_seq}, got \
+             segment {} at position {}. The file belongs to another ledger; restore the correct one",
             path.display(),
             next.head.id,
             next.head.first_seq
@@ -309,7 +309,7 @@ fn open_index(
             }
             return Ok((index, None));
         }
-        Ok(_) => "it is of other segments".to_owned(),
+        Ok(_) => "the index does not match the segments".to_owned(),
         Err(error @ IndexError::Damaged { .. }) => error.to_string(),
         Err(error) => return Err(error.into()),
     };

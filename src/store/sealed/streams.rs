@@ -76,7 +76,7 @@ impl Pinned {
 
     /// The segment that a row of the index is about, and that segment's own row of the stream.
     pub(super) fn open_part(&self, part: &StreamPart) -> Result<(Arc<Segment>, StreamPart)> {
-        let other = || IndexError::bad_run(format!("names a stream that is not at position {}", part.first));
+        let other = || IndexError::bad_run(format!("lists a stream that is not at position {}", part.first));
         let segment = self.segment_of(part.first).ok_or_else(other)?.open()?;
         let own = segment.stream(&part.prefix)?.ok_or_else(other)?;
         Ok((segment, own))

@@ -93,8 +93,8 @@ impl BlockIndex {
     ) -> Result<Self, &'static str> {
         let original = contents.first_chunk().copied();
         let footer_bytes = (contents.len() + places.len() + TRAILER_BYTES) as u64;
-        let no_contents = |_: rancor::Error| "the contents are not an archive of this version";
-        let no_places = |_: rancor::Error| "the places are not an archive of this version";
+        let no_contents = |_: rancor::Error| "cannot decode the table of contents";
+        let no_places = |_: rancor::Error| "cannot decode the block offsets";
         let archived_contents = rkyv::access::<Archived<Contents>, _>(contents).map_err(no_contents)?;
         let archived_places = rkyv::access::<Archived<Places>, _>(places).map_err(no_places)?;
         let arrays = Arrays {
@@ -106,23 +106,23 @@ impl BlockIndex {
             rkyv::deserialize::<Contents, rancor::Error>(archived_contents).map_err(no_contents)?;
         let places = rkyv::deserialize::<Places, rancor::Error>(archived_places).map_err(no_places)?;
         if contents.blocks.len() != places.blocks.len() {
-            return Err("contents and places count different blocks");
+            return Err("the table of contents and the block offsets have different block counts");
         }
         let mut end = HEADER_BYTES as u64;
         let mut blocks = Vec::with_capacity(contents.blocks.len());
         for (sum, place) in contents.blocks.iter().zip(&places.blocks) {
             let block = join(sum, place)?;
             if block.offset != align(end) || block.offset > contents_offset {
-                return Err("blocks do not follow each other");
+                return Err("blocks are not contiguous");
             }
             end = block.offset + u64::from(block.stored_bytes);
             blocks.push(block);
         }
         if align(end) != contents_offset {
-            return Err("the contents do not follow the last block");
+            return Err("the table of contents does not follow the last block");
         }
         if has_streams(header) != blocks.iter().any(|block| block.kind.is_of_streams()) {
-            return Err("the blocks are of another version than the header");
+            return Err("format version mismatch between blocks and header");
         }
         let edition = Edition::of(header, original, &blocks)?;
         Ok(Self { edition, ..Self::sort_out(contents.facts, blocks, arrays, footer_bytes)? })
@@ -141,10 +141,10 @@ impl BlockIndex {
         };
         let only = |kind| match numbers(kind)[..] {
             [number] => Ok(number),
-            _ => Err("a block that a segment has once is missing, or there twice"),
+            _ => Err("a required block is missing or duplicated"),
         };
         if facts.records > RECORDS_MAX || facts.keys > facts.records || facts.deletes > facts.records {
-            return Err("the counts of records and keys cannot be true");
+            return Err("invalid record or key count");
         }
         let firsts = |kind| numbers(kind).into_iter().map(|number| blocks[number as usize].first);
         let cover = |kind, count: u32| {
@@ -225,12 +225,12 @@ pub(super) fn plain_end(sizes: impl Iterator<Item = u32>) -> u64 {
 
 pub(super) fn join(sum: &BlockSum, place: &Place) -> Result<Block, &'static str> {
     let kind = Kind::from_byte(sum.kind).ok_or("a block has an unknown kind")?;
-    let codec = Codec::from_byte(place.codec).ok_or("a block has a codec that this build does not read")?;
+    let codec = Codec::from_byte(place.codec).ok_or("a block uses an unsupported codec")?;
     if codec == Codec::Derived && !kind.is_derivable() {
-        return Err("a block is left out that does not follow from the records");
+        return Err("an omitted block cannot be rebuilt from the records");
     }
     if !codec.fits(sum.bytes, place.stored_bytes) || sum.bytes as usize > kind.bytes_max() {
-        return Err("a block has a size that it cannot have");
+        return Err("invalid block size");
     }
     Ok(Block {
         kind,

@@ -96,7 +96,7 @@ impl SegmentHead {
     /// What is wrong with the bytes.
     pub fn decode(bytes: &[u8; HEADER_BYTES]) -> Result<Self, &'static str> {
         if bytes[0..8] != HEADER_MAGIC {
-            return Err("this is not the header of a segment");
+            return Err("invalid segment header");
         }
         if !matches!(
             part(bytes, 8).map(u16::from_le_bytes),
@@ -128,7 +128,7 @@ pub fn edition(header: &[u8; HEADER_BYTES]) -> u32 {
     part(header, 40).map_or(0, u32::from_le_bytes)
 }
 
-const OTHER_VERSION: &str = "the file has a version that this build does not read";
+const OTHER_VERSION: &str = "unsupported segment format version";
 
 /// Where the footer is and what it must hash to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -168,7 +168,7 @@ impl Trailer {
     /// What is wrong with the bytes.
     pub fn decode(bytes: &[u8; TRAILER_BYTES], file_bytes: u64) -> Result<Self, &'static str> {
         if bytes[0..8] != TRAILER_MAGIC {
-            return Err("the file does not end as a segment does: it was cut short or overwritten");
+            return Err("invalid segment trailer (the file was truncated or overwritten)");
         }
         if bytes[96..] != check(bytes) {
             return Err("the trailer does not match its checksum");
@@ -189,7 +189,7 @@ impl Trailer {
         let footer = u64::from(trailer.contents_bytes) + u64::from(trailer.places_bytes);
         let end = trailer.contents_offset.checked_add(footer + TRAILER_BYTES as u64);
         if trailer.contents_offset < HEADER_BYTES as u64 || end != Some(file_bytes) {
-            return Err("the trailer describes a file of another size");
+            return Err("the file size does not match the trailer");
         }
         Ok(trailer)
     }

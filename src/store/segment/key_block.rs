@@ -90,7 +90,7 @@ impl<'a> KeyBlockView<'a> {
     pub(super) fn open(block: &'a [u8]) -> Result<Self, &'static str> {
         rkyv::access::<ArchivedKeyBlock, rancor::Error>(block)
             .map(Self)
-            .map_err(|_| "a block is not an archive of keys")
+            .map_err(|_| "cannot decode a key block")
     }
 
     /// Looks at a block for the first time and checks that it could have been written.
@@ -108,10 +108,10 @@ impl<'a> KeyBlockView<'a> {
             last_key = key;
         }
         if view.len() == 0 || key_end != view.0.keys.len() || version_end != view.0.versions.len() {
-            return Err("a block holds more than its keys");
+            return Err("a key block has extra data");
         }
         if view.0.versions.iter().any(|version| version.to_native() >> 1 >= RECORDS_MAX) {
-            return Err("a key has a version beyond every segment");
+            return Err("a key's version is out of range");
         }
         Ok(view)
     }
@@ -209,7 +209,7 @@ impl<'a> KeyIndexView<'a> {
     pub(super) fn open(block: &'a [u8]) -> Result<Self, &'static str> {
         rkyv::access::<ArchivedKeyIndex, rancor::Error>(block)
             .map(Self)
-            .map_err(|_| "a block is not an archive of a key index")
+            .map_err(|_| "cannot decode the key index")
     }
 
     /// Looks at an index for the first time and checks that it could have been written over this many blocks.
@@ -218,7 +218,7 @@ impl<'a> KeyIndexView<'a> {
         let mut last: Option<(&[u8], PackedVersion)> = None;
         let mut end = 0;
         for row in 0..view.0.rows.len() {
-            let pair = view.row(row).ok_or("the key index points outside itself")?;
+            let pair = view.row(row).ok_or("a key index offset is out of bounds")?;
             if last.is_some_and(|last| last >= pair) || !(1..=KEY_BYTES_MAX).contains(&pair.0.len()) {
                 return Err("the key index is out of order");
             }
@@ -226,7 +226,7 @@ impl<'a> KeyIndexView<'a> {
             last = Some(pair);
         }
         if view.0.rows.len() != blocks || end != view.0.keys.len() {
-            return Err("the key index covers other blocks than there are");
+            return Err("the key index does not match the key blocks");
         }
         Ok(view)
     }

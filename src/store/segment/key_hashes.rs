@@ -59,7 +59,9 @@ impl Segment {
             visited += run.count as usize;
         }
         if visited != wanted.len() {
-            return Err(self.corrupt(self.contents_offset(), "the key table does not have each record once"));
+            return Err(
+                self.corrupt(self.contents_offset(), "the key table has missing or duplicate records")
+            );
         }
         Ok(())
     }

@@ -49,7 +49,9 @@ impl Segment {
         leaves.as_chunks().0.iter().for_each(|leaf| tree.append(Hash(*leaf), |_, _| ()));
         match tree.root().0 == summary.root_after {
             true => Ok(tree.frontier()),
-            false => Err(self.corrupt(self.contents_offset(), "the root is not that of the hashes")),
+            false => {
+                Err(self.corrupt(self.contents_offset(), "the root hash does not match the stored hashes"))
+            }
         }
     }
 

@@ -78,9 +78,13 @@ impl Loss {
 impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (segment, count) = (self.segment, self.count());
-        let named = |range: &Range<Seq>| format!("{} to {}", range.start, range.end.0 - 1);
+        let named = |range: &Range<Seq>| match range.end.0 - 1 {
+            last if last == range.start.0 => last.to_string(),
+            last => format!("{} to {last}", range.start),
+        };
         match &self.records[..] {
-            [] => write!(f, "segment {segment} has lost no record, but hashes or tables"),
+            [] => write!(f, "segment {segment} has lost hashes or tables, but no records"),
+            [only] if count == 1 => write!(f, "segment {segment} has lost the record {}", only.start),
             [first, .., last] if self.records.len() > NAMED_RANGES_MAX => {
                 write!(
                     f,
@@ -99,8 +103,8 @@ impl fmt::Display for Loss {
 /// The error of a read that needs something that was lost for good.
 #[must_use]
 pub fn lost(what: impl fmt::Display) -> Error {
-    let cause = "the ledger was restored without what was damaged in its archive or backup";
-    Error::new(Code::Corrupt, format!("{what}: {cause}")).of_loss(Some(Lost::Block))
+    let cause = "the ledger was restored from a damaged archive or backup, and the damaged data was skipped";
+    Error::new(Code::Corrupt, format!("{what} ({cause})")).of_loss(Some(Lost::Block))
 }
 
 impl Segment {
@@ -138,10 +142,11 @@ impl Segment {
         match (self.positions_in(number), self.loss()) {
             (Ok(Some(positions)), _) => {
                 let (first, last) = positions.into_inner();
-                lost(format_args!(
-                    "records from {first} to {last} are lost, and reads can go on at {}",
-                    last.plus(1)
-                ))
+                let what = match first == last {
+                    true => format!("record {first} is lost"),
+                    false => format!("records from {first} to {last} are lost"),
+                };
+                lost(format_args!("{what}; resume reading at {}", last.plus(1)))
             }
             (_, Ok(Some(loss))) => lost(loss),
             (_, Ok(None)) => self.no_block(),
@@ -163,6 +168,14 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn a_single_record_is_not_printed_as_a_range() {
+        let mut loss = Loss::of_all(SegmentId(1), [0; 32], Seq(3)..Seq(4));
+        assert!(loss.to_string().ends_with("has lost the record 3"), "{loss}");
+        loss.records.push(Seq(7)..Seq(10));
+        assert!(loss.to_string().ends_with("has lost the records 3, 7 to 9"), "{loss}");
+    }
 
     proptest! {
         #[test]

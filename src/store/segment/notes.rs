@@ -73,7 +73,7 @@ pub(super) fn check(block: &[u8], first: u32, records: Range<Seq>) -> Result<(),
         && notes().next().and_then(|note| note.seq.0.checked_sub(records.start.0)) == Some(first.into())
         && notes().is_sorted_by(|a, b| a.seq < b.seq)
         && notes().all(|note| records.start <= note.txn().start && note.txn().end <= records.end);
-    if fits { Ok(()) } else { Err("notes are out of order, or about other records") }
+    if fits { Ok(()) } else { Err("notes are out of order or refer to other records") }
 }
 
 fn find(block: &[u8], seq: Seq) -> Note {

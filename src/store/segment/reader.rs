@@ -142,12 +142,12 @@ impl Segment {
         let places_at = trailer.contents_offset + u64::from(trailer.contents_bytes);
         let places = source.read(places_at, trailer.places_bytes as usize)?;
         if *blake3::hash(&places).as_bytes() != trailer.places_hash {
-            return Err(source.corrupt(places_at, "the places of blocks do not match their hash"));
+            return Err(source.corrupt(places_at, "the block offsets do not match their hash"));
         }
         let block_index = BlockIndex::decode(&header, &contents, &places, trailer.contents_offset)
             .map_err(|what| source.corrupt(trailer.contents_offset, what))?;
         if head.first_seq.0.checked_add(u64::from(block_index.facts.records)).is_none() {
-            return Err(source.corrupt(0, "the segment's positions go beyond the last one"));
+            return Err(source.corrupt(0, "the segment's positions are out of range"));
         }
         Ok(Parts {
             head,
@@ -191,15 +191,13 @@ impl Segment {
         if subtrees_at.bytes as usize != closing(SUBTREE_LEAVES) * LEAF_HASH_BYTES
             || block_index.facts.high_subtrees.len() != closing(HIGH_SUBTREE_LEAVES)
         {
-            return Err(
-                source.corrupt(subtrees_at.offset, "there are more or fewer subtrees than close here")
-            );
+            return Err(source.corrupt(subtrees_at.offset, "wrong number of subtree hashes"));
         }
         let tail_leaves = (summary.end_seq.0 % SUBTREE_LEAVES).min(summary.records()) as usize;
         if let Some(tail) = block_index.tail.map(|number| block_index.block(number))
             && tail.bytes as usize != tail_leaves * LEAF_HASH_BYTES
         {
-            return Err(source.corrupt(tail.offset, "the tail has more or fewer leaves than end here"));
+            return Err(source.corrupt(tail.offset, "wrong number of trailing leaf hashes"));
         }
         let number = cache.next_file();
         let (directory, rows) = Directory::of(parts);
@@ -448,7 +446,7 @@ impl Segment {
     ) -> Result<Bytes> {
         let at = (number < self.directory.blocks).then(|| self.entry(number)).transpose()?;
         if at.is_none_or(|at| at.kind != Kind::Value || (at.bytes != bytes && !self.is_lost(&at))) {
-            return Err(self.corrupt_block(record_block, "a record points to a value that is not there"));
+            return Err(self.corrupt_block(record_block, "a record points to a missing value"));
         }
         meter.load_value(seq, bytes as usize, || self.block_with(number, caching))
     }
@@ -495,7 +493,7 @@ impl Segment {
             Kind::Notes => notes::check(&block, at.first, self.summary.head.first_seq..self.summary.end_seq),
             Kind::KeyIndex => KeyIndexView::check(&block, self.directory.key_blocks as usize).map(drop),
             Kind::Filter if !filter::fits(&block, self.summary.keys) => {
-                Err("the key filter has another size than its keys")
+                Err("the key filter's size does not match the key count")
             }
             Kind::Streams => self
                 .stream_block_of(at.first / STREAMS_PER_BLOCK as u32, block.clone())
@@ -558,8 +556,8 @@ impl fmt::Debug for Segment {
 fn not_opened(path: &Path, error: &std::io::Error) -> Error {
     if error.kind() == std::io::ErrorKind::IsADirectory {
         let what = format!(
-            "{} is a directory and no segment: move it away, and restore the file from a backup, another member or the \
-             archive",
+            "{} is a directory, not a segment file: move it away, and restore the file from a backup, another member or \
+             the archive",
             path.display()
         );
         return Error::new(Code::Corrupt, what);
@@ -616,7 +614,7 @@ impl<'a> Source<'a> {
 
     pub(super) fn corrupt(&self, offset: u64, what: &str) -> Error {
         let path = self.path.display();
-        let advice = "take this segment from another member or the archive";
+        let advice = "restore this segment from another member or the archive";
         let what = format!("{path} is damaged at offset {offset}: {what}; {advice}");
         Error::new(Code::Corrupt, what).of_damage(self.segment())
     }

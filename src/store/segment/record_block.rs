@@ -141,7 +141,7 @@ impl<'a> RecordBlockView<'a> {
     pub(super) fn open(block: &'a [u8]) -> Result<Self, &'static str> {
         rkyv::access::<ArchivedRecordBlock, rancor::Error>(block)
             .map(Self)
-            .map_err(|_| "a block is not an archive of records")
+            .map_err(|_| "cannot decode a record block")
     }
 
     /// Looks at a block for the first time and checks that it could have been written, with this many records.
@@ -149,11 +149,11 @@ impl<'a> RecordBlockView<'a> {
         let view = Self::open(block)?;
         let RecordBlockView(archive) = view;
         if archive.slots.len() != records as usize || records == 0 {
-            return Err("a block has another number of records than the directory says");
+            return Err("a block's record count does not match the block directory");
         }
         let firsts = archive.times.iter().map(|run| run.first_slot.to_native());
         if archive.times.first().is_none_or(|run| run.first_slot != 0) || !firsts.is_sorted_by(|a, b| a < b) {
-            return Err("the times of a block are out of order");
+            return Err("a block's timestamps are out of order");
         }
         if !archive.big.is_sorted_by(|a, b| a.slot.to_native() < b.slot.to_native()) {
             return Err("the large values of a block are out of order");
@@ -165,22 +165,22 @@ impl<'a> RecordBlockView<'a> {
             let value_bytes = archive.slots[slot].value_bytes.to_native() as usize;
             let inline = matches!(row.value, ValuePlace::Inline(_));
             if start != end || archive.slots[slot].reserved != 0 {
-                return Err("the records of a block do not follow each other");
+                return Err("a block's records are not contiguous");
             }
             if row.key.is_empty() || row.key.len() > KEY_BYTES_MAX || value_bytes > VALUE_BYTES_MAX {
-                return Err("a record has a key or value of an impossible size");
+                return Err("a record has an invalid key or value size");
             }
             if inline != (value_bytes <= INLINE_VALUE_BYTES_MAX)
                 || row.value_commitment.is_some() != (value_bytes >= COMMITMENT_BYTES_MIN)
                 || (row.op == Op::Delete && value_bytes > 0)
             {
-                return Err("a record's value is not where it belongs");
+                return Err("a record's value is at the wrong location");
             }
             end = start + row.key.len() as u64 + if inline { value_bytes as u64 } else { 0 };
             big += usize::from(row.value_commitment.is_some());
         }
         if end != archive.blob.len() as u64 || big != archive.big.len() {
-            return Err("a block holds more than its records");
+            return Err("a record block has extra data");
         }
         Ok(view)
     }

@@ -153,8 +153,7 @@ impl<'a> Versions<'a> {
         let segment = self.segment;
         let Some(at) = segment.key_block_of(self.key, before)? else { return Ok(None) };
         let number = segment.key_block(at)?;
-        let number =
-            number.ok_or_else(|| segment.corrupt(0, "the key index names a block that is not there"))?;
+        let number = number.ok_or_else(|| segment.corrupt(0, "the key index refers to a missing block"))?;
         let block = match self.block.take() {
             Some((held, block)) if held == at => block,
             _ => segment.block(number)?,

@@ -20,7 +20,7 @@ pub fn footer(trailer: &[u8; TRAILER_BYTES], file_bytes: u64) -> Result<Range<u6
     let trailer = Trailer::decode(trailer, file_bytes)?;
     let footer = trailer.contents_offset..file_bytes - TRAILER_BYTES as u64;
     if footer.end - footer.start > FOOTER_BYTES_MAX {
-        return Err("the footer is larger than any segment's");
+        return Err("the footer exceeds the maximum size");
     }
     Ok(footer)
 }
@@ -47,19 +47,19 @@ pub(crate) fn summary_and_keyless(
 ) -> Result<(SegmentSummary, u32), &'static str> {
     let trailer = Trailer::decode(trailer, file_bytes)?;
     if footer.len() as u64 != u64::from(trailer.contents_bytes) + u64::from(trailer.places_bytes) {
-        return Err("the footer has another size than its trailer says");
+        return Err("the footer size does not match the trailer");
     }
     let (contents, places) = footer.split_at(trailer.contents_bytes as usize);
     if digest(header, contents) != trailer.digest {
         return Err("header and contents do not match the segment's digest");
     }
     if *blake3::hash(places).as_bytes() != trailer.places_hash {
-        return Err("the places of blocks do not match their hash");
+        return Err("the block offsets do not match their hash");
     }
     let head = SegmentHead::decode(header)?;
     let block_index = BlockIndex::decode(header, contents, places, trailer.contents_offset)?;
     if head.first_seq.0.checked_add(u64::from(block_index.facts.records)).is_none() {
-        return Err("the segment's positions go beyond the last one");
+        return Err("the segment's positions are out of range");
     }
     Ok((block_index.summary(head, trailer.digest), block_index.keyless))
 }

@@ -101,16 +101,16 @@ impl Tail {
     /// Reads the tail of a stub of `stub_bytes` bytes.
     fn decode(bytes: &[u8; TAIL_BYTES], stub_bytes: u64) -> Result<Self, &'static str> {
         if bytes[..8] != MAGIC {
-            return Err("the file does not end as a stub does: it was cut short or overwritten");
+            return Err("invalid stub trailer (the file was truncated or overwritten)");
         }
         if *blake3::hash(&bytes[..CHECKED_BYTES]).as_bytes() != bytes[CHECKED_BYTES..] {
-            return Err("the tail does not match its checksum");
+            return Err("the stub trailer does not match its checksum");
         }
         if !matches!(bytes[8..10], [1 | 2, 0]) {
-            return Err("the stub has a version that this build does not read");
+            return Err("unsupported stub format version");
         }
         if bytes[10..12] != [0; 2] || bytes[56..64] != [0; 8] {
-            return Err("the tail's reserved bytes are not zero");
+            return Err("the stub trailer's reserved bytes are not zero");
         }
         let long = |at| u64::from_le_bytes(part(bytes, at));
         let word = |at| u32::from_le_bytes(part(bytes, at));
@@ -128,7 +128,7 @@ impl Tail {
         let footer = u64::from(tail.contents_bytes) + u64::from(tail.places_bytes);
         let end = tail.contents_offset.checked_add(footer + TAIL_BYTES as u64);
         if tail.contents_offset < HEADER_BYTES as u64 || end != Some(stub_bytes) {
-            return Err("the tail describes a stub of another size");
+            return Err("the file size does not match the stub trailer");
         }
         Ok(tail)
     }
@@ -148,7 +148,7 @@ fn encode_places(blocks: Vec<Place>) -> Result<Vec<u8>> {
 
 /// Points the blocks that stay at the stub, by its `own` places if it has any. Gives where the last one ends.
 fn place_here(blocks: &mut [Block], own: Option<&[u8]>) -> Result<u64, &'static str> {
-    const WRONG: &str = "the places of the stub's blocks cannot be true";
+    const WRONG: &str = "invalid block offsets in the stub";
     let own = own.map(rkyv::from_bytes::<Places, rancor::Error>).transpose().map_err(|_| WRONG)?;
     let mut end = HEADER_BYTES as u64;
     for (number, block) in blocks.iter_mut().enumerate().filter(|(_, block)| !block.kind.is_payload()) {
@@ -203,7 +203,10 @@ impl Segment {
         let failed =
             |error: std::io::Error| Error::io(format!("writing the stub of {}", self.path.display()), &error);
         if packed.checksum != self.checksum || packed.stub.is_some() {
-            return Err(Error::new(Code::Internal, "a stub is written of a segment and its own packed copy"));
+            return Err(Error::new(
+                Code::Internal,
+                "cannot write a stub: the packed copy does not match the segment",
+            ));
         }
         let mut end = HEADER_BYTES as u64;
         out.write_all(&self.header()).map_err(failed)?;
@@ -290,7 +293,7 @@ impl Segment {
         let places_at = tail.contents_offset + u64::from(tail.contents_bytes);
         let places = source.read(places_at, tail.places_bytes as usize)?;
         if *blake3::hash(&places).as_bytes() != tail.places_hash {
-            return Err(source.corrupt(places_at, "the places of blocks do not match their hash"));
+            return Err(source.corrupt(places_at, "the block offsets do not match their hash"));
         }
         let (places, own) =
             places.split_at(if tail.has_own_places { places.len() / 2 } else { places.len() });
@@ -299,7 +302,9 @@ impl Segment {
             BlockIndex::decode(&header, &contents, places, tail.object_contents_at).map_err(damaged)?;
         let end = place_here(&mut block_index.blocks, tail.has_own_places.then_some(own)).map_err(damaged)?;
         if align(end) != tail.contents_offset {
-            return Err(source.corrupt(tail.contents_offset, "the contents do not follow the last block"));
+            return Err(
+                source.corrupt(tail.contents_offset, "the table of contents does not follow the last block")
+            );
         }
         Ok(Parts {
             head,
@@ -376,9 +381,9 @@ impl Segment {
     /// # Errors
     /// What is wrong with the bytes, or that there is no such block.
     pub fn decode_fetched(&self, block: u32, stored: &[u8]) -> Result<Bytes, &'static str> {
-        let at = self.entry(block).map_err(|_| "there is no such block")?;
+        let at = self.entry(block).map_err(|_| "block not found")?;
         if stored.len() != at.stored_bytes as usize {
-            return Err("a block has another size than its directory says");
+            return Err("a block's size does not match the block directory");
         }
         at.decode(stored.to_vec()).map(Bytes::from).ok_or("a block does not match its hash")
     }

@@ -203,6 +203,6 @@ impl Segment {
     }
 
     pub(super) fn no_block(&self) -> Error {
-        self.corrupt(self.contents_offset(), "the directory lacks a block")
+        self.corrupt(self.contents_offset(), "a block is missing from the block directory")
     }
 }

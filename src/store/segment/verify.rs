@@ -42,7 +42,7 @@ use super::{
 const LEAF_BLOCKS_AHEAD_MAX: usize = 8;
 
 const HASHED_AT_ONCE: u32 = 1_024;
-const NOT_REMOVED: &str = "a record is not removed in the way that the edition says";
+const NOT_REMOVED: &str = "a record does not match the segment's list of removals";
 
 /// Operation, position, time, key and value.
 type Event<'a> = (Op, Seq, u64, &'a [u8], &'a [u8]);
@@ -69,12 +69,14 @@ impl Segment {
         let frontier = Frontier::decode(&summary.frontier_before)
             .ok()
             .filter(|frontier| frontier.size() == summary.head.first_seq.0)
-            .ok_or_else(|| segment.corrupt(HEADER_BYTES as u64, "the tree before its records is not one"))?;
+            .ok_or_else(|| {
+                segment.corrupt(HEADER_BYTES as u64, "invalid Merkle tree state at the start of the segment")
+            })?;
         let (entries, removals) = (segment.entries()?, segment.removals()?);
         if !removals.is_sound(summary.records() as u32)
             || segment.edition_with(&removals)? != u64::from(segment.edition())
         {
-            return Err(segment.corrupt(0, "the removals are not those of this edition"));
+            return Err(segment.corrupt(0, "the list of removals does not match this edition of the segment"));
         }
         let mut walk = Walk {
             removals,
@@ -137,7 +139,9 @@ impl Segment {
         let frontier = Frontier::decode(&summary.frontier_before)
             .ok()
             .filter(|frontier| frontier.size() == summary.head.first_seq.0)
-            .ok_or_else(|| segment.corrupt(HEADER_BYTES as u64, "the tree before its records is not one"))?;
+            .ok_or_else(|| {
+                segment.corrupt(HEADER_BYTES as u64, "invalid Merkle tree state at the start of the segment")
+            })?;
         let mut tree = Growth::from_frontier(&frontier);
         let (mut subtrees, mut high_subtrees) = (Vec::new(), Vec::new());
         let mut end = HEADER_BYTES as u64;
@@ -170,11 +174,13 @@ impl Segment {
         if segment.load(segment.directory.subtrees)? != subtrees.as_flattened()
             || summary.high_subtrees != high_subtrees
         {
-            return Err(segment
-                .corrupt_block(segment.directory.subtrees, "the subtrees are not those of the leaf hashes"));
+            return Err(segment.corrupt_block(
+                segment.directory.subtrees,
+                "the subtree hashes do not match the leaf hashes",
+            ));
         }
         if tree.root().0 != summary.root_after {
-            return Err(segment.corrupt(HEADER_BYTES as u64, "the root is not that of the leaf hashes"));
+            return Err(segment.corrupt(HEADER_BYTES as u64, "the root hash does not match the leaf hashes"));
         }
         Ok(())
     }
@@ -240,7 +246,9 @@ impl<F: FnMut(&Hash)> Walk<'_, F> {
             }
             Kind::Leaves => {
                 if self.leaves.len() == LEAF_BLOCKS_AHEAD_MAX {
-                    return Err(segment.corrupt(at.offset, "leaf hashes come long before their records"));
+                    return Err(
+                        segment.corrupt(at.offset, "leaf hashes are stored too far ahead of their records")
+                    );
                 }
                 self.leaves.push_back(number);
                 self.compare_leaves()?;
@@ -266,7 +274,7 @@ impl<F: FnMut(&Hash)> Walk<'_, F> {
             let at = self.segment.entry(number)?;
             let Some(hashes) = self.hashes.get(..at.bytes as usize) else { break };
             if !self.segment.has_block(number, hashes, &mut self.derived)? {
-                return Err(self.segment.corrupt(at.offset, "leaf hashes are not those of the records"));
+                return Err(self.segment.corrupt(at.offset, "the leaf hashes do not match the records"));
             }
             self.hashes.drain(..at.bytes as usize);
             self.leaves.pop_front();
@@ -399,13 +407,13 @@ impl<F: FnMut(&Hash)> Walk<'_, F> {
             },
         };
         if row.value_commitment.is_some_and(|stored| *stored != value_commit.0) {
-            return Err("a value is not the one that its commitment stands for");
+            return Err("a value does not match its hash commitment");
         }
         if !self.keys.has_room(row.key.len()) {
-            return Err("a segment holds more keys than its format can");
+            return Err("the segment exceeds the format's key limit");
         }
         if u64::from(self.records) == self.segment.summary().records() {
-            return Err("there are more keyed records than the runs say");
+            return Err("more keyed records than the segment's metadata lists");
         }
         self.keys.push(row.key, PackedVersion::new(self.records, row.op));
         let Row { op, timestamp_ms, key, .. } = *row;
@@ -427,7 +435,7 @@ impl<F: FnMut(&Hash)> Walk<'_, F> {
     ) -> Result<(), &'static str> {
         let (op, timestamp_ms, key) = head;
         if timestamp_ms < self.last_timestamp_ms {
-            return Err("a record's time is before that of the one before it");
+            return Err("a record's timestamp is earlier than the previous record's");
         }
 
         if let Some(events) = &mut self.events {
@@ -457,27 +465,31 @@ impl<F: FnMut(&Hash)> Walk<'_, F> {
                 Some(number) if segment.has_block(number, expected, &mut self.derived)? => Ok(()),
                 _ => Err(segment.corrupt_block(
                     number.unwrap_or(directory.key_index),
-                    "the key table is not that of the records",
+                    "the key table does not match the records",
                 )),
             }
         })?;
         for (number, expected) in [(directory.key_index, table.index), (directory.filter, table.filter)] {
             if segment.load(number)? != expected {
-                return Err(segment.corrupt_block(number, "key index or filter are not those of the records"));
+                return Err(
+                    segment.corrupt_block(number, "the key index or filter does not match the records")
+                );
             }
         }
         let summary = segment.summary();
         if !self.leaves.is_empty() || !self.hashes.is_empty() {
-            return Err(segment.corrupt(HEADER_BYTES as u64, "there is not one leaf hash for each record"));
+            return Err(
+                segment.corrupt(HEADER_BYTES as u64, "the leaf hash count does not match the record count")
+            );
         }
         let subtrees = segment.load(directory.subtrees)?;
         if subtrees != self.subtrees.as_flattened() || summary.high_subtrees != self.high_subtrees {
             return Err(
-                segment.corrupt_block(directory.subtrees, "the subtrees are not those of the records")
+                segment.corrupt_block(directory.subtrees, "the subtree hashes do not match the records")
             );
         }
         if self.tree.root().0 != summary.root_after {
-            return Err(segment.corrupt(HEADER_BYTES as u64, "the root is not that of the records"));
+            return Err(segment.corrupt(HEADER_BYTES as u64, "the root hash does not match the records"));
         }
         // An edition keeps the size of the original.
         let raw_bytes = if segment.edition() > 0 { summary.raw_bytes } else { self.raw_bytes };
@@ -487,7 +499,7 @@ impl<F: FnMut(&Hash)> Walk<'_, F> {
             == (self.first_timestamp_ms, self.last_timestamp_ms);
         if !counts_fit || !times_fit || key_blocks != directory.key_blocks as usize || !self.values.is_empty()
         {
-            return Err(segment.corrupt(HEADER_BYTES as u64, "the footer does not describe these records"));
+            return Err(segment.corrupt(HEADER_BYTES as u64, "the footer does not match the records"));
         }
         Ok(self.derived)
     }

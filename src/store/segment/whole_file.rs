@@ -30,7 +30,8 @@ impl Segment {
     pub fn file_part(&self, range: Range<u64>) -> Result<Bytes> {
         let file_bytes = self.summary().file_bytes;
         if range.start > range.end || range.end > file_bytes {
-            let what = format!("{} has {file_bytes} bytes, not {range:?}", self.path.display());
+            let what =
+                format!("{} has only {file_bytes} bytes: cannot read range {range:?}", self.path.display());
             return Err(Error::new(Code::NotFound, what));
         }
         let mut part = Part::new(range);

@@ -288,22 +288,22 @@ impl SegmentWriter {
     fn check(&self, record: &RecordRef<'_>) -> Result<()> {
         let wrong = |what| Err(refused(&self.path, &format!("record {}", record.seq), what));
         if self.head.first_seq.0.checked_add(u64::from(self.records)) != Some(record.seq.0) {
-            return wrong("it does not follow the last one");
+            return wrong("its position does not follow the previous record's");
         }
         if record.timestamp_ms < self.last_timestamp_ms {
-            return wrong("its time is before the last one's");
+            return wrong("its timestamp is earlier than the previous record's");
         }
         if !(1..=KEY_BYTES_MAX).contains(&record.key.len()) {
-            return wrong("its key has an impossible size");
+            return wrong("invalid key size");
         }
         if record.value.len() > VALUE_BYTES_MAX || (record.op == Op::Delete && !record.value.is_empty()) {
-            return wrong("its value has an impossible size");
+            return wrong("invalid value size");
         }
         if record.value_commitment.is_some() != (record.value.len() >= COMMITMENT_BYTES_MIN) {
-            return wrong("its value commitment is missing or too many");
+            return wrong("missing or unexpected value commitment");
         }
         if self.records == RECORDS_MAX || !self.keys.has_room(record.key.len()) {
-            return wrong("the segment is as large as its format can be");
+            return wrong("the segment has reached the format's size limit");
         }
         Ok(())
     }
@@ -393,9 +393,9 @@ impl SegmentWriter {
         let summary = self.write_footer(facts)?;
         self.sink.sync()?;
         // From here on the file is whole; what a crash can still lose is its name.
-        self.io
-            .rename(&self.unfinished, &self.path)
-            .map_err(|error| Error::io(format!("naming {}", self.path.display()), &error))?;
+        self.io.rename(&self.unfinished, &self.path).map_err(|error| {
+            Error::io(format!("renaming a temporary file to {}", self.path.display()), &error)
+        })?;
         // From here on this process finds the segment; after the next line every one does.
         sync_dir_of(&*self.io, &self.path)?;
         let filter = self.sink.search_filter.take().map(|filter| filter.finish(&summary.digest));
@@ -431,14 +431,14 @@ impl SegmentWriter {
 }
 
 fn refused(path: &Path, what: &str, why: &str) -> Error {
-    Error::new(Code::Internal, format!("{what} cannot go into {}: {why}", path.display()))
+    Error::new(Code::Internal, format!("cannot write {what} to {}: {why}", path.display()))
 }
 
 /// Makes the names in a file's directory durable.
 fn sync_dir_of(io: &dyn Io, path: &Path) -> Result<()> {
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     io.sync_dir(dir)
-        .map_err(|error| Error::io(format!("making the name of {} durable", path.display()), &error))
+        .map_err(|error| Error::io(format!("syncing the directory of {}", path.display()), &error))
 }
 
 type Serializer<'a> =

@@ -61,9 +61,9 @@ impl Archived {
     /// # Errors
     /// [`Code::Corrupt`] for other bytes.
     pub fn decode(entry: &[u8]) -> Result<Self> {
-        let corrupt = |what: String| Error::new(Code::Corrupt, format!("not an archive entry: {what}"));
+        let corrupt = |what: String| Error::new(Code::Corrupt, format!("invalid archive entry: {what}"));
         let Some((&KIND_ARCHIVED, archive)) = entry.split_first() else {
-            return Err(corrupt("the kind byte is another".into()));
+            return Err(corrupt("wrong entry type".into()));
         };
         let read = rkyv::access::<ArchivedArchived, rancor::Error>(archive)
             .map_err(|error| corrupt(error.to_string()))?;

@@ -73,14 +73,14 @@ impl Attestation {
     /// # Errors
     /// [`Code::Corrupt`] for other bytes.
     pub fn decode(entry: &[u8]) -> Result<Self> {
-        let corrupt = |what: String| Error::new(Code::Corrupt, format!("not an attestation entry: {what}"));
+        let corrupt = |what: String| Error::new(Code::Corrupt, format!("invalid attestation entry: {what}"));
         let Some((&KIND_SEALED, archive)) = entry.split_first() else {
-            return Err(corrupt("the kind byte is another".into()));
+            return Err(corrupt("wrong entry type".into()));
         };
         let read = rkyv::access::<ArchivedAttestation, rancor::Error>(archive)
             .map_err(|error| corrupt(error.to_string()))?;
         if read.segments.len() > ATTESTED_AT_ONCE_MAX {
-            return Err(corrupt(format!("it tells of {} segments", read.segments.len())));
+            return Err(corrupt(format!("too many segments ({})", read.segments.len())));
         }
         let segments = read.segments.iter().map(|of| Fingerprint { root: of.root, digest: of.digest });
         Ok(Self { first: read.first.into(), segments: segments.collect() })

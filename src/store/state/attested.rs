@@ -70,8 +70,8 @@ fn diverged(id: SegmentId, here: Fingerprint, quorum: Fingerprint) -> Error {
     Error::new(
         Code::Corrupt,
         format!(
-            "segment {id} here has root {} (digest {}), the quorum has {} (digest {}): this member's copy has diverged; \
-             move its directory away and start it with --rejoin and a new --node-id",
+            "this member's copy has diverged: segment {id} here has root {} (digest {}), but the quorum has {} (digest \
+             {}). Move this member's data directory away and start it with --rejoin and a new --node-id",
             hex(here.root),
             hex(here.digest),
             hex(quorum.root),

@@ -130,7 +130,7 @@ impl Draft {
         if value.len() > VALUE_BYTES_MAX {
             return Err(Error::new(
                 Code::TooLarge,
-                format!("a value has at most {VALUE_BYTES_MAX} bytes, this one has {}", value.len()),
+                format!("value too large: {} bytes exceeds the limit of {VALUE_BYTES_MAX}", value.len()),
             ));
         }
         self.push(Op::Put, key, value)
@@ -146,7 +146,7 @@ impl Draft {
         };
         let len = head.value_len as usize + part.len();
         if len > VALUE_BYTES_MAX {
-            let message = format!("a value has at most {VALUE_BYTES_MAX} bytes, this one has {len}");
+            let message = format!("value too large: {len} bytes exceeds the limit of {VALUE_BYTES_MAX}");
             return Err(Error::new(Code::TooLarge, message));
         }
         if self.blob.len() + part.len() > REQUEST_BYTES_MAX {
@@ -334,7 +334,7 @@ impl Draft {
 }
 
 fn request_too_large() -> Error {
-    Error::new(Code::TooLarge, "one request holds at most 1 GiB")
+    Error::new(Code::TooLarge, "request too large: the limit is 1 GiB")
 }
 
 /// The most key and value bytes of one entry: what the archive's 32-bit relative offsets can span,
@@ -358,12 +358,12 @@ fn first_16(hash: blake3::Hash) -> [u8; 16] {
 /// [`Code::InvalidKey`] with the rule that it breaks.
 pub fn check_key(key: &[u8]) -> Result<()> {
     if key.is_empty() {
-        return Err(Error::new(Code::InvalidKey, "a key has at least one byte"));
+        return Err(Error::new(Code::InvalidKey, "the key must not be empty"));
     }
     if key.len() > KEY_BYTES_MAX {
         return Err(Error::new(
             Code::InvalidKey,
-            format!("a key has at most {KEY_BYTES_MAX} bytes, this one has {}", key.len()),
+            format!("key too long: {} bytes exceeds the limit of {KEY_BYTES_MAX}", key.len()),
         ));
     }
     Ok(())
@@ -373,7 +373,10 @@ pub fn check_key(key: &[u8]) -> Result<()> {
 pub fn check_client_key(key: &[u8]) -> Result<()> {
     check_key(key)?;
     if key.starts_with(RESERVED_KEY_PREFIX) {
-        return Err(Error::new(Code::InvalidKey, "keys that begin with \\0scribe\\0 belong to the ledger"));
+        return Err(Error::new(
+            Code::InvalidKey,
+            "keys that begin with \\0scribe\\0 are reserved for internal use",
+        ));
     }
     Ok(())
 }
@@ -453,7 +456,7 @@ pub fn restamp(entry: &Bytes, timestamp_ms: TimestampMs) -> Result<Bytes> {
         let at = root + std::mem::offset_of!(ArchivedBatch, timestamp_ms);
         at..at + size_of::<TimestampMs>()
     });
-    let at = at.ok_or_else(|| Error::new(Code::Corrupt, "not a batch entry: too short"))?;
+    let at = at.ok_or_else(|| Error::new(Code::Corrupt, "invalid batch entry: too short"))?;
     let mut bytes = entry.to_vec();
     bytes[at].copy_from_slice(&timestamp_ms.to_le_bytes());
     Ok(bytes.into())
@@ -559,9 +562,9 @@ mod tests {
     fn keys_are_checked_with_the_rule_they_break() {
         let mut draft = Draft::new();
         for (key, says) in [
-            (&b""[..], "at least one byte"),
-            (&[b'k'; KEY_BYTES_MAX + 1][..], "at most 1024 bytes"),
-            (&b"\0scribe\0epoch"[..], "belong to the ledger"),
+            (&b""[..], "must not be empty"),
+            (&[b'k'; KEY_BYTES_MAX + 1][..], "exceeds the limit of 1024"),
+            (&b"\0scribe\0epoch"[..], "reserved for internal use"),
         ] {
             let error = draft.put(key, b"v").unwrap_err();
             assert_eq!(error.code(), Code::InvalidKey);

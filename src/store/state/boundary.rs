@@ -89,8 +89,8 @@ impl Boundary {
     /// # Errors
     /// [`Code::Corrupt`] for anything else.
     pub fn decode(bytes: &[u8]) -> Result<Self> {
-        let corrupt = |what: &str| Error::new(Code::Corrupt, format!("not a segment's boundary: {what}"));
-        let no_end = || corrupt("its end is none");
+        let corrupt = |what: &str| Error::new(Code::Corrupt, format!("invalid segment boundary: {what}"));
+        let no_end = || corrupt("malformed trailer");
         let (bytes, forwarded) = match bytes.strip_suffix(&LEVEL_3) {
             Some(level_3) => split_forwarded(level_3).ok_or_else(no_end)?,
             None => (bytes, Forwarded::default()),

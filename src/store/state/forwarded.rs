@@ -70,7 +70,7 @@ impl Mark {
     /// [`Code::Corrupt`] for other bytes.
     pub fn split(entry: &Bytes) -> Result<(Self, Bytes)> {
         let head = entry.first_chunk::<HEAD_BYTES>().filter(|head| head[0] == KIND_FORWARDED);
-        let head = head.ok_or_else(|| Error::new(Code::Corrupt, "not a forwarded entry"))?;
+        let head = head.ok_or_else(|| Error::new(Code::Corrupt, "invalid forwarded entry"))?;
         let (words, _) = head[1..].as_chunks::<8>();
         let word = |at: usize| u64::from_le_bytes(words[at]);
         let mark = Self { member: word(0), life: word(1), number: word(2), settled: word(3) };

@@ -125,7 +125,7 @@ impl Table {
     pub fn restore(&mut self, mut stored: &[u8], settings: &Settings) -> Result<()> {
         while !stored.is_empty() {
             let (time, key_hash, remembered) = load(&mut stored)
-                .ok_or_else(|| Error::new(Code::Corrupt, "a segment's idempotency answers cannot be read"))?;
+                .ok_or_else(|| Error::new(Code::Corrupt, "cannot decode a segment's idempotency results"))?;
             self.expire(time, settings);
             self.insert(time, key_hash, remembered);
         }

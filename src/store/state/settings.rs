@@ -67,9 +67,9 @@ impl Settings {
     /// # Errors
     /// [`Code::Corrupt`] for other bytes.
     pub fn decode(entry: &[u8]) -> Result<Self> {
-        let corrupt = |what: String| Error::new(Code::Corrupt, format!("not a settings entry: {what}"));
+        let corrupt = |what: String| Error::new(Code::Corrupt, format!("invalid settings entry: {what}"));
         let Some((&KIND_SETTINGS, archive)) = entry.split_first() else {
-            return Err(corrupt("the kind byte is another".into()));
+            return Err(corrupt("wrong entry type".into()));
         };
         let settings =
             rkyv::access::<ArchivedSettings, rancor::Error>(archive).map_err(|e| corrupt(e.to_string()))?;
@@ -92,7 +92,7 @@ impl Settings {
         Err(Error::new(
             Code::Internal,
             format!(
-                "the ledger uses feature level {}, this build knows {known}: run a newer scribe-node",
+                "the ledger uses feature level {}, but this build supports only up to {known}: run a newer scribe-node",
                 self.feature_level
             ),
         ))

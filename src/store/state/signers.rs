@@ -55,7 +55,7 @@ impl Enrolment {
             let bytes = form.key.len();
             return Err(Error::new(
                 Code::InvalidConfig,
-                format!("a verifier key of {bytes} bytes cannot be kept: choose a shorter ledger.origin"),
+                format!("the verifier key is too long ({bytes} bytes): choose a shorter ledger.origin"),
             ));
         }
         entry::encode(KIND_SIGNER, &form, 64 + form.key.len())
@@ -66,14 +66,13 @@ impl Enrolment {
     /// # Errors
     /// [`Code::Corrupt`] for other bytes.
     pub fn decode(entry: &[u8]) -> Result<Self> {
-        let corrupt =
-            |what: String| Error::new(Code::Corrupt, format!("not an entry of a signer's key: {what}"));
+        let corrupt = |what: String| Error::new(Code::Corrupt, format!("invalid signer key entry: {what}"));
         let Some((&KIND_SIGNER, archive)) = entry.split_first() else {
-            return Err(corrupt("the kind byte is another".into()));
+            return Err(corrupt("wrong entry type".into()));
         };
         let read = rkyv::access::<ArchivedForm, rancor::Error>(archive)
             .map_err(|error| corrupt(error.to_string()))?;
-        let key = read_key(&read.key).ok_or_else(|| corrupt("its key is none".into()))?;
+        let key = read_key(&read.key).ok_or_else(|| corrupt("malformed key".into()))?;
         Ok(Self { member: read.member.into(), incarnation: read.incarnation.into(), key })
     }
 }

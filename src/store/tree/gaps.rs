@@ -45,7 +45,7 @@ impl Gaps {
     /// Checks that none of these hashes is unknown.
     pub(super) fn check(&self, hashes: &[Hash]) -> Result<()> {
         match self.0.is_some() && hashes.contains(&Hash::default()) {
-            true => Err(lost("this needs the hashes of lost records")),
+            true => Err(lost("this request needs the hashes of lost records")),
             false => Ok(()),
         }
     }

@@ -89,8 +89,8 @@ impl Tree {
                 return Err(Error::new(
                     Code::Corrupt,
                     format!(
-                        "the leaf hashes of the segments in {} do not make the root of the newest: one of them is \
-                         another ledger's; run `scribe verify` on the directory",
+                        "the leaf hashes of the segments in {} do not match the newest segment's root hash, so one \
+                         segment belongs to another ledger. Run `scribe verify` on the directory",
                         tree.sealed.dir().display()
                     ),
                 ));
@@ -197,7 +197,9 @@ impl Tree {
         }
         Err(Error::new(
             Code::Malformed,
-            format!("the tree has {proven} leaves, not {size}: ask for less, or later"),
+            format!(
+                "tree size {size} exceeds the current size {proven}: request a smaller size, or retry later"
+            ),
         ))
     }
 

@@ -126,7 +126,7 @@ pub(super) fn spawn_owning_thread(
         let _ = tell.send(sink.name());
         run_thread((writer, sink));
     })?;
-    let name = told.recv().map_err(|_| io::Error::other("the log's thread ended as it started"))?;
+    let name = told.recv().map_err(|_| io::Error::other("the WAL thread exited during startup"))?;
     Ok((thread, name))
 }
 

@@ -96,7 +96,9 @@ impl LogMap {
         for (expected, entry) in (first.unwrap_or(self.next())..).zip(entries) {
             if entry.id.index.0 != expected {
                 let seen = entry.id.index;
-                return Err(invalid(format!("entry {seen} was appended where {expected} comes next")));
+                return Err(invalid(format!(
+                    "out-of-order WAL append: expected entry {expected}, got {seen}"
+                )));
             }
             if u32::try_from(entry.payload.len()).is_err() {
                 return Err(invalid(format!("entry {expected} is larger than 4 GiB")));
@@ -275,7 +277,7 @@ impl LogMap {
         if range.start < self.first && range.start < range.end {
             return Err(io::Error::new(
                 io::ErrorKind::NotFound,
-                format!("entry {} is purged; the log begins at {}", range.start, self.first),
+                format!("entry {} was purged; the log begins at {}", range.start, self.first),
             ));
         }
         let end = range.end.min(self.next());

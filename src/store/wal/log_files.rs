@@ -84,7 +84,7 @@ impl LogFiles {
     pub(super) fn take_into_use(&mut self, (spare, bytes): (PathBuf, u64)) -> io::Result<()> {
         let number = self.number_next;
         if number == u32::MAX {
-            return Err(io::Error::other("the log has used up its file numbers"));
+            return Err(io::Error::other("the WAL has run out of file numbers"));
         }
         let generation = if is_planted(self.reuse_generation) { 0 } else { self.dir.env.rng.next_u64() };
         let path = self.dir.path.join(file_name(number, generation));
@@ -127,7 +127,7 @@ impl LogFiles {
         if copied.finish() != last.header.crc && !is_planted(skip_sums) {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                "the last group changed while it was copied",
+                "the last WAL write group changed while it was being copied",
             ));
         }
         header.crc = sum.finish();
@@ -155,7 +155,7 @@ impl LogFiles {
         match open.and_then(|open| open.set_len(used)) {
             Ok(()) => file.bytes = used,
             // The file only costs space.
-            Err(error) => base::warn!(path = %file.path.display(), %error, "trimming a log file failed"),
+            Err(error) => base::warn!(path = %file.path.display(), %error, "failed to trim a WAL file"),
         }
         self.note_disk();
     }
@@ -188,14 +188,14 @@ impl LogFiles {
             if let Err(error) = freed {
                 has_failed = true;
                 // The file stays until the next start, which finds it purged again.
-                base::warn!(path = %file.path.display(), %error, "freeing a log file failed");
+                base::warn!(path = %file.path.display(), %error, "failed to free a WAL file");
             }
             self.files.pop_front();
         }
         if let Err(error) = self.dir.remove_spares(&unwanted) {
             has_failed = true;
             // The next start removes them, or uses them.
-            base::warn!(dir = %self.dir.path.display(), %error, "removing spare log files failed");
+            base::warn!(dir = %self.dir.path.display(), %error, "failed to remove spare WAL files");
         }
         if self.retired_end > 0 && has_failed {
             // The retired files count as present until the next rotation.

@@ -252,7 +252,7 @@ impl Wal {
         inner.shared.check_open(&log)?;
         let map = &mut log.map;
         if map.first() > id.index.0 + 1 || map.purged.is_some_and(|purged| purged.index >= id.index) {
-            let what = format!("the log begins at {}, behind entry {}", map.first(), id.index);
+            let what = format!("the log begins at {}, after entry {}", map.first(), id.index);
             return Err(io::Error::new(ErrorKind::InvalidInput, what));
         }
         if map.next() > id.index.0 && map.log_id(id.index) != Some(id) {
@@ -302,7 +302,7 @@ impl Wal {
             // The file may have been freed, and even filled anew, since it was looked up.
             let purged = shared.log.lock().map.purged;
             if purged.is_some_and(|purged| purged.index.0 >= first) {
-                return io::Error::new(ErrorKind::NotFound, format!("entry {first} is purged"));
+                return io::Error::new(ErrorKind::NotFound, format!("entry {first} was purged"));
             }
             error
         })
@@ -496,7 +496,7 @@ impl Inner {
     }
 
     fn writer_is_gone(&self) -> io::Error {
-        let why = self.shared.poison().unwrap_or_else(|| "the log's writer is gone".into());
+        let why = self.shared.poison().unwrap_or_else(|| "the WAL writer has stopped".into());
         io::Error::new(ErrorKind::BrokenPipe, why)
     }
 

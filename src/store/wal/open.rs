@@ -117,20 +117,20 @@ impl RecoveredWal {
         let mode = mode_asked(config.io);
         let mut log_dir = LogDir { env: env.clone(), path: dir.to_path_buf(), mode };
         let doing = |what| doing(dir, what);
-        env.io.create_dir_all(dir).map_err(doing("making the log directory"))?;
-        if mode == OpenMode::Direct && !takes_direct_writes(&log_dir).map_err(doing("trying a write"))? {
+        env.io.create_dir_all(dir).map_err(doing("creating the WAL directory"))?;
+        if mode == OpenMode::Direct && !takes_direct_writes(&log_dir).map_err(doing("testing direct I/O"))? {
             log_dir.mode = without_direct(dir, config.io)?;
         }
         if let Some((path, offset)) = &recovered.cut {
-            cut(&log_dir, path, *offset).map_err(doing("cutting a torn group"))?;
+            cut(&log_dir, path, *offset).map_err(doing("truncating an incomplete WAL write"))?;
         }
-        let left = tidy(&log_dir, &recovered, config.file_bytes).map_err(doing("tidying log files"))?;
+        let left = tidy(&log_dir, &recovered, config.file_bytes).map_err(doing("cleaning up WAL files"))?;
         let spares_held_back = Arc::new(AtomicBool::new(false));
         let watermark =
             Watermark { free_bytes_min: config.disk_free_bytes_min, held_back: spares_held_back.clone() };
         let on_thread = driver == Driver::Thread;
         let pool = FilePool::new(log_dir.clone(), config.file_bytes, watermark, left, on_thread)
-            .map_err(doing("starting the log's helper"))?;
+            .map_err(doing("starting the WAL file allocator"))?;
 
         let Recovered { state, files, last_group, file_number_next, .. } = recovered;
         let mut map = LogMap::new(config.tail_bytes_max, state.first, state.slots);
@@ -166,24 +166,24 @@ impl RecoveredWal {
         let mut sink = FileSink::new(name, piece_bytes, sabotage.retry_after_error);
         let last = last_group.as_ref();
         let writer = Writer::begin(receiver, config, sabotage, log_files, opening, last, &mut sink)
-            .map_err(doing("beginning a log file"))?;
+            .map_err(doing("creating a WAL file"))?;
 
         let wake = Arc::new(Notify::new());
         let (mut thread, mut in_place, mut writer_name) = (None, None, name);
         if on_thread && io == WalIo::Uring {
             let make_sink = move || sink::choose(io, sink, || uring::start(&log_dir));
             let started = driver::spawn_owning_thread(writer, make_sink);
-            let (handle, name) = started.map_err(doing("starting the log's thread"))?;
+            let (handle, name) = started.map_err(doing("starting the WAL thread"))?;
             (thread, writer_name) = (Some(handle), name);
         } else {
             let shared = in_place.insert(Arc::new(Mutex::new(InPlace { writer, sink })));
             match driver {
                 Driver::Thread => {
                     let started = driver::spawn_thread(shared.clone());
-                    thread = Some(started.map_err(doing("starting the log's thread"))?);
+                    thread = Some(started.map_err(doing("starting the WAL thread"))?);
                 }
                 Driver::Task => driver::spawn_task(shared.clone(), wake.clone(), hangs, bytes_per_sec)
-                    .map_err(doing("starting the log's task"))?,
+                    .map_err(doing("starting the WAL task"))?,
                 Driver::Step => {}
             }
         }
@@ -243,10 +243,12 @@ fn takes_direct_writes(dir: &LogDir) -> io::Result<bool> {
 fn without_direct(dir: &Path, io: WalIo) -> Result<OpenMode> {
     let dir = dir.display();
     if io == WalIo::Direct {
-        let what = format!("wal.io is direct, and the file system of {dir} has no direct I/O; use auto");
+        let what = format!(
+            "wal.io is direct, but the file system of {dir} does not support direct I/O: set wal.io to auto"
+        );
         return Err(Error::new(Code::InvalidConfig, what));
     }
-    base::info!(%dir, "no direct I/O on this file system: the log is written through the page cache");
+    base::info!(%dir, "no direct I/O on this file system; writing the WAL through the page cache");
     Ok(OpenMode::Buffered)
 }
 

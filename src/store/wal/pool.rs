@@ -207,7 +207,7 @@ impl Filler {
         match made {
             Ok(Ok(path)) => spares.ready.extend(path),
             // The writer will try for itself when it needs the file, and report what it meets.
-            Ok(Err(error)) => base::warn!(%error, "preparing a log file ahead failed"),
+            Ok(Err(error)) => base::warn!(%error, "failed to preallocate a WAL file"),
             // The writer fills its files itself from here on, until the node has ended.
             Err(panic) => drop(self.dir.env.tasks.note("wal-files", &*panic)),
         }

@@ -131,6 +131,6 @@ fn fits(run: &[(LogId, Slot)], next: &Slot) -> bool {
 fn damaged(path: &Path, offset: u64, id: LogId) -> io::Error {
     io::Error::new(
         ErrorKind::InvalidData,
-        format!("log entry {} at byte {offset} of {} is not what was written", id.index, path.display()),
+        format!("log entry {} at byte {offset} of {} is corrupt", id.index, path.display()),
     )
 }

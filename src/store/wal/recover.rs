@@ -191,7 +191,7 @@ impl Scan<'_> {
                     &file.path,
                     at,
                     &format!(
-                        "it was written in format version {}, and this program reads {VERSION}; start the program that wrote it",
+                        "unsupported format version {}, expected {VERSION} (run the release that wrote the file)",
                         header.version
                     ),
                 ));
@@ -207,7 +207,11 @@ impl Scan<'_> {
                 // A start removes unused files, durably, before it writes to a new one. Only a group that
                 // was read from the page cache and never reached the disk may be gone, and the file after
                 // it begins with its copy.
-                return Err(corrupt(&unused.path, 0, "no group of it is whole, yet there is a later file"));
+                return Err(corrupt(
+                    &unused.path,
+                    0,
+                    "the file has no intact write group, but a later file exists",
+                ));
             }
             let mut last_index = None;
             if goes_on {
@@ -297,7 +301,7 @@ impl Scan<'_> {
                     &file.path,
                     at,
                     &format!(
-                        "group {expected} should be there and is not whole, yet group {} at byte {behind} is, which was written later",
+                        "write group {expected} is missing or corrupt, but the later group {} at byte {behind} is intact",
                         header.sequence
                     ),
                 ));
@@ -323,14 +327,14 @@ impl Scan<'_> {
                 &path,
                 at,
                 &format!(
-                    "group {} should be there and is not whole, yet the next file begins with group {}",
+                    "write group {} is missing or corrupt, and the next file begins with group {}",
                     last + 1,
                     header.sequence
                 ),
             ));
         }
         if header.flags & (FLAG_OPENING | FLAG_COPY) == 0 {
-            return Err(corrupt(&file.path, 0, "it does not begin as every log file does"));
+            return Err(corrupt(&file.path, 0, "invalid start of file"));
         }
         self.gap = suspect.or(Some((file.path.clone(), 0)));
         // Whether what is missing was still needed shows when the purge point is known.
@@ -354,15 +358,15 @@ impl Scan<'_> {
         for _ in 0..header.records {
             let here = next;
             if end - next < RECORD_HEADER_BYTES as u64 {
-                return Err(odd(here, "a record reaches beyond its group"));
+                return Err(odd(here, "a record extends past the end of its write group"));
             }
             let head = window.read(next, RECORD_HEADER_BYTES).map_err(|e| reading(&file.path, &e))?;
             let Some(record) = RecordHeader::decode(head) else {
-                return Err(odd(here, "a whole group holds a record that this program does not know"));
+                return Err(odd(here, "unknown record type in an intact write group"));
             };
             next += RECORD_HEADER_BYTES as u64;
             if record.payload_bytes > end - next {
-                return Err(odd(here, "a record reaches beyond its group"));
+                return Err(odd(here, "a record extends past the end of its write group"));
             }
             let mut vote = Bytes::new();
             if record.kind == Kind::Vote {
@@ -388,14 +392,15 @@ impl Scan<'_> {
         };
         if missing {
             let (path, at) = self.gap.take().or(self.doubt.take()).unwrap_or_default();
-            let found =
-                if state.slots.is_empty() { "none".into() } else { format!("{} is the first", state.first) };
+            let found = if state.slots.is_empty() {
+                "none were found".into()
+            } else {
+                format!("the first entry found is {}", state.first)
+            };
             return Err(corrupt(
                 &path,
                 at,
-                &format!(
-                    "entries from {needed} on are needed, and of those found in this and the other files {found}: a file is missing or blank"
-                ),
+                &format!("a file is missing or blank (entries from {needed} on are needed, but {found})"),
             ));
         }
         let purged = (needed.saturating_sub(state.first) as usize).min(state.slots.len());
@@ -417,7 +422,7 @@ impl Replay {
             (Kind::Entry, Some(id)) => {
                 let expected = self.last.map_or(id.index.0, |last| last.index.0 + 1);
                 if id.index.0 != expected {
-                    return Err(format!("entry {} stands where {expected} comes next", id.index));
+                    return Err(format!("expected entry {expected}, got {}", id.index));
                 }
                 if self.slots.is_empty() {
                     self.first = expected;
@@ -428,7 +433,7 @@ impl Replay {
             (Kind::Truncate, id) => {
                 let end = id.map_or(0, |id| id.index.0 + 1);
                 if self.last.map_or(0, |last| last.index.0 + 1) < end {
-                    return Err("a truncation keeps more than there is".into());
+                    return Err("a truncation point is past the end of the log".into());
                 }
                 self.slots.truncate(end.saturating_sub(self.first) as usize);
                 self.last = id;
@@ -449,11 +454,11 @@ impl Replay {
             (Kind::Last, id) if id == self.last => {}
             (Kind::Last, id) => {
                 return Err(format!(
-                    "the file was begun at {:?} while the ones before it end at {:?}",
+                    "the file begins at {:?}, but the previous files end at {:?}",
                     id, self.last
                 ));
             }
-            (kind, _) => return Err(format!("a whole group holds a {kind:?} record that makes no sense")),
+            (kind, _) => return Err(format!("invalid {kind:?} record in an intact write group")),
         }
         Ok(())
     }
@@ -520,8 +525,8 @@ fn corrupt(path: &Path, offset: u64, what: &str) -> Error {
     Error::new(
         Code::Corrupt,
         format!(
-            "the log is damaged at byte {offset} of {}: {what}; nothing was changed; check the disk, then restore this \
-             node from a copy, or remove it from the cluster and let it join again under a new id",
+            "the log is damaged at byte {offset} of {}: {what}. Nothing was changed. Check the disk, then restore this \
+             node from a backup, or remove it from the cluster and rejoin it under a new id",
             path.display()
         ),
     )

@@ -36,8 +36,8 @@ impl Reserve {
         let (kept, needed) = (self.kept_bytes, self.kept_bytes.saturating_add(bytes));
         let Some(free) = io.free_bytes(dir).ok().filter(|free| *free < needed) else { return Ok(()) };
         let why = format!(
-            "the disk of {} has {free} bytes free, and retention needs {needed}, of which {kept} stay free for a restart: \
-             free some space or grow the disk, and retention goes on by itself",
+            "the disk of {} has {free} bytes free, but retention needs {needed}, including {kept} reserved for a restart. \
+             Retention resumes automatically once you free some space or grow the disk",
             dir.display()
         );
         Err(Error::new(Code::DiskFull, why).retry_after(Duration::from_secs(5)))

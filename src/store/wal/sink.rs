@@ -96,15 +96,16 @@ pub(super) fn choose(
         return Box::new(files);
     }
     let started = if files.name() == "direct" {
-        catch_unwind(AssertUnwindSafe(start_uring))
-            .unwrap_or_else(|panic| Err(io::Error::other(format!("it panicked: {}", panic_text(&*panic)))))
+        catch_unwind(AssertUnwindSafe(start_uring)).unwrap_or_else(|panic| {
+            Err(io::Error::other(format!("io_uring setup panicked: {}", panic_text(&*panic))))
+        })
     } else {
         Err(io::Error::other("the file system has no direct I/O"))
     };
     match started {
         Ok(sink) => sink,
         Err(why) => {
-            base::warn!(%why, instead = files.name(), "io_uring cannot be used here (wal.io)");
+            base::warn!(%why, instead = files.name(), "io_uring is unavailable (wal.io); using a fallback");
             Box::new(files)
         }
     }

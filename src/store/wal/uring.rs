@@ -37,7 +37,7 @@ pub(super) fn start(dir: &LogDir) -> io::Result<Box<dyn GroupSink>> {
 /// Always.
 #[cfg(not(target_os = "linux"))]
 pub(super) fn start(_: &LogDir) -> io::Result<Box<dyn GroupSink>> {
-    Err(io::Error::new(io::ErrorKind::Unsupported, "only Linux has io_uring"))
+    Err(io::Error::new(io::ErrorKind::Unsupported, "io_uring requires Linux"))
 }
 
 /// Whether this process may use io_uring at all; no file is touched.
@@ -52,7 +52,7 @@ pub fn try_uring() -> io::Result<()> {
         tried.unwrap_or_else(|panic| Err(io::Error::other(panic_text(&*panic))))
     }
     #[cfg(not(target_os = "linux"))]
-    Err(io::Error::new(io::ErrorKind::Unsupported, "only Linux has it"))
+    Err(io::Error::new(io::ErrorKind::Unsupported, "io_uring requires Linux"))
 }
 
 #[cfg(target_os = "linux")]
@@ -213,7 +213,7 @@ mod linux {
             Ok(())
         } else {
             // The file was filled before, so there is no honest reason for it.
-            Err(io::Error::new(io::ErrorKind::WriteZero, format!("{written} of {bytes} bytes were written")))
+            Err(io::Error::new(io::ErrorKind::WriteZero, format!("short write: {written} of {bytes} bytes")))
         }
     }
 }

@@ -157,7 +157,7 @@ impl Writer {
                 // The next turn refuses what waits. A completion that panics there is one less, so this ends.
                 Err(panic) => {
                     let panicked = self.files.dir.env.tasks.note("wal", &*panic);
-                    self.poison(&format!("the log's writer panicked: {}", panicked.why));
+                    self.poison(&format!("the WAL writer panicked: {}", panicked.why));
                 }
             }
         }
@@ -222,7 +222,7 @@ impl Writer {
         self.group.push_back(work);
         self.files.retire_all();
         if let Err(error) = self.files.take_into_use(taken) {
-            self.poison(&format!("beginning a new file of the log failed: {error}"));
+            self.poison(&format!("failed to create a new WAL file: {error}"));
             return self.refuse_all();
         }
         self.files.pool.order();

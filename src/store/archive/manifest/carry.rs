@@ -84,7 +84,7 @@ impl Manifest {
                 match self.carry_notes(&earlier, last.end_seq).await {
                     // What is signed there stays there, and the new cluster signs all of it anew.
                     Err(error) if error.code() == Code::Corrupt => {
-                        base::warn!(%error, "a checkpoint of the epoch before is not taken over");
+                        base::warn!(%error, "skipping a checkpoint from the previous epoch");
                     }
                     carried => carried?,
                 }
@@ -125,7 +125,7 @@ impl Manifest {
                 base::warn!(
                     object = %object.name(),
                     archive = self.store.place(),
-                    "the archive lacks an object, or some of its records: its segment, and those behind it, are archived again"
+                    "archive object is missing or incomplete; archiving its segment and all later ones again"
                 );
                 shared.truncate(at);
                 break;
@@ -144,7 +144,7 @@ impl Manifest {
             let size = checkpoint_size(note).map_err(|what| Error::new(Code::Internal, what))?;
             let name = layout::checkpoint(self.epoch, size, blake3::hash(note).as_bytes());
             if self.store.put_once(&name, note.clone().into()).await? == Put::Conflict {
-                return Err(self.spoiled(&name, "its bytes are not those that its name stands for"));
+                return Err(self.spoiled(&name, "the content does not match the hash in its name"));
             }
         }
         Ok(())
@@ -160,7 +160,9 @@ impl Manifest {
                 // The entry was lost and entered again before, by an object of this epoch.
                 let there = self.entry(entry.object.segment).await?;
                 if there.is_none_or(|there| there.digest != entry.digest) {
-                    return Err(self.damaged(&name, "it is of another segment than this node has sealed"));
+                    return Err(
+                        self.damaged(&name, "the entry does not match the segment that this node sealed")
+                    );
                 }
             }
         }

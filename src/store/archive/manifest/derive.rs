@@ -44,7 +44,7 @@ impl Manifest {
         };
         let name = layout::entry(self.epoch, id);
         self.store.put_again(&name, Bytes::copy_from_slice(&entry.encode()).into()).await?;
-        base::warn!(archive = self.store.place(), entry = %name, "the manifest had lost an entry; wrote it again");
+        base::warn!(archive = self.store.place(), entry = %name, "rewrote a missing manifest entry");
         self.entry(id).await
     }
 

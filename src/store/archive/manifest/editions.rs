@@ -107,7 +107,10 @@ impl Manifest {
             let kept = self.entry_with(entry.object.segment, &entry.digest).await?.object;
             self.check_kept(&kept, cache).await?;
             if earlier.contains(&&kept.name()) {
-                return Err(Error::new(Code::Conflict, format!("the manifest still names {}", kept.name())));
+                return Err(Error::new(
+                    Code::Conflict,
+                    format!("the manifest still refers to {}", kept.name()),
+                ));
             }
         }
         let is_earlier = |name: &&Name| {
@@ -200,7 +203,7 @@ impl Manifest {
         };
         let what = format!(
             "{name} in {} {state}. It may hold removed records, or records that only epoch {} had. This ledger does not \
-             need it: delete it, in a versioned bucket each version by its id",
+             need it, so delete it (in a versioned bucket, delete each version by its id)",
             self.store.place(),
             epoch.0
         );

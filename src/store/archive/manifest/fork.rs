@@ -105,7 +105,7 @@ impl Manifest {
     }
 
     async fn there(&self, id: SegmentId) -> Result<Entry> {
-        let missing = || self.gone(&layout::entry(self.epoch, id), "later ones are there");
+        let missing = || self.gone(&layout::entry(self.epoch, id), "later entries exist");
         self.known_entry(id).await?.ok_or_else(missing)
     }
 }

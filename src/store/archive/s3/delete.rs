@@ -58,7 +58,9 @@ impl S3Store {
     async fn delete_without_id(&self, name: &Name) -> Result<()> {
         let Some(marker) = self.delete(name, None).await? else { return Ok(()) };
         // The delete has only hidden the object. Behind the marker, a store that lists no versions would never show it again.
-        let Some(id) = marker.id else { return Err(self.still_there(name, ", behind a delete marker")) };
+        let Some(id) = marker.id else {
+            return Err(self.still_there(name, " (a delete marker only hides it)"));
+        };
         self.delete(name, Some(&id)).await?;
         self.delete(name, Some(NULL_ID)).await.map(drop)
     }

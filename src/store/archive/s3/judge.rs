@@ -48,20 +48,20 @@ where
     }
     let (trouble, advice) = match error {
         SdkError::ConstructionFailure(_) => {
-            (Trouble::Denied, "look at storage.s3.bucket and storage.s3.endpoint")
+            (Trouble::Denied, "check storage.s3.bucket and storage.s3.endpoint")
         }
         SdkError::TimeoutError(_) | SdkError::DispatchFailure(_) => (Trouble::Away, AWAY),
         SdkError::ServiceError(answer) => {
             verdict(answer.raw().status().as_u16(), answer.err().code().unwrap_or_default())
         }
         // The response ended early, or is no answer of S3.
-        _ => (Trouble::Away, "its answer could not be read: try again later"),
+        _ => (Trouble::Away, "invalid or incomplete response; try again later"),
     };
     let why = match error {
         SdkError::ServiceError(answer) => {
             let (status, error) = (answer.raw().status().as_u16(), answer.err());
             let (code, message) =
-                (error.code().unwrap_or("without an error of S3"), error.message().unwrap_or("no message"));
+                (error.code().unwrap_or("without an S3 error code"), error.message().unwrap_or("no message"));
             shortened(format!("{status} {code}: {message}"))
         }
         _ => chain(error),
@@ -90,10 +90,10 @@ fn shortened(text: String) -> String {
     }
 }
 
-const AWAY: &str = "it does not answer: look at storage.s3.endpoint, the network (HTTPS_PROXY and NO_PROXY too) and the \
-                    store, or try again later";
+const AWAY: &str = "no response from the object store. Check the store, storage.s3.endpoint and the network, including HTTPS_PROXY and \
+     NO_PROXY, or try again later";
 
-const THROTTLED: &str = "the store limits the rate of requests: try again later";
+const THROTTLED: &str = "the object store is throttling requests; try again later";
 
 /// Whether the store has asked for fewer requests.
 pub(super) fn is_throttled(error: &StoreError) -> bool {
@@ -102,11 +102,9 @@ pub(super) fn is_throttled(error: &StoreError) -> bool {
 
 fn verdict(status: u16, code: &str) -> (Trouble, &'static str) {
     match (status, code) {
-        (_, "NoSuchBucket") => {
-            (Trouble::Denied, "there is no such bucket: make it, or set storage.s3.bucket")
-        }
+        (_, "NoSuchBucket") => (Trouble::Denied, "bucket not found; create it, or correct storage.s3.bucket"),
         (_, "BadDigest" | "IncompleteBody" | "XAmzContentSHA256Mismatch") => {
-            (Trouble::Away, "what was sent was spoiled on its way: it is sent again")
+            (Trouble::Away, "the upload was corrupted in transit and will be retried")
         }
         (429, _) | (503, "") | (_, "SlowDown" | "ThrottlingException" | "KMS.ThrottlingException") => {
             (Trouble::Away, THROTTLED)
@@ -115,7 +113,10 @@ fn verdict(status: u16, code: &str) -> (Trouble, &'static str) {
             (Trouble::Denied, "enable the bucket's KMS key, and allow this access key to use it")
         }
         (_, "InvalidObjectState") => (Trouble::Denied, FROZEN),
-        (_, "RequestTimeTooSkewed") => (Trouble::Denied, "set this machine's clock"),
+        (_, "RequestTimeTooSkewed") => (
+            Trouble::Denied,
+            "this machine's clock differs too much from the object store's; correct the clock",
+        ),
         (
             _,
             "InvalidAccessKeyId"
@@ -126,31 +127,37 @@ fn verdict(status: u16, code: &str) -> (Trouble, &'static str) {
             | "TokenRefreshRequired",
         ) => (
             Trouble::Denied,
-            "set storage.s3.access_key_id and storage.s3.secret_access_key, or AWS_ACCESS_KEY_ID and its like, to a valid key",
+            "invalid or expired credentials; check storage.s3.access_key_id and storage.s3.secret_access_key, or \
+             AWS_ACCESS_KEY_ID and related variables",
         ),
         (_, "AuthorizationHeaderMalformed" | "PermanentRedirect" | "IllegalLocationConstraintException")
-        | (301 | 307 | 308, _) => {
-            (Trouble::Denied, "set storage.s3.region and storage.s3.endpoint to the bucket's")
-        }
+        | (301 | 307 | 308, _) => (
+            Trouble::Denied,
+            "wrong region or endpoint for this bucket; check storage.s3.region and storage.s3.endpoint",
+        ),
         (407, _) => (
             Trouble::Denied,
-            "the proxy that HTTPS_PROXY or HTTP_PROXY names wants a user and a password in it",
+            "the proxy requires authentication; add a user and password to the URL in HTTPS_PROXY or HTTP_PROXY",
         ),
-        (401 | 403, _) => {
-            (Trouble::Denied, "let this key list, read and write objects of the bucket, or take another key")
-        }
+        (401 | 403, _) => (
+            Trouble::Denied,
+            "access denied; use credentials that may list, read and write objects in the bucket",
+        ),
         // The answer to HEAD has no body, and the SDK calls it NotFound.
-        (404, "NoSuchKey" | "NotFound" | "") => (Trouble::NotFound, "there is no such object"),
-        (416, _) => (Trouble::Broken, "the object is shorter than what was written"),
-        (409 | 412, _) => (Trouble::Away, "another write was under way: try again"),
-        (507, _) => (Trouble::Full, "make room in the store"),
-        (501, _) => (Trouble::Denied, "it lacks something that the archive needs of S3: take another store"),
+        (404, "NoSuchKey" | "NotFound" | "") => (Trouble::NotFound, "object not found"),
+        (416, _) => (Trouble::Broken, "the object is shorter than expected"),
+        (409 | 412, _) => (Trouble::Away, "conflict with a concurrent write; try again"),
+        (507, _) => (Trouble::Full, "the object store is full; free some space"),
+        (501, _) => (
+            Trouble::Denied,
+            "the object store does not support an S3 feature that the archive needs; use another store",
+        ),
         (408 | 500.., _) | (_, "RequestTimeout") => {
-            (Trouble::Away, "the store has a temporary error: try again later")
+            (Trouble::Away, "temporary error in the object store; try again later")
         }
         _ => (
             Trouble::Denied,
-            "the store refuses the request: check that the credentials have not expired, and storage.s3.endpoint",
+            "the object store rejected the request; check storage.s3.endpoint and that the credentials have not expired",
         ),
     }
 }

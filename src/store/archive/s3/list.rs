@@ -15,7 +15,10 @@ impl S3Store {
         let start = self.key(&format!("{dir}{slash}"));
         let doing = format!("listing {dir:?}");
         let broken = |what: &str| {
-            let what = format!("{doing} in {} gave {what}: it does not list as S3 does", self.place);
+            let what = format!(
+                "{doing} in {} returned {what}: the store's listing is not S3-compatible",
+                self.place
+            );
             StoreError::new(Trouble::Denied, what)
         };
         let mut token = None;
@@ -29,12 +32,12 @@ impl S3Store {
             let keys = answer.contents().iter().filter_map(|object| object.key());
             let dirs = answer.common_prefixes().iter().filter_map(|prefix| prefix.prefix());
             if keys.clone().count() + dirs.clone().count() > PAGE_NAMES_MAX {
-                return Err(broken("more names than it was asked for"));
+                return Err(broken("more names than requested"));
             }
             let mut names = Vec::new();
             let mut last = after.map(str::to_owned);
             for key in keys {
-                let key = key.strip_prefix(&start).ok_or_else(|| broken("a name of another directory"))?;
+                let key = key.strip_prefix(&start).ok_or_else(|| broken("a name from another directory"))?;
                 if last.as_deref().is_some_and(|last| key <= last) {
                     return Err(broken("names out of order"));
                 }
@@ -52,7 +55,7 @@ impl S3Store {
             }
             let further = answer.next_continuation_token().map(str::to_owned);
             if further.is_none() || further == token {
-                return Err(broken("an end that it says is none"));
+                return Err(broken("a truncated page without a new continuation token"));
             }
             token = further;
         }
@@ -74,7 +77,10 @@ impl S3Store {
                 return Ok(names);
             }
             if answer.next_continuation_token.is_none() || answer.next_continuation_token == token {
-                let what = format!("{doing} in {} does not end: it does not list as S3 does", self.place);
+                let what = format!(
+                    "{doing} in {} does not end: the store's listing is not S3-compatible",
+                    self.place
+                );
                 return Err(StoreError::new(Trouble::Denied, what));
             }
             token = answer.next_continuation_token;

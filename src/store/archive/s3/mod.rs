@@ -140,7 +140,7 @@ impl S3Store {
         let most = self.options.operation_time(bytes) + Duration::from_secs(1);
         timeout(most, call).await.unwrap_or_else(|_| {
             let what =
-                format!("{doing} in {} took longer than {} s: try again later", self.place, most.as_secs());
+                format!("{doing} in {} timed out after {} s: try again later", self.place, most.as_secs());
             Err(StoreError::new(Trouble::Away, what))
         })
     }
@@ -176,7 +176,7 @@ impl S3Store {
                 let tried =
                     timeout(self.options.attempt_time(most as u64), self.try_fetch(name, &range, most));
                 let tried = tried.await.unwrap_or_else(|_| {
-                    let what = format!("{doing} in {} stands still: try again later", self.place);
+                    let what = format!("{doing} in {} stalled: try again later", self.place);
                     *self.silence.lock() = Some(what.clone());
                     Err(StoreError::new(Trouble::Away, what))
                 });
@@ -206,8 +206,9 @@ impl S3Store {
         let object = self.fetch(name, Some(format!("bytes={offset}-{last}")), most).await?;
         if object.bytes.len() != bytes as usize {
             let (place, came) = (&self.place, object.bytes.len());
-            let what =
-                format!("of {name} in {place} {bytes} bytes at {offset} were asked for, and {came} came");
+            let what = format!(
+                "reading {name} in {place} failed: expected {bytes} bytes at offset {offset}, got {came}"
+            );
             return Err(StoreError::new(Trouble::Broken, what));
         }
         Ok(object.bytes)
@@ -229,8 +230,9 @@ impl S3Store {
             return Err(moved_away(&doing, &self.place));
         }
         let bytes = answer.content_length().and_then(|bytes| u64::try_from(bytes).ok());
-        bytes
-            .ok_or_else(|| StoreError::new(Trouble::Denied, format!("{} gave no size of {name}", self.place)))
+        bytes.ok_or_else(|| {
+            StoreError::new(Trouble::Denied, format!("{} returned no size for {name}", self.place))
+        })
     }
 
     /// The bytes of an answer, whatever it says how many they are.
@@ -239,15 +241,14 @@ impl S3Store {
         loop {
             let piece = answer.body.try_next().await.map_err(|error| {
                 let why = chain(&error);
-                let what = format!("reading {name} in {} was cut short: try again later ({why})", self.place);
+                let what =
+                    format!("reading {name} in {} was interrupted: try again later ({why})", self.place);
                 StoreError::new(Trouble::Away, what)
             })?;
             let Some(piece) = piece else { return Ok(bytes.freeze()) };
             if bytes.len() + piece.len() > most {
-                let what = format!(
-                    "{name} in {} has more than {most} bytes: it is not what was written",
-                    self.place
-                );
+                let what =
+                    format!("{name} in {} is larger than expected: more than {most} bytes", self.place);
                 return Err(StoreError::new(Trouble::Broken, what));
             }
             bytes.extend_from_slice(&piece);
@@ -257,7 +258,10 @@ impl S3Store {
     fn version(&self, name: &Name, e_tag: Option<&str>) -> Result<Version> {
         let version = e_tag.filter(|tag| !tag.is_empty()).map(|tag| Version(tag.to_owned()));
         version.ok_or_else(|| {
-            let what = format!("{} gave no ETag for {name}: it cannot tell versions apart", self.place);
+            let what = format!(
+                "{} returned no ETag for {name}: the archive needs ETags to detect concurrent changes",
+                self.place
+            );
             StoreError::new(Trouble::Denied, what)
         })
     }
@@ -319,7 +323,10 @@ impl Store for S3Store {
     fn get_range<'a>(&'a self, name: &'a Name, offset: u64, bytes: u32) -> BoxFuture<'a, Result<Bytes>> {
         Box::pin(async move {
             let Some(last) = offset.checked_add(u64::from(bytes)).and_then(|end| end.checked_sub(1)) else {
-                return Err(StoreError::new(Trouble::Broken, format!("{name} has no bytes beyond {offset}")));
+                return Err(StoreError::new(
+                    Trouble::Broken,
+                    format!("{name} has no data after offset {offset}"),
+                ));
             };
             if bytes == 0 {
                 return Ok(Bytes::new());

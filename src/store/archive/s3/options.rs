@@ -41,9 +41,9 @@ const ANSWER_TIME: Duration = Duration::from_secs(5);
 /// Slower transfers than this end as time-outs.
 pub const BYTES_PER_SEC_MIN: u64 = 128 << 10;
 
-pub(super) const NO_CREDENTIALS: &str = "there are no credentials for the object store: set storage.s3.access_key_id and \
-    storage.s3.secret_access_key, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE, or use a role (that of \
-    an EC2 instance needs storage.s3.instance_metadata = true)";
+pub(super) const NO_CREDENTIALS: &str = "no credentials found for the object store. Set storage.s3.access_key_id and storage.s3.secret_access_key, \
+     AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE, or use an IAM role. An EC2 instance role needs \
+     storage.s3.instance_metadata = true";
 
 /// An access key.
 #[derive(Clone, Debug, Default)]
@@ -69,7 +69,7 @@ impl Credentials {
             (true, true) => {}
             _ => {
                 return half(
-                    "storage.s3.access_key_id and storage.s3.secret_access_key go together: set both, or none",
+                    "storage.s3.access_key_id and storage.s3.secret_access_key must be set together: set both or neither",
                 );
             }
         }
@@ -81,7 +81,7 @@ impl Credentials {
                 session_token: Secret::new(read("AWS_SESSION_TOKEN").unwrap_or_default()),
             }),
             (None, None) => Ok(self),
-            _ => half("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY go together: set both"),
+            _ => half("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY must be set together"),
         }
     }
 }
@@ -154,28 +154,30 @@ impl S3Options {
     pub fn check(&self) -> Result<()> {
         let refuse = |what: String| Err(StoreError::new(Trouble::Denied, what));
         if self.bucket.is_empty() || self.bucket.contains('/') {
-            return refuse(format!("storage.s3.bucket is the name of a bucket alone, not {:?}", self.bucket));
+            return refuse(format!("storage.s3.bucket must be a plain bucket name, got {:?}", self.bucket));
         }
         if DIRECTORY_BUCKETS.iter().any(|end| self.bucket.ends_with(end)) {
             return refuse(format!(
-                "storage.s3.bucket {:?} is a directory bucket (S3 Express One Zone), which lists names in no order and is \
-                 in one zone alone: take a general purpose bucket",
+                "storage.s3.bucket {:?} is a directory bucket (S3 Express One Zone), which is unsupported because its \
+                 listings are unsorted and it uses only one zone. Use a general purpose bucket",
                 self.bucket
             ));
         }
         if self.region.is_empty() {
-            return refuse("storage.s3.region is empty: a store without regions takes \"us-east-1\"".into());
+            return refuse(
+                "storage.s3.region is empty: use \"us-east-1\" if the store has no regions".into(),
+            );
         }
         let host = ["http://", "https://"].iter().find_map(|scheme| self.endpoint.strip_prefix(scheme));
         if !self.endpoint.is_empty() && host.is_none_or(str::is_empty) {
             return refuse(format!(
-                "storage.s3.endpoint is a URL such as \"https://s3.example.com\", not {:?}",
+                "storage.s3.endpoint must be a URL such as \"https://s3.example.com\", got {:?}",
                 self.endpoint
             ));
         }
         if self.prefix.split('/').any(str::is_empty) && !self.prefix.is_empty() {
             return refuse(format!(
-                "a prefix within a bucket has no slash at its ends nor two in a row: {:?}",
+                "invalid bucket prefix {:?}: leading, trailing and repeated slashes are not allowed",
                 self.prefix
             ));
         }
@@ -250,8 +252,11 @@ mod tests {
         assert_eq!(theirs.session_token.expose(), "env AWS_SESSION_TOKEN");
         let only_id = |name: &str| (name == "AWS_ACCESS_KEY_ID").then(|| "id".to_owned());
         for (credentials, says) in [
-            (given("id", "").or_environment(environment), "storage.s3.secret_access_key go together"),
-            (given("", "").or_environment(only_id), "AWS_SECRET_ACCESS_KEY go together"),
+            (
+                given("id", "").or_environment(environment),
+                "storage.s3.secret_access_key must be set together",
+            ),
+            (given("", "").or_environment(only_id), "AWS_SECRET_ACCESS_KEY must be set together"),
         ] {
             let error = credentials.unwrap_err();
             assert_eq!(error.trouble(), Trouble::Denied);
@@ -287,7 +292,7 @@ mod tests {
         let wrong: [(Change, &str); 7] = [
             (|options| options.bucket.clear(), "storage.s3.bucket"),
             (|options| options.bucket = "s3://b".into(), "storage.s3.bucket"),
-            (|options| options.bucket = "ledger--use1-az4--x-s3".into(), "take a general purpose bucket"),
+            (|options| options.bucket = "ledger--use1-az4--x-s3".into(), "Use a general purpose bucket"),
             (|options| options.region.clear(), "storage.s3.region"),
             (|options| options.endpoint = "localhost:9000".into(), "storage.s3.endpoint"),
             (|options| options.endpoint = "http://".into(), "storage.s3.endpoint"),

@@ -21,7 +21,7 @@ pub(super) fn from_environment() -> Result<TlsContext> {
     };
     let refuse = |why: &dyn std::fmt::Display| {
         let what = format!(
-            "{CA_BUNDLE} names {}, which is not a PEM file of CA certificates: {why}",
+            "{CA_BUNDLE} is set to {}, which is not a PEM file of CA certificates: {why}",
             path.display()
         );
         StoreError::new(Trouble::Denied, what)
@@ -38,7 +38,7 @@ pub(super) fn from_environment() -> Result<TlsContext> {
         }
     }
     if usable.is_empty() {
-        return Err(refuse(&"it has no usable certificate"));
+        return Err(refuse(&"no usable certificate found"));
     }
     TlsContext::builder().with_trust_store(trusted).build().map_err(|error| refuse(&error))
 }

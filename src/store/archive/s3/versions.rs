@@ -61,8 +61,8 @@ impl S3Store {
             return Ok(());
         }
         let what = format!(
-            "{} keeps versions of objects but does not list them, so an old version may still hold removed records: make \
-             the store, and any gateway in front of it, answer ListObjectVersions",
+            "{} keeps versions of objects but does not list them, so an old version may still hold removed records. \
+             Enable ListObjectVersions on the store and on any gateway in front of it",
             self.place
         );
         Err(StoreError::new(Trouble::Denied, what))
@@ -96,7 +96,10 @@ impl S3Store {
             }
             let next = (page.next_key_marker, page.next_version_id_marker);
             if next.0.is_none() || next == after {
-                let what = format!("{doing} in {} does not end: it does not list as S3 does", self.place);
+                let what = format!(
+                    "{doing} in {} does not end: the store's listing is not S3-compatible",
+                    self.place
+                );
                 return Err(StoreError::new(Trouble::Denied, what));
             }
             after = next;

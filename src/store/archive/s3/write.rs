@@ -91,8 +91,8 @@ impl S3Store {
             base::warn!(
                 place = self.place,
                 ?condition,
-                "the object store answers 501 to a condition of a write: until the next start this node looks before it \
-                 writes, which another writer may overtake"
+                "object store does not support conditional writes (HTTP 501); until restart, checking before each write \
+                 instead, which can race with another writer"
             );
         }
     }

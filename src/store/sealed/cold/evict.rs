@@ -46,7 +46,7 @@ impl Sealed {
             let file = file.map_err(|error| Error::io(doing("opening"), &error))?;
             let stub = Segment::from_stub(file, &path, self.cache.clone())?;
             if stub.summary() != packed.summary() {
-                return Err(Error::new(Code::Corrupt, doing("another segment is in")));
+                return Err(Error::new(Code::Corrupt, doing("found the wrong segment in")));
             }
             stub.verify(|_| ())?;
             Ok(stub)
@@ -60,7 +60,7 @@ impl Sealed {
             }
         };
         let freed = segment.local_bytes().saturating_sub(stub.local_bytes());
-        let named = |error| Error::io(format!("naming {}", path.display()), &error);
+        let named = |error| Error::io(format!("renaming a temporary file to {}", path.display()), &error);
         self.io.rename(&being_written, &path).map_err(named)?;
         self.io.sync_dir(&self.dir).map_err(named)?;
         self.swap(stub, &path)?;

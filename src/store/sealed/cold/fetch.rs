@@ -268,7 +268,10 @@ impl RemoteBlocks {
         };
         let (wanted, room) =
             timeout(patience, self.0.make_room(self.1, pins, blocks)).await.map_err(|_| {
-                late(Code::Overloaded, "other reads use the node's memory for blocks from the archive: retry")
+                late(
+                    Code::Overloaded,
+                    "the node's memory for archive reads is in use by other requests: retry later",
+                )
             })??;
         let waiting = self.start_downloads(wanted, room, pins)?;
         let all = async {
@@ -365,7 +368,7 @@ fn is_under_way(outcome: &watch::Receiver<Outcome>) -> bool {
 }
 
 fn given_up() -> Error {
-    Error::new(Code::Unavailable, "nothing more is fetched from the archive: the node is stopping")
+    Error::new(Code::Unavailable, "cannot read from the archive: the node is stopping")
 }
 
 /// Puts a block into the run that it continues, or begins one.
@@ -543,7 +546,7 @@ impl Inner {
                 let from = place.start.checked_sub(run.range.start)? as usize;
                 stored.get(from..from + (place.end - place.start) as usize)
             });
-            let part = part.ok_or("it has fewer bytes than were asked for")?;
+            let part = part.ok_or("the archive returned fewer bytes than requested")?;
             run.segment.decode_fetched(block.block, part)
         };
         let checked = |block| decode(block).map_err(|what| Error::new(Code::Corrupt, what));
@@ -576,7 +579,10 @@ impl Inner {
         };
         let mut what = self.describe(run, &error.to_string());
         if let Some((first, last)) = positions.map(RangeInclusive::into_inner) {
-            what += &format!("; the affected records lie at positions {first} to {last}");
+            what += &match first == last {
+                true => format!("; the affected record is at position {first}"),
+                false => format!("; the affected records are at positions {first} to {last}"),
+            };
         }
         let lost = if error.code() == Code::NotFound { Lost::Object } else { Lost::Block };
         Error::new(Code::Unavailable, what)
@@ -606,7 +612,7 @@ impl Inner {
     fn describe(&self, run: &Run, why: &str) -> String {
         let place = self.store.as_ref().map_or("the archive", |store| store.place());
         let name = object_ref(run).name();
-        format!("the requested records are in the archive, and {name} in {place} cannot be read now: {why}")
+        format!("the requested records are in the archive, but {name} in {place} cannot be read now: {why}")
     }
 }
 

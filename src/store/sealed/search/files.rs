@@ -73,7 +73,7 @@ fn read(file: &dyn File, offset: u64, bytes: u64) -> io::Result<Vec<u8>> {
 }
 
 fn damaged() -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, "it is damaged, or of another segment or version")
+    io::Error::new(ErrorKind::InvalidData, "the file is damaged, or belongs to another segment or version")
 }
 
 /// What a file of this size with this head is.
@@ -124,7 +124,7 @@ impl SearchFilters {
         });
         if let Some(error) = found.as_ref().err().filter(|error| error.kind() == ErrorKind::InvalidData) {
             let path = self.path(id);
-            base::warn!(path = %path.display(), %error, "a search filter is discarded; no record is affected");
+            base::warn!(path = %path.display(), %error, "discarding a search filter; no records are affected");
             let _ = self.io.remove(&path);
         }
         self.set(id, found.unwrap_or(Stored::Missing))
@@ -153,7 +153,7 @@ impl SearchFilters {
     pub(super) fn check_room(&self, free_bytes_min: u64) -> Result<()> {
         match self.io.free_bytes(self.dir.parent().unwrap_or(&self.dir)) {
             Ok(free) if free < free_bytes_min => {
-                Err(Error::new(Code::DiskFull, "the disk has no room for search filters: free some space"))
+                Err(Error::new(Code::DiskFull, "not enough disk space for search filters: free some space"))
             }
             _ => Ok(()),
         }

@@ -56,7 +56,7 @@ impl Edition {
             (number @ 1.., Some(digest), &[(removals, Kind::Removals), (gaps, Kind::Gaps)]) => {
                 Ok(Some(Self { number, digest, removals, gaps }))
             }
-            _ => Err("the blocks are of another version than the header"),
+            _ => Err("format version mismatch between blocks and header"),
         }
     }
 }
@@ -84,7 +84,7 @@ impl Segment {
     pub(super) fn removals(&self) -> Result<Removals> {
         let Some(Edition { removals, .. }) = self.directory.edition else { return Ok(Removals::default()) };
         Removals::open(&self.block(removals)?)
-            .ok_or_else(|| self.corrupt_block(removals, "the removals cannot be read"))
+            .ok_or_else(|| self.corrupt_block(removals, "cannot decode the list of removed records"))
     }
 
     /// Whether the events of one of the segment's streams have expired. Never needs the archive, like the next three.

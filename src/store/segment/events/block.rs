@@ -122,7 +122,7 @@ pub struct EventBlock {
 impl EventBlock {
     /// Reads a block that should have this many events.
     pub fn decode(bytes: Bytes, events: usize) -> Result<Self, &'static str> {
-        Self::read(bytes, events).ok_or("a block does not hold the events that the directory says")
+        Self::read(bytes, events).ok_or("an event block does not match the block directory")
     }
 
     fn read(bytes: Bytes, events: usize) -> Option<Self> {

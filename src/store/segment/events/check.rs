@@ -11,7 +11,7 @@ use proof::{
 use super::{Content, EventEncoder, KeptBlocks, Senders, encoder::Encoded};
 use crate::segment::{LEAF_HASH_BYTES, Segment, block_index::Block, contents::Kind};
 
-const OTHER_BLOCKS: &str = "events, runs, senders or streams are not those of the records";
+const OTHER_BLOCKS: &str = "the event, run, sender or stream tables do not match the records";
 
 /// The check of one segment.
 pub struct EventCheck<'a> {

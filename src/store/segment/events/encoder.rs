@@ -243,7 +243,7 @@ impl EventEncoder {
     /// The blocks that are not taken out yet, and those of the segment's end.
     pub(in crate::segment) fn finish(mut self) -> Result<Vec<Encoded>, &'static str> {
         if self.streams.iter().any(|part| part.events == 0) {
-            return Err("a stream is listed that has no event here");
+            return Err("a listed stream has no events in this segment");
         }
         if !self.runs.is_empty() {
             self.close_stripe();

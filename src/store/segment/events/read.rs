@@ -233,9 +233,11 @@ impl Segment {
         let seq = |number: u32| self.summary().head.first_seq.plus(number.into());
         let (first, last, end) = (seq(numbers.start), seq(numbers.end - 1), seq(numbers.end));
         let lost = || {
+            let events =
+                if first == last { format!("event {first}") } else { format!("events {first} to {last}") };
             lost(format_args!(
-                "the senders of the events from {first} to {last} are lost; a read without a search gives those events, and \
-                 searches can go on at {end}"
+                "sender information is lost for {events}; read without a search, or resume the \
+                 search at {end}"
             ))
         };
         Ok((senders.ok_or_else(lost)?, numbers))
@@ -292,8 +294,8 @@ impl Segment {
         for row in (0..).map_while(|row| streams.part(row)) {
             let hashes =
                 pieces::take_row(&mut rest, if removals.has_stream(row.number) { 0 } else { row.events });
-            let hashes =
-                hashes.ok_or_else(|| self.corrupt_block(number, "a block lacks the piece of a stream"))?;
+            let hashes = hashes
+                .ok_or_else(|| self.corrupt_block(number, "a stream's data is missing from its block"))?;
             pieces.extend((row.number >= part.number).then_some((row, hashes)));
         }
         Ok(pieces)

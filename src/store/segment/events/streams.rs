@@ -72,7 +72,7 @@ pub struct StreamBlock {
 impl StreamBlock {
     /// Checks that the block could have been written for a segment that ends at `end_seq`.
     pub fn check(&self, end_seq: Seq, is_last: bool) -> Result<(), &'static str> {
-        const WRONG: &str = "the streams of a block are out of order, or about other records";
+        const WRONG: &str = "a block's streams are out of order or refer to other records";
         let rows = if is_last { 1..=STREAMS_PER_BLOCK } else { STREAMS_PER_BLOCK..=STREAMS_PER_BLOCK };
         let mut before = Bytes::new();
         for row in 0..self.len() {

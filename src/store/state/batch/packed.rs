@@ -52,7 +52,7 @@ pub fn unpack(packed: &[u8]) -> Result<Bytes> {
         entry.extend_from_slice(root);
         Some(entry.into())
     };
-    unpacked().ok_or_else(|| Error::new(Code::Corrupt, "not a batch entry: it does not decompress"))
+    unpacked().ok_or_else(|| Error::new(Code::Corrupt, "invalid batch entry: decompression failed"))
 }
 
 /// The length that an entry of any kind has without packing, also behind the mark of a forwarded one.

@@ -55,10 +55,10 @@ impl BatchView {
     /// # Errors
     /// [`Code::Corrupt`] when they are not a batch that [`Batch::encode`](super::Batch::encode) could have written.
     pub fn open(entry: Bytes) -> Result<Self> {
-        let corrupt = |what: &str| Error::new(Code::Corrupt, format!("not a batch entry: {what}"));
+        let corrupt = |what: &str| Error::new(Code::Corrupt, format!("invalid batch entry: {what}"));
         let entry = if entry.first() == Some(&KIND_PACKED) { packed::unpack(&entry)? } else { entry };
         if entry.first() != Some(&KIND_BATCH) {
-            return Err(corrupt("the kind byte is another"));
+            return Err(corrupt("wrong entry type"));
         }
         let bytes = entry.slice(1..);
         let batch = rkyv::access::<ArchivedBatch, rancor::Error>(&bytes)
@@ -79,17 +79,17 @@ impl BatchView {
             }
         }
         if batch.conditions.iter().any(|c| u64::from(c.op.to_native()) >= count) {
-            return Err(corrupt("a condition names an operation that is not there"));
+            return Err(corrupt("a condition refers to a missing operation"));
         }
         if !batch.conditions.is_sorted_by(|a, b| a.op.to_native() < b.op.to_native()) {
-            return Err(corrupt("its conditions are not in order, one for an operation"));
+            return Err(corrupt("conditions are duplicated or out of order"));
         }
         let mut free_from = 0;
         for group in batch.groups.iter() {
             let first = u64::from(group.first_op.to_native());
             let end = first + u64::from(group.op_count.to_native());
             if first < free_from || first >= count || end > count {
-                return Err(corrupt("an idempotency group is out of place"));
+                return Err(corrupt("an idempotency group is out of range or overlaps another"));
             }
             free_from = end;
         }
