@@ -53,7 +53,7 @@ enum AccessCommand {
     List,
     /// Rotate an API key: create one with the same name, permissions and lifetime, and expire the old one.
     Rotate {
-        /// The old key's id, or its name if no other key that works has it.
+        /// The old key's id, or its name if only one active key has that name.
         #[arg(value_name = "ID|NAME")]
         which: String,
         /// Grace period during which the old API key stays valid.
@@ -65,7 +65,7 @@ enum AccessCommand {
     },
     /// Revoke an API key on all members; exits 1 if some have not confirmed it.
     Revoke {
-        /// The key's id, or its name if no other key that works has it.
+        /// The key's id, or its name if only one active key has that name.
         #[arg(value_name = "ID|NAME")]
         which: String,
     },
@@ -76,7 +76,7 @@ enum AccessCommand {
         /// Permissions: read-only, read-write, delete, append, admin, monitor, proofs, evidence. Join several with +; add @PREFIX
         /// to limit one to a key prefix.
         grants: String,
-        /// Write the key to this new file, which only you can read, and print the line alone.
+        /// Write the key to this new file, which only you can read, and print only the configuration line.
         #[arg(long, value_name = "FILE")]
         key_file: Option<PathBuf>,
     },
@@ -133,8 +133,9 @@ fn generate<W: Write>(
         (Format::Table, true) => printer.text(&format!("{item}\n"))?,
         (Format::Json, true) => printer.document(&json!({ "item": item }))?,
         (Format::Table, false) => printer.text(&format!(
-            "{key}\n  the key: keep it in a file that only {name} can read, for --api-key-file, or in SCRIBE_API_KEY\n\
-             {item}\n  what nodes know of it: a line of the file security.auth.api_keys_path, or one of security.auth.api_keys\n"
+            "{key}\n  the API key: keep it in a file that only {name} can read (--api-key-file), or in \
+             SCRIBE_API_KEY\n{item}\n  its entry for the nodes: add this line to the file at \
+             security.auth.api_keys_path, or to security.auth.api_keys\n"
         ))?,
         (Format::Json, false) => printer.document(&json!({ "key": key, "item": item }))?,
     }
@@ -154,14 +155,16 @@ fn issue<W: Write>(
     let mut answer = runtime()?.block_on(asking.client()?.post_json(path, body))?;
     if let Some(file) = file {
         let key = answer.as_object_mut().and_then(|fields| fields.shift_remove("key"));
-        file.fill(&text_of(&key.ok_or_else(|| Failure::Failed("the server's answer holds no key".into()))?))?;
+        file.fill(&text_of(
+            &key.ok_or_else(|| Failure::Failed("invalid server response: missing API key".into()))?,
+        ))?;
     }
     if printer.format() == Format::Json {
         return Ok(printer.document(&answer)?);
     }
     printer.text(&table(std::slice::from_ref(&answer)))?;
     if let Some(key) = answer.get("key") {
-        printer.text(&format!("\n{}\n  the key, which is not shown again\n", text_of(key)))?;
+        printer.text(&format!("\n{}\n  save this API key now: it is not shown again\n", text_of(key)))?;
     }
     Ok(())
 }
@@ -171,7 +174,7 @@ fn fetch_keys(asking: &Asking) -> Result<Vec<Value>, Failure> {
     answer["keys"]
         .as_array()
         .cloned()
-        .ok_or_else(|| Failure::Failed("the server's answer lists no keys".into()))
+        .ok_or_else(|| Failure::Failed("invalid server response: missing list of API keys".into()))
 }
 
 fn list<W: Write>(asking: &Asking, printer: &mut Printer<W>) -> Result<(), Failure> {
@@ -206,13 +209,14 @@ fn resolve(asking: &Asking, which: &str) -> Result<KeyId, Failure> {
         [] => which,
         [id] => id,
         ids => {
-            return Err(Failure::Usage(format!("{which} has several keys: name one of {}", ids.join(", "))));
+            return Err(Failure::Usage(format!(
+                "{which} has several keys: specify one of {}",
+                ids.join(", ")
+            )));
         }
     };
     KeyId::parse(id.as_bytes()).ok_or_else(|| {
-        Failure::Failed(
-            "no working key of the ledger has this id or name: scribe access list shows them".into(),
-        )
+        Failure::Failed("no active API key in the ledger has this id or name; see scribe access list".into())
     })
 }
 
@@ -226,9 +230,7 @@ fn revoke<W: Write>(asking: &Asking, id: KeyId, printer: &mut Printer<W>) -> Res
         bar::say(&format!("warning: {}", text_of(&answer["admin_warning"])));
     }
     match answer["warning"].as_str() {
-        Some(warning) => {
-            Err(Failure::Failed(format!("{warning}; scribe access revoke {id} asks them again")))
-        }
+        Some(warning) => Err(Failure::Failed(format!("{warning}; to retry, run scribe access revoke {id}"))),
         None => Ok(()),
     }
 }
@@ -275,5 +277,5 @@ impl Drop for KeyFile<'_> {
 }
 
 fn unwritable(path: &Path, error: &std::io::Error) -> Failure {
-    Failure::Usage(format!("writing {}: {error}", path.display()))
+    Failure::Usage(format!("cannot write {}: {error}", path.display()))
 }

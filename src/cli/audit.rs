@@ -22,7 +22,7 @@ const POLL_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 pub(super) struct AuditArgs {
-    /// Only events of the last 30m, 1h or 7d, or from a time such as 2026-03-01T12:00Z on.
+    /// Only events from the last 30m, 1h or 7d, or since a time such as 2026-03-01T12:00Z.
     #[arg(long, value_name = "SPAN|TIME", value_parser = since)]
     since: Option<TimestampMs>,
     /// Only events of this user.
@@ -84,8 +84,8 @@ pub(super) async fn run<W: Write>(
             continue;
         }
         if !has_printed && page["recording"] == false {
-            let why = "the ledger has no such audit events, and this node writes none there: set security.audit.ledger = \
-                       true on every node and run scribe reload; until then they are the log lines of target audit";
+            let why = "no matching audit events found. This node writes them only to its log (target audit). To store them in \
+                 the ledger, set security.audit.ledger = true on every node and run scribe reload";
             return Err(Failure::Failed(why.to_owned()));
         }
         if !args.follow {

@@ -32,14 +32,14 @@ pub(super) struct CertsArgs {
 
 #[derive(Debug, Subcommand)]
 enum CertsCommand {
-    /// Make a CA, certificates for a node and a client, and an empty revocation list; print the node's settings.
+    /// Create a CA, certificates for a node and a client, and an empty revocation list; print the node's settings.
     Init {
         #[command(flatten)]
         issue: Issue,
         #[command(flatten)]
         hosts: Hosts,
     },
-    /// Make NAME.pem and NAME.key for a node.
+    /// Create a node certificate: NAME.pem and NAME.key.
     Node {
         #[command(flatten)]
         issue: Issue,
@@ -49,7 +49,7 @@ enum CertsCommand {
         #[command(flatten)]
         hosts: Hosts,
     },
-    /// Make NAME.pem and NAME.key for a client, which security.auth.certificates knows as CN=NAME.
+    /// Create a client certificate: NAME.pem and NAME.key. Refer to it as CN=NAME in security.auth.certificates.
     Client {
         #[command(flatten)]
         issue: Issue,
@@ -61,12 +61,13 @@ enum CertsCommand {
     Revoke {
         /// The CA's directory.
         dir: PathBuf,
-        /// Name of the certificate in it.
+        /// Name of the certificate in that directory.
         #[arg(value_parser = file_name)]
         name: String,
     },
     /// Show the certificates of a PEM file or of an https server, without verifying them.
     Show {
+        /// A PEM file, or https://HOST:PORT.
         #[arg(value_name = "FILE|URL")]
         source: String,
     },
@@ -78,14 +79,15 @@ enum CertsCommand {
 struct Issue {
     /// The CA's directory. No file in it is overwritten.
     dir: PathBuf,
-    /// How long the certificate is valid.
+    /// Number of days that the certificate is valid.
     #[arg(long, default_value_t = 397, value_parser = clap::value_parser!(i64).range(1..=authority::CA_DAYS))]
     days: i64,
 }
 
 #[derive(Debug, Args)]
 struct Hosts {
-    /// A name or address by which clients reach the node, beside localhost, 127.0.0.1 and ::1; may be repeated.
+    /// Host name or IP address that clients use to reach the node; repeatable. localhost, 127.0.0.1 and ::1 are always
+    /// included.
     #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = host)]
     host: Vec<String>,
 }
@@ -168,7 +170,7 @@ fn show<W: Write>(source: &str, asking: &Asking, printer: &mut Printer<W>) -> Re
     };
     let described: Option<Vec<Json>> = chain.iter().map(|der| describe(der)).collect();
     let described =
-        described.ok_or_else(|| Failure::Failed(format!("a certificate of {source} is damaged")))?;
+        described.ok_or_else(|| Failure::Failed(format!("{source} contains an invalid certificate")))?;
     if printer.format() == Format::Json {
         return Ok(printer.document(&json!({ "certificates": described }))?);
     }
@@ -181,7 +183,7 @@ fn show<W: Write>(source: &str, asking: &Asking, printer: &mut Printer<W>) -> Re
 
 async fn chain_of(url: &str, asking: &Asking) -> Result<Vec<CertificateDer<'static>>, Failure> {
     if !is_https(url) {
-        return Err(Failure::Usage(format!("{url} has no certificate: write https://HOST:PORT")));
+        return Err(Failure::Usage(format!("{url} does not use TLS: expected https://HOST:PORT")));
     }
     let authority = authority_of(&split_url(url).0)?;
     let config = ClientTls::unverified().config(&[HTTP1]).map_err(unusable)?;
@@ -189,8 +191,9 @@ async fn chain_of(url: &str, asking: &Asking) -> Result<Vec<CertificateDer<'stat
         Stream::connect(TcpStream::connect(&authority).await?, config, server_name(&authority)?).await
     };
     let stream = timeout(asking.timeout, connect).await.unwrap_or_else(|late| Err(late.into()));
-    let stream = stream
-        .map_err(|error| ClientError::local(UNREACHABLE, format!("no TLS handshake with {url}: {error}")))?;
+    let stream = stream.map_err(|error| {
+        ClientError::local(UNREACHABLE, format!("TLS handshake with {url} failed: {error}"))
+    })?;
     Ok(stream.session().and_then(|session| session.peer_certificates()).unwrap_or_default().to_vec())
 }
 

@@ -17,6 +17,7 @@ use base::{
     env::real::{memory_limit, real_env},
 };
 use clap::Args;
+use proof::plural::counted;
 use serde_json::json;
 
 use super::{
@@ -27,7 +28,7 @@ use super::{
 
 #[derive(Debug, Args)]
 pub(super) struct DoctorArgs {
-    /// The node's configuration file, found as the node finds it. Its environment is read, too.
+    /// The node's configuration file. The default path and environment variables apply as for scribe-node.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// The node's --profile.
@@ -105,18 +106,20 @@ pub(super) fn run<W: Write>(args: &DoctorArgs, printer: &mut Printer<W>) -> Resu
 
     let mut findings = vec![Finding::good("settings", format!("valid, with the profile {}", config.profile))];
     findings.extend(fitted.map(|fitted| Finding::good("settings", fitted)));
-    findings.extend(notes.into_iter().map(|note| Finding::doubtful("settings", note, "change that line")));
+    findings.extend(notes.into_iter().map(|note| Finding::doubtful("settings", note, "update the setting")));
     findings.extend(examine(&config, &extra)?);
     show(&findings, printer)?;
     let worst = findings.iter().map(|finding| finding.verdict).max();
     let count = |verdict| findings.iter().filter(|finding| finding.verdict == verdict).count();
     match worst {
-        Some(Verdict::Bad) => {
-            Err(Failure::Failed(format!("this is not fit for production: {} bad", count(Verdict::Bad))))
-        }
-        Some(Verdict::Doubtful) => {
-            Err(Failure::Doubted(format!("look at what is doubtful: {} in all", count(Verdict::Doubtful))))
-        }
+        Some(Verdict::Bad) => Err(Failure::Failed(format!(
+            "not ready for production: {} failed",
+            counted(count(Verdict::Bad), "check")
+        ))),
+        Some(Verdict::Doubtful) => Err(Failure::Doubted(format!(
+            "review the {} marked doubtful",
+            counted(count(Verdict::Doubtful), "check")
+        ))),
         _ => Ok(()),
     }
 }

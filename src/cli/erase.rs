@@ -7,6 +7,7 @@ use std::io::Write;
 
 use clap::{ArgGroup, Args};
 use client::Client;
+use proof::plural::counted;
 use serde_json::{Value as Json, json};
 
 use super::{
@@ -23,7 +24,8 @@ const EXAMPLES: &str = r#"Examples:
   scribe erase --query ann@example.org -i --dry-run
   scribe erase --query '{stream="audit"} | json | user="ann"' --until 2026-03-01 --reason 'ticket 18'
 
-With --query, the exit code is 1 if nothing matches, and 3 if the search warns. No request is filed then."#;
+The options under Search and Time range require --query.
+With --query, the exit code is 1 if nothing matches, and 3 if the search gives a warning. In both cases nothing is erased."#;
 
 /// Clap does not insist on what a flag `requires` if that conflicts with another flag.
 const ONLY_WITH_QUERY: [&str; 3] = ["criteria", "yes", "dry_run"];
@@ -31,28 +33,28 @@ const ONLY_WITH_QUERY: [&str; 3] = ["criteria", "yes", "dry_run"];
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("action").required(true)), after_help = EXAMPLES)]
 pub(super) struct EraseArgs {
-    /// The positions of events, or of values that are no longer current. They stay readable during the notice.
+    /// Positions of the events or old key versions to erase. They stay readable until the notice period ends.
     #[arg(value_name = "SEQ", group = "action", requires = "reason", value_delimiter = ',', conflicts_with_all = ONLY_WITH_QUERY)]
     seqs: Vec<u64>,
-    /// Erase the events that this finds: plain text or a log query, as in scribe search. No ledger and no log records it.
+    /// Erase the events that match this plain text or log query, as in scribe search. The query is never stored or logged.
     #[arg(long, group = "action")]
     query: Option<String>,
     /// With --query: do not ask for a confirmation.
     #[arg(long, conflicts_with = "dry_run")]
     yes: bool,
-    /// With --query: show what matches, and file no request.
+    /// With --query: show the matches without requesting their erasure.
     #[arg(long)]
     dry_run: bool,
-    /// Why. It stays in the ledger for ever, so do not quote the value.
+    /// Reason for the erasure. It is stored permanently, so do not include the data to be erased.
     #[arg(long, value_name = "TEXT", conflicts_with = "list")]
     reason: Option<String>,
-    /// Cancel a request during its notice.
+    /// Cancel an erasure request during its notice period.
     #[arg(long, value_name = "ID", group = "action", conflicts_with_all = ONLY_WITH_QUERY)]
     cancel: Option<u64>,
-    /// List all requests with their states.
+    /// List all erasure requests and their states.
     #[arg(long, group = "action", conflicts_with_all = ONLY_WITH_QUERY)]
     list: bool,
-    #[command(flatten, next_help_heading = "With --query")]
+    #[command(flatten)]
     criteria: Criteria,
 }
 
@@ -82,9 +84,5 @@ fn describe(request: &Json) -> String {
     let [id, records, state] = ["id", "records", "state"].map(|field| text(&request[field]));
     let until =
         if state == "notice" { format!(" until {}", text(&request["notice_until"])) } else { String::new() };
-    format!(
-        "request {id}: {state}{until}; {records} record{}; {}\n",
-        if records == "1" { "" } else { "s" },
-        origin(request)
-    )
+    format!("request {id}: {state}{until}; {}; {}\n", counted(records, "record"), origin(request))
 }

@@ -31,7 +31,7 @@ use std::{
 use base::{access::Purpose, config::value::parse_size, wire::SCRIBE_PURPOSE};
 use clap::{ArgGroup, Args};
 use client::{Client, RecordFilter};
-use proof::{stream_name::StreamName, terminal};
+use proof::{plural::counted, stream_name::StreamName, terminal};
 use search::query::{Query, View};
 use serde_json::json;
 
@@ -55,74 +55,83 @@ use super::{
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("by_position").multiple(true).conflicts_with_all(["start", "end", "at"])))]
 pub(super) struct ExportArgs {
-    /// Where to write; `-` is standard output. The ending picks the format: .ndjson, .csv or .tsv, each also with .gz or
+    /// Output file; `-` is standard output. The extension selects the format: .ndjson, .csv or .tsv, each also with .gz or
     /// .zst, or .parquet.
     #[arg(default_value = "-")]
     file: PathBuf,
-    /// Write CSV, whatever the file is called.
-    #[arg(long)]
+    /// Write CSV, even without a .csv extension.
+    #[arg(long, help_heading = "Output")]
     csv: bool,
-    /// Only keys that begin with this.
-    #[arg(long)]
+    /// Only keys with this prefix.
+    #[arg(long, help_heading = "Keys")]
     prefix: Option<OsString>,
-    /// From this key on, inclusive.
-    #[arg(long)]
+    /// Start at this key, inclusive.
+    #[arg(long, help_heading = "Keys")]
     start: Option<OsString>,
-    /// Up to this key, exclusive.
-    #[arg(long)]
+    /// End at this key, exclusive.
+    #[arg(long, help_heading = "Keys")]
     end: Option<OsString>,
-    /// As of this position, or of this time, inclusive.
-    #[arg(long, value_name = "SEQ|TIME")]
+    /// Export the values as of this position or time, inclusive.
+    #[arg(long, value_name = "SEQ|TIME", help_heading = "Keys")]
     at: Option<Typed>,
     /// Write every record in order, with position and time, instead of the newest value of each key. Implied by --stream,
     /// --since, --until, --contains, --query, --senders and --evidence.
-    #[arg(long, group = "by_position")]
+    #[arg(long, group = "by_position", help_heading = "Events and records")]
     records: bool,
     /// Only the events of this stream.
     #[arg(long, value_name = "NAME", group = "by_position", conflicts_with = "prefix")]
+    #[arg(help_heading = "Events and records")]
     stream: Option<StreamName>,
-    /// From this time of arrival (1h, 2026-03-01, 2026-03-01T12:00Z) or position on, inclusive.
-    #[arg(long, value_name = "TIME|SEQ", group = "by_position")]
+    /// Start at this arrival time (1h, 2026-03-01, 2026-03-01T12:00Z) or position, inclusive.
+    #[arg(long, value_name = "TIME|SEQ", group = "by_position", help_heading = "Time range")]
     since: Option<Typed>,
-    /// Up to this time of arrival or position, exclusive.
-    #[arg(long, value_name = "TIME|SEQ", group = "by_position")]
+    /// End at this arrival time or position, exclusive.
+    #[arg(long, value_name = "TIME|SEQ", group = "by_position", help_heading = "Time range")]
     until: Option<Typed>,
     /// Only records whose value contains this text, as stored or with JSON escapes decoded.
-    #[arg(long, value_name = "TEXT", group = "by_position")]
+    #[arg(long, value_name = "TEXT", group = "by_position", help_heading = "Events and records")]
     contains: Option<OsString>,
     /// Only events that match this LogQL log query, as in `scribe search`.
     #[arg(long, value_name = "QUERY", group = "by_position", conflicts_with_all = ["prefix", "contains"])]
+    #[arg(help_heading = "Events and records")]
     query: Option<String>,
     /// Apply --since and --until to this JSON field of the events, such as eventTime.
     #[arg(long, value_name = "PATH", group = "by_position", conflicts_with = "prefix")]
+    #[arg(help_heading = "Time range")]
     time_field: Option<String>,
-    /// The zone of times in --time-field that name none, such as Europe/Berlin.
+    /// Time zone for --time-field values without a UTC offset, such as Europe/Berlin.
     #[arg(long, value_name = "ZONE", requires = "time_field", allow_hyphen_values = true)]
+    #[arg(help_heading = "Time range")]
     time_zone: Option<String>,
-    /// Select and order events by their arrival, the default, or by their own time, as `scribe search` does.
+    /// Select and sort events by arrival time (the default), or by their own timestamps, as `scribe search` does.
     #[arg(long, value_parser = ["arrival", "time"], group = "by_position", conflicts_with_all = ["prefix", "evidence"])]
+    #[arg(help_heading = "Time range")]
     by: Option<String>,
-    /// What --query sees of Loki's pushes: stored, the default, or line. Events are exported as they are stored.
-    #[arg(long, requires = "query")]
+    /// Match --query against the whole stored event (stored, the default) or only its log line (line). Applies to Loki entries
+    /// and streams with a line field. The output is always the stored event.
+    #[arg(long, requires = "query", help_heading = "Events and records")]
     view: Option<View>,
     /// Write only the values, one on each line.
-    #[arg(long)]
+    #[arg(long, help_heading = "Output")]
     values: bool,
     /// Write only these fields of the events, such as arrived,user.name,action. In CSV, formulas are marked as text.
     #[arg(long, value_name = "PATHS", value_delimiter = ',', group = "by_position", conflicts_with_all = ["values", "senders", "prefix", "evidence"])]
+    #[arg(help_heading = "Output")]
     columns: Vec<String>,
     /// In CSV, TSV or Parquet, add a last column with the sender of each event. NDJSON always has senders.
-    #[arg(long, group = "by_position", conflicts_with_all = ["values", "evidence"])]
+    #[arg(long, group = "by_position", conflicts_with_all = ["values", "evidence"], help_heading = "Output")]
     senders: bool,
     /// Write numbered files of at most this size before compression, such as 256MiB.
-    #[arg(long, value_name = "SIZE", value_parser = split_size)]
+    #[arg(long, value_name = "SIZE", value_parser = split_size, help_heading = "Output")]
     split: Option<u64>,
-    /// In CSV or TSV, add a byte-order mark, and mark what a spreadsheet could run or change as text with an apostrophe.
-    #[arg(long)]
+    /// Make CSV or TSV safe for spreadsheets: add a byte-order mark, and put an apostrophe before cells that could be run as
+    /// formulas or reformatted.
+    #[arg(long, help_heading = "Output")]
     spreadsheet: bool,
-    /// Write the records to DIR with proof that none is changed or left out, for `scribe verify DIR`.
+    /// Write the records to DIR with proof that none was changed or omitted. Check it with `scribe verify DIR`.
     #[arg(long, value_name = "DIR", group = "by_position")]
     #[arg(conflicts_with_all = ["file", "csv", "prefix", "contains", "values", "split", "spreadsheet"])]
+    #[arg(help_heading = "Evidence")]
     evidence: Option<PathBuf>,
     #[command(flatten)]
     proof: EvidenceArgs,
@@ -187,13 +196,13 @@ impl ExportArgs {
             (Some(typed), _) => Question::read(typed, self.stream.as_ref(), "--contains")?,
             (None, Some(text)) => Question::of_text(text, self.stream.as_ref())?,
             (None, None) => {
-                return Err(Failure::Usage("with --time-field, --contains has to be UTF-8".to_owned()));
+                return Err(Failure::Usage("with --time-field, --contains must be valid UTF-8".to_owned()));
             }
         };
         match question.query {
             Query::Log(_) => Ok(question),
             Query::Metric(_) => {
-                Err(Failure::Usage("--query takes a log query; scribe search prints counts".to_owned()))
+                Err(Failure::Usage("--query must be a log query; for counts, use scribe search".to_owned()))
             }
         }
     }
@@ -227,8 +236,8 @@ pub(super) fn run<W: Write>(
     printer: &mut Printer<W>,
 ) -> Result<(), Failure> {
     if args.is_search() && args.evidence.is_some() {
-        let why = "--evidence takes no --query or --time-field, because hashes cannot prove a search complete: export \
-                   the evidence of the whole stream and range";
+        let why = "--evidence cannot be used with --query or --time-field, because hashes cannot prove a search complete. \
+             Export evidence for the whole stream and range instead";
         return Err(Failure::Usage(why.to_owned()));
     }
     let selection = args.selection()?;
@@ -321,10 +330,12 @@ fn report<W: Write>(file: &Path, output: &Output<'_>, printer: &mut Printer<W>) 
         (Format::Json, []) => printer.document(&json!({ "records": records, "file": file })),
         (Format::Json, _) => printer.document(&json!({ "records": records, "files": parts })),
         (Format::Table, [first, .., last]) => {
-            printer.text(&format!("{records} records are in {first} to {last}\n"))
+            printer.text(&format!("{} exported to {first} through {last}\n", counted(records, "record")))
         }
-        (Format::Table, _) => {
-            printer.text(&format!("{records} records are in {}\n", parts.first().unwrap_or(&file)))
-        }
+        (Format::Table, _) => printer.text(&format!(
+            "{} exported to {}\n",
+            counted(records, "record"),
+            parts.first().unwrap_or(&file)
+        )),
     }
 }

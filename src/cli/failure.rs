@@ -15,14 +15,14 @@ use serde_json::{Value as Json, json};
 /// What scripts go by.
 pub(super) const EXIT_CODES: &str = "\
 Exit codes:
-  0  done
-  1  the answer is no: not found, a condition failed, not healthy, a verification failed
+  0  success
+  1  negative result: not found, condition failed, unhealthy, or verification failed
   2  usage error: invalid arguments or a malformed request
   3  inconclusive or incomplete
   4  timeout, or no server available
-  5  refused: credentials, role, limit
+  5  refused: invalid credentials, missing permission, or limit exceeded
 
-With --format json the reason is a problem document (RFC 9457) on standard error.";
+With --format json, errors are printed to standard error as problem documents (RFC 9457).";
 
 /// Why a command has failed; decides the exit code.
 #[derive(Debug)]
@@ -90,9 +90,9 @@ impl Failure {
                 Some(what.clone())
             }
             // The server's text names HTTP headers, which users of this program do not set.
-            Self::Call(error) if error.status() == Some(401) => Some(format!(
-                "{error}; give scribe a valid API key with --api-key-file FILE or SCRIBE_API_KEY"
-            )),
+            Self::Call(error) if error.status() == Some(401) => {
+                Some(format!("{error}; pass a valid API key with --api-key-file FILE or SCRIBE_API_KEY"))
+            }
             Self::Call(error) => Some(error.to_string()),
         }
     }
@@ -151,10 +151,10 @@ fn kind_of(exit_code: u8) -> &'static str {
 
 fn title_of(exit_code: u8) -> &'static str {
     match exit_code {
-        1 => "The answer is no",
-        2 => "Wrong use",
+        1 => "Negative result",
+        2 => "Usage error",
         3 => "Inconclusive or incomplete",
-        4 => "No server answered in time, or none could do it now",
+        4 => "Timeout, or no server available",
         _ => "Refused",
     }
 }

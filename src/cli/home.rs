@@ -11,7 +11,7 @@ use super::Failure;
 pub(super) fn directory(what: &str) -> Result<PathBuf, Failure> {
     let absolute = |name| env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
     let config = absolute("XDG_CONFIG_HOME").or_else(|| Some(absolute("HOME")?.join(".config")));
-    config
-        .map(|config| config.join("scribe").join(what))
-        .ok_or_else(|| Failure::Usage(format!("there is no HOME to remember {what} in: give --state FILE")))
+    config.map(|config| config.join("scribe").join(what)).ok_or_else(|| {
+        Failure::Usage(format!("cannot save the state of {what} because HOME is not set: use --state FILE"))
+    })
 }

@@ -30,7 +30,7 @@ use std::{
 
 use base::env::real::real_env;
 use client::Client;
-use proof::{error::Error, types::Seq};
+use proof::{error::Error, plural::counted, types::Seq};
 use serde_json::json;
 use tokio::{
     signal::unix::{SignalKind, signal},
@@ -47,7 +47,6 @@ use self::{
 use super::{
     Asking, Failure, bar,
     print::{Format, Printer},
-    retention::counted,
     runtime,
 };
 
@@ -104,7 +103,7 @@ pub(super) fn run<W: Write>(
                 Some(stream) => {
                     format!("{} added to the stream {stream}{before}\n", counted(records, "event"))
                 }
-                None => format!("{records} records are in the ledger{before}\n"),
+                None => format!("{} imported{before}\n", counted(records, "record")),
             })?;
         }
     }
@@ -122,7 +121,7 @@ fn check(args: &ImportArgs) -> Result<Option<u64>, Failure> {
     });
     match counted {
         Ok(_) if args.has_pipe() => Ok(None),
-        Ok(0) => Err(args.unreadable(&"there is no record in it")),
+        Ok(0) => Err(args.unreadable(&"no records found")),
         Ok(records) => Ok(Some(records)),
         Err(error) => Err(Failure::Usage(format!("{}. Nothing was written", error.message()))),
     }
@@ -163,7 +162,7 @@ fn import(
         };
         Err(import.told(Failure::Undecided(match outcome {
             Ok(()) => "interrupted twice: input that was read may not have been stored".to_owned(),
-            Err(error) => format!("catching signals: {error}"),
+            Err(error) => format!("cannot install signal handlers: {error}"),
         })))
     })
 }
@@ -247,7 +246,7 @@ impl Import<'_> {
         }
         match self.journal.take().map(Journal::remove) {
             Some(Err(error)) => Err(Failure::Undecided(format!(
-                "all records are in the ledger, but what remembers the import is still there: {error}"
+                "all records were imported, but the import's state file could not be removed: {error}"
             ))),
             _ => Ok(imported),
         }
@@ -300,7 +299,7 @@ impl Import<'_> {
         match self.destination.send(chunk, &name).await {
             Ok(written) if written.count == chunk.records => Ok(written.last_seq),
             Ok(written) => Err(Failure::Undecided(format!(
-                "{} records were sent and the server has numbered {}",
+                "record count mismatch: sent {}, but the server acknowledged {}",
                 chunk.records, written.count
             ))),
             Err(error) => Err(self.told(error.into())),
@@ -309,30 +308,32 @@ impl Import<'_> {
 
     fn note(&mut self) -> Result<(), Failure> {
         let noted = self.journal.as_mut().map_or(Ok(()), |journal| journal.note(&self.progress));
-        noted.map_err(|error| Failure::Undecided(format!("noting how far the import is: {error}")))
+        noted.map_err(|error| Failure::Undecided(format!("cannot save the import's progress: {error}")))
     }
 
     /// A failure with what is in the ledger, for whoever has to go on.
     fn told(&self, failure: Failure) -> Failure {
         let then = match &self.journal {
-            Some(_) => "the same command goes on behind them",
+            Some(_) => "run the same command again to resume",
             None => "an import from a pipe can be resumed only if it began with --state",
         };
-        failure.and(&format!("{} records are in the ledger, and {then}", self.progress.done))
+        failure.and(&format!("{} imported so far: {then}", counted(self.progress.done, "record")))
     }
 
     fn changed(&self) -> Failure {
         let done = self.earlier.as_ref().map_or(0, |earlier| earlier.done);
         self.args.unreadable(&format!(
-            "it has changed since an import of it broke off, with {done} records in the ledger: restore it, or import what is \
-             new from a file of its own; {}",
+            "the input has changed since its import was interrupted after {}. Restore the original, or import the new \
+             records from a separate file; {}",
+            counted(done, "record"),
             self.how_to_start_over()
         ))
     }
 
     fn another_ledger(&self, at: u64) -> Failure {
         Failure::Usage(format!(
-            "record {at} of {} is not the last one that was imported from {}: this is another ledger, or an older copy; {}",
+            "cannot resume: record {at} at {} is not the last record imported from {}. The server has another ledger, \
+             or an older copy; {}",
             self.destination.client.authority(),
             self.args.name(),
             self.how_to_start_over()
@@ -341,6 +342,6 @@ impl Import<'_> {
 
     fn how_to_start_over(&self) -> String {
         let path = self.journal.as_ref().map(|journal| journal.path().display().to_string());
-        format!("to import all of it once more, remove {}", path.unwrap_or_default())
+        format!("to import everything again, remove {}", path.unwrap_or_default())
     }
 }

@@ -21,7 +21,7 @@ use client::{
     BatchBody, Client, ClientError, Frames, Item, ScanQuery, TlsFiles,
     etcd::{ALL_KEYS, Etcd},
 };
-use proof::types::RESERVED_KEY_PREFIX;
+use proof::{plural::counted, types::RESERVED_KEY_PREFIX};
 use serde_json::json;
 
 use super::{
@@ -49,21 +49,20 @@ pub(super) struct ImportEtcdArgs {
     /// An etcd user with read access to all keys; the password is read from ETCDCTL_PASSWORD.
     #[arg(long, value_name = "NAME")]
     etcd_user: Option<String>,
-    /// The CA of etcd's certificate.
+    /// CA certificate for verifying etcd's certificate.
     #[arg(long, value_name = "FILE")]
     etcd_cacert: Option<PathBuf>,
-    /// A client certificate to show etcd.
+    /// Client certificate for authenticating to etcd.
     #[arg(long, value_name = "FILE", requires = "etcd_key")]
     etcd_cert: Option<PathBuf>,
-    /// The private key of that certificate.
+    /// Private key for --etcd-cert.
     #[arg(long, value_name = "FILE", requires = "etcd_cert")]
     etcd_key: Option<PathBuf>,
 }
 
 /// The client's advice names the ledger and its flags; here it has to name etcd's.
 fn unread(error: ClientError) -> Failure {
-    let mut detail =
-        error.detail().replace("user name is empty", "it asks for a login: name one with --etcd-user");
+    let mut detail = error.detail().replace("user name is empty", "authentication required: use --etcd-user");
     for (ours, theirs) in [
         ("scribe-node", "etcd"),
         ("--cacert or SCRIBE_CACERT", "--etcd-cacert"),
@@ -72,7 +71,7 @@ fn unread(error: ClientError) -> Failure {
     ] {
         detail = detail.replace(ours, theirs);
     }
-    Failure::Undecided(format!("reading etcd: {detail}"))
+    Failure::Undecided(format!("cannot read from etcd: {detail}"))
 }
 
 pub(super) fn run<W: Write>(
@@ -87,7 +86,8 @@ pub(super) fn run<W: Write>(
         let mut copied = match args.since {
             Some(since) if since > revision => return Err(Failure::Usage(format!("--since {since}: this etcd is only at revision {revision}"))),
             Some(since) => {
-                let advice = "nothing was written: --since takes the last run's revision, and a ledger that nobody else has changed";
+                let advice = "nothing was written. --since must be the revision that the last run printed, and the ledger must \
+                     be unchanged since then";
                 compare(&etcd, since, &ledger.client).await.map_err(|failure| failure.and(advice))?;
                 since
             }
@@ -99,8 +99,8 @@ pub(super) fn run<W: Write>(
         };
         let from = copied;
         let replayed = copy_events(&etcd, &mut copied, revision, &mut ledger).await;
-        replayed.map_err(|failure| failure.and(&format!("--since {copied} goes on, while etcd keeps that revision")))?;
-        let again = |failure: Failure| failure.and(&format!("--since {revision} tries the leases again"));
+        replayed.map_err(|failure| failure.and(&format!("resume with --since {copied} before etcd compacts that revision")))?;
+        let again = |failure: Failure| failure.and(&format!("to retry the leases, use --since {revision}"));
         // A login expires during a long watch.
         let etcd = connect(&args, asking).await.map_err(again)?;
         let leased = delete_leased(&etcd, revision, &mut ledger).await.map_err(again)?;
@@ -111,8 +111,10 @@ pub(super) fn run<W: Write>(
         match printer.format() {
             Format::Json => printer.document(&json!({ "from": from, "revision": revision, "records": records, "keys": keys, "leased": leased, "leases": leases }))?,
             Format::Table => printer.text(&format!(
-                "{records} records written for revisions {from} to {revision}; {keys} keys are equal in both, and {leased} \
-                 more belong to {leases} leases, which expire unless clients renew them in the ledger\n--since {revision} adds what changes from now on\n"
+                "{} written for revisions {from} to {revision}; {} verified against etcd\n\
+                 {} copied with {}; leases expire unless clients renew them in the ledger\n\
+                 to copy later changes, use --since {revision}\n",
+                counted(records, "record"), counted(keys, "key"), counted(leased, "more key"), counted(leases, "lease")
             ))?,
         }
         Ok(())
@@ -141,7 +143,7 @@ async fn connect(args: &ImportEtcdArgs, asking: &Asking) -> Result<Etcd, Failure
 async fn copy_keys(etcd: &Etcd, revision: i64, ledger: &mut Writer) -> Result<(), Failure> {
     if LedgerKeys::new(&ledger.client).next().await?.is_some() {
         return Err(Failure::Usage(
-            "the ledger has keys already: copy into an empty one, or go on with --since".into(),
+            "the ledger already has keys: import into an empty ledger, or resume with --since".into(),
         ));
     }
     let mut keys = EtcdKeys::new(etcd, revision);
@@ -163,7 +165,7 @@ async fn copy_events(etcd: &Etcd, copied: &mut i64, until: i64, ledger: &mut Wri
             } else {
                 &answer.cancel_reason
             };
-            return Err(Failure::Undecided(format!("etcd does not give its history: {why}")));
+            return Err(Failure::Undecided(format!("cannot read etcd's history: {why}")));
         }
         let changes = answer.events.iter().filter_map(|event| Some((event.r#type(), event.kv.as_ref()?)));
         let changes: Vec<_> = changes.filter(|(_, kv)| kv.mod_revision <= until).collect();

@@ -18,8 +18,8 @@ pub(super) async fn warn_if_off(client: &Client, filter: &RecordFilter) -> Resul
     let difference = time.and_then(|time| difference(time, real_env().clock.now_ms()));
     if let Some(difference) = &difference {
         bar::say(&format!(
-            "warning: {difference}. Records have ledger time, so a selection by time may miss some and include others; \
-             one by position is exact"
+            "warning: {difference}. Records are stamped with ledger time, so a time range may select the wrong records. \
+             Use positions for an exact range"
         ));
     }
     Ok(difference)

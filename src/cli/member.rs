@@ -43,16 +43,19 @@ enum MemberCommand {
     },
     /// Remove a member permanently: its process exits and its ID cannot be reused.
     Remove {
+        /// Node ID, as shown by `scribe member list`.
         #[arg(value_parser = node_id)]
         id: NodeId,
     },
     /// Promote a read replica to a voter.
     Promote {
+        /// Node ID, as shown by `scribe member list`.
         #[arg(value_parser = node_id)]
         id: NodeId,
     },
     /// Transfer leadership to a member.
     Transfer {
+        /// Node ID, as shown by `scribe member list`.
         #[arg(value_parser = node_id)]
         id: NodeId,
     },
@@ -91,24 +94,29 @@ async fn ask(client: &Client, command: &MemberCommand) -> Result<(Json, String),
             let answer = client.post_json(NODES, &body).await?;
             let done = match role_of(&answer["members"], *id) {
                 _ if *learner => format!("node {id} is a read replica"),
-                Some("learner") | None => format!("node {id} is catching up, and votes as soon as it has"),
+                Some("learner") | None => format!("node {id} is catching up, and will then become a voter"),
                 Some(_) => format!("node {id} is a member"),
             };
             (answer, done)
         }
         MemberCommand::Remove { id } => {
-            (client.delete_json(&format!("{NODES}/{id}")).await?, format!("node {id} is no member"))
+            let answer = client.delete_json(&format!("{NODES}/{id}")).await?;
+            let done = match answer["changed"].as_bool() {
+                Some(false) => format!("node {id} is not a member"),
+                _ => format!("removed node {id}"),
+            };
+            (answer, done)
         }
         MemberCommand::Promote { id } => {
             let voters = voters_with(&client.get_json(NODES).await?["members"], *id)?;
-            (client.post_json("/change-membership", &json!(voters)).await?, format!("node {id} votes"))
+            (client.post_json("/change-membership", &json!(voters)).await?, format!("node {id} is a voter"))
         }
         MemberCommand::Transfer { id } => {
             let answer = client.post_json("/api/v1/cluster/transfer-leader", &json!({ "to": id })).await?;
-            (answer, format!("node {id} leads"))
+            (answer, format!("node {id} is the leader"))
         }
     };
-    let before = if answer["changed"] == json!(false) { ", as before" } else { "" };
+    let before = if answer["changed"] == json!(false) { " (no change)" } else { "" };
     Ok((answer, format!("{done}{before}\n")))
 }
 
@@ -120,7 +128,7 @@ fn role_of(members: &Json, id: NodeId) -> Option<&str> {
 /// Who votes, and `id`: the call that has it vote takes all of them.
 fn voters_with(members: &Json, id: NodeId) -> Result<Vec<NodeId>, Failure> {
     if role_of(members, id).is_none() {
-        let what = format!("node {id} is no member: scribe member add {id} HOST:PORT adds it");
+        let what = format!("node {id} is not a member: add it with scribe member add {id} HOST:PORT");
         return Err(Failure::Failed(what));
     }
     let mut voters = vec![id];

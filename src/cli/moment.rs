@@ -78,10 +78,9 @@ impl Moment {
     /// Fails with [`Failure::Usage`] for a time that is still to come.
     pub(super) fn refuse_future(self) -> Result<(), Failure> {
         match self {
-            Self::Time(time) if time > real_env().clock.now_ms() => Err(Failure::Usage(format!(
-                "{} is still to come: nobody can say what the ledger will hold then",
-                Iso(time)
-            ))),
+            Self::Time(time) if time > real_env().clock.now_ms() => {
+                Err(Failure::Usage(format!("{} is in the future: use a past time or a position", Iso(time))))
+            }
             _ => Ok(()),
         }
     }
@@ -139,7 +138,7 @@ pub(super) async fn warn_if_beyond_end<const N: usize>(
         _ => "2026-03-01T12:00Z or 1h".to_owned(),
     };
     bar::say(&format!(
-        "warning: {seq} is a position, beyond the end of the ledger at {end}; for a time, write {time}"
+        "warning: {seq} is read as a position, and is beyond the end of the ledger at {end}; for a time, write {time}"
     ));
     true
 }
@@ -162,20 +161,24 @@ async fn first_from(client: &Client, prefix: &[u8], time: TimestampMs) -> Result
 async fn bisect(client: &Client, time: TimestampMs) -> Result<Seq, ClientError> {
     let newest = within_rate_limit(|| client.get_json("/api/v1/records?limit=1&keys_only=true")).await;
     let newest = newest.map_err(|error| match error.status() {
-        Some(403) => {
-            error.with_advice("a time is looked up among all records: with this key, give a position instead")
-        }
+        Some(403) => error.with_advice(
+            "looking up a time on this server requires read access to all records: use a position instead",
+        ),
         _ => error,
     })?;
-    let lacks =
-        |what: &str| ClientError::local(BAD_ANSWER, format!("{} does not say {what}", client.authority()));
-    let end = newest["next"].as_u64().ok_or_else(|| lacks("how many records it has"))?;
+    let lacks = |what: &str| {
+        ClientError::local(
+            BAD_ANSWER,
+            format!("invalid response from {}: missing {what}", client.authority()),
+        )
+    };
+    let end = newest["next"].as_u64().ok_or_else(|| lacks("record count"))?;
     let (mut from, mut to) = (0, end);
     while from < to {
         let middle = from + (to - from) / 2;
         let path = format!("/api/v1/records/{middle}");
         let record = within_rate_limit(|| client.get_json(&path)).await?;
-        let written = record["timestamp_ms"].as_u64().ok_or_else(|| lacks("when a record was written"))?;
+        let written = record["timestamp_ms"].as_u64().ok_or_else(|| lacks("record timestamp"))?;
         if written < time { from = middle + 1 } else { to = middle }
     }
     Ok(Seq(from))

@@ -21,6 +21,7 @@ use base::sender::Sender;
 use client::{BatchWritten, Item, Version, Written};
 pub(super) use proof::terminal::printable;
 use proof::{
+    plural::counted,
     stream_name::{is_stream_prefix, own_prefix},
     terminal::{self, Guarded},
     types::{Op, Record, Seq},
@@ -42,9 +43,9 @@ const VALUE_CHARS_MAX: usize = 80;
 /// What answers look like.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Format {
-    /// For people.
+    /// Human-readable text.
     Table,
-    /// For scripts.
+    /// JSON, for scripts.
     Json,
 }
 
@@ -213,7 +214,7 @@ impl<W: Write> Printer<W> {
     /// How far a ledger is sealed.
     pub(super) fn sealed(&mut self, end: Seq) -> io::Result<()> {
         match self.format {
-            Format::Table => writeln!(self.out, "{end} records are sealed"),
+            Format::Table => writeln!(self.out, "{} sealed in total", counted(end, "record")),
             Format::Json => self.line(&json!({ "sealed": end.0 })),
         }
     }

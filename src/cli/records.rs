@@ -67,8 +67,9 @@ impl ConsistencyArg {
 
 #[derive(Debug, Args)]
 pub(super) struct PutArgs {
+    /// The key to write.
     key: OsString,
-    /// The value; `-` reads standard input. After `--` it may begin with a dash.
+    /// The value; `-` reads standard input. Put `--` before a value that begins with a dash.
     #[arg(required_unless_present = "file", conflicts_with = "file", allow_negative_numbers = true)]
     value: Option<OsString>,
     /// More key-value pairs; all are written atomically.
@@ -93,7 +94,8 @@ pub(super) struct PutArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct GetArgs {
-    /// One key gives its value as it is (a terminal gets control characters escaped), several give a table.
+    /// Keys to read. A single key prints its raw value, with control characters escaped on a terminal. Several keys print a
+    /// table.
     #[arg(required = true)]
     pub key: Vec<OsString>,
     /// Point-in-time read at this position or time, inclusive.
@@ -114,7 +116,7 @@ pub(super) struct GetArgs {
 impl GetArgs {
     pub fn check_output(&self) -> Result<(), Failure> {
         match self.output.is_some() && self.key.len() > 1 {
-            true => Err(Failure::Usage("--output takes the value of a single key".to_owned())),
+            true => Err(Failure::Usage("--output requires a single key".to_owned())),
             false => Ok(()),
         }
     }
@@ -138,25 +140,25 @@ pub(super) struct DeleteArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
-    /// Only keys that begin with this.
+    /// Only keys with this prefix.
     #[arg(long)]
     prefix: Option<OsString>,
-    /// From this key on, inclusive.
+    /// Start at this key, inclusive.
     #[arg(long)]
     start: Option<OsString>,
-    /// Up to this key, exclusive.
+    /// End at this key, exclusive.
     #[arg(long)]
     end: Option<OsString>,
-    /// At most this many keys.
+    /// Maximum number of keys.
     #[arg(long, default_value_t = 1_000, value_parser = positive)]
     limit: usize,
-    /// All keys, however many.
+    /// List all keys, without a limit.
     #[arg(long, conflicts_with = "limit")]
     all: bool,
-    /// Leave the values out.
+    /// Print keys without their values.
     #[arg(long)]
     keys_only: bool,
-    /// As of this position, or of this time, inclusive.
+    /// List the keys as of this position or time, inclusive.
     #[arg(long, value_name = "SEQ|TIME")]
     at: Option<Moment>,
     /// Pagination cursor from an earlier list.
@@ -168,11 +170,12 @@ pub(super) struct ListArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct HistoryArgs {
+    /// The key whose versions to show.
     pub key: OsString,
-    /// At most this many versions.
+    /// Maximum number of versions.
     #[arg(long, default_value_t = 100, value_parser = positive)]
     pub limit: usize,
-    /// Only versions before this position, or this time.
+    /// Only versions before this position or time.
     #[arg(long, value_name = "SEQ|TIME")]
     pub before: Option<Moment>,
     #[command(flatten)]
@@ -192,7 +195,7 @@ pub(super) async fn put<W: Write>(
     let value = match (args.file, args.value) {
         (Some(path), _) => {
             let file = fs::File::open(&path)
-                .map_err(|error| Failure::Usage(format!("opening {}: {error}", path.display())))?;
+                .map_err(|error| Failure::Usage(format!("cannot open {}: {error}", path.display())))?;
             read_value(file, &path.display().to_string())?
         }
         (None, Some(value)) if value == "-" => read_value(io::stdin().lock(), "standard input")?,
@@ -215,8 +218,7 @@ async fn put_many<W: Write>(client: &Client, printer: &mut Printer<W>, args: Put
     for pair in all.chunks(2) {
         match pair {
             [key, value] if value == "-" => {
-                let what =
-                    "standard input can be the value of a single key only: scribe import takes files of many";
+                let what = "standard input can supply the value of a single key only: for many keys, use scribe import";
                 return Err(Failure::Usage(format!("{what} ({})", key.to_string_lossy())));
             }
             [key, value] => frames.put(key.as_encoded_bytes(), value.as_encoded_bytes())?,
@@ -239,10 +241,10 @@ fn read_value(source: impl Read, name: &str) -> Result<Bytes, Failure> {
     source
         .take(VALUE_BYTES_MAX as u64 + 1)
         .read_to_end(&mut value)
-        .map_err(|error| Failure::Undecided(format!("reading {name}: {error}; nothing was sent")))?;
+        .map_err(|error| Failure::Undecided(format!("cannot read {name}: {error}; nothing was sent")))?;
     if value.len() > VALUE_BYTES_MAX {
         return Err(Failure::Usage(format!(
-            "{name} is longer than a value may be ({VALUE_BYTES_MAX} bytes)"
+            "{name} exceeds the maximum value size ({VALUE_BYTES_MAX} bytes)"
         )));
     }
     Ok(Bytes::from(value))
@@ -287,7 +289,7 @@ pub(super) fn show_value<W: Write>(
         true => file.write_all(terminal::escape(value).as_bytes()),
         false => file.write_all(value),
     })
-    .map_err(|error| Failure::Undecided(format!("writing {}: {error}", path.display())))
+    .map_err(|error| Failure::Undecided(format!("cannot write {}: {error}", path.display())))
 }
 
 /// Shows the keys that have a value, in the order in which they were asked for, and fails for the others.
@@ -328,7 +330,7 @@ pub(super) async fn delete<W: Write>(
         return Ok(printer.written(key.as_encoded_bytes(), written)?);
     }
     if condition.is_some() {
-        return Err(Failure::Usage("a condition is about a single key".to_owned()));
+        return Err(Failure::Usage("--if-present and --if-seq require a single key".to_owned()));
     }
     let mut frames = Frames::new();
     for key in &args.key {
@@ -379,7 +381,7 @@ pub(super) async fn list<W: Write>(
     {
         let _ = writeln!(
             io::stderr().lock(),
-            "scribe: there are more keys; go on with --cursor '{cursor}', or use --all"
+            "scribe: there are more keys; continue with --cursor '{cursor}', or use --all"
         );
     }
     Ok(())

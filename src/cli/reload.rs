@@ -12,7 +12,7 @@ use super::{
 
 const LISTS: [(&str, &str); 4] = [
     ("changed", "changed"),
-    ("after_restart", "waits for a restart"),
+    ("after_restart", "requires a restart"),
     ("overridden", "overridden by a flag or the environment"),
     ("fixed_by_ledger", "fixed when the ledger was created"),
 ];
@@ -26,7 +26,7 @@ pub(super) fn run<W: Write>(asking: &Asking, printer: &mut Printer<W>) -> Result
         match printer.format() {
             Format::Json => printer.document(&report)?,
             Format::Table => printer.text(&format!(
-                "{} has read its configuration\n{}",
+                "{} reloaded its configuration\n{}",
                 client.authority(),
                 lines(&report)
             ))?,

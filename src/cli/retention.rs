@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 use client::Client;
 use proof::{
     duration::{parse_span, spelled},
+    plural::counted,
     retention::{Hold, Rule, check_pattern, covers},
 };
 use serde::Deserialize;
@@ -20,39 +21,40 @@ pub(super) const PATH: &str = "/api/v1/retention";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    /// Show the policy, what it covers, what goes next, and what is pending.
+    /// Show the policy, the streams it covers, what expires next, and pending changes.
     Show,
-    /// Let the events of streams expire at an age. A shorter age waits for the notice.
+    /// Set how long streams keep their events. A shorter period takes effect only after the notice period.
     Set {
-        /// A name, or a prefix such as 'app-*'. A name wins, then the longest prefix.
+        /// A stream name, or a prefix such as 'app-*'. If several rules match a stream, an exact name takes precedence, then
+        /// the longest prefix.
         #[arg(value_parser = pattern)]
         streams: String,
-        /// Such as 12h, 30d or 7y, where m is minutes; or forever.
+        /// How long to keep events, such as 30m (minutes), 12h, 30d, 7y or forever.
         #[arg(value_parser = age)]
         age: Age,
         #[command(flatten)]
         change: ChangeArgs,
     },
-    /// Remove a rule. Its streams fall under the next wider one, or are kept for ever.
+    /// Remove a rule. Its streams then follow the next matching rule, or are kept forever if there is none.
     Unset {
-        /// As it was set.
+        /// The rule's stream name or prefix, exactly as it was set.
         streams: String,
         #[command(flatten)]
         change: ChangeArgs,
     },
-    /// Put streams on legal hold, at once: nothing of them expires or is erased.
+    /// Put streams on legal hold immediately: their events cannot expire or be erased.
     Hold {
-        /// Such as case-17.
+        /// A name for the hold, such as case-17.
         name: String,
-        /// A name, or a prefix and *. '*' also covers keyed records.
+        /// A stream name, or a prefix such as 'app-*'. '*' covers all streams and all key-value records.
         #[arg(value_parser = pattern)]
         streams: String,
         #[command(flatten)]
         change: ChangeArgs,
     },
-    /// End a hold, after the notice.
+    /// Release a legal hold. It stays in force until the notice period ends.
     Release {
-        /// As it was set.
+        /// The name of the hold.
         name: String,
         #[command(flatten)]
         change: ChangeArgs,
@@ -61,10 +63,10 @@ pub(super) enum Command {
 
 #[derive(Debug, Args)]
 pub(super) struct ChangeArgs {
-    /// Why. It stays in the ledger for ever, and auditors see it.
+    /// Reason for the change. It is stored permanently and is visible to auditors.
     #[arg(long, value_name = "TEXT", required_unless_present = "dry_run")]
     reason: Option<String>,
-    /// Change nothing, and say what the policy would cover, and how many events and bytes would expire.
+    /// Show what the policy would cover and how many events and bytes would expire, without changing it.
     #[arg(long)]
     dry_run: bool,
 }
@@ -78,7 +80,7 @@ fn age(text: &str) -> Result<Age, &'static str> {
     let secs = parse_span(text).map(|age| age.as_secs()).filter(|secs| *secs > 0);
     (secs.is_some() || text == "forever")
         .then_some(Age(secs))
-        .ok_or("expected at least a second, with a unit, such as 30d; or forever")
+        .ok_or("expected a duration of at least 1s, such as 30d, or \"forever\"")
 }
 
 fn pattern(text: &str) -> Result<String, String> {
@@ -124,7 +126,7 @@ impl Policy {
                 let mut released = status["released_holds"].as_array().into_iter().flatten();
                 let missing = match released.find(|hold| hold["name"] == **name) {
                     Some(hold) => format!(
-                        "the hold {name:?} is already released, and in force until {}",
+                        "the hold {name:?} is already released, but stays in force until {}",
                         text(&hold["until"])
                     ),
                     None => format!("there is no hold {name:?}"),
@@ -143,8 +145,8 @@ impl Policy {
         let covered = |kind: &str, at: usize| covered(&coverage[kind][at], coverage["complete"] == true);
         let safe = |text: &str| printable(text.as_bytes(), usize::MAX);
         let rules = self.rules.iter().enumerate().map(|(at, Rule { streams, keep_secs })| {
-            let age = keep_secs.map_or_else(|| "ever".to_owned(), spelled);
-            ("keep", format!("{} for {age}{}", safe(streams), covered("rules", at)))
+            let age = keep_secs.map_or_else(|| "forever".to_owned(), |secs| format!("for {}", spelled(secs)));
+            ("keep", format!("{} {age}{}", safe(streams), covered("rules", at)))
         });
         let holds = self.holds.iter().enumerate().map(|(at, Hold { name, streams })| {
             let keyed = if streams == "*" { "; and all keyed records" } else { "" };
@@ -174,13 +176,13 @@ pub(super) async fn run<W: Write>(
         Format::Table if is_dry_run => {
             let [events, bytes, time] = ["events", "bytes", "time"].map(|field| text(&answer[field]));
             // A server of 0.1.2 counts no others.
-            let sealed = if answer["coverage"].is_null() { " sealed" } else { "" };
+            let events = counted(events, if answer["coverage"].is_null() { "sealed event" } else { "event" });
             let lines = policy
                 .describe(&answer["coverage"])
                 .into_iter()
                 .map(|(name, what)| format!("{name:<9}{what}\n"));
             printer.text(&format!(
-                "{}with this policy, {events}{sealed} events of about {bytes} bytes would expire by {time}; nothing was changed\n",
+                "{}with this policy, {events} of about {bytes} bytes would expire by {time}; nothing was changed\n",
                 lines.collect::<String>()
             ))
         }
@@ -198,11 +200,6 @@ pub(super) fn warn(answer: &Json) {
     }
 }
 
-/// A number with its noun.
-pub(super) fn counted(number: u64, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
-}
-
 /// What the server says that a rule or a hold covers; nothing for a server of 0.1.2.
 fn covered(of: &Json, is_complete: bool) -> String {
     let (Some(events), Some(count), Some(names)) =
@@ -214,7 +211,7 @@ fn covered(of: &Json, is_complete: bool) -> String {
         (if is_complete { "" } else { "at least " }, Vec::from_iter(names.iter().map(text)).join(", "));
     let events = counted(events, "event");
     match count.saturating_sub(names.len() as u64) {
-        _ if count == 0 => ": no stream".to_owned(),
+        _ if count == 0 => ": no matching streams".to_owned(),
         0 => format!(": {least}{events} in {listed}"),
         more => format!(": {least}{events} in {listed} and {}", counted(more, "more stream")),
     }
@@ -240,7 +237,7 @@ fn describe(status: &Json) -> Result<String, Failure> {
             line("policy", "none, and ledger.retention is off: everything is kept".into())
         }
         Json::Null => line("policy", "none: everything is kept".into()),
-        set => line("policy", format!("{} of {}", policy.seq, origin(set))),
+        set => line("policy", format!("version {}, set at {}", policy.seq, origin(set))),
     }
     policy.describe(&status["coverage"]).into_iter().for_each(|(name, what)| line(name, what));
     for hold in items("released_holds") {
@@ -250,7 +247,10 @@ fn describe(status: &Json) -> Result<String, Failure> {
     if !status["notice_until"].is_null() {
         line(
             "notice",
-            format!("until {}, all that the earlier policy kept stays", text(&status["notice_until"])),
+            format!(
+                "events that the previous policy kept will not expire before {}",
+                text(&status["notice_until"])
+            ),
         );
     }
     let horizons = || status["expired"].as_object().into_iter().flatten();
@@ -268,8 +268,8 @@ fn describe(status: &Json) -> Result<String, Failure> {
         line(
             "next",
             format!(
-                "{} events of {} at {}",
-                text(&next["events"]),
+                "{} of {} will expire at {}",
+                counted(text(&next["events"]), "event"),
                 text(&next["streams"]),
                 text(&next["time"])
             ),

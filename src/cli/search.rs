@@ -18,40 +18,36 @@ use super::{
     selection::{Criteria, Selection},
 };
 
-const EXAMPLES: &str = r#"Examples:
-  scribe search /etc/shadow
-  scribe search --stream audit --since 1h denied
-  scribe search '{stream="audit"} | json | user="ann"' --newest-first --limit 10
-  scribe search 'sum by (user) (count_over_time({stream="audit"} | json [1d]))'
-
-Without --since and --limit, every match is printed. The exit code is 1 if nothing matches."#;
+const NOTES: &str =
+    "Without --since and --limit, every match is printed. The exit code is 1 if nothing matches.";
 
 #[derive(Debug, Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = NOTES)]
 pub(super) struct SearchArgs {
     /// Plain text, a LogQL log or metric query, or stages such as '| json | user="ann"'.
     #[arg(required_unless_present_any = ["stream", "since", "until", "follow", "limit"])]
     query: Option<String>,
     #[command(flatten)]
     criteria: Criteria,
-    /// Print new matches as they arrive, from now or from --since on; implies --arrival, and resumes after a reconnect.
-    #[arg(long, short = 'f', conflicts_with_all = ["until", "newest_first"])]
+    /// Print new matches as they arrive, starting now or at --since. Implies --arrival, and resumes after a reconnect.
+    #[arg(long, short = 'f', conflicts_with_all = ["until", "newest_first"], help_heading = "Output")]
     follow: bool,
-    /// Print only the events, each with a line break after it; a pipe gets their exact bytes.
-    #[arg(long, visible_alias = "raw")]
+    /// Print only the events, each followed by a newline. Piped output is not escaped.
+    #[arg(long, visible_alias = "raw", help_heading = "Output")]
     values: bool,
     /// Print only these fields, such as user.name,action.
     #[arg(long, value_name = "PATHS", value_delimiter = ',', conflicts_with = "values")]
+    #[arg(help_heading = "Output")]
     columns: Vec<String>,
-    /// Time between the samples of a metric query, such as 1h; by default the range in its brackets.
-    #[arg(long, value_name = "SPAN", requires = "since", value_parser = step)]
+    /// Time between the samples of a metric query, such as 1h. Defaults to the query's range, such as [1h].
+    #[arg(long, value_name = "SPAN", requires = "since", value_parser = step, help_heading = "Output")]
     step: Option<Duration>,
 }
 
 fn step(text: &str) -> Result<Duration, &'static str> {
     parse_span(text)
         .filter(|step| step.as_secs() > 0)
-        .ok_or("expected a span of 1s or more, such as 5m or 1d")
+        .ok_or("expected a duration of 1s or more, such as 5m or 1d")
 }
 
 pub(super) async fn run<W: Write>(

@@ -37,7 +37,7 @@ impl Question {
         if LOGQL.as_ref().is_some_and(|logql| logql.is_match(typed)) {
             return match stream {
                 Some(_) => Err(Failure::Usage(format!(
-                    "the query selects its streams itself: leave out --stream; {advice}"
+                    "the query already selects its streams: omit --stream; {advice}"
                 ))),
                 None => Self::parse(typed.to_owned()).map_err(|failure| failure.and(&advice)),
             };
@@ -79,20 +79,20 @@ impl Question {
     pub(super) fn advice_if_empty(&self, typed: &str) -> Option<String> {
         if self.is_text && typed.contains(['=', '|', '~']) {
             return Some(
-                "this was searched for as plain text; fields are filtered as in '| json | user=\"ann\"'"
+                "the query was treated as plain text; to filter by field, use '| json | user=\"ann\"'"
                     .to_owned(),
             );
         }
         let words: Vec<_> = typed.split_whitespace().map(|word| format!("|= {}", quote(word))).collect();
         if self.is_text && words.len() > 1 {
             return Some(format!(
-                "this was searched for as one phrase, and case counts without -i; for words in any order, search for {}",
+                "the text was matched as one phrase (case-sensitive unless you use -i). For words in any order, search for {}",
                 words.join(" ")
             ));
         }
-        self.query
-            .advice_if_empty()
-            .or_else(|| self.minds_case().then(|| "case counts without -i".to_owned()))
+        self.query.advice_if_empty().or_else(|| {
+            self.minds_case().then(|| "the search is case-sensitive; to ignore case, use -i".to_owned())
+        })
     }
 
     /// Whether `-i` could find more.
@@ -119,38 +119,40 @@ fn selector(stream: Option<&StreamName>) -> String {
 #[derive(Debug, Args)]
 #[group(id = "criteria")]
 pub(super) struct Criteria {
-    /// Search only this stream, instead of all that you may read.
-    #[arg(long, value_name = "NAME")]
+    /// Search only this stream, instead of all readable streams.
+    #[arg(long, value_name = "NAME", help_heading = "Search")]
     stream: Option<StreamName>,
-    /// Take QUERY as plain text, whatever it looks like.
-    #[arg(long, short = 'F')]
+    /// Treat QUERY as plain text, even if it looks like LogQL.
+    #[arg(long, short = 'F', help_heading = "Search")]
     text: bool,
     /// Ignore case in text, line filters and field filters.
-    #[arg(long, short = 'i')]
+    #[arg(long, short = 'i', help_heading = "Search")]
     ignore_case: bool,
-    /// What the query sees of Loki's pushes and of streams with a line field: line, the default for LogQL, or stored, the default for plain text.
-    #[arg(long)]
+    /// Match only an event's log line (line, the default for LogQL) or the whole stored event (stored, the default for plain
+    /// text). Applies to Loki entries and streams with a line field.
+    #[arg(long, help_heading = "Search")]
     view: Option<View>,
-    /// From this time (1h, 2026-03-01, 2026-03-01T12:00Z) or position on, inclusive.
-    #[arg(long, value_name = "TIME|SEQ")]
+    /// Start at this time (1h, 2026-03-01, 2026-03-01T12:00Z) or position, inclusive.
+    #[arg(long, value_name = "TIME|SEQ", help_heading = "Time range")]
     pub since: Option<Moment>,
-    /// Up to this time or position, exclusive.
-    #[arg(long, value_name = "TIME|SEQ")]
+    /// End at this time or position, exclusive.
+    #[arg(long, value_name = "TIME|SEQ", help_heading = "Time range")]
     pub until: Option<Moment>,
     /// Apply --since and --until to this JSON field of the events, such as eventTime.
-    #[arg(long, value_name = "PATH")]
+    #[arg(long, value_name = "PATH", help_heading = "Time range")]
     pub time_field: Option<String>,
-    /// The zone of times in --time-field that name none, such as Europe/Berlin.
+    /// Time zone for --time-field values without a UTC offset, such as Europe/Berlin.
     #[arg(long, value_name = "ZONE", requires = "time_field", allow_hyphen_values = true)]
+    #[arg(help_heading = "Time range")]
     pub time_zone: Option<String>,
-    /// Go by the time of arrival, also in streams that have a time field.
-    #[arg(long, conflicts_with = "time_field")]
+    /// Use the arrival time, even for streams that have a time field.
+    #[arg(long, conflicts_with = "time_field", help_heading = "Time range")]
     arrival: bool,
     /// Stop after this many events.
-    #[arg(long, short = 'n', value_parser = positive)]
+    #[arg(long, short = 'n', value_parser = positive, help_heading = "Search")]
     pub limit: Option<usize>,
     /// Begin with the newest event instead of the oldest.
-    #[arg(long, short = 'r', visible_alias = "reverse")]
+    #[arg(long, short = 'r', visible_alias = "reverse", help_heading = "Search")]
     pub newest_first: bool,
 }
 
@@ -238,7 +240,8 @@ impl Selection {
             return Err(Failure::Usage("--since is after --until".to_owned()));
         }
         if self.time_field.is_some() && !self.has_time() && !self.by_time {
-            let why = "--time-field needs a time such as 2026-03-01 in --since or --until, where a number is a position; it does not change the order";
+            let why = "--time-field needs a time such as 2026-03-01 in --since or --until (a plain number is a position). It \
+                 filters events and does not sort them";
             return Err(Failure::Usage(why.to_owned()));
         }
         Ok(())
@@ -288,9 +291,7 @@ pub(super) fn warn_once(warnings: &[String], has_warned: &mut bool) {
 /// Warns of the matches that `--time-field` has left out.
 pub(super) fn warn_without_time(events: u64, time_field: Option<&str>) {
     if let (1.., Some(field)) = (events, time_field) {
-        bar::say(&format!(
-            "warning: matching events that were left out for lack of a time in {field}: {events}"
-        ));
+        bar::say(&format!("warning: matching events skipped because they have no time in {field}: {events}"));
     }
 }
 

@@ -14,28 +14,29 @@ use super::{
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    /// Set the time field, the line field or the columns of streams. What is not named stays, and an empty value removes it.
+    /// Set the time field, line field or columns of streams. Omitted settings stay unchanged; an empty value clears a setting.
     #[command(group(ArgGroup::new("setting").required(true).multiple(true)))]
     Set {
-        /// Names, or prefixes such as 'app-*'. A name wins, then the longest prefix.
+        /// Stream names, or prefixes such as 'app-*'. If several match a stream, an exact name takes precedence, then the
+        /// longest prefix.
         #[arg(required = true, value_delimiter = ',', value_parser = pattern)]
         streams: Vec<String>,
-        /// The JSON field that searches select, order and count by, such as eventTime.
+        /// The JSON field with the event's timestamp, such as eventTime. Searches use it to filter, sort and count by time.
         #[arg(long, value_name = "PATH", group = "setting")]
         time_field: Option<String>,
-        /// The zone of times that name none, such as Europe/Berlin or +02:00.
+        /// Time zone for timestamps without a UTC offset, such as Europe/Berlin or +02:00.
         #[arg(long, value_name = "ZONE", group = "setting", allow_hyphen_values = true)]
         time_zone: Option<String>,
-        /// The JSON field that LogQL sees as the line of a wrapped event, such as log, or body for OpenTelemetry.
+        /// The JSON field that holds the log line for LogQL queries, such as log, or body for OpenTelemetry.
         #[arg(long, value_name = "PATH", group = "setting")]
         line_field: Option<String>,
-        /// The fields that a table of the events should show, such as user.name,action. Counts by these fields are fast.
+        /// The fields to show as table columns, such as user.name,action. Counts grouped by these fields are fast.
         #[arg(long, value_name = "PATHS", value_delimiter = ',', group = "setting")]
         columns: Option<Vec<String>>,
     },
-    /// Remove the settings of streams. No event changes.
+    /// Remove the settings of streams. Stored events are not affected.
     Unset {
-        /// Names or prefixes, as they were set.
+        /// Stream names or prefixes, exactly as they were set.
         #[arg(required = true, value_delimiter = ',', value_parser = pattern)]
         streams: Vec<String>,
     },

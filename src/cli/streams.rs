@@ -17,10 +17,10 @@ use super::{
 /// An explanation is not worth a longer wait.
 const EXPLAIN_WITHIN: Duration = Duration::from_secs(5);
 
-const ARRIVAL: &str = "--since and --until select by time of arrival; for a time within the events, use --time-field, or \
-                       scribe streams set and in an export --by time. Evidence always goes by arrival";
-const OWN_TIMES: &str = "--since and --until go by the stream's time field; for the time of arrival, use --arrival, or in an \
-                         export --by arrival";
+const ARRIVAL: &str = "--since and --until select by time of arrival. To select by a timestamp inside the events, use --time-field PATH \
+     (not available with --evidence)";
+const OWN_TIMES: &str = "--since and --until select by the stream's time field. For the time of arrival, use --arrival (with scribe export: \
+     --by arrival)";
 
 pub(super) async fn run<W: Write>(client: &Client, printer: &mut Printer<W>) -> Result<(), Failure> {
     let streams = client.streams().await?;
@@ -41,7 +41,7 @@ pub(super) async fn run<W: Write>(client: &Client, printer: &mut Printer<W>) -> 
         return Ok(printer.document(&json!({ "streams": rows.collect::<Vec<_>>() }))?);
     }
     if streams.is_empty() {
-        bar::say("there is no stream that you may read");
+        bar::say("no readable streams found");
         return Ok(());
     }
     let width = streams.iter().map(|info| info.stream.as_str().len()).fold("STREAM".len(), usize::max);
@@ -81,15 +81,15 @@ pub(super) fn missing(name: &str, streams: &[StreamInfo]) -> Option<String> {
     let advice = match nearest_name(name, streams) {
         Some(nearest) if nearest == name => return None,
         Some(nearest) => format!("did you mean {nearest}?"),
-        None => "scribe streams lists them".to_owned(),
+        None => "list the streams with scribe streams".to_owned(),
     };
-    Some(format!("there is no stream {name} that you may read; {advice}"))
+    Some(format!("stream {name} not found or not readable; {advice}"))
 }
 
 /// Warns that a stream which is followed has no events yet, in case its name is mistyped.
 pub(super) async fn warn_if_missing(client: &Client, name: &str) {
     if let Some(missing) = known(client).await.and_then(|streams| missing(name, &streams)) {
-        bar::say(&format!("warning: so far {missing}"));
+        bar::say(&format!("warning: {missing}"));
     }
 }
 
@@ -139,7 +139,7 @@ fn cause(selection: &Selection, streams: &[StreamInfo]) -> Option<String> {
     let (Some(first), Some(last)) =
         (selected().min_by_key(|info| info.first_seq), selected().max_by_key(|info| info.last_seq))
     else {
-        let why = "no stream that you may read is selected; scribe streams lists them";
+        let why = "the query selects no readable stream; list the streams with scribe streams";
         return Some(why.to_owned());
     };
     let is_reached = |moment, seq, time| match moment {

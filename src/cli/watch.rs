@@ -24,13 +24,13 @@ const RESUME_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 pub(super) struct WatchArgs {
-    /// From this position, or this time, on; without it, only what is written from now on.
+    /// Start at this position or time. By default only new writes are shown.
     #[arg(long, value_name = "SEQ|TIME")]
     from: Option<Moment>,
-    /// Only keys that begin with this.
+    /// Only keys with this prefix.
     #[arg(long)]
     prefix: Option<OsString>,
-    /// Only the events of this stream, without other writes to its keys.
+    /// Only the events of this stream, ignoring plain puts and deletes under its key prefix.
     #[arg(long, value_name = "NAME", conflicts_with = "prefix")]
     stream: Option<StreamName>,
     /// Stop after this many records.
@@ -73,7 +73,7 @@ pub(super) async fn run<W: Write>(
             }
             Err(error) if error.is_retryable() => {
                 printer.flush()?;
-                bar::say(&format!("{error}; going on when it is back"));
+                bar::say(&format!("{error}; reconnecting"));
                 resume(&mut watch).await?;
             }
             Err(error)
@@ -102,7 +102,7 @@ async fn with_way_on(client: &Client, prefix: &[u8], refusal: ClientError) -> Cl
     };
     match client.expired_before(&filter).await {
         Ok(end) if end.0 > 0 => refusal.with_advice(&format!(
-            "go on with --from {end}. scribe export --records gives what remains before that"
+            "resume with --from {end}. To get the remaining earlier records, use scribe export --records"
         )),
         _ => refusal,
     }
@@ -115,7 +115,7 @@ async fn warn_if_near_a_stream(client: &Client, prefix: &[u8]) {
     if let Some(nearest) =
         streams::nearest_name(stream.as_str(), &streams).filter(|name| *name != stream.as_str())
     {
-        bar::say(&format!("warning: so far there is no stream {stream}; did you mean --stream {nearest}?"));
+        bar::say(&format!("warning: stream {stream} not found; did you mean --stream {nearest}?"));
     }
 }
 

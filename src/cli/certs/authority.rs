@@ -42,7 +42,7 @@ pub(super) struct Authority<'a> {
 
 impl From<rcgen::Error> for Failure {
     fn from(error: rcgen::Error) -> Self {
-        Self::Failed(format!("making the certificate failed: {error}"))
+        Self::Failed(format!("cannot create the certificate: {error}"))
     }
 }
 
@@ -69,7 +69,7 @@ impl<'a> Authority<'a> {
     pub fn open(dir: &'a Path) -> Result<Self, Failure> {
         let read = |file| {
             PemFile::read("file", dir.join(file))
-                .map_err(|error| unusable(error).and("scribe certs init makes a CA"))
+                .map_err(|error| unusable(error).and("to create a CA, run scribe certs init"))
         };
         let (cert, key) = (read("ca.pem")?, read("ca.key")?);
         let pair = cert.with_key(&key).map_err(unusable)?;
@@ -106,9 +106,7 @@ impl<'a> Authority<'a> {
         let file = PemFile::read("file", self.dir.join(format!("{name}.pem"))).map_err(unusable)?;
         let certificate = first_of(&file)?;
         if certificate.issuer != self.subject || certificate.is_ca {
-            return Err(unusable(
-                file.error("this is no certificate that ca.pem has issued to a client or a node"),
-            ));
+            return Err(unusable(file.error("not a client or node certificate issued by ca.pem")));
         }
         let mut revoked = self.read_revoked()?;
         if revoked.iter().all(|entry| entry.serial_number.as_ref() != certificate.serial.as_slice()) {
@@ -123,7 +121,9 @@ impl<'a> Authority<'a> {
         let file = PemFile::read("file", self.dir.join("crl.pem")).map_err(unusable)?;
         let lists = file.revocation_lists().map_err(unusable)?;
         let [der] = &lists[..] else {
-            return Err(unusable(file.error("the file has several lists: keep only this CA's in it")));
+            return Err(unusable(
+                file.error("the file has several revocation lists: keep only the list of this CA"),
+            ));
         };
         let (_, list) = x509_parser::parse_x509_crl(der).map_err(|error| unusable(file.error(error)))?;
         let entries = list.iter_revoked_certificates();
@@ -168,7 +168,7 @@ fn revocation(serial: &[u8], revocation_time: OffsetDateTime) -> RevokedCertPara
 
 fn first_of(file: &PemFile) -> Result<CertificateInfo, Failure> {
     let first = CertificateInfo::parse(&file.certificates().map_err(unusable)?[0]);
-    first.ok_or_else(|| unusable(file.error("the certificate is damaged")))
+    first.ok_or_else(|| unusable(file.error("invalid certificate")))
 }
 
 fn lock(dir: &Path) -> Result<File, Failure> {
@@ -179,7 +179,7 @@ fn check_unused(dir: &Path, name: &str) -> Result<(), Failure> {
     let paths = ["pem", "key"].map(|ending| dir.join(format!("{name}.{ending}")));
     match paths.iter().find(|path| path.symlink_metadata().is_ok()) {
         Some(path) => Err(Failure::Usage(format!(
-            "{} exists and is not overwritten: move it away first",
+            "{} already exists and is not overwritten: move it away first",
             path.display()
         ))),
         None => Ok(()),
@@ -210,5 +210,5 @@ fn write(dir: &Path, name: &str, text: &str, mode: u32) -> Result<(), Failure> {
 }
 
 fn cannot_use(path: &Path, error: &io::Error) -> Failure {
-    Failure::Failed(format!("writing {}: {error}", path.display()))
+    Failure::Failed(format!("cannot write {}: {error}", path.display()))
 }

@@ -36,11 +36,11 @@ pub(super) async fn examine(config: &Config, extra: &ExtraConfig) -> Vec<Finding
         }];
     }
     if storage.archive_dir.as_os_str().is_empty() {
-        let found = "it is in the data directory, and lost with its disk";
+        let found = "the archive is in the data directory, so a disk failure would lose both";
         return vec![Finding::doubtful(
             WHAT,
             found,
-            "name a bucket in storage.s3.bucket, or a directory elsewhere in storage.archive_dir",
+            "set storage.s3.bucket, or set storage.archive_dir to a directory on another disk",
         )];
     }
     vec![directory(&storage.archive_dir, config.node.id).await]
@@ -48,16 +48,16 @@ pub(super) async fn examine(config: &Config, extra: &ExtraConfig) -> Vec<Finding
 
 async fn directory(dir: &Path, node: u64) -> Finding {
     if !dir.is_dir() {
-        let found = format!("{} is not there", dir.display());
-        return Finding::doubtful(WHAT, found, "mount it, unless the node shall make it on this disk");
+        let found = format!("directory {} not found", dir.display());
+        return Finding::doubtful(WHAT, found, "mount it; otherwise the node creates it on the local disk");
     }
     // A file without a name: whether one can be written, and nothing is left.
     if let Err(error) = tempfile::tempfile_in(dir) {
-        let found = format!("{} cannot be written to: {error}", dir.display());
+        let found = format!("{} is not writable: {error}", dir.display());
         return Finding::bad(
             WHAT,
             found,
-            "give the user that the node runs as the right to, and run this as that user",
+            "grant the node's user write access, and run scribe doctor as that user",
         );
     }
     asked(&DirectoryStore::new(real_env().io, dir, node)).await
@@ -73,7 +73,7 @@ fn bucket(config: &Config, extra: &ExtraConfig) -> Result<Arc<dyn Store>, StoreE
 fn bucket(_: &Config, _: &ExtraConfig) -> Result<Arc<dyn Store>, StoreError> {
     Err(StoreError::new(
         Trouble::Denied,
-        "this build knows no object stores: it was built without the feature s3",
+        "this build does not support object stores: it was built without the feature s3",
     ))
 }
 
@@ -83,12 +83,16 @@ async fn asked(store: &dyn Store) -> Finding {
     match store.get(&layout::marker()).await {
         Ok(marker) => match Marker::decode(&marker.bytes) {
             Some(marker) => {
-                Finding::good(WHAT, format!("{place} answers, and has the ledger {}", marker.ledger))
+                Finding::good(WHAT, format!("{place} is reachable and contains ledger {}", marker.ledger))
             }
-            None => Finding::bad(WHAT, format!("{place} has a ledger.id that is none"), "take another place"),
+            None => Finding::bad(
+                WHAT,
+                format!("{place} has an invalid ledger.id"),
+                "use a different archive location",
+            ),
         },
         Err(error) if error.trouble() == Trouble::NotFound => {
-            Finding::good(WHAT, format!("{place} answers, and has no ledger yet"))
+            Finding::good(WHAT, format!("{place} is reachable and has no ledger yet"))
         }
         Err(error) => {
             Finding::bad(WHAT, format!("{place}: {error}"), "archiving is blocked until this is fixed")

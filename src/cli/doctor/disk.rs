@@ -32,12 +32,12 @@ const SLOW: Duration = Duration::from_millis(10);
 
 /// File systems by the numbers of linux/magic.h, with what somebody should know who keeps a ledger there.
 const KINDS: [(u32, &str, &str); 6] = [
-    (0x6969, "NFS", "its server decides what is durable, and a node waits for the network with each write"),
-    (0xff53_4d42, "CIFS", "its server decides what is durable"),
-    (0xfe53_4d42, "SMB", "its server decides what is durable"),
-    (0x794c_7630, "a container's own layer", "what is there is gone with the container"),
-    (0x0102_1997, "9P", "a virtual machine's shared folder makes no promise of durability"),
-    (0x6573_5546, "FUSE", "the program behind it decides what is durable"),
+    (0x6969, "NFS", "durability depends on the file server, and every write waits for the network"),
+    (0xff53_4d42, "CIFS", "durability depends on the file server"),
+    (0xfe53_4d42, "SMB", "durability depends on the file server"),
+    (0x794c_7630, "container overlay", "the data is lost when the container is removed"),
+    (0x0102_1997, "9P", "a virtual machine's shared folder does not guarantee durability"),
+    (0x6573_5546, "FUSE", "durability depends on the FUSE driver"),
 ];
 
 /// Whether a node runs on this directory. Its lock is not touched: a node that starts in this moment would give up.
@@ -59,14 +59,10 @@ pub(super) fn examine(config: &Config, runs: bool) -> Vec<Finding> {
     let mut findings = vec![match (runs, data_dir.is_dir()) {
         (true, _) => Finding::good(
             "data",
-            format!("a node runs on {}: it shares what is measured here", data_dir.display()),
+            format!("a node is running on {}, which may affect these measurements", data_dir.display()),
         ),
-        (_, true) => {
-            Finding::good("data", format!("{} is there, and no node runs on it", data_dir.display()))
-        }
-        _ => {
-            Finding::good("data", format!("{} is going to be made in {}", data_dir.display(), dir.display()))
-        }
+        (_, true) => Finding::good("data", format!("{} exists and is not in use", data_dir.display())),
+        _ => Finding::good("data", format!("{} will be created in {}", data_dir.display(), dir.display())),
     }];
     findings.extend(kind(&dir));
     let (room, has_room) = room(config, &dir);
@@ -79,11 +75,11 @@ pub(super) fn examine(config: &Config, runs: bool) -> Vec<Finding> {
 
 fn kind(dir: &Path) -> Option<Finding> {
     const WHAT: &str = "file system";
-    let place = "put node.data_dir on a disk of this machine";
+    let place = "put node.data_dir on a local disk";
     if is_in_memory(dir) {
         return Some(Finding::bad(
             WHAT,
-            "it is in memory: all of the ledger is gone when the machine stops",
+            "the data directory is in memory: the ledger is lost when the machine stops",
             place,
         ));
     }
@@ -96,19 +92,19 @@ fn room(config: &Config, dir: &Path) -> (Finding, bool) {
     const WHAT: &str = "room";
     let stat = match rustix::fs::statvfs(dir) {
         Ok(stat) => stat,
-        Err(error) => return (Finding::bad(WHAT, format!("unknown: {error}"), "look at the disk"), false),
+        Err(error) => return (Finding::bad(WHAT, format!("unknown: {error}"), "check the disk"), false),
     };
     let free = stat.f_bavail.saturating_mul(stat.f_frsize);
     let (stop, start) = (config.wal.disk_free_bytes_min, config.wal.free_bytes_to_start());
     let advice =
-        "make room, or take a larger disk: a ledger only grows (about 1.7 bytes for each byte of records)";
+        "free up space, or use a larger disk: the ledger grows by about 1.7 bytes per byte of records";
     if free < start.max(stop) {
-        let found = format!("{} are free: below {} writes are refused", size(free), size(start.max(stop)));
+        let found = format!("{} free: writes are refused below {}", size(free), size(start.max(stop)));
         return (Finding::bad(WHAT, found, advice), free > start);
     }
     let records = (free - stop) as f64 / 1.7;
     let found = format!(
-        "{} are free: room for about {} of records that do not compress, with an archive on this disk",
+        "{} free: enough for about {} of incompressible records, including an archive on this disk",
         size(free),
         size(records as u64)
     );
@@ -159,31 +155,31 @@ fn writes(config: &Config, dir: &Path) -> Vec<Finding> {
     let mut findings = Vec::new();
     let (file, writes_through) = match open_unnamed(dir, true) {
         Ok(opened) => {
-            findings.push(Finding::good(WHAT, "it works: the log is written past the page cache"));
+            findings.push(Finding::good(WHAT, "supported: log writes bypass the page cache"));
             opened
         }
         Err(why) => {
-            let found = format!("it does not work here ({why})");
+            let found = format!("not supported here ({why})");
             findings.push(match config.wal.io {
                 WalIo::Direct => Finding::bad(
                     WHAT,
-                    format!("{found}, and wal.io = \"direct\" insists on it"),
-                    "set wal.io = \"auto\", or take another file system",
+                    format!("{found}, but wal.io = \"direct\" requires it"),
+                    "set wal.io = \"auto\", or use another file system",
                 ),
                 WalIo::Buffered => {
-                    Finding::good(WHAT, format!("{found}, and wal.io = \"buffered\" does without"))
+                    Finding::good(WHAT, format!("{found}, but wal.io = \"buffered\" does not need it"))
                 }
                 _ => Finding::doubtful(
                     WHAT,
-                    format!("{found}: each write takes a sync of its own"),
-                    "ext4 and XFS on a disk of this machine have it",
+                    format!("{found}: each write needs a separate sync"),
+                    "use ext4 or XFS on a local disk",
                 ),
             });
             match open_unnamed(dir, false) {
                 Ok(opened) => opened,
                 Err(error) => {
-                    let found = format!("no file can be written in {}: {error}", dir.display());
-                    let advice = "give the user that the node runs as the right to write there, and run this as that user";
+                    let found = format!("{} is not writable: {error}", dir.display());
+                    let advice = "grant the node's user write access, and run scribe doctor as that user";
                     findings.push(Finding::bad("writes", found, advice));
                     return findings;
                 }
@@ -192,9 +188,11 @@ fn writes(config: &Config, dir: &Path) -> Vec<Finding> {
     };
     findings.push(match time_writes(&file, writes_through) {
         Ok(times) => durable(config, &times),
-        Err(error) => {
-            Finding::bad("writes", format!("the disk fails: {error}"), "replace it before a ledger is there")
-        }
+        Err(error) => Finding::bad(
+            "writes",
+            format!("disk write failed: {error}"),
+            "replace the disk before you store a ledger on it",
+        ),
     });
     findings.push(uring(config));
     findings
@@ -229,24 +227,23 @@ fn durable(config: &Config, times: &[Duration]) -> Finding {
     let (middle, high) = (times[times.len() / 2], times[times.len() * 99 / 100]);
     let a_second = (1.0 / middle.as_secs_f64()) as u64;
     let found = format!(
-        "4 KiB are durable after {middle:.0?}, 99 % of them within {high:.0?}: one client that waits for each answer writes \
-         less than {a_second} records a second; many at once share a write"
+        "a durable 4 KiB write takes {middle:.0?} (p99 {high:.0?}). A single sequential client can write at most \
+         {a_second} records per second; concurrent clients share disk writes"
     );
     if middle < DURABLE_MIN {
-        let advice =
-            "find out whether the disk, or the hypervisor under it, keeps what it says when the power fails";
-        return Finding::doubtful(WHAT, format!("{found}. No disk is that fast"), advice);
+        let advice = "check that the disk and any hypervisor preserve synced writes on power failure";
+        return Finding::doubtful(WHAT, format!("{found}. This is too fast for a real sync"), advice);
     }
     // A leader that waits for its disk for so long sends no heartbeat that counts.
     if high > Duration::from_millis(config.consensus.election_timeout_ms) {
-        let advice = "take a faster disk, or raise consensus.election_timeout_ms: leaders would be replaced for their disk";
+        let advice = "use a faster disk, or raise consensus.election_timeout_ms: writes this slow would trigger leader elections";
         return Finding::bad(WHAT, found, advice);
     }
     match middle > SLOW {
         true => Finding::doubtful(
             WHAT,
             found,
-            "take a disk with a protected cache (most NVMe disks for servers have one)",
+            "use a disk with power-loss protection (most NVMe disks for servers have it)",
         ),
         false => Finding::good(WHAT, found),
     }
@@ -255,17 +252,16 @@ fn durable(config: &Config, times: &[Duration]) -> Finding {
 fn uring(config: &Config) -> Finding {
     const WHAT: &str = "io_uring";
     match (wal::try_uring(), config.wal.io) {
-        (Ok(()), WalIo::Uring) => Finding::good(WHAT, "it works, and large groups of the log go through it"),
-        (Ok(()), _) => {
-            Finding::good(WHAT, "it works; wal.io = \"uring\" would use it, which gains in bulk loads only")
-        }
+        (Ok(()), WalIo::Uring) => Finding::good(WHAT, "available, and used for large log writes"),
+        (Ok(()), _) => Finding::good(
+            WHAT,
+            "available but unused; wal.io = \"uring\" enables it, which only speeds up bulk loads",
+        ),
         (Err(why), WalIo::Uring) => Finding::doubtful(
             WHAT,
-            format!("it cannot be used ({why}): ordinary writes take its place"),
-            "allow it (kernel.io_uring_disabled, the container's seccomp profile, LimitMEMLOCK), or set wal.io = \"auto\"",
+            format!("unavailable ({why}): falling back to ordinary writes"),
+            "allow io_uring (kernel.io_uring_disabled, the container's seccomp profile, LimitMEMLOCK), or set wal.io = \"auto\"",
         ),
-        (Err(why), _) => {
-            Finding::good(WHAT, format!("it cannot be used ({why}), and wal.io does not ask for it"))
-        }
+        (Err(why), _) => Finding::good(WHAT, format!("unavailable ({why}), and not required by wal.io")),
     }
 }

@@ -18,23 +18,26 @@ fn time(config: &Config, clock: &dyn Clock) -> Finding {
     const WHAT: &str = "clock";
     // This program is not older than the day on which it was made.
     const BUILT_MS: u64 = 1_735_689_600_000;
-    let advice = "have chrony or systemd-timesyncd set it";
+    let advice = "synchronize the clock with chrony or systemd-timesyncd";
     if clock.now_ms() < BUILT_MS {
-        return Finding::bad(WHAT, "it is years behind: records would carry that time for good", advice);
+        return Finding::bad(
+            WHAT,
+            "the clock is years behind: records would get permanently wrong timestamps",
+            advice,
+        );
     }
     let allowed = config.limits.clock_skew_max_ms;
     match synchronised() {
-        Some(true) => {
-            Finding::good(WHAT, "it is kept right by others: records carry times that can be believed")
-        }
+        Some(true) => Finding::good(WHAT, "synchronized: record timestamps are reliable"),
         Some(false) => Finding::doubtful(
             WHAT,
             format!(
-                "nobody keeps it right: records carry its time, and a member that is {allowed} ms off hands leadership over"
+                "not synchronized: record timestamps may be wrong, and a leader whose clock is {allowed} ms off hands \
+                 over leadership"
             ),
             advice,
         ),
-        None => Finding::good(WHAT, "nothing tells whether others keep it right"),
+        None => Finding::good(WHAT, "synchronization status unknown"),
     }
 }
 
@@ -60,12 +63,12 @@ fn descriptors(config: &Config) -> Finding {
     let (all, wanted) = (descriptors_max(), config.limits.max_connections as u64);
     let for_clients = all.saturating_sub(reserved_descriptors(all));
     let found =
-        format!("a process may have {all} files and sockets: {} clients at a time", for_clients.min(wanted));
+        format!("the limit of {all} open files allows {} concurrent clients", for_clients.min(wanted));
     match for_clients < wanted {
         true => Finding::doubtful(
             WHAT,
-            format!("{found}, not limits.max_connections = {wanted}"),
-            "raise the limit (ulimit -n, LimitNOFILE=), or lower the setting. A service has limits of its own",
+            format!("{found}, fewer than limits.max_connections = {wanted}"),
+            "raise the limit (ulimit -n, LimitNOFILE=), or lower the setting. A service's limits may differ from this shell's",
         ),
         false => Finding::good(WHAT, found),
     }

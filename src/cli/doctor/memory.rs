@@ -16,7 +16,7 @@ const WHAT: &str = "memory";
 pub(super) fn examine(config: &Config, limit: Limit) -> Finding {
     match machine_bytes().into_iter().chain((limit.0 > 0).then_some(limit.0)).min() {
         Some(there) => judge(config, ledger_segment_bytes(&config.node.data_dir), there, limit),
-        None => Finding::good(WHAT, "nothing tells how much there is"),
+        None => Finding::good(WHAT, "cannot determine the amount of memory"),
     }
 }
 
@@ -27,10 +27,12 @@ fn judge(config: &Config, stored: Option<u64>, there: u64, limit: Limit) -> Find
     let readers: u64 = Budget::within(limit).usage().map(|share| share.bytes_max as u64).sum();
     let segments = match stored {
         Some(_) => format!("this ledger's segments of {}", size(segment_bytes)),
-        None => format!("segments of {}, unless it joins a ledger with larger ones", size(segment_bytes)),
+        None => {
+            format!("segments of {} (more if it joins a ledger with larger segments)", size(segment_bytes))
+        }
     };
     let found = format!(
-        "there are {}. Under full load a node takes up to {} with {segments}; hundreds of large reads at once add up to {}",
+        "{} in total. Under full load a node uses up to {} with {segments}; hundreds of large concurrent reads can add {}",
         size(there),
         size(needed),
         size(readers)
@@ -38,12 +40,12 @@ fn judge(config: &Config, stored: Option<u64>, there: u64, limit: Limit) -> Find
     if there < needed {
         Finding::bad(
             WHAT,
-            format!("{found}: the system may kill it"),
-            "give it more, or take --profile small-machine. A node holds up to six segments, and only a new ledger takes \
-             another storage.segment_size",
+            format!("{found}. The node may run out of memory"),
+            "add memory, or use --profile small-machine. A node keeps up to six segments in memory, and \
+             storage.segment_size can only be set for a new ledger",
         )
     } else if there < needed + readers {
-        Finding::doubtful(WHAT, found, "give it more, or bound the readers with limits.max_connections")
+        Finding::doubtful(WHAT, found, "add memory, or limit concurrent reads with limits.max_connections")
     } else {
         Finding::good(WHAT, found)
     }

@@ -39,19 +39,19 @@ async fn port(whose: &str, address: &str, settings: &str, runs: bool) -> Finding
     match TcpListener::bind(address).await {
         Ok(_) => Finding::good(WHAT, format!("{address} is free for {whose}")),
         Err(error) if error.kind() == io::ErrorKind::AddrInUse && runs => {
-            Finding::good(WHAT, format!("{address} is in use for {whose}, by the node that runs"))
+            Finding::good(WHAT, format!("{address} is in use for {whose} by the running node"))
         }
         Err(error) => {
             let advice = match error.kind() {
                 io::ErrorKind::AddrInUse => {
-                    format!("end the program that has it (ss -ltnp), or set {settings}")
+                    format!("stop the program that uses the port (see ss -ltnp), or set {settings}")
                 }
                 io::ErrorKind::PermissionDenied => {
-                    format!("ports below 1024 need a right of their own: set {settings}")
+                    format!("ports below 1024 require privileges: set {settings}")
                 }
-                _ => format!("it has to be an address of this machine: set {settings}"),
+                _ => format!("the address must belong to this machine: set {settings}"),
             };
-            Finding::bad(WHAT, format!("{address} cannot be had for {whose}: {error}"), advice)
+            Finding::bad(WHAT, format!("cannot listen on {address} for {whose}: {error}"), advice)
         }
     }
 }
@@ -62,8 +62,8 @@ async fn peers(config: &Config) -> Vec<Finding> {
     let peers = &config.cluster.peers;
     if peers.is_empty() {
         let found = match config.cluster.discovery.enabled {
-            true => "none are listed: nodes find each other by announcements",
-            false => "none are listed: this node is a ledger of its own, on one disk",
+            true => "none configured: nodes discover each other automatically",
+            false => "none configured: this is a single-node ledger on one disk",
         };
         return vec![Finding::good(WHAT, found)];
     }
@@ -77,7 +77,7 @@ async fn peers(config: &Config) -> Vec<Finding> {
         findings.push(match connected.await {
             Ok(Ok((socket, connecting))) => {
                 let round_trip = handshake_time(socket).await.unwrap_or(connecting);
-                let found = format!("{peer} answers after a round trip of {round_trip:.1?}");
+                let found = format!("{peer} is reachable, with a round trip of {round_trip:.1?}");
                 match distance_advice(round_trip, config.consensus.election_timeout_ms) {
                     Some(advice) => Finding::doubtful(WHAT, found, advice),
                     None => Finding::good(WHAT, found),
@@ -85,13 +85,13 @@ async fn peers(config: &Config) -> Vec<Finding> {
             }
             Ok(Err(error)) => Finding::doubtful(
                 WHAT,
-                format!("{peer} does not answer ({error})"),
-                "start its node, or look at its address and at firewalls",
+                format!("{peer} is unreachable ({error})"),
+                "start that node, or check its address and the firewalls",
             ),
             Err(_) => Finding::doubtful(
                 WHAT,
-                format!("{peer} does not answer within {} s", PATIENCE.as_secs()),
-                "a firewall between the two drops what is sent",
+                format!("connecting to {peer} timed out after {} s", PATIENCE.as_secs()),
+                "check whether a firewall drops traffic between the nodes",
             ),
         });
     }
@@ -110,8 +110,9 @@ fn distance_advice(round_trip: Duration, election_timeout_ms: u64) -> Option<Str
         let needed_ms = needed_ms.next_multiple_of(100);
         return Some(format!("set consensus.election_timeout_ms to {needed_ms} or more on all members"));
     }
-    (round_trip > FAR)
-        .then(|| "each write waits as long: keep a majority of the members close together".into())
+    (round_trip > FAR).then(|| {
+        "every write waits for this round trip: keep a majority of the members close together".into()
+    })
 }
 
 #[cfg(test)]

@@ -9,11 +9,11 @@ use super::Finding;
 
 const WHAT: &str = "certificates";
 const RENEW: &str =
-    "replace the file, for example by scribe certs node; a running node takes it up by itself";
+    "replace the file, for example with scribe certs node; a running node reloads it automatically";
 
 pub(super) fn examine(config: &Config) -> Vec<Finding> {
-    let weak =
-        weak_secret(config).map(|why| Finding::doubtful("secret", why, "change it as docs/tls.md shows"));
+    let weak = weak_secret(config)
+        .map(|why| Finding::doubtful("secret", why, "see docs/tls.md for how to change it"));
     let mut findings = Vec::from_iter(weak);
     if config.security.tls.enabled {
         match ServerTls::load(&config.security.tls) {
@@ -21,7 +21,7 @@ pub(super) fn examine(config: &Config) -> Vec<Finding> {
             Err(error) => findings.push(Finding::bad(
                 WHAT,
                 error.message(),
-                "correct the file, or make a set with scribe certs init",
+                "correct the file, or create new certificates with scribe certs init",
             )),
         }
     }
@@ -33,7 +33,7 @@ fn examine_loaded(config: &Config, server: &ServerTls) -> Vec<Finding> {
     if leaf.not_after < now {
         return vec![Finding::bad(
             WHAT,
-            format!("the node's certificate has expired at {}", date(leaf.not_after)),
+            format!("the node's certificate expired at {}", date(leaf.not_after)),
             RENEW,
         )];
     }
@@ -41,7 +41,7 @@ fn examine_loaded(config: &Config, server: &ServerTls) -> Vec<Finding> {
     if let Some((host, _)) = parse_host(&config.network.advertise_http_addr)
         && !server.is_valid_for(&format!("{host}:0"))
     {
-        doubts.push(format!("the certificate does not name {host} (network.advertise_http_addr)"));
+        doubts.push(format!("the certificate is not valid for {host} (network.advertise_http_addr)"));
     }
     if doubts.is_empty() {
         return vec![Finding::good(

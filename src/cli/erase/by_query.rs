@@ -8,7 +8,7 @@ use std::{
 };
 
 use client::Client;
-use proof::{retention::POSITIONS_MAX, terminal, time::Iso, types::Record};
+use proof::{plural::counted, retention::POSITIONS_MAX, terminal, time::Iso, types::Record};
 use regex::Regex;
 use search::query::{Needs, Query};
 use serde_json::{Value as Json, json};
@@ -22,7 +22,7 @@ use crate::cli::{
     moment::warn_if_beyond_end,
     patience::{until_answered, within_rate_limit},
     print::{Format, Printer, printable, stream_of},
-    retention::{self, counted},
+    retention,
     search::any_readable,
     selection::{Criteria, Question, Selection},
     streams,
@@ -63,14 +63,15 @@ pub(super) async fn run<W: Write>(
     }
     if matches!(question.query, Query::Metric(_)) {
         return Err(Failure::Usage(
-            "--query needs plain text or a log query: a metric query names no events".into(),
+            "--query needs plain text or a log query: a metric query returns no events".into(),
         ));
     }
     if reason.trim().is_empty() && !args.dry_run {
         return Err(Failure::Usage("give a --reason, or --dry-run".into()));
     }
     if quotes_query(reason, typed, &question) {
-        let why = "--reason has the query, or a text that it searches for, and a reason stays in the ledger for ever: give a ticket's number instead";
+        let why = "--reason must not contain the query or its search text, because the reason is stored permanently: use a \
+             ticket number instead";
         return Err(Failure::Usage(why.into()));
     }
     let form = match (question.is_text, typed.trim_start().starts_with(['|', '!'])) {
@@ -84,7 +85,7 @@ pub(super) async fn run<W: Write>(
     let status = within_rate_limit(|| client.get_json(retention::PATH)).await?;
     if status["coverage"].is_null() {
         bar::say(
-            "this server does not decode JSON within a string, so escapes may hide more matches: upgrade it, and run this again",
+            "this server does not decode JSON within a string, so escaped matches may be missed: upgrade the server and retry",
         );
     }
     let seqs = not_yet_requested(client, &status, &found.seqs).await?;
@@ -175,9 +176,9 @@ async fn find(
         }
     }
     if let lacking @ 1.. = search.without_time() {
-        found.warnings.push(format!(
-            "matching events that were left out for lack of a time in --time-field: {lacking}"
-        ));
+        found
+            .warnings
+            .push(format!("matching events skipped because they have no time in --time-field: {lacking}"));
     }
     found.warnings.iter().for_each(|warning| bar::say(&format!("warning: {warning}")));
     if found.seqs.is_empty() {
@@ -195,10 +196,10 @@ async fn find(
 async fn doubts_of_range(client: &Client, selection: &Selection) -> Result<Vec<String>, Failure> {
     let (filter, mut doubts) = (any_readable(), Vec::new());
     if warn_if_beyond_end(client, &filter, [selection.since, selection.until]).await {
-        doubts.push("the range may not be the one that was meant".to_owned());
+        doubts.push("the range may not be what you intended: check --since and --until".to_owned());
     }
     if selection.is_by_arrival() && ledger_time::warn_if_off(client, &filter).await?.is_some() {
-        doubts.push("--since and --until are exact only as positions".to_owned());
+        doubts.push("times may select the wrong events: pass positions to --since and --until".to_owned());
     }
     Ok(doubts)
 }
@@ -230,7 +231,8 @@ async fn file(
         let body = json!({ "seqs": chunk, "reason": reason });
         let mut request = within_rate_limit(|| client.post_json(PATH, &body)).await.map_err(|error| {
             let left = counted((seqs.len() - filed.len() * POSITIONS_MAX) as u64, "event");
-            Failure::from(error).and(&format!("{left} may be in no request: run the command again for those"))
+            Failure::from(error)
+                .and(&format!("{left} may not have been submitted for erasure: run the command again"))
         })?;
         request.as_object_mut().map(|fields| fields.shift_remove("seqs"));
         filed.push(request);
@@ -243,7 +245,7 @@ fn confirm(events: usize) -> Result<(), Failure> {
     if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
         return Err(Failure::Usage(format!("add --yes to erase {events}")));
     }
-    write!(io::stderr(), "Erase {events} for good? Type yes: ")?;
+    write!(io::stderr(), "Erase {events} permanently? Type yes: ")?;
     let mut answer = String::new();
     match io::stdin().read_line(&mut answer) {
         Ok(_) if answer.trim().eq_ignore_ascii_case("yes") => Ok(()),
@@ -270,7 +272,8 @@ impl Matches {
     /// Fails if no request is to be filed. A server would refuse only the requests with held events, and take the others.
     fn check(&self, status: &Json, form: Form) -> Result<(), Failure> {
         if !self.warnings.is_empty() {
-            let why = "the search has warned, so its matches may be too few or too many: change it until it does not, or name the positions";
+            let why = "the search gave warnings, so it may match too few or too many events. Resolve the warnings, or pass \
+                 the positions to erase";
             return Err(Failure::Undecided(why.into()));
         }
         let streams: Vec<&str> = self.streams.keys().map(String::as_str).collect();
@@ -282,12 +285,12 @@ impl Matches {
             (counted(self.seqs.len() as u64, "event"), counted(self.streams.len() as u64, "stream"));
         let mut lines = vec![format!("found {events} in {streams}:")];
         lines.extend(self.streams.iter().map(|(stream, events)| format!("{events:>10}  {stream}")));
-        lines.push("such as:".into());
+        lines.push("examples:".into());
         lines.extend(self.samples.iter().map(|event| {
             let stream = stream_of(event).unwrap_or_default();
             format!("{:>10}  {}  {stream}  {}", event.seq.0, Iso(event.timestamp_ms), sample(event))
         }));
-        lines.extend((requested > 0).then(|| format!("open requests already name {requested} of them")));
+        lines.extend((requested > 0).then(|| format!("open requests already cover {requested} of them")));
         lines.join("\n") + "\n"
     }
 

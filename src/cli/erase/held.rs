@@ -30,11 +30,11 @@ pub(super) fn refusal(status: &Json, streams: &[&str], form: Form) -> Option<Str
     };
     let unreleased = names_of(holds.iter().copied().filter(|hold| hold["until"].is_null()));
     let mut advice = match holds.iter().filter_map(|hold| hold["until"].as_str()).max() {
-        None => format!("release {the_holds} and wait for the notice"),
+        None => format!("release {the_holds} and wait for the notice period to end"),
         Some(until) if unreleased.is_empty() => {
-            format!("wait until {until}, when the notice of the release is over")
+            format!("wait until {until}, when the release takes effect")
         }
-        Some(_) => format!("release {} too and wait for the notice", unreleased.join(", ")),
+        Some(_) => format!("release {} too and wait for the notice period to end", unreleased.join(", ")),
     };
     let (held, free): (Vec<&str>, Vec<&str>) =
         streams.iter().copied().partition(|stream| holds.iter().any(|hold| is_held_by(hold, stream)));

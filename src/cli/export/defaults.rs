@@ -15,8 +15,8 @@ use crate::cli::{
 /// A warning is not worth a longer wait.
 const ASK_WITHIN: Duration = Duration::from_secs(5);
 
-const BY_ARRIVAL: &str = "warning: --since and --until select by arrival here, but in scribe search by the time field of a \
-                          stream that has one: --by time gives the search's events, and --by arrival ends this warning";
+const BY_ARRIVAL: &str = "warning: export applies --since and --until to the arrival time, but scribe search uses a stream's time field. Use \
+     --by time to match the search, or --by arrival to silence this warning";
 
 /// A server that cannot tell costs only the warnings.
 pub(super) async fn warn_of_defaults(args: &ExportArgs, selection: &Selection, client: &Client) {
@@ -38,15 +38,15 @@ pub(super) async fn warn_of_defaults(args: &ExportArgs, selection: &Selection, c
     }
     let Some(question) = question else { return };
     let line = if settings.has_lines_for(selector) {
-        "the line of a pushed entry, or the line field of a stream that has one"
+        "only the log line (of a Loki entry, or in the stream's line field)"
     } else if timeout(ASK_WITHIN, has_pushed(client, &question)).await == Ok(Some(true)) {
-        "the lines of pushed entries"
+        "only the log line of Loki entries"
     } else {
         return;
     };
     bar::say(&format!(
-        "warning: --query sees the stored JSON here, but in scribe search it sees {line}: --view line gives the search's \
-         events, and --view stored ends this warning"
+        "warning: export matches --query against the stored JSON, but scribe search matches {line}. Use --view line to \
+         match the search, or --view stored to silence this warning"
     ));
 }
 

@@ -58,8 +58,10 @@ impl FileFormat {
             "parquet" if compression != Compression::None => {
                 return refuse("Parquet is compressed already; end the name in .parquet");
             }
-            "parquet" if args.csv => return refuse("--csv contradicts the name"),
-            "parquet" if !args.columns.is_empty() => return refuse("--columns writes CSV, TSV or NDJSON"),
+            "parquet" if args.csv => return refuse("--csv contradicts the file extension"),
+            "parquet" if !args.columns.is_empty() => {
+                return refuse("--columns supports only CSV, TSV or NDJSON");
+            }
             "parquet" => Layout::Parquet,
             "tsv" => Layout::Delimited(b'\t'),
             ending if ending == "csv" || args.csv => Layout::Delimited(b','),

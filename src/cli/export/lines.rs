@@ -146,7 +146,7 @@ impl Lines {
     fn add_key_row(&mut self, record: &Record, delimiter: u8, out: &mut Vec<u8>) -> Result<(), Failure> {
         let [Some(key), _, Some(value), _] = text_fields(record) else {
             return Err(Failure::Failed(format!(
-                "{} or its value is no text, and CSV holds nothing else: leave out --csv and .csv",
+                "key {} or its value is binary, which CSV cannot store: export as NDJSON instead",
                 printable(&record.key, usize::MAX)
             )));
         };

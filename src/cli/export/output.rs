@@ -99,7 +99,7 @@ impl Split {
 }
 
 pub(super) fn unwritable(path: &Path, error: &io::Error) -> Failure {
-    Failure::Undecided(format!("writing {}: {error}", path.display()))
+    Failure::Undecided(format!("cannot write {}: {error}", path.display()))
 }
 
 pub(super) fn open_part(path: &Path, asked: &str) -> Result<Part, Failure> {
@@ -196,7 +196,7 @@ impl<'a> Output<'a> {
     fn add_record(&mut self, record: &Record, sender: Sender<'_>) -> Result<(), Failure> {
         if self.format.has_senders && sender == Sender::Lost {
             return Err(Failure::Undecided(format!(
-                "the sender of event {} was lost with a damaged segment, which an empty cell would hide: leave out \
+                "the sender of event {} was lost with a damaged segment, and this format cannot show that: omit \
                  --senders, or export NDJSON",
                 record.seq
             )));
@@ -312,7 +312,7 @@ impl<'a> Output<'a> {
             let _ = fs::remove_file(path);
         }
         match self.cursor() {
-            Some(_) => failure.and("what has come is kept, and the same command goes on with it"),
+            Some(_) => failure.and("the partial export is kept: run the same command again to resume"),
             None => failure,
         }
     }

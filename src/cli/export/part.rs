@@ -58,7 +58,7 @@ impl Part {
         // A link stays, and the file behind it is replaced.
         let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
         let mut file = open_private(&beside(&path, ".part"), false)?;
-        file.try_lock().map_err(|_| io::Error::other("another export to it is under way"))?;
+        file.try_lock().map_err(|_| io::Error::other("another export to this file is in progress"))?;
         // A leftover file may have another mode. Not every file system has permissions.
         let _ = file.set_permissions(Permissions::from_mode(0o600));
         let bytes_there = file.metadata()?.len();

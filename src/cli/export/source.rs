@@ -52,8 +52,9 @@ pub(super) fn each_batch(
         });
         // Dropping the receiver after a failed write stops the other thread.
         let written = batches.into_iter().try_for_each(|(batch, cursor)| write(&batch, cursor));
-        let fetched =
-            fetching.join().unwrap_or_else(|_| Err(Failure::Undecided("the export broke off".to_owned())));
+        let fetched = fetching
+            .join()
+            .unwrap_or_else(|_| Err(Failure::Undecided("the export was interrupted".to_owned())));
         written.and(fetched)
     })
 }
@@ -128,8 +129,8 @@ async fn fetch_records(
     }
     if erased > 0 {
         let how = match layout {
-            Layout::Ndjson => "their lines have the field erased instead",
-            _ => "they are empty here, and only NDJSON has their marks",
+            Layout::Ndjson => "their lines have the field \"erased\" instead of a value",
+            _ => "they are exported as empty; only NDJSON marks them as erased",
         };
         bar::say(&format!("warning: erased values: {erased}; {how}"));
     }
@@ -159,7 +160,7 @@ pub(super) fn warn_of_expiry(events: &str, end: u64) {
 
 pub(super) fn read_cursor<T: DeserializeOwned>(args: &ExportArgs, cursor: &str) -> Result<T, Failure> {
     serde_json::from_str(cursor)
-        .map_err(|_| Failure::Usage(format!("{}.part.json is damaged: remove it", args.file.display())))
+        .map_err(|_| Failure::Usage(format!("{}.part.json is corrupt: remove it", args.file.display())))
 }
 
 /// The positions that `--since` and `--until` stand for now.

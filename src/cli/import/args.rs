@@ -15,7 +15,8 @@ use crate::cli::{Failure, home};
 
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct ImportArgs {
-    /// One {"key":…,"value":…} a line, CSV, or with --stream events, also in folders and tar archives; plain, gzip or zstd. `-` reads standard input.
+    /// Files to import (plain, gzip or zstd); `-` reads standard input. With --stream: event files, folders or tar archives.
+    /// Otherwise: CSV, or one {"key":…,"value":…} per line.
     #[arg(required = true)]
     pub(super) file: Vec<PathBuf>,
     /// Append to this stream: each JSON object, array element, CSV row or line of text is one event.
@@ -25,36 +26,42 @@ pub(in crate::cli) struct ImportArgs {
     #[arg(long)]
     csv: bool,
     /// The CSV column or JSON field that holds the key, if not "key".
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", help_heading = "Key-value records")]
     key_column: Option<String>,
-    /// The CSV column or JSON field that holds the value, if not "value" (JSON with --key-column: the whole object).
-    #[arg(long, value_name = "NAME")]
+    /// The CSV column or JSON field that holds the value. Defaults to "value", or to the whole object for JSON with
+    /// --key-column.
+    #[arg(long, value_name = "NAME", help_heading = "Key-value records")]
     value_column: Option<String>,
     /// Store the whole row as the value: a JSON object of all columns.
-    #[arg(long, conflicts_with = "value_column")]
+    #[arg(long, conflicts_with = "value_column", help_heading = "Key-value records")]
     whole_row: bool,
-    /// The events are the elements of the array in this field, as in {"value":[…]}.
+    /// Import each element of the array in this JSON field as an event, such as value for {"value":[…]}.
     #[arg(long, value_name = "FIELD", requires = "stream", conflicts_with_all = ["csv", "multiline"])]
+    #[arg(help_heading = "Events (with --stream)")]
     envelope: Option<String>,
-    /// An event begins at each line that matches, and includes the lines up to the next match.
+    /// Join lines into multi-line events: each line that matches REGEX starts a new event.
     #[arg(long, value_name = "REGEX", requires = "stream", conflicts_with = "csv", value_parser = Regex::new)]
+    #[arg(help_heading = "Events (with --stream)")]
     multiline: Option<Regex>,
-    /// The first row of CSV is an event, not the names of the columns.
-    #[arg(long, requires = "stream")]
+    /// Treat the first CSV row as an event, not as column names.
+    #[arg(long, requires = "stream", help_heading = "Events (with --stream)")]
     no_header: bool,
-    /// Show the form, the count and the first events. Needs no server and writes nothing.
+    /// Show the detected format, the event count and the first events. Needs no server and writes nothing.
     #[arg(long)]
     pub(super) dry_run: bool,
-    /// Store all events of the files, also those that were imported before.
-    #[arg(long, requires = "stream")]
+    /// Import all events, including those that were imported before.
+    #[arg(long, requires = "stream", help_heading = "Events (with --stream)")]
     pub(super) again: bool,
-    /// Skip events whose id the stream has already, as in exports that overlap. Several fields make one id. Reads the whole stream.
+    /// Deduplicate by this JSON field: skip events whose id is already in the stream. Separate the fields of a composite id
+    /// with commas. Reads the whole stream.
     #[arg(long, value_name = "PATHS", value_delimiter = ',', requires = "stream", conflicts_with = "again")]
+    #[arg(help_heading = "Events (with --stream)")]
     pub(super) id_field: Vec<String>,
-    /// Leave out the files and folders with such a name, as in 'wtmp*'; repeatable.
+    /// Skip files and folders whose name matches this pattern, such as 'wtmp*'; repeatable.
     #[arg(long, value_name = "PATTERN", requires = "stream", value_parser = input::files::glob)]
+    #[arg(help_heading = "Events (with --stream)")]
     pub(super) exclude: Vec<regex::Regex>,
-    /// Where the import remembers what is stored; defaults to a file in ~/.config/scribe/imports.
+    /// State file that tracks what has been imported; defaults to a file in ~/.config/scribe/imports.
     #[arg(long, value_name = "FILE")]
     pub(super) state: Option<PathBuf>,
 }

@@ -53,9 +53,7 @@ impl Schema {
         let require = |wanted: &str, advice: &str| {
             find(wanted).ok_or_else(|| {
                 let shown: String = names.join(", ").chars().take(200).collect();
-                malformed(format!(
-                    "this row has to name the columns, and there is no {wanted:?} in {shown:?}: {advice}"
-                ))
+                malformed(format!("column {wanted:?} not found in the header {shown:?}: {advice}"))
             })
         };
         let key = require(&columns.key, "use --key-column and --value-column, or --stream for events")?;
@@ -94,13 +92,13 @@ impl Schema {
                     b"delete" if value.is_empty() => draft.delete(key)?,
                     b"delete" => {
                         return Err(malformed(
-                            "a delete has no value: if \"op\" is data, rename the column or use --whole-row",
+                            "a delete must not have a value: if \"op\" is data, rename the column or use --whole-row",
                         ));
                     }
                     _ => {
                         draft.put(key, value)?;
                         return Ok(Some(
-                            "\"op\" is neither put nor delete and is left out; the row is a put",
+                            "\"op\" is neither put nor delete and is ignored; the row is stored as a put",
                         ));
                     }
                 }
@@ -123,7 +121,7 @@ fn field_names(header: &[Vec<u8>], warnings: &mut Vec<String>) -> Result<Vec<Str
     let given = given.map_err(|_| malformed("the header is not UTF-8: save the file as UTF-8"))?;
     if given.len() > 1 && given[1..].iter().all(|name| name.is_empty()) {
         return Err(malformed(
-            "this row has to name the columns, and looks like a title: remove it, or use --no-header",
+            "expected column names, but this row looks like a title: remove it, or use --no-header",
         ));
     }
     let (mut names, mut taken) = (Vec::new(), BTreeSet::new());

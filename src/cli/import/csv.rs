@@ -9,7 +9,10 @@ use std::{cmp::Reverse, collections::BTreeSet};
 
 use base::wire::text::{Encoding, ToUtf8, without_mark};
 use input::decode::lines::LineError;
-use proof::error::{Code, Error, Result};
+use proof::{
+    error::{Code, Error, Result},
+    plural::counted,
+};
 use store::state::batch::Draft;
 
 use super::{
@@ -91,7 +94,11 @@ impl Csv {
     pub(super) fn form(&self) -> String {
         let Some(Header { separator, columns, .. }) = &self.header else { return "CSV".to_owned() };
         let header = if self.has_header { "a" } else { "no" };
-        format!("CSV with {header} header, {columns} columns separated by {:?}", char::from(*separator))
+        format!(
+            "CSV with {header} header, {} separated by {:?}",
+            counted(columns, "column"),
+            char::from(*separator)
+        )
     }
 
     /// Bytes of a row whose end has not come.
@@ -146,7 +153,7 @@ impl Csv {
         match self.header {
             Some(_) => Ok(self.warnings),
             None if !self.has_header => Ok(self.warnings),
-            None => Err(at(1, "there is no header: the first row names the columns")),
+            None => Err(at(1, "missing header: the first row must list the column names")),
         }
     }
 
@@ -190,7 +197,7 @@ impl Csv {
         if let Some(warning) = outcome.map_err(|error| LineError::new(line, error))?
             && self.warned.insert(warning)
         {
-            self.warnings.push(format!("line {line}: {warning} (as are later rows like it)"));
+            self.warnings.push(format!("line {line}: {warning} (also applies to similar rows below)"));
         }
         Ok(())
     }
@@ -235,7 +242,7 @@ impl Csv {
             header.schema = Schema::new(&self.mapping, &names, &mut Vec::new())?;
             header.columns = row.len();
             self.warnings.push(format!(
-                "the rows have one more field than the header has names: it is stored as \"column_{}\"",
+                "the rows have one more field than the header: the extra field is stored as \"column_{}\"",
                 row.len()
             ));
         }
@@ -278,7 +285,7 @@ impl Csv {
                 Err(error) => _ = first_error.get_or_insert(error),
             }
         }
-        Err(first_error.unwrap_or_else(|| malformed("this row has to name the columns: check its quotes")))
+        Err(first_error.unwrap_or_else(|| malformed("invalid header row: check its quotes")))
     }
 }
 
@@ -292,7 +299,7 @@ impl Header {
         }
         if let Err(error) = std::str::from_utf8(text) {
             let column = error.valid_up_to() + 1;
-            return Err(malformed(format!("byte {column}: this is no UTF-8 text: save the file as UTF-8")));
+            return Err(malformed(format!("byte {column}: invalid UTF-8: save the file as UTF-8")));
         }
         let fields = fields(text, self.separator)?;
         // Spreadsheets end with such rows.
@@ -301,14 +308,14 @@ impl Header {
         }
         if fields.len() != self.columns {
             let (columns, separator) = (self.columns, char::from(self.separator));
-            let what = format!("there are {} fields for {columns} columns", fields.len());
+            let what = format!("found {} for {}", counted(fields.len(), "field"), counted(columns, "column"));
             return Err(malformed(if fields.len() > columns {
                 format!(
                     "{what}: quote fields that contain {separator:?}, or name every column in the first row"
                 )
             } else {
                 format!(
-                    "{what}: every row needs as many as the first, and a field with a line end needs quotes"
+                    "{what}: every row must have as many fields as the first, and a field with a line break must be quoted"
                 )
             }));
         }
@@ -333,7 +340,7 @@ fn fields(row: &[u8], separator: u8) -> Result<Vec<Vec<u8>>> {
             }
             Some(_) => {
                 return Err(malformed(
-                    "there is text behind the end of a quoted field: a quote within one is written twice",
+                    "unexpected text after a closing quote: write a quote inside a field as \"\"",
                 ));
             }
         };
@@ -417,24 +424,21 @@ mod tests {
     #[test]
     fn what_could_be_misread_is_refused_with_its_line() {
         for (text, says) in [
-            ("", "line 1: there is no header"),
-            ("name,amount\na,1", "line 1: this row has to name the columns"),
-            ("Report of March\n\nkey,value\na,1", "line 1: this row has to name"),
-            ("key,value\n\"a\nb\",1\nc,2,3", "line 4: there are 3 fields for 2 columns"),
-            ("key,value\na,1\nb", "line 3: there are 1 fields"),
+            ("", "line 1: missing header"),
+            ("name,amount\na,1", "line 1: column \"key\" not found"),
+            ("Report of March\n\nkey,value\na,1", "line 1: column \"key\" not found"),
+            ("key,value\n\"a\nb\",1\nc,2,3", "line 4: found 3 fields for 2 columns"),
+            ("key,value\na,1\nb", "line 3: found 1 field for"),
             ("key,value\na,1\nb,\"2\nc,3\n", "line 3: a quote is opened in this row and never closed"),
-            ("key,value\na,\"1\"x\n", "line 2: there is text behind the end"),
-            ("key,value\r\na,1\r\nb", "line 3: there are 1 fields"),
+            ("key,value\na,\"1\"x\n", "line 2: unexpected text after a closing quote"),
+            ("key,value\r\na,1\r\nb", "line 3: found 1 field for"),
             ("key,value\n,1\n", "line 2: a key has at least one byte"),
         ] {
             let error = read(&[text.as_bytes()]).unwrap_err();
             assert!(error.message().starts_with(says), "{text:?}: {error}");
         }
         assert!(
-            read(&[b"key,value\ncaf\xe9,1"])
-                .unwrap_err()
-                .message()
-                .contains("line 2: byte 4: this is no UTF-8")
+            read(&[b"key,value\ncaf\xe9,1"]).unwrap_err().message().contains("line 2: byte 4: invalid UTF-8")
         );
     }
 

@@ -79,7 +79,7 @@ impl Decoder {
 
     pub(super) fn push(&mut self, piece: &[u8], draft: &mut Draft) -> Result<()> {
         match self {
-            Self::Ndjson(ndjson) => ndjson.push(piece, draft)?,
+            Self::Ndjson(ndjson) => ndjson.push(piece, draft).map_err(suggest_stream)?,
             Self::Csv(csv) => csv.push(piece, draft)?,
             Self::Objects(lines, columns) => lines.push(piece, |line| put_object(line, columns, draft))?,
             Self::Events(splitter) => splitter.push(piece, &mut |event, _| draft.put(EVENT_KEY, event))?,
@@ -137,7 +137,7 @@ impl Decoder {
     /// Ends the file and returns the form that was found, and the remaining warnings.
     pub(super) fn finish(self, draft: &mut Draft) -> Result<(String, Vec<String>)> {
         match self {
-            Self::Ndjson(ndjson) => ndjson.finish(draft)?,
+            Self::Ndjson(ndjson) => ndjson.finish(draft).map_err(suggest_stream)?,
             Self::Csv(csv) => return Ok((csv.form(), csv.finish(draft)?)),
             Self::Objects(lines, columns) => lines.finish(|line| put_object(line, &columns, draft))?,
             Self::Undecided(..) => {}
@@ -146,8 +146,18 @@ impl Decoder {
                 return Ok((splitter.form(), splitter.take_warnings()));
             }
         }
-        Ok(("one JSON object a line".to_owned(), Vec::new()))
+        Ok(("one JSON object per line".to_owned(), Vec::new()))
     }
+}
+
+/// Adds advice to the error of a line that looks like an event instead of a key and a value.
+fn suggest_stream(error: impl Into<Error>) -> Error {
+    let error: Error = error.into();
+    let message = error.message();
+    if message.contains("unknown field") || message.contains("not a JSON object") {
+        return Error::new(error.code(), format!("{message}. To import events, use --stream NAME"));
+    }
+    error
 }
 
 /// Stores a JSON object, or one of its fields, under the key that another field holds.
@@ -169,5 +179,23 @@ fn put_object(line: &[u8], columns: &Columns, draft: &mut Draft) -> Result<()> {
     match &columns.value {
         Some(name) => draft.put(text(key)?.as_bytes(), text(field(name)?)?.as_bytes()),
         None => draft.put(text(key)?.as_bytes(), line.trim_ascii()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn events_without_a_stream_get_advice() {
+        let advises = |text: &str| {
+            let (mut decoder, mut draft) = (Decoder::new(Form::Ndjson), Draft::new());
+            let ended = decoder.push(text.as_bytes(), &mut draft).and_then(|()| decoder.finish(&mut draft));
+            ended.unwrap_err().message().ends_with("use --stream NAME")
+        };
+        assert!(
+            advises("{\"actor\":\"ann\"}\n") && advises("{\"actor\":\"ann\"}") && advises("a log line\n")
+        );
+        assert!(!advises("{\"key\":\"k\"}\n"));
     }
 }

@@ -66,14 +66,14 @@ impl Journal {
         }
         let mut file = OpenOptions::new().read(true).append(true).create(true).mode(0o600).open(path)?;
         file.try_lock().map_err(|error| match error {
-            TryLockError::WouldBlock => io::Error::other("another import of this file is under way"),
+            TryLockError::WouldBlock => io::Error::other("another import of this file is in progress"),
             TryLockError::Error(error) => error,
         })?;
         let mut text = String::new();
         file.read_to_string(&mut text)?;
         let last = text.lines().rev().find_map(|line| serde_json::from_str(line).ok());
         if last.is_none() && !text.is_empty() {
-            return Err(io::Error::other("this is no journal of an import"));
+            return Err(io::Error::other("not an import state file"));
         }
         // What follows a line that was cut by a crash begins on a line of its own.
         if !text.is_empty() && !text.ends_with('\n') {
@@ -130,7 +130,7 @@ mod tests {
         let progress = |done| Progress { done, name: "n".into(), ..Progress::default() };
         let (mut journal, none) = Journal::open(&path).unwrap();
         assert_eq!(none, None);
-        assert!(Journal::open(&path).unwrap_err().to_string().contains("under way"));
+        assert!(Journal::open(&path).unwrap_err().to_string().contains("in progress"));
         journal.note(&progress(1)).unwrap();
         journal.note(&progress(2)).unwrap();
         journal.file.write_all(b"{\"done\":3,").unwrap();

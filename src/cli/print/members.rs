@@ -16,9 +16,9 @@ impl<W: Write> Printer<W> {
         let [me, term] = ["node_id", "term"].map(|name| text_of(&status[name]));
         let leads = match &status["leader_id"] {
             Json::Null => self.looks.paint(Paint::Bad, "no leader is known"),
-            leader => format!("node {} leads", text_of(leader)),
+            leader => format!("node {} is the leader", text_of(leader)),
         };
-        writeln!(self.out, "{leads}, in term {term}, as node {me} sees it")
+        writeln!(self.out, "{leads} (term {term}, reported by node {me})")
     }
 
     /// The `members` of a document, a row each, and its `feature_level` if it has one.
@@ -47,7 +47,7 @@ impl<W: Write> Printer<W> {
         if document["members"].as_array().is_some_and(Vec::is_empty) {
             return writeln!(
                 self.out,
-                "this node knows no members yet: it is starting, or waits to join a cluster"
+                "this node knows no members yet: it is starting, or waiting to join a cluster"
             );
         }
         if !members.is_empty() && members.iter().all(|member| member.get("version").is_none()) {
@@ -72,7 +72,7 @@ fn level_text(level: u64, members: &[Json]) -> String {
     }
     let ids: Vec<_> = others.iter().map(|member| text_of(&member["node_id"])).collect();
     let nodes = if ids.len() == 1 { "node" } else { "nodes" };
-    format!("feature level {level}; the upgrade waits for {nodes} {}", ids.join(", "))
+    format!("feature level {level}; the upgrade is waiting for {nodes} {}", ids.join(", "))
 }
 
 #[cfg(test)]
@@ -95,7 +95,7 @@ mod tests {
         assert_eq!(rows[0], ["NODE", "ROLE", "HEALTHY", "LAG", "HTTP", "RAFT", "VERSION", "MAX_LEVEL"]);
         assert_eq!(rows[1], ["1", "leader", "yes", "0", "h:8001", "h:9001", "0.1.1", "7"]);
         assert_eq!(rows[2], ["2", "follower", "-", "-", "h:8002", "-", "-", "-"]);
-        assert_eq!(text.lines().nth(3), Some("node 1 leads, in term 3, as node 2 sees it"));
+        assert_eq!(text.lines().nth(3), Some("node 1 is the leader (term 3, reported by node 2)"));
 
         status["feature_level"] = 7.into();
         let text = printed(Format::Table, |p| p.cluster(&status).unwrap());
@@ -117,8 +117,8 @@ mod tests {
             let member = |(id, level)| json!({ "node_id": id, "feature_level_max": level });
             level_text(6, &(1..).zip(levels).map(member).collect::<Vec<_>>())
         };
-        assert_eq!(says([Some(7), Some(6), None]), "feature level 6; the upgrade waits for nodes 2, 3");
-        assert_eq!(says([Some(7), Some(6), Some(7)]), "feature level 6; the upgrade waits for node 2");
+        assert_eq!(says([Some(7), Some(6), None]), "feature level 6; the upgrade is waiting for nodes 2, 3");
+        assert_eq!(says([Some(7), Some(6), Some(7)]), "feature level 6; the upgrade is waiting for node 2");
         assert_eq!(says([Some(6), Some(6), None]), "feature level 6", "no upgrade has begun");
         assert_eq!(says([Some(7); 3]), "feature level 6", "the leader is about to raise it");
     }

@@ -5,6 +5,7 @@ use std::{
     io::{self, Write},
 };
 
+use proof::plural::counted;
 use serde_json::Value as Json;
 
 use super::{Printer, looks::Paint, text_of};
@@ -28,7 +29,7 @@ impl<W: Write> Printer<W> {
         let mut out = String::new();
         let leader = match &status["leader_id"] {
             Json::Null => self.looks.paint(Paint::Bad, "no leader is known"),
-            leader => format!("node {} leads, in term {}", text_of(leader), field("/term")),
+            leader => format!("node {} is the leader (term {})", text_of(leader), field("/term")),
         };
         let up = lasting(status["uptime_ms"].as_u64().unwrap_or_default() / 1_000);
         let _ = writeln!(out, "node {} ({}), {leader}", field("/node_id"), field("/role"));
@@ -38,7 +39,7 @@ impl<W: Write> Printer<W> {
             let paint = if is_well { Paint::Good } else { Paint::Bad };
             let _ = writeln!(out, "{name:<9} {}", self.looks.paint(paint, &says));
         }
-        let _ = writeln!(out, "tree      {} leaves, root {}\n", field("/tree/size"), field("/tree/root"));
+        let _ = writeln!(out, "tree      size {}, root {}\n", field("/tree/size"), field("/tree/root"));
 
         let heading = format!(
             "{:<10}{:>13}{:>13}{:>13}{:>13}{:>13}{:>13}",
@@ -85,7 +86,7 @@ impl<W: Write> Printer<W> {
         });
         conditions.extend(archive_details(archive));
         if let Some(lost) = warning("/records/lost").filter(|lost| lost != "0") {
-            conditions.push(("records", false, format!("{lost} were lost before this ledger was restored")));
+            conditions.push(("records", false, format!("{lost} lost before this ledger was restored")));
         }
         for (name, path) in
             [("clock", "/clock/warning"), ("index", "/index/error"), ("security", "/security/warning")]
@@ -98,8 +99,8 @@ impl<W: Write> Printer<W> {
         }
         if let Some(mapped) = warning("/records/mapped") {
             conditions.push(match warning("/key_map/error") {
-                Some(error) => ("key map", false, format!("{mapped} records: {error}")),
-                None => ("key map", true, format!("{mapped} records")),
+                Some(error) => ("key map", false, format!("{}: {error}", counted(mapped, "record"))),
+                None => ("key map", true, counted(mapped, "record")),
             });
         }
         for witness in status["witnesses"].as_array().into_iter().flatten() {
@@ -141,10 +142,10 @@ fn archive_details(archive: &Json) -> Vec<(&'static str, bool, String)> {
         ));
     }
     if !archive["eviction_error"].is_null() {
-        lines.push((false, format!("files cannot leave this node: {}", text_of(&archive["eviction_error"]))));
+        lines.push((false, format!("cannot evict local files: {}", text_of(&archive["eviction_error"]))));
     }
     if secs("busy_ms") > ARCHIVE_BUSY_SECS_MAX {
-        lines.push((false, format!("work with the store has not returned for {}", lasting(secs("busy_ms")))));
+        lines.push((false, format!("an archive operation has been stuck for {}", lasting(secs("busy_ms")))));
     }
     lines.into_iter().map(|(is_well, says)| ("", is_well, says)).collect()
 }

@@ -51,7 +51,7 @@ pub(super) async fn run<W: Write>(
                 );
             } else if step > window {
                 bar::say(
-                    "warning: --step is longer than the range in brackets, so some events are in no sample",
+                    "warning: --step is longer than the range in brackets, so some events are not counted",
                 );
             }
             (series, since)
@@ -83,7 +83,7 @@ pub(super) fn check(args: &SearchArgs) -> Result<(), Failure> {
         (args.criteria.limit.is_some(), "--limit; use topk(10, …)"),
     ];
     match options.iter().find(|(is_given, _)| *is_given) {
-        Some((_, option)) => Err(Failure::Usage(format!("a metric query takes no {option}"))),
+        Some((_, option)) => Err(Failure::Usage(format!("a metric query does not support {option}"))),
         None => Ok(()),
     }
 }

@@ -167,7 +167,7 @@ impl<W: Write> Run<'_, W> {
             match self.ask(search, limit).await {
                 Err(error) if error.is_retryable() && (self.has_begun || error.status() == Some(429)) => {
                     if self.args.follow && !std::mem::replace(&mut has_warned, true) {
-                        bar::say(&format!("{error}; going on when it is back"));
+                        bar::say(&format!("{error}; reconnecting"));
                     }
                     sleep(error.retry_after().unwrap_or(POLL_EVERY)).await;
                     if !self.args.follow {
@@ -185,7 +185,7 @@ impl<W: Write> Run<'_, W> {
     async fn follow(&mut self, mut query: SearchQuery, stream: Option<&str>) -> Result<(), Failure> {
         if self.args.criteria.since.is_none() {
             let end = self.client.ledger_end(&any_readable()).await?;
-            bar::say(&format!("following from position {end} on; --since shows earlier events, too"));
+            bar::say(&format!("following from position {end}; use --since to include earlier events"));
             (query.from, self.has_begun) = (Some(end), true);
         }
         if let Some(name) = stream {

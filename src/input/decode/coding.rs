@@ -173,12 +173,14 @@ impl Decoder {
             Machine::Zstd { frames, .. } => *frames,
         };
         if self.received > self.decoded + EXCESS_BYTES_MAX {
-            let message = format!("{} compressed bytes have become only {}", self.received, self.decoded);
+            let message = format!(
+                "too much compression overhead: {} compressed bytes decoded to only {}",
+                self.received, self.decoded
+            );
             return Err(Error::new(Code::TooLarge, message));
         }
         if streams > STREAMS_MAX {
-            let message =
-                format!("the body has more than {STREAMS_MAX} compressed streams, one behind the other");
+            let message = format!("the body has more than {STREAMS_MAX} concatenated compressed streams");
             return Err(Error::new(Code::TooLarge, message));
         }
         Ok(())
@@ -196,7 +198,7 @@ impl Decoder {
             Machine::Deflate(deflate) => deflate.at_end,
             Machine::Zstd { in_frame, frames, .. } => !in_frame && *frames > 0,
         };
-        if ended { Ok(()) } else { Err(malformed("the compressed body is cut short")) }
+        if ended { Ok(()) } else { Err(malformed("the compressed body is truncated")) }
     }
 }
 
@@ -234,7 +236,7 @@ fn zstd_step(
     }
     let status = decoder.run_on_buffers(input, out).map_err(|error| {
         malformed(if *frames > 0 && !*in_frame {
-            "there are bytes behind the end of the zstd data".to_owned()
+            "unexpected bytes after the end of the zstd data".to_owned()
         } else {
             format!("the zstd data cannot be decoded: {error}")
         })
@@ -366,7 +368,7 @@ mod tests {
             coded.extend_from_slice(b"garbage!");
             let error = decode(*coding, &[&coded]).unwrap_err();
             assert_eq!(error.code(), Code::Malformed);
-            assert!(error.message().contains("behind the end"), "{coding:?}: {error}");
+            assert!(error.message().contains("after the end"), "{coding:?}: {error}");
             assert!(decode(*coding, &[b"garbage, and more of it"]).is_err());
             assert!(decode(*coding, &[]).is_err(), "an empty body is in no coding");
         }

@@ -17,7 +17,7 @@ impl Deflate {
     pub fn step(&mut self, input: &mut &[u8], out: &mut [u8]) -> Result<Option<usize>> {
         let inflater = match (&mut self.inflater, input.first()) {
             (_, Some(_)) if self.at_end => {
-                return Err(malformed("there are bytes after the end of the deflate data"));
+                return Err(malformed("unexpected bytes after the end of the deflate data"));
             }
             (Some(inflater), _) if !self.at_end => inflater,
             (_, None) => return Ok(None),
@@ -25,7 +25,7 @@ impl Deflate {
         };
         let (read_before, written_before) = (inflater.total_in(), inflater.total_out());
         let status = inflater.decompress(input, out, FlushDecompress::None);
-        self.at_end = status.map_err(|error| malformed(format!("the deflate data is damaged: {error}")))?
+        self.at_end = status.map_err(|error| malformed(format!("the deflate data is corrupt: {error}")))?
             == Status::StreamEnd;
         let (read, written) = (inflater.total_in() - read_before, inflater.total_out() - written_before);
         *input = &input[read as usize..];

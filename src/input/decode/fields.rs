@@ -98,7 +98,7 @@ impl<'a> Fields<'a> {
     pub fn without_op(self) -> Result<Self> {
         match self.op {
             None => Ok(self),
-            Some(_) => Err(malformed("\"op\" is not expected here: the call says what is done")),
+            Some(_) => Err(malformed("\"op\" is not expected here: the endpoint determines the operation")),
         }
     }
 
@@ -117,7 +117,7 @@ impl<'a> Fields<'a> {
     pub fn take_value(&mut self) -> Result<Option<Cow<'a, [u8]>>> {
         let text = match (self.value.take(), self.value_text.take()) {
             (Some(_), Some(_)) => {
-                return Err(malformed("give \"value\" or \"value_text\", not both: they are the same here"));
+                return Err(malformed("use \"value\" or \"value_text\", not both: they are aliases here"));
             }
             (text, None) | (None, text) => text,
         };
@@ -128,7 +128,7 @@ impl<'a> Fields<'a> {
 /// A field's bytes from its text or its base64 spelling, whichever is there.
 fn bytes_of<'a>(name: &str, text: Option<Text<'a>>, b64: Option<Text<'a>>) -> Result<Option<Cow<'a, [u8]>>> {
     match (text, b64) {
-        (Some(_), Some(_)) => Err(malformed(format!("give \"{name}\" or \"{name}_b64\", not both"))),
+        (Some(_), Some(_)) => Err(malformed(format!("use \"{name}\" or \"{name}_b64\", not both"))),
         (Some(Text(Cow::Borrowed(text))), None) => Ok(Some(Cow::Borrowed(text.as_bytes()))),
         (Some(Text(Cow::Owned(text))), None) => Ok(Some(Cow::Owned(text.into_bytes()))),
         (None, Some(Text(text))) => from_base64(text.as_bytes())

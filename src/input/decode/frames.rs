@@ -42,7 +42,7 @@ impl Head {
             value_len: sent.value_len as usize,
         };
         if sent.reserved != 0 {
-            return Err(malformed("the reserved byte is not 0"));
+            return Err(malformed("the reserved byte must be 0"));
         }
         // Lengths are checked before the bytes they announce are waited for, so that a wrong one is named
         // as such and never makes us gather 4 GiB.
@@ -50,7 +50,7 @@ impl Head {
             return Err(bad_length(head));
         }
         if head.op == Op::Delete && head.value_len != 0 {
-            return Err(malformed("a delete has no value, this one announces one"));
+            return Err(malformed("a delete must have a value length of 0"));
         }
         Ok(head)
     }
@@ -68,16 +68,16 @@ impl Head {
 
 #[cold]
 fn bad_op(op: u8) -> Error {
-    malformed(format!("the operation is 1 (put) or 2 (delete), not {op}"))
+    malformed(format!("the operation must be 1 (put) or 2 (delete), not {op}"))
 }
 
 #[cold]
 fn bad_length(head: Head) -> Error {
     if head.value_len > VALUE_BYTES_MAX {
-        let message = format!("a value has at most {VALUE_BYTES_MAX} bytes, this one has {}", head.value_len);
+        let message = format!("a value must be at most {VALUE_BYTES_MAX} bytes, got {}", head.value_len);
         return Error::new(Code::TooLarge, message);
     }
-    let message = format!("a key has 1 to {KEY_BYTES_MAX} bytes, this one has {}", head.key_len);
+    let message = format!("a key must be 1 to {KEY_BYTES_MAX} bytes, got {}", head.key_len);
     Error::new(Code::InvalidKey, message)
 }
 
@@ -247,7 +247,7 @@ mod tests {
             (&[3, 0, 1, 0, 0, 0, 0, 0, b'k'][..], Code::Malformed, "not 3"),
             (&[1, 9, 1, 0, 0, 0, 0, 0, b'k'], Code::Malformed, "reserved"),
             (&[1, 0, 0, 0, 0, 0, 0, 0], Code::InvalidKey, "1 to 1024"),
-            (&[1, 0, 1, 4, 0, 0, 0, 0], Code::InvalidKey, "has 1025"),
+            (&[1, 0, 1, 4, 0, 0, 0, 0], Code::InvalidKey, "got 1025"),
             (&[1, 0, 1, 0, 1, 0, 0, 4], Code::TooLarge, "at most"),
             (&[2, 0, 1, 0, 1, 0, 0, 0, b'k', b'v'], Code::Malformed, "delete"),
             (&[1, 0, 1, 0, 2, 0, 0, 0, b'k', b'v'], Code::Malformed, "ends inside"),

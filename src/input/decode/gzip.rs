@@ -86,7 +86,7 @@ impl Gzip {
                     let next = self.read_head(field, input)?;
                     self.head_bytes += before - input.len();
                     if self.head_bytes > HEAD_BYTES_MAX {
-                        return Err(malformed("the gzip head is too long"));
+                        return Err(malformed("the gzip header is too long"));
                     }
                     self.stage = next.map_or(Stage::Body, Stage::Head);
                     if self.stage == Stage::Body {
@@ -98,7 +98,7 @@ impl Gzip {
                     let status = self
                         .inflate
                         .decompress(input, out, FlushDecompress::None)
-                        .map_err(|_| malformed("the gzip data is damaged"))?;
+                        .map_err(|_| malformed("the gzip data is corrupt"))?;
                     // Both are bounded by the slices they were given, so they fit.
                     let taken = usize::try_from(self.inflate.total_in() - taken).unwrap_or(usize::MAX);
                     let given = usize::try_from(self.inflate.total_out() - given).unwrap_or(usize::MAX);
@@ -114,7 +114,7 @@ impl Gzip {
                         return Ok(None);
                     }
                     if taken == 0 && status != Status::StreamEnd {
-                        return Err(malformed("the gzip data is damaged"));
+                        return Err(malformed("the gzip data is corrupt"));
                     }
                 }
                 Stage::Tail => {
@@ -220,11 +220,11 @@ impl Gzip {
             return Err(malformed(if self.members == 0 {
                 "the body is not gzip"
             } else {
-                "there are bytes behind the end of the gzip data"
+                "unexpected bytes after the end of the gzip data"
             }));
         }
         if bad(2, &[8]) || head.get(3).is_some_and(|flags| flags & 0xe0 != 0) {
-            return Err(malformed("the gzip head asks for something unknown"));
+            return Err(malformed("the gzip header has an unsupported method or flag"));
         }
         Ok(())
     }

@@ -97,7 +97,7 @@ impl Lz4 {
             let given = self
                 .decoder
                 .read(out)
-                .map_err(|error| malformed(format!("the lz4 data is damaged: {error}")))?;
+                .map_err(|error| malformed(format!("the lz4 data is corrupt: {error}")))?;
             if given > 0 {
                 return Ok(Some(given));
             }
@@ -168,7 +168,7 @@ impl Lz4 {
                     return Err(malformed(if self.frames == 0 {
                         "the body is not in lz4's frame format"
                     } else {
-                        "there are bytes behind the end of the lz4 data"
+                        "unexpected bytes after the end of the lz4 data"
                     }));
                 }
                 let Some(&flags) = tail.first() else { return Ok(None) };

@@ -59,21 +59,21 @@ pub fn operation(line: &[u8], draft: &mut Draft) -> Result<()> {
     let (key, value) = (fields.take_key()?, fields.take_value()?);
     match fields.op.as_ref().map_or("put", |op| &op.0) {
         "put" => draft.put(&key, &value.ok_or_else(|| malformed("a put needs a \"value\""))?),
-        "delete" if value.is_some() => Err(malformed("a delete has no \"value\"")),
+        "delete" if value.is_some() => Err(malformed("a delete must have no \"value\"")),
         "delete" => draft.delete(&key),
-        other => Err(malformed(format!("\"op\" is \"put\" or \"delete\", not {other:?}"))),
+        other => Err(malformed(format!("\"op\" must be \"put\" or \"delete\", not {other:?}"))),
     }
 }
 
 /// Says what the line is instead, where people send that: CSV, an array, what was copied out of a document.
 fn not_an_object(line: &[u8]) -> Error {
     let instead = match line.trim_ascii_start() {
-        [b'[', ..] => " but the beginning of an array (jq -c '.[]' makes lines of it)",
+        [b'[', ..] => " but the beginning of an array (convert it with jq -c '.[]')",
         [b'`', b'`', b'`', ..] | [b'~', b'~', b'~', ..] => " but a Markdown fence",
         _ => "",
     };
     malformed(format!(
-        "not a JSON object{instead}: a body has one object a line, such as {{\"key\":\"a\",\"value\":\"1\"}}"
+        "not a JSON object{instead}: expected one object per line, such as {{\"key\":\"a\",\"value\":\"1\"}}"
     ))
 }
 
@@ -81,13 +81,13 @@ fn not_an_object(line: &[u8]) -> Error {
 pub fn json_error(line: &[u8], error: &serde_json::Error) -> Error {
     if let Err(error) = std::str::from_utf8(line) {
         let column = error.valid_up_to() + 1;
-        return malformed(format!("column {column}: this is no UTF-8 text: save the file as UTF-8"));
+        return malformed(format!("column {column}: invalid UTF-8: save the file as UTF-8"));
     }
     let text = error.to_string();
     let message = text.rfind(" at line ").map_or(&text[..], |end| &text[..end]);
     // An object that was printed over several lines, or several on one.
     let is_cut = error.is_eof() || message.starts_with("trailing characters");
-    let advice = if is_cut { ": a body has one whole object a line" } else { "" };
+    let advice = if is_cut { ": expected one complete object per line" } else { "" };
     malformed(format!("column {}: {message}{advice}", error.column()))
 }
 
@@ -136,9 +136,9 @@ mod tests {
             (&b"{"[..], Code::Malformed, "EOF"),
             (b"[]", Code::Malformed, "not a JSON object"),
             (b"[\"put\",\"k\",null,\"v\"]", Code::Malformed, "not a JSON object"),
-            (b"```json", Code::Malformed, "a Markdown fence: a body has one object a line"),
-            (b"key,value", Code::Malformed, "one object a line"),
-            (b"{\"key\":\"k\",\"value\":\"v\"},", Code::Malformed, "one whole object a line"),
+            (b"```json", Code::Malformed, "a Markdown fence: expected one object per line"),
+            (b"key,value", Code::Malformed, "one object per line"),
+            (b"{\"key\":\"k\",\"value\":\"v\"},", Code::Malformed, "one complete object per line"),
             (b"{\"key\":\"k\"}", Code::Malformed, "needs a \"value\""),
             (b"{\"value\":\"v\"}", Code::Malformed, "\"key\" is missing"),
             (b"{\"key\":\"k\",\"value\":1}", Code::Malformed, "string"),
@@ -149,7 +149,7 @@ mod tests {
             (b"{\"key\":\"k\",\"value_b64\":\"!\"}", Code::Malformed, "\"value_b64\" is not base64"),
             (b"{\"op\":\"PUT\",\"key\":\"k\",\"value\":\"v\"}", Code::Malformed, "\"PUT\""),
             (b"{\"op\":\"delete\",\"key\":\"k\",\"value\":\"v\"}", Code::Malformed, "no \"value\""),
-            (b"{\"key\":\"k\",\"value\":\"\xff\"}", Code::Malformed, "column 21: this is no UTF-8"),
+            (b"{\"key\":\"k\",\"value\":\"\xff\"}", Code::Malformed, "column 21: invalid UTF-8"),
             (b"{\"key\":\"\",\"value\":\"v\"}", Code::InvalidKey, "at least one byte"),
             (b"{\"key\":\"k\",\"value\":\"v\"} x", Code::Malformed, "trailing"),
         ] {

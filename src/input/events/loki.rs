@@ -69,7 +69,8 @@ struct Pairs<'a>(Vec<(Text<'a>, Text<'a>)>);
 impl<'a> Pairs<'a> {
     fn push(&mut self, name: Text<'a>, value: Text<'a>) -> Result<()> {
         if self.0.len() == PAIRS_MAX {
-            let why = format!("an entry may have {PAIRS_MAX} labels, and as many fields of metadata");
+            let why =
+                format!("an entry exceeds the limit of {PAIRS_MAX} labels or {PAIRS_MAX} metadata fields");
             return Err(Error::new(Code::TooLarge, why));
         }
         self.0.push((name, value));
@@ -190,7 +191,7 @@ impl Event {
         let (year, month, day) = (time.year(), time.month(), time.day());
         let (hour, minute, second, nanos) = (time.hour(), time.minute(), time.second(), time.nanosecond());
         if !(0..=9999).contains(&year) {
-            return Err(malformed(format_args!("an entry is from the year {year}")));
+            return Err(malformed(format_args!("an entry's timestamp is out of range (year {year})")));
         }
         let mut at = TIME_AT;
         for (mut number, width) in

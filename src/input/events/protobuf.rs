@@ -36,7 +36,9 @@ pub(super) fn walk_fields<'a>(
                 rest.split_at_checked(len).map(|(bytes, rest)| (Wire::Bytes(bytes), rest))
             }
             WireType::StartGroup | WireType::EndGroup => {
-                return Err(malformed(&format_args!("field {number} is a group")));
+                return Err(malformed(&format_args!(
+                    "field {number} is a protobuf group, which is unsupported"
+                )));
             }
         };
         let (value, after) = read.ok_or_else(|| malformed(&format_args!("field {number} is truncated")))?;

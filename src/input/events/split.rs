@@ -211,14 +211,14 @@ impl Splitter {
     fn too_large(&self) -> Error {
         let advice = match self.input.text(false).bytes.trim_ascii_start() {
             _ if self.options.multiline.is_some() => {
-                "; check that --multiline matches the first line of each"
+                "; check that --multiline matches the first line of each event"
             }
             [b'{', ..] => {
                 "; if a field of this object holds the events, use `scribe import --envelope FIELD`"
             }
             _ => "",
         };
-        Error::new(Code::TooLarge, format!("an event has at most {VALUE_BYTES_MAX} bytes{advice}"))
+        Error::new(Code::TooLarge, format!("an event must be at most {VALUE_BYTES_MAX} bytes{advice}"))
     }
 }
 

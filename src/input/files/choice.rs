@@ -67,7 +67,10 @@ impl Choice<'_> {
         }
         if let Some(hidden) = Hidden::of(path) {
             if hidden == Hidden::ByName {
-                (self.warn)(path, "hidden, so it is skipped; unpack and name it to import it");
+                (self.warn)(
+                    path,
+                    "skipped because it is hidden; to import it, unpack the archive and pass its path",
+                );
             }
             return false;
         }
@@ -75,12 +78,12 @@ impl Choice<'_> {
         if !files.insert(path.to_owned()) {
             (self.warn)(
                 path,
-                "the archive has several versions of it, and each is read; unpack the archive to import only the last",
+                "the archive has several versions of this file, and all are read; unpack the archive to import only the last",
             );
         } else if logs.insert(log, age.clone()) > Some(age) {
             (self.warn)(
                 path,
-                "stored after a newer file of its log; unpack the archive to import the oldest first",
+                "imported after a newer file of the same log; unpack the archive to import the oldest first",
             );
         }
         true

@@ -37,7 +37,7 @@ impl<R: Read> Read for Explained<R> {
                 return error;
             }
             let why = match error.kind() {
-                ErrorKind::UnexpectedEof => format!("the {} data is cut short", self.0.name()),
+                ErrorKind::UnexpectedEof => format!("the {} data is truncated", self.0.name()),
                 _ => format!("the {} data cannot be decoded: {error}", self.0.name()),
             };
             io::Error::new(error.kind(), Cause(why))

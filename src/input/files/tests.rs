@@ -47,13 +47,13 @@ fn a_file_that_is_cut_short_is_refused() {
         for file in [wrap(text.as_bytes()), wrap(&archive)] {
             for end in 4..file.len() {
                 let error = members(&file[..end]).unwrap_err();
-                assert!(error.ends_with(&format!("the {name} data is cut short")), "{end}: {error}");
+                assert!(error.ends_with(&format!("the {name} data is truncated")), "{end}: {error}");
             }
         }
     }
     for end in (512..=archive.len() - 1024).step_by(64) {
         let error = members(&gzip(&archive[..end])).unwrap_err();
-        assert!(error.ends_with("the tar archive is cut short"), "{end}: {error}");
+        assert!(error.ends_with("the tar archive is truncated"), "{end}: {error}");
     }
 }
 

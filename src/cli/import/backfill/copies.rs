@@ -42,8 +42,9 @@ pub(super) fn check(
         match shared {
             Some((events @ COPY_EVENTS_MIN.., other)) => {
                 return Err(Failure::Usage(format!(
-                    "{}: its first {events} events are those of {}, so one is an edited or shortened copy of the other. \
-                     Leave the copy out, or import it alone with --again to store all of it. Nothing was written",
+                    "{}: its first {events} events are the same as in {}, so one file is an edited or shortened copy of \
+                     the other. Exclude the copy, or import it alone with --again to store all of it. Nothing was \
+                     written",
                     input.name(),
                     name(other)
                 )));
@@ -51,7 +52,7 @@ pub(super) fn check(
             Some((events, other)) => warnings.add(
                 &input.name(),
                 &format!(
-                    "its first {events} events or more are those of {:?}, and are stored again",
+                    "its first {events} events or more are also in {:?}, and are stored again",
                     name(other)
                 ),
             ),
@@ -59,7 +60,8 @@ pub(super) fn check(
                 .get(&(&source.path, &source.member))
                 .is_some_and(|old| !present.contains(old)) =>
             {
-                let warning = "this path was imported before with other content, so the file is stored whole";
+                let warning =
+                    "this path was imported before with different content, so the entire file is imported";
                 warnings.add(&input.name(), warning);
             }
             None => {}

@@ -52,7 +52,7 @@ pub(in crate::cli::import) fn run<W: Write>(
         warnings.add(
             &args.name(),
             &format!(
-                "a dry run counts all events; the import skips ids that the stream has, and {} repeated in the input",
+                "a dry run counts all events; a real import skips ids already in the stream, and {} repeated in the input",
                 counted(repeated, "event")
             ),
         );
@@ -84,7 +84,7 @@ pub(in crate::cli::import) fn run<W: Write>(
         text += &format!("  {form}: {} in {example}{others}\n", counted(*records, unit));
     }
     if forms.len() > SHOWN_FORMS {
-        text += &format!("  and {}\n", counted((forms.len() - SHOWN_FORMS) as u64, "other form"));
+        text += &format!("  and {}\n", counted((forms.len() - SHOWN_FORMS) as u64, "other format"));
     }
     text += &format!("The first {unit}s:\n  {}\n", first.join("\n  "));
     Ok(printer.text(&text)?)

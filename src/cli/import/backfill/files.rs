@@ -50,7 +50,7 @@ pub(super) fn list(
             continue;
         }
         if !is_argument && path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b".")) {
-            warnings.add(&name, "hidden, so it is skipped; name it to import it");
+            warnings.add(&name, "skipped because it is hidden; pass its path to import it");
             continue;
         }
         let file = path.metadata().map_err(unreadable)?;

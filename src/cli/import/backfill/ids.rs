@@ -62,7 +62,7 @@ impl Ids {
         let (mut id, mut value) = (Vec::new(), Vec::new());
         for (name, path) in &self.fields {
             if path.read(event, &mut value).is_none() || value.is_empty() {
-                return Err(io::Error::other(format!("has no {name}, which --id-field names")));
+                return Err(io::Error::other(format!("has no {name}, which --id-field requires")));
             }
             id.extend(value.len().to_le_bytes());
             id.append(&mut value);
@@ -120,8 +120,9 @@ impl Ids {
         self.expired.extend(marks.map(|mark| mark.stored));
         if expired_before > 0 && expired().next().is_none() {
             bar::say(&format!(
-                "warning: events of {stream} before position {expired_before} have expired, and the state file has no import \
-                 of that time: if the input has some of them, they are stored again"
+                "warning: events of {stream} before position {expired_before} have expired, so their ids cannot be \
+                 checked, and the state file does not cover them. If the input contains any of them, they are stored \
+                 again"
             ));
         }
         Ok(())
@@ -175,8 +176,8 @@ impl Ids {
     pub(super) fn warn(&self) {
         if self.different > 0 {
             bar::say(&format!(
-                "warning: {} skipped for a known id, but with other content; to store those, add a field that tells \
-                 them apart to --id-field, after a comma",
+                "warning: {} skipped with a duplicate id but different content. To store such events, add a \
+                 distinguishing field to --id-field (comma-separated)",
                 counted(self.different, "event")
             ));
         }

@@ -74,8 +74,9 @@ impl Ledger {
         let Some((id, last_seq)) = found else { return Ok(None) };
         if !self.was_sent(&state.batches[&id]) && last_seq < self.expired_before().await? {
             bar::say(&format!(
-                "warning: the state file has imports into another cluster, at positions where events of {} have expired here. \
-                 They count as stored; if this ledger was not restored from that one, give another --state",
+                "warning: the state file lists imports into another cluster. They cannot be checked, because those \
+                 events of {} have expired here, so they count as stored. Unless this ledger was restored from that \
+                 cluster, use a different --state",
                 self.stream
             ));
         }

@@ -34,7 +34,7 @@ use std::{
 };
 
 use client::Client;
-use proof::stream_name::StreamName;
+use proof::{plural::counted, stream_name::StreamName};
 use serde_json::json;
 use tokio::{
     runtime::Runtime,
@@ -58,7 +58,6 @@ use super::{CHUNKS_AHEAD, ImportArgs, catch_signals};
 use crate::cli::{
     Asking, Failure, bar, home,
     print::{Format, Printer},
-    retention::counted,
     runtime, runtime_beside,
 };
 
@@ -185,7 +184,7 @@ impl Backfill {
                 return Ok(state);
             }
             if !std::mem::replace(&mut has_waited, true) {
-                bar::say(&format!("waiting for another import, which holds {}", path.display()));
+                bar::say(&format!("waiting for another import to release its lock on {}", path.display()));
             }
             sleep(LOCK_RETRY).await;
             if self.stop.load(Ordering::Relaxed) {
@@ -232,8 +231,8 @@ impl Backfill {
         }
         if unverified.is_some() && new < report.events {
             return Err(Failure::Usage(format!(
-                "{} events of the input were imported at {} before its ledger was restored or replaced, and this API key \
-                 cannot see whether they are still there: use one that may also read {}, or --again to store them all. \
+                "{} events of the input were imported at {} before its ledger was restored or replaced. This API key \
+                 cannot check whether they still exist. Use a key that may also read {}, or --again to store them all. \
                  Nothing was written",
                 report.events - new,
                 self.server,

@@ -82,7 +82,8 @@ pub(super) fn warn(inputs: &[Input], steps: &[Step], warnings: &mut Warnings) {
             && *number > stored.events
         {
             let warning = format!(
-                "it overlaps {other:?} at its event {number}; a first import of it stores shared events again, unless you give --id-field"
+                "the file overlaps {other:?} at event {number}; its first import stores the shared events twice unless \
+                 you use --id-field"
             );
             warnings.add(&input.name(), &warning);
         }

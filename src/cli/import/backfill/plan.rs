@@ -103,7 +103,8 @@ pub(super) fn plan(
             && (firsts.contains_key(&end.stored) || (end.stored == old.all && is_unchanged(old)));
         if is_other && stored.events <= BANNER_EVENTS_MAX {
             let warning = format!(
-                "it begins with the {} events of {:?}, which is still there, so it is stored whole as another file",
+                "the file begins with the {} events of {:?}, which still exists, so it is treated as a separate file \
+                 and imported in full",
                 stored.events,
                 name(old)
             );
@@ -111,11 +112,12 @@ pub(super) fn plan(
             continue;
         }
         if stored != end.stored {
-            let warning = "its last event was incomplete at the last import, and is now also stored complete";
+            let warning = "an event was incomplete at the end of the last import; the complete event is now stored as well";
             warnings.add(&input.name(), warning);
         } else if is_other {
             let warning = format!(
-                "it begins with the {} events of {:?}, which are left out; all the rest is added, even if other files had it",
+                "the file begins with the {} events of {:?}, which are skipped; the rest is imported, even events that \
+                 other files contained",
                 stored.events,
                 name(old)
             );
@@ -134,7 +136,7 @@ pub(super) fn plan(
             && let Some(reason) = conflict(input, *stored, known)
         {
             return Err(Failure::Usage(format!(
-                "{}: {reason}. Leave it out, or import it alone with --again to store all of it. Nothing was written",
+                "{}: {reason}. Exclude the file, or import it alone with --again to store all of it. Nothing was written",
                 input.name()
             )));
         }
@@ -182,7 +184,7 @@ fn conflict(input: &Input, stored: Prefix, known: &Known) -> Option<String> {
     let longest = same_text(input, known).max_by_key(|mark| (mark.source.text.bytes, fits(mark)));
     if let Some(Mark { source, .. }) = longest.filter(|mark| !fits(mark)) {
         return Some(format!(
-            "its text was imported before as other events, from {} with {}; now it has {}",
+            "the same text was imported before from {} with {}, and would now be split into different events with {}",
             name(source),
             source.flags,
             input.source.flags
@@ -191,7 +193,7 @@ fn conflict(input: &Input, stored: Prefix, known: &Known) -> Option<String> {
     let (copied, _) = input.prefixes.iter().rev().find_map(|prefix| known.marks.get(prefix))?;
     (copied.stored.events >= stored.events + COPY_EVENTS_MIN).then(|| {
         format!(
-            "its first {} events were imported from {}, but it does not continue that file",
+            "its first {} events were already imported from {}, but it is not a continuation of that file",
             copied.stored.events,
             name(&copied.source)
         )

@@ -122,7 +122,7 @@ impl Scan<'_> {
             Ok(())
         })?;
         if inputs.iter().all(|input| input.source.all.events == 0) {
-            return Err(self.args.unreadable(&"there is no record in it"));
+            return Err(self.args.unreadable(&"no records found"));
         }
         Ok(inputs)
     }
@@ -214,7 +214,10 @@ impl Scan<'_> {
         (input.source.runs, input.shared_run) = (runs.remembered(), runs.shared);
         self.runs.add(&input.source);
         if has_directives {
-            self.warnings.add(&input.name(), "its header lines, such as #Fields, are stored as events; search with !~ `^#` to leave them out");
+            self.warnings.add(
+                &input.name(),
+                "header lines, such as #Fields, are stored as events; search with !~ `^#` to leave them out",
+            );
         }
         for warning in warnings {
             self.warnings.add(&input.name(), &warning);

@@ -133,7 +133,8 @@ impl State {
     pub(super) fn open(path: &Path) -> Result<Option<Self>, Failure> {
         Self::try_open(path).map_err(|error| {
             Failure::Usage(format!(
-                "{}: {error}. Imports remember their files there: name another place with --state FILE. Nothing was written",
+                "{}: {error}. The import needs this file to track its progress: choose another path with --state FILE. \
+                 Nothing was written",
                 path.display()
             ))
         })
@@ -154,7 +155,7 @@ impl State {
         let mut line = Vec::new();
         reader.by_ref().take(HEADER.len() as u64).read_to_end(&mut line)?;
         if !HEADER.starts_with(&line) {
-            return Err(io::Error::other("this is no state file of an import"));
+            return Err(io::Error::other("not an import state file"));
         }
         if line != HEADER {
             state.file.write_all(&HEADER[line.len()..])?;
@@ -172,7 +173,7 @@ impl State {
                 return Ok(Some(state));
             }
             let parsed = serde_json::from_slice(&line).ok().filter(|line| state.can_follow(line));
-            state.apply(parsed.ok_or_else(|| io::Error::other(format!("damaged after byte {length}")))?);
+            state.apply(parsed.ok_or_else(|| io::Error::other(format!("corrupt after byte {length}")))?);
             length += line.len() as u64;
         }
     }

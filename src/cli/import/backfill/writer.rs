@@ -77,7 +77,7 @@ impl Writer {
         if written.count != content.events {
             let (sent, count) = (content.events, written.count);
             return Err(Failure::Undecided(format!(
-                "{sent} events were sent and the server has numbered {count}"
+                "event count mismatch: sent {sent}, but the server acknowledged {count}"
             )));
         }
         self.acknowledge(id, Some(written.last_seq.0))?;
@@ -95,8 +95,8 @@ impl Writer {
             Some(_) => return Ok(Outcome::Added),
         };
         bar::say(&format!(
-            "warning: {why}, so the last request of the interrupted import was sent again; its events are stored twice if \
-             it had arrived and the server's idempotency window has passed"
+            "warning: {why}, so the last request of the interrupted import was sent again. Its events are stored twice \
+             if the first attempt succeeded and the server's idempotency window has passed"
         ));
         Ok(Outcome::Added)
     }
@@ -116,7 +116,7 @@ impl Writer {
                 self.acknowledge(first.id, None)
             }
             _ => Err(Failure::Undecided(format!(
-                "one of several interrupted requests is stored, and only an API key that may read {} can tell which",
+                "cannot determine which of several interrupted requests was stored: retry with an API key that may read {}",
                 self.ledger.stream
             ))),
         }

@@ -162,17 +162,17 @@ pub(super) fn begins(start: &[u8]) -> Option<bool> {
 
 /// The error of an archive that ends too early.
 pub fn cut_short() -> Error {
-    Error::new(Code::Malformed, "the tar archive is cut short")
+    Error::new(Code::Malformed, "the tar archive is truncated")
 }
 
 fn damaged() -> Error {
-    Error::new(Code::Malformed, "the tar archive has a damaged header")
+    Error::new(Code::Malformed, "the tar archive has a corrupt header")
 }
 
 fn in_parts() -> Error {
     Error::new(
         Code::Malformed,
-        "the tar archive has a sparse file, or a file of another volume: unpack it first",
+        "the tar archive has a sparse or multi-volume file, which is unsupported: unpack it first",
     )
 }
 

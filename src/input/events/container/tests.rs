@@ -139,7 +139,7 @@ fn ustar_pax_and_v7_are_read() {
     assert_eq!(recognise(&archive, false), Some(Kind::Tar));
     assert_eq!(members(&archive).unwrap(), expected.map(|(name, text)| (name.to_owned(), text.into())));
     assert_eq!(members(&archive.repeat(2)).unwrap().len(), 8);
-    assert!(members(&[&archive[..], &[b'x'; 512]].concat()).unwrap_err().message().contains("damaged"));
+    assert!(members(&[&archive[..], &[b'x'; 512]].concat()).unwrap_err().message().contains("corrupt"));
 }
 
 proptest! {

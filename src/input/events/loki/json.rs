@@ -10,7 +10,7 @@ pub(super) fn walk<'a>(body: &'a [u8], each: &mut dyn FnMut(Part<'a>) -> Result<
     let mut scanner = Scanner::new(body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body), true);
     let request = match scanner.value() {
         Ok((request, _)) if scanner.peek().is_err() => request,
-        _ => return Err(malformed(format_args!("it is not one JSON value (byte {})", scanner.at))),
+        _ => return Err(malformed(format_args!("invalid JSON at byte {}", scanner.at))),
     };
     let [streams] = fields(request, ["streams"])?;
     for stream in elements(streams, "\"streams\"")? {
@@ -63,11 +63,11 @@ pub(super) fn pairs(object: &[u8]) -> Result<Pairs<'_>> {
 pub(super) fn entry(array: &[u8]) -> Result<Entry<'_>> {
     let mut elements = elements(array, "an entry")?;
     let [Some(time), Some(line), metadata, None] = std::array::from_fn(|_| elements.next()) else {
-        return Err(malformed("an entry is [time, line] or [time, line, metadata]"));
+        return Err(malformed("an entry must be [time, line] or [time, line, metadata]"));
     };
     let nanos = str::from_utf8(&text(time)).ok().and_then(|digits| digits.parse().ok());
-    let nanos =
-        nanos.ok_or_else(|| malformed("the time of an entry is a whole number of nanoseconds since 1970"))?;
+    let nanos = nanos
+        .ok_or_else(|| malformed("the time of an entry must be a whole number of nanoseconds since 1970"))?;
     Ok(Entry {
         time: DateTime::from_timestamp_nanos(nanos),
         line: text(line),

@@ -10,7 +10,7 @@ const SHOWN_BYTES_MAX: usize = 100;
 pub(super) fn parse(text: &[u8]) -> Result<Pairs<'_>> {
     let broken = || {
         let shown = text[..text.len().min(SHOWN_BYTES_MAX)].escape_ascii();
-        malformed(format_args!("labels are written {{name=\"value\", …}}, not {shown}"))
+        malformed(format_args!("invalid labels: expected {{name=\"value\", …}}, got {shown}"))
     };
     let mut pairs = Pairs::default();
     let mut rest = match text.trim_ascii() {

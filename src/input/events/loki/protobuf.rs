@@ -41,7 +41,7 @@ fn time(timestamp: &[u8]) -> Result<DateTime<Utc>> {
     )?;
     let time = (nanos < 1_000_000_000).then(|| DateTime::from_timestamp(seconds, nanos as u32)).flatten();
     time.ok_or_else(|| {
-        malformed(format_args!("{seconds} seconds and {} nanoseconds are no time", nanos as i64))
+        malformed(format_args!("invalid timestamp: {seconds} seconds and {} nanoseconds", nanos as i64))
     })
 }
 

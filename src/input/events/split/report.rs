@@ -107,7 +107,7 @@ impl Report {
     pub fn dropped_nuls(&mut self, count: usize) {
         self.warn(Warning::Nuls, || {
             format!(
-                "NUL bytes at the start are left out ({count}); log rotation with copytruncate leaves them"
+                "NUL bytes at the start were skipped ({count}); log rotation with copytruncate can cause them"
             )
         });
     }
@@ -116,8 +116,8 @@ impl Report {
         let number = self.event_count;
         self.warn(Warning::InnerNuls, || {
             format!(
-                "NUL bytes at the start of a line are left out, first after event {number} ({count}); \
-                 a crash leaves them, so check whether lines are missing there"
+                "NUL bytes at the start of a line were skipped ({count}), first after event {number}. A crash can cause \
+                 them, so check for missing lines there"
             )
         });
     }
@@ -151,7 +151,7 @@ impl Report {
         // The user has the flag that the warning of a stack trace would name.
         self.given |= 1 << Warning::StackTrace as u8;
         self.warn(Warning::UnmatchedLine, || {
-            "the first line does not match --multiline REGEX: until one does, each line is an event"
+            "the first line does not match --multiline REGEX: each line before the first match is stored as a separate event"
                 .to_owned()
         });
     }
@@ -172,7 +172,7 @@ impl Report {
 
     pub fn fields_after_records(&mut self) {
         self.warn(Warning::FieldsAfterRecords, || {
-            "a large \"Records\" is split into its elements; the fields after it are stored as one more event"
+            "a large \"Records\" array is split into its elements; the fields after it are stored as one more event"
                 .to_owned()
         });
     }
@@ -180,7 +180,7 @@ impl Report {
     pub fn unclosed(&mut self) {
         let count = self.event_count;
         self.warn(Warning::Unclosed, || {
-            format!("a JSON array or envelope breaks off after event {count}; anything after that is split into lines")
+            format!("a JSON array or envelope is truncated or invalid after event {count}; the rest is split into lines")
         });
     }
 
@@ -188,7 +188,8 @@ impl Report {
         if let Some(number) = self.first_not_json.filter(|_| self.has_json) {
             self.warn(Warning::NotJson, || {
                 format!(
-                    "some events are JSON and others are not, first event {number}; those are stored as text"
+                    "the input mixes JSON and other text, starting at event {number}; events that are not JSON are \
+                     stored as text"
                 )
             });
         } else if self.has_broken_start {
@@ -210,8 +211,8 @@ impl Report {
         let forms = [
             (has(Form::Elements), &*elements),
             (has(Form::Objects), "JSON objects"),
-            (has(Form::ObjectLines) && !has(Form::Objects), "one JSON object a line"),
-            (has(Form::ArrayLines), "one JSON array a line"),
+            (has(Form::ObjectLines) && !has(Form::Objects), "one JSON object per line"),
+            (has(Form::ArrayLines), "one JSON array per line"),
             (has(Form::Joined), "lines joined by --multiline"),
             (has(Form::Text), "lines of text"),
             (self.forms == 0, "empty"),
@@ -227,8 +228,8 @@ impl Report {
         let frame = event.trim_ascii_start();
         if frame.len() < event.len() && (frame.starts_with(b"at ") || frame.starts_with(b"File \"")) {
             self.warn(Warning::StackTrace, || {
-                "each line of a stack trace is stored as an event; to keep traces whole, \
-                 give --multiline REGEX a pattern that matches the first line of each event"
+                "each line of a stack trace is stored as an event; to keep traces together, use --multiline REGEX with \
+                 a pattern for the first line of each event"
                     .to_owned()
             });
         }
@@ -240,8 +241,8 @@ impl Report {
             let number = self.event_count;
             self.warn(Warning::NotText, || {
                 format!(
-                    "event {number} has NUL bytes or is not UTF-8, and is stored as it is; \
-                     convert other encodings to UTF-8, as with iconv, and remove binary data"
+                    "event {number} has NUL bytes or is not UTF-8, and is stored unchanged; convert other encodings to \
+                     UTF-8 (for example with iconv), and remove binary data"
                 )
             });
         }

@@ -214,27 +214,27 @@ fn a_named_envelope_gives_its_elements_and_tells_what_it_leaves_out() {
         check(&options("v"), r#"{"n":1,"v":[{}]}"#, "{}", Some(&["\"n\", are left out"]));
         check(&options("a.b"), r#"{"a":{"b":[1]},"next":"x"}{"a.b":[2]}"#, "1|2", Some(&["\"next\""]));
         check(&options("v"), r#"{"v":1}"#, r#"{"v":1}"#, Some(&["no array \"v\""]));
-        check(&options("v"), r#"{"v":[{},{}"#, "{}|{}", Some(&["breaks off after event 2"]));
+        check(&options("v"), r#"{"v":[{},{}"#, "{}|{}", Some(&["truncated or invalid after event 2"]));
     }
 }
 
 #[test]
 fn lines_that_are_not_json_among_json_get_one_warning() {
-    check(&Options::default(), "{}\nx\n{}\ny\n", "{}|!x|{}|!y", Some(&["first event 2"]));
+    check(&Options::default(), "{}\nx\n{}\ny\n", "{}|!x|{}|!y", Some(&["starting at event 2"]));
     check(&Options::default(), "x\n12\n", "!x|12", Some(&[]));
 }
 
 #[test]
 fn a_broken_envelope_gives_its_complete_records() {
     let detect = Options::default();
-    let warned: &[&str] = &["breaks off after event 2", "first event 3"];
+    let warned: &[&str] = &["truncated or invalid after event 2", "starting at event 3"];
     check(&detect, r#"{"Records":[{},{"a":1},{"a"#, r#"{}|{"a":1}|!{"a"#, Some(warned));
     check(&detect, "{\n \"Records\": [\n  {},\n  {},\n  {\"a", "{}|{}|!  {\"a", Some(warned));
     check(&detect, r#"{"Records":[{},{},{"a{"Records":[1]}"#, r#"{}|{}|!{"a{"Records":[1]}"#, Some(warned));
-    check(&detect, r#"{"Records":[{},{}]"#, "{}|{}", Some(&["breaks off after event 2"]));
+    check(&detect, r#"{"Records":[{},{}]"#, "{}|{}", Some(&["truncated or invalid after event 2"]));
     check(&detect, "{\"Records\":[\n{},\n{},\n]}\n", "{}|{}", Some(&[]));
     // Among NDJSON, the line would have been one event if it were whole.
-    check(&detect, "{}\n{\"Records\":[{},x\n{}", "{}|!{\"Records\":[{},x|{}", Some(&["first event 2"]));
+    check(&detect, "{}\n{\"Records\":[{},x\n{}", "{}|!{\"Records\":[{},x|{}", Some(&["starting at event 2"]));
 }
 
 #[test]
@@ -309,7 +309,7 @@ fn a_pattern_says_which_lines_begin_an_event() {
 #[test]
 fn the_form_is_named() {
     let form = |body: &[u8]| run(&Options::default(), body, 5).2;
-    assert_eq!(form(b"{}\n{}"), "one JSON object a line");
+    assert_eq!(form(b"{}\n{}"), "one JSON object per line");
     assert_eq!(form(b"{}{}\rx\r"), "JSON objects and lines of text, CR line ends");
     let wide = encoded(r#"{"Records":[]}"#, Encoding::Utf16Be);
     assert_eq!(form(&wide), "the elements of \"Records\", UTF-16");
