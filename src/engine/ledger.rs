@@ -310,8 +310,8 @@ impl Ledger {
             WalHealth::Poisoned { why } => Err(Error::new(
                 Code::Io,
                 format!(
-                    "the write-ahead log in {} has failed: {why}; what was answered is on disk: see to the disk, \
-                     then open the ledger again",
+                    "the write-ahead log in {} has failed: {why}. Acknowledged writes are on disk. Check the disk, then \
+                     open the ledger again",
                     self.path.display()
                 ),
             )),

@@ -195,7 +195,7 @@ impl Node {
             panicked = watch.panicked() => Ended::Failed(panicked.to_string()),
             why = info.consensus.stopped() => failed(why, "consensus stopped"),
             why = pipeline.stopped() => failed(why, "the pipeline stopped"),
-            why = background.stopped() => failed(why, "a stage behind the answer stopped"),
+            why = background.stopped() => failed(why, "a background pipeline stage stopped"),
             // Nobody was waiting for it: the log met its disk's failure while it was idle.
             why = info.wal.poisoned() => Ended::Failed(why),
             why = catch_up.wants_restart() => Ended::Restart(why),
@@ -224,7 +224,7 @@ impl Node {
         self.info.repairs.stop();
         self.info.remote_blocks.stop();
         self.catch_up.stop().await;
-        base::debug!("stopping: what was admitted is finished");
+        base::debug!("stopping: finishing accepted writes");
         // What waits for a disk that is full or dead may wait for ever; after this it is answered as unknown.
         let stage = match tokio::time::timeout(self.shutdown_timeout, self.pipeline.stop()).await {
             Ok(stage) => stage,
@@ -233,10 +233,10 @@ impl Node {
                 None
             }
         };
-        base::debug!("stopping: leadership goes to another member, if there is one");
+        base::debug!("stopping: transferring leadership to another member, if there is one");
         self.info.consensus.hand_over(HAND_OVER_PATIENCE).await;
         self.info.consensus.stop().await;
-        base::debug!("stopping: what is applied is proven, and the log is closed");
+        base::debug!("stopping: adding applied records to the Merkle tree and closing the log");
         let background = self.background.stop().await;
         let (size, root) = self.info.tree.head();
         if size == self.info.applied() {

@@ -288,9 +288,8 @@ impl Archive {
             sleep(PAUSE).await;
             return Ok(());
         };
-        let ledger = LedgerId::parse(&Link::decode(&record.value)?.ledger).ok_or_else(|| {
-            Error::new(Code::Corrupt, "the link that the ledger's epoch begins with names no ledger")
-        })?;
+        let ledger = LedgerId::parse(&Link::decode(&record.value)?.ledger)
+            .ok_or_else(|| Error::new(Code::Corrupt, "the epoch's link record has an invalid ledger ID"))?;
         self.manifest = Some(Manifest::new(store.clone(), ledger, *epoch));
         Ok(())
     }
@@ -299,7 +298,7 @@ impl Archive {
     fn manifest(&self) -> Result<Manifest> {
         self.manifest
             .clone()
-            .ok_or_else(|| Error::new(Code::Internal, "it is not known whose archive this is"))
+            .ok_or_else(|| Error::new(Code::Internal, "the archive's ledger ID is not known yet"))
     }
 
     fn target(&self) -> Target {
@@ -387,7 +386,7 @@ impl Archive {
                 archive,
                 from,
                 end,
-                "the archive lacks segments that were archived before: they are archived now"
+                "previously archived segments are missing from the archive; uploading them again"
             );
         }
         self.deps.progress.note_objects(self.tip.next, objects);
@@ -466,7 +465,7 @@ impl Archive {
                     // What is behind it is read now.
                     self.read_at = None;
                 }
-                base::debug!(%id, object = %object.name(), bytes = object.bytes, "a segment is archived");
+                base::debug!(%id, object = %object.name(), bytes = object.bytes, "segment archived");
             }
             Added::OtherStore => self.other_store(),
         }
@@ -501,13 +500,13 @@ impl Archive {
     fn fail(&self, step: Step, error: &Error) {
         let ArchiveDeps { state, progress, store, .. } = &self.deps;
         if state.sealed().start_repair(error) {
-            base::warn!(%error, "a segment that is to be archived is damaged: the archive waits for its repair");
+            base::warn!(%error, "cannot archive a damaged segment; waiting for its repair");
             return;
         }
         let (before, why) = progress.note_failure(error);
         let failure = Failure::of(error);
         if before == Condition::Failing(failure) && why.as_deref() == Some(error.message()) {
-            base::debug!(%error, ?step, "the archive has failed again");
+            base::debug!(%error, ?step, "archiving failed again");
             return;
         }
         let archive = store.place();

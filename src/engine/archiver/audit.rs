@@ -88,7 +88,7 @@ impl Audit {
             Some(error) if before.as_ref().map(message) != Some(message(error)) => {
                 base::error!(archive, %error, "the archive's newest checkpoint is damaged; writes are not affected");
             }
-            None if before.is_some() => base::info!(archive, "the archive's newest checkpoint is whole"),
+            None if before.is_some() => base::info!(archive, "the archive's newest checkpoint is intact"),
             _ => {}
         }
     }

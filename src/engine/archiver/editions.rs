@@ -38,7 +38,10 @@ pub struct ArchivedEditions {
 pub(crate) fn check_copy(copy: &Segment, listed: &Arc<ListedSegment>) -> Result<()> {
     let own = listed.open()?;
     if (SegmentSummary { file_bytes: own.summary().file_bytes, ..copy.summary().clone() }) != *own.summary() {
-        return Err(Error::new(Code::Corrupt, format!("{} holds another segment", copy.path().display())));
+        return Err(Error::new(
+            Code::Corrupt,
+            format!("{} does not contain the expected segment", copy.path().display()),
+        ));
     }
     copy.verify(|_| ())
 }
@@ -55,8 +58,8 @@ pub(super) async fn check_no_fork(manifest: &Manifest, segments: Segments) -> Re
     let Some((epoch, fork)) = forks.into_iter().find(is_in_the_way) else { return Ok(()) };
     let fork = fork.map_err(|error| {
         let why = format!(
-            "epoch {} of the archive may have records that this ledger lacks, so old objects are kept: {}. Bring that entry back from a \
-             copy, or give the epoch up and delete all names in {}",
+            "epoch {} of the archive may have records that this ledger lacks, so old objects are kept: {}. Restore that \
+             entry from a copy, or abandon the epoch by deleting all objects in {}",
             epoch.0,
             error.message(),
             layout::entries(epoch)
@@ -65,9 +68,9 @@ pub(super) async fn check_no_fork(manifest: &Manifest, segments: Segments) -> Re
     })?;
     let (epoch, first) = (fork.epoch.0, fork.segments);
     let why = format!(
-        "epoch {epoch} of the archive {} has records that this ledger lacks, so old objects are kept. Save what you need with scribe \
-             restore --epoch {epoch}, then delete the names from segment {first} on, first in {} and then in {}. In a versioned \
-             bucket delete each version by its id, because a plain delete only hides an object",
+        "epoch {epoch} of the archive {} has records that this ledger lacks, so old objects are kept. Save what you \
+         need with scribe restore --epoch {epoch}, then delete the objects from segment {first} on, first in {} and \
+         then in {}. In a versioned bucket delete each version by its id, because a plain delete only hides an object",
         manifest.store().place(),
         layout::segments(fork.epoch),
         layout::entries(fork.epoch)

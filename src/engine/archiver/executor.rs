@@ -48,7 +48,7 @@ impl ArchiveExecutor {
         if driver != Driver::Thread {
             return Ok(Self(None));
         }
-        let failed = |error| Error::io("starting the thread that archives", &error);
+        let failed = |error| Error::io("starting the archiver thread", &error);
         let runtime = Builder::new_current_thread().enable_all().build().map_err(failed)?;
         let handle = runtime.handle().clone();
         let (stop, stopped) = oneshot::channel();

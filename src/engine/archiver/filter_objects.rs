@@ -50,7 +50,7 @@ pub(super) async fn fetch(
         let damaged = || Error::new(Code::Corrupt, format!("{name} in {} is damaged", store.place()));
         return read(store, &name, 0..end.ok_or_else(damaged)?).await;
     }
-    let what = format!("{} has no search filter of segment {}", store.place(), segment.summary().id());
+    let what = format!("{} has no search filter for segment {}", store.place(), segment.summary().id());
     Err(Error::new(Code::NotFound, what))
 }
 
@@ -73,7 +73,7 @@ pub(super) async fn put(
     };
     let (name, body) = (name_of(&segment, head.version()), Body::from(file));
     // A directory where nothing is mounted must not be written to.
-    let unmounted = || Error::new(Code::Io, format!("{} is no archive: is it mounted?", store.place()));
+    let unmounted = || Error::new(Code::Io, format!("{} is not an archive: is it mounted?", store.place()));
     marks::store_id(store, manifest.ledger()).await?.ok_or_else(unmounted)?;
     if !room.has_in_archive(body.len()) {
         let no_room = || Error::new(Code::DiskFull, format!("{} has no room for {name}", store.place()));
@@ -93,7 +93,7 @@ pub(super) async fn put(
         Put::Conflict => store.put_again(&name, body.clone()).await?,
     }
     let differs =
-        || Error::new(Code::Corrupt, format!("{name} in {} is not what was written", store.place()));
+        || Error::new(Code::Corrupt, format!("{name} in {} does not match what was written", store.place()));
     is_same(store, &name, &body).await?.then_some(true).ok_or_else(differs)
 }
 

@@ -110,7 +110,7 @@ impl FormerPlaces {
         let current = match current {
             Some(archive) => {
                 let unmounted =
-                    || conflict(format!("{} is no archive: is it mounted?", archive.store.place()));
+                    || conflict(format!("{} is not an archive: is it mounted?", archive.store.place()));
                 Some((&*archive.store, archive.store_id().await?.ok_or_else(unmounted)?))
             }
             None => None,
@@ -168,7 +168,7 @@ impl FormerPlaces {
                 return Err(conflict(format!("{} is missing or damaged there", layout::marker())));
             }
             Some(marker) if place.store.is_some_and(|store| store != marker.store) => {
-                return Err(conflict("another archive has taken its place"));
+                return Err(conflict("a different archive is now at that location"));
             }
             Some(marker) if marker.ledger != manifest.ledger() => return Ok(None),
             _ => {}
@@ -204,14 +204,14 @@ impl FormerPlaces {
     fn open(&self, place: &Place) -> Result<Arc<dyn Store>> {
         let path = Path::new(&place.name);
         if place.store.is_none() && path != self.places.default_dir() {
-            return Err(conflict("this member does not know where it is"));
+            return Err(conflict("this member does not know its location"));
         }
         let Some((bucket, prefix)) = place.bucket() else {
             return Ok(Arc::new(DirectoryStore::new(self.env.io.clone(), path, self.identity.node_id)));
         };
         let mut config = self.config.clone();
         if config.storage.s3.bucket.is_empty() {
-            return Err(conflict("storage.s3 is not set any more"));
+            return Err(conflict("storage.s3 is no longer set"));
         }
         (config.storage.s3.bucket, config.storage.s3.prefix) = (bucket.to_owned(), prefix.to_owned());
         Ok(open::bucket(&config, &self.extra)?)
@@ -302,7 +302,7 @@ impl FormerPlaces {
         for name in names {
             let is_object = layout::parse_segment(name).is_some();
             if is_object && !former.manifest.is_object_of(name, &listed.summary().digest).await? {
-                let why = "that file is damaged, or holds other records than this ledger's segment";
+                let why = "that file is damaged, or its records do not match this ledger's segment";
                 return Err(self.stays(former, &[former.path(name)], why));
             }
         }
@@ -315,8 +315,8 @@ impl FormerPlaces {
             named = format!("{named} and {} more", paths.len() - NAMED_MAX);
         }
         conflict(format!(
-            "a former archive still holds removed records in {named}, and {why}. Make sure with scribe verify that the ledger is whole \
-             without {}. Then delete those files with all their versions, or destroy that archive{}",
+            "a former archive still holds removed records in {named}, and {why}. Check with scribe verify that the \
+             ledger is complete without {}. Then delete those files with all their versions, or destroy that archive{}",
             former.place.name,
             self.then_forget(&former.place)
         ))

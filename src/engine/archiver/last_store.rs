@@ -61,10 +61,12 @@ impl LastStore {
     pub(super) fn advise(&self, error: Error, has_left: bool) -> Error {
         let what = match has_left {
             true => {
-                format!("{error} Records that have left this node are in that archive alone: bring it back")
+                format!(
+                    "{error} Records evicted from this node exist only in that archive: make it available again"
+                )
             }
             false => format!(
-                "{error} This node has archived there; to begin anew there, remove {}",
+                "{error} This node has archived there before; to start a new archive there, remove {}",
                 self.file().path().display()
             ),
         };

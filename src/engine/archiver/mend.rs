@@ -84,7 +84,7 @@ impl Mend {
         match found {
             Ok(Found::Whole) => {
                 if self.damaged.forget(id) {
-                    base::info!(archive, segment = %id, "an object of the archive is there again");
+                    base::info!(archive, segment = %id, "archive object is available again");
                     self.repairs.retry(id);
                 }
                 return true;
@@ -100,7 +100,7 @@ impl Mend {
                 }
             }
             // The archive stage reports a store that is away.
-            Err(error) => base::debug!(archive, segment = %id, %error, "an object cannot be checked now"),
+            Err(error) => base::debug!(archive, segment = %id, %error, "cannot check an archive object now"),
         }
         false
     }
@@ -116,15 +116,15 @@ impl Mend {
             let (name, place, summary) = (object.name(), self.store.place(), segment.summary());
             let (first, last) = (summary.head.first_seq, summary.end_seq.0.saturating_sub(1));
             Ok(Found::Damaged(format!(
-                "{name} in {place} {what}, and {why}. It holds records {first} to {last}: bring it back from a copy of the \
-                 archive, or copy its segment's file from an earlier backup to a stopped member; remove nothing"
+                "{name} in {place} {what}, and {why}. It holds records {first} to {last}. Restore it from a copy of the \
+                 archive, or copy its segment's file from an earlier backup to a stopped member. Do not remove anything"
             )))
         };
         let Some(packing) = self.packing else { return stays("this node does not write to the archive") };
         if segment.stub().is_some() && self.repairs.fetch_from_members(id).await.is_err() {
             return match self.executor.run(patch(manifest, segment.clone(), object)).await {
                 Ok(true) => Ok(Found::Uploaded),
-                _ => stays("no member that answers has its segment's file"),
+                _ => stays("no reachable member has its segment's file"),
             };
         }
         let sealed = self.ledger.state.sealed();
@@ -134,7 +134,7 @@ impl Mend {
             Ok(false) => stays("this build packs its segment differently"),
             Err(error) => {
                 let _ = sealed.start_repair(&error);
-                stays(&format!("cannot be put back now: {error}"))
+                stays(&format!("uploading it again failed: {error}"))
             }
         }
     }
@@ -150,7 +150,7 @@ async fn check(manifest: Manifest, segment: Arc<ListedSegment>) -> Result<Option
     let Some(object) = object else { return check_mounted(&manifest).await.map(|()| None) };
     let what = match object::check(&**manifest.store(), &object).await {
         Ok(()) => return Ok(None),
-        Err(error) if error.code() == Code::NotFound => "is gone",
+        Err(error) if error.code() == Code::NotFound => "is missing",
         Err(error) if error.code() == Code::Corrupt => "is damaged",
         Err(error) => return Err(error),
     };
@@ -160,7 +160,7 @@ async fn check(manifest: Manifest, segment: Arc<ListedSegment>) -> Result<Option
 /// A directory where nothing is mounted lacks every object, and must not be written to.
 pub(super) async fn check_mounted(manifest: &Manifest) -> Result<()> {
     let store = &**manifest.store();
-    let unmounted = || Error::new(Code::Io, format!("{} is no archive: is it mounted?", store.place()));
+    let unmounted = || Error::new(Code::Io, format!("{} is not an archive: is it mounted?", store.place()));
     marks::store_id(store, manifest.ledger()).await?.map(drop).ok_or_else(unmounted)
 }
 

@@ -337,7 +337,7 @@ pub(super) fn bucket(config: &Config, extra: &ExtraConfig) -> Result<Arc<dyn Sto
         let archive = place(config);
         base::info!(
             archive,
-            "the archive is reached through the proxy of {name}, unless NO_PROXY names its host"
+            "connecting to the archive through the proxy in {name}, unless NO_PROXY lists its host"
         );
     }
     Ok(Arc::new(S3Store::new(S3Options { tells_silence: true, ..options })?))
@@ -345,6 +345,6 @@ pub(super) fn bucket(config: &Config, extra: &ExtraConfig) -> Result<Arc<dyn Sto
 
 #[cfg(not(feature = "s3"))]
 pub(super) fn bucket(_: &Config, _: &ExtraConfig) -> Result<Arc<dyn Store>, StoreError> {
-    let what = "this scribe-node was built without the feature s3: take a directory, or another build";
+    let what = "this scribe-node was built without the feature s3: archive to a directory, or use a build with S3 support";
     Err(StoreError::new(Trouble::Denied, what))
 }

@@ -58,9 +58,9 @@ async fn look(store: Arc<dyn Store>, own: LedgerId) -> Result<Owner> {
         Some(Marker { ledger, .. }) if newest_epoch(&*store).await?.is_some() => {
             let place = store.place();
             Owner::Other(format!(
-                "the archive {place} holds the ledger {ledger}, and this node has begun another one. If its data directory \
-                 was lost, stop it and run `scribe restore --from {place} --data-dir NEW_DIR`, or add it to its cluster; \
-                 for a new ledger, configure another archive"
+                "the archive {place} holds the ledger {ledger}, but this node has started a different one. If its data \
+                 directory was lost, stop it and run `scribe restore --from {place} --data-dir NEW_DIR`, or add it to \
+                 its cluster. For a new ledger, configure another archive"
             ))
         }
         _ => Owner::Unknown,

@@ -167,7 +167,7 @@ async fn fetch(manifest: &Manifest, listed: &ListedSegment, progress: &Progress)
     {
         return Err(Error::new(
             Code::Corrupt,
-            format!("{} is of another segment than this node has sealed", name()),
+            format!("{} does not match the segment that this node sealed", name()),
         ));
     }
     Ok(segment)

@@ -84,10 +84,7 @@ impl Room {
             sleep(CACHE_LOOK_EVERY).await;
             let bytes = sealed.cold().give_way(self.short_below_bytes.saturating_add(self.step_bytes));
             if bytes > 0 {
-                base::info!(
-                    bytes,
-                    "the disk is nearly full: the cache of blocks from the archive was emptied"
-                );
+                base::info!(bytes, "disk nearly full; cleared the cache of archive blocks");
             }
         }
     }

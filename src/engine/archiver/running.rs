@@ -36,7 +36,7 @@ impl Running {
         loop {
             // The archive stage reports the fence, and a store that is away.
             if let Err(error) = self.renew().await {
-                base::debug!(%error, "cannot tell the archive that this cluster still runs");
+                base::debug!(%error, "failed to record in the archive that this cluster is still running");
             }
             sleep(self.renew_every).await;
         }

@@ -279,7 +279,7 @@ pub(super) fn build_before_eviction(state: &State, room: &Room, segment: &Arc<Li
         Ok::<_, Error>(())
     };
     if let Err(error) = build() {
-        base::warn!(segment = %segment.summary().id(), %error, "a segment goes cold without a search filter");
+        base::warn!(segment = %segment.summary().id(), %error, "moving a segment to the cold tier without a search filter");
     }
 }
 

@@ -350,7 +350,7 @@ async fn evict(
     let _alone = sealed.lock_file(id).await;
     let (store, segments) = (manifest.store(), sealed.segments());
     let segment = usize::try_from(id.0).ok().and_then(|at| segments.get(at));
-    let segment = segment.ok_or_else(|| Error::new(Code::NotFound, format!("there is no segment {id}")))?;
+    let segment = segment.ok_or_else(|| Error::new(Code::NotFound, format!("segment {id} not found")))?;
     let (place, ledger) = (store.place(), manifest.ledger());
     let unmarked = || Error::new(Code::NotFound, format!("{place} is not an archive, or is still empty"));
     let there = marks::store_id(&**store, ledger).await?.ok_or_else(unmarked)?;
@@ -360,7 +360,8 @@ async fn evict(
     let entry = manifest.entry(id).await?;
     let Some(entry) = entry.filter(|entry| entry.digest == segment.summary().digest) else {
         let what = format!(
-            "segment {id} is not in {place}, or another one is: what another node has archived elsewhere stays"
+            "segment {id} is missing from {place}, or differs there; a segment that another node archived elsewhere is \
+             not evicted"
         );
         return Err(Error::new(Code::NotFound, what));
     };
@@ -368,12 +369,17 @@ async fn evict(
     let file = fetched::fetch(&**store, &entry.object).await?;
     let packed = Segment::from_file(file, Path::new(name.as_str()), BlockCache::scratch())?;
     if packed.summary().digest != segment.summary().digest {
-        return Err(Error::new(Code::Corrupt, format!("{name} in {place} holds another segment")));
+        return Err(Error::new(
+            Code::Corrupt,
+            format!("{name} in {place} does not contain the expected segment"),
+        ));
     }
     if packed.edition() != segment.edition() {
         return Err(Error::new(
             Code::Unavailable,
-            format!("segment {id} stays until retention has rewritten both its file and its object"),
+            format!(
+                "segment {id} cannot be evicted until retention has rewritten both its file and its object"
+            ),
         ));
     }
     packed.check_blocks()?;

@@ -90,7 +90,7 @@ pub(super) async fn probed(
     let mut report = probe(&*store, ledger, &*rng).await?;
     if before.is_some_and(|before| before != report.store) {
         report.warnings.push(format!(
-            "{} is another store than the one that this node has archived into there: what is not in it is archived anew",
+            "{} is not the store that this node archived to before; uploading the missing segments again",
             store.place()
         ));
     }
@@ -174,7 +174,7 @@ pub(super) async fn read(
     if let Some(Gap { missing, there }) = &gap {
         base::warn!(
             archive,
-            "the archive has lost {missing}, and {there} is there: its segment is to be entered again"
+            "the archive has lost {missing} but still has {there}; the missing entry will be written again"
         );
     }
     Ok(Some(Followed { carried, tip, objects, has_gap: gap.is_some() }))
@@ -222,8 +222,8 @@ fn warn_of(archive: &str, epoch: u32, forks: &[(Epoch, Result<Fork>)]) {
                     epoch,
                     records = to - from + 1,
                     "epoch {earlier} of the archive holds records {from} to {to}, which are not in this ledger: it was \
-                     restored before the cluster of epoch {earlier} had archived them. If they matter, stop this one, and \
-                     restore anew: scribe restore --epoch {earlier}"
+                     restored before the cluster of epoch {earlier} had archived them. If you need them, stop this \
+                     cluster and restore again: scribe restore --epoch {earlier}"
                 );
             }
             Ok(_) => {}
@@ -239,8 +239,8 @@ fn warn_of(archive: &str, epoch: u32, forks: &[(Epoch, Result<Fork>)]) {
 
 fn other_ledger(id: SegmentId) -> Error {
     let what = format!(
-        "the archive has another segment {id} than this node has sealed: one of the two has diverged; compare them \
-         (scribe verify) before anything is archived"
+        "segment {id} in the archive differs from this node's: one of the two has diverged. Archiving is blocked; \
+         compare them with scribe verify"
     );
     Error::new(Code::Corrupt, what)
 }
@@ -281,8 +281,10 @@ pub(super) async fn add(
 async fn marker(store: &dyn Store) -> Result<StoreId> {
     let place = store.place();
     let gone = |what: &str| {
-        let what =
-            format!("the archive's marker {} {what} {place}: is it mounted, and the same?", layout::marker());
+        let what = format!(
+            "the archive's marker {} {what} {place}: is it mounted, and is it the right archive?",
+            layout::marker()
+        );
         Error::new(Code::Io, what)
     };
     match store.get(&layout::marker()).await {
@@ -290,7 +292,7 @@ async fn marker(store: &dyn Store) -> Result<StoreId> {
             let marker = Marker::decode(&object.bytes).ok_or_else(|| gone("is damaged in"))?;
             Ok(marker.store)
         }
-        Err(error) if error.trouble() == Trouble::NotFound => Err(gone("is gone from")),
+        Err(error) if error.trouble() == Trouble::NotFound => Err(gone("is missing from")),
         Err(error) => Err(error.into()),
     }
 }
@@ -314,8 +316,8 @@ impl Staging {
             Some(dir) if !room.has(dir, staged.object().bytes) => {
                 let (dir, min) = (dir.display(), room.free_bytes_min);
                 let what = format!(
-                    "the disk of {dir} has no room for a segment beside the {min} bytes of wal.disk_free_bytes_min: free some \
-                     space"
+                    "the disk of {dir} has no room for a segment in addition to the {min} bytes reserved by \
+                     wal.disk_free_bytes_min: free some space"
                 );
                 Err(Error::new(Code::DiskFull, what))
             }

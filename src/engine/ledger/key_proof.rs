@@ -50,7 +50,8 @@ impl KeyEvidence {
         let claim = self.proof.check(query)?;
         let mut proven = BTreeMap::new();
         for ProvenLeaf { leaf, siblings } in &self.leaves {
-            let bytes = hex::decode(leaf).map_err(|_| ProofError::Malformed("a leaf is not hex".into()))?;
+            let bytes =
+                hex::decode(leaf).map_err(|_| ProofError::Malformed("invalid leaf: expected hex".into()))?;
             let leaf = Leaf::decode(&bytes)?;
             verify_inclusion(&leaf.hash(), leaf.seq.0, self.size, siblings, root)?;
             proven.insert(leaf.seq.0, leaf);
@@ -134,7 +135,7 @@ impl Ledger {
         let (proofs, deadline) = (node.proofs(), Instant::now() + TREE_PATIENCE);
         while proofs.size().0 < size {
             if Instant::now() >= deadline {
-                let why = format!("the tree has {} of {size} records: ask again", proofs.size());
+                let why = format!("the tree has only {} of {size} records so far: retry", proofs.size());
                 return Err(Error::new(Code::Unavailable, why));
             }
             wait(sleep(TREE_POLL));

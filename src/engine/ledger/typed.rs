@@ -38,7 +38,7 @@ impl Ledger {
             let wanted = std::any::type_name::<T>();
             let key = String::from_utf8_lossy(key);
             let why = format!(
-                "the value of {key:?} is not the JSON of a {wanted} ({error}): read its bytes with get"
+                "the value of {key:?} is not valid JSON for {wanted} ({error}): read its bytes with get"
             );
             Error::new(Code::Malformed, why)
         })

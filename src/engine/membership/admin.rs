@@ -108,7 +108,7 @@ impl Admin {
                 return Ok(node);
             }
             if Instant::now() >= give_up {
-                let why = format!("node {expected} does not become this cluster's");
+                let why = format!("timed out waiting for node {expected} to join this cluster");
                 return Err(Error::new(Code::Unavailable, why).retry_after(Duration::from_secs(1)));
             }
             match adopted == Some(node.incarnation) {
@@ -144,7 +144,7 @@ impl Admin {
     /// Makes a node this cluster's that belongs to none. It says yes when its data directory says so.
     async fn adopt(&self, id: NodeId, address: &str) -> Result<()> {
         if !self.stay.stay() {
-            let why = "this node is about to belong to another cluster itself";
+            let why = "this node is itself joining another cluster";
             return Err(Error::new(Code::Unavailable, why).retry_after(Duration::from_secs(1)));
         }
         let question = ControlRequest::Adopt { cluster_id: self.cluster_id.to_string() };
@@ -182,7 +182,7 @@ impl Admin {
             (false, true) => Ok(false),
             (false, false) => Err(Error::new(
                 Code::NotFound,
-                format!("node {id} is no member of this cluster, and never was"),
+                format!("node {id} is not a member of this cluster, and never was"),
             )),
         }
     }
@@ -223,11 +223,11 @@ impl Admin {
         self.consensus.member(id).is_some()
     }
 
-    /// Waits until a member votes, or for so long; whether it does.
+    /// Waits until a member's promotion is known here to be committed, or for so long; whether it is.
     pub async fn votes_within(&self, id: NodeId, patience: Duration) -> bool {
         let give_up = Instant::now() + patience;
         loop {
-            if self.votes(id) {
+            if self.consensus.positions().is_committed_voter(id) {
                 return true;
             }
             if Instant::now() >= give_up {
@@ -318,7 +318,7 @@ impl Admin {
                 }
                 if positions.voters.iter().all(|voter| members.contains(voter)) {
                     return refused(conflict(
-                        "the last voter cannot leave: nobody would have the ledger".into(),
+                        "cannot remove the last voter: a cluster needs at least one".into(),
                     ));
                 }
                 let stay =
@@ -341,10 +341,10 @@ impl Admin {
                     return Ok(());
                 }
                 if let Some(stranger) = ids.iter().find(|id| !positions.members.contains_key(id)) {
-                    return refused(conflict(format!("node {stranger} is no member: add it first")));
+                    return refused(conflict(format!("node {stranger} is not a member: add it first")));
                 }
                 if ids.is_empty() {
-                    return refused(conflict("a cluster needs a voter".into()));
+                    return refused(conflict("a cluster needs at least one voter".into()));
                 }
                 self.check_quorum(&ids).await.map_err(Err)?;
                 self.consensus.change(Change::Replace(ids)).await.map_err(Ok)
@@ -379,13 +379,13 @@ impl Admin {
         }
         let why = match silent.len() * 2 < voters.len() {
             true => format!(
-                "writes would stop: the voters that would be left, {voters:?}, need a slow member for a quorum: {}; wait until it \
+                "writes would stop: the remaining voters {voters:?} need a slow member for a quorum ({}); wait until it \
                  has caught up, or remove it first",
                 slow.join(", ")
             ),
             false => format!(
-                "there would be no quorum: of the voters that would be left, {voters:?}, these do not answer: {silent:?}; \
-                 start them, or remove them first"
+                "there would be no quorum: of the remaining voters {voters:?}, these do not answer: {silent:?}; start \
+                 them, or remove them first"
             ),
         };
         Err(conflict(why))
@@ -437,11 +437,16 @@ impl Admin {
         };
         if self.consensus.answers(old).await {
             return Err(Err(conflict(format!(
-                "node {id} says that it is reached at {address}, where member {old} answers: give it another \
-                 address (network.raft_tcp_port, network.advertise_raft_addr)"
+                "node {id} advertises {address}, which member {old} already uses: set another address \
+                 (network.raft_tcp_port, network.advertise_raft_addr)"
             ))));
         }
-        base::info!(old, new = id, address, "another node answers in place of a member: the member leaves");
+        base::info!(
+            old,
+            new = id,
+            address,
+            "removing a member because a different node now answers at its address"
+        );
         self.consensus.change(Change::Remove(BTreeSet::from([old]))).await.map_err(Ok)
     }
 }
@@ -470,8 +475,8 @@ pub async fn promote_who_caught_up(consensus: Consensus) {
             continue;
         }
         match consensus.change(Change::Promote(ready.clone())).await {
-            Ok(()) => base::debug!(?ready, "members that have caught up vote from now on"),
-            Err(why) => base::debug!(?why, ?ready, "members were not made voters, it is tried again"),
+            Ok(()) => base::debug!(?ready, "promoted caught-up members to voters"),
+            Err(why) => base::debug!(?why, ?ready, "failed to promote members; retrying"),
         }
     }
 }
@@ -480,8 +485,7 @@ pub async fn promote_who_caught_up(consensus: Consensus) {
 #[must_use]
 pub fn was_removed(id: NodeId) -> String {
     format!(
-        "node {id} was removed from this cluster, and its id is never used again: start it with --rejoin and a new \
-         --node-id to come back"
+        "node {id} was removed from this cluster, and its id cannot be reused: start it with --rejoin and a new --node-id"
     )
 }
 
@@ -504,6 +508,6 @@ fn outcome_unknown(why: &str) -> Error {
 fn unexpected(address: &str) -> Error {
     Error::new(
         Code::Unavailable,
-        format!("the node at {address} answered something else: it may be of another version"),
+        format!("unexpected response from the node at {address}: it may run a different version"),
     )
 }

@@ -95,10 +95,12 @@ pub enum Unreadable {
 impl fmt::Display for Unreadable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Foreign => f.write_str("it is no announcement of a node"),
-            Self::Version(version) => write!(f, "its format is {version}, this build knows {VERSION}"),
-            Self::Secret => f.write_str("it was made with another cluster.secret"),
-            Self::Malformed => f.write_str("it is not well formed"),
+            Self::Foreign => f.write_str("not a node announcement"),
+            Self::Version(version) => {
+                write!(f, "unsupported announcement format {version}, expected {VERSION}")
+            }
+            Self::Secret => f.write_str("the sender uses a different cluster.secret"),
+            Self::Malformed => f.write_str("malformed announcement"),
         }
     }
 }

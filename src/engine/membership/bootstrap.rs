@@ -180,11 +180,13 @@ fn join(me: &Me, others: &[&Report]) -> Option<Decision> {
     let (cluster_id, members) = clusters.pop_first()?;
     Some(if let Some((another, _)) = clusters.pop_first() {
         Decision::Wait(format!(
-            "the nodes that are heard belong to different clusters, {cluster_id} and {another}: list those of one in \
-             cluster.peers"
+            "the reachable nodes belong to different clusters, {cluster_id} and {another}: list only one cluster's \
+             nodes in cluster.peers"
         ))
     } else if members.is_empty() {
-        Decision::Wait(format!("no member of cluster {cluster_id} is heard, only nodes that want to join it"))
+        Decision::Wait(format!(
+            "no member of cluster {cluster_id} is reachable, only nodes that want to join it"
+        ))
     } else {
         Decision::Join { cluster_id: cluster_id.into(), members }
     })
@@ -194,7 +196,7 @@ fn join(me: &Me, others: &[&Report]) -> Option<Decision> {
 fn why_not_found(others: &[&Report], unheard: usize) -> Option<String> {
     if let Some(other) = others.iter().find(|other| other.has_state) {
         // Still reading its log, perhaps; what it belongs to decides what this node does.
-        return Some(format!("node {} has a log and has not said of which cluster", other.id));
+        return Some(format!("node {} has a log but has not reported its cluster yet", other.id));
     }
     let mut seen = BTreeMap::new();
     for other in others {
@@ -204,14 +206,16 @@ fn why_not_found(others: &[&Report], unheard: usize) -> Option<String> {
             return Some(format!("node id {} is used twice, at {one} and at {two}", other.id));
         }
     }
-    (unheard > 0).then(|| format!("{unheard} more may know of a cluster and have not been heard yet"))
+    (unheard > 0).then(|| {
+        format!("no response yet from {unheard} of the peers, which may already belong to a cluster")
+    })
 }
 
 fn found_together(me: &Me, expect: usize, others: &[&Report]) -> Decision {
     if expect <= 1 {
         return Decision::Wait(
             "no reachable node belongs to a cluster: start one of them with --bootstrap, or set \
-                cluster.bootstrap_expect on all to the initial cluster size"
+             cluster.bootstrap_expect on all nodes to the initial cluster size"
                 .into(),
         );
     }
@@ -220,14 +224,14 @@ fn found_together(me: &Me, expect: usize, others: &[&Report]) -> Decision {
     nodes.insert(me.id, &me.addresses);
     let ids: BTreeSet<NodeId> = nodes.keys().copied().take(expect).collect();
     if ids.len() < expect {
-        return Decision::Wait(format!("{} of {expect} nodes are heard: {}", ids.len(), listed(&ids)));
+        return Decision::Wait(format!("{} of {expect} nodes found: {}", ids.len(), listed(&ids)));
     }
     match ids.first() {
         Some(first) if *first == me.id => Decision::BootstrapWith(
             nodes.into_iter().take(expect).map(|(id, addresses)| (id, addresses.clone())).collect(),
         ),
         first => Decision::Wait(format!(
-            "node {} bootstraps the cluster of nodes {}",
+            "node {} will bootstrap the cluster of nodes {}",
             first.copied().unwrap_or_default(),
             listed(&ids)
         )),
@@ -240,8 +244,7 @@ fn listed(ids: &BTreeSet<NodeId>) -> String {
 
 fn same_id(id: NodeId, double: &Report) -> String {
     format!(
-        "node id {id} is used twice, here and at {}: each node has an id of its own, and none is ever used again; set \
-         another node.id",
+        "node id {id} is used twice, here and at {}: ids must be unique and cannot be reused; set another node.id",
         double.addresses.raft_addr
     )
 }

@@ -127,7 +127,7 @@ pub async fn ask(
     patience: Duration,
 ) -> Result<ControlReply, Unanswered> {
     let failed = |error: io::Error| {
-        let why = format!("the node at {address} was not reached: {error}");
+        let why = format!("cannot reach the node at {address}: {error}");
         let told = Error::new(Code::Unavailable, why).retry_after(Duration::from_secs(1));
         Unanswered {
             error: told,
@@ -138,7 +138,7 @@ pub async fn ask(
     let question = encode(question).map_err(failed)?;
     let call = network.call(peer, address, Lane::Control, question);
     let answer = tokio::time::timeout(patience, call).await;
-    let too_late = |_| failed(io::Error::new(io::ErrorKind::TimedOut, "it does not answer in time"));
+    let too_late = |_| failed(io::Error::new(io::ErrorKind::TimedOut, "timed out"));
     answer.map_err(too_late)?.and_then(|bytes| decode(&bytes)).map_err(failed)
 }
 

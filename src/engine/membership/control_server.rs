@@ -159,7 +159,7 @@ impl ControlServer {
     pub fn shut(&self) {
         for lane in LANES_OF_THE_NODE {
             let handler: PeerHandler = Arc::new(|_from, _request| {
-                let why = "this member is between two starts";
+                let why = "this member is restarting";
                 Box::pin(ready(Err(io::Error::new(io::ErrorKind::NotConnected, why))))
             });
             self.0.network.serve(lane, handler);
@@ -204,7 +204,7 @@ impl ControlServer {
             }
         };
         timeout(ADOPTION_PATIENCE, settled).await.unwrap_or_else(|_| {
-            let why = format!("node {} has yet to settle which cluster it belongs to", self.report().id);
+            let why = format!("node {} has not determined yet which cluster it belongs to", self.report().id);
             ControlReply::Refused { retry: true, why }
         })
     }
@@ -220,11 +220,11 @@ impl ControlServer {
                 (Some(mine), _) if mine.cluster_id == cluster_id => told = Some(ControlReply::Done),
                 (None, Some(_)) => {}
                 (None, None) if may_make_way && standing.takes_in > 0 => {
-                    let why = format!("node {id} takes in a node itself");
+                    let why = format!("node {id} is busy adding another node");
                     told = (*id < from).then_some(ControlReply::Refused { retry: true, why });
                 }
                 (None, None) if may_make_way => {
-                    base::info!(cluster_id, "a cluster adopts this node");
+                    base::info!(cluster_id, "this node is being added to a cluster");
                     standing.engaged = Some(Intent::Joins(cluster_id.into()));
                     return true;
                 }

@@ -201,7 +201,7 @@ async fn bind(settings: &DiscoverySettings) -> Result<UdpSocket> {
             Err(e) => return Err(doing(&e)),
         }
     }
-    Err(doing(&io::Error::other("all of them are taken")))
+    Err(doing(&io::Error::other("all of these ports are in use")))
 }
 
 /// Keeps the addresses behind the names of `hosts`: first those that need no look-up, then all, then again.
@@ -228,8 +228,8 @@ async fn look_up(hosts: Vec<(String, u16)>, stays_here: bool, call: watch::Sende
             match timeout(LOOKUP_TIME_MAX, tokio::net::lookup_host((host.as_str(), *port))).await {
                 Ok(Ok(addresses)) => found[at] = addresses.collect(),
                 // What it was before may still be right.
-                Ok(Err(error)) => base::debug!(host, %error, "discovery: a name is not found"),
-                Err(_) => base::debug!(host, "discovery: looking a name up takes too long"),
+                Ok(Err(error)) => base::debug!(host, %error, "discovery: host name not found"),
+                Err(_) => base::debug!(host, "discovery: host name lookup timed out"),
             }
             tell(&found);
         }
@@ -297,7 +297,7 @@ impl Running {
             Announcement { presence, timestamp_ms: self.clock.now_ms(), sequence: self.sequence };
         let Some(datagram) = announcement.encode(&AnnouncementKey::of(&self.secrets.own())) else {
             if self.said.is_new("unsound".into()) {
-                base::warn!(?announcement.presence, "discovery: this cannot be announced");
+                base::warn!(?announcement.presence, "discovery: cannot announce this node");
             }
             return;
         };
@@ -307,7 +307,7 @@ impl Running {
                 let target = SocketAddr::new(host.ip(), port);
                 let Err(error) = self.socket.send_to(&datagram, target).await else { continue };
                 if self.said.is_new(format!("unsent {host}")) {
-                    base::info!(to = %host.ip(), %error, "discovery: announcements cannot be sent there");
+                    base::info!(to = %host.ip(), %error, "discovery: failed to send an announcement");
                 }
                 break;
             }
@@ -343,7 +343,7 @@ impl Running {
         match (ignored, twice) {
             (Some(why), _) => self.log_ignored(from, &why),
             (None, Some(raft_addr)) if self.said.is_new(format!("twice {node_id}")) => {
-                base::warn!(node_id, %from, raft_addr, "discovery: two processes announce one node id");
+                base::warn!(node_id, %from, raft_addr, "discovery: two processes announce the same node id");
             }
             (None, _) => {}
         }
@@ -362,7 +362,7 @@ impl Running {
             _ => &mut self.said,
         };
         if said.is_new(format!("{from} {reason}")) {
-            base::warn!(%from, %why, "discovery: an announcement is ignored (logged only once)");
+            base::warn!(%from, %why, "discovery: ignoring an announcement (logged only once)");
         }
     }
 

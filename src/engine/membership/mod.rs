@@ -432,7 +432,7 @@ impl Membership {
         if !is_unused {
             base::warn!(
                 cluster_id,
-                "a client has written meanwhile: the node keeps its ledger, and is not adopted"
+                "not joining the cluster: a client has written to this node in the meantime, so it keeps its own ledger"
             );
             // The cluster is told so by the next start, which finds the log.
             return Ok(());
@@ -491,7 +491,10 @@ impl Asker {
                 let why = match ask(&*self.network, *id, address, &question, ANSWER_TIMEOUT).await {
                     Ok(ControlReply::Done) => return Ok(()),
                     Ok(ControlReply::Refused { retry: false, why }) => {
-                        return Err(Error::new(Code::Conflict, format!("the cluster refuses: {why}")));
+                        return Err(Error::new(
+                            Code::Conflict,
+                            format!("the cluster refused the request: {why}"),
+                        ));
                     }
                     Ok(ControlReply::Refused { why, .. }) => why,
                     Ok(_) => format!("the node at {address} knows of no leader"),
@@ -499,7 +502,7 @@ impl Asker {
                 };
                 if why != said {
                     base::info!(why, "waiting for the cluster");
-                    note.set(format!("it waits for the cluster: {why}"));
+                    note.set(format!("waiting for the cluster: {why}"));
                     said = why;
                 }
             }

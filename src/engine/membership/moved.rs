@@ -119,7 +119,7 @@ pub async fn update_own_address(
         base::info!(
             raft_addr = addresses.raft_addr,
             http_addr = addresses.http_addr,
-            "this member has moved"
+            "this member's address has changed"
         );
         let Member { incarnation, .. } = known;
         let node = Report { id: me, incarnation, addresses, cluster: None, has_state: true };

@@ -84,7 +84,7 @@ impl PeerSurvey {
                     let why = why + &self.why_silent();
                     if why != said {
                         base::info!(why, "waiting for other nodes");
-                        note.set(format!("it waits for other nodes: {why}"));
+                        note.set(format!("waiting for other nodes: {why}"));
                         said = why;
                     }
                 }

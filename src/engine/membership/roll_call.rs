@@ -82,7 +82,7 @@ pub async fn call_roll(env: &Env, config: &Config, me: &Identity, survey: &Surve
     addresses.extend(config.cluster.peers.iter().map(String::as_str));
     addresses.remove("");
     let listener = TcpListener::bind(("127.0.0.1", 0)).await;
-    let listener = listener.map_err(|e| Error::io("binding a port to ask the members from", &e))?;
+    let listener = listener.map_err(|e| Error::io("binding a port to contact the members", &e))?;
     let (_cluster_id, cluster_id) = watch::channel(me.cluster_id.clone());
     let life =
         TransportIdentity { node_id: me.node_id, incarnation: me.incarnation, feature_level: FEATURE_LEVEL };
@@ -108,7 +108,7 @@ pub async fn call_roll(env: &Env, config: &Config, me: &Identity, survey: &Surve
     transport.stop().await;
     // Nobody was asked for these.
     let nowhere = |(id, member): (&NodeId, &Member)| {
-        let why = "the log does not say where it is: name it by --peers";
+        let why = "its address is not in the log: pass it with --peers";
         let is_unknown = *id != me.node_id && member.raft_addr.is_empty();
         is_unknown.then(|| (format!("node {id}"), RollCallReply::Silent(why.into())))
     };
@@ -130,7 +130,7 @@ async fn hear(transport: &Transport, address: &str, cluster_id: &str) -> RollCal
             Some(cluster) if cluster.is_member => RollCallReply::Member(report.id),
             _ => RollCallReply::Nobody,
         },
-        Ok(_) => RollCallReply::Silent("it answers something else: it may be of another version".into()),
+        Ok(_) => RollCallReply::Silent("unexpected response: it may run a different version".into()),
         Err(Unanswered { objection: Some(Objection::Cluster), .. }) => RollCallReply::Stranger,
         Err(Unanswered { error, .. }) => RollCallReply::Silent(error.message().to_owned()),
     }

@@ -79,11 +79,13 @@ impl Backup {
         let parent = to.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let beside = io.list(parent).unwrap_or_default();
         if beside.iter().any(|name| name == IDENTITY_FILE) {
-            return Err(refused("is within the data directory of a node: copy into a directory of its own"));
+            return Err(refused(
+                "is inside the data directory of a node: use a separate directory for the backup",
+            ));
         }
         io.create_dir_all(to).map_err(|e| failed("creating", e))?;
         let lock = io.lock(&to.join(COPY_LOCK_FILE)).map_err(|e| match e.kind() {
-            io::ErrorKind::WouldBlock => refused("is being copied into: wait for the other backup to end"),
+            io::ErrorKind::WouldBlock => refused("is in use by another backup: wait for it to finish"),
             _ => failed("locking", e),
         })?;
         let names = io.list(to).map_err(|e| failed("listing", e))?;
@@ -96,7 +98,7 @@ impl Backup {
         };
         if let Some(other) = names.iter().find(|name| !is_ours(name)) {
             return Err(refused(&format!(
-                "holds {other}, which is no segment: copy into a directory of its own"
+                "contains {other}, which is not a segment: use a separate directory for the backup"
             )));
         }
         let there: BTreeSet<SegmentId> = names.iter().filter_map(|name| parse_name(name)).collect();
@@ -129,7 +131,7 @@ impl Backup {
         let path = self.to.join(file_name(id));
         let segment = match Segment::open(&*self.io, &path, self.cache.clone()) {
             Err(error) if error.code() == Code::Corrupt => {
-                base::warn!(%error, "what the copy has is damaged: it is copied again");
+                base::warn!(%error, "segment in the backup is damaged; copying it again");
                 remove(&*self.io, &path)?;
                 return Ok(false);
             }
@@ -139,7 +141,10 @@ impl Backup {
             return Ok(false);
         }
         if segment.summary().digest != *digest {
-            let what = format!("{} is of another ledger: copy into a directory of its own", path.display());
+            let what = format!(
+                "{} belongs to another ledger: use a separate directory for the backup",
+                path.display()
+            );
             return Err(Error::new(Code::InvalidConfig, what));
         }
         self.losses.extend(segment.loss()?);
@@ -176,7 +181,7 @@ impl Backup {
             if found.digest == *digest && found.id() == id {
                 return Ok(());
             }
-            let what = format!("{} is not the segment {id} that was asked for", incoming.path.display());
+            let what = format!("{} does not match the requested segment {id}", incoming.path.display());
             Err(Error::new(Code::Corrupt, what))
         })?;
         self.install(incoming, &summary)
@@ -190,7 +195,7 @@ impl Backup {
         let partial = Incoming::resume(&self.io, &self.to, id)?;
         let damaged = Segment::from_ends(partial.file, &partial.path, self.cache.clone())?;
         if damaged.summary().digest != *digest {
-            let what = format!("{} is not the segment {id} that was asked for", partial.path.display());
+            let what = format!("{} does not match the requested segment {id}", partial.path.display());
             return Err(Error::new(Code::Corrupt, what));
         }
         self.keep_remains(&damaged, None)
@@ -276,7 +281,7 @@ impl Backup {
             Some(last) if last.0 >= self.done.segments => Err(Error::new(
                 Code::InvalidConfig,
                 format!(
-                    "{} has more segments than {original}, which is behind, or not what was copied before",
+                    "{} has more segments than {original}: the source is behind, or is not the one that was backed up before",
                     self.to.display()
                 ),
             )),
@@ -380,8 +385,8 @@ pub fn records_known(io: &dyn Io, data_dir: &Path) -> Seq {
 /// Why a segment cannot be copied.
 fn cold(id: SegmentId, data_dir: &Path) -> Error {
     let what = format!(
-        "the records of segment {id} are in the archive alone, and not in {}: name the archive with --archive DIR or \
-         --archive s3://bucket/prefix, or copy the running node, which reads it, with --server URL",
+        "the records of segment {id} are only in the archive, not in {}. Pass --archive DIR or --archive \
+         s3://bucket/prefix, or back up the running node with --server URL",
         data_dir.display()
     );
     Error::new(Code::Unavailable, what)

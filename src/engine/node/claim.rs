@@ -85,10 +85,7 @@ pub fn claim_to_join(env: &Env, config: &Config, cluster_id: &str, incarnation: 
     let _lock = lock(&*env.io, data_dir)?;
     if holds_log(env, data_dir)? {
         let why = format!("{} holds a log of cluster {}", data_dir.display(), found.cluster_id);
-        return Err(Error::new(
-            Code::Internal,
-            format!("{why}, and was to be given to cluster {cluster_id}"),
-        ));
+        return Err(Error::new(Code::Internal, format!("{why}, so it cannot join cluster {cluster_id}")));
     }
     let identity = Identity { cluster_id: cluster_id.into(), incarnation, joined: true, ..found };
     identity::write(env, data_dir, &identity)?;

@@ -123,8 +123,8 @@ fn check_first_start(
         return Err(Error::new(
             Code::Corrupt,
             format!(
-                "{} held {held} records and has no write-ahead log: restore wal/ from a backup, or mount what was \
-                 there; nothing was changed",
+                "{} held {held} records but has no write-ahead log: restore wal/ from a backup, or mount its volume; \
+                 nothing was changed",
                 data_dir.display()
             ),
         ));
@@ -132,7 +132,7 @@ fn check_first_start(
     if had_begun {
         base::warn!(
             data_dir = %data_dir.display(),
-            "the directory belongs to a node that has run, but holds no log: if it had records, they are gone"
+            "the data directory was used before but holds no log; any records that it had are lost"
         );
     }
     Ok(())
@@ -149,7 +149,10 @@ fn check_log(data_dir: &Path, log: &RecoveredWal, expected: HighWater) -> Result
     Err(end_is_missing(
         data_dir,
         expected.size,
-        &format!("its log reached entry {reached} and ends with entry {}", ends.as_deref().unwrap_or("none")),
+        &format!(
+            "its log, which had reached entry {reached}, now ends with entry {}",
+            ends.as_deref().unwrap_or("none")
+        ),
         "; nothing was changed",
     ))
 }
@@ -163,16 +166,16 @@ pub fn check_records(data_dir: &Path, known: Seq, applied: Seq) -> Result<()> {
     if known <= applied {
         return Ok(());
     }
-    Err(end_is_missing(data_dir, known, &format!("its log has {applied}"), ""))
+    Err(end_is_missing(data_dir, known, &format!("its log has only {applied}"), ""))
 }
 
 /// Why a node does not start on a full disk, and what to do.
 pub fn no_room_to_start(io: &dyn Io, config: &Config, error: &Error) -> Error {
     let (data_dir, needed) = (config.node.data_dir.as_path(), config.wal.free_bytes_to_start());
-    let are = io.free_bytes(data_dir).map_or_else(|_| String::new(), |free| format!(", {free} are"));
+    let are = io.free_bytes(data_dir).map_or_else(|_| String::new(), |free| format!(" and has {free}"));
     let message = format!(
-        "{}: the disk of {} is full and the node cannot start, not even for reads: free some space and start it again; \
-         with {needed} bytes free it does{are}; nothing is lost",
+        "{}: the disk of {} is full and the node cannot start, not even for reads. It needs {needed} bytes free{are}: \
+         free some space and start it again; nothing is lost",
         error.message(),
         data_dir.display()
     );
@@ -183,8 +186,9 @@ fn end_is_missing(data_dir: &Path, known: Seq, what: &str, unchanged: &str) -> E
     Error::new(
         Code::Corrupt,
         format!(
-            "{} held {known} records, and {what}: the end of the write-ahead log is missing; restore wal/ from a backup\
-             {unchanged}. Whoever accepts the loss removes the file `proven`; verifiers will see that records are gone",
+            "{} held {known} records, but {what}: the end of the write-ahead log is missing. Restore wal/ from a \
+             backup{unchanged}. To accept the loss instead, remove the file `proven`; verifiers will see that records \
+             are gone",
             data_dir.display()
         ),
     )

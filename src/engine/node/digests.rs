@@ -176,9 +176,9 @@ impl Rounds {
             wait = if error.is_some() { (2 * wait).min(BACKOFF_MAX) } else { LOOK_EVERY };
             match error {
                 Some(error) if !was_failing => {
-                    base::warn!(%error, "a round of digests waits; writes go on")
+                    base::warn!(%error, "digest round delayed; writes are not affected")
                 }
-                None if was_failing => base::info!("rounds of digests go on"),
+                None if was_failing => base::info!("digest rounds resumed"),
                 _ => {}
             }
         }
@@ -278,8 +278,12 @@ impl Rounds {
 
     /// Writes the digests that a round still lacks.
     async fn finish(&mut self, ingest: &Ingest, mark: Record) -> Result<()> {
-        let damaged =
-            |error| Error::new(Code::Corrupt, format!("record {} is not a round's mark: {error}", mark.seq));
+        let damaged = |error| {
+            Error::new(
+                Code::Corrupt,
+                format!("record {} is not a valid digest round marker: {error}", mark.seq),
+            )
+        };
         let Mark { from, start, idle_due_ms: due } = serde_json::from_slice(&mark.value).map_err(damaged)?;
         let digests = Digests::new(self.searcher.clone()).with_tree(self.node.tree.clone());
         let (template, size) = (digests.template(&mark).await?, mark.seq);
@@ -340,7 +344,7 @@ impl Rounds {
                 draft.put_reserved(&digest.key(), digest.encode().as_bytes())?;
             }
             if !self.node.consensus.can_commit() {
-                return Err(Error::new(Code::NoQuorum, "this member leads no longer"));
+                return Err(Error::new(Code::NoQuorum, "this member is no longer the leader"));
             }
             if !draft.is_empty() {
                 ingest.write_own(draft).await?;

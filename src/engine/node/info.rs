@@ -119,10 +119,10 @@ fn health(consensus: &Consensus, wal: &Wal) -> Result<()> {
     }
     match consensus.positions() {
         Positions { role: SHUTDOWN, .. } => Err(Error::new(Code::Unavailable, "consensus has stopped")),
-        Positions { role: LEADER, .. } => no_quorum("this node leads, and no quorum answers it"),
-        Positions { leader_id: Some(leader), .. } => no_quorum(&format!(
-            "no leader is known: the last was member {leader}, which is not heard any more"
-        )),
+        Positions { role: LEADER, .. } => no_quorum("this node is the leader but cannot reach a quorum"),
+        Positions { leader_id: Some(leader), .. } => {
+            no_quorum(&format!("no leader is known: the last was member {leader}, which no longer responds"))
+        }
         Positions { leader_id: None, .. } => no_quorum("no leader is known"),
     }
 }
@@ -256,7 +256,7 @@ impl NodeInfo {
                 let known = Failure::ALL.into_iter().map(Failure::name).find(|name| *name == what);
                 (
                     known.unwrap_or(Failure::Refused.name()),
-                    Some(format!("member {leader}, which leads: {why}")),
+                    Some(format!("member {leader} (the leader): {why}")),
                 )
             }
         }
@@ -410,7 +410,7 @@ impl NodeInfo {
     pub fn in_service(&self) -> Result<()> {
         health(&self.consensus, &self.wal).map_err(|error| match (error.code(), self.wal.health()) {
             (Code::NoQuorum, WalHealth::DiskFull(why)) => {
-                let why = format!("disk full, so that this member cannot follow whoever leads: {why}");
+                let why = format!("disk full, so this member cannot follow the leader: {why}");
                 Error::new(Code::DiskFull, why)
             }
             (Code::NoQuorum, _) => {
@@ -433,7 +433,7 @@ impl NodeInfo {
         });
         match names.collect::<Vec<_>>().join(", ") {
             silent if silent.is_empty() => silent,
-            silent => format!("; not reached: member {silent}; start them, or see that they can be reached"),
+            silent => format!("; unreachable: member {silent}; start them, or check the network"),
         }
     }
 
@@ -553,8 +553,8 @@ pub(super) fn vitals(
     Arc::new(move || {
         let (catching_up, applied) = (progress.get(), consensus.positions().applied);
         let trouble = match catching_up {
-            Some(_) => Some("it is far behind and fetches segments".to_owned()),
-            None if serving.get().is_none() => Some("it does not serve yet".to_owned()),
+            Some(_) => Some("far behind the leader; fetching segments".to_owned()),
+            None if serving.get().is_none() => Some("still starting".to_owned()),
             None => health(&consensus, &wal)
                 .and_then(|()| consensus.check_lag())
                 .err()

@@ -68,7 +68,7 @@ async fn follow_heads(node: NodeInfo, mapping: Arc<Mapping>, recovery: Recovery)
         if mapping.set_heads_error(read.as_ref().err())
             && let Err(error) = &read
         {
-            base::warn!(%error, "the heads of the key map cannot be read; key proofs wait, writes go on");
+            base::warn!(%error, "cannot read the key map's heads; key proofs are delayed, writes are not affected");
         }
         let Ok(heads) = read else {
             sleep(READ_RETRY).await;
@@ -102,7 +102,7 @@ async fn write_heads(node: NodeInfo, mut proposals: watch::Receiver<Option<Propo
     while proposals.changed().await.is_ok() {
         let Some(proposal) = *proposals.borrow_and_update() else { continue };
         if let Err(error) = write_head(&node, proposal).await {
-            base::debug!(%error, "a head of the key map was not written");
+            base::debug!(%error, "failed to write a key map head");
         }
     }
 }

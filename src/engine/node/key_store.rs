@@ -162,7 +162,9 @@ impl KeyStore {
         let expires_ms = lifetime_secs.map(|secs| self.time_in(secs));
         let record =
             KeyRecord { name, grants, sha256: key::hash_hex(&secret), expires_ms, lifetime_secs, by };
-        record.identity(id).map_err(|why| Error::new(Code::Malformed, format!("no key is made: {why}")))?;
+        record
+            .identity(id)
+            .map_err(|why| Error::new(Code::Malformed, format!("cannot create the key: {why}")))?;
         Ok(NewKey { id, secret, record })
     }
 
@@ -199,7 +201,7 @@ impl KeyStore {
         match self.put(old.id, &record, Condition::At(old.seq.0)).await {
             Err(error) if error.code() == Code::PreconditionFailed => {
                 self.revoke(new.id).await?;
-                let why = format!("key {} was rotated or revoked by another call meanwhile", old.id);
+                let why = format!("key {} was rotated or revoked by a concurrent request", old.id);
                 Err(Error::new(Code::Conflict, why))
             }
             shortened => shortened.map(|_| seq),
@@ -226,8 +228,8 @@ impl KeyStore {
     /// The error for an id that no key has.
     pub fn not_found(id: impl std::fmt::Display) -> Error {
         let why = format!(
-            "the ledger has no key with the id {id}: scribe access list shows the ids; a key of the configuration is \
-             removed there"
+            "the ledger has no key with the id {id}: scribe access list shows the ids. To revoke a key that is set in \
+             the configuration, remove it there"
         );
         Error::new(Code::NotFound, why)
     }
@@ -303,8 +305,8 @@ impl KeyStore {
             return Ok(());
         }
         let why = format!(
-            "members {open:?} ask for no credentials, so a key would protect nothing: set security.auth.enabled on every \
-             member first"
+            "members {open:?} do not require credentials, so a key would protect nothing: set security.auth.enabled on \
+             every member first"
         );
         Err(Error::new(Code::Conflict, why))
     }
@@ -324,8 +326,7 @@ impl KeyStore {
 
     async fn submit(&self, draft: Draft) -> Result<Seq> {
         let written = timeout(WRITE_PATIENCE, self.node.ingest.permit(draft.bytes())?.submit(draft)).await;
-        let late =
-            "the change was not committed in time and may still be: scribe access list shows whether it was";
+        let late = "timed out waiting for the change to commit; it may still take effect: check with scribe access list";
         Ok(written.map_err(|_| Error::new(Code::OutcomeUnknown, late))??.first_seq)
     }
 

@@ -20,7 +20,7 @@ pub(super) async fn expire_leases(keeper: Arc<LeaseKeeper>, ingest: Ingest) {
         let expiries = keeper.expiries(EXPIRIES_MAX);
         let results = join_all(expiries.iter().map(|txn| submit(&ingest, txn))).await;
         if let Some(error) = results.into_iter().find_map(Result::err) {
-            base::debug!(%error, "a lease was not ended; the next round tries again if it still exists");
+            base::debug!(%error, "failed to expire a lease; will retry if it still exists");
         }
     }
 }

@@ -138,15 +138,14 @@ impl NextEpoch<'_> {
 
     /// Writes and signs the segment of the link: its record, and the state that a node begins from.
     fn write_link(&mut self, at: LogId, signer: &Signer) -> Result<()> {
-        let corrupt = |what: &str| {
-            Error::new(Code::Corrupt, format!("the last segment cannot be gone on from: {what}"))
-        };
+        let corrupt =
+            |what: &str| Error::new(Code::Corrupt, format!("cannot continue from the last segment: {what}"));
         let Self { env, data_dir, last, boundary, link, revokes_access, .. } = self;
         let settings = boundary.settings.ok_or_else(|| corrupt("it has no settings"))?;
         let summary = last.summary();
         let frontier = last.frontier_after()?;
         if frontier.root() != link.root {
-            return Err(corrupt("its leaves are not those of its root"));
+            return Err(corrupt("its leaves do not match its root"));
         }
         let timestamp_ms = env.clock.now_ms().max(boundary.last_time_ms);
         boundary.last_time_ms = timestamp_ms;
@@ -194,7 +193,7 @@ impl NextEpoch<'_> {
     /// Begins a log behind the link, with a vote of its term.
     async fn begin_log(&self, options: WalOptions, at: LogId, vote: bytes::Bytes) -> Result<()> {
         let (io, dir) = (&self.env.io, self.data_dir.join(WAL_DIR));
-        let failed = |e| Error::io(format!("beginning a log in {}", dir.display()), &e);
+        let failed = |e| Error::io(format!("creating a log in {}", dir.display()), &e);
         io.create_dir_all(&dir).map_err(failed)?;
         remove_files(&**io, &dir).map_err(failed)?;
         let wal = Wal::open(self.env, &dir, options)?;
@@ -202,7 +201,7 @@ impl NextEpoch<'_> {
         wal.save_vote(vote, Box::new(drop)).map_err(failed)?;
         wal.restart_behind(at, Box::new(move |result| drop(done.send(result)))).map_err(failed)?;
         let durable =
-            durable.await.unwrap_or_else(|_| Err(std::io::Error::other("the log's writer is gone")));
+            durable.await.unwrap_or_else(|_| Err(std::io::Error::other("the log writer has stopped")));
         durable.map_err(failed)?;
         wal.close().map_err(failed)
     }

@@ -188,7 +188,9 @@ impl Recovery {
             return refused(format!("{dir} was emptied by another process just now"));
         };
         if identity.embedded {
-            return refused(format!("{dir} holds an embedded ledger, which has no other members: open that"));
+            return refused(format!(
+                "{dir} holds an embedded ledger, which has no other members and needs no recovery: open it directly"
+            ));
         }
         let plan = match SmallFile::new(&*env.io, data_dir, RECOVERING_FILE).read()? {
 None => None,
@@ -256,7 +258,7 @@ Some(bytes) => Some(Plan::decode(&bytes).ok_or_else(|| {
             return refused("holds no records to recover: start a node on an empty directory");
         }
         if survey.voters.iter().all(|voters| voters.iter().eq([&self.identity.node_id])) {
-            return refused("needs no other member: start a node on it");
+            return refused("needs no other member for a quorum, and so no recovery: start a node on it");
         }
         let archive = timeout(ARCHIVE_PATIENCE, self.ask_archive(&survey.ledger)).await;
         Ok(Survey { archive: archive.ok().flatten(), ..survey })
@@ -269,8 +271,7 @@ Some(bytes) => Some(Plan::decode(&bytes).ok_or_else(|| {
             return Ok(self.identity.cluster().to_owned());
         }
         let link = state.newest(&Link::key(epoch))?.ok_or_else(|| {
-            let what =
-                format!("the record is missing that epoch {epoch} begins with: restore the archive instead");
+            let what = format!("the first record of epoch {epoch} is missing: restore the archive instead");
             Error::new(Code::Corrupt, what)
         })?;
         Ok(Link::decode(&link.value)?.ledger)
@@ -502,13 +503,13 @@ async fn is_sealed(stages: &Background, wal: &Wal, last: LogId) -> Result<()> {
     tokio::select! {
         biased;
         reached = boundaries.wait_for(|newest| newest.as_ref().is_some_and(|newest| newest.log >= last)) => {
-            reached.map(drop).map_err(|_| Error::new(Code::Internal, "the stage that seals is gone"))
+            reached.map(drop).map_err(|_| Error::new(Code::Internal, "the seal stage has stopped"))
         }
         why = stages.stopped() => Err(Error::new(Code::Io, why.unwrap_or_else(|| "a stage stopped".into()))),
         why = wal.poisoned() => Err(Error::new(Code::Io, why)),
         () = full => Err(Error::new(
             Code::DiskFull,
-            "the disk has no room for what the log holds as segments: free some space, about as much as wal/ takes",
+            "the disk has no room to convert the log to segments: free some space, about the size of wal/",
         )),
     }
 }

@@ -114,7 +114,7 @@ impl Restore {
         let has = |wanted: &str| names.iter().any(|name| name == wanted);
         let may_be_there = [LOCK_FILE, "restoring.tmp", INCARNATION_FILE];
         if !has(RESTORING_FILE) && names.iter().any(|name| !may_be_there.contains(&name.as_str())) {
-            return refused(format!("{dir} is not empty: restore into a directory that is"));
+            return refused(format!("{dir} is not empty: restore into an empty directory"));
         }
         let lock = lock(&*env.io, data_dir)?;
         if has(RESTORING_FILE) && has(IDENTITY_FILE) {
@@ -301,7 +301,7 @@ impl Restore {
         let open = if as_stub { Segment::from_stub } else { Segment::from_file };
         match open(file, &path, self.cache.clone()) {
             Err(error) if error.code() == Code::Corrupt => {
-                base::warn!(%error, "what was in place is damaged: it is written again");
+                base::warn!(%error, "previously restored segment is damaged; writing it again");
                 Ok(None)
             }
             opened => opened.map(Some),
@@ -317,7 +317,7 @@ impl Restore {
         if written.summary().digest != segment.summary().digest {
             return Err(Error::new(
                 Code::Internal,
-                format!("{} became another segment", incoming.path.display()),
+                format!("{} does not match its source segment after writing", incoming.path.display()),
             ));
         }
         incoming.install().map(|()| written.local_bytes())
@@ -361,7 +361,10 @@ impl Keeper for Restore {
 
     fn keep(&self, entry: &Entry, segment: &Segment) -> Result<()> {
         if ![segment.summary().digest, segment.original_digest()?].contains(&entry.digest) {
-            return Err(Error::new(Code::Internal, "another segment was verified than is kept"));
+            return Err(Error::new(
+                Code::Internal,
+                "the segment to be stored is not the one that was verified",
+            ));
         }
         let (id, wants_stub) = (entry.object.segment, self.wants_stub(entry) && !segment.is_salvaged());
         self.remove_other(id, wants_stub)?;
@@ -375,8 +378,7 @@ fn read(env: &Env, data_dir: &Path) -> Result<Plan> {
     Plan::decode(&SmallFile::new(&*env.io, data_dir, RESTORING_FILE).read()?.unwrap_or_default()).ok_or_else(
         || {
             let path = data_dir.join(RESTORING_FILE);
-            let what =
-                format!("{} is damaged: empty the directory, and restore into it anew", path.display());
+            let what = format!("{} is damaged: empty the directory and restore again", path.display());
             Error::new(Code::Corrupt, what)
         },
     )

@@ -198,7 +198,7 @@ async fn attempt(
     began: Instant,
 ) -> Result<Option<Node>> {
     let witnesses = Arc::new(Witnesses::new(config.ledger.witnesses()?)?);
-    options.note.set("it is recovering its log");
+    options.note.set("recovering the write-ahead log");
     let (lock, identity) = lock_and_identify(env, config, bootstrap)?;
     let store = open_store(env, config, &options.extra, &identity);
     if let (Some(Ok(store)), Some(bucket)) = (&store, &options.bucket) {
@@ -210,7 +210,7 @@ async fn attempt(
     let start = Start { env, config, bootstrap, options, began, identity, store, witnesses, disk };
     let wal = WalOptions { tail_weight, ..options.wal.clone() };
     let files = check_files(&watched, config, &start.identity, start.archive(), wal).await?;
-    base::debug!("starting: segments and log are read, and nothing is missing");
+    base::debug!("starting: loaded the segments and the log; nothing is missing");
     let storage = start.open_storage(files)?;
     let consensus = start.join_consensus(&storage).await?;
     // From here on the node goes by the time of the majority, should its own clock be far off.
@@ -466,7 +466,7 @@ impl Start<'_> {
     }
 
     async fn wait_for_log(&self, storage: &Storage, joined: &Joined) -> Result<Waited> {
-        self.options.note.set("it waits for a leader of its cluster to say what it lacks, and gets that");
+        self.options.note.set("waiting to catch up with the cluster's leader");
         let has_records = storage.state.settings().is_some();
         let patience = self.config.consensus.leader_patience;
         tokio::select! {
@@ -511,7 +511,7 @@ impl Start<'_> {
             None => tokio::select! {
                 biased;
                 why = consensus.stopped() => {
-                    let why = why.unwrap_or_else(|| "it was asked to".into());
+                    let why = why.unwrap_or_else(|| "shutdown was requested".into());
                     return Err(Error::new(Code::Internal, format!("consensus stopped: {why}")));
                 }
                 agreed = self.propose_settings(settings, state, consensus) => agreed?,
@@ -539,7 +539,7 @@ impl Start<'_> {
             {
                 match consensus.commit(settings.encode()?).await {
                     Ok(_) => break,
-                    Err(refusal) => base::debug!(?refusal, "the cluster settings are proposed again"),
+                    Err(refusal) => base::debug!(?refusal, "proposing the cluster settings again"),
                 }
             }
             tokio::time::sleep(SETTINGS_RETRY).await;

@@ -18,7 +18,7 @@ struct Note {
 impl Default for StartNote {
     fn default() -> Self {
         Self(Arc::new(Mutex::new(Note {
-            what: "it has just begun to start".into(),
+            what: "startup has just begun".into(),
             fetching: Progress::default(),
         })))
     }

@@ -146,7 +146,7 @@ impl NodeInfo {
         match self.others.newest(leader).and_then(|said| said.no_writes) {
             None => Ok(()),
             Some(vitals::Trouble { what, why }) => {
-                Err(NoWrites::new(Reason::of_slug(&what), format!("member {leader}, which leads: {why}")))
+                Err(NoWrites::new(Reason::of_slug(&what), format!("member {leader} (the leader): {why}")))
             }
         }
     }

@@ -81,7 +81,7 @@ impl Retainer {
         if !(1..=POSITIONS_MAX).contains(&seqs.len()) {
             return Err(Error::new(
                 Code::Malformed,
-                format!("a request names 1 to {POSITIONS_MAX} positions"),
+                format!("a request must list 1 to {POSITIONS_MAX} positions"),
             ));
         }
         self.state_to_change(|_| false).await?;

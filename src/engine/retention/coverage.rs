@@ -100,7 +100,7 @@ impl Coverage {
             } else if covered.streams == 0 && is_complete {
                 coverage
                     .warnings
-                    .push(format!("the rule for {pattern} covers no stream so far: each has a closer rule"));
+                    .push(format!("the rule for {pattern} covers no stream so far: each matching stream has a more specific rule"));
             }
             coverage.rules.push(covered);
         }
@@ -252,7 +252,10 @@ mod tests {
         assert_eq!(counts(&found.holds), [(3, 111), (1, 1), (1, 0), (1, 0)]);
         assert_eq!(found.warnings, [""; 0]);
         let shadowed = coverage(&["bill*", "billing"], &[], STREAMS).warnings;
-        assert_eq!(shadowed, ["the rule for bill* covers no stream so far: each has a closer rule"]);
+        assert_eq!(
+            shadowed,
+            ["the rule for bill* covers no stream so far: each matching stream has a more specific rule"]
+        );
     }
 
     #[test]

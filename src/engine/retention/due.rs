@@ -60,8 +60,8 @@ impl Retainer {
                 }
                 if clock_ms < due_ms {
                     due.blocked = Some(format!(
-                        "events of {pattern} are due by ledger time, but not by the leader's clock before {}: set that clock if it is wrong; \
-                         if ledger time is ahead, wait, or remove them with scribe erase",
+                        "events of {pattern} are due by ledger time, but not by the leader's clock before {}. Set that \
+                         clock if it is wrong. If ledger time is ahead, wait, or remove them with scribe erase",
                         Iso(due_ms)
                     ));
                     return Ok(Break(()));

@@ -163,7 +163,7 @@ impl Erasures {
         self.failures().find(|(failed, _)| *failed == seq).map(Self::describe).or_else(|| {
             Some(Error::new(
                 Code::Unavailable,
-                format!("the retention record at position {seq} is not read yet"),
+                format!("the retention record at position {seq} has not been read yet"),
             ))
         })
     }

@@ -18,7 +18,8 @@ use super::NodeParts;
 /// When files that could not be deleted are tried again.
 const RETRY: Duration = Duration::from_secs(600);
 
-const NO_ROOM: &str = "the disk is full: free some space or grow the disk, and retention goes on by itself";
+const NO_ROOM: &str =
+    "the disk is full: free some space or grow the disk, and retention resumes automatically";
 
 /// Positions are those of versions that removed records.
 #[derive(Default)]
@@ -43,7 +44,7 @@ impl LogClearing {
             self.cleared = self.rotated;
         }
         if self.cleared < state.last_removal {
-            rotate(wal).await.map_err(|error| Error::io("beginning a new file of the log", &error))?;
+            rotate(wal).await.map_err(|error| Error::io("starting a new log file", &error))?;
             (self.rotated, self.rotated_at) = (state.last_removal, Some(Instant::now()));
         }
         Ok(())

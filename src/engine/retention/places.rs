@@ -39,7 +39,7 @@ impl Rewriter {
         if self.retainer.restore_notice_until_ms(&*self.retainer.state().await?)?.is_some() {
             return Err(Error::new(
                 Code::Unavailable,
-                "old objects of a former archive stay during the notice after a restore",
+                "old objects in a former archive are kept during the notice period after a restore",
             ));
         }
         self.former.check_is_ours(former, &listed, names).await?;

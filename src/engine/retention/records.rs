@@ -100,7 +100,7 @@ impl Retainer {
             .await?
             .filter(|record| record.key == RETENTION_KEY);
         let record = record
-            .ok_or_else(|| Error::new(Code::Corrupt, format!("record {seq} is no retention record")))?;
+            .ok_or_else(|| Error::new(Code::Corrupt, format!("record {seq} is not a retention record")))?;
         Ok((Version::decode(seq, record.timestamp_ms, &record.value)?, record.timestamp_ms))
     }
 
@@ -187,7 +187,10 @@ impl Retainer {
                 let _ = ledger.sealed().start_repair(error);
             })?;
             let missing = || {
-                Error::new(Code::Unavailable, format!("the first record of epoch {epoch} is not here yet"))
+                Error::new(
+                    Code::Unavailable,
+                    format!("the first record of epoch {epoch} has not reached this node yet"),
+                )
             };
             let _ = began.set(link.ok_or_else(missing)?.timestamp_ms);
         }

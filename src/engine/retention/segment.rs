@@ -187,7 +187,7 @@ impl Rewriter {
             let Some(error) = self.unlawful(&*archive.fetch(listed, entry.object).await?).await? else {
                 return Ok(());
             };
-            base::error!(%error, "an object of the archive is replaced by this member's copy");
+            base::error!(%error, "replacing an archive object with this member's copy");
         }
         let own = match listed.stub() {
             Some(stub) => archive.fetch(listed, ObjectRef::of_stub(listed.summary().id(), stub)).await?,

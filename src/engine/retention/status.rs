@@ -75,7 +75,7 @@ impl Retainer {
             self.restore_notice_until_ms(&state).ok().flatten().filter(|_| state.seq.is_some())
         {
             waiting_for.push(format!(
-                "this ledger was restored, so nothing is removed until {}: set any hold again that the restore lacks",
+                "this ledger was restored, so nothing is removed until {}: check the holds and set any missing ones again",
                 Iso(until_ms)
             ));
         }
@@ -105,8 +105,10 @@ impl Retainer {
         self.note_due_time(&records, &next, visited.is_ok());
         let overdue = self.shared().overdue(state.time_ms);
         if waiting_for.is_empty() && !overdue.is_zero() {
-            waiting_for
-                .push("the leader has not recorded the removal of what is due: see scribe health".to_owned());
+            waiting_for.push(
+                "the leader has not yet recorded the removal of the records that are due: see scribe health"
+                    .to_owned(),
+            );
         }
         let gap =
             records.erasures.gap().map(|gap| format!("the list of erasure requests may have a gap: {gap}"));
@@ -163,7 +165,7 @@ impl Retainer {
             history.erasures.gap().unwrap_or_else(|| {
                 Error::new(
                     Code::NotFound,
-                    format!("there is no erasure request {id}; scribe erase --list shows them"),
+                    format!("erasure request {id} not found; scribe erase --list shows all requests"),
                 )
             })
         })

@@ -6,6 +6,7 @@ use proof::{
     retention::{Change, Hold, Policy, Retention, Version, covers},
     time::Iso,
 };
+use store::state::link::Link;
 
 use super::{Retainer, erasures::Erasures, records::Records};
 
@@ -24,11 +25,22 @@ impl Retainer {
     pub(super) fn unarchived(&self, records: &Records) -> Option<String> {
         let seq = records.last_protection()?;
         let what = if Some(seq) == records.erasures.last_cancel { "cancellation" } else { "policy" };
-        (self.node.archive.is_on() && self.node.state.archived().end_seq <= seq).then(|| {
+        let is_unconfirmed = self.node.archive.is_on() && self.node.state.archived().end_seq <= seq;
+        (is_unconfirmed && !self.awaits_archive_takeover(seq)).then(|| {
             format!(
                 "the {what} at position {seq} is in force, but not archived yet, so a restore would lack it; scribe retention show warns until it is archived"
             )
         })
+    }
+
+    /// Whether a record was restored, and the leader has yet to report what the archive holds. An archive that fails is not
+    /// waited for, because it may be a new one that lacks the record.
+    fn awaits_archive_takeover(&self, seq: u64) -> bool {
+        let (state, epoch) = (&self.node.state, self.node.identity.epoch());
+        epoch > 1
+            && state.archived().epoch < epoch
+            && self.node.archive.now().1.is_none()
+            && matches!(state.newest(&Link::key(epoch)), Ok(Some(link)) if seq < link.seq.0)
     }
 }
 

@@ -165,7 +165,7 @@ fn check_root(sealed: &Sealed, proofs: &Proofs, segment: &Segment) -> Result<()>
         return Ok(());
     }
     let what = format!(
-        "{} is whole, but not a part of the signed tree: stop this member, remove that file and segments/catalog, and start it",
+        "{} is intact, but not a part of the signed tree: stop this member, remove that file and segments/catalog, and start it",
         segment.path().display()
     );
     Err(Error::new(Code::Corrupt, what))

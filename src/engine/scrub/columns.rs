@@ -67,7 +67,7 @@ impl Columns {
 
     fn log_failure(&self, checked: Result<()>) {
         if let Err(error) = checked {
-            base::info!(segment = %self.listed.summary().id(), %error, "the scrub leaves a search filter to its next pass");
+            base::info!(segment = %self.listed.summary().id(), %error, "scrub skipped a search filter until its next pass");
         }
     }
 
@@ -91,7 +91,7 @@ impl Columns {
             base::error!(
                 place,
                 segment = %self.listed.summary().id(),
-                "the scrub has found a search filter that differs from its segment, and replaces it; counts may have been wrong"
+                "scrub found a search filter that differs from its segment; replacing it. Earlier counts may have been wrong"
             );
         }
         Ok(comparison == Comparison::Same)

@@ -128,7 +128,7 @@ impl Scrub {
                 continue;
             };
             if before.is_none() {
-                base::info!(place = runner.place.name(), %error, "the scrub waits");
+                base::info!(place = runner.place.name(), %error, "scrub postponed");
             }
             sleep(retry).await;
             retry = self.next_retry(retry);
@@ -169,7 +169,7 @@ impl Runner<'_> {
             (_, Some(Pass { left: 0, tally: Tally { records, verified, .. }, .. })) => {
                 findings.lock().complete(env.clock.now_ms());
                 self.save();
-                base::info!(place = self.place.name(), records, verified, "the scrub has completed a pass");
+                base::info!(place = self.place.name(), records, verified, "scrub pass completed");
             }
             (Some(_), Some(Pass { left, .. })) => self.check(SegmentId(left - 1)).await?,
             (Some(segments), None) if is_due => {
@@ -210,10 +210,10 @@ impl Runner<'_> {
         let (outcome, place) = (self.place.check(&self.state, listed).await?, self.place.name());
         match (&outcome, before) {
             (Outcome::Damaged(error), None) => {
-                base::error!(place, segment = %id, error, "the scrub has found damage")
+                base::error!(place, segment = %id, error, "scrub found damage")
             }
             (Outcome::Unreadable(error), None) => {
-                base::warn!(place, segment = %id, error, "the scrub cannot read a segment")
+                base::warn!(place, segment = %id, error, "scrub cannot read a segment")
             }
             _ => {}
         }
@@ -231,7 +231,7 @@ impl Runner<'_> {
         self.saved_at = Instant::now();
         let file = SmallFile::new(&*env.io, &file.0, file.1);
         if let Err(error) = without_blocking_others(HEAVY_BYTES, || file.replace(text.as_bytes())) {
-            base::debug!(%error, "the scrub's findings were not saved");
+            base::debug!(%error, "failed to save the scrub's findings");
         }
     }
 }

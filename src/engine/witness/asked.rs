@@ -125,8 +125,8 @@ impl Asked {
             let old_size = self.known.lock().size;
             if old_size > size {
                 let why = format!(
-                    "it has cosigned {old_size} records of this ledger, and here are {size}: if that lasts, records have been \
-                     lost, or another ledger has the same name"
+                    "the witness has cosigned {old_size} records of this ledger, but this node has only {size}. If this \
+                     persists, records have been lost, or another ledger has the same name"
                 );
                 // Asked anew, it may say less: it was restored.
                 self.known.lock().size = 0;
@@ -137,8 +137,14 @@ impl Asked {
                 || without_blocking_others(HEAVY_BYTES, || proofs.consistency(Seq(old_size), signed.size));
             let proof = retry_after_repair(Some(repairs), || std::future::ready(prove())).await;
             // The tree is this member's own: whatever is wrong with it is told elsewhere.
-            let proof =
-                proof.map_err(|error| Trouble::new(Kind::Away, format!("no proof for it: {error}")))?.hashes;
+            let proof = proof
+                .map_err(|error| {
+                    Trouble::new(
+                        Kind::Away,
+                        format!("cannot build a consistency proof for the witness: {error}"),
+                    )
+                })?
+                .hashes;
             let submission = Submission { old_size, proof, checkpoint: note.clone() }.to_string();
             let (status, body) =
                 self.client.post(&self.path, Bytes::from(submission), ANSWER_BYTES_MAX).await?;
@@ -147,7 +153,7 @@ impl Asked {
                 200 => {
                     let line = self.line_of(&text, note.text()).ok_or_else(|| {
                         wrong(format!(
-                            "its answer has no cosignature by {}+{}",
+                            "the witness's response has no cosignature by {}+{}",
                             self.key().name(),
                             self.key().id()
                         ))
@@ -159,7 +165,10 @@ impl Asked {
                     Some(known) if known != old_size => self.known.lock().size = known,
                     _ if old_size == size => return Err(another_history(size)),
                     _ => {
-                        return Err(wrong(format!("it refuses the size that it has named: {}", told(&text))));
+                        return Err(wrong(format!(
+                            "the witness rejected the tree size that it had reported: {}",
+                            told(&text)
+                        )));
                     }
                 },
                 422 => {
@@ -168,21 +177,28 @@ impl Asked {
                     return Err(another_history(old_size));
                 }
                 408 | 429 | 500.. => {
-                    return Err(Trouble::new(Kind::Away, format!("it answers {status}: {}", told(&text))));
+                    return Err(Trouble::new(
+                        Kind::Away,
+                        format!("the witness returned {status}: {}", told(&text)),
+                    ));
                 }
                 403 | 404 => {
                     let why = format!(
-                        "it does not know this log or its keys ({status}: {}): check the witness's --log and its log output",
+                        "the witness does not know this log or its keys ({status}: {}): check the witness's --log and \
+                         its log output",
                         told(&text)
                     );
                     return Err(Trouble::new(Kind::Refused, why));
                 }
                 _ => {
-                    return Err(Trouble::new(Kind::Refused, format!("it answers {status}: {}", told(&text))));
+                    return Err(Trouble::new(
+                        Kind::Refused,
+                        format!("the witness returned {status}: {}", told(&text)),
+                    ));
                 }
             }
         }
-        Err(Trouble::new(Kind::Away, "others have it cosign at the same time"))
+        Err(Trouble::new(Kind::Away, "conflict with concurrent requests to the witness"))
     }
 
     fn key(&self) -> &WitnessKey {
@@ -218,7 +234,7 @@ impl Asked {
                 "the witness has seen another history of this ledger, and does not cosign this one"
             );
         } else if trouble.kind != Kind::Disputed && known.failures_in_turn + 1 == SAID_AFTER_FAILURES {
-            base::warn!(witness, why, "the witness does not cosign checkpoints; nothing waits for it");
+            base::warn!(witness, why, "the witness is not cosigning checkpoints; writes are not affected");
         }
         known.trouble = Some(trouble);
         known.failures_in_turn = known.failures_in_turn.saturating_add(1);
@@ -228,8 +244,8 @@ impl Asked {
 
 fn another_history(size: u64) -> Trouble {
     let why = format!(
-        "it has cosigned {size} records of a ledger with this name that are not the first {size} here: one of the two has \
-         another history"
+        "the witness has seen another history: the {size} records that it cosigned under this ledger's name differ from \
+         the first {size} here"
     );
     Trouble::new(Kind::Disputed, why)
 }

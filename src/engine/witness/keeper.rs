@@ -171,11 +171,11 @@ impl Keeper {
         let note = verified_lines(&submission.checkpoint, &signers).map_err(|error| refused(400, &error))?;
         let (origin, size) = (checkpoint.origin(), checkpoint.size());
         if submission.old_size > size {
-            return Err(refused(400, &"the old size is more than the checkpoint's"));
+            return Err(refused(400, &"the old size exceeds the checkpoint's size"));
         }
 
         let failed = |error: Error| {
-            base::error!(log = origin, %error, "a checkpoint is not cosigned");
+            base::error!(log = origin, %error, "failed to cosign a checkpoint");
             refused(500, &error.message())
         };
         let log = self.log(origin).map_err(failed)?;
@@ -191,7 +191,7 @@ impl Keeper {
             base::error!(
                 log = origin,
                 size,
-                "the log has signed two histories: both checkpoints are kept beside its newest one"
+                "the log has signed two histories; saving both checkpoints next to its newest one"
             );
             return Err(Answer::Conflict(size));
         }
@@ -199,7 +199,7 @@ impl Keeper {
             verify_consistency(newest.size, size, &newest.root, checkpoint.root(), &submission.proof);
         if let Err(error) = proven {
             self.keep(origin, "unproven", &newest, &note);
-            base::warn!(log = origin, %error, "a checkpoint does not go on from the last one, and is not cosigned");
+            base::warn!(log = origin, %error, "refused to cosign a checkpoint that does not extend the previous one");
             return Err(refused(422, &error));
         }
 
@@ -248,7 +248,8 @@ impl Keeper {
         let checkpoint = note.as_ref().and_then(|note| note.text().parse::<Checkpoint>().ok());
         let (note, checkpoint) = note.zip(checkpoint.filter(|checkpoint| checkpoint.origin() == origin)).ok_or_else(|| {
             let what = format!(
-                "{} is damaged, or another witness's: without it this witness could cosign a second history; restore it",
+                "{} is damaged or belongs to another witness: restore it, because without it this witness could cosign \
+                 a second history",
                 path.display()
             );
             Error::new(Code::Corrupt, what)
@@ -276,7 +277,7 @@ impl Keeper {
         }
         let both = format!("{}\n{other}", newest.note.as_deref().unwrap_or_default());
         if let Err(error) = replace_small(&*self.env.io, &*self.env.rng, &path, both.as_bytes()) {
-            base::error!(%error, path = %path.display(), "what a log has signed could not be kept");
+            base::error!(%error, path = %path.display(), "failed to save a log's signed checkpoint");
         }
     }
 }

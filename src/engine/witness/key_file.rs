@@ -35,7 +35,7 @@ pub(super) fn open(env: &Env, dir: &Path, name: Option<&str>) -> Result<WitnessS
         Err(error) if error.kind() == ErrorKind::NotFound => {
             let name = name.ok_or_else(|| {
                 wrong(format!(
-                    "{} has no witness yet: give it a name with --name, as in example.com/w1",
+                    "{} has no witness yet: create one with --name, for example --name example.com/w1",
                     dir.display()
                 ))
             })?;
@@ -46,12 +46,12 @@ pub(super) fn open(env: &Env, dir: &Path, name: Option<&str>) -> Result<WitnessS
     let key = decode(&bytes).ok_or_else(|| {
         Error::new(
             Code::Corrupt,
-            format!("{} is damaged: restore it; a new key is another witness", path.display()),
+            format!("{} is damaged: restore it from a backup, because a new key would make this a different witness", path.display()),
         )
     })?;
     match name.filter(|name| *name != key.key().name()) {
         Some(other) => Err(wrong(format!(
-            "the witness in {} is {}, not {other}: another one needs a directory of its own",
+            "the witness in {} is {}, not {other}: each witness needs its own directory",
             dir.display(),
             key.key().name()
         ))),
@@ -69,7 +69,7 @@ fn draw(env: &Env, path: &Path, name: &str) -> Result<WitnessSigner> {
     let words: [[u8; 8]; 4] = std::array::from_fn(|_| env.rng.next_u64().to_le_bytes());
     let seed: [u8; 32] = std::array::from_fn(|n| words[n / 8][n % 8]);
     let cosigner = WitnessSigner::from_seed(name, &seed)
-        .map_err(|error| Error::new(Code::InvalidConfig, format!("the name of the witness: {error}")))?;
+        .map_err(|error| Error::new(Code::InvalidConfig, format!("invalid witness name: {error}")))?;
     let text = format!("{HEADER}{name}\n{}\n", BASE64_STANDARD.encode(seed));
     replace_secret(&*env.io, &*env.rng, path, text.as_bytes())
         .map_err(|e| Error::io(format!("writing {}", path.display()), &e))?;

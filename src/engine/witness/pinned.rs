@@ -69,7 +69,7 @@ impl PinnedLedger {
         let path = dir.join("ledgers").join(file_stem(&client.authority().to_lowercase()) + ".json");
         let decode = |bytes: Vec<u8>| {
             serde_json::from_slice(&bytes).ok().and_then(Pin::read).ok_or_else(|| {
-                let advice = "restore the file, or remove it and give --log ORIGIN=URL";
+                let advice = "restore the file, or remove it and pass --log ORIGIN=URL";
                 Error::new(Code::Corrupt, format!("{} is damaged: {advice}", path.display()))
             })
         };
@@ -87,14 +87,14 @@ impl PinnedLedger {
     /// The node does not answer or serves another ledger, or the pin cannot be stored.
     pub async fn refresh(&mut self, keeper: &Keeper) -> Result<(), Refusal> {
         let named =
-            Pin::read(self.client.get_json("/api/v1/keys").await?).ok_or("the node names no valid keys")?;
+            Pin::read(self.client.get_json("/api/v1/keys").await?).ok_or("the node lists no valid keys")?;
         let origin = &named.origin;
         if let Some(required) = self.required.as_ref().filter(|required| *required != origin) {
-            return Err(format!("the node serves {origin}, and --log requires {required}").into());
+            return Err(format!("the node serves {origin}, but --log requires {required}").into());
         }
         if named.is_impostor(keeper) {
             return Err(
-                format!("the node claims the origin {origin}, but names none of that log's keys").into()
+                format!("the node claims the origin {origin}, but lists none of that log's keys").into()
             );
         }
         if let Some(Pin { origin: old, .. }) = self.pin.as_ref().filter(|pin| pin.origin != *origin) {

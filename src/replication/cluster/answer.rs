@@ -150,7 +150,7 @@ fn part(sealed: &Sealed, id: SegmentId, offset: u64, bytes: u32) -> Result<Bytes
         .and_then(|at| segments.get(at))
         .is_some_and(|segment| segment.stub().is_some())
     {
-        let what = format!("segment {id} is in the archive alone: take it from there");
+        let what = format!("segment {id} is only in the archive: fetch it from there");
         return Err(Error::new(Code::NotFound, what));
     }
     let path = sealed.dir().join(file_name(id));

@@ -77,14 +77,14 @@ impl Progress {
                     base::error!(
                         member = id,
                         size = %signed.size,
-                        "another member's tree differs, and it does not sign this one's checkpoint: one of the \
-                         two copies has diverged"
+                        "another member's tree differs, so it refused to sign this member's checkpoint: one of the two \
+                         copies has diverged"
                     );
                 }
                 REST_MAX
             }
             Err(error) => {
-                base::debug!(%error, member = id, "a member does not sign a checkpoint");
+                base::debug!(%error, member = id, "a member did not sign a checkpoint");
                 self.failures = self.failures.saturating_add(1);
                 (ASK_EVERY * (1 << self.failures.min(10))).min(REST_MAX)
             }

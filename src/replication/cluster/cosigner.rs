@@ -95,7 +95,8 @@ impl Cosigner {
                 %size,
                 here = %here,
                 there = %root,
-                "another member's tree differs: its checkpoint is not signed; one of the two copies has diverged"
+                "another member's tree differs, so this member refused to sign its checkpoint: one of the two copies \
+                 has diverged"
             );
         }
         Ok(Signature::Differs(here))
@@ -125,7 +126,7 @@ impl Cosigner {
                 member = from,
                 theirs = key.name(),
                 ours = here.signer.name(),
-                "members sign under different names: give all of them the same ledger.origin"
+                "members sign under different names: set the same ledger.origin on all of them"
             );
         }
         drop(here);

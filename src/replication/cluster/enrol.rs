@@ -42,7 +42,7 @@ pub async fn enrol_own_key(
             return;
         }
         if signers.len() >= SIGNERS_MAX {
-            base::warn!(key = %key, "the ledger knows no more keys: verifiers have to be told of this one");
+            base::warn!(key = %key, "the ledger's list of signing keys is full; pass this key to verifiers explicitly");
             return;
         }
         drop(signers);
@@ -63,7 +63,7 @@ pub async fn enrol_own_key(
                 None => Ok(false),
             };
             if let Err(error) = asked {
-                base::warn!(%error, key = %key, "this member's key is not known to the others");
+                base::warn!(%error, key = %key, "failed to register this member's signing key with the cluster");
             }
         }
         // Where it was proposed, it is applied here soon.

@@ -102,7 +102,7 @@ fn left_secs(times: Vec<Option<TimeToLive>>) -> Vec<u64> {
 }
 
 fn no_leader() -> Error {
-    Error::new(Code::NoQuorum, "no leader answers for the lease")
+    Error::new(Code::NoQuorum, "no leader answered the lease request")
 }
 
 impl LeaseKeeper {

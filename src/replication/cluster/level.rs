@@ -43,7 +43,7 @@ pub async fn raise_feature_level(
             Ok(()) => {
                 base::info!(level, "feature level enabled: all members support it")
             }
-            Err(error) => base::debug!(%error, level, "the feature level was not raised"),
+            Err(error) => base::debug!(%error, level, "failed to raise the feature level"),
         }
     }
 }

@@ -137,7 +137,7 @@ impl Question {
     pub fn bytes_of(&self, answer: &Bytes) -> Result<Bytes> {
         match answer.first() == self.encode().first() {
             true => Ok(answer.slice(1..)),
-            false => Err(malformed("a stub was asked for")),
+            false => Err(malformed("expected a stub")),
         }
     }
 }
@@ -152,7 +152,7 @@ pub(super) fn decode_renewed(message: &[u8], count: usize) -> Result<Vec<u64>> {
         Some((words, [])) if words.len() == count => {
             Ok(words.iter().copied().map(u64::from_le_bytes).collect())
         }
-        _ => Err(malformed("leases were to be renewed")),
+        _ => Err(malformed("expected a lease renewal")),
     }
 }
 
@@ -178,7 +178,7 @@ impl TimeToLive {
                 granted_secs: u64::from_le_bytes(*granted),
                 left_secs: u64::from_le_bytes(*left),
             })),
-            _ => Err(malformed("the time of a lease was asked for")),
+            _ => Err(malformed("expected a lease's remaining time")),
         }
     }
 }
@@ -204,7 +204,7 @@ pub struct Listed {
 }
 
 fn malformed(what: &str) -> Error {
-    Error::new(Code::Malformed, format!("not a message about segments: {what}"))
+    Error::new(Code::Malformed, format!("invalid message between members: {what}"))
 }
 
 fn word(bytes: &[u8]) -> Option<(u64, &[u8])> {
@@ -320,7 +320,7 @@ impl Question {
             }
             _ => None,
         };
-        read().ok_or_else(|| malformed("a question of unknown form"))
+        read().ok_or_else(|| malformed("unknown request type"))
     }
 }
 
@@ -341,16 +341,16 @@ pub fn encode_list(listed: &[Listed]) -> Bytes {
 /// # Errors
 /// [`Code::Malformed`] for anything else.
 pub fn decode_list(message: &[u8]) -> Result<Vec<Listed>> {
-    let Some((&LIST, list)) = message.split_first() else { return Err(malformed("a list was asked for")) };
+    let Some((&LIST, list)) = message.split_first() else { return Err(malformed("expected a list")) };
     let (listed, rest) = list.as_chunks::<LISTED_BYTES>();
     if !rest.is_empty() || listed.len() > LISTED_MAX {
-        return Err(malformed("a list of odd size"));
+        return Err(malformed("wrong list length"));
     }
     let read = |listed: &[u8; LISTED_BYTES]| {
         let (file_bytes, digest) = word(listed)?;
         Some(Listed { file_bytes, digest: digest.try_into().ok()? })
     };
-    listed.iter().map(|listed| read(listed).ok_or_else(|| malformed("a list of odd size"))).collect()
+    listed.iter().map(|listed| read(listed).ok_or_else(|| malformed("wrong list length"))).collect()
 }
 
 /// The answer to [`Question::Fingerprints`].
@@ -371,17 +371,17 @@ pub fn encode_fingerprints(fingerprints: &[Fingerprint]) -> Bytes {
 /// [`Code::Malformed`] for anything else.
 pub fn decode_fingerprints(message: &[u8]) -> Result<Vec<Fingerprint>> {
     let Some((&FINGERPRINTS, rows)) = message.split_first() else {
-        return Err(malformed("fingerprints were asked for"));
+        return Err(malformed("expected fingerprints"));
     };
     let (rows, rest) = rows.as_chunks::<FINGERPRINT_BYTES>();
     if !rest.is_empty() || rows.len() > ATTESTED_AT_ONCE_MAX {
-        return Err(malformed("fingerprints of odd size"));
+        return Err(malformed("wrong length of fingerprints"));
     }
     let read = |row: &[u8; FINGERPRINT_BYTES]| {
         let (root, digest) = row.split_first_chunk()?;
         Some(Fingerprint { root: *root, digest: digest.try_into().ok()? })
     };
-    rows.iter().map(|row| read(row).ok_or_else(|| malformed("fingerprints of odd size"))).collect()
+    rows.iter().map(|row| read(row).ok_or_else(|| malformed("wrong length of fingerprints"))).collect()
 }
 
 impl Signature {
@@ -420,7 +420,7 @@ impl Signature {
             (&DIFFERS, root) => Some(Self::Differs(Hash(root.try_into().ok()?))),
             _ => None,
         };
-        read().ok_or_else(|| malformed("a signature was asked for"))
+        read().ok_or_else(|| malformed("expected a signature"))
     }
 }
 
@@ -437,7 +437,7 @@ pub fn encode_enrolled(is_in_log: bool) -> Bytes {
 pub fn decode_enrolled(message: &[u8]) -> Result<bool> {
     match message {
         [ENROL, is_in_log @ (0 | 1)] => Ok(*is_in_log == 1),
-        _ => Err(malformed("a key was to be enrolled")),
+        _ => Err(malformed("expected a key enrolment")),
     }
 }
 
@@ -462,7 +462,7 @@ pub fn encode_part<E>(
 pub fn decode_part(message: &Bytes, bytes: u32) -> Result<Bytes> {
     match message.first() {
         Some(&PART) if message.len() == 1 + bytes as usize => Ok(message.slice(1..)),
-        _ => Err(malformed("another part was asked for")),
+        _ => Err(malformed("not the requested part")),
     }
 }
 

@@ -40,7 +40,7 @@ impl Peer<'_> {
         async move {
             match timeout(within, call).await {
                 Ok(answer) => answer.map_err(|error| Error::new(Code::Unavailable, error.to_string())),
-                Err(_) => Err(Error::new(Code::Unavailable, "no answer in time")),
+                Err(_) => Err(Error::new(Code::Unavailable, "timed out")),
             }
         }
     }

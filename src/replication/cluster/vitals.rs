@@ -52,7 +52,7 @@ pub struct CatchingUp {
 impl std::fmt::Display for CatchingUp {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { segments, of, bytes } = self;
-        write!(f, "it is fetching segments: it has {segments} of {of}, and has received {} MiB", bytes >> 20)
+        write!(f, "fetching segments: {segments} of {of} done, {} MiB received", bytes >> 20)
     }
 }
 

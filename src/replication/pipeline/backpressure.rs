@@ -144,7 +144,7 @@ impl Backpressure {
             // Stages that are gone wake nobody; whoever waits has a bound of his own.
             let _ = timeout(LOOK_EVERY, sealed.changed()).await;
             if self.disk_is_full.load(Ordering::Relaxed) {
-                let what = "the disk has no room for the open segment: free some space, it is then written by itself";
+                let what = "the disk has no room for the open segment: free some space, and it will be written automatically";
                 return Err(Error::new(Code::DiskFull, what).retry_after(Duration::from_secs(5)));
             }
         }
@@ -153,7 +153,7 @@ impl Backpressure {
     fn refusal(&self, code: Code) -> Error {
         let (why, retry_secs) = match code {
             Code::DiskFull => {
-                ("; the disk has no room for them: free some space, writes then resume by themselves", 5)
+                ("; the disk has no room for them: free some space, and writes resume automatically", 5)
             }
             _ => ("", 1),
         };

@@ -48,14 +48,13 @@ impl Reservation {
     pub fn grow_to(&mut self, bytes: usize) -> Result<usize> {
         let (more, bytes_max) = (bytes.saturating_sub(self.bytes), self.bytes_max);
         if bytes > bytes_max {
-            let why =
-                format!("a request of {bytes} bytes never fits into pipeline.ingest_bytes_max ({bytes_max})");
+            let why = format!("a request of {bytes} bytes exceeds pipeline.ingest_bytes_max ({bytes_max})");
             return Err(Error::new(Code::TooLarge, why));
         }
         if !self.claim.try_grow_to(bytes) {
-            let part = if self.claim.holder().is_limited() { ", or this key's part of it" } else { "" };
+            let part = if self.claim.holder().is_limited() { ", or this API key's share of it" } else { "" };
             let why = format!(
-                "other writes use pipeline.ingest_bytes_max ({bytes_max}){part}; nothing was written"
+                "other writes in progress have used up pipeline.ingest_bytes_max ({bytes_max}){part}; nothing was written"
             );
             return Err(Error::new(Code::Overloaded, why).retry_after(Duration::from_millis(500)));
         }

@@ -45,7 +45,7 @@ impl EndSegment {
     /// takes too long. It can be asked again.
     pub async fn end(&self) -> Result<Seq> {
         let late = || {
-            let what = "the open segment has not become a file yet: ask again";
+            let what = "the open segment has not been sealed yet: retry";
             Error::new(Code::Unavailable, what).retry_after(Duration::from_secs(1))
         };
         timeout(self.patience, self.end_in_time()).await.unwrap_or_else(|_| Err(late()))
@@ -60,8 +60,7 @@ impl EndSegment {
                 // The entry may be in the log; a second one ends the next segment, which does no harm.
                 Err(error) if error.code() == Code::OutcomeUnknown => {}
                 Err(error) if error.code() == Code::Corrupt => {
-                    let what =
-                        "the leader is of an older version, and ends no segment on request: upgrade it first";
+                    let what = "the leader runs an older version that cannot seal a segment on request: upgrade it first";
                     return Err(Error::new(Code::Unavailable, what));
                 }
                 delivered => drop(delivered?),

@@ -193,7 +193,9 @@ impl Forward {
                 (Some(doubt), Some(_)) => return Err(outcome_unknown(doubt)),
                 (Some(doubt), None) if give_up => return Err(outcome_unknown(doubt)),
                 (None, Some(why)) => {
-                    let why = format!("nothing was written: this node is refused: {why}; ask a member");
+                    let why = format!(
+                        "nothing was written: the cluster refuses this node ({why}); send the request to a member"
+                    );
                     return Err(Error::new(Code::Unavailable, why));
                 }
                 (None, None) if give_up => {
@@ -224,7 +226,7 @@ impl Forward {
     async fn try_once(&self, entry: &Bytes, can_repeat: bool) -> Fate {
         if self.consensus.is_leader() {
             if !self.consensus.can_commit() {
-                return Fate::NotLed("this member leads, and no quorum answers it".into());
+                return Fate::NotLed("this member is the leader but cannot reach a quorum".into());
             }
             return match self.proposer.propose(entry).await {
                 Ok(result) => ended(self.consensus.id(), result),
@@ -239,13 +241,13 @@ impl Forward {
             biased;
             reply = timeout(self.bounds.outcome_patience, call) => reply,
             () = self.is_followed(leader, can_repeat) => {
-                return Fate::Unanswered(format!("member {leader} leads no more and does not answer"));
+                return Fate::Unanswered(format!("member {leader} is no longer the leader and does not answer"));
             }
         };
         let reply = match reply {
             Ok(Ok(reply)) => reply,
             Ok(Err(error)) if provably_unsent(error.kind()) => {
-                return Fate::NotLed(format!("member {leader} leads and is not reached: {error}"));
+                return Fate::NotLed(format!("cannot reach the leader, member {leader}: {error}"));
             }
             Ok(Err(error)) => return Fate::Unanswered(format!("member {leader} did not answer: {error}")),
             Err(_) => return Fate::Unanswered(format!("member {leader} did not answer in time")),
@@ -253,9 +255,9 @@ impl Forward {
         match Reply::decode(&reply) {
             Ok(Reply::Outcome(outcome)) => Fate::Ended(Ok(outcome)),
             Ok(Reply::Refused(error)) => ended(leader, Err(error)),
-            Ok(Reply::NotLed) => Fate::NotLed(format!("member {leader} does not lead any more")),
-            Ok(Reply::HasRoom) => Fate::Unanswered(format!("member {leader} answered another question")),
-            Err(error) => Fate::Unanswered(format!("member {leader} answered something else: {error}")),
+            Ok(Reply::NotLed) => Fate::NotLed(format!("member {leader} is no longer the leader")),
+            Ok(Reply::HasRoom) => Fate::Unanswered(format!("unexpected response from member {leader}")),
+            Err(error) => Fate::Unanswered(format!("invalid response from member {leader}: {error}")),
         }
     }
 }
@@ -335,7 +337,7 @@ impl Proposer {
         };
         match result {
             Ok(Ok(outcome)) => Ok(Ok(outcome)),
-            Ok(Err(Refusal::NotLeader { .. })) => Err("this member does not lead any more".into()),
+            Ok(Err(Refusal::NotLeader { .. })) => Err("this member is no longer the leader".into()),
             Ok(Err(Refusal::Unknown(why))) => Ok(Err(outcome_unknown(&why))),
             Err(_) => Ok(Err(outcome_unknown("the node stopped before it could answer"))),
         }

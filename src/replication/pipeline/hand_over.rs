@@ -49,7 +49,7 @@ impl Fitness {
         match self {
             Self { has_room: false, .. } => "the disk is full",
             Self { clock_is_right: false, .. } => "the clock is far from the majority's",
-            _ => "storage does not keep up with the writes",
+            _ => "storage cannot keep up with the writes",
         }
     }
 }

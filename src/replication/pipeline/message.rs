@@ -160,14 +160,14 @@ impl InFlight {
 /// The refusal of a write while the disk is full.
 #[must_use]
 pub fn disk_full(why: &DiskFull) -> Error {
-    let message = format!("{why}; nothing was written; free some space, writes then resume by themselves");
+    let message = format!("{why}; nothing was written; free some space, and writes resume automatically");
     Error::new(Code::DiskFull, message).retry_after(FULL_DISK_RETRY)
 }
 
 /// The refusal of a write that has waited, or would wait, too long for an entry.
 #[must_use]
 pub fn queue_too_long() -> Error {
-    let why = "writes arrive faster than the disks or the links between members carry them; nothing was written; retry later";
+    let why = "writes arrive faster than the disks or the network between members can handle; nothing was written; retry later";
     Error::new(Code::Overloaded, why).retry_after(Duration::from_secs(1))
 }
 
@@ -176,8 +176,8 @@ pub fn queue_too_long() -> Error {
 pub fn waits_for_room() -> Error {
     Error::new(
         Code::OutcomeUnknown,
-        "the node's disk is full and the write waits in its log: it is written once there is room, unless the node \
-         stops before; free some space, and retry it with the same Idempotency-Key",
+        "the node's disk is full. The write is queued and will complete once there is room, unless the node stops \
+         first: free some space, and retry it with the same Idempotency-Key",
     )
     .retry_after(FULL_DISK_RETRY)
 }
@@ -185,7 +185,7 @@ pub fn waits_for_room() -> Error {
 /// The refusal of a write on a leader that no quorum answers.
 #[must_use]
 pub fn no_quorum() -> Error {
-    Error::new(Code::NoQuorum, "this node leads, and no quorum answers it; nothing was written")
+    Error::new(Code::NoQuorum, "this node is the leader but cannot reach a quorum; nothing was written")
         .retry_after(NO_QUORUM_RETRY)
 }
 
@@ -194,7 +194,7 @@ pub fn no_quorum() -> Error {
 pub fn waits_for_quorum() -> Error {
     Error::new(
         Code::OutcomeUnknown,
-        "the write is in the log of this node, which leads, and no quorum answers it: it may or may not come to be; \
+        "this node is the leader but cannot reach a quorum. The write is in its log and may or may not be committed: \
          retry it with the same Idempotency-Key",
     )
     .retry_after(NO_QUORUM_RETRY)
@@ -246,20 +246,19 @@ fn to_answer((outcome, replayed): (RequestOutcome, bool), proposed: Instant) -> 
         }
         Err(Why::IdempotencyMismatch) => Err(Error::new(
             Code::IdempotencyMismatch,
-            "this Idempotency-Key was used for a request with other content: use a new key for a new request",
+            "this Idempotency-Key was already used for a request with different content: use a new key for a new request",
         )),
         Err(Why::IdempotencyFull) => Err(Error::new(
             Code::IdempotencyFull,
-            "the table of idempotency keys is full, or this identity's share of it, until older ones expire \
-             (limits.idempotency_keys_max); nothing was written",
+            "the table of idempotency keys, or this identity's share of it, is full (limits.idempotency_keys_max); \
+             nothing was written; retry when older keys have expired",
         )
         .retry_after(Duration::from_secs(5))),
         Err(Why::Replayed(answer)) => to_answer((Ok(answer), true), proposed),
         Err(Why::Expanded { .. }) => Err(Error::new(Code::Internal, "a transaction has no positions")),
         Err(Why::Forgotten) => Err(Error::new(
             Code::OutcomeUnknown,
-            "the write came to two leaders, and what became of it is not known any more: retry it with the same \
-             Idempotency-Key",
+            "the write reached two leaders, and its outcome is unknown: retry it with the same Idempotency-Key",
         )),
     }
 }

@@ -144,8 +144,8 @@ impl Prove {
         Err(Error::new(
             Code::Corrupt,
             format!(
-                "the first {size} records are not those that were here before: the log or the segments are another \
-                 ledger's; restore the right ones"
+                "the first {size} records differ from those that this node had before: the log or the segments are \
+                 another ledger's; restore the right ones"
             ),
         ))
     }

@@ -82,7 +82,7 @@ impl Replicate {
         let ReplicateDeps { consensus, state, clock, settled, gauge, compression, tasks, .. } = &self.0.deps;
         let bytes = batch.bytes();
         let stay = gauge.enter(1, bytes as u64);
-        base::debug!(bytes, requests = waiting.len(), "an entry is on its way");
+        base::debug!(bytes, requests = waiting.len(), "proposing an entry");
         let leads = consensus.can_commit();
         // The leader sets the time.
         let time = if leads { clock.stamp(state.last_time_ms()) } else { 0 };

@@ -222,7 +222,7 @@ impl Worker for Seal {
             // writers wait.
             Err(error) if error.code() == Code::DiskFull => {
                 if !self.disk_is_full.swap(true, Ordering::Relaxed) {
-                    base::warn!(%error, "a segment cannot be written: free some space, it is tried again");
+                    base::warn!(%error, "cannot write a segment; retrying: free some space");
                 }
                 return Ok(Next::In(FULL_DISK_RETRY));
             }
@@ -239,7 +239,7 @@ impl Worker for Seal {
         // If a quorum has another, the node ends here, and so does every start: the entry that says so is behind the
         // segment.
         self.state.check_sealed(closed.id, summary.into())?;
-        base::debug!(id = %closed.id, first = %first, end = %end, bytes = segment.stored_bytes(), "a segment is sealed");
+        base::debug!(id = %closed.id, first = %first, end = %end, bytes = segment.stored_bytes(), "segment sealed");
         // Readers find its records in the file before they lose them in memory.
         self.state.release_oldest_closed();
         self.tree.release(end);

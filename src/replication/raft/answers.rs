@@ -99,7 +99,10 @@ fn handler(deps: Arc<Deps>, lane: Lane) -> PeerHandler {
             }
             let may_vote = leases.end.lock().is_none_or(|end| Instant::now() >= end);
             let not_yet = || {
-                io::Error::new(io::ErrorKind::NotConnected, "this member has granted a lease that may last")
+                io::Error::new(
+                    io::ErrorKind::NotConnected,
+                    "this member has granted a leader lease that may still be valid",
+                )
             };
             let failed = |error: &dyn fmt::Display| io::Error::other(error.to_string());
             let reply = match Request::decode(&request).map_err(io::Error::other)? {
@@ -113,7 +116,7 @@ fn handler(deps: Arc<Deps>, lane: Lane) -> PeerHandler {
                 }
                 Request::Vote(_) | Request::PreVote(_) if !may_vote => return Err(not_yet()),
                 Request::PreVote(ask) if ties.drops(from, (ask.vote.leader_id.term, ask.last_log_id)) => {
-                    return Err(io::Error::other("this member stands for the same term"));
+                    return Err(io::Error::other("this member is a candidate in the same term"));
                 }
                 Request::Vote(ask) => Reply::Vote(raft.vote(ask).await.map_err(|e| failed(&e))?),
                 Request::PreVote(ask) => Reply::Vote(raft.pre_vote(ask).await.map_err(|e| failed(&e))?),

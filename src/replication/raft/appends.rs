@@ -179,7 +179,7 @@ impl Appends<'_> {
         };
         let (mut answer, now) = (self.peer.send_append(append, timeout), Instant::now());
         if self.is_planted() {
-            let late = |_| Err(Unreachable::from_string("no answer in time").into());
+            let late = |_| Err(Unreachable::from_string("timed out").into());
             answer = timeout_at(now + Duration::from_secs(6), answer)
                 .map(move |it| it.unwrap_or_else(late))
                 .boxed();

@@ -103,7 +103,7 @@ pub fn to_response(
         Ok(CatchUpAnswer::Reached) => Ok(SnapshotResponse::new(vote)),
         // Only a vote that is really newer: openraft would take any other for success.
         Ok(CatchUpAnswer::HigherVote(higher)) if higher > vote => Ok(SnapshotResponse::new(higher)),
-        Ok(_) => later(&io::Error::new(io::ErrorKind::WouldBlock, "it is fetching segments")),
+        Ok(_) => later(&io::Error::new(io::ErrorKind::WouldBlock, "this member is fetching segments")),
         Err(error) => later(&error),
     }
 }

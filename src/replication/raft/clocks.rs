@@ -182,8 +182,8 @@ impl Clocks {
     fn own_trouble(&self) -> Option<String> {
         let ahead = self.ahead_of_majority_ms().filter(|ahead| ahead.unsigned_abs() > self.near_ms)?;
         Some(format!(
-            "this node's clock is {} the clocks of the majority: set it, best by NTP. Until then the node goes by the others' \
-             time, and leads only where nobody else can",
+            "this node's clock is {} the clocks of the majority: set it, preferably with NTP. Until then the node uses \
+             the other members' time, and becomes leader only if no other member can",
             apart_in_words(ahead)
         ))
     }
@@ -193,22 +193,23 @@ impl Clocks {
     pub fn offset_trouble(&self, offset_ms: i64) -> String {
         let advice = match offset_ms {
             0.. => {
-                "If the clock is behind, set it, best by NTP. If it is right, a clock was ahead before: ledger time never \
-                 goes back, and runs at half speed until the clock has caught up. Until then, select records by position"
+                "If the clock is behind, set it, preferably with NTP. If it is right, a clock was ahead earlier: ledger \
+                 time never goes back, and runs at half speed until the clock has caught up. Until then, select records \
+                 by position"
             }
             _ if self.now_and_agreed().1 => {
-                "The clock has jumped by more than 7 days, and ledger time approaches it at double speed. If the clock is \
-                 wrong, set it, best by NTP, before any restart. If it is right, restart the node to accept its time; in a \
-                 cluster, each member in turn"
+                "The clock has jumped by more than 7 days, and ledger time approaches it at double speed. If the clock \
+                 is wrong, set it, preferably with NTP, before any restart. If it is right, restart the node to accept \
+                 its time; in a cluster, restart each member in turn"
             }
             _ => {
-                "The clock has jumped, and no majority of members agrees with it, so ledger time approaches it at double \
-                 speed. Set the wrong clocks, best by NTP"
+                "The clock has jumped, and no majority of members agrees with it, so ledger time approaches it at \
+                 double speed. Correct the wrong clocks, preferably with NTP"
             }
         };
         format!(
-            "ledger time is {} this node's clock. Writes go on, but records get ledger time, so reads by time may miss \
-             them. {advice}",
+            "ledger time is {} this node's clock. Writes continue, but records are stamped with ledger time, so reads \
+             by time may miss them. {advice}",
             apart_in_words(offset_ms)
         )
     }
@@ -230,8 +231,8 @@ impl Clocks {
         let (id, ahead) = apart.max_by_key(|(_, ahead)| ahead.unsigned_abs())?;
         (ahead.unsigned_abs() > self.near_ms).then(|| {
             format!(
-                "the clock of member {id} is {} this node's, and no majority of members says which of them is right: set the \
-                 wrong one, best by NTP",
+                "the clock of member {id} is {} this node's, and there is no majority to decide which is right: correct \
+                 the wrong one, preferably with NTP",
                 apart_in_words(ahead)
             )
         })
@@ -345,7 +346,7 @@ mod tests {
             "8 h 0 min ahead of this node's clock",
             "the clock is behind",
             "a clock was ahead",
-            "Writes go on",
+            "Writes continue",
         ] {
             assert!(says.contains(part), "{part}: {says}");
         }

@@ -66,7 +66,7 @@ pub fn encode_stored_membership(
     out.extend_from_slice(&term.to_le_bytes());
     out.extend_from_slice(&index.to_le_bytes());
     let count = u32::try_from(removed.len())
-        .map_err(|_| Error::new(Code::Internal, "more members were removed than can be counted"))?;
+        .map_err(|_| Error::new(Code::Internal, "too many removed members to encode"))?;
     out.extend_from_slice(&count.to_le_bytes());
     removed.iter().for_each(|id| out.extend_from_slice(&id.to_le_bytes()));
     out.extend_from_slice(&encode_membership(membership.membership())?);
@@ -141,7 +141,7 @@ fn encode_membership(membership: &Membership<NodeId, Member>) -> Result<Bytes> {
 }
 
 fn decode_membership(bytes: &[u8]) -> Result<Membership<NodeId, Member>> {
-    let corrupt = |why: String| Error::new(Code::Corrupt, format!("not a membership entry: {why}"));
+    let corrupt = |why: String| Error::new(Code::Corrupt, format!("invalid membership entry: {why}"));
     let archive = bytes.get(1..).unwrap_or_default();
     let stored = rkyv::access::<ArchivedStoredMembership, rancor::Error>(archive)
         .map_err(|e| corrupt(e.to_string()))?;
@@ -184,7 +184,7 @@ pub fn decode_vote(bytes: &[u8]) -> Result<Vote> {
         (Some(term), Some(node), Some(committed @ (0 | 1)), 17) => {
             Ok(if *committed == 1 { Vote::new_committed(term, node) } else { Vote::new(term, node) })
         }
-        _ => Err(Error::new(Code::Corrupt, "a stored vote does not have the form of one")),
+        _ => Err(Error::new(Code::Corrupt, "the stored vote is malformed")),
     }
 }
 

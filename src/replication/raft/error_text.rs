@@ -10,21 +10,21 @@ pub(super) const STOPPED: &str = "consensus has stopped on this member";
 /// Why a proposal, or a change of the members, has no outcome. One that was sent elsewhere is not among these.
 pub(super) fn of_write(error: &ClientWriteError<TypeConfig>) -> String {
     match error {
-        ClientWriteError::ForwardToLeader(_) => "this member does not lead".into(),
+        ClientWriteError::ForwardToLeader(_) => "this member is not the leader".into(),
         ClientWriteError::LogEntryDiscarded(_) => {
             "another member was elected leader before a quorum had the entry".into()
         }
-        ClientWriteError::PreconditionFailed(_) => "the log is not as it was expected to be".into(),
+        ClientWriteError::PreconditionFailed(_) => "the log changed while the request was in progress".into(),
         ClientWriteError::ChangeMembershipError(error) => match error {
-            ChangeMembershipError::InProgress(_) => "another change of the members is under way".into(),
-            ChangeMembershipError::EmptyMembership(_) => "nobody would be left".into(),
+            ChangeMembershipError::InProgress(_) => "another membership change is in progress".into(),
+            ChangeMembershipError::EmptyMembership(_) => "no voter would be left".into(),
             ChangeMembershipError::LearnerNotFound(missing) => {
-                format!("node {} is no member", missing.node_id)
+                format!("node {} is not a member", missing.node_id)
             }
             ChangeMembershipError::UncommittedLeaderLog(_) => {
                 "the leader was elected just now, and no quorum has confirmed it yet".into()
             }
-            _ => "the members are not as the change takes them to be".into(),
+            _ => "the change does not match the current membership".into(),
         },
     }
 }
@@ -41,7 +41,7 @@ pub(super) fn of_change(error: &RaftError<TypeConfig, ClientWriteError<TypeConfi
 pub(super) fn of_read(error: &RaftError<TypeConfig, LinearizableReadError<TypeConfig>>) -> String {
     match error {
         RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)) => {
-            "this member leads, and no quorum answers it".into()
+            "this member is the leader but cannot reach a quorum".into()
         }
         RaftError::APIError(LinearizableReadError::ForwardToLeader(_)) => "no leader is known".into(),
         RaftError::Fatal(_) => STOPPED.into(),

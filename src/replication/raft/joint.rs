@@ -64,10 +64,10 @@ impl Consensus {
         let nobody = ChangeMembers::AddVoterIds(BTreeSet::new());
         match self.raft.change_membership_if(nobody, false, [still_leads, unchanged]).await {
             Ok(_) => {
-                base::info!("a change of the voters was finished, whose leader had been lost half-way")
+                base::info!("completed a membership change that the previous leader left unfinished")
             }
             Err(error) => {
-                base::debug!(%error, "a change of the voters was not finished, it is tried again")
+                base::debug!(%error, "failed to complete a membership change; retrying")
             }
         }
     }

@@ -244,10 +244,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             committed.min(end).filter(|known| last.map(|id| id.index) < Some(known.index.0))
         {
             return Err(io::Error::other(format!(
-                "the leader has other entries from {} on, of which this member knows that they were committed up to {}: a \
-                 member's directory was taken back to an older state, and records that were answered are missing from it; \
-                 this directory has them. Keep it, look which member was taken back, and start from the directories that \
-                 were not",
+                "the leader's log differs from entry {} on, but this member has committed entries up to {}. A member's \
+                 directory was rolled back to an older state and lacks acknowledged records. Keep this directory, which \
+                 has them. Find the member that was rolled back, and start from the other directories",
                 last.map_or(0, |id| id.index + 1),
                 committed.index
             )));

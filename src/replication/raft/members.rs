@@ -144,12 +144,13 @@ impl Consensus {
         let refused = |why: String| Error::new(Code::NoQuorum, why).retry_after(Duration::from_millis(500));
         if self.is_leader() && !self.answers(to).await {
             let why = format!(
-                "member {to} does not answer, so it cannot lead: it is down, cut off or waiting for its disk; leadership stays where it is"
+                "member {to} does not answer, so it cannot lead: it is down, cut off or waiting for its disk; the \
+                 leader is unchanged"
             );
             return Err(Error::new(Code::Conflict, why));
         }
         if self.is_leader() && !self.is_near_the_end(to).await {
-            let why = format!("{}, so it cannot lead: leadership stays where it is", self.describe_lag(to));
+            let why = format!("{}, so it cannot lead: the leader is unchanged", self.describe_lag(to));
             return Err(Error::new(Code::Conflict, why));
         }
         let _transfer = self.succession.begin_transfer();
@@ -163,22 +164,22 @@ impl Consensus {
                 sleep(PAUSE).await;
             }
             if self.is_leader() && Instant::now() >= give_up {
-                return Err(refused(format!("member {to} did not take leadership over")));
+                return Err(refused(format!("member {to} did not take over as leader")));
             }
         }
         loop {
             match self.leader() {
                 Some((leader, _)) if leader == to => return Ok(()),
                 Some((leader, _)) if leader != self.me => {
-                    return Err(refused(format!("member {leader} leads now, not member {to}")));
+                    return Err(refused(format!("member {leader} became the leader instead of member {to}")));
                 }
                 // openraft stands for election again when the heir takes too long.
                 Some(_) if self.positions().term > term => {
-                    return Err(refused(format!("member {to} did not take leadership over in time")));
+                    return Err(refused(format!("timed out waiting for member {to} to take over as leader")));
                 }
                 _ if Instant::now() >= give_up => {
                     return Err(refused(format!(
-                        "member {to} did not take leadership over, and nobody leads"
+                        "member {to} did not take over as leader, and there is no leader now"
                     )));
                 }
                 _ => sleep(PAUSE).await,

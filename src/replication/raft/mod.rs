@@ -315,7 +315,7 @@ impl Consensus {
         if self.raft.wait_for_recovery(None).await.is_ok() {
             return Ok(());
         }
-        let why = self.stopped().await.unwrap_or_else(|| "it was asked to".into());
+        let why = self.stopped().await.unwrap_or_else(|| "shutdown was requested".into());
         Err(Error::new(Code::Internal, format!("consensus stopped: {why}")))
     }
 
@@ -332,7 +332,9 @@ impl Consensus {
                     Err(Refusal::NotLeader { leader: leader.leader_id })
                 }
                 Some(Err(other)) => Err(Refusal::Unknown(error_text::of_write(&other))),
-                None => Err(Refusal::Unknown("consensus stopped while the entry was on its way".into())),
+                None => {
+                    Err(Refusal::Unknown("consensus stopped while the entry was being replicated".into()))
+                }
             });
         });
         // An error means that the core has stopped; the responder was dropped with the message and has
@@ -464,7 +466,7 @@ impl Consensus {
             Err(openraft::errors::Fatal::Stopped) => None,
             Err(fatal) => Some(error_text::of_fatal(fatal)),
             // openraft says why it stops, unless a panic has kept it from that.
-            Ok(()) => Some(self.tasks.note("consensus", &"the log says where").to_string()),
+            Ok(()) => Some(self.tasks.note("consensus", &"see the node's log for details").to_string()),
         }
     }
 

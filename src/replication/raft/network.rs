@@ -135,8 +135,7 @@ impl Peer {
         let lane = if self.sends_entries { Lane::Append } else { Lane::Urgent };
         let (id, term, acks) = (self.id, append.vote.leader_id.term, self.acks.clone());
         if self.metrics.get().is_some_and(|metrics| self.unheard.is_silent(term, &configs_in(metrics))) {
-            let why =
-                "no quorum answers this leader: it is silent, so that those who hear it may elect another";
+            let why = "this leader cannot reach a quorum; pausing heartbeats so that the other members can elect a new leader";
             return Box::pin(ready(Err(Unreachable::from_string(why).into())));
         }
         let unheard = self.unheard.clone();
@@ -182,8 +181,8 @@ fn check_kept(
             let lost = previous.filter(|previous| acks.has_kept(id, term, previous.index));
             let Some(lost) = lost else { return Ok(()) };
             let why = format!(
-                "member {id} lacks entry {}, which it had said to have: its directory was taken back to an older state; \
-                 remove it, and let it come back with --rejoin and a new --node-id",
+                "member {id} lacks entry {}, which it had acknowledged: its directory was rolled back to an older \
+                 state. Remove the member, then start it with --rejoin and a new --node-id",
                 lost.index
             );
             if acks.is_first_loss(id) {
@@ -204,7 +203,7 @@ fn configs_in(metrics: &Metrics) -> Vec<BTreeSet<NodeId>> {
 }
 
 fn unexpected(id: NodeId) -> RPCError<TypeConfig> {
-    let why = format!("member {id} answered another question");
+    let why = format!("unexpected response from member {id}");
     NetworkError::new(&io::Error::new(io::ErrorKind::InvalidData, why)).into()
 }
 

@@ -176,11 +176,12 @@ impl Inner {
         let call = self.network.call(leader, &address, Lane::Urgent, request);
         // A leader that was cut off never answers; another one may be elected meanwhile.
         let reply = tokio::time::timeout(self.patience / 4, call).await;
-        let reply = reply.map_err(|_| format!("member {leader} leads and does not answer"))?;
-        let reply = reply.map_err(|error| format!("member {leader} leads: {error}"))?;
+        let reply = reply.map_err(|_| format!("the leader, member {leader}, does not answer"))?;
+        let reply =
+            reply.map_err(|error| format!("the request to the leader, member {leader}, failed: {error}"))?;
         match Reply::decode(&reply).map_err(|error| error.to_string())? {
             Reply::ReadIndex(Some(index)) => Ok(index),
-            _ => Err(format!("member {leader} does not lead any more")),
+            _ => Err(format!("member {leader} is no longer the leader")),
         }
     }
 }

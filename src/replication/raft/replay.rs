@@ -24,14 +24,14 @@ pub fn check_continues(log: &WalState, newest: Option<wal::LogId>) -> Result<()>
     };
     match newest {
         None if first.0 > 0 => {
-            lost(format!("the log begins at entry {first}, and no segment holds what was before"))
+            lost(format!("the log begins at entry {first}, but no segment holds the earlier entries"))
         }
         Some(log) if first.0 > log.index.0 + 1 => lost(format!(
-            "the log begins at entry {first}, and the newest segment ends with entry {}",
+            "the log begins at entry {first}, but the newest segment ends with entry {}",
             log.index
         )),
         Some(log) if last.is_none_or(|last| last < log) => {
-            lost(format!("the log ends before entry {}, with which the newest segment ends", log.index))
+            lost(format!("the log ends before entry {}, the last entry of the newest segment", log.index))
         }
         _ => Ok(()),
     }
@@ -66,7 +66,7 @@ pub(super) fn apply_before(
         if entries.is_empty() {
             return Err(Error::new(
                 Code::Corrupt,
-                format!("the log has to be applied up to index {end} and entry {next} is not in it"),
+                format!("cannot replay the log up to index {end}: entry {next} is missing"),
             ));
         }
         for entry in entries {

@@ -74,7 +74,7 @@ impl Room {
             || is_apply_behind(unapplied, raft)
         {
             if gives_up() {
-                let why = "this member's segments are written more slowly than records come";
+                let why = "records arrive faster than this member can write segments";
                 return Err(io::Error::new(io::ErrorKind::WouldBlock, why));
             }
             sleep(PAUSE).await;

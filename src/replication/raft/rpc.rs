@@ -144,7 +144,7 @@ where
 }
 
 fn malformed(why: impl std::fmt::Display) -> Error {
-    Error::new(Code::Malformed, format!("not a message between members: {why}"))
+    Error::new(Code::Malformed, format!("invalid message between members: {why}"))
 }
 
 macro_rules! wal_id {

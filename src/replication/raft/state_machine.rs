@@ -168,7 +168,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn install_snapshot(&mut self, _meta: &SnapshotMeta, _boundary: Boundary) -> io::Result<()> {
         Err(io::Error::new(
             io::ErrorKind::Unsupported,
-            "segments are taken from other members before the node starts, never while it runs",
+            "cannot install segments from other members while the node is running",
         ))
     }
 

@@ -30,12 +30,28 @@ pub struct Positions {
     pub applied: u64,
     /// The voters of the newest membership.
     pub voters: Vec<NodeId>,
+    /// The `voters` whose promotion is not known to be committed. The status shows them as learners.
+    pub pending_voters: Vec<NodeId>,
     /// Whether a change of the voters is half-way: a majority of those before and one of those after it have to agree.
     pub is_joint: bool,
     /// All members of the cluster.
     pub members: BTreeMap<NodeId, Member>,
     /// Where others stand in the log: one past the last entry that each is known to have. Only of a leader.
     pub replicated: BTreeMap<NodeId, u64>,
+}
+
+impl Positions {
+    /// Whether a member votes, and its promotion is committed.
+    #[must_use]
+    pub fn is_committed_voter(&self, id: NodeId) -> bool {
+        self.voters.contains(&id) && !self.pending_voters.contains(&id)
+    }
+}
+
+/// The voters that the committed membership does not have yet. A joint membership still needs a quorum of its old voters,
+/// which come first, so only those count. The founders of a cluster are not promoted.
+fn pending_voters(voters: impl Iterator<Item = NodeId>, committed: &[BTreeSet<NodeId>]) -> Vec<NodeId> {
+    voters.filter(|id| committed.first().is_some_and(|old| !old.contains(id))).collect()
 }
 
 impl Consensus {
@@ -65,6 +81,10 @@ impl Consensus {
             committed: one_past(&metrics.local_committed),
             applied: one_past(&metrics.last_applied),
             voters: membership.voter_ids().collect(),
+            pending_voters: pending_voters(
+                membership.voter_ids(),
+                metrics.committed_membership_config.membership().get_joint_config(),
+            ),
             is_joint: membership.membership().get_joint_config().len() > 1,
             members: membership.nodes().map(|(id, member)| (*id, member.clone())).collect(),
             replicated: metrics
@@ -186,4 +206,31 @@ pub(super) fn term_and_voters(raft: &Raft<TypeConfig, StateMachine>) -> (u64, Ve
 /// Where a member is reached, if it is one.
 pub(super) fn member(raft: &Raft<TypeConfig, StateMachine>, id: NodeId) -> Option<Member> {
     raft.server_metrics().borrow_watched().membership_config.membership().get_node(&id).cloned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_promotion_is_pending_until_its_last_step_is_committed() {
+        let (old, new) = (BTreeSet::from([1, 2, 3]), BTreeSet::from([1, 2, 3, 4]));
+        for (step, committed, is_voter) in [
+            ("proposed", vec![old.clone()], false),
+            ("joint", vec![old, new.clone()], false),
+            ("committed", vec![new], true),
+            ("founding", Vec::new(), true),
+        ] {
+            let positions = Positions {
+                voters: vec![1, 2, 3, 4],
+                pending_voters: pending_voters(1..=4, &committed),
+                ..Positions::default()
+            };
+            assert_eq!(
+                [3, 4, 5].map(|id| positions.is_committed_voter(id)),
+                [true, is_voter, false],
+                "{step}"
+            );
+        }
+    }
 }

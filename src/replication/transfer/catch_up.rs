@@ -65,7 +65,7 @@ async fn run(fetcher: Fetcher, mut ahead: TooFarAhead, wish: watch::Sender<Optio
         let mut installed = 0;
         let fetched = tokio::select! {
             biased;
-            () = another_leads(&mut ahead, &leader) => Err(Error::new(Code::Unavailable, "another member leads now")),
+            () = another_leads(&mut ahead, &leader) => Err(Error::new(Code::Unavailable, "the leader has changed")),
             fetched = fetcher.fetch_all(&leader, &mut installed) => fetched,
         };
         if let Err(error) = fetched
@@ -74,7 +74,9 @@ async fn run(fetcher: Fetcher, mut ahead: TooFarAhead, wish: watch::Sender<Optio
             base::warn!(%error, installed, leader = id, "fetching segments failed; retrying");
         }
         if installed > 0 {
-            wish.send_replace(Some(format!("it begins again behind {installed} segments of member {id}")));
+            wish.send_replace(Some(format!(
+                "restarting to load the segments fetched for catch-up ({installed} in total, leader {id})"
+            )));
             return;
         }
         sleep(REST).await;

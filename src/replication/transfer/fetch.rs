@@ -226,7 +226,7 @@ impl Fetcher {
                     }
                 }
                 chain.follow(&summary, &self.sealed.dir().join(file_name(id)))?;
-                base::info!(%id, end = %chain.end_seq, bytes, %from, "a segment was fetched");
+                base::info!(%id, end = %chain.end_seq, bytes, %from, "segment fetched");
             }
         }
     }
@@ -262,7 +262,10 @@ impl Fetcher {
             match self.archived(tiering, leader, chain, listed).await {
                 Ok((segments, stub_bytes)) => need = plan.need(segments, stub_bytes),
                 Err(error) => {
-                    way_out = format!("let this node keep stubs, which it cannot now: {}", error.message());
+                    way_out = format!(
+                        "let this node keep only stubs of old segments, which currently fails: {}",
+                        error.message()
+                    );
                     plan = room(None);
                     need = plan.need(listed.len().saturating_sub(1), 0);
                 }
@@ -286,7 +289,8 @@ impl Fetcher {
         chain: &Chain,
         listed: &[Listed],
     ) -> Result<(usize, u64)> {
-        let archive = self.archive.as_ref().ok_or_else(|| Error::new(Code::NotFound, "it has no archive"))?;
+        let archive =
+            self.archive.as_ref().ok_or_else(|| Error::new(Code::NotFound, "this node has no archive"))?;
         let older = listed.split_last().map_or(listed, |(_newest, older)| older);
         let lacks = || Error::new(Code::NotFound, format!("{} does not have the segments", archive.place()));
         let newest = archive.newest_of(chain.segments, older).await?.ok_or_else(lacks)?;
@@ -320,18 +324,18 @@ impl Fetcher {
                 Err(error) if error.code() == Code::DiskFull => return Err(error),
                 Err(error) if error.code() == Code::NotFound => {
                     *archive = None;
-                    base::debug!(%error, "the leader is asked for segments");
+                    base::debug!(%error, "fetching segments from the leader");
                 }
                 Err(error) if error.code() == Code::Conflict => {
-                    base::debug!(%error, "the leader is asked for it")
+                    base::debug!(%error, "fetching the segment from the leader")
                 }
                 Err(error) if error.code() == Code::Corrupt => {
-                    base::warn!(%error, "an object of the archive is damaged: the leader is asked for its segment");
+                    base::warn!(%error, "archive object is damaged; fetching its segment from the leader");
                     damage = Some(error);
                 }
                 Err(error) => {
                     let place = from.place();
-                    base::warn!(%error, archive = place, "the archive gives no segments: the leader is asked for them");
+                    base::warn!(%error, archive = place, "cannot fetch segments from the archive; fetching them from the leader");
                     *archive = archive.filter(|_| wants_stub);
                 }
             }

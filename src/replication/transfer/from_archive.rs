@@ -114,7 +114,7 @@ impl FromArchive {
     /// let no file go until it has.
     pub(super) async fn share(&self, ledger: LedgerId, leader: NodeId, node: NodeId) -> Result<()> {
         self.patiently(async {
-            let gone = || Error::new(Code::NotFound, format!("{} is no archive", self.place()));
+            let gone = || Error::new(Code::NotFound, format!("{} is not an archive", self.place()));
             let id = marks::store_id(&*self.store, ledger).await?.ok_or_else(gone)?;
             marks::check(&*self.store, ledger, id, leader).await?;
             marks::mark(&*self.store, ledger, node).await.map(drop)
@@ -133,7 +133,7 @@ impl FromArchive {
 
     async fn download<T>(&self, bytes: u64, fetch: impl Future<Output = Result<T>>) -> Result<T> {
         timeout(PATIENCE + Duration::from_secs(bytes / BYTES_PER_SEC_MIN), fetch).await.unwrap_or_else(|_| {
-            Err(Error::new(Code::Unavailable, format!("{} takes too long", self.store.place())))
+            Err(Error::new(Code::Unavailable, format!("{} timed out", self.store.place())))
         })
     }
 
@@ -169,7 +169,7 @@ impl FromArchive {
         match (manifest.entry(id).await?, wanted) {
             (Some(entry), Wanted::Digest(digest)) if entry.digest != *digest => {
                 // It may have the later ones all the same: a salvaged segment's original stays in the archive.
-                absent("there is another").map_err(|error| Error::new(Code::Conflict, error.message()))
+                absent("there is a different").map_err(|error| Error::new(Code::Conflict, error.message()))
             }
             (Some(entry), _) => Ok(entry),
             (None, _) => absent("there is no"),

@@ -41,7 +41,9 @@ const TRY_AGAIN_AFTER: Duration = Duration::from_millis(200);
 /// [`Code::NotFound`] when the member has not sealed the segment; [`Code::Unavailable`].
 pub(super) async fn look_up(member: Peer<'_>, id: SegmentId) -> Result<Listed> {
     let list = decode_list(&member.ask(&Question::List(id), ANSWER_TIMEOUT).await?)?;
-    list.first().copied().ok_or_else(|| Error::new(Code::NotFound, "it has not sealed it yet"))
+    list.first()
+        .copied()
+        .ok_or_else(|| Error::new(Code::NotFound, "the member has not sealed the segment yet"))
 }
 
 /// Writes a member's stub of segment `id` into `file`, up to `bytes_max`.
@@ -181,7 +183,7 @@ pub(super) async fn ask_with_retries(member: Peer<'_>, question: Question) -> Re
         let Peer { id, address, .. } = member;
         Error::new(
             Code::Unavailable,
-            format!("member {id} at {address:?} gives no segments: {}", error.message()),
+            format!("cannot fetch segments from member {id} at {address:?}: {}", error.message()),
         )
     })
 }

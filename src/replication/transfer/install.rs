@@ -31,7 +31,7 @@ use store::{
 /// # Errors
 /// [`Code::Io`].
 pub fn free_bytes(io: &dyn Io, dir: &Path) -> Result<u64> {
-    io.free_bytes(dir).map_err(|e| Error::io(format!("looking for space in {}", dir.display()), &e))
+    io.free_bytes(dir).map_err(|e| Error::io(format!("checking free space in {}", dir.display()), &e))
 }
 
 /// Whether a segment has a key that begins with `prefix`.
@@ -112,7 +112,10 @@ impl Incoming {
         out.finish().map_err(|e| failed("writing", &self.path, &e))?;
         let stub = self.verify_stub()?;
         if stub.summary() != packed.summary() {
-            return Err(Error::new(Code::Corrupt, format!("another segment is in {}", self.path.display())));
+            return Err(Error::new(
+                Code::Corrupt,
+                format!("{} does not contain the expected segment", self.path.display()),
+            ));
         }
         Ok(stub.local_bytes())
     }

@@ -73,14 +73,15 @@ impl LogReset {
         }
         let Some(newest) = newest.filter(|newest| !wal.has_reached(*newest)) else { return Ok(()) };
         base::info!(entry = newest.index.0, "the log continues after the fetched segments");
-        let failed = |e| Error::io("setting the write-ahead log to go on behind fetched segments", &e);
+        let failed =
+            |e| Error::io("resetting the write-ahead log to continue after the fetched segments", &e);
         // The segments take the log's place: from now on their names have to last.
         self.io.sync_dir(segments_dir).map_err(failed)?;
         let (done, durable) = oneshot::channel();
         wal.restart_behind(newest, Box::new(move |result| drop(done.send(result)))).map_err(failed)?;
         durable
             .await
-            .unwrap_or_else(|_| Err(std::io::Error::other("the log's writer is gone")))
+            .unwrap_or_else(|_| Err(std::io::Error::other("the log writer has stopped")))
             .map_err(failed)
     }
 
@@ -100,7 +101,7 @@ impl LogReset {
         let Some(bytes) = self.marker().read()? else { return Ok(None) };
         let announced = decode(&bytes);
         if announced.is_none() {
-            base::warn!(path = %self.marker().path().display(), "the file is damaged: it is taken for none");
+            base::warn!(path = %self.marker().path().display(), "ignoring corrupt catch-up marker");
         }
         Ok(announced)
     }

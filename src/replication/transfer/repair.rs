@@ -281,7 +281,7 @@ impl Repairs {
             Ok(Ok(outcome)) => match &*outcome {
                 Some(Err(why)) => {
                     let what = format!(
-                        "{damage}; segment {id} could not be repaired now: {why}; start the other members, make the \
+                        "{damage}; segment {id} could not be repaired now: {why}. Start the other members, make the \
                          archive reachable, or copy the file from a member or a backup while this node is stopped"
                     );
                     let error =
@@ -293,7 +293,7 @@ impl Repairs {
             // The repair has been stopped.
             Ok(Err(_)) => Err(damage),
             Err(_) => {
-                let what = format!("{damage}; segment {id} is being repaired: ask again");
+                let what = format!("{damage}; segment {id} is being repaired: retry");
                 Err(Error::new(Code::Unavailable, what).retry_after(REST))
             }
         }
@@ -365,10 +365,10 @@ impl Inner {
         let segment = self
             .sealed
             .segment(id)
-            .ok_or_else(|| Error::new(Code::NotFound, format!("there is no segment {id}")))?;
+            .ok_or_else(|| Error::new(Code::NotFound, format!("segment {id} not found")))?;
         let wanted = segment.summary();
         if of == Damage::OfObject && segment.stub().is_some() {
-            base::warn!(segment = %id, "a segment cannot be read in the archive: another member is asked for it");
+            base::warn!(segment = %id, "cannot read a segment from the archive; fetching it from another member");
         } else {
             let verified = without_blocking_others(wanted.file_bytes as usize, || {
                 self.sealed.reopen(&segment)?.verify(|_| ())?;
@@ -414,7 +414,7 @@ impl Inner {
         let identity = |of: &SegmentSummary| (of.digest, of.head, of.end_seq, of.root_after, of.last_log);
         let is_wanted = |found: &SegmentSummary| match identity(found) == identity(wanted) {
             true => Ok(()),
-            false => Err(Error::new(Code::Corrupt, "it is not the segment that was here")),
+            false => Err(Error::new(Code::Corrupt, "the fetched segment does not match the original")),
         };
         incoming.discard_on_error(without_blocking_others(HEAVY_BYTES, || incoming.verify(is_wanted)))?;
         let edition = incoming.open()?.edition();

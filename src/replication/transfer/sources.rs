@@ -74,7 +74,7 @@ impl SegmentSource for OtherMember {
             let member = Peer { network: &*self.network, id: self.id, address: &self.address };
             let listed = look_up(member, wanted.id()).await?;
             if listed.digest != wanted.digest {
-                return Err(Error::new(Code::Corrupt, "its segment is another"));
+                return Err(Error::new(Code::Corrupt, "its copy of the segment does not match"));
             }
             Download::urgent(member, wanted.id(), listed.file_bytes).write_to(&**file, path).await
         })

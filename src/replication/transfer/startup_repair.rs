@@ -183,8 +183,8 @@ impl StartupRepair<'_> {
             }
         };
         let what = format!(
-            "{damage}; it could not be taken from elsewhere ({why}): start the node again while its archive or another \
-             member can be reached, or copy the file from a backup, or from a member with `curl -fo {} \
+            "{damage}; fetching a replacement failed ({why}). Start the node again when its archive or another member \
+             is reachable. Or copy the file from a backup, or from a member with `curl -fo {} \
              http://MEMBER/api/v1/segments/{id}/file`",
             path.display()
         );

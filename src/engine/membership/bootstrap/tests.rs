@@ -91,7 +91,7 @@ fn a_node_that_hears_a_cluster_joins_it_and_founds_nothing() {
 fn bootstrap_founds_once_nobody_can_know_better() {
     assert_eq!(decide(&me(1), BOOTSTRAP, &[], 0), Decision::BootstrapAlone);
     assert_eq!(decide(&me(1), BOOTSTRAP, &[fresh(2), fresh(3)], 0), Decision::BootstrapAlone);
-    waits(decide(&me(1), BOOTSTRAP, &[fresh(2)], 1), "not been heard");
+    waits(decide(&me(1), BOOTSTRAP, &[fresh(2)], 1), "no response yet");
     let starting = Report { has_state: true, ..fresh(2) };
     waits(decide(&me(1), BOOTSTRAP, &[starting], 0), "node 2 has a log");
 }
@@ -116,12 +116,12 @@ fn without_anybody_told_to_found_all_wait() {
 
 #[test]
 fn three_that_expect_three_found_one_cluster() {
-    waits(decide(&me(1), THREE, &[fresh(3)], 0), "2 of 3 nodes are heard: 1, 3");
-    waits(decide(&me(1), THREE, &[fresh(2), fresh(3)], 1), "not been heard");
+    waits(decide(&me(1), THREE, &[fresh(3)], 0), "2 of 3 nodes found: 1, 3");
+    waits(decide(&me(1), THREE, &[fresh(2), fresh(3)], 1), "no response yet");
     assert_eq!(decide(&me(1), THREE, &[fresh(2), fresh(3)], 0), Decision::BootstrapWith(members(&[1, 2, 3])));
     for id in [2, 3] {
         let others: Vec<Report> = (1..=3).filter(|other| *other != id).map(fresh).collect();
-        waits(decide(&me(id), THREE, &others, 0), "node 1 bootstraps the cluster of nodes 1, 2, 3");
+        waits(decide(&me(id), THREE, &others, 0), "node 1 will bootstrap the cluster of nodes 1, 2, 3");
     }
     // Then node 1 is there, and the others follow.
     assert_eq!(decide(&me(2), THREE, &[of(1, "a", true), fresh(3)], 0), joining("a", &[1]));

@@ -75,22 +75,22 @@ pub enum Ignored {
 impl fmt::Display for Ignored {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Old => f.write_str("it is known"),
+            Self::Old => f.write_str("already known"),
             Self::Unreadable(why) => why.fmt(f),
             Self::OtherCluster { node_id, cluster_id } => {
                 write!(f, "node {node_id} belongs to another cluster, {cluster_id}")
             }
             Self::OwnId { raft_addr } => write!(
                 f,
-                "it has this node's id: another process at {raft_addr} uses it; each node needs its own node.id"
+                "another process at {raft_addr} uses this node's id; each node needs its own node.id"
             ),
             Self::Clock { node_id, distance_ms, behind } => write!(
                 f,
-                "the clock of node {node_id} is {distance_ms} ms {} this one's, or the announcement was recorded: set the \
-                 clock, or name the nodes in cluster.peers",
+                "the clock of node {node_id} is {distance_ms} ms {} this node's, or the announcement was replayed: set \
+                 the clock, or list the nodes in cluster.peers",
                 if *behind { "behind" } else { "ahead of" }
             ),
-            Self::Full => write!(f, "{NODES_MAX} nodes are known already"),
+            Self::Full => write!(f, "the limit of {NODES_MAX} discovered nodes is reached"),
         }
     }
 }

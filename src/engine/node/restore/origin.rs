@@ -76,13 +76,14 @@ impl Origin {
         let dir = listing.segments_dir.display();
         if listing.wal.is_some() {
             let what = format!(
-                "{dir} is in a node's data directory: start a node on that; or, if its log is lost, copy it with \
+                "{dir} is in a node's data directory: start a node on that directory. If its log is lost, copy it with \
                  `scribe backup --data-dir`, and restore the copy"
             );
             return Err(Error::new(Code::InvalidConfig, what));
         }
         if !listing.cold.is_empty() {
-            let what = format!("{dir} lacks records that are in the archive alone: restore that");
+            let what =
+                format!("{dir} lacks records that are only in the archive: restore from the archive instead");
             return Err(Error::new(Code::InvalidConfig, what));
         }
         let last = copy.segments().checked_sub(1).ok_or_else(|| nothing("the copy"))?;
@@ -96,8 +97,8 @@ impl Origin {
         };
         let (Some(ledger), Some(next)) = (ledger, epoch.0.checked_add(1)) else {
             let what = format!(
-                "nothing in {dir} says whose ledger it is: give --cluster-id, which is in identity.json of its nodes \
-                 and in their /api/v1/status"
+                "cannot determine which ledger {dir} belongs to: pass --cluster-id, which is in identity.json of its \
+                 nodes and in their /api/v1/status"
             );
             return Err(Error::new(Code::InvalidConfig, what));
         };

@@ -72,7 +72,8 @@ pub(super) fn next_removal(seen: &Seen<'_>) -> Result<Change, Option<String>> {
             let id = unread?;
             let due = Iso(state.request_due_ms(id)?);
             Some(format!(
-                "erasure request {id} is due since {due}, but its record cannot be read: repair its segment, or cancel it and ask again"
+                "erasure request {id} has been due since {due}, but its record cannot be read: repair its segment, or \
+                 cancel the request and submit it again"
             ))
         })),
     }
@@ -135,7 +136,7 @@ mod tests {
             ("a hold", vec![a.clone(), b.clone(), policy(Some("a"), 0)], 0, &none, None, None, "erase 101"),
             ("a hold on all", vec![request(1, ""), policy(Some("*"), 0)], 0, &none, None, None, "nothing"),
             ("a cancellation", vec![a.clone(), Change::Cancel(100)], 0, &none, None, None, "nothing"),
-            ("a lost request", vec![a.clone()], 100, &none, None, None, "erasure request 100 is due"),
+            ("a lost request", vec![a.clone()], 100, &none, None, None, "erasure request 100 has been due"),
             ("a lost and a sound one", vec![a.clone(), b], 100, &none, None, None, "erase 101"),
             ("a lost one, old events", vec![a, free], 100, &due, None, None, "expire"),
         ] {

@@ -99,7 +99,8 @@ impl Leader {
         {
             base::warn!(
                 until = %Iso(until_ms),
-                "this ledger was restored, so retention removes nothing for now: set any hold again that scribe retention show lacks"
+                "this ledger was restored, so retention removes nothing for now: check scribe retention show and set \
+                 any missing holds again"
             );
         }
         let changes = (state.policy().and_then(|policy| policy.seq), state.last_erasure, is_restored);
@@ -160,7 +161,7 @@ impl Leader {
             base::info!(
                 seq,
                 kind = if is_expiry { "expiry" } else { "erasure" },
-                "retention removes records"
+                "retention is removing records"
             );
             if is_expiry {
                 return Ok(());

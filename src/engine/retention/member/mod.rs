@@ -177,7 +177,7 @@ impl Member {
             Ok(()) => self.known.note_success(step, &seen),
             Err(error) => {
                 let _ = self.retainer.node.state.sealed().start_repair(&error);
-                base::debug!(?step, %error, "a step of retention has failed");
+                base::debug!(?step, %error, "retention step failed");
                 self.known.note_failure(step, error, seen.now, self.retainer.check_interval());
             }
         }
@@ -258,7 +258,7 @@ impl Member {
         let (state, done) = (retainer.state().await?, Done { removal, epoch: node.identity.epoch() });
         let is_new = self.done(&state) < Some(removal);
         if is_new && retainer.write_unless_overtaken(&state, Change::Done(done)).await?.is_some() {
-            base::info!(seq = removal, "removed records have left all members and the archive");
+            base::info!(seq = removal, "removed records are now deleted from all members and the archive");
         }
         Ok(())
     }
@@ -279,7 +279,7 @@ impl Member {
             .or_else(|| self.known.work_left())
             .or_else(|| {
                 needs_sealed.map(|_| {
-                    "the log's old files go once they are sealed and every member has their entries".into()
+                    "old log files are deleted once their entries are sealed and every member has them".into()
                 })
             });
         let knows_demand = self.goal.erasures.gap_in_pending(&self.goal.state).is_none();

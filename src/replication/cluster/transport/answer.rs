@@ -43,7 +43,7 @@ pub(super) async fn accept(shared: Arc<Shared>, listener: TcpListener) {
         let (stream, remote) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
-                base::debug!(%error, "a member's connection could not be accepted");
+                base::debug!(%error, "failed to accept a peer connection");
                 sleep(ACCEPT_PAUSE).await;
                 continue;
             }
@@ -82,7 +82,7 @@ async fn hear(shared: Arc<Shared>, socket: TcpStream, remote: SocketAddr) {
 
 /// A refusal as the other end has reported it.
 fn there(refusal: &Refusal) -> Refusal {
-    Refusal::new(refusal.objection, format!("it refuses: {refusal}"))
+    Refusal::new(refusal.objection, format!("refused by the peer: {refusal}"))
 }
 
 async fn introduce(
@@ -131,14 +131,14 @@ async fn answer_peer(shared: Arc<Shared>, mut stream: Stream, Caller { peer, lan
         lost = requests.handle(reader) => lost,
         lost = write_frames(&outbox, to, pings, &shared.peers.counters) => lost,
         () = shared.secrets.until(|secrets| !secrets.accepted().contains(&secret)) => {
-            Err(io::Error::other("the secret that it has proven is not accepted any more"))
+            Err(io::Error::other("the peer's secret is no longer accepted"))
         }
         () = seat.told_to_leave() => {
-            Err(io::Error::other("another connection takes its place, or its node has left the cluster"))
+            Err(io::Error::other("replaced by another connection, or the peer has left the cluster"))
         }
     };
     let Err(error) = lost;
-    base::debug!(peer = peer.node_id, ?lane, %error, "a peer's connection has ended");
+    base::debug!(peer = peer.node_id, ?lane, %error, "peer connection closed");
     drop((stream, seat, counted));
     // What has begun goes on, though nobody will hear of it: handlers need not expect to be given up halfway.
     while requests.running.next().await.is_some() {}
@@ -190,7 +190,7 @@ impl Requests<'_> {
         match frame.kind {
             Kind::Ping => return Ok(()),
             Kind::Request => {}
-            Kind::Reply | Kind::Error => return Err(malformed("a reply where only requests go")),
+            Kind::Reply | Kind::Error => return Err(malformed("expected a request, got a reply")),
         }
         let (id, bytes) = (frame.id, frame.payload.len());
         let mut answer = self.shared.handle(self.from, self.lane, frame.payload);

@@ -60,7 +60,7 @@ impl Frame {
             Ok(payload) if payload.len() <= payload_bytes_max => Self { id, kind: Kind::Reply, payload },
             Ok(payload) => {
                 let why =
-                    format!("the reply has {} bytes, the lane takes {payload_bytes_max}", payload.len());
+                    format!("reply of {} bytes exceeds the limit of {payload_bytes_max}", payload.len());
                 Self { id, kind: Kind::Error, payload: encode_error(&io::Error::other(why)) }
             }
             Err(error) => Self { id, kind: Kind::Error, payload: encode_error(&error) },
@@ -114,7 +114,7 @@ impl Header {
             2 => Kind::Reply,
             3 => Kind::Error,
             4 => Kind::Ping,
-            other => return Err(malformed(format!("a frame of kind {other}"))),
+            other => return Err(malformed(format!("unknown frame kind {other}"))),
         };
         let most = match kind {
             Kind::Request | Kind::Reply => payload_bytes_max,
@@ -122,7 +122,7 @@ impl Header {
             Kind::Ping => 0,
         };
         if length > most {
-            return Err(malformed(format!("a {kind:?} frame of {length} bytes, where {most} is the most")));
+            return Err(malformed(format!("{kind:?} frame of {length} bytes exceeds the limit of {most}")));
         }
         Ok(Self { length, id, kind })
     }

@@ -131,9 +131,7 @@ pub(super) fn may_talk(secrets: &ClusterSecrets, address: IpAddr) -> Result<(), 
     if !secrets.is_empty() || address.to_canonical().is_loopback() {
         return Ok(());
     }
-    let why = format!(
-        "without a cluster secret only members on the same machine are talked to, and {address} is not"
-    );
+    let why = format!("without a cluster secret, members must be on the same machine, and {address} is not");
     Err(Refusal::new(Objection::Secret, why))
 }
 
@@ -218,11 +216,11 @@ impl Local<'_> {
             return Ok(());
         } else if self.identity.feature_level.min(theirs.feature_level) >= LEVEL_MEMBER_TLS {
             format!(
-                "nodes {me} and {them} both speak TLS and refuse clear text: something between them breaks TLS"
+                "nodes {me} and {them} both require TLS and refuse clear text, but something between them breaks TLS"
             )
         } else if self.requires_tls {
             format!(
-                "node {me} talks to members by TLS only, and node {them} is of a release without it: upgrade that node"
+                "node {me} requires TLS between members, which the release on node {them} does not support: upgrade that node"
             )
         } else {
             return Ok(());
@@ -241,7 +239,7 @@ impl Local<'_> {
     }
 
     fn encode(&self, hello: &Hello) -> Result<Vec<u8>, Failure> {
-        let why = || format!("{:?} is no cluster id", self.cluster_id);
+        let why = || format!("invalid cluster id {:?}", self.cluster_id);
         hello.encode().ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, why()).into())
     }
 
@@ -285,16 +283,16 @@ impl Local<'_> {
 fn unproven(node_id: NodeId) -> Refusal {
     Refusal::new(
         Objection::Secret,
-        format!("node {node_id} has another cluster secret, or is none of its members"),
+        format!("node {node_id} has a different cluster secret, or is not a member"),
     )
 }
 
 fn decode(body: &[u8]) -> Result<Hello, Failure> {
-    Hello::decode(body).ok_or_else(|| no_member("its hello is malformed").into())
+    Hello::decode(body).ok_or_else(|| no_member("malformed handshake").into())
 }
 
 fn no_member(why: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("no member of a ledger is there: {why}"))
+    io::Error::new(io::ErrorKind::InvalidData, format!("the peer is not a ledger node: {why}"))
 }
 
 /// Tells the peer why it is refused, if it still listens.
@@ -315,10 +313,10 @@ where
     let mut header = [0; HEADER_BYTES];
     read_exact(stream, &mut header).await?;
     let Some(header) = Header::decode(header) else {
-        return Err(no_member("it speaks something else").into());
+        return Err(no_member("unknown protocol").into());
     };
     if header.version != VERSION && header.kind != Kind::Refusal as u8 {
-        let why = format!("protocol version {VERSION} is spoken here, version {} there", header.version);
+        let why = format!("protocol version mismatch: expected {VERSION}, got {}", header.version);
         return Err(refuse(stream, them, Refusal::new(Objection::Version, why)).await);
     }
     let mut body = vec![0; header.length];
@@ -328,7 +326,7 @@ where
     } else if header.kind == expected as u8 {
         Ok(body)
     } else {
-        Err(no_member("it speaks out of turn").into())
+        Err(no_member("unexpected handshake message").into())
     }
 }
 

@@ -184,7 +184,7 @@ pub(super) fn object(dialer: &Hello, answerer: &Hello, address: &str) -> Result<
         return refused(objection, format!("both nodes have id {to}"));
     }
     if dialer.wanted != ANYBODY && dialer.wanted != to {
-        let why = format!("node {} was expected at {address}, node {to} answers there", dialer.wanted);
+        let why = format!("node {} was expected at {address}, but node {to} answers there", dialer.wanted);
         return refused(Objection::Unexpected, why);
     }
     let (theirs, ours) = (&dialer.cluster_id, &answerer.cluster_id);
@@ -198,7 +198,7 @@ pub(super) fn object(dialer: &Hello, answerer: &Hello, address: &str) -> Result<
 /// Why a process is refused whose node is connected from another one.
 pub(super) fn runs_twice(id: NodeId, other: std::net::SocketAddr) -> Refusal {
     let why = format!(
-        "another process of node {id} is connected from {other}: two run on one data directory and a copy of it; stop \
+        "another process of node {id} is connected from {other}: one of them runs on a copy of the data directory; stop \
          one of them"
     );
     Refusal::new(Objection::Twice, why)
@@ -301,7 +301,7 @@ mod tests {
         );
         assert_eq!(
             why(|_, answerer| answerer.node_id = 5),
-            "node 2 was expected at db2:9001, node 5 answers there"
+            "node 2 was expected at db2:9001, but node 5 answers there"
         );
         assert_eq!(why(|dialer, _| dialer.node_id = 2), "both nodes have id 2");
         for (life, objection) in [(9, Objection::Itself), (8, Objection::SameId)] {

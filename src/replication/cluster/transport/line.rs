@@ -166,7 +166,7 @@ impl Line {
                     drain(&link).await;
                 } => io::Error::other("the cluster's secret has changed"),
             };
-            let why = Unreached::from(format!("{} was lost: {lost}", self.name()));
+            let why = Unreached::from(format!("connection to {} was lost: {lost}", self.name()));
             let Some(next) = next else { break (1, true, why) };
             std::mem::replace(&mut link, next).close(&why);
             // The old session stays open meanwhile: a leader without any connection is taken for dead.
@@ -201,8 +201,8 @@ impl Line {
             let (socket, remote) = reach().await?;
             match timeout(bounds.handshake_max, members::connect(socket)).await {
                 Ok(Ok(stream)) => return Ok((stream, remote)),
-                Ok(Err(error)) => base::debug!(%error, "{} does not answer TLS", self.name()),
-                Err(_) => return Err(format!("no handshake within {:?}", bounds.handshake_max).into()),
+                Ok(Err(error)) => base::debug!(%error, "{} did not answer the TLS handshake", self.name()),
+                Err(_) => return Err(format!("handshake timed out after {:?}", bounds.handshake_max).into()),
             }
         }
         reach().await.map(|(socket, remote)| (Stream::Plain(socket), remote))
@@ -223,18 +223,18 @@ impl Line {
                 return Ok(Session { stream, secret: local.own_secret().to_vec(), _counted });
             }
             Ok(Err(failure)) => failure,
-            Err(_) => return Err(format!("no handshake within {:?}", bounds.handshake_max).into()),
+            Err(_) => return Err(format!("handshake timed out after {:?}", bounds.handshake_max).into()),
         };
         let dialed = Some((self.peer, &*self.address));
         let (them, refusal, words) = match failure {
-            Failure::Here(them, refusal) => (them, refusal, "it is refused: "),
-            Failure::There(them, refusal) => (them, refusal, "it refuses: "),
+            Failure::Here(them, refusal) => (them, refusal, "refused by this node: "),
+            Failure::There(them, refusal) => (them, refusal, "refused by the peer: "),
             Failure::NotAdmitted(them, refusal) => {
                 // What this node is to the cluster does not become better by asking again.
                 if refusal.objection != Objection::Twice {
                     shared.not_admitted.send_replace(Some(refusal.why.clone()));
                 }
-                (Some(them), refusal, "it refuses: ")
+                (Some(them), refusal, "refused by the peer: ")
             }
             Failure::Broken(error) => return Err(error.to_string().into()),
         };
@@ -247,7 +247,7 @@ impl Line {
     async fn reach(&self, shared: &Shared) -> Result<(TcpStream, SocketAddr), Unreached> {
         let said = |error: io::Error| Unreached::from(error.to_string());
         let resolved = lookup_host(&*self.address).await.map_err(said)?;
-        let mut why = Unreached::from("the address means nothing".to_owned());
+        let mut why = Unreached::from("the address did not resolve".to_owned());
         for remote in resolved {
             if let Err(reason) = may_talk(&shared.secrets, remote.ip()) {
                 shared.peers.refused(None, remote.ip(), Some((self.peer, &self.address)), &reason);

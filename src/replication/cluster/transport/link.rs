@@ -93,7 +93,7 @@ impl Link {
         let id = calls.last_id + 1;
         // Queued under the lock, so that the order of numbers is the order on the wire.
         if !self.outbox.try_push(Frame { id, kind: Kind::Request, payload }) {
-            let why = "too much is waiting to be sent to it";
+            let why = "the send queue is full";
             return Err(io::Error::new(io::ErrorKind::WouldBlock, why));
         }
         let (reply, answer) = oneshot::channel();
@@ -116,10 +116,10 @@ impl Link {
             Kind::Ping => return Ok(()),
             Kind::Reply => Ok(frame.payload),
             Kind::Error => Err(decode_error(&frame.payload)),
-            Kind::Request => return Err(malformed("a request where only replies go")),
+            Kind::Request => return Err(malformed("expected a reply, got a request")),
         };
         let Some(reply) = self.calls.lock().waiting.remove(&frame.id) else {
-            return Err(malformed(format!("a reply to request {}, which does not wait", frame.id)));
+            return Err(malformed(format!("unexpected reply to request {}, which is not pending", frame.id)));
         };
         // The caller may have stopped waiting.
         let _ = reply.send(result);
@@ -136,7 +136,7 @@ impl Link {
             }
         }
         for (_, reply) in calls.waiting.drain() {
-            let why = format!("{why}; the request may have been seen");
+            let why = format!("{why}; the request may have been received");
             let _ = reply.send(Err(io::Error::new(io::ErrorKind::ConnectionAborted, why)));
         }
     }

@@ -274,7 +274,7 @@ impl Network for Transport {
     ) -> BoxFuture<'static, io::Result<Bytes>> {
         let most = payload_bytes_max(lane);
         if request.len() > most {
-            let why = format!("a request of {} bytes, where the lane takes {most}", request.len());
+            let why = format!("request of {} bytes exceeds the limit of {most}", request.len());
             return Box::pin(ready(Err(io::Error::new(io::ErrorKind::InvalidInput, why))));
         }
         if peer == self.0.identity.node_id {

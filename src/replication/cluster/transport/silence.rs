@@ -46,7 +46,7 @@ impl Silence {
         if self.looks < LOOKS {
             return Ok(());
         }
-        let why = format!("nothing was heard for {:?}", self.silence_max);
+        let why = format!("nothing received for {:?}", self.silence_max);
         Err(io::Error::new(io::ErrorKind::TimedOut, why))
     }
 }

@@ -99,7 +99,7 @@ fn batch_of(from: NodeId, entry: &Bytes) -> Result<Bytes> {
     match mark.member == from {
         true => Ok(batch),
         false => {
-            let why = format!("member {from} forwards an entry as member {}", mark.member);
+            let why = format!("member {from} forwarded an entry marked as from member {}", mark.member);
             Err(Error::new(Code::Corrupt, why))
         }
     }
@@ -108,7 +108,9 @@ fn batch_of(from: NodeId, entry: &Bytes) -> Result<Bytes> {
 impl Inner {
     async fn answer(&self, from: NodeId, entry: Bytes) -> Reply {
         if self.proposer.consensus.was_removed(from) {
-            let why = format!("nothing was written: node {from} was removed from this cluster; ask a member");
+            let why = format!(
+                "nothing was written: node {from} was removed from this cluster; send the request to a member"
+            );
             return Reply::Refused(Error::new(Code::Unavailable, why));
         }
         // The sender waits for the next leader, or looks for another heir.
@@ -119,10 +121,7 @@ impl Inner {
             if offer == Offer::FromSlowLeader {
                 self.slowness.note_offer();
                 if self.slowness.is_slow() {
-                    return Reply::Refused(Error::new(
-                        Code::Overloaded,
-                        "this member does not keep up either",
-                    ));
+                    return Reply::Refused(Error::new(Code::Overloaded, "this member is overloaded too"));
                 }
             }
             return self.room.check().map_or_else(Reply::Refused, |()| Reply::HasRoom);

@@ -81,7 +81,10 @@ impl Reply {
     pub fn decode(bytes: &[u8]) -> Result<Self> {
         let mut rest = bytes;
         read(&mut rest).filter(|_| rest.is_empty()).ok_or_else(|| {
-            Error::new(Code::Malformed, "not an answer to a batch: the leader's version may be another")
+            Error::new(
+                Code::Malformed,
+                "invalid response to a forwarded batch: the leader may run a different version",
+            )
         })
     }
 }

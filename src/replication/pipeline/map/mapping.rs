@@ -69,8 +69,8 @@ impl Progress {
     pub fn trouble(&self) -> Option<String> {
         let disputed = self.disputed.map(|seq| {
             format!(
-                "this node's key map differs from the head at position {seq}, also after a rebuild; key proofs resume \
-                 with the next head that matches: run `scribe monitor --key-map` to learn whether the head is false"
+                "this node's key map differs from the head at position {seq}, even after a rebuild. Key proofs resume \
+                 with the next head that matches. Run `scribe monitor --key-map` to check whether the head is wrong"
             )
         });
         disputed.or_else(|| self.heads_error.clone()).or_else(|| self.map_error.clone())

@@ -163,7 +163,7 @@ impl MapKeys {
         self.verdict = match self.verdict {
             _ if own == head => Verdict::Agreed,
             Verdict::Agreed => {
-                base::warn!(%seq, "the key map differs from a head of the ledger; building the map anew");
+                base::warn!(%seq, "the key map differs from a head recorded in the ledger; rebuilding the map");
                 self.deps.mapping.withdraw();
                 self.verdict = Verdict::Rebuilding(own);
                 *map = self.open(0)?;
@@ -213,7 +213,7 @@ impl MapKeys {
             Some((since, wait)) if since.elapsed() < BACKOFF_RESET => min(2 * wait, BACKOFF_MAX),
             _ => BACKOFF_MIN,
         };
-        base::warn!(%error, ?wait, "the key map has failed and is opened again; writes go on");
+        base::warn!(%error, ?wait, "the key map has failed; reopening it without blocking writes");
         self.backoff = Some((Instant::now(), wait));
         // A snapshot stays true on a full disk, and goes on to serve the records that it has.
         if error.code() != Code::DiskFull {

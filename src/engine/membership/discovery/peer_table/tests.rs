@@ -101,7 +101,7 @@ fn a_double_is_kept_apart_and_this_node_is_no_double_of_itself() {
     assert_eq!(ear.seen.double.take().unwrap().announcement.presence.incarnation, 7);
     let copy = Presence { raft_addr: "127.0.0.1:9".into(), ..presence(1, "a") };
     let refused = ear.hear(at(copy, NOW_MS)).unwrap_err();
-    assert!(refused.to_string().contains("127.0.0.1:9 uses it"), "{refused}");
+    assert!(refused.to_string().contains("127.0.0.1:9 uses this node's id"), "{refused}");
     assert!(ear.seen.double.is_some() && ear.ids().is_empty());
     let later = ear.now.instant + Duration::from_millis(1_001);
     assert!(forget(&mut ear.seen, &ear.me, later, Duration::from_secs(1)));

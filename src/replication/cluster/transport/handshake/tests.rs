@@ -88,7 +88,7 @@ async fn members_get_to_know_each_other() {
 async fn a_node_with_another_secret_is_refused_and_proves_nothing() {
     let stranger = End { secret: b"guess", ..end(1) };
     let why = refused(&stranger, &end(2), false).await;
-    assert_eq!(why, "node 1 has another cluster secret, or is none of its members");
+    assert_eq!(why, "node 1 has a different cluster secret, or is not a member");
 }
 
 #[tokio::test]
@@ -120,7 +120,7 @@ async fn either_hook_can_refuse_and_is_asked_about_the_proven_only() {
     assert_eq!(refused(&end(1), &refusing(2, b"secret"), false).await, "node 1 was removed");
     assert_eq!(refused(&refusing(1, b"secret"), &end(2), true).await, "node 2 was removed");
     let why = refused(&end(1), &refusing(2, b"guess"), false).await;
-    assert!(why.contains("another cluster secret"), "{why}");
+    assert!(why.contains("a different cluster secret"), "{why}");
 }
 
 #[tokio::test]
@@ -155,7 +155,7 @@ async fn another_version_is_told_which_one_is_spoken_here() {
     say(&mut near, &hello).await;
     let answerer = end(2);
     let Err(Failure::Here(_, why)) = answer(&mut far, &answerer.local(), ADDRESS).await else { panic!() };
-    assert_eq!(why.why, "protocol version 1 is spoken here, version 9 there");
+    assert_eq!(why.why, "protocol version mismatch: expected 1, got 9");
     let Err(Failure::There(_, told)) = receive(&mut near, Kind::Hello, None).await else { panic!() };
     assert_eq!(told, why);
 }
