@@ -19,6 +19,7 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     && strip --strip-debug /image/usr/bin/*
 
 FROM ${BASE}
+LABEL org.opencontainers.image.description="Scribe Ledger, a tamper-evident store for audit logs, events and key-value data"
 COPY --from=build /image/usr/bin/ /usr/bin/
 # A new volume takes its owner from its directory. /archive is for one that several nodes share.
 COPY --from=build --chown=65532:65532 /image/data /data

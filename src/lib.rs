@@ -1,4 +1,4 @@
-//! Scribe Ledger: a distributed, append-only, verifiable key-value ledger.
+//! Scribe Ledger: a distributed, tamper-evident store for audit logs, events and key-value data.
 //!
 //! `ARCHITECTURE.md` is the map. Data meets the modules in this order: [`client`] or any HTTP client, `api`,
 //! `pipeline`, [`raft`], `wal`, [`state`], and on the way back out [`read`]. `node` wires them,

@@ -83,7 +83,7 @@ async function download(server, format, range, columns) {
     save(new Blob(blobs, { type: TYPES[format] }), `${onlyStreamOf(range.query) ?? 'events'}-${moment(Date.now()).replace(/\D/g, '-')}.${format}`);
     say(part('download-said'), `Downloaded ${counted(total, 'event')}.`);
   } catch (error) {
-    const why = error instanceof ScribeError ? error.message : 'the browser cannot hold the file. Narrow the search, or use scribe export.';
+    const why = error instanceof ScribeError ? error.message : 'the file is too large for the browser. Narrow the search, or use scribe export.';
     say(part('download-said'), signal.aborted ? 'Cancelled.' : `Nothing was saved: ${why}`);
     if (!(error instanceof ScribeError || error instanceof DOMException)) throw error;
   } finally {

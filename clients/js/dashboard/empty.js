@@ -35,19 +35,19 @@ export async function whyEmpty(get, question, { sinceMs, untilMs }, search) {
   };
   const firstMs = await findEdgeMs(getAndNote, question, 'asc');
   const expiry = hasExpired ? ' Older events may have expired.' : '';
-  if (firstMs === undefined) return `No stream matches ${selector}${hasExpired ? ', or its events have expired' : ''}. Streams lists those that you may read.`;
+  if (firstMs === undefined) return `No stream matches ${selector}${hasExpired ? ', or its events have expired' : ''}. The Streams page lists the streams you can read.`;
   if (untilMs !== undefined && untilMs <= (sinceMs ?? -1)) return 'The time range ends before it begins.';
   if (untilMs !== undefined && untilMs <= firstMs) return `The first event ${verb} at ${moment(firstMs)}, after this range.${expiry} ${rule}`;
   const lastMs = sinceMs === undefined ? undefined : await findEdgeMs(get, question, 'desc');
   if (lastMs !== undefined && lastMs < (sinceMs ?? 0)) return `The last event ${verb} at ${moment(lastMs)}, before this range. ${rule}`;
   const hints = [
-    view === 'stored' && wordsOf(search.q).length > 1 && 'An event has to have all the words.',
+    view === 'stored' && wordsOf(search.q).length > 1 && 'Events must contain all the words.',
     view === 'stored' && search.q.includes('=') && 'This was searched for as text; to filter by a field, choose a suggestion while you type.',
-    search.filter?.length && 'An event has to pass all filters.',
+    search.filter?.length && 'Events must match all filters.',
     /\|\s*\w+\s*[=!<>]/.test(search.q) && 'A field filter needs | json or | logfmt before it, and nested names are joined by _.',
     (sinceMs ?? untilMs) !== undefined && `Try a wider time range. ${rule}`,
   ];
   const typed = toLogQl(search.q, search.stream);
   const inAnyCase = !search.case && ignoringCase(typed) !== typed && element('a', { href: linkTo('search', { ...search, case: 'ignore' }) }, 'Search again and ignore case');
-  return element('span', {}, ['No event matches.', ...hints.filter(Boolean)].join(' '), inAnyCase && ' Upper and lower case count. ', inAnyCase);
+  return element('span', {}, ['No event matches.', ...hints.filter(Boolean)].join(' '), inAnyCase && ' The search is case-sensitive. ', inAnyCase);
 }

@@ -212,7 +212,7 @@ export class EventRows {
         element('a', { href: linkTo('record', { seq }) }, 'Record and proof'),
         element('span', { class: 'quiet' }, `Record ${count(seq)} of ${stream}, arrived `, time(timestampMs), '.'),
         pushed && element('span', { class: 'quiet' }, `Pushed with the time ${pushed.time}.`),
-        sender !== null && element('span', { class: 'quiet' }, 'Sent by ', filterLink({ name: 'sender', value: sender }, readableText(sender)), ', says the node.'),
+        sender !== null && element('span', { class: 'quiet' }, 'Sent by ', filterLink({ name: 'sender', value: sender }, readableText(sender)), ' (reported by the node).'),
         lineFields.size > 0 && element('span', { class: 'quiet' }, 'Click a value to filter by it.'),
         !isWhole && element('span', { class: 'quiet' }, `These are the first ${bytes(SHOWN_BYTES_MAX)} of ${bytes(valueBytes)}.`),
       ),

@@ -205,7 +205,7 @@ async function showMatches(run, server) {
     run.signal.throwIfAborted();
     // New rows would push away the event that is being read.
     if (rows.hasOpenEvent) {
-      draw(run, tail, bound, 'Live tail waits while an event is open: ');
+      draw(run, tail, bound, 'Live tail is paused while an event is open: ');
       continue;
     }
     try {
@@ -332,7 +332,7 @@ async function showCounts({ question: { query, view, by }, times, get }) {
   offerDownload({ table: [[...names, 'value'], ...counts.map(({ labels, value }) => [...names.map((name) => labelOf(labels, name)), `${value}`])] });
   part('events-counts').hidden = counts.length === 0;
   const groups = `${shown.length < counts.length ? `The largest ${count(shown.length)} of ` : ''}${counted(counts.length, 'group')}`;
-  say(part('events-said'), `${groups}, over the query’s [range] up to ${moment(times.untilMs ?? Date.now())}`);
+  say(part('events-said'), `${groups}, in the query’s time window ending at ${moment(times.untilMs ?? Date.now())}`);
 }
 
 /**
@@ -418,7 +418,7 @@ function readTime(text) {
   try {
     return text === undefined ? undefined : toMs(text);
   } catch (cause) {
-    throw new ScribeError(`The address has no valid time in "${text}": write 2026-03-01T12:00Z, 2026-03-01 or 1h.`, { cause });
+    throw new ScribeError(`Invalid time "${text}" in the URL: use a format like 2026-03-01T12:00Z, 2026-03-01 or 1h.`, { cause });
   }
 }
 

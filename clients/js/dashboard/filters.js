@@ -39,7 +39,7 @@ export function parseFilter(text) {
 export function compile(search, { view = viewOf(search), grouped, settings = [] } = {}) {
   const filters = (search.filter ?? []).map((text) => {
     const filter = parseFilter(text);
-    if (!filter) throw new ScribeError(`The address has an invalid filter, ${quote(text)}: write FIELD=VALUE or FIELD!=VALUE.`);
+    if (!filter) throw new ScribeError(`Invalid filter ${quote(text)} in the URL: use FIELD=VALUE or FIELD!=VALUE.`);
     return filter;
   });
   const names = [...new Set([...filters.map(({ name }) => name), ...(grouped ? [grouped] : [])])];

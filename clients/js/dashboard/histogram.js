@@ -71,7 +71,7 @@ export class Histogram {
     const link = part('histogram-future');
     link.hidden = future.events === 0;
     link.setAttribute('href', future.link);
-    say(link, `${count(future.events)} dated in the future ${future.events === 1 ? 'has' : 'have'} no bar`);
+    say(link, `${count(future.events)} dated in the future ${future.events === 1 ? 'is' : 'are'} not in the chart`);
     const total = buckets.reduce((sum, { count }) => sum + count, future.events);
     this.#draw(buckets, `${counted(total, 'matching event')}${total > 0 ? `, ${duration(stepMs)} per bar` : ''}`);
   }

@@ -151,7 +151,7 @@ async function start() {
   part('key-forget').hidden = !server.hasKey;
   part('state').hidden = !mayMonitor;
   say(part('who'), name ?? '');
-  say(part('trouble'), name === null ? 'This node needs an API key.' : 'This key may neither read nor monitor. Use another one.');
+  say(part('trouble'), name === null ? 'This node needs an API key.' : 'This API key has no read or monitor permission. Use a different key.');
   part('trouble').hidden = views.length > 0;
   addEventListener('hashchange', () => {
     turn();

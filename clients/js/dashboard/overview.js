@@ -90,7 +90,7 @@ function showArchive({ archive, records, stages }) {
   say(part('archive-place'), archive.place ?? 'none');
   say(part('archive-state'), ARCHIVE[archive.state] ?? archive.state);
   const { depth = 0, oldest_ms: oldest = 0 } = stages.archive ?? {};
-  say(part('archive-lag'), depth === 0 ? 'no sealed segment waits' : `${counted(depth, 'segment')}, ${duration(oldest)} behind`);
+  say(part('archive-lag'), depth === 0 ? 'no sealed segments pending' : `${counted(depth, 'segment')}, ${duration(oldest)} behind`);
   say(part('archive-records'), counted(records.archived, 'record'));
   say(part('archive-unarchived'), unarchived(archive));
   say(part('archive-local'), bytes(archive.local_bytes));

@@ -23,9 +23,9 @@ import { count, counted, duration, plural, rate, UNKNOWN } from './units.js';
 /** @type {Step[]} */
 const STEPS = [
   { name: 'ingest', items: 'request', does: 'in flight', longMs: 1_000 },
-  { name: 'batch', items: 'operation', does: 'gather while the disk is busy', longMs: 500 },
+  { name: 'batch', items: 'operation', does: 'grouped while the disk is busy', longMs: 500 },
   { name: 'replicate', items: 'entry', does: 'written to the disks of a quorum', longMs: 500 },
-  { name: 'apply', items: 'entry', does: 'get their positions; clients are answered', longMs: 500 },
+  { name: 'apply', items: 'entry', does: 'numbered and acknowledged', longMs: 500 },
   { name: 'prove', items: 'record', does: 'hashed into the Merkle tree', longMs: 5_000 },
   { name: 'seal', items: 'segment', does: 'written as files', longMs: 60_000 },
   { name: 'index', items: 'segment', does: 'added to the key index', longMs: 600_000 },

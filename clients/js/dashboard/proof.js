@@ -82,8 +82,8 @@ function erasure(record) {
   const { request, isProven } = record.erased;
   if (!isProven) return [onTrust(`that request ${request} erased the value. The node could be withholding it: ${claims.get(record)}.`)];
   return [
-    element('li', {}, `The ledger has the erasure request ${request}. That request names this record, waited for its notice and met no hold.`),
-    onTrust('that the operator left no hold out of the retention records. “scribe verify” of the archive checks that.'),
+    element('li', {}, `The ledger has the erasure request ${request}. That request lists this record, its notice period ended, and no legal hold blocked it.`),
+    onTrust('that the retention records include every legal hold. To check, run “scribe verify” on the archive.'),
   ];
 }
 
@@ -95,7 +95,7 @@ function erasure(record) {
  */
 const byDigest = ({ claimedSender }, stream) => [
   ...(claimedSender === null ? [] : [element('li', {}, 'The ledger has recorded ', readableText(claimedSender), ' as its sender.')]),
-  onTrust(`that the signed digest of stream ${stream} is true. Evidence with witnesses shows when it was first seen.`),
+  onTrust(`that the signed digest of stream ${stream} is correct. Evidence with witnesses shows when it was first seen.`),
   element('li', {}, element('strong', {}, 'Not proven: '), 'anything about the stream’s other events, or about events that have expired.'),
 ];
 
@@ -174,7 +174,7 @@ function acceptForm(signers, place, onAccepted) {
     event.preventDefault();
     try {
       const key = VerifierKey.parse(input.value.trim());
-      if (!signers.includes(`${key.name}+${key.id}`)) throw new Error('The checkpoint does not name this key.');
+      if (!signers.includes(`${key.name}+${key.id}`)) throw new Error('The checkpoint has no signature from this key.');
       await new Memory(inBrowser, place).addKey(key);
       await onAccepted();
     } catch (error) {
@@ -198,7 +198,7 @@ function acceptForm(signers, place, onAccepted) {
 export function showFailure(verdict, error) {
   verdict.setAttribute('data-state', isRefuted(error) ? 'bad' : 'warned');
   if (isRefuted(error)) fill(verdict, ...refuted(error));
-  else fill(verdict, element('strong', {}, 'Cannot tell'), ...explanation(error), element('p', {}, 'Not verified, and not shown to be false.'));
+  else fill(verdict, element('strong', {}, 'Cannot tell'), ...explanation(error), element('p', {}, 'Verification could not be completed. This is not evidence of tampering.'));
 }
 
 /**
@@ -235,7 +235,7 @@ async function standing({ verifier, keys }, { seq, key, value, erased }) {
  */
 const byKeyMap = (size, ...finding) => [
   element('li', {}, ...finding),
-  element('li', {}, `That holds for the first ${counted(size, 'record')}, if the ledger’s key map is true: “scribe monitor --key-map” checks the map.`),
+  element('li', {}, `This applies to the first ${counted(size, 'record')}, if the ledger’s key map is correct. To check the map, run “scribe monitor --key-map”.`),
 ];
 
 /** @param {Leaf} leaf */
@@ -254,9 +254,9 @@ function explanation(error) {
 /** @param {unknown} error */
 function reason(error) {
   if (error instanceof Expired) {
-    return 'The proof needs an event that has expired, says the node. If this record is still there after a reload, the checkpoint that this browser saved ends among expired events: check the ledger with “scribe verify”, then clear this site’s data.';
+    return 'The node reports that the proof needs an event that has expired. Reload the page. If this record still exists, the checkpoint saved in this browser is too old to use: check the ledger with “scribe verify”, then clear this site’s data.';
   }
-  if (error instanceof NoKeyProofs) return `The node gives no key proofs: ${error.why}.`;
+  if (error instanceof NoKeyProofs) return `Key proofs are unavailable: ${error.why}.`;
   if (error instanceof VerificationError) return `${error.why[0].toUpperCase()}${error.why.slice(1)}.`;
   return error instanceof Error ? error.message : String(error);
 }
@@ -264,7 +264,7 @@ function reason(error) {
 /** @param {Findings['mark']} mark */
 function headline(mark) {
   if (!mark) return 'Verified in this browser';
-  return mark.isProven ? 'Verified in this browser, without its value: that was erased on request' : 'Verified only in part: the value is missing, and its erasure is not proven';
+  return mark.isProven ? 'Verified in this browser, except for the value, which was erased on request' : 'Verified only in part: the value is missing, and its erasure is not proven';
 }
 
 /**
@@ -279,12 +279,12 @@ function proven(findings, { origin, size, note }, before, place = '') {
   return [
     element('ul', {},
       ...findings,
-      element('li', {}, `The ledger ${size < (known ?? 0) ? 'had' : 'has'} ${counted(size, 'record')} under a checkpoint that a key of ${note.split('\n')[0]} signed.`),
+      element('li', {}, `The ledger ${size < (known ?? 0) ? 'had' : 'has'} ${counted(size, 'record')} in a checkpoint signed by a key of ${note.split('\n')[0]}.`),
       element('li', {}, known === undefined
         ? 'This browser has not seen this ledger before. The node’s signing keys are trusted on first use, and saved with the checkpoint.'
-        : size < known ? `That checkpoint is of the same history as the one that this browser saved, with ${counted(known, 'record')}.`
+        : size < known ? `That checkpoint is consistent with the one that this browser saved, with ${counted(known, 'record')}.`
         : `The ledger has only grown since this browser last saw it, with ${counted(known, 'record')}.`),
-      others.length > 0 && known === undefined && element('li', {}, `Another ledger was here before: ${others.join(', ')}.`),
+      others.length > 0 && known === undefined && element('li', {}, `This address previously served a different ledger: ${others.join(', ')}.`),
     ),
     element('details', {}, element('summary', {}, 'The checkpoint'), element('pre', {}, note)),
   ];
@@ -296,7 +296,7 @@ function refuted({ why, evidence }) {
   const file = kept === null ? undefined : URL.createObjectURL(new Blob([kept], { type: 'application/json' }));
   return [
     element('strong', {}, 'Verification failed'),
-    element('p', {}, `What the node answers contradicts itself, or what it said before: ${why}.`),
+    element('p', {}, `The node’s response contradicts itself or an earlier response: ${why}.`),
     element('p', {}, 'Do not trust this answer. Ask another member, and check any proxy between you and the node; “scribe verify” checks the whole ledger.'),
     element('p', {}, 'If you know that the ledger was replaced, or that a restore lost records, save the evidence, then clear this site’s data.'),
     file !== undefined && element('p', {}, element('a', { href: file, download: 'evidence.json' }, 'Save the evidence')),

@@ -70,7 +70,7 @@ async function retiredKeys(server, verifier, checkpoint) {
   }
   const ids = signers.filter((key) => retired.includes(`${key}`)).map(({ id }) => id).join(', ');
   if (signers.every((key) => retired.includes(`${key}`))) {
-    throw new Undecided(`only a retired key (${ids}) has signed the checkpoint, and whoever kept that key can sign anything: open the dashboard of a current member`);
+    throw new Undecided(`only a retired key (${ids}) has signed the checkpoint, and anyone with a copy of that key could forge it. Open the dashboard of a current member`);
   }
   return ids ? [element('li', {}, `A retired key (${ids}) has signed the checkpoint, and so has a current one.`)] : [];
 }
@@ -92,7 +92,7 @@ async function witnesses(server, { origin }, size) {
       const ms = 1_000 * Number(new DataView(signature.buffer, signature.byteOffset).getBigUint64(0));
       newest.set(name, element('li', {},
         'The node says that witness ', readableText(name), ` cosigned ${counted(cosigned.size, 'record')} on `, time(ms),
-        cosigned.size < size ? ', which does not cover this yet' : '', '. “scribe verify --witness” checks that; this page does not.',
+        cosigned.size < size ? ', which does not cover this yet' : '', '. This page does not check cosignatures; use “scribe verify --witness”.',
       ));
     }
   }

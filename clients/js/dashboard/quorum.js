@@ -25,7 +25,7 @@ export function faultTolerance(members) {
   const spare = healthy - quorum;
   if (healthy === voters.length) return { state: 'well', text: `${summary}: ${spare || 'none'} may fail` };
   if (spare > 0) return { state: 'warned', text: `${summary}: ${spare} more may fail` };
-  return { state: 'bad', text: `${summary}: no more may fail, or writes stop` };
+  return { state: 'bad', text: `${summary}: one more failure will stop writes` };
 }
 
 /** Members ask each other once a second; one that has been silent for longer than this counts as down. */

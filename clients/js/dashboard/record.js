@@ -79,7 +79,7 @@ export async function showRecord(server) {
     if (stream !== undefined) part('record-about').append(' · ', element('a', { href: linkTo('search', { stream, around: seq }) }, 'surrounding events'));
     if (row.sender !== null) {
       const link = senderLink(row.sender, { stream, filter: `sender=${row.sender}` });
-      fill(part('record-sender'), 'Sent by ', link, server.access.mayVerify ? ', says the node: the record’s proof does not cover its sender.' : ', says the node.');
+      fill(part('record-sender'), 'Sent by ', link, server.access.mayVerify ? ' (reported by the node). The record’s proof does not cover its sender.' : ' (reported by the node).');
     }
     await Promise.all([showValue(server, row, question), listVersions(server, row, question)]);
   } catch (error) {
@@ -101,7 +101,7 @@ async function find(server, seq) {
   }
   // A list skips expired events and the ledger's hidden records, and whoever may read only some keys is given records one by one.
   const row = listed && listed.seq <= seq ? listed : await findAlone(server, seq).catch((error) => findMarked(server, seq, error));
-  if (row.seq !== seq) throw new VerificationError(`it was asked for record ${count(seq)} and gave record ${count(row.seq)}`);
+  if (row.seq !== seq) throw new VerificationError(`requested record ${count(seq)}, got record ${count(row.seq)}`);
   return row;
 }
 
@@ -158,7 +158,7 @@ function writeMark({ request, valueSha256 }, mayReadRequest) {
   const name = `request ${request}`;
   fill(part('record-value'), element('div', { class: 'verdict' }, element('div', {},
     element('strong', {}, 'The node says that the value was erased'),
-    element('p', {}, 'It names ', mayReadRequest ? element('a', { href: linkTo('record', { seq: request }) }, name) : name, '. The value’s SHA-256 remains: ', element('code', {}, toHex(valueSha256))),
+    element('p', {}, 'The node refers to ', mayReadRequest ? element('a', { href: linkTo('record', { seq: request }) }, name) : name, '. The value’s SHA-256 remains: ', element('code', {}, toHex(valueSha256))),
   )));
 }
 
@@ -188,7 +188,7 @@ async function wholeValue(server, row) {
   const value = await valueOf(server, row);
   if (shown === row) writeValue(value, row);
   if (value.length === row.valueBytes) return value;
-  throw new VerificationError(`it says that the value has ${row.valueBytes} bytes, and gives ${value.length}`);
+  throw new VerificationError(`value size mismatch: expected ${row.valueBytes} bytes, got ${value.length}`);
 }
 
 /**
@@ -244,7 +244,7 @@ function complain(into, error) {
   else if (error instanceof Removed) {
     fill(box,
       element('strong', {}, `The node says that ${error instanceof Expired ? 'the event has expired' : 'the value was erased'}`),
-      element('p', {}, `Its answer: ${error.detail}. This page does not check that a policy or a request covers the removal. Whoever may read the whole ledger can, with “scribe verify”.`),
+      element('p', {}, `Response: ${error.detail}. This page does not check that a policy or a request covers the removal. To check, run “scribe verify” with read access to the whole ledger.`),
     );
   }
   fill(into, box);

@@ -49,7 +49,7 @@ const CLOSED_REQUESTS_MAX = 50;
 const SPANS = [['day', 86_400], ['hour', 3_600], ['minute', 60]];
 
 /** @type {{ [state: string]: string }} */
-const STATES = { notice: 'in its notice', held: 'stopped by a hold', pending: 'being erased', done: 'erased', cancelled: 'cancelled' };
+const STATES = { notice: 'in notice period', held: 'blocked by a hold', pending: 'being erased', done: 'erased', cancelled: 'cancelled' };
 
 /**
  * Whether retention is on, or has been. True if the node cannot say, so that the view can show why.
@@ -102,14 +102,14 @@ export async function showRetention(server, left) {
 function stateOf({ enabled, state, waiting_for: reasons, notice_until: until, warnings, overdue_secs: overdue }, erasures) {
   const inNotice = erasures.filter((erasure) => erasure.state === 'notice').length;
   const isWaiting = state === 'pending' || reasons.length > 0 || overdue > 0;
-  const calm = enabled ? 'No removal is pending.' : 'Retention is off (ledger.retention): nothing becomes due.';
+  const calm = enabled ? 'No removal is pending.' : 'Retention is off (ledger.retention): no removals are scheduled.';
   return [
     !isWaiting && element('p', {}, calm),
-    isWaiting && warning(state === 'pending' ? 'Removal is pending: some files may still hold removed records' : 'Removal waits',
+    isWaiting && warning(state === 'pending' ? 'Removal is pending: some files may still hold removed records' : 'Removal is blocked',
       overdue > 0 && element('p', {}, `The oldest due record is overdue by ${duration(overdue * 1_000)}.`), list(reasons)),
     warnings.length > 0 && warning(counted(warnings.length, 'warning'), list(warnings)),
-    until !== null && warning('A notice is running',
-      element('p', {}, 'Until ', at(until), ', everything that the earlier policy kept stays. If the last change was not intended, undo it or set a hold.')),
+    until !== null && warning('A policy change is in its notice period',
+      element('p', {}, 'Until ', at(until), ', events protected by the previous policy are kept. If the last change was not intended, undo it or set a hold.')),
     inNotice > 0 && warning(`${counted(inNotice, 'erasure request')} can still be cancelled`),
   ];
 }
@@ -126,17 +126,17 @@ function policyOf({ policy, coverage, released_holds: released }) {
     element('h2', {}, 'Policy'),
     policy === null
       ? element('p', {}, 'There is no policy: no event expires.')
-      : element('p', {}, 'Set ', ...origin(policy), ' in ', recordLink(policy.seq), `, with a notice of ${span(policy.notice_secs)}. Reason: `, readableText(policy.reason)),
+      : element('p', {}, 'Set ', ...origin(policy), ' in ', recordLink(policy.seq), `, with a notice period of ${span(policy.notice_secs)}. Reason: `, readableText(policy.reason)),
     table('rules', ['Streams', 'Kept for', 'Covers'], rules.map(({ streams, keep_secs: secs }, row) => [
       pattern(streams), secs === null ? 'ever' : span(secs), covered(coverage.rules[row]),
     ])),
     table('holds', ['Streams on hold', 'Hold', 'Covers'], holds.map(({ name, streams }, row) => [
-      pattern(streams), readableText(name), covered(coverage.holds[row]) + (streams === '*' ? '; and all keyed records' : ''),
+      pattern(streams), readableText(name), covered(coverage.holds[row]) + (streams === '*' ? '; and all key-value records' : ''),
     ])),
     table('released', ['Streams still on hold', 'Released hold', 'In force until'], released.map(({ name, streams, until }) => [
       pattern(streams), readableText(name), at(until),
     ])),
-    element('p', { class: 'quiet' }, rules.length > 0 && 'A hold wins, then a name, then the longest prefix; other streams are kept for ever. ',
+    element('p', { class: 'quiet' }, rules.length > 0 && 'Holds override all rules. A stream uses the rule with its exact name, or else the longest matching prefix. Streams without a rule are kept for ever. ',
       'Change the policy with ', element('code', {}, 'scribe retention set | unset | hold | release'), '.'),
   ];
 }
@@ -171,7 +171,7 @@ function requestsOf(erasures) {
     ])),
     element('p', { class: 'quiet' },
       shown.length < erasures.length && element('span', {}, `${counted(erasures.length - shown.length, 'older request')}: see `, element('code', {}, 'scribe erase --list'), '. '),
-      'Ask with ', element('code', {}, 'scribe erase SEQ --reason TEXT'), ', and cancel with ', element('code', {}, 'scribe erase --cancel ID'), '.'),
+      'Request an erasure with ', element('code', {}, 'scribe erase SEQ --reason TEXT'), ', and cancel with ', element('code', {}, 'scribe erase --cancel ID'), '.'),
   ];
 }
 

@@ -66,4 +66,4 @@ export function ownLabel(key) {
  * @param {{ [name: string]: string | undefined }} search Finds that sender's events.
  */
 export const senderLink = (sender, search) =>
-  element('a', { class: 'sender', href: linkTo('search', search), title: 'Filter by this sender. The name is the node’s word, and is not verified.' }, readableText(sender));
+  element('a', { class: 'sender', href: linkTo('search', search), title: 'Filter by this sender. The name is reported by the node and is not verified.' }, readableText(sender));

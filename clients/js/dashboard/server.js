@@ -140,7 +140,7 @@ export class Server {
       const response = await fetch(path, { method, headers: sent, cache: 'no-store', signal });
       return { ok: response.ok, status: response.status, headers: response.headers, body: new Uint8Array(await response.arrayBuffer()) };
     } catch (error) {
-      throw new NoAnswer('the node does not answer', { cause: error });
+      throw new NoAnswer('the node is not responding', { cause: error });
     }
   }
 }

@@ -31,20 +31,20 @@ const ARCHIVE_BUSY_LONG_MS = 600_000;
 
 /** What to do where no writes are taken, by the reason. @type {{ [reason: string]: string }} */
 const NO_WRITES = {
-  starting: 'Wait. If it takes long, the node says above what it waits for.',
+  starting: 'Wait for startup to finish. If it is slow, the reason appears above.',
   stopping: 'Wait until it has stopped, or ask another node.',
-  'no-quorum': 'Start the members that do not answer, or check that the others reach their Raft ports. Reads marked as stale are answered meanwhile.',
+  'no-quorum': 'Start the members that do not answer, or check that the others reach their Raft ports. Stale reads still work.',
   'disk-full': 'Free disk space on the leader. Reads continue, and writes resume automatically.',
   'log-failed': 'Replace the disk. The node exits by itself; its log says which file has failed.',
-  stalled: 'Check the disk of the stalled node (dmesg, iostat). A leader hands over to a healthy member, and the node recovers when its disk answers.',
+  stalled: 'Check the disk of the stalled node (dmesg, iostat). A stalled leader transfers leadership to a healthy member. The node recovers when its disk responds.',
   'other-ledger': 'Restore the archive with scribe restore, add this node to its cluster, or configure another archive.',
-  removed: 'Stop this node for good: its id is never used again.',
-  leader: 'Look at the page of the leader: it says why.',
+  removed: 'Stop this node permanently: its ID cannot be reused.',
+  leader: 'Open the leader’s dashboard to see the reason.',
 };
 
 /** What to do where nothing can be archived, by the state. @type {{ [state: string]: string }} */
 const NO_ARCHIVE = {
-  away: 'Check that the store runs and can be reached. Nothing is lost: segments wait on the nodes’ disks.',
+  away: 'Check that the store is running and reachable. Nothing is lost: segments wait on the nodes’ disks.',
   refused: 'Check the store’s endpoint, credentials and permissions (storage.s3). Segments wait on the nodes’ disks.',
   full: 'Free space in the store, or on this node’s disk.',
   broken: 'Run “scribe verify” on the archive, and remove nothing from it.',
@@ -52,11 +52,11 @@ const NO_ARCHIVE = {
 
 /** What to do about a witness that does not cosign, by its state. @type {{ [state: string]: string }} */
 const NO_COSIGNATURE = {
-  away: 'Check that the witness runs and can be reached. Writes go on; verifiers that ask for it wait.',
-  refused: 'Have its operator name this ledger with --log.',
+  away: 'Check that the witness is running and reachable. Writes continue, but verifiers that require this witness must wait.',
+  refused: 'Ask the witness’s operator to add this ledger with --log.',
   wrong: 'Compare its key and its URL with those in ledger.witnesses.',
-  ahead: 'If this lasts, the ledger has lost records: run “scribe verify”.',
-  disputed: 'It has seen another history of this ledger. Keep its directory, and find out who has the ledger’s signing keys.',
+  ahead: 'If this persists, the ledger has lost records: run “scribe verify”.',
+  disputed: 'The witness has seen a conflicting history of this ledger. Keep the witness’s directory as evidence, and find out who has the ledger’s signing keys.',
 };
 
 /**
@@ -80,19 +80,19 @@ export function warnings({ writes, archive, integrity, clock, index, security, s
     if (member.node_id !== me && member.healthy === false && !member.catching_up) {
       const answers = (member.last_contact_ms ?? Infinity) < CONTACT_RECENT_MS;
       const todo = answers
-        ? 'The node runs, but cannot serve: it may lack a quorum, or its disk may be stalled. Its own page and its /readyz say why.'
+        ? 'The node runs, but cannot serve: it may lack a quorum, or its disk may be stalled. See its dashboard or /readyz for the reason.'
         : 'Start the node, or check that its Raft port is reachable; the last line of its log says why it exited. If its data is lost, start it with --rejoin and a new id.';
       found.push({ isGrave: tolerance.state === 'bad', what: `Node ${member.node_id} is down or unhealthy`, why: tolerance.text, todo });
     }
     if (member.node_id !== me) ofMember(member, slight);
     const free = member.disk_free_bytes ?? Infinity;
     if (free < DISK_FREE_LOW && writes.reason !== 'disk-full') {
-      const todo = 'Free space, or let sealed segments leave for the archive (storage.tiering). Writes stop at wal.disk_free_bytes_min, 512 MiB unless set.';
+      const todo = 'Free space, or move sealed segments to the archive (storage.tiering). Writes stop at wal.disk_free_bytes_min, 512 MiB by default.';
       slight(`The disk of node ${member.node_id} has ${bytes(free)} left`, todo);
     }
   }
   if (writes.accepted && (stages.ingest?.oldest_ms ?? 0) > WAIT_LONG_MS) {
-    const todo = 'The stage with the oldest item is the one that is slow. Where it is replicate, look at the disks and the network between members.';
+    const todo = 'The pipeline stage with the oldest item is the bottleneck. If that is the replicate stage, check the disks and the network between members.';
     slight(`A request has waited for ${duration(stages.ingest.oldest_ms)}`, todo);
   }
   if (integrity?.state === 'damaged' && archive.damaged_segments.length === 0) {
@@ -101,13 +101,13 @@ export function warnings({ writes, archive, integrity, clock, index, security, s
   }
   if (archive.damaged_segments.length > 0) {
     const what = `The archive has ${counted(archive.damaged_segments.length, 'damaged or missing object')}`;
-    const todo = 'A member that has the segment’s file uploads it again. If none has, bring the object back from a copy of the archive or a backup, and never remove it.';
+    const todo = 'A member that has the segment’s file uploads it again. If no member has it, restore the object from a copy of the archive or a backup. Never delete the object.';
     found.push({ isGrave: true, what, why: archive.error ?? `segment ${archive.damaged_segments.slice(0, 10).join(', ')}`, todo });
   }
   ofArchive(archive, slight);
   for (const { name, state, error } of witnesses) {
     const { [state]: todo } = NO_COSIGNATURE;
-    if (todo) found.push({ isGrave: state === 'disputed', what: `Witness ${name} does not cosign`, why: error ?? undefined, todo });
+    if (todo) found.push({ isGrave: state === 'disputed', what: `Witness ${name} is not cosigning`, why: error ?? undefined, todo });
   }
   if (clock.warning) slight('Clock skew', '', clock.warning);
   if (index.error) slight('Keys are looked up without the index, which is slow', 'Free space on the disk and restart the node: it rebuilds the index.', index.error);
@@ -127,9 +127,9 @@ function ofArchive({ state, error, damaged_segments: damaged, busy_ms: busy, una
   } else if (busy > ARCHIVE_BUSY_LONG_MS) {
     slight(`The archive has not answered for ${duration(busy)}`, 'Check the mount of its directory, or the store and the network to it.');
   } else if (oldest !== null && oldest > ARCHIVE_LAG_LONG_MS) {
-    slight(`The archive lacks records of the last ${duration(oldest)}`, 'Check whether the store is slow, and whether the leader says more.');
+    slight(`The archive lacks records of the last ${duration(oldest)}`, 'Check whether the store is slow, and see the leader’s dashboard for details.');
   }
-  if (evictionError) slight('Cannot evict local files to the archive', 'The disk fills meanwhile. All members need tiering and the same, reachable archive.', evictionError);
+  if (evictionError) slight('Cannot evict local files to the archive', 'Disk usage will grow until this is fixed. All members need tiering and the same, reachable archive.', evictionError);
 }
 
 /**
@@ -138,10 +138,10 @@ function ofArchive({ state, error, damaged_segments: damaged, busy_ms: busy, una
  */
 function ofMember({ node_id: id, healthy, lag, lag_ms: lagMs, catching_up: catchingUp, last_contact_ms: contactMs }, slight) {
   if (catchingUp) {
-    slight(`Node ${id} is catching up`, 'Wait, and leave the others running: until it has caught up, one less may fail.');
+    slight(`Node ${id} is catching up`, 'Keep the other members running. Until this one has caught up, the cluster tolerates one failure fewer.');
   } else if ((lagMs ?? 0) > LAG_LONG_MS && (contactMs ?? Infinity) < CONTACT_RECENT_MS) {
-    slight(`Node ${id} is ${duration(lagMs ?? 0)} behind`, 'Compare its disk and its network with the others’. Leave the rest running.');
+    slight(`Node ${id} is ${duration(lagMs ?? 0)} behind`, 'Check the node for a slow disk or network. Keep the other members running.');
   } else if (healthy !== false && (lag ?? 0) > LAG_HIGH) {
-    slight(`Node ${id} is ${count(lag ?? 0)} log entries behind`, 'Compare its disk and its network with the others’. Leave the rest running.');
+    slight(`Node ${id} is ${count(lag ?? 0)} log entries behind`, 'Check the node for a slow disk or network. Keep the other members running.');
   }
 }

@@ -115,19 +115,19 @@ export class Client {
     const { verify = false, complete = false, digests = false, trustErasures = false, keys = [], witnesses = [], quorum, maxAgeMs, state, timeoutMs = 30_000, apiKey, ...unknown } = options;
     refuse(unknown);
     this.#servers = (typeof servers === 'string' ? servers.split(',') : servers).map(readUrl);
-    if (this.#servers.length === 0) throw new TypeError('name at least one server');
-    if (apiKey !== undefined && !/^[\x21-\x7e]+$/.test(apiKey.trim())) throw new TypeError('an API key is printable ASCII');
-    if (!(timeoutMs > 0)) throw new TypeError(`timeoutMs is more than 0, not ${timeoutMs}`);
+    if (this.#servers.length === 0) throw new TypeError('at least one server is required');
+    if (apiKey !== undefined && !/^[\x21-\x7e]+$/.test(apiKey.trim())) throw new TypeError('the API key must be printable ASCII');
+    if (!(timeoutMs > 0)) throw new TypeError(`timeoutMs must be more than 0, not ${timeoutMs}`);
     if (!verify && (keys.length > 0 || witnesses.length > 0 || state !== undefined)) {
-      throw new TypeError('keys, witnesses and state are for verify: true');
+      throw new TypeError('keys, witnesses and state need verify: true');
     }
     if (complete && !verify) throw new TypeError('complete: true needs verify: true');
     if (digests && !verify) throw new TypeError('digests: true needs verify: true');
     if (trustErasures && !verify) throw new TypeError('trustErasures: true needs verify: true');
     if (maxAgeMs !== undefined && !(witnesses.length > 0 && maxAgeMs > 0)) {
-      throw new TypeError('maxAgeMs is more than 0, and needs witnesses');
+      throw new TypeError('maxAgeMs must be more than 0, and needs witnesses');
     }
-    if (quorum !== undefined && witnesses.length === 0) throw new TypeError('a quorum is one of witnesses: name them');
+    if (quorum !== undefined && witnesses.length === 0) throw new TypeError('quorum needs a list of witnesses');
     this.#timeoutMs = timeoutMs;
     this.#digests = digests;
     this.#maxAgeMs = maxAgeMs;
@@ -175,11 +175,11 @@ export class Client {
     refuse(unknown);
     const pairs = Array.from(operations, (operation) => {
       // A string would come apart into its first two characters.
-      if (!Array.isArray(operation)) throw new TypeError('a batch is a list of pairs: [[key, value], …]');
+      if (!Array.isArray(operation)) throw new TypeError('a batch must be a list of pairs: [[key, value], …]');
       const [key, value] = operation;
       return pair(asBytes(key), value === null ? null : asBytes(value));
     });
-    if (pairs.length === 0) throw new TypeError('a batch has at least one operation');
+    if (pairs.length === 0) throw new TypeError('a batch must have at least one operation');
     const headers = { 'content-type': 'application/vnd.scribe.batch' };
     return this.#send({ method: 'POST', path: '/api/v1/batch', headers, body: frames(pairs) }, () => pairs, { idempotencyKey });
   }
@@ -259,7 +259,7 @@ export class Client {
       await this.#verifier?.checkRecords(versions, areAskedFor);
       yield* versions;
       if ((document.next_before ?? null) === null) return;
-      if (seqs.length === 0) throw new ScribeError('an empty page of a history cannot have a next one');
+      if (seqs.length === 0) throw new ScribeError('invalid response: empty history page with a next page');
       // The server's next_before could repeat or skip versions.
       before = seqs.at(-1);
     }
@@ -342,7 +342,7 @@ export class Client {
    * @param {boolean | undefined} closed
    */
   #reportOpenRange(stream, closed) {
-    const why = `nothing closes the range of stream ${stream} yet, so more events may belong to it`;
+    const why = `the range of stream ${stream} is still open: more events may arrive, or may be withheld`;
     if (closed) throw new Undecided(`${why}: read it again later`);
     if (closed === false || this.#hasWarned) return;
     this.#hasWarned = true;
@@ -464,7 +464,7 @@ export class Client {
    * @returns {Promise<Checkpoint>}
    */
   async checkpoint() {
-    if (!this.#verifier) throw new TypeError('checkpoints are checked with verify: true');
+    if (!this.#verifier) throw new TypeError('checking a checkpoint needs verify: true');
     return this.#verifier.checkGrowth();
   }
 
@@ -491,7 +491,7 @@ export class Client {
    */
   async #send(request, pairsAt, { idempotencyKey, key, expect }) {
     const name = idempotencyKey ?? toHex(crypto.getRandomValues(new Uint8Array(16)));
-    if (!/^[\x20-\x7e]{1,128}$/.test(name)) throw new TypeError('an idempotency key is 1 to 128 characters of printable ASCII');
+    if (!/^[\x20-\x7e]{1,128}$/.test(name)) throw new TypeError('an idempotency key must be 1 to 128 characters of printable ASCII');
     /** @type {{ [name: string]: string }} */
     const headers = { ...request.headers, 'idempotency-key': name };
     if (this.#verifier) headers['scribe-receipt'] = this.#receipt;
@@ -529,7 +529,7 @@ export class Client {
   async #documentAbout(answer, key) {
     const document = readJson(answer.body);
     if (namesKey(document, key)) return document;
-    const why = 'the response is about another key than the request';
+    const why = 'the response is for a different key than requested';
     await this.#verifier?.reject(why, { response: document });
     throw new ScribeError(why);
   }
@@ -557,7 +557,7 @@ export class Client {
   /** @param {string} path */
   async #watch(path) {
     const [, stream] = await this.#ask({ method: 'GET', path, headers: { accept: 'text/event-stream' } }, open);
-    if (!stream) throw new ScribeError('the server gives no stream');
+    if (!stream) throw new ScribeError('the server did not return a stream');
     return stream;
   }
 
@@ -628,14 +628,14 @@ export class Client {
  */
 function refuse(unknown) {
   const [name] = Object.keys(unknown);
-  if (name !== undefined) throw new TypeError(`there is no option "${name}" here`);
+  if (name !== undefined) throw new TypeError(`unknown option "${name}"`);
 }
 
 /** @param {string} text */
 function readUrl(text) {
   const url = URL.canParse(text) ? new URL(text) : undefined;
   if (url && /^https?:$/.test(url.protocol) && url.href === `${url.origin}/`) return url.origin;
-  throw new TypeError(`"${text}" is not a server: write http://HOST:PORT or https://HOST:PORT`);
+  throw new TypeError(`"${text}" is not a server URL: use http://HOST:PORT or https://HOST:PORT`);
 }
 
 /**
@@ -696,7 +696,7 @@ function condition(expect) {
   if (expect === 'absent') return { 'if-none-match': '*' };
   if (expect === 'present') return { 'if-match': '*' };
   if (Number.isSafeInteger(expect)) return { 'if-match': `"${expect}"` };
-  throw new TypeError(`expect is "absent", "present" or a seq, not ${expect}`);
+  throw new TypeError(`expect must be "absent", "present" or a seq, not ${expect}`);
 }
 
 /**
@@ -727,5 +727,5 @@ function refusal({ status, headers, body }) {
  */
 function list(document, field) {
   if (Array.isArray(document[field])) return document[field];
-  throw new ScribeError(`the answer has no ${field}`);
+  throw new ScribeError(`the response has no ${field}`);
 }

@@ -31,7 +31,7 @@ export async function checkGaps(verifier, positions) {
     for (let seq = positions[at - 1] + 1; seq < positions[at]; seq += 1) {
       const record = await verifier.fetchRecord(seq);
       const isHidden = record.seq === seq && HIDDEN_PREFIXES.some((prefix) => record.keyText.startsWith(prefix));
-      if (!isHidden) await verifier.reject(`the watch gives other records than those of the ledger: record ${seq} is omitted`, { positions });
+      if (!isHidden) await verifier.reject(`the watched records do not match the ledger: record ${seq} is omitted`, { positions });
       await verifier.checkRecords([record], true);
     }
   }

@@ -44,7 +44,7 @@ export async function readCounts(get, query, { time, view, by = 'arrival' }) {
  * @returns {Promise<Series[]>}
  */
 export async function readSeries(get, query, { since, until, step, view }) {
-  if (step !== undefined && !durationMs(step)) throw new TypeError(`step is a duration like 30s or 1h, not ${step}`);
+  if (step !== undefined && !durationMs(step)) throw new TypeError(`step must be a duration like 30s or 1h, not ${step}`);
   const [start, length] = [formatTime(since), durationMs(step ?? '')];
   let end = until === undefined ? undefined : formatTime(until);
   if (length) {
@@ -67,7 +67,7 @@ export async function readSeries(get, query, { since, until, step, view }) {
  * @returns {Promise<any[]>}
  */
 async function readResult(get, route, query, parameters) {
-  if (typeof query !== 'string') throw new TypeError('a query is LogQL text such as count_over_time({stream="audit"} [1h])');
+  if (typeof query !== 'string') throw new TypeError('the query must be LogQL text such as count_over_time({stream="audit"} [1h])');
   checkView(parameters.view);
   const { resultType, result } = Object(readJson((await get(withQuery(`/api/loki/api/v1/${route}`, { query, ...parameters }))).body).data);
   if (resultType === 'streams') throw new TypeError('this query selects events: pass it to search(), or count with count_over_time(QUERY [1h])');

@@ -83,7 +83,7 @@ async function judgeExpiry(requests, verifier, { wanted: { stream, start }, maxA
   const { proof, versions, check } = await proveRange(requests, verifier, new Selection(stream, { start: before, end: before }), maxAgeMs);
   await withEvidence(verifier, { proof }, () => check.finish());
   const excuse = check.before && (await proveVersions(verifier, versions)).excuseExpiry(stream, check.before, Date.now());
-  const unshown = verifier.lacksProofs ? 'an API key without the grant proofs gets no retention records' : 'it shows no retention records that cover them';
+  const unshown = verifier.lacksProofs ? 'an API key without the proofs grant gets no retention records' : 'it shows no retention records that cover them';
   const doubt = excuse?.isCovered ? excuse.doubt : unshown;
   const what = `events of stream ${stream} before position ${before} have expired`;
   const detail = `${doubt ? `only the server says that ${what} (${doubt})` : what}: read the rest with start: ${before}`;
@@ -181,7 +181,7 @@ async function awaitDigest(get, verifier, wanted, size) {
     const offer = await fetchOffer(get, verifier, wanted);
     if (offer && (closes(offer.digest, wanted) || offer.digest.size >= size)) return offer;
     if (await wait()) continue;
-    if (!offer) refuse(new ServerError(404, 'not-found', 'the server does not show the digest that it was asked to write'));
+    if (!offer) refuse(new ServerError(404, 'not-found', 'the server did not return the requested digest'));
     await verifier.reject(`the digest is old: it covers ${offer.digest.size} of ${size} records`, { stream_proof: offer.proof });
   }
 }
@@ -205,7 +205,7 @@ async function fetchOffer(get, verifier, wanted) {
     if (typeof value !== 'string' || typeof receipt !== 'string') throw new VerificationError('the proof has no digest');
     const [digest, parsed] = [parseDigest(value), Receipt.parse(receipt)];
     const { leaf } = parsed;
-    if (digest.stream !== wanted.stream) throw new VerificationError('the digest is that of another stream');
+    if (digest.stream !== wanted.stream) throw new VerificationError('the digest belongs to a different stream');
     if (digest.size > leaf.seq || digest.timeMs > leaf.timestampMs) throw new VerificationError('the digest covers records that were written after it');
     const versions = Array.isArray(proof.retention) ? proof.retention.map(readVersion) : [];
     return { proof, digest, record: new Record(leaf.seq, digestKey(digest), toUtf8(value), leaf.timestampMs), receipt: parsed, versions };

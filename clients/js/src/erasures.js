@@ -20,7 +20,7 @@ const REQUESTS_KEPT = 16;
 
 /** @type {OnClaim} */
 export function refuseClaim({ seq }, why) {
-  throw new Erased(410, 'erased', `only the server says that the value at position ${seq} was erased: ${why}. To take its word, pass trustErasures: true`);
+  throw new Erased(410, 'erased', `only the server says that the value at position ${seq} was erased: ${why}. To accept this without proof, pass trustErasures: true`);
 }
 
 /** The erasures that one verifier meets. */
@@ -54,7 +54,7 @@ export class Erasures {
     const found = record.seq < id ? (this.#requests.get(id) ?? (await this.#prove(record, id, given))) : new Versions([]);
     const { isCovered, doubt } = typeof found === 'string' ? { isCovered: true, doubt: found } : found.excuseErasure(streamOf(record) ?? '', record.seq, id, Date.now());
     if (!isCovered) {
-      const why = `the value of record ${record.seq} is withheld: request ${id} does not name it, or was not carried out by the rules`;
+      const why = `the value of record ${record.seq} is withheld: request ${id} does not list the record, or violated the retention rules`;
       await this.#verifier.reject(why, {}, [record]);
     }
     if (doubt) this.#onClaim(record, doubt);
@@ -69,13 +69,13 @@ export class Erasures {
    */
   async #prove(erased, id, given) {
     const verifier = this.#verifier;
-    if (given && verifier.lacksProofs) return 'retention records name other streams, so an API key without the grant proofs gets none';
+    if (given && verifier.lacksProofs) return 'retention records reveal other streams, so an API key without the proofs grant gets none';
     const request = given?.find(({ seq }) => seq === id) ?? (await verifier.fetchRecord(id).catch((error) => {
       if (!(error instanceof ServerError && error.status === 403)) throw error;
       throw new Erased(403, 'erased', `the value at position ${erased.seq} is said to be erased by request ${id}, which cannot be read: ${error.detail}`);
     }));
     const named = request.seq === id && request.keyText === RETENTION_KEY && (await this.#read(request)).change.request?.seqs;
-    if (!named) return verifier.reject(`record ${id} is no request to erase`, {}, [request]);
+    if (!named) return verifier.reject(`record ${id} is not an erasure request`, {}, [request]);
     let end;
     try {
       end = (await this.#endAmong(given ?? [], id)) ?? (await this.#fetchEnd(id));

@@ -55,7 +55,7 @@ export class ProvenKeys {
    * @returns {Promise<{ leaf: Leaf | undefined, size: number }>}
    */
   async newest(key, { at, consistency }) {
-    if (at !== undefined && !isUnsigned(at)) throw new TypeError(`at is the position of a record, not ${at}`);
+    if (at !== undefined && !isUnsigned(at)) throw new TypeError(`at must be a record position, not ${at}`);
     let size = 0;
     for await (const { leaves, end } of this.#pages(key, at === undefined ? undefined : at + 1, [1, 1], consistency)) {
       size = Math.max(size, end);
@@ -158,10 +158,10 @@ export class ProvenKeys {
     for (const [at, leaf] of leaves.slice(0, Math.max(records.length, 1)).entries()) {
       const record = records.at(at);
       if (record && (await isLeafOf(leaf, record))) continue;
-      const why = `the key has record ${leaf.seq}, and the server omits it or gives another one`;
+      const why = `the key has record ${leaf.seq}, and the server omits it or returns another one`;
       await this.#verifier.reject(why, { leaf: toHex(leaf.encode()), response });
     }
-    if (records.length > leaves.length) await this.#verifier.reject('the server gives more versions than it was asked for', { response });
+    if (records.length > leaves.length) await this.#verifier.reject('the server returned more versions than requested', { response });
     await this.#verifier.checkErasures(records);
   }
 }

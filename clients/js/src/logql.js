@@ -31,5 +31,5 @@ export function quote(text) {
  * @param {unknown} view
  */
 export function checkView(view) {
-  if (view !== 'stored' && view !== 'line') throw new TypeError(`view is "stored" or "line", not ${view}`);
+  if (view !== 'stored' && view !== 'line') throw new TypeError(`view must be "stored" or "line", not ${view}`);
 }

@@ -171,15 +171,15 @@ export class Memory {
   async #parse(text) {
     try {
       const stored = JSON.parse(text);
-      if (stored.format !== FORMAT) throw new TypeError(`its format is ${stored.format}, and ${FORMAT} is known`);
+      if (stored.format !== FORMAT) throw new TypeError(`unsupported format ${stored.format}, expected ${FORMAT}`);
       const keys = stored.keys.map(VerifierKey.parse);
       // `scribe` lists retired keys if only those have signed this checkpoint. They verify no other.
       const retired = (stored.retired ?? []).map(VerifierKey.parse);
       return { text, keys, checkpoint: await Checkpoint.open(stored.checkpoint, [...keys, ...retired]) };
     } catch (cause) {
       const why = cause instanceof Error ? cause.message : cause;
-      const advice = 'restore it, or remove it to begin anew, believing the server once more';
-      throw Object.assign(new UnreadableState(`${this.#place} is not what was remembered of a log (${why}): ${advice}`), { cause });
+      const advice = 'restore it, or remove it to trust the server as on first use';
+      throw Object.assign(new UnreadableState(`${this.#place} is not a valid state file (${why}): ${advice}`), { cause });
     }
   }
 }

@@ -156,7 +156,7 @@ export function asBytes(text) {
   if (text instanceof Uint8Array) return text;
   // Half a character would become another text.
   if (typeof text === 'string' && !/\p{Surrogate}/u.test(text)) return toUtf8(text);
-  throw new TypeError(`a key or a value is text or a Uint8Array, not ${quote(text)}; of an object, take its JSON`);
+  throw new TypeError(`a key or value must be text or a Uint8Array, not ${quote(text)}: use JSON.stringify() for an object`);
 }
 
 /**
@@ -176,11 +176,11 @@ const escaped = (bytes) =>
  * @param {Uint8Array} key
  */
 export function keyPath(key) {
-  if (key.length < 1 || key.length > KEY_BYTES_MAX) throw new TypeError(`a key has 1 to ${KEY_BYTES_MAX} bytes, not ${key.length}`);
+  if (key.length < 1 || key.length > KEY_BYTES_MAX) throw new TypeError(`a key must be 1 to ${KEY_BYTES_MAX} bytes, not ${key.length}`);
   const segment = escaped(key);
   // However they are escaped, `fetch` takes them for directories.
   if (segment === '.' || segment === '..') {
-    throw new TypeError(`no URL can name the key "${segment}": write it by batch(), and read it by scan()`);
+    throw new TypeError(`a URL cannot contain the key "${segment}": use batch() to write it and scan() to read it`);
   }
   return `/api/v1/kv/${segment}`;
 }
@@ -211,7 +211,7 @@ export function frames(operations, keyBytesMin = 1) {
   for (const [index, [key, value]] of operations.entries()) {
     const length = value?.length ?? 0;
     if (key.length < keyBytesMin || key.length > KEY_BYTES_MAX || length > VALUE_BYTES_MAX) {
-      throw new TypeError(`operation ${index}: a key has 1 to ${KEY_BYTES_MAX} bytes, a value 64 MiB at most`);
+      throw new TypeError(`operation ${index}: a key must be 1 to ${KEY_BYTES_MAX} bytes, a value 64 MiB at most`);
     }
     view.setUint8(at, value ? PUT : DELETE);
     view.setUint16(at + 2, key.length, true);
@@ -237,7 +237,7 @@ export function readJson(body) {
   } catch {
     // Said below.
   }
-  throw new ScribeError(`this is no answer of a ledger: ${quote(text)}`);
+  throw new ScribeError(`not a Scribe Ledger response: ${quote(text)}`);
 }
 
 /**
@@ -272,14 +272,14 @@ export function readRecord(document, { key, valueIsText = false } = {}) {
     if (sender !== null && typeof sender !== 'string') throw new TypeError('its sender is not text');
     const ofKey = key ?? (keyCoded === undefined ? asBytes(document.key) : fromBase64(keyCoded));
     if (erased !== null) {
-      if (op === 'delete' || (value ?? valueCoded ?? null) !== null) throw new TypeError('it is both erased and not');
+      if (op === 'delete' || (value ?? valueCoded ?? null) !== null) throw new TypeError('conflicting erasure marker');
       return new Record(seq, ofKey, null, timestampMs, { claimedSender: sender || null, erased: readErasure(erased) });
     }
     const coded = valueCoded ?? (valueIsText ? undefined : value);
     const ofValue = op === 'delete' ? null : coded === undefined ? asBytes(value) : fromBase64(coded);
     return new Record(seq, ofKey, ofValue, timestampMs, { claimedSender: sender || null });
   } catch (error) {
-    throw new ScribeError(`the answer has a record that cannot be read: ${error}`, { cause: error });
+    throw new ScribeError(`the response has an invalid record: ${error}`, { cause: error });
   }
 }
 
@@ -288,7 +288,7 @@ export function readRecord(document, { key, valueIsText = false } = {}) {
  * @returns {Erasure}
  */
 function readErasure({ request, value_sha256: hash }) {
-  if (!isUnsigned(request) || typeof hash !== 'string' || !/^[0-9a-f]{64}$/.test(hash)) throw new TypeError('its mark of an erasure is invalid');
+  if (!isUnsigned(request) || typeof hash !== 'string' || !/^[0-9a-f]{64}$/.test(hash)) throw new TypeError('invalid erasure marker');
   return { request, valueSha256: Uint8Array.from(hash.match(/../g) ?? [], (pair) => Number.parseInt(pair, 16)), isProven: false };
 }
 

@@ -65,11 +65,11 @@ export class Search {
    * @param {SearchOptions} options
    */
   constructor(get, verifier, query, { since, until, start = 0, end, order = 'asc', limit = Infinity, timeField, timeZone, view = 'stored', page = 1_000 }) {
-    if (typeof query !== 'string') throw new TypeError('a query is LogQL text such as {stream="audit"} |= "ann"');
+    if (typeof query !== 'string') throw new TypeError('the query must be LogQL text such as {stream="audit"} |= "ann"');
     if (![start, end ?? 0].every(isUnsigned)) throw new TypeError('start and end are positions: for times, use since and until');
-    if (order !== 'asc' && order !== 'desc') throw new TypeError(`order is "asc" or "desc", not ${order}`);
-    if (limit !== Infinity && !isUnsigned(limit)) throw new TypeError(`limit is a number of events, not ${limit}`);
-    if (!isUnsigned(page) || page === 0) throw new TypeError(`page is at least 1, not ${page}`);
+    if (order !== 'asc' && order !== 'desc') throw new TypeError(`order must be "asc" or "desc", not ${order}`);
+    if (limit !== Infinity && !isUnsigned(limit)) throw new TypeError(`limit must be a number of events, not ${limit}`);
+    if (!isUnsigned(page) || page === 0) throw new TypeError(`page must be at least 1, not ${page}`);
     if (timeZone && !timeField) throw new TypeError('timeZone needs timeField');
     checkView(view);
     this.#get = get;
@@ -108,7 +108,7 @@ export class Search {
     const events = records.map((item) => readRecord(item, { valueIsText: true }));
     const [start, end] = this.#order === 'asc' ? [next, last] : [last, next];
     if (start !== end && !this.#hasShrunkTo(start, end)) {
-      throw new ScribeError(`a search of positions ${this.#start} to ${this.#end} cannot go on at ${start} to ${end}`);
+      throw new ScribeError(`a search of positions ${this.#start} to ${this.#end} cannot resume at ${start} to ${end}`);
     }
     await this.#verifier?.checkRecords(events, this.#areAskedFor(events, next));
     this.#events = (this.#verifier ? events : events.map(withSender)).reverse();

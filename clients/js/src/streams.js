@@ -94,7 +94,7 @@ export function streamOf({ seq, keyText }) {
 /** @param {string} stream */
 function checkName(stream) {
   if (typeof stream === 'string' && /^[\w.-]{1,128}$/.test(stream)) return stream;
-  throw new TypeError(`a stream name is 1 to 128 letters, digits, ".", "_" or "-", not ${quote(stream)}`);
+  throw new TypeError(`a stream name must be 1 to 128 letters, digits, ".", "_" or "-", not ${quote(stream)}`);
 }
 
 /**
@@ -114,7 +114,7 @@ export const digestsPath = (stream) => `/api/v1/proofs/streams/${inPath(stream)}
 /** @param {string} stream */
 function inPath(stream) {
   // `fetch` resolves these as directories.
-  if (stream === '.' || stream === '..') throw new TypeError(`no URL can name the stream "${stream}"`);
+  if (stream === '.' || stream === '..') throw new TypeError(`a URL cannot contain the stream name "${stream}"`);
   return checkName(stream);
 }
 

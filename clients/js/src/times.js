@@ -54,7 +54,7 @@ export function formatTime(time) {
  */
 function parse(time) {
   const [ms, finer] = time instanceof Date ? [time.getTime(), ''] : parseText(String(time));
-  if (Number.isNaN(ms)) throw new TypeError(`a time is a Date, or text like 2026-03-01T12:00Z, 2026-03-01 or 1h (ago), not ${quote(String(time))}`);
+  if (Number.isNaN(ms)) throw new TypeError(`a time must be a Date, or text like 2026-03-01T12:00Z, 2026-03-01 or 1h (ago), not ${quote(String(time))}`);
   return ms < 0 ? [0, ''] : [ms, finer];
 }
 

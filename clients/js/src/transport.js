@@ -102,7 +102,7 @@ export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
  */
 async function inTime(server, timeoutMs, answer) {
   const late = new AbortController();
-  const timer = setTimeout(() => late.abort(new Error(`nothing for ${Math.round(timeoutMs)} ms`)), timeoutMs);
+  const timer = setTimeout(() => late.abort(new Error(`timed out after ${Math.round(timeoutMs)} ms`)), timeoutMs);
   try {
     return await answer(late.signal);
   } catch (error) {

@@ -166,7 +166,7 @@ export class Verifier {
       }
       const [one, other] = [read[0], read[read.length - 1]];
       if (one.leaf.seq !== seq || other.leaf.seq !== last) {
-        throw new VerificationError(`the receipts are not those of records ${seq} to ${last}`);
+        throw new VerificationError(`the receipts do not match records ${seq} to ${last}`);
       }
       for (const checkpoint of signed) await this.#believe(memory, checkpoint, answers);
       if (operations.length > 2) {
@@ -192,13 +192,13 @@ export class Verifier {
       const memory = await this.#begin(answers);
       if (!areAskedFor) {
         answers.records = records.map(shown);
-        throw new VerificationError('the server gives other records than those that it was asked for');
+        throw new VerificationError('the server returned different records than requested');
       }
       const leaves = await this.#leaves(answers, memory, records.map((record) => record.seq));
       for (const record of records) {
         if (await isLeafOf(leaves.get(record.seq), record)) continue;
         answers.record = shown(record);
-        throw new VerificationError(`record ${record.seq} is another one than what the server gives for it`);
+        throw new VerificationError(`record ${record.seq} in the ledger does not match the server's response`);
       }
     });
     await this.checkErasures(records);
@@ -394,7 +394,7 @@ export class Verifier {
     const leaves = await this.#leaves(answers, memory, operations.map((_, at) => seq + at));
     for (const [at, [key, value]] of operations.entries()) {
       if (await leaves.get(seq + at)?.commitsTo(key, value)) continue;
-      throw new VerificationError(`record ${seq + at} is another one than what was written`);
+      throw new VerificationError(`record ${seq + at} does not match what was written`);
     }
   }
 
@@ -437,7 +437,7 @@ export class Verifier {
       const known = isAlone ? undefined : await this.#tile(answers, tile, tree).catch(unlessExpired);
       for (const seq of positions) {
         const leaf = Leaf.decode(known ? known[seq % TILE] : (await this.#inclusion(answers, seq, tree)).leaf);
-        if (leaf.seq !== seq) throw new VerificationError(`leaf ${seq} is that of record ${leaf.seq}`);
+        if (leaf.seq !== seq) throw new VerificationError(`leaf ${seq} belongs to record ${leaf.seq}`);
         leaves.set(seq, leaf);
       }
     }
@@ -490,7 +490,7 @@ export class Verifier {
     const entry = 2 + LEAF_BYTES;
     const entries = Array.from({ length: width }, (_, at) => bundle.subarray(at * entry, (at + 1) * entry));
     if (bundle.length !== width * entry || entries.some(([high, low]) => high !== 0 || low !== LEAF_BYTES)) {
-      throw new VerificationError(`the leaves from ${first} on are not ${width} of ${LEAF_BYTES} bytes`);
+      throw new VerificationError(`invalid tile at leaf ${first}: expected ${width} leaves of ${LEAF_BYTES} bytes`);
     }
     const leaves = entries.map((bytes) => bytes.slice(2));
     const proof = await this.#document(answers, `/api/v1/proofs/inclusion/${first}?size=${tree.size}`);
@@ -539,7 +539,7 @@ export class Verifier {
           await this.#quorum?.check(note, { since: (Date.now() - maxAgeMs) / 1000 });
           const held = await this.#believe(memory, signed, answers);
           if (held.size >= size) return held;
-          failure = new Undecided(`no such checkpoint covers ${size} records: the newest has ${held.size}`);
+          failure = new Undecided(`no acceptable checkpoint covers ${size} records: the newest has ${held.size}`);
           break;
         } catch (error) {
           if (!isPassing(error)) throw error;
@@ -609,7 +609,7 @@ export class Verifier {
    */
   async #compare(memory, seen, answers) {
     if (this.#origins.length > 0 && !this.#origins.includes(seen.origin)) {
-      throw new VerificationError(`this is the log ${seen.origin}, and that was ${this.#origins[0]}`);
+      throw new VerificationError(`log mismatch: got ${seen.origin}, expected ${this.#origins[0]}`);
     }
     for (;;) {
       const known = await memory.newest();
@@ -667,7 +667,7 @@ export class Verifier {
     const fetch = () => this.#byGrant(() => this.#document(answers, path), () => this.#document(answers, path, signed()));
     const proof = needsProof ? await fetch().catch(unlessExpired) : { hashes: [] };
     if (!proof) {
-      const why = `the checkpoint of ${before.size} records ends among expired events, so no proof leads on from it`;
+      const why = `the checkpoint of ${before.size} records ends among expired events, so it cannot be checked`;
       throw new Expired(403, 'expired', `${why}: check the ledger in another way, then use a new state`);
     }
     const hashes = fromHex(proof, 'hashes');
@@ -764,7 +764,7 @@ export class Verifier {
         if (!(error instanceof ServerError && [400, 404].includes(error.status))) throw error;
         if (!(await wait())) {
           answers[path] = error.message;
-          throw new NotShown(`the server does not show what was signed: ${error.message}`);
+          throw new NotShown(`the server did not return data that it signed: ${error.message}`);
         }
       }
     }

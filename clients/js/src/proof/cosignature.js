@@ -75,7 +75,7 @@ export class Quorum {
    */
   constructor(witnesses, count = witnesses.length) {
     if (!(Number.isInteger(count) && count >= 1 && count <= witnesses.length && witnesses.length <= WITNESSES_MAX)) {
-      throw new TypeError(`${count} of ${witnesses.length} witnesses cannot be asked for`);
+      throw new TypeError(`invalid quorum: ${count} of ${witnesses.length} witnesses`);
     }
     if (new Set(witnesses.map(({ point }) => toHex(point))).size < witnesses.length) {
       throw new TypeError('the key of a witness is given twice');
@@ -107,7 +107,7 @@ export class Quorum {
         isTheirs = true;
         if (!times.has(witness)) times.set(witness, time);
       }
-      if (!isTheirs) throw new VerificationError(`the cosignature of ${name}+${id} is not over this text`);
+      if (!isTheirs) throw new VerificationError(`the cosignature of ${name}+${id} does not match the signed text`);
     }
     if (times.size < this.count) {
       throw new TooFewWitnesses(

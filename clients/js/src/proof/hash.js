@@ -102,7 +102,7 @@ export async function commit(bytes) {
 /** @returns {SubtleCrypto} */
 export function subtle() {
   if (globalThis.crypto?.subtle) return crypto.subtle;
-  throw new ScribeError('nothing can be verified here: browsers have WebCrypto on https pages and on localhost only');
+  throw new ScribeError('verification needs WebCrypto, which browsers provide only over HTTPS or on localhost');
 }
 
 /**
@@ -163,7 +163,7 @@ export function fromBase64(text) {
  */
 export function fromHash(text) {
   const bytes = fromBase64(text);
-  if (bytes.length !== 32) throw new VerificationError(`a hash has 32 bytes, not ${bytes.length}`);
+  if (bytes.length !== 32) throw new VerificationError(`a hash must be 32 bytes, not ${bytes.length}`);
   return bytes;
 }
 
@@ -183,7 +183,7 @@ export const toHex = (bytes) => Array.from(bytes, (byte) => byte.toString(16).pa
  */
 export function fromDecimal(text) {
   if (!/^(?:0|[1-9][0-9]{0,15})$/.test(text) || !Number.isSafeInteger(Number(text))) {
-    throw new VerificationError(`${quote(text)} is not a decimal number that this language can hold`);
+    throw new VerificationError(`${quote(text)} is not a decimal number within the safe integer range`);
   }
   return Number(text);
 }

@@ -92,7 +92,7 @@ export class Claim {
     }
     const matches = (/** @type {Leaf} */ { keyCommit }) => isSame(keyCommit.subarray(0, PREFIX_BYTES), keyHash.subarray(0, PREFIX_BYTES));
     const stranger = this.#rows.find((seq) => !matches(leafAt(seq)));
-    if (stranger !== undefined) throw new VerificationError(`the key map has a row for record ${stranger}, which is of another key`);
+    if (stranger !== undefined) throw new VerificationError(`the key map has a row for record ${stranger}, which belongs to another key`);
     const matching = [...this.#rows, ...this.#tail].map(leafAt).filter(matches);
     if (this.start > start && matching.length === 0) {
       throw new VerificationError(`the key proof skips the records before ${this.start}, and has none of the key`);

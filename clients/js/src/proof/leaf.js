@@ -71,13 +71,13 @@ export class Leaf {
    * @returns {Leaf}
    */
   static decode(bytes) {
-    if (bytes.length !== LEAF_BYTES) throw new VerificationError(`a leaf has ${LEAF_BYTES} bytes, not ${bytes.length}`);
+    if (bytes.length !== LEAF_BYTES) throw new VerificationError(`a leaf must be ${LEAF_BYTES} bytes, not ${bytes.length}`);
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
     const [seq, timestampMs] = [Number(view.getBigUint64(3)), Number(view.getBigUint64(11))];
     const leaf = new Leaf(seq, timestampMs, bytes.slice(27, 59), bytes[1] === PUT ? bytes.slice(59) : null);
     // What is written differently is of another version, or has numbers that this language cannot hold.
     if (Number.isSafeInteger(seq) && Number.isSafeInteger(timestampMs) && isSame(leaf.encode(), bytes)) return leaf;
-    throw new VerificationError('these bytes are not a leaf that this version knows');
+    throw new VerificationError('invalid or unsupported leaf format');
   }
 
   /** Its hash in the tree. */

@@ -172,7 +172,7 @@ async function importKey(point) {
   } catch (error) {
     if (error instanceof ScribeError) throw error;
     if (error instanceof Error && error.name === 'DataError') throw new VerificationError('the key is not a point of the curve');
-    throw new ScribeError('this browser cannot check Ed25519 signatures: take Chrome 137, Firefox 129, Safari 17.4 or newer');
+    throw new ScribeError('this browser cannot check Ed25519 signatures: use Chrome 137, Firefox 129, Safari 17.4 or newer');
   }
 }
 
@@ -210,7 +210,7 @@ export class Checkpoint {
       const named = keys.filter((key) => key.name === name && key.id === id);
       const accepted = await Promise.all(named.map((key) => key.accepts(text, signature)));
       if (accepted.includes(true)) signers.push(name);
-      else if (named.length > 0) throw new VerificationError(`the signature of ${name}+${id} is not over this text`);
+      else if (named.length > 0) throw new VerificationError(`the signature of ${name}+${id} does not match the signed text`);
     }
     const checkpoint = Checkpoint.#read(text, note);
     if (signers.includes(checkpoint.origin)) return checkpoint;
@@ -233,7 +233,7 @@ export class Checkpoint {
    */
   static #read(text, note) {
     const lines = text.split('\n').slice(0, -1);
-    if (lines.length < 3 || lines.includes('')) throw new VerificationError('a checkpoint has an origin, a size and a root');
+    if (lines.length < 3 || lines.includes('')) throw new VerificationError('invalid checkpoint: expected an origin, a size and a root');
     return new Checkpoint(lines[0], fromDecimal(lines[1]), fromHash(lines[2]), note);
   }
 }
@@ -250,11 +250,11 @@ export function parseNote(note) {
   }
   if (/[\0-\x09\x0b-\x1f\p{Surrogate}]/u.test(note)) throw refuse('it has control characters');
   const end = note.lastIndexOf('\n\n');
-  if (end < 0 || !note.endsWith('\n')) throw refuse('it has no signatures behind an empty line');
+  if (end < 0 || !note.endsWith('\n')) throw refuse('it has no signatures after an empty line');
   const signatures = note.slice(end + 2, -1).split('\n').map((line) => {
     const [, name, coded] = /^— ([^ ]*) (.*)$/.exec(line) ?? [];
     const bytes = fromBase64(coded ?? '');
-    if (bytes.length < 5) throw refuse(`${quote(line)} is no signature`);
+    if (bytes.length < 5) throw refuse(`${quote(line)} is not a signature`);
     checkName(name);
     return { name, id: toHex(bytes.subarray(0, 4)), signature: bytes.slice(4) };
   });

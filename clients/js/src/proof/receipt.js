@@ -74,7 +74,7 @@ export class Receipt {
     const checkpoint = Checkpoint.hearsay(this.note);
     verifyInclusion(this.leaf.hash(), this.leaf.seq, checkpoint.size, this.hashes, checkpoint.root);
     if (!(await this.leaf.commitsTo(key, value))) {
-      throw new VerificationError(`record ${this.leaf.seq} is another one than what it is a receipt for`);
+      throw new VerificationError(`record ${this.leaf.seq} in the receipt does not match the given data`);
     }
     await Checkpoint.open(this.note, keys);
     await quorum?.check(this.note);

@@ -155,7 +155,7 @@ function readPieces(items, base) {
 function readEntries(items) {
   need(Array.isArray(items), 'the proof lacks the neighbours of the range');
   return items.map((item) => {
-    need(Array.isArray(item) && item.length === 2 && typeof item[1] === 'string', 'a neighbour of the range is a leaf and a sender');
+    need(Array.isArray(item) && item.length === 2 && typeof item[1] === 'string', 'a neighbour of the range must be a leaf and a sender');
     return { leaf: Leaf.decode(fromBase64(item[0])), sender: item[1] };
   });
 }

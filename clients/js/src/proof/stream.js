@@ -105,7 +105,7 @@ export class StreamLink {
   static parse(text) {
     if (text === null) return null;
     const bytes = fromBase64(String(text));
-    if (bytes.length !== LINK_BYTES) throw new VerificationError(`a link has ${LINK_BYTES} bytes, not ${bytes.length}`);
+    if (bytes.length !== LINK_BYTES) throw new VerificationError(`a link must have ${LINK_BYTES} bytes, not ${bytes.length}`);
     const view = new DataView(bytes.buffer);
     const [count, lastSeq, lastMs] = [0, 8, 16].map((at) => Number(view.getBigUint64(at)));
     if (count === 0 || ![count, lastSeq, lastMs].every(Number.isSafeInteger)) throw new VerificationError('a link has an invalid count, position or time');

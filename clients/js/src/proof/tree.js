@@ -154,7 +154,7 @@ const half = (number) => Math.floor(number / 2);
  */
 export function verifyConsistency(before, now, rootBefore, rootNow, hashes) {
   const refuse = (/** @type {string} */ what) => new VerificationError(`from ${before} to ${now} leaves: ${what}`);
-  if (!(before >= 0 && before <= now && Number.isSafeInteger(now))) throw refuse('a tree only grows');
+  if (!(before >= 0 && before <= now && Number.isSafeInteger(now))) throw refuse('invalid tree sizes: a tree cannot shrink');
   if (before === 0 || before === now) {
     if (hashes.length > 0 || !isSame(rootBefore, before === now ? rootNow : EMPTY_ROOT)) {
       throw refuse('the roots contradict each other, or the proof is not empty');

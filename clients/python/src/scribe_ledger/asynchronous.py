@@ -129,13 +129,13 @@ class AsyncClient:
     ) -> None:
         urls = servers.split(",") if isinstance(servers, str) else list(servers)
         if not urls:
-            raise ValueError("name at least one server")
+            raise ValueError("at least one server is required")
         # A key file ends with a newline.
         api_key = api_key and api_key.strip()
         if api_key is not None and not (api_key.isascii() and api_key.isprintable() and api_key):
-            raise ValueError("an API key is printable ASCII")
+            raise ValueError("the API key must be printable ASCII")
         if not verify and (keys or witnesses or state):
-            raise ValueError("keys, witnesses and state are for verify=True")
+            raise ValueError("keys, witnesses and state need verify=True")
         if complete and not verify:
             raise ValueError("complete=True needs verify=True")
         if digests and not verify:
@@ -143,12 +143,12 @@ class AsyncClient:
         if trust_erasures and not verify:
             raise ValueError("trust_erasures=True needs verify=True")
         if max_age is not None and not (witnesses and max_age > 0):
-            raise ValueError("max_age is more than 0 seconds, and needs witnesses")
+            raise ValueError("max_age must be more than 0 seconds, and needs witnesses")
         if quorum is not None and not witnesses:
-            raise ValueError("a quorum is one of witnesses: name them")
+            raise ValueError("quorum needs a list of witnesses")
         if cacert or cert or cert_key:
             if ssl_context:
-                raise ValueError("give ssl_context or cacert, cert and cert_key, not both")
+                raise ValueError("pass ssl_context or cacert, cert and cert_key, not both")
             ssl_context = tls_context(cacert, cert, cert_key)
 
         self._servers = [Server.parse(url, ssl_context) for url in urls]
@@ -195,10 +195,10 @@ class AsyncClient:
         """Writes all of these or none, in order: pairs of a key and its value, or None to delete it."""
         # Iterating over {"de": …} would write the value "e" under the key "d".
         if isinstance(operations, Mapping):
-            raise ValueError("a batch is pairs of key and value: of a dict, take its items()")
+            raise ValueError("a batch must be (key, value) pairs: for a dict, pass its items()")
         pairs = operations if isinstance(operations, list) else list(operations)
         if not pairs:
-            raise ValueError("a batch has at least one operation")
+            raise ValueError("a batch must have at least one operation")
         headers = {"Content-Type": "application/vnd.scribe.batch"}
         request = Request("POST", "/api/v1/batch", headers, frames(pairs))
         return await self._write(request, lambda _: pairs, idempotency_key)
@@ -275,7 +275,7 @@ class AsyncClient:
             if document.get("next_before") is None:
                 return
             if not seqs:
-                raise ScribeError("an empty page of a history cannot have a next one")
+                raise ScribeError("invalid response: empty history page with a next page")
             # The server's next_before could repeat or skip versions.
             before = seqs[-1]
 
@@ -446,7 +446,7 @@ class AsyncClient:
     async def checkpoint(self) -> Checkpoint:
         """Checks that the ledger has only grown since the last time, and gives its newest signed checkpoint."""
         if self._verifier is None:
-            raise ValueError("checkpoints are checked with verify=True")
+            raise ValueError("checking a checkpoint needs verify=True")
         return await self._verifier.check_growth()
 
     async def close(self) -> None:
@@ -473,7 +473,7 @@ class AsyncClient:
         """
         name = token_hex(16) if idempotency_key is None else idempotency_key
         if not (1 <= len(name) <= 128 and name.isascii() and name.isprintable()):
-            raise ValueError("an idempotency key is 1 to 128 characters of printable ASCII")
+            raise ValueError("an idempotency key must be 1 to 128 characters of printable ASCII")
         headers, size = {**request.headers, "Idempotency-Key": name}, 0
         try:
             if self._verifier:
@@ -507,7 +507,7 @@ class AsyncClient:
         document = read_json(answer.body)
         if names_key(document, key):
             return document
-        why = "the response is about another key than the request"
+        why = "the response is for a different key than requested"
         if self._verifier:
             await self._verifier.reject(why, {"response": document})
         raise ScribeError(why)
@@ -526,7 +526,7 @@ class AsyncClient:
     async def _watch(self, path: str) -> Stream:
         _, stream = await self._ask(Request("GET", path, {"Accept": "text/event-stream"}), is_stream=True)
         if stream is None:
-            raise ScribeError("the server gives no stream")
+            raise ScribeError("the server did not return a stream")
         return stream
 
     async def _ask(self, request: Request, is_stream: bool) -> Tuple[Answer, Optional[Stream]]:
@@ -621,7 +621,7 @@ def _condition(expect: Expected) -> Dict[str, str]:
         return {"If-Match": "*"}
     if isinstance(expect, int):
         return {"If-Match": f'"{expect}"'}
-    raise ValueError(f'expect is "absent", "present" or a seq, not {expect!r}')
+    raise ValueError(f'expect must be "absent", "present" or a seq, not {expect!r}')
 
 
 def _refusal(answer: Answer) -> ServerError:
@@ -644,5 +644,5 @@ def _refusal(answer: Answer) -> ServerError:
 def _list(document: Dict[str, Any], field: str) -> List[Dict[str, Any]]:
     value = document.get(field)
     if not isinstance(value, list):
-        raise ScribeError(f"the answer has no {field}")
+        raise ScribeError(f"the response has no {field}")
     return value

@@ -37,7 +37,7 @@ class _BlockingStream:
                 self._connection.sock.settimeout(timeout)
             return self._response.read1(1 << 20)
         except (OSError, HTTPException, ValueError) as error:
-            raise NoAnswer(f"the stream broke off: {error}") from error
+            raise NoAnswer(f"the stream was interrupted: {error}") from error
 
     def close(self) -> None:
         self._response.close()
@@ -93,7 +93,7 @@ class BlockingTransport:
             body = _body(response)
         except (OSError, HTTPException) as error:
             connection.close()
-            raise NoAnswer(f"the answer of {server.url} broke off: {error}") from error
+            raise NoAnswer(f"the answer of {server.url} was interrupted: {error}") from error
         if response.isclosed() and not response.will_close:
             self._idle.get().setdefault(server, []).append(connection)
         else:

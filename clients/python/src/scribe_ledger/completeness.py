@@ -27,7 +27,7 @@ async def check_gaps(verifier: Verifier, positions: Sequence[int]) -> None:
             record = await verifier.fetch_record(seq)
             is_hidden = record.seq == seq and record.key.startswith(HIDDEN_PREFIXES)
             if not is_hidden:
-                why = f"the watch gives other records than those of the ledger: record {seq} is omitted"
+                why = f"the watched records do not match the ledger: record {seq} is omitted"
                 await verifier.reject(why, {"positions": positions})
             await verifier.check_records([record], True)
 
@@ -57,11 +57,13 @@ async def check_bounds(verifier: Verifier, wanted: Selection, start: int, end: i
 
 def report_open(wanted: Selection, closed: Optional[bool]) -> None:
     """Tells the caller that nothing closes the range, in the way that its ``closed`` asks for."""
-    why = f"nothing closes the range of stream {wanted.stream}: more events of it may come, or may be withheld"
+    why = f"the range of stream {wanted.stream} is still open: more events may arrive, or may be withheld"
     if closed:
         raise Undecided(f"{why}. Read again once the ledger has a later record")
     if closed is None and wanted.has_end:
-        warnings.warn(f"{why}. Pass closed=True to refuse this, or closed=False to accept it", OpenRangeWarning, 2)
+        warnings.warn(
+            f"{why}. Pass closed=True to make this an error, or closed=False to accept it", OpenRangeWarning, 2
+        )
 
 
 async def check_events(

@@ -60,7 +60,7 @@ async def _judge_expiry(
     except VerificationError as error:
         await verifier.reject(error.why, {"stream_proof": document})
     if verifier.lacks_proofs:
-        doubt: Optional[str] = "an API key without the grant proofs gets no retention records"
+        doubt: Optional[str] = "an API key without the proofs grant gets no retention records"
     else:
         versions = await prove_versions(verifier, list(_retention_of(proof).values()))
         is_covered = check.before and versions.rule.expiry(stream, check.before)

@@ -65,18 +65,18 @@ class Erasures:
             record.__dict__["_erased"] = replace(mark, is_proven=True)
         elif not self._is_trusting:
             why = f"only the server says that the value at position {record.seq} was erased: {doubt}"
-            raise Erased(410, "erased", f"{why}. To take its word, pass trust_erasures=True")
+            raise Erased(410, "erased", f"{why}. To accept this without proof, pass trust_erasures=True")
 
     async def _prove(self, erased: Record, at: int, given: Optional[Given]) -> Union[ProvenVersions, str]:
         """The versions that opened and ended request ``at``, or why they cannot be had."""
         verifier = self._verifier
         if given is not None and verifier.lacks_proofs:
-            return "retention records name other streams, so an API key without the grant proofs gets none"
+            return "retention records reveal other streams, so an API key without the proofs grant gets none"
         request = (given or {}).get(at) or await self._fetch_request(erased.seq, at)
         is_version = (request.seq, request.key) == (at, RETENTION_KEY)
         change = (await _read(verifier, request)).change if is_version else None
         if not isinstance(change, Request):
-            await verifier.reject_records(f"record {at} is no request to erase", {}, [request])
+            await verifier.reject_records(f"record {at} is not an erasure request", {}, [request])
         try:
             end = (given and await self._end_among(given, at)) or await self._fetch_end(at)
         except ServerError as error:

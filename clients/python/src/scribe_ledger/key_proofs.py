@@ -32,7 +32,7 @@ class ProvenKeys:
         """The newest version of a key, or the one as of record ``at``; None where it has no value."""
         path = key_path(key)
         if at is not None and (type(at) is not int or at < 0):
-            raise ValueError(f"at is the position of a record, not {at!r}")
+            raise ValueError(f"at must be a record position, not {at!r}")
         pages = self._pages(key, None if at is None else at + 1, 1, 1, consistency)
         try:
             async for leaf, *_ in pages:
@@ -106,8 +106,8 @@ class ProvenKeys:
         given = [leaf_of(record) for record in records]
         for at, leaf in enumerate(leaves[: max(len(given), 1)]):
             if given[at : at + 1] != [leaf]:
-                why = f"the key has record {leaf.seq}, and the server omits it or gives another one"
+                why = f"the key has record {leaf.seq}, and the server omits it or returns another one"
                 await self.verifier.reject(why, {"leaf": leaf.encode().hex(), "response": response})
         if len(given) > len(leaves):
-            await self.verifier.reject("the server gives more versions than it was asked for", {"response": response})
+            await self.verifier.reject("the server returned more versions than requested", {"response": response})
         await self.verifier.check_erasures(records)

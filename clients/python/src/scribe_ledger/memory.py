@@ -124,15 +124,15 @@ class Memory:
         try:
             stored = json.loads(self.path.read_text(encoding="utf-8"))
             if stored["format"] != _FORMAT:
-                raise ValueError(f"its format is {stored['format']}, and {_FORMAT} is known")
+                raise ValueError(f"unsupported format {stored['format']}, expected {_FORMAT}")
             keys = tuple(VerifierKey.parse(key) for key in stored["keys"])
             # ``scribe`` lists retired keys if only those have signed this checkpoint. They verify no other.
             retired = tuple(VerifierKey.parse(key) for key in stored.get("retired", ()))
             return Remembered(keys, Checkpoint.open(stored["checkpoint"], keys + retired))
         except (VerificationError, ValueError, KeyError, TypeError, AttributeError) as error:
             raise Undecided(
-                f"{self.path} is not what was remembered of a log ({error}): restore it, or remove it to begin anew, "
-                "believing the server once more"
+                f"{self.path} is not a valid state file ({error}): restore it, or remove it "
+                "to trust the server as on first use"
             ) from error
 
 

@@ -98,14 +98,14 @@ def as_bytes(text: Bytes) -> bytes:
         return text.encode()
     # bytes(5) would be five zeros.
     if not isinstance(text, (bytes, bytearray, memoryview)):
-        raise ValueError(f"a key or a value is text or bytes, not {type(text).__name__}: take its str() or its JSON")
+        raise ValueError(f"a key or value must be text or bytes, not {type(text).__name__}: use str() or json.dumps()")
     return bytes(text)
 
 
 def key_path(key: bytes) -> str:
     """Where a key is reached: any key, also one that begins as a path of the server's own."""
     if not 1 <= len(key) <= _KEY_BYTES_MAX:
-        raise ValueError(f"a key has 1 to {_KEY_BYTES_MAX} bytes, not {len(key)}")
+        raise ValueError(f"a key must be 1 to {_KEY_BYTES_MAX} bytes, not {len(key)}")
     # Whatever is between here and the server may take dots for directories.
     encoded = key.replace(b".", b"%2E").decode() if key in (b".", b"..") else quote_from_bytes(key, safe="")
     return f"/api/v1/kv/{encoded}"
@@ -140,7 +140,7 @@ def frames(operations: Iterable[Tuple[Bytes, Optional[Bytes]]]) -> bytes:
             if isinstance(value, str):
                 value = value.encode()
         if not 1 <= len(key) <= _KEY_BYTES_MAX or len(value) > _VALUE_BYTES_MAX:
-            raise ValueError(f"operation {len(parts) // 3}: a key has 1 to 1,024 bytes, a value 64 MiB at most")
+            raise ValueError(f"operation {len(parts) // 3}: a key must be 1 to 1,024 bytes, a value 64 MiB at most")
         add(head(op, 0, len(key), len(value)))
         add(key)
         add(value)
@@ -154,7 +154,7 @@ def read_json(body: bytes) -> Dict[str, Any]:
     except (ValueError, RecursionError):
         document = None
     if not isinstance(document, dict):
-        raise ScribeError(f"this is no answer of a ledger: {body[:100]!r}")
+        raise ScribeError(f"not a Scribe Ledger response: {body[:100]!r}")
     return document
 
 
@@ -192,11 +192,11 @@ def read_record(document: Dict[str, Any], key: Optional[bytes] = None, value_is_
         if (mark := document.get("erased")) is not None:
             erasure = Erasure(read_number(mark, "request"), bytes.fromhex(mark["value_sha256"]))
             if is_delete or value is not None or len(erasure.value_sha256) != 32:
-                raise ValueError("its mark of an erasure is invalid")
+                raise ValueError("invalid erasure marker")
             record.__dict__["_erased"] = erasure
         return record
     except (KeyError, TypeError, ValueError, AttributeError) as error:
-        raise ScribeError(f"the answer has a record that cannot be read: {error!r}") from error
+        raise ScribeError(f"the response has an invalid record: {error!r}") from error
 
 
 def leaf_of(record: Record) -> Leaf:

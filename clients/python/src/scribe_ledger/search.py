@@ -37,7 +37,7 @@ def quote(text: str) -> str:
 def check_view(view: View) -> None:
     """Raises ``ValueError`` for an unknown view."""
     if view not in ("stored", "line"):
-        raise ValueError(f'view is "stored" or "line", not {view!r}')
+        raise ValueError(f'view must be "stored" or "line", not {view!r}')
 
 
 @dataclass(frozen=True)
@@ -58,15 +58,15 @@ class Question:
 
     def __post_init__(self) -> None:
         if not isinstance(self.query, str):
-            raise ValueError(f'a query is LogQL text such as {{stream="audit"}} |= "ann", not {self.query!r}')
+            raise ValueError(f'the query must be LogQL text such as {{stream="audit"}} |= "ann", not {self.query!r}')
         if not (_is_unsigned(self.start) and (self.end is None or _is_unsigned(self.end))):
             raise ValueError("start and end are positions: for times, use since and until")
         if self.order not in ("asc", "desc"):
-            raise ValueError(f'order is "asc" or "desc", not {self.order!r}')
+            raise ValueError(f'order must be "asc" or "desc", not {self.order!r}')
         if not (self.limit is None or _is_unsigned(self.limit)):
-            raise ValueError(f"limit is a number of events, or None for all, not {self.limit!r}")
+            raise ValueError(f"limit must be a number of events, or None for all, not {self.limit!r}")
         if not (_is_unsigned(self.page) and self.page > 0):
-            raise ValueError(f"page is at least 1, not {self.page!r}")
+            raise ValueError(f"page must be at least 1, not {self.page!r}")
         if self.time_zone and not self.time_field:
             raise ValueError("time_zone needs time_field")
         check_view(self.view)
@@ -115,7 +115,7 @@ class AsyncSearch:
             raise ScribeError("the response has invalid warnings")
         start, end = (following, last) if self._question.order == "asc" else (last, following)
         if start != end and not self._has_shrunk_to(start, end):
-            raise ScribeError(f"a search of positions {self._start} to {self._end} cannot go on at {start} to {end}")
+            raise ScribeError(f"a search of positions {self._start} to {self._end} cannot resume at {start} to {end}")
         if self._verifier:
             await self._verifier.check_records(events, self._are_asked_for(events, following))
         self._events.extend(events if self._verifier else map(vouch_for_sender, events))

@@ -76,7 +76,7 @@ class _AsyncStream:
         try:
             return await asyncio.wait_for(self._connection.piece(), timeout)
         except _BROKEN as error:
-            raise NoAnswer(f"the stream broke off: {error or type(error).__name__}") from error
+            raise NoAnswer(f"the stream was interrupted: {error or type(error).__name__}") from error
 
     def close(self) -> None:
         if self._pid == getpid():

@@ -88,7 +88,7 @@ class Selection:
 def check_name(stream: str) -> str:
     """Returns a valid stream name, or raises ValueError."""
     if not (isinstance(stream, str) and _NAME.fullmatch(stream)):
-        raise ValueError(f"a stream name is 1 to 128 letters, digits, '.', '_' or '-', not {stream!r}")
+        raise ValueError(f"a stream name must be 1 to 128 letters, digits, '.', '_' or '-', not {stream!r}")
     return stream
 
 
@@ -101,12 +101,12 @@ def event_values(events: Iterable[Bytes]) -> List[bytes]:
     """The bytes of each event to append."""
     # Iterating would append each character of a string, or each key of a dict.
     if isinstance(events, (str, bytes, bytearray, Mapping)):
-        raise ValueError("events are a list of text or bytes: write [event] for a single one")
+        raise ValueError("events must be a list of text or bytes: pass [event] for a single one")
     values = [as_bytes(event) for event in events]
     if not values:
         raise ValueError("an append needs at least one event")
     if max(map(len, values)) > _VALUE_BYTES_MAX:
-        raise ValueError("an event has 64 MiB at most")
+        raise ValueError("an event exceeds 64 MiB")
     return values
 
 

@@ -28,7 +28,7 @@ def duration_ms(duration: Duration) -> int:
         return duration // MILLISECOND
     if isinstance(duration, str) and _DURATION.fullmatch(duration):
         return sum(int(number) * _UNIT_MS[unit] for number, unit in _TERM.findall(duration))
-    raise ValueError(f"a duration is a timedelta that is not negative, or text like 90s, 1h30m or 7d, not {duration!r}")
+    raise ValueError(f"a duration must be a non-negative timedelta, or text like 90s, 1h30m or 7d, not {duration!r}")
 
 
 def parse_time(time: Time) -> datetime:
@@ -49,7 +49,8 @@ def parse_time(time: Time) -> datetime:
         offset = "+00:00" if zone in ("", "Z") else zone
         return datetime.fromisoformat(f"{day}T{clock or '00:00'}:{seconds or '00'}.{fraction[:6]:0<6}{offset}")
     raise ValueError(
-        f"a time is a datetime with a time zone, or text like 2026-03-01T12:00Z, 2026-03-01 or 1h (ago), not {time!r}"
+        "a time must be a datetime with a time zone, "
+        f"or text like 2026-03-01T12:00Z, 2026-03-01 or 1h (ago), not {time!r}"
     )
 
 

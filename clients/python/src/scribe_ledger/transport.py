@@ -28,14 +28,14 @@ def tls_context(
     try:
         context = ssl.create_default_context(cafile=cacert)
     except OSError as error:
-        raise ValueError(f"cacert {cacert} is no readable PEM file with certificates: {error}") from error
+        raise ValueError(f"cacert {cacert} is not a readable PEM file with certificates: {error}") from error
     if cert:
         try:
             # Without a password OpenSSL would ask for one on the terminal.
             context.load_cert_chain(cert, cert_key, password="")
         except OSError as error:
             files = f"cert {cert} and cert_key {cert_key or cert}"
-            raise ValueError(f"{files} are no PEM certificate with its unencrypted key: {error}") from error
+            raise ValueError(f"{files} are not a PEM certificate with its unencrypted key: {error}") from error
     return context
 
 
@@ -54,7 +54,7 @@ class Server:
         parts = urlsplit(url.strip())
         is_plain = parts.path in ("", "/") and not (parts.query or parts.fragment or parts.username)
         if parts.scheme not in ("http", "https") or not parts.hostname or not is_plain:
-            raise ValueError(f"{url!r} is not a server: write http://HOST:PORT or https://HOST:PORT")
+            raise ValueError(f"{url!r} is not a server URL: use http://HOST:PORT or https://HOST:PORT")
         is_secure = parts.scheme == "https"
         port = parts.port or (443 if is_secure else 80)
         context = tls or ssl.create_default_context() if is_secure else None

@@ -143,7 +143,7 @@ class Verifier:
                 tree = await self._cover(answers, memory, last + 1)
                 return [await self._receipt(answers, at, tree) for at in sorted({seq, last})]
             if (read[0].leaf.seq, read[-1].leaf.seq) != (seq, last):
-                raise VerificationError(f"the receipts are not those of records {seq} to {last}")
+                raise VerificationError(f"the receipts do not match records {seq} to {last}")
             for checkpoint in {(each.size, each.root): each for each in signed}.values():
                 await self._believe(answers, memory, checkpoint)
             if len(operations) > 2:
@@ -161,13 +161,13 @@ class Verifier:
             memory = await self._begin(answers)
             if not are_asked_for:
                 answers["records"] = [_shown(record) for record in records]
-                raise VerificationError("the server gives other records than those that it was asked for")
+                raise VerificationError("the server returned different records than requested")
             leaves = await self._leaves(answers, memory, [record.seq for record in records])
             for record in records:
                 leaf = leaves[record.seq]
                 if leaf != leaf_of(record):
                     answers["record"] = _shown(record)
-                    raise VerificationError(f"record {record.seq} is another one than what the server gives for it")
+                    raise VerificationError(f"record {record.seq} in the ledger does not match the server's response")
         await self.check_erasures(records)
 
     async def check_digest(self, record: Record, receipt: Receipt) -> None:
@@ -348,7 +348,7 @@ class Verifier:
         leaves = await self._leaves(answers, memory, range(seq, seq + len(operations)))
         for at, (key, value) in enumerate(operations, seq):
             if not leaves[at].commits_to(key, value):
-                raise VerificationError(f"record {at} is another one than what was written")
+                raise VerificationError(f"record {at} does not match what was written")
 
     async def _leaves(self, answers: Dict[str, Any], memory: Memory, seqs: Iterable[int]) -> Dict[int, Leaf]:
         """The leaves at these positions, all of them proven."""
@@ -379,7 +379,7 @@ class Verifier:
                     bytes_of[seq], _ = await self._inclusion(answers, seq, tree)
                 leaves[seq] = Leaf.decode(bytes_of[seq])
                 if leaves[seq].seq != seq:
-                    raise VerificationError(f"leaf {seq} is that of record {leaves[seq].seq}")
+                    raise VerificationError(f"leaf {seq} belongs to record {leaves[seq].seq}")
         return leaves
 
     async def _tile(self, answers: Dict[str, Any], tile: int, tree: Checkpoint) -> List[bytes]:
@@ -392,7 +392,7 @@ class Verifier:
         length = LEAF_BYTES.to_bytes(2, "big")
         entries = [bundle[at : at + 2 + LEAF_BYTES] for at in range(0, len(bundle), 2 + LEAF_BYTES)]
         if len(entries) != width or any(entry[:2] != length for entry in entries):
-            raise VerificationError(f"the leaves from {first} on are not {width} of {LEAF_BYTES} bytes")
+            raise VerificationError(f"invalid tile at leaf {first}: expected {width} leaves of {LEAF_BYTES} bytes")
         leaves = [entry[2:] for entry in entries]
         proof = await self._document(answers, f"/api/v1/proofs/inclusion/{first}?size={tree.size}")
         hashes = [leaf_hash(leaf) for leaf in leaves]
@@ -427,7 +427,7 @@ class Verifier:
                     newest = await self._believe(answers, memory, signed)
                     if newest.size >= size:
                         return newest
-                    why = f"no such checkpoint covers {size} records: the newest has {newest.size}"
+                    why = f"no acceptable checkpoint covers {size} records: the newest has {newest.size}"
                     break
                 except UnknownSigner as error:
                     if at == 0 and note != compared:
@@ -460,7 +460,7 @@ class Verifier:
         Returns the newest checkpoint that has the required signatures.
         """
         if self._origins and seen.origin not in self._origins:
-            raise VerificationError(f"this is the log {seen.origin}, and that was {self._origins[0]}")
+            raise VerificationError(f"log mismatch: got {seen.origin}, expected {self._origins[0]}")
         while True:
             known = memory.newest()
             newest = seen
@@ -510,7 +510,7 @@ class Verifier:
             try:
                 hashes = _hex(await self._by_grant(fetch, partial(fetch, signed)), "hashes")
             except Expired as error:
-                why = f"the checkpoint of {before.size} records ends among expired events, so no proof leads on from it"
+                why = f"the checkpoint of {before.size} records ends among expired events, so it cannot be checked"
                 advice = "check the ledger in another way, then use a new state file"
                 raise Expired(error.status, error.type, f"{why}: {advice}") from error
         try:
@@ -587,7 +587,7 @@ class Verifier:
                     raise
                 if not await wait():
                     answers[path] = str(error)
-                    raise _NotShown(f"the server does not show what was signed: {error}") from error
+                    raise _NotShown(f"the server did not return data that it signed: {error}") from error
 
     @contextmanager
     def _evidence(self) -> Iterator[Dict[str, Any]]:

@@ -57,7 +57,7 @@ class Quorum:
         self.witnesses = tuple(witnesses)
         self.count = len(self.witnesses) if count is None else count
         if not 1 <= self.count <= len(self.witnesses) <= _WITNESSES_MAX:
-            raise ValueError(f"{self.count} of {len(self.witnesses)} witnesses cannot be asked for")
+            raise ValueError(f"invalid quorum: {self.count} of {len(self.witnesses)} witnesses")
         if len({witness.public for witness in self.witnesses}) < len(self.witnesses):
             raise ValueError("the key of a witness is given twice")
 
@@ -73,7 +73,7 @@ class Quorum:
             named = [witness for witness in self.witnesses if (witness.name, witness.id) == (name, key_id)]
             found = {witness: time for witness in named if (time := witness.time_of(text, signature)) is not None}
             if named and not found:
-                raise VerificationError(f"the cosignature of {name}+{key_id.hex()} is not over this text")
+                raise VerificationError(f"the cosignature of {name}+{key_id.hex()} does not match the signed text")
             for witness, secs in found.items():
                 times.setdefault(witness, secs)
         if len(times) < self.count:

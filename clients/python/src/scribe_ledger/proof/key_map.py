@@ -79,7 +79,7 @@ class Claim:
         prefix = self.query.key_hash[:_PREFIX_BYTES]
         for seq in self.rows:
             if not proven[seq].key_commit.startswith(prefix):
-                raise VerificationError(f"the key map has a row for record {seq}, which is of another key")
+                raise VerificationError(f"the key map has a row for record {seq}, which belongs to another key")
         matching = [proven[seq] for seq in (*self.rows, *self.tail) if proven[seq].key_commit.startswith(prefix)]
         if self.start > self.query.start and not matching:
             raise VerificationError(f"the key proof skips the records before {self.start}, and has none of the key")

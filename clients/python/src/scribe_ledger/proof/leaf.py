@@ -63,11 +63,11 @@ class Leaf:
     def decode(leaf: bytes) -> Leaf:
         """Reads what :meth:`encode` gives, and nothing else."""
         if len(leaf) != LEAF_BYTES:
-            raise VerificationError(f"a leaf has {LEAF_BYTES} bytes, not {len(leaf)}")
+            raise VerificationError(f"a leaf must be {LEAF_BYTES} bytes, not {len(leaf)}")
         version, op, flags, seq, timestamp_ms, reserved, key_commit, value_commit = _LEAF.unpack(leaf)
         is_known = version == 1 and op in (_PUT, _DELETE) and flags == 0 and reserved == 0
         if not is_known or (op == _DELETE and value_commit != _NO_VALUE):
-            raise VerificationError("these bytes are not a leaf that this version knows")
+            raise VerificationError("invalid or unsupported leaf format")
         return Leaf(seq, timestamp_ms, key_commit, value_commit if op == _PUT else None)
 
     def hash(self) -> bytes:

@@ -91,7 +91,7 @@ def from_hash(text: str) -> bytes:
     """Reads a hash in base64."""
     decoded = from_base64(text)
     if len(decoded) != 32:
-        raise VerificationError(f"a hash has 32 bytes, not {len(decoded)}")
+        raise VerificationError(f"a hash must be 32 bytes, not {len(decoded)}")
     return decoded
 
 
@@ -165,7 +165,7 @@ class Checkpoint:
             if signer:
                 signers.append(signer)
             elif named:
-                raise VerificationError(f"the signature of {name}+{key_id.hex()} is not over this text")
+                raise VerificationError(f"the signature of {name}+{key_id.hex()} does not match the signed text")
         checkpoint = Checkpoint._read(text, note)
         if all(key.name != checkpoint.origin for key in signers):
             raise _unknown_signer(checkpoint.origin, signatures)
@@ -180,10 +180,10 @@ class Checkpoint:
     def _read(text: str, note: str) -> Checkpoint:
         lines = text.split("\n")[:-1]
         if len(lines) < 3 or not all(lines):
-            raise VerificationError("a checkpoint has an origin, a size and a root")
+            raise VerificationError("invalid checkpoint: expected an origin, a size and a root")
         size, root = from_decimal(lines[1]), from_hash(lines[2])
         if size > SIZE_MAX:
-            raise VerificationError(f"no tree has {size} leaves")
+            raise VerificationError(f"invalid tree size {size}")
         return Checkpoint(lines[0], size, root, note)
 
 
@@ -203,13 +203,13 @@ def parse_note(note: str) -> Tuple[str, List[Tuple[str, bytes, bytes]]]:
         raise refuse("it has control characters")
     text, separator, lines = note.rpartition("\n\n")
     if not separator or not lines.endswith("\n"):
-        raise refuse("it has no signatures behind an empty line")
+        raise refuse("it has no signatures after an empty line")
     signatures = []
     for line in lines[:-1].split("\n"):
         mark, name, signature = [*line.split(" ", 2), "", ""][:3]
         decoded = from_base64(signature)
         if mark != "—" or len(decoded) < 5:
-            raise refuse(f"{line[:64]!r} is no signature")
+            raise refuse(f"{line[:64]!r} is not a signature")
         _check_name(name)
         signatures.append((name, decoded[:4], decoded[4:]))
     if len(signatures) > _SIGNATURES_MAX:

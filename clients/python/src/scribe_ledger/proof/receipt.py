@@ -66,7 +66,7 @@ class Receipt:
         checkpoint = Checkpoint.hearsay(self.note)
         verify_inclusion(self.leaf.hash(), self.leaf.seq, checkpoint.size, self.hashes, checkpoint.root)
         if not self.leaf.commits_to(key, value):
-            raise VerificationError(f"record {self.leaf.seq} is another one than what it is a receipt for")
+            raise VerificationError(f"record {self.leaf.seq} in the receipt does not match the given data")
         Checkpoint.open(self.note, keys)
         if quorum:
             quorum.check(self.note)

@@ -62,7 +62,7 @@ class Page:
         if sender != self._sender:
             name = _utf8(sender, "a sender")
             if len(name) > _SENDER_BYTES_MAX:
-                raise VerificationError(f"a sender has at most {_SENDER_BYTES_MAX} bytes")
+                raise VerificationError(f"a sender must have at most {_SENDER_BYTES_MAX} bytes")
             self._hash.update(b"\2" + len(name).to_bytes(2, "big") + name)
             self._sender = sender
         self._hash.update(b"\1" + leaf_hash)
@@ -141,10 +141,10 @@ class StreamProof:
             events = count - (last.events if last else 0)
             has_pages = piece.get("pages") is not None
             if events <= 0 or has_pages == (piece.get("root") is not None):
-                raise VerificationError("a piece has at least one event, and either pages or a root")
+                raise VerificationError("a piece must have at least one event, and either pages or a root")
             pages.append(from_base64(field(piece, "pages", str)) if has_pages else b"")
             if has_pages and len(pages[-1]) != 32 * -(-events // PAGE_EVENTS):
-                raise VerificationError(f"a piece of {events} events has another number of pages")
+                raise VerificationError(f"a piece of {events} events has the wrong number of pages")
             root = piece_root(pages[-1]) if has_pages else from_hash(field(piece, "root", str))
             links.append(Link(count, number(piece, "last_seq"), number(piece, "last_ms"), root, link_hash(last)))
         before, after = ([_neighbour(each) for each in field(document, side, list)] for side in ("before", "after"))
@@ -176,7 +176,7 @@ def parse_object(data: bytes) -> Dict[str, Any]:
         return float(text) if text == "-0" or len(text) > 20 else int(text)
 
     def refuse(text: str) -> None:
-        raise ValueError(f"{text} is no number")
+        raise ValueError(f"{text} is not a number")
 
     try:
         document = json.loads(data.decode(), object_pairs_hook=unique, parse_int=integer, parse_constant=refuse)
@@ -231,13 +231,13 @@ def _link(document: Dict[str, Any], name: str) -> Optional[Link]:
         return None
     data = from_base64(field(document, name, str))
     if len(data) != _LINK.size or data[:8] == bytes(8):
-        raise VerificationError(f"a link has {_LINK.size} bytes, and at least one event")
+        raise VerificationError(f"a link must have {_LINK.size} bytes, and at least one event")
     return Link(*_LINK.unpack(data))
 
 
 def _neighbour(pair: Any) -> Tuple[Leaf, str]:
     if not (isinstance(pair, list) and [type(each) for each in pair] == [str, str]):
-        raise VerificationError("a neighbour is a pair of leaf and sender")
+        raise VerificationError("a neighbour must be a pair of leaf and sender")
     return Leaf.decode(from_base64(pair[0])), pair[1]
 
 

@@ -131,7 +131,7 @@ class StreamRange:
         if ends_piece:
             link = self._proof.links[self._piece]
             if not link or place != (link.last_seq, link.last_ms):
-                raise VerificationError(f"event {leaf.seq} ends a piece whose link names another one")
+                raise VerificationError(f"event {leaf.seq} ends a piece whose link ends at a different event")
             self._piece += 1
 
     def _offset(self) -> int:
@@ -151,7 +151,7 @@ def _check_digests(proof: StreamProof, stream: str) -> None:
     for digest in proof.digests:
         leaf, link = digest.receipt.leaf, digest.link
         if digest.stream != stream:
-            raise VerificationError(f"a digest is not of stream {stream}")
+            raise VerificationError(f"the digest is not for stream {stream}")
         if not leaf.commits_to(digest.key, digest.value):
             raise VerificationError(f"the digest of size {digest.size} is not the record of its receipt")
         is_past = digest.size <= leaf.seq and digest.time_ms <= leaf.timestamp_ms

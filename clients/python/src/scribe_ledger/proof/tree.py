@@ -106,7 +106,7 @@ def verify_consistency(before: int, now: int, root_before: bytes, root_now: byte
         return VerificationError(f"from {before} to {now} leaves: {what}")
 
     if not 0 <= before <= now <= SIZE_MAX:
-        raise refuse("a tree only grows")
+        raise refuse("invalid tree sizes: a tree cannot shrink")
     if before in (0, now):
         if hashes or root_before != (root_now if before == now else EMPTY_ROOT):
             raise refuse("the roots contradict each other, or the proof is not empty")
