@@ -20,6 +20,7 @@ use clap::Args;
 use engine::node;
 use proof::{
     error::{Code, Error},
+    plural::counted,
     proof::key::VerifierKey,
     types::Seq,
 };
@@ -42,8 +43,8 @@ pub(super) struct BackupArgs {
     /// Back up this data directory instead of a server; the node may be running.
     #[arg(long, value_name = "DIR", conflicts_with_all = ["key", "keys"], value_parser = place::local)]
     data_dir: Option<PathBuf>,
-    /// With --data-dir: the archive of the node, a directory or s3://bucket/prefix, for what has left the directory.
-    /// Default is the one in the data directory, where there is one.
+    /// With --data-dir: the node's archive (a directory or s3://bucket/prefix), for segments no longer on local disk.
+    /// Defaults to the archive in the data directory, if any.
     #[arg(long, value_name = "DIR|s3://…", requires = "data_dir")]
     archive: Option<String>,
     #[command(flatten)]
@@ -51,16 +52,16 @@ pub(super) struct BackupArgs {
     /// Backup directory; must be empty for the first backup.
     #[arg(long, value_name = "DIR", value_parser = place::local)]
     to: PathBuf,
-    /// Do not seal first; the backup omits unsealed writes, up to storage.segment_age_max old.
+    /// Do not seal the open segment first. The backup then omits recent writes, up to storage.segment_age_max old.
     #[arg(long, conflicts_with = "data_dir")]
     no_seal: bool,
-    /// Go on without the records that are damaged or missing, name their positions, and exit with 3.
+    /// Skip damaged or missing records, list their positions, and exit with code 3.
     #[arg(long)]
     skip_damaged: bool,
     /// Trusted verifier key, name+id+base64; repeatable. Defaults to the keys recorded in the ledger.
     #[arg(long, value_name = "VKEY")]
     key: Vec<VerifierKey>,
-    /// A saved answer of /api/v1/keys, whose keys are trusted.
+    /// File of trusted verifier keys, saved from /api/v1/keys.
     #[arg(long, value_name = "FILE")]
     keys: Option<PathBuf>,
 }
@@ -83,13 +84,14 @@ pub(super) fn run<W: Write>(
     let node::BackedUp { segments, copied, copied_bytes, end_seq } = done;
     let to = args.to.display();
     match printer.format() {
-        Format::Table if segments == 0 => printer.text("nothing is sealed there, so nothing was copied\n"),
+        Format::Table if segments == 0 => printer.text("nothing was copied: the source has no sealed segments\n"),
         Format::Table => {
             let covered = match covered {
-                Some(size) => format!("checkpoint: signed, of {size} records, in {to}/checkpoint"),
+                Some(size) => format!("checkpoint: signed, covers {}, in {to}/checkpoint", counted(size, "record")),
                 None => match SealedCheckpoint::new(&*real_env().io, &args.to).read() {
                     Some((_, size)) => format!(
-                        "checkpoint: of {size} records, in {to}/{REMOVALS_CHECKPOINT_FILE}; scribe verify --key checks its signature"
+                        "checkpoint: covers {}, in {to}/{REMOVALS_CHECKPOINT_FILE}; scribe verify --key checks its signature",
+                        counted(size, "record")
                     ),
                     None => "checkpoint: none".to_owned(),
                 },
@@ -99,10 +101,13 @@ pub(super) fn run<W: Write>(
                 false => "",
             };
             printer.text(&format!(
-                "{to} has {end_seq} records in {segments} segments; {copied} of them are new, {copied_bytes} bytes\n  \
+                "{to} has {} in {}; copied {}, {copied_bytes} bytes\n  \
                  {covered}\n  \
-                 prove it good: scribe verify {to}\n  \
+                 to verify the backup: scribe verify {to}\n  \
                  not copied: {unsealed}the signing key\n{}",
+                counted(end_seq, "record"),
+                counted(segments, "segment"),
+                counted(copied, "new segment"),
                 lost::to_text(&losses)
             ))
         }
@@ -111,11 +116,11 @@ pub(super) fn run<W: Write>(
             "copied_bytes": copied_bytes, "checkpoint": covered, "lacks": lacks, "lost": lost::to_json(&losses)
         })),
     }?;
-    lost::check("the copy", &losses)?;
+    lost::check("the backup", &losses)?;
     match lacks {
         None => Ok(()),
         Some(why) => Err(Failure::Doubted(format!(
-            "the copy may lack what was written last: {why}. Run the same command again later; what is copied stays"
+            "the backup may lack the latest writes: {why}. Run the same command again later to copy the rest"
         ))),
     }
 }
@@ -128,7 +133,7 @@ fn nothing_of(dir: &Path, done: &node::BackedUp) -> Option<String> {
     };
     (records > Seq(0)).then(|| {
         format!(
-            "none of the {records} records in {} is sealed: ask its node, with --server URL",
+            "none of the {records} records in {} is sealed (use --server URL to have the node seal them)",
             dir.display()
         )
     })

@@ -1,13 +1,16 @@
 //! How commands report the records that `--skip-damaged` has left out.
 
+use std::ops::Range;
+
 use client::Client;
+use proof::plural::counted;
 use serde_json::{Value, json};
 use store::segment::Loss;
 
 use super::{Failure, bar};
 
 /// Added to an error about damage.
-pub(super) const ADVICE: &str = "to go on without the records that are lost, add --skip-damaged";
+pub(super) const ADVICE: &str = "to continue without the lost records, add --skip-damaged";
 
 /// The lost positions, both ends included.
 pub(super) fn to_json(losses: &[Loss]) -> Value {
@@ -16,6 +19,12 @@ pub(super) fn to_json(losses: &[Loss]) -> Value {
         json!({"segment": loss.segment.0, "records": loss.count(), "positions": ranges, "keyed": !loss.keyed.is_empty()})
     };
     losses.iter().map(of_segment).collect()
+}
+
+/// "record 3", or "records 3 to 5".
+pub(super) fn numbered(noun: &str, range: Range<u64>) -> String {
+    let (first, last) = (range.start, range.end.saturating_sub(1));
+    if first == last { format!("{noun} {first}") } else { format!("{noun}s {first} to {last}") }
 }
 
 /// A line for each segment.
@@ -30,7 +39,8 @@ pub(super) async fn check_keys(client: &Client) -> Result<(), Failure> {
     match lost.filter(|lost| *lost > 0) {
         None => Ok(()),
         Some(lost) => Err(Failure::Doubted(format!(
-            "the export may lack keys, or have older values: {lost} records were lost before this ledger was restored"
+            "the export may lack keys, or have older values: this ledger lost {} before it was restored",
+            counted(lost, "record")
         ))),
     }
 }
@@ -41,8 +51,10 @@ pub(super) fn qualify(client: &Client, outcome: Result<(), Failure>) -> Result<(
     if lost == 0 {
         return outcome;
     }
-    let why =
-        format!("{lost} records were lost before this ledger was restored, and may have changed this answer");
+    let why = format!(
+        "this ledger lost {} before it was restored, so this result may be wrong",
+        counted(lost, "record")
+    );
     match outcome {
         Err(no) if no.exit_code() == 1 => {
             Err(Failure::Undecided(format!("{}; {why}", no.message().unwrap_or_default())))
@@ -58,7 +70,8 @@ pub(super) fn check(what: &str, losses: &[Loss]) -> Result<(), Failure> {
     }
     let (records, named) = (losses.iter().map(Loss::count).sum::<u64>(), losses.iter().map(Loss::to_string));
     Err(Failure::Doubted(format!(
-        "{what} is not complete, {records} records are lost: {}. No checkpoint proves the other records of these segments",
+        "{what} is not complete ({} lost): {}. No checkpoint proves the other records of these segments",
+        counted(records, "record"),
         named.collect::<Vec<_>>().join("; ")
     )))
 }

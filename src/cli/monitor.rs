@@ -70,63 +70,63 @@ const ASK_EVERY: Duration = Duration::from_millis(200);
 /// What scripts go by.
 const EXIT_CODES: &str = "\
 Exit codes:
-  0  everything held; what was watched for has been printed
-  1  wrong: the log has changed its history, shows something else than it has signed, or has a false head; the evidence is kept
+  0  verified; any --watch matches were printed
+  1  failed: the log's history changed, its data does not match what it signed, or a key map head is invalid.
+     The evidence is saved.
   2  invalid arguments
-  3  inconclusive or incomplete: only unknown or retired keys have signed; or cosignatures are missing; or \
-something that the log has signed for was not to be had; or events have expired \
-unseen, and --accept-removals does not cover that
+  3  inconclusive or incomplete. Only unknown or retired keys have signed, or cosignatures or signed data are unavailable.
+     Also used when events expired before they were checked, unless --accept-removals covers them.
   4  no server answered in time
-  5  refused: credentials, role, limit
+  5  refused: invalid credentials, missing permission, or a limit exceeded
 
-With --every, the monitor exits at once with 1, with 2, and with 5 unless it has met a rate limit. It retries other failures, \
-and exits with the last one's code after ten minutes without a success.";
+With --every, codes 1, 2 and 5 (except rate limits) stop the monitor immediately. Other failures are retried. After ten minutes \
+without a success, the monitor exits with the code of the last failure.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
 pub(super) struct MonitorArgs {
-    /// Base URL of the log's /checkpoint and /tile; default --server. With several, fails over when one is
+    /// Base URL of the log's /checkpoint and /tile; defaults to --server. With several URLs, fails over when one is
     /// unreachable or lagging.
     #[arg(value_name = "URL")]
     url: Vec<String>,
     /// Trusted verifier key, name+id+base64; repeatable. By default a Scribe ledger's keys are pinned on first use.
-    #[arg(long, value_name = "VKEY")]
+    #[arg(long, value_name = "VKEY", help_heading = "Trust options")]
     key: Vec<VerifierKey>,
-    /// A saved answer of /api/v1/keys. Its keys are trusted, retired ones only with --witness.
-    #[arg(long, value_name = "FILE")]
+    /// File of trusted verifier keys, saved from /api/v1/keys. Retired keys are trusted only with --witness.
+    #[arg(long, value_name = "FILE", help_heading = "Trust options")]
     keys: Option<PathBuf>,
-    /// The first line of the log's checkpoints; needed if the log's key has another name.
-    #[arg(long)]
+    /// Expected name of the log (the first line of its checkpoints); required if it differs from the key's name.
+    #[arg(long, help_heading = "Trust options")]
     origin: Option<String>,
     /// Check signatures and growth only, for a log that serves no entries.
     #[arg(long, conflicts_with = "watch")]
     hashes_only: bool,
     /// Public key of a witness whose cosignature is required on checkpoints; repeatable.
-    #[arg(long, value_name = "VKEY")]
+    #[arg(long, value_name = "VKEY", help_heading = "Trust options")]
     witness: Vec<WitnessKey>,
     /// Number of witness cosignatures required; defaults to all.
-    #[arg(long, value_name = "N", requires = "witness")]
+    #[arg(long, value_name = "N", requires = "witness", help_heading = "Trust options")]
     quorum: Option<usize>,
-    /// Print each entry that writes or deletes this key; of logs of another kind, each that has this text in it. May be given
-    /// several times.
+    /// Print each entry that writes or deletes this key; repeatable. For non-Scribe logs, print entries containing this text.
     #[arg(long, value_name = "KEY")]
     watch: Vec<String>,
     /// On the first run, skip existing entries.
     #[arg(long)]
     from_now: bool,
-    /// Recompute every head of the key map, on which key proofs rest. The map is kept beside the state file.
-    #[arg(long, conflicts_with_all = ["from_now", "hashes_only"])]
+    /// Also check the key map, the index behind `get --prove`, by recomputing each of its published root hashes (heads).
+    /// The map is stored next to the state file.
+    #[arg(long, conflicts_with_all = ["from_now", "hashes_only"], help_heading = "Key map options")]
     key_map: bool,
-    /// Let the key map's head at this position pass unchecked, to get past a false one; repeatable.
-    #[arg(long, value_name = "SEQ", requires = "key_map")]
+    /// Skip the key map head at this position, to continue after it was reported as invalid; repeatable.
+    #[arg(long, value_name = "SEQ", requires = "key_map", help_heading = "Key map options")]
     accept_head: Vec<u64>,
-    /// Accept what the retention policies up to this position have let expire before the monitor saw it.
-    #[arg(long, value_name = "SEQ")]
+    /// Accept events that expired before the monitor saw them, if their retention policy is at or before this position.
+    #[arg(long, value_name = "SEQ", help_heading = "Trust options")]
     accept_removals: Option<u64>,
     /// Run continuously, polling at this interval in seconds.
     #[arg(long, value_name = "SECS", value_parser = seconds)]
     every: Option<Duration>,
-    /// Print only what was watched for.
+    /// Print only --watch matches.
     #[arg(long)]
     quiet: bool,
     /// State file for progress; defaults to one per log and watch list in the user's configuration directory.
@@ -230,7 +230,7 @@ impl Monitor<'_> {
                 // The next run begins behind the expired events, and would not tell of them.
                 let passed = seen.excused.problem(self.args.accept_removals);
                 Err(match passed.filter(|_| !matches!(failure, Failure::Doubted(_))) {
-                    Some(passed) => failure.and(&format!("before that, {passed}")),
+                    Some(passed) => failure.and(&format!("earlier in this run, {passed}")),
                     None => failure,
                 })
             }
@@ -328,7 +328,7 @@ impl Monitor<'_> {
         *held = heads;
         let problem = seen.excused.problem(self.args.accept_removals).map(|why| {
             let (count, size) = (seen.excused.expired_records, now.size());
-            format!("{count} events expired before the monitor saw them, and the next run goes on at {size}: {why}")
+            format!("{count} events expired before the monitor saw them (the next run resumes at position {size}): {why}")
         });
         if !self.args.quiet && (self.args.every.is_none() || now.size() > began) {
             printer.monitored(&Monitored {
@@ -394,9 +394,8 @@ impl Monitor<'_> {
         let fetch = |tile: Tile| async move {
             let bundle = self.source.signed(&TilePath::Entries(tile), size, self.patience).await;
             bundle.map(|bundle| (tile, bundle)).map_err(|error| match error.is_not_found() {
-                true => error.with_advice(
-                    "the next run tries again; if this log serves no entries, give --hashes-only",
-                ),
+                true => error
+                    .with_advice("the next run will retry. If this log serves no entries, use --hashes-only"),
                 false => error,
             })
         };
@@ -428,7 +427,7 @@ impl Monitor<'_> {
         let proven = match grown.size() == now.size() {
             true if root == *now.root() => Ok(()),
             true => {
-                Err(Trouble::from(Distrust("its entries do not make the root that it has signed".to_owned())))
+                Err(Trouble::from(Distrust("the log's entries do not match its signed root hash".to_owned())))
             }
             false => self.check_growth((grown.size(), &root), now, tiles).await,
         };
@@ -450,7 +449,7 @@ impl Monitor<'_> {
             let is_other = |(hash, entry): (&Hash, &&[u8])| *hash != leaf_hash(entry);
             if let Some(at) = hashes.iter().zip(&entries).position(is_other) {
                 let entry = tile.index() * u64::from(TILE_WIDTH) + at as u64;
-                let why = Distrust(format!("entry {entry} is another one than its tree has"));
+                let why = Distrust(format!("entry {entry} does not match its hash in the log's tree"));
                 return wrong_bundle(why, *tile, bundle, Some(&bytes));
             }
         }

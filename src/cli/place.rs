@@ -66,7 +66,7 @@ impl ConfigArgs {
 /// What is wrong with it.
 pub(super) fn local(text: &str) -> Result<PathBuf, String> {
     match text.split_once("://") {
-        Some((scheme, _)) => Err(format!("it is a directory of this machine, not of {scheme}://")),
+        Some((scheme, _)) => Err(format!("expected a local directory; {scheme}:// is not supported here")),
         None => Ok(PathBuf::from(text)),
     }
 }
@@ -81,7 +81,8 @@ pub(super) fn open(place: &str, config: &ConfigArgs, time: Duration) -> Result<A
     }
     let path = Path::new(place);
     if !path.is_dir() {
-        let what = "is not a directory; a node makes that of its archive when it archives its first segment";
+        let what =
+            "is not a directory; a node creates its archive directory when it archives its first segment";
         return Err(Failure::Usage(format!("{place} {what}")));
     }
     // Nothing is written there: it matters not who it is.
@@ -90,7 +91,9 @@ pub(super) fn open(place: &str, config: &ConfigArgs, time: Duration) -> Result<A
 
 #[cfg(not(feature = "s3"))]
 fn open_bucket(_: &str, _: &ConfigArgs, _: Duration) -> Result<Arc<dyn Store>, Failure> {
-    Err(Failure::Usage("this build knows no object stores: it was built without the feature s3".to_owned()))
+    Err(Failure::Usage(
+        "object stores are not supported: this program was built without the s3 feature".to_owned(),
+    ))
 }
 
 #[cfg(feature = "s3")]

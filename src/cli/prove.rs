@@ -25,27 +25,27 @@ use super::{
 
 #[derive(Debug, Args)]
 pub(super) struct ProofArgs {
-    /// Prove that the answer is complete: the newest value, the key's absence, or every version. Needs
+    /// Verify a proof that the value is the newest, the key is absent, or the history is complete. Requires
     /// ledger.key_proofs on the server.
-    #[arg(long)]
+    #[arg(long, help_heading = "Proof options")]
     pub prove: bool,
     /// Trusted verifier key, name+id+base64; repeatable. By default the server's keys are pinned on first use.
-    #[arg(long = "key", value_name = "VKEY", requires = "prove")]
+    #[arg(long = "key", value_name = "VKEY", requires = "prove", help_heading = "Proof options")]
     verifier_keys: Vec<VerifierKey>,
-    /// A saved answer of /api/v1/keys. Its keys are trusted, retired ones only with --witness.
-    #[arg(long = "keys", value_name = "FILE", requires = "prove")]
+    /// File of trusted verifier keys, saved from /api/v1/keys. Retired keys are trusted only with --witness.
+    #[arg(long = "keys", value_name = "FILE", requires = "prove", help_heading = "Proof options")]
     saved_keys: Option<PathBuf>,
     /// Public key of a witness whose cosignature is required on checkpoints; repeatable.
-    #[arg(long, value_name = "VKEY", requires = "prove")]
+    #[arg(long, value_name = "VKEY", requires = "prove", help_heading = "Proof options")]
     witness: Vec<WitnessKey>,
     /// Number of witness cosignatures required; defaults to all.
-    #[arg(long, value_name = "N", requires = "witness")]
+    #[arg(long, value_name = "N", requires = "witness", help_heading = "Proof options")]
     quorum: Option<usize>,
     /// Maximum age of the cosignatures, which bounds how old the answer can be.
-    #[arg(long, value_name = "SECS", value_parser = age, requires = "witness")]
+    #[arg(long, value_name = "SECS", value_parser = age, requires = "witness", help_heading = "Proof options")]
     max_age: Option<Duration>,
-    /// Where the newest checkpoint is remembered; default the file that `scribe verify` uses.
-    #[arg(long, value_name = "FILE", requires = "prove")]
+    /// File that stores the last verified checkpoint; defaults to the file that `scribe verify` uses.
+    #[arg(long, value_name = "FILE", requires = "prove", help_heading = "Proof options")]
     state: Option<PathBuf>,
 }
 
@@ -146,7 +146,7 @@ fn age(text: &str) -> Result<Duration, &'static str> {
 /// The server sees only hashes, and would prove malformed input absent.
 fn refuse_invalid(keys: &[&[u8]]) -> Result<(), Failure> {
     match keys.iter().map(|key| key.len()).find(|bytes| !(1..=KEY_BYTES_MAX).contains(bytes)) {
-        Some(bytes) => Err(Failure::Usage(format!("a key has 1 to {KEY_BYTES_MAX} bytes, not {bytes}"))),
+        Some(bytes) => Err(Failure::Usage(format!("a key must be 1 to {KEY_BYTES_MAX} bytes, got {bytes}"))),
         None => Ok(()),
     }
 }

@@ -13,6 +13,7 @@ use engine::{
 };
 use proof::{
     error::{Code, Error},
+    plural::counted,
     types::NodeId,
 };
 use serde_json::json;
@@ -29,17 +30,16 @@ pub(super) struct RecoverArgs {
     /// Data directory of a stopped surviving member; modified in place.
     #[arg(long, value_name = "DIR", value_parser = place::local)]
     data_dir: PathBuf,
-    /// The configuration file that the member ran with, for the cluster's secret, its peers and its archive; its
-    /// environment says so, too.
+    /// The member's configuration file, for the cluster secret, peers and archive. Environment variables also apply.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Raft addresses at which other members may be, beside those that the log names.
+    /// Additional Raft addresses to check for running members, besides those recorded in the log.
     #[arg(long, value_name = "HOST:PORT,…")]
     peers: Option<String>,
     /// Treat unreachable members as lost. If a majority of them is still running, this causes a split brain.
     #[arg(long)]
     others_are_lost: bool,
-    /// Only report this member's log and peers; recover from the survivor with the newest log entry.
+    /// Show this member's last log entry and peers without changing anything. Use it to find the most up-to-date survivor.
     #[arg(long)]
     dry_run: bool,
 }
@@ -59,7 +59,7 @@ pub(super) fn run<W: Write>(args: &RecoverArgs, printer: &mut Printer<W>) -> Res
     let survey = match recovery.is_under_way() {
         true if args.dry_run => {
             let what = format!(
-                "{dir} is being recovered already: run the same command without --dry-run, to its end"
+                "recovery of {dir} has already started: run the same command without --dry-run to finish it"
             );
             return Err(Failure::Undecided(what));
         }
@@ -77,9 +77,9 @@ pub(super) fn run<W: Write>(args: &RecoverArgs, printer: &mut Printer<W>) -> Res
     };
     let recovered =
         runtime.block_on(recovery.run(survey, options())).map_err(|error| match error.code() {
-            Code::Io | Code::DiskFull => Failure::Undecided(format!(
-                "{error}; run the same command again, and it goes on where it was"
-            )),
+            Code::Io | Code::DiskFull => {
+                Failure::Undecided(format!("{error}; run the same command again to resume"))
+            }
             _ => failed(error),
         })?;
     Ok(done(args, &recovered, printer)?)
@@ -106,21 +106,20 @@ fn are_lost(args: &RecoverArgs, verdict: Verdict) -> Result<(), Failure> {
     match verdict {
         Verdict::Lost { .. } => Ok(()),
         Verdict::Alive(others) => Err(Failure::Failed(format!(
-            "the cluster is not lost: together with {} there is a majority: start a node on {dir}. \
-             Nothing was changed",
+            "the cluster is not lost: this member and {} form a majority. Start a node on {dir} instead. Nothing was changed",
             names(others.iter())
         ))),
         Verdict::Silent(_) | Verdict::Taken(_) if args.others_are_lost => Ok(()),
         Verdict::Taken(addresses) => Err(Failure::Undecided(format!(
-            "nodes of another cluster are at the addresses of members ({}): if that cluster goes on with this ledger, join \
-             it, with an empty directory; if not, say --others-are-lost. Nothing was changed",
+            "nodes of another cluster are running at member addresses ({}). If that cluster continues this ledger, join \
+             it with an empty data directory. Otherwise pass --others-are-lost. Nothing was changed",
             Vec::from_iter(addresses).join(", ")
         ))),
         Verdict::Silent(silent) => {
             let why: Vec<String> = silent.iter().map(|(address, why)| format!("{address}: {why}")).collect();
             Err(Failure::Undecided(format!(
-                "a majority may be there, which this machine cannot tell ({}): give the cluster's secret by --config, or \
-                 say --others-are-lost if they are. Nothing was changed",
+                "cannot determine whether a majority is still running ({}). Provide the cluster's secret with --config, \
+                 or pass --others-are-lost if those members are permanently lost. Nothing was changed",
                 why.join("; ")
             )))
         }
@@ -132,16 +131,16 @@ fn has_most(args: &RecoverArgs, epoch: u32, survey: &Survey) -> Result<(), Failu
     let Some(InArchive { place, epoch: claimed, records }) = &survey.archive else { return Ok(()) };
     if *records > survey.records {
         return Err(Failure::Failed(format!(
-            "the archive in {place} has {records} records, and this member {}: restore that, with `scribe restore --from \
-             {place}`. Nothing was changed",
+            "the archive in {place} has {records} records, but this member has only {}. Restore the archive instead: \
+             `scribe restore --from {place}`. Nothing was changed",
             survey.records
         )));
     }
     if *claimed > epoch && !args.others_are_lost {
         return Err(Failure::Undecided(format!(
-            "another cluster goes on with this ledger: it has claimed epoch {claimed} of the archive in {place}. Join it, \
-             with an empty directory; if it is lost, too, restore that archive, or say --others-are-lost. Nothing was \
-             changed"
+            "another cluster continues this ledger and has claimed epoch {claimed} of the archive in {place}. Join it \
+             with an empty data directory. If that cluster is also lost, restore the archive or pass --others-are-lost. \
+             Nothing was changed"
         )));
     }
     Ok(())
@@ -174,15 +173,16 @@ fn looked_at<W: Write>(
         }));
     }
     let others = others.iter().map(|(id, address)| match *address {
-        "" => format!("node {id}, the log does not say where"),
+        "" => format!("node {id} (address unknown)"),
         address => format!("node {id} at {address}"),
     });
     printer.text(&format!(
-        "{} is of node {me}, and would be recovered with {records} records; nothing was changed\n  \
-         its log ends with entry {} of term {}: of several directories that are left take the one with the newest term, and \
-         of those the newest entry\n  \
-         the others were {}\n",
+        "{} belongs to node {me}, and would be recovered with {}; nothing was changed\n  \
+         last Raft log entry: index {}, term {}\n  \
+         if several members survive, recover the one with the highest term, then the highest index\n  \
+         other members: {}\n",
         args.data_dir.display(),
+        counted(records, "record"),
         last.index,
         last.term,
         others.collect::<Vec<_>>().join(", "),
@@ -207,19 +207,20 @@ fn done<W: Write>(
     let kept = match records.saturating_sub(agreed.0) {
         0 => String::new(),
         count => format!(
-            "  the last {count} of them, from record {agreed} on, were in its log without word that a majority had them: \
-             they are kept, for they may have been answered\n"
+            "  kept {} from position {agreed} that may have been acknowledged to clients, although not known to be committed\n",
+            counted(count, "record")
         ),
     };
     let config =
         args.config.as_ref().map_or_else(String::new, |path| format!("--config {} ", path.display()));
     printer.text(&format!(
-        "recovered {dir}: {records} records, up to record {}\n{kept}  \
-         writes that the other members acknowledged after that record are not here\n  \
-         it is node {id} of the new cluster {cluster}, in epoch {}; record {} links it to {}\n  \
-         it signs with {}\n  \
-         start it: scribe-node {config}--node-id {id} --data-dir {dir}\n  \
-         then let others join it, each with an empty directory; what is left of the old ones cannot come back to it\n",
+        "recovered {dir}: {}, up to position {}\n{kept}  \
+         any later writes that the other members acknowledged are not included\n  \
+         node {id} of the new cluster {cluster}, in epoch {}; record {} links it to {}\n  \
+         verifier key: {}\n  \
+         start the node: scribe-node {config}--node-id {id} --data-dir {dir}\n  \
+         then add other nodes with empty data directories; the old members' directories cannot be reused\n",
+        counted(records, "record"),
         records.saturating_sub(1),
         link.epoch,
         link.size,

@@ -8,7 +8,7 @@ use std::{
 use base::env::real::real_env;
 use clap::Args;
 use engine::node;
-use proof::error::Code;
+use proof::{error::Code, plural::counted};
 use serde_json::json;
 
 use super::{
@@ -32,7 +32,7 @@ pub(super) fn run<W: Write>(args: &ReindexArgs, printer: &mut Printer<W>) -> Res
     let told = |done, all| {
         if watched {
             // Nobody misses a line that cannot be written.
-            let _ = writeln!(io::stderr().lock(), "{done} of {all} segments are in the index");
+            let _ = writeln!(io::stderr().lock(), "indexed {done} of {all} segments");
         }
     };
     let done = node::reindex(&real_env(), &args.data_dir, told).map_err(|error| match error.code() {
@@ -42,8 +42,9 @@ pub(super) fn run<W: Write>(args: &ReindexArgs, printer: &mut Printer<W>) -> Res
     let node::Reindexed { segments, records, index_bytes } = done;
     match printer.format() {
         Format::Table => printer.text(&format!(
-            "the index in {dir}/index was thrown away and built anew: {records} records in {segments} segments, \
-             {index_bytes} bytes, read back and whole\n"
+            "rebuilt and verified the index in {dir}/index: {} in {}, {index_bytes} bytes\n",
+            counted(records, "record"),
+            counted(segments, "segment")
         )),
         Format::Json => printer.document(&json!({
             "reindexed": true, "segments": segments, "records": records, "index_bytes": index_bytes

@@ -69,17 +69,21 @@ impl fmt::Display for Unexcused {
         match self {
             Self::False(why) => why.fmt(f),
             Self::Refused(error) => {
-                write!(f, "the proof of that is not to be had: {error}")?;
+                write!(f, "the proof is unavailable: {error}")?;
                 match error.status() {
                     _ if error.is_removed() => Ok(()),
-                    Some(401 | 403) => f.write_str(". It needs an API key with the grant read-only"),
-                    Some(404) => f.write_str(". It needs a Scribe ledger that is newer than 0.1.2"),
+                    Some(401 | 403) => {
+                        f.write_str(". Fetching the proof requires an API key with the grant read-only")
+                    }
+                    Some(404) => {
+                        f.write_str(". Fetching the proof requires a Scribe ledger newer than 0.1.2")
+                    }
                     _ => Ok(()),
                 }
             }
             Self::Uncountable(why) => f.write_str(why),
             Self::Uncovered(why) => {
-                write!(f, "{why}. If retention was at work meanwhile, the next run will tell")
+                write!(f, "{why}. If retention was running during the check, run the command again")
             }
         }
     }
@@ -106,9 +110,8 @@ impl<'a, G: AsyncFn(&str) -> Result<Bytes, ClientError>> Removals<'a, G> {
     }
 
     async fn json<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
-        serde_json::from_slice(&(self.get)(path).await?).map_err(|error| {
-            ClientError::local(BAD_ANSWER, format!("the answer to {path} cannot be read: {error}"))
-        })
+        serde_json::from_slice(&(self.get)(path).await?)
+            .map_err(|error| ClientError::local(BAD_ANSWER, format!("invalid response to {path}: {error}")))
     }
 
     /// Checks erased values against their requests.
@@ -189,7 +192,7 @@ pub(super) fn judge(check: RemovalCheck, checkpoint: &Checkpoint) -> Result<Excu
 }
 
 fn no_expiry(seq: u64) -> Unexcused {
-    Unexcused::Uncovered(format!("no retention record lets an event at position {seq} expire"))
+    Unexcused::Uncovered(format!("no retention record allows an event at position {seq} to expire"))
 }
 
 /// A stream that has this pattern as its best match.

@@ -19,6 +19,7 @@ use engine::node::{Origin, Restore, Restored};
 use proof::{
     error::{Code, Error},
     evidence::Trust,
+    plural::counted,
     proof::key::{VerifierKey, check_key_name},
     retention::Excused,
     types::NodeId,
@@ -46,53 +47,55 @@ use super::{
 /// A ledger that was written to within this time may be alive.
 const LATELY_MS: u64 = 10 * 60 * 1_000;
 
-const KEYED_LOSS: &str = "Keyed records may be among the lost ones, so a key may show an older value";
+const KEYED_LOSS: &str = "The lost records may include key-value writes, so a key may show an older value";
 
 const LOSS_UNCHECKED: &str =
     "that the records in and before a damaged segment are authentic: a later checkpoint does not prove them";
 
-const REMOVALS_UNCHECKED: &str = "that the removed records were removed lawfully: a restore does not judge that; scribe verify of its source does";
+const REMOVALS_UNCHECKED: &str =
+    "that the removals were authorized; to check, run scribe verify on the source of this restore";
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("pinned").args(["key", "keys"]).multiple(true)))]
 pub(super) struct RestoreArgs {
-    /// The archive: a directory, or s3://bucket/prefix; or a copy that `scribe backup` has made. It is only read.
+    /// Source to restore from: an archive (a directory or s3://bucket/prefix), or a `scribe backup` directory. Never modified.
     #[arg(long, value_name = "DIR|s3://…")]
     from: String,
-    /// The epoch of the archive to restore, which need not be the newest: where a cluster still wrote while another was
-    /// restored, each has its own. Without it, the newest.
+    /// Archive epoch to restore; defaults to the newest. Each restore starts a new epoch, so writes that the old cluster made
+    /// afterwards are only in the older one.
     #[arg(long, value_name = "N")]
     epoch: Option<u32>,
     /// Target data directory: empty, or left by an interrupted restore from the same source.
     #[arg(long, value_name = "DIR", value_parser = place::local)]
     data_dir: PathBuf,
-    /// The id of the node that will run on it.
+    /// ID of the node that will use the restored directory.
     #[arg(long, value_name = "ID", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     node_id: NodeId,
-    /// Trusted verifier key, name+id+base64; repeatable. With it, nothing is restored unless a trusted key has signed every record.
+    /// Trusted verifier key, name+id+base64; repeatable. If set, nothing is restored unless a trusted key has signed every record.
     /// Defaults to the keys recorded in the ledger.
-    #[arg(long, value_name = "VKEY")]
+    #[arg(long, value_name = "VKEY", help_heading = "Trust options")]
     key: Vec<VerifierKey>,
-    /// A saved answer of /api/v1/keys. Its keys are trusted, except the retired ones.
-    #[arg(long, value_name = "FILE")]
+    /// File of trusted verifier keys, saved from /api/v1/keys. Retired keys are not trusted.
+    #[arg(long, value_name = "FILE", help_heading = "Trust options")]
     keys: Option<PathBuf>,
-    /// A saved checkpoint that the records have to agree with; repeatable. Its signature counts like those in the source.
-    #[arg(long, value_name = "FILE")]
+    /// Saved checkpoint that the records must match; repeatable. If a trusted key signed it, the records it covers count as signed.
+    #[arg(long, value_name = "FILE", help_heading = "Trust options")]
     checkpoint: Vec<PathBuf>,
-    /// Restore only the segments that a trusted key has signed. If there are others, name them and exit with 3.
-    #[arg(long, requires = "pinned")]
+    /// Restore only the segments that a trusted key has signed. If any are skipped, list them and exit with code 3.
+    #[arg(long, requires = "pinned", help_heading = "Trust options")]
     signed_only: bool,
     /// Cluster ID of the backup, from /api/v1/status; needed if the ledger has a custom ledger.origin.
     #[arg(long, value_name = "ID", value_parser = cluster_id)]
     cluster_id: Option<LedgerId>,
-    /// Revoke the API keys that are records of the ledger, as for a test copy. Without it they go on working.
+    /// Revoke all API keys stored in the ledger, for example in a test copy. By default they remain valid.
     #[arg(long)]
     revoke_access: bool,
-    /// Go on without the records that are damaged or missing, name their positions, and exit with 3.
+    /// Skip damaged records, list their positions, and exit with code 3. Missing segment files can be skipped only in an
+    /// archive, not in a backup.
     #[arg(long)]
     skip_damaged: bool,
-    /// Keep at most this much of an archive's segments on the disk, such as 100GiB: older ones become stubs, whose records
-    /// are read from that archive. 0 keeps all. Defaults to storage.tiering.local_bytes_max.
+    /// Maximum size of the segments kept on local disk, such as 100GiB. The node reads older segments from the
+    /// archive. 0 keeps all. Defaults to storage.tiering.local_bytes_max.
     #[arg(long, value_name = "SIZE", value_parser = size)]
     local_bytes_max: Option<u64>,
     #[command(flatten)]
@@ -171,43 +174,47 @@ pub(super) fn run<W: Write>(
                     },
                 )?;
             } else {
-                let (segments, lost) = (report.segments, lost::to_text(&losses));
-                printer.text(&format!("{segments} segments match their hashes, except these:\n{lost}  not proven: {LOSS_UNCHECKED}\n"))?;
-            }
-            if losses.iter().any(|loss| !loss.keyed.is_empty()) {
-                printer.text(&format!("  {KEYED_LOSS}; all API keys in the ledger are revoked\n"))?;
+                let (segments, lost) = (counted(report.segments, "segment"), lost::to_text(&losses));
+                printer.text(&format!(
+                    "checked {segments} and found damage:\n{lost}Not proven:\n  {LOSS_UNCHECKED}\n"
+                ))?;
             }
             let proven = match report.checkpoints.iter().max_by_key(|note| note.size) {
                 _ if !losses.is_empty() => "not complete".to_owned(),
-                Some(note) => format!("proven up to record {} by a checkpoint of {}", note.size, note.origin),
-                None => "proven by its roots alone: no checkpoint covers it".to_owned(),
+                Some(note) => {
+                    format!("{} proven by a checkpoint of {}", counted(note.size, "record"), note.origin)
+                }
+                None => "hashes are consistent, but no signed checkpoint covers the records".to_owned(),
             };
-            if let Some(secs) = written_lately(&report, real_env().clock.now_ms()) {
-                printer.text(&format!(
-                    "  its newest record is {secs} seconds old: is the old cluster stopped? What that still archives is not \
-                     in this ledger; restore anew when it is\n"
-                ))?;
-            }
-            if stubs > 0 {
-                printer.text(&format!(
-                    "  {stubs} segments are stubs: the node's archive has to be {}, where their records are\n",
-                    args.from
-                ))?;
-            }
             let archive = if left_out.is_some() && stubs == 0 {
                 "a new, empty archive"
             } else {
-                "the settings of its archive"
+                "its archive settings"
             };
             printer.text(&format!(
-                "restored into {dir}: {proven}\n  \
-                 it is node {id} of the new cluster {cluster}, in epoch {epoch}; record {} links it to {}\n  \
-                 it signs with {key}\n  \
-                 start it with {archive}: scribe-node {}--node-id {id} --data-dir {dir}\n",
+                "restored into {dir}: {proven}\n  node {id} of the new cluster {cluster}, in epoch {epoch}; record {} \
+                 links it to {}\n  verifier key: {key}\n  start the node with {archive}: scribe-node {}--node-id {id} \
+                 --data-dir {dir}\n",
                 link.size,
                 link.origin,
                 args.config.flag().map_or_else(String::new, |path| format!("--config {} ", path.display())),
             ))?;
+            if stubs > 0 {
+                let (stubs, from) = (counted(stubs, "segment"), &args.from);
+                printer.text(&format!(
+                    "  the node's archive must be {from}: the records of {stubs} are only there\n"
+                ))?;
+            }
+            if losses.iter().any(|loss| !loss.keyed.is_empty()) {
+                printer.text(&format!("  {KEYED_LOSS}; all API keys in the ledger are revoked\n"))?;
+            }
+            if let Some(secs) = written_lately(&report, real_env().clock.now_ms()) {
+                printer.text(&format!(
+                    "  the newest record is only {} old: is the old cluster stopped? If not, stop it and restore again, or its \
+                     later writes will be missing\n",
+                    counted(secs, "second")
+                ))?;
+            }
         }
     }
     match left_out {
@@ -234,8 +241,8 @@ fn accept(args: &RestoreArgs, losses: &[Loss]) -> Result<(), Failure> {
     }
     if losses.iter().any(|loss| !loss.keyed.is_empty()) && !args.revoke_access {
         return Err(Failure::Usage(format!(
-            "the restore has not ended: {}. {KEYED_LOSS}, and a revoked API key may work again: run the same command with \
-             --revoke-access, and it goes on where it was",
+            "the restore was not finished: {}. {KEYED_LOSS}, and a revoked API key may work again. To resume, run the \
+             same command with --revoke-access",
             named()
         )));
     }
@@ -248,7 +255,8 @@ fn accept_verified(args: &RestoreArgs, report: &Report, losses: &[Loss]) -> Resu
     if report.ahead.is_empty() {
         Ok(())
     } else {
-        Err(Failure::Undecided(cannot_tell(report)).and("the restore was not finished"))
+        Err(Failure::Undecided(cannot_tell(report, Path::new(&args.from)))
+            .and("the restore was not finished"))
     }
 }
 
@@ -293,7 +301,9 @@ fn from_archive(
         _ => failure(error),
     })?;
     for entry in archived.derived_entries() {
-        bar::say(&format!("warning: {entry} is damaged or missing, and was derived from its object"));
+        bar::say(&format!(
+            "warning: {entry} is damaged or missing, and was reconstructed from the archived segment"
+        ));
     }
     let mut signatures = Signatures::new(trust, archived.boundary());
     signatures.add_files(&args.checkpoint, None)?;
@@ -360,7 +370,8 @@ fn plan_room(
     let available = restore.available_bytes().map_err(failed)?;
     // Uncompressed objects say little about the size of their files.
     if tiering.enable_compression {
-        let way_out = "give --local-bytes-max below that, to keep only stubs of old segments";
+        let way_out =
+            "set --local-bytes-max below the available space to leave older segments in the archive";
         need.check(available, way_out).map_err(|error| Failure::Undecided(error.message().to_owned()))?;
     }
     let (need, available) = (need.bytes.div_ceil(1 << 20), available >> 20);
@@ -371,10 +382,12 @@ fn plan_room(
 /// The segments are put in place first, and verified there.
 fn from_copy(args: &RestoreArgs, trust: &Trust, ledger: &LedgerConfig) -> Result<Done, Failure> {
     if args.epoch.is_some() {
-        return Err(Failure::Usage("--epoch is for an archive: a copy is of one epoch".to_owned()));
+        return Err(Failure::Usage(
+            "--epoch applies only to archives: a backup contains a single epoch".to_owned(),
+        ));
     }
     if args.local_bytes_max.is_some_and(|bytes| bytes > 0) {
-        let what = "--local-bytes-max is for an archive: a node cannot read records from a copy";
+        let what = "--local-bytes-max applies only to archives: a node cannot read records from a backup";
         return Err(Failure::Usage(what.to_owned()));
     }
     let (runtime, env) = (runtime_beside()?, real_env());
@@ -423,8 +436,8 @@ fn from_copy(args: &RestoreArgs, trust: &Trust, ledger: &LedgerConfig) -> Result
 fn begin(env: &Env, args: &RestoreArgs, origin: Origin) -> Result<Restore, Failure> {
     let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf());
     if absolute(&args.data_dir).starts_with(absolute(Path::new(&args.from))) {
-        let what = format!("{} is within {}, which is only read", args.data_dir.display(), args.from);
-        return Err(Failure::Usage(format!("{what}: restore into a directory of its own")));
+        let what = format!("{} is inside the source {}", args.data_dir.display(), args.from);
+        return Err(Failure::Usage(format!("{what}: restore into a separate directory")));
     }
     let restore = Restore::begin(env, &args.data_dir, args.node_id, origin);
     restore.map(|restore| restore.revoking_access(args.revoke_access)).map_err(|error| match error.code() {
@@ -469,17 +482,17 @@ fn failed(error: Error) -> Failure {
         Code::InvalidConfig => Failure::Usage(error.to_string()),
         // Nothing is in doubt: it is begun again.
         Code::Io | Code::Unavailable | Code::DiskFull => {
-            Failure::Undecided(format!("{error}; run the same command again, and it goes on where it was"))
+            Failure::Undecided(format!("{error}; run the same command again to resume"))
         }
         _ => failure(error),
     }
 }
 
 fn size(text: &str) -> Result<u64, &'static str> {
-    parse_size(text).ok_or("it is no size, such as 100GiB")
+    parse_size(text).ok_or("expected a size, such as 100GiB")
 }
 
 fn cluster_id(text: &str) -> Result<LedgerId, String> {
     let id = text.split_once('-').map_or(text, |(cluster, _)| cluster);
-    LedgerId::parse(id).ok_or_else(|| "a cluster's id is 32 hex digits".to_owned())
+    LedgerId::parse(id).ok_or_else(|| "a cluster ID must be 32 hex digits".to_owned())
 }

@@ -41,63 +41,63 @@ use super::{
 /// What scripts go by.
 const EXIT_CODES: &str = "\
 Exit codes:
-  0  verified: a trusted key has signed every record that the verdict counts
-  1  wrong: something is damaged or missing, or contradicts a signature or a saved checkpoint
+  0  verified: a trusted key has signed every record counted in the result
+  1  failed: something is damaged or missing, or contradicts a signature or a saved checkpoint
   2  invalid arguments, or no ledger, evidence or archive found
   3  cannot tell yet: nothing is wrong, but something is not proven. The message says what to do.
      Usual causes are an unknown key, unsigned records, and removals that you have not accepted.
 
-Without --key or --keys, a directory or an archive is only checked against the keys that it names itself.";
+Without --key or --keys, a directory or an archive is only checked against the keys recorded in it.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
 pub(super) struct VerifyArgs {
-    /// A data directory, or a copy of its segments; it may be a running node's. Or the directory of
-    /// `export --evidence`, or a file with a receipt. Without it, a server is verified.
+    /// What to verify: a data directory (the node may be running), a backup, a directory from `export --evidence`, or a
+    /// receipt file. If omitted, a server is verified.
     #[arg(group = "files", conflicts_with_all = ["url", "state", "samples"])]
     dir: Option<PathBuf>,
-    /// An archive to verify, without any node: a directory, or s3://bucket/prefix.
+    /// Archive to verify: a directory or s3://bucket/prefix. No running node is needed.
     #[arg(long, value_name = "DIR|s3://…", group = "files", conflicts_with_all = ["dir", "url", "state", "samples"], conflicts_with_all = ExpectedArgs::IDS)]
     archive: Option<String>,
-    /// The epoch of the archive to verify; without it, the newest.
+    /// Archive epoch to verify; defaults to the newest. Each restore starts a new epoch.
     #[arg(long, value_name = "N", requires = "archive")]
     epoch: Option<u32>,
     #[command(flatten)]
     config: place::ConfigArgs,
-    /// The server to verify; default --server.
-    #[arg(long, value_name = "URL", conflicts_with_all = ExpectedArgs::IDS)]
+    /// Server to verify; defaults to --server.
+    #[arg(long, value_name = "URL", conflicts_with_all = ExpectedArgs::IDS, help_heading = "Server options")]
     url: Option<String>,
-    /// A signed checkpoint that the records of DIR or the archive, or evidence, have to agree with; may be given several times.
-    /// Without --key, the keys are those that the ledger itself names.
-    #[arg(long, value_name = "FILE", requires = "files", conflicts_with_all = ["url", "state", "samples"])]
+    /// Saved checkpoint that the directory, archive or evidence must match; repeatable. Without --key, its signature is
+    /// checked with the keys recorded in the ledger.
+    #[arg(long, value_name = "FILE", requires = "files", conflicts_with_all = ["url", "state", "samples"], help_heading = "Trust options")]
     checkpoint: Vec<PathBuf>,
     /// Trusted verifier key, name+id+base64; repeatable. By default the server's keys are pinned on first use.
-    #[arg(long, value_name = "VKEY")]
+    #[arg(long, value_name = "VKEY", help_heading = "Trust options")]
     key: Vec<VerifierKey>,
-    /// A saved answer of /api/v1/keys. Its keys are trusted, retired ones only with --witness.
-    #[arg(long, value_name = "FILE")]
+    /// File of trusted verifier keys, saved from /api/v1/keys. Retired keys are trusted only with --witness.
+    #[arg(long, value_name = "FILE", help_heading = "Trust options")]
     keys: Option<PathBuf>,
     /// Public key of a witness whose cosignature is required on checkpoints; repeatable.
-    #[arg(long, value_name = "VKEY")]
+    #[arg(long, value_name = "VKEY", help_heading = "Trust options")]
     witness: Vec<WitnessKey>,
     /// Number of witness cosignatures required; defaults to all.
-    #[arg(long, value_name = "N", requires = "witness")]
+    #[arg(long, value_name = "N", requires = "witness", help_heading = "Trust options")]
     quorum: Option<usize>,
-    /// Where the newest checkpoint of a server is remembered; default a file for each log in the user's
-    /// configuration directory.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ExpectedArgs::IDS)]
+    /// File that stores the server's last verified checkpoint; defaults to one per log in the user's configuration directory.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ExpectedArgs::IDS, help_heading = "Server options")]
     state: Option<PathBuf>,
-    /// Number of random records of a server to verify, in addition to the newest.
-    #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u64).range(0..=1_000_000), conflicts_with_all = ExpectedArgs::IDS)]
+    /// Number of random records to verify, in addition to the newest.
+    #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u64).range(0..=1_000_000), conflicts_with_all = ExpectedArgs::IDS, help_heading = "Server options")]
     samples: u64,
-    /// Download every record of a server, and compute its signed root again. The API key has to be able to read all keys.
-    #[arg(long, conflicts_with_all = ["files", "samples"], conflicts_with_all = ExpectedArgs::IDS)]
+    /// Download every record and recompute the signed root hash. Requires read access to all keys.
+    #[arg(long, conflicts_with_all = ["files", "samples"], conflicts_with_all = ExpectedArgs::IDS, help_heading = "Server options")]
     all: bool,
-    /// Also recompute every head of the key map in DIR or the archive, in a temporary directory.
-    #[arg(long)]
+    /// Also check the key map, the index behind `get --prove`, by recomputing each of its published root hashes (heads).
+    /// Requires DIR or --archive, and uses a temporary directory.
+    #[arg(long, help_heading = "Key map options")]
     key_map: bool,
-    /// Let the key map's head at this position pass unchecked, to get past a false one; repeatable.
-    #[arg(long, value_name = "SEQ", requires = "key_map")]
+    /// Skip the key map head at this position, to continue after it was reported as invalid; repeatable.
+    #[arg(long, value_name = "SEQ", requires = "key_map", help_heading = "Key map options")]
     accept_head: Vec<u64>,
     #[command(flatten)]
     expected: ExpectedArgs,
@@ -118,14 +118,14 @@ pub(super) fn run<W: Write>(
     // The parser drops `requires = "archive"` where DIR, which conflicts with --archive, is given.
     if args.epoch.is_some() && (is_receipt || is_evidence) {
         return Err(Failure::Usage(
-            "--epoch needs --archive: evidence and receipts name their own epoch".to_owned(),
+            "--epoch needs --archive: evidence and receipts specify their own epoch".to_owned(),
         ));
     }
     if args.key_map {
         let files = args.dir.as_deref().or(args.archive.as_deref().map(Path::new));
         let Some(files) = files.filter(|_| !is_receipt && !is_evidence) else {
             return Err(Failure::Usage(
-                "--key-map needs all records: give a data directory or --archive; for a server, run scribe monitor --key-map"
+                "--key-map needs all records: pass a data directory or --archive. For a server, run scribe monitor --key-map"
                     .to_owned(),
             ));
         };
@@ -195,8 +195,8 @@ fn check_cosigned(checkpoints: &[PathBuf], quorum: Option<&Quorum>) -> Result<Ve
             Note::parse(&bytes).map_err(|error| Failure::Failed(format!("{}: {error}", path.display())))?;
         let checked =
             cosigned(&note, quorum).and_then(|cosigned| cosigned.require(quorum).map(|()| cosigned.at_ms));
-        let at_ms = checked
-            .map_err(|why| Failure::from(why).and(&format!("the checkpoint is {}", path.display())))?;
+        let at_ms =
+            checked.map_err(|why| Failure::from(why).and(&format!("checkpoint file: {}", path.display())))?;
         let size = note.text().parse().ok().as_ref().map(Checkpoint::size);
         witnessed.extend(size.zip(at_ms).map(|(size, at_ms)| Witnessed { size, at_ms }));
     }

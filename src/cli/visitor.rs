@@ -67,7 +67,7 @@ impl From<ClientError> for Trouble {
     fn from(error: ClientError) -> Self {
         if error.is_removed() {
             return Self::Failure(Failure::Undecided(format!(
-                "cannot tell: the server says that {error}, and gives no proof of that"
+                "cannot tell: the server reports a removal without proof: {error}"
             )));
         }
         // A missing key or grant says nothing about the ledger.
@@ -75,7 +75,9 @@ impl From<ClientError> for Trouble {
             error.status().is_some_and(|status| (400..500).contains(&status) && !matches!(status, 401 | 403));
         if error.slug() == BAD_ANSWER || (refused && !error.is_retryable()) {
             // The server has signed for what it was asked about.
-            return Self::Distrust(Distrust(format!("it does not show what it has signed for: {error}")));
+            return Self::Distrust(Distrust(format!(
+                "the server failed to return data that it has signed: {error}"
+            )));
         }
         Self::Failure(no_verdict(error))
     }
@@ -298,12 +300,12 @@ pub(super) async fn look_for_cosigned(
                 }
                 return Ok(cosigned.clone());
             }
-            why = Distrust(format!("witnesses have cosigned {size} of its {shown} records"));
+            why = Distrust(format!("witnesses have cosigned {size} of the server's {shown} records"));
         }
         if Instant::now() > deadline {
             return Err(Trouble::Failure(Failure::Undecided(format!(
-                "cannot tell whether others see the same log: {why}, and no more within {} s; `witnesses` in the server's \
-                 status says why",
+                "cannot tell whether others see the same log: {why}. Timed out after {} s; see `witnesses` in the \
+                 server's status for the cause",
                 patience.as_secs_f64()
             ))));
         }

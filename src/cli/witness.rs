@@ -35,7 +35,7 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
 pub(super) struct WitnessArgs {
-    /// Where the witness keeps its key and the newest checkpoint of each log.
+    /// Directory for the witness's key and the newest checkpoint of each log.
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
     /// Witness name, such as example.com/w1; required on the first start.
@@ -44,8 +44,8 @@ pub(super) struct WitnessArgs {
     /// Listen address.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:8101")]
     listen: String,
-    /// A log to cosign for: its verifier key, name+id+base64, or the URL of a ledger's node, which is asked for the keys of
-    /// all members. A URL stays bound to the first ledger seen there, unless ORIGIN names one. May be given several times.
+    /// Log to cosign; repeatable. Pass its verifier key (name+id+base64), or a node's URL to fetch the keys of all members.
+    /// A URL is pinned to the ledger named ORIGIN, or else to the first ledger seen there.
     #[arg(long, value_name = "KEY|[ORIGIN=]URL", value_parser = log, required_unless_present = "print_key")]
     log: Vec<Log>,
     /// Print the witness's public key, which logs and verifiers need, and exit.
@@ -99,8 +99,10 @@ pub(super) fn run<W: io::Write>(
 
 async fn serve(keeper: Arc<Keeper>, args: &WitnessArgs, asking: &Asking) -> Result<(), Failure> {
     let system = |what: &str, error: io::Error| Failure::Undecided(format!("{what}: {error}"));
-    let mut terminate = signal(SignalKind::terminate()).map_err(|e| system("catching signals", e))?;
-    let mut interrupt = signal(SignalKind::interrupt()).map_err(|e| system("catching signals", e))?;
+    let mut terminate =
+        signal(SignalKind::terminate()).map_err(|e| system("installing signal handlers", e))?;
+    let mut interrupt =
+        signal(SignalKind::interrupt()).map_err(|e| system("installing signal handlers", e))?;
     let listener = TcpListener::bind(&args.listen)
         .await
         .map_err(|e| system(&format!("listening on {}", args.listen), e))?;
@@ -128,7 +130,7 @@ async fn serve(keeper: Arc<Keeper>, args: &WitnessArgs, asking: &Asking) -> Resu
     };
     let serving = Box::pin(service::serve(listener, keeper.clone(), stop));
     if let Either::Right(_) = select(serving, Box::pin(keep_on(join_all(follow)))).await {
-        return Err(Failure::Undecided("the witness has ended by itself".to_owned()));
+        return Err(Failure::Undecided("the witness stopped unexpectedly".to_owned()));
     }
     Ok(())
 }
@@ -145,7 +147,11 @@ async fn follow_keys(keeper: &Keeper, url: &str, mut ledger: PinnedLedger) {
     loop {
         let error = ledger.refresh(keeper).await.err().map(|error| error.to_string());
         if error.is_some() && error != logged {
-            base::warn!(url, error = error.as_deref(), "no keys are accepted from this node; retrying");
+            base::warn!(
+                url,
+                error = error.as_deref(),
+                "cannot get acceptable verifier keys from node; retrying"
+            );
         }
         logged = error;
         sleep(if logged.is_none() { ASK_EVERY } else { ASK_AGAIN_AFTER }).await;

@@ -124,16 +124,14 @@ struct RawSeq {
 
 pub(super) fn parse<'a, T: Deserialize<'a>>(what: &str, body: &'a [u8]) -> Result<T, ClientError> {
     // One check of the whole body is faster than a check of each string.
-    str::from_utf8(body).map_or_else(|_| serde_json::from_slice(body), serde_json::from_str).map_err(
-        |error| {
-            ClientError::local(BAD_ANSWER, format!("the answer to {what} is not what was expected: {error}"))
-        },
-    )
+    str::from_utf8(body)
+        .map_or_else(|_| serde_json::from_slice(body), serde_json::from_str)
+        .map_err(|error| ClientError::local(BAD_ANSWER, format!("invalid response to {what}: {error}")))
 }
 
 fn base64(what: &str, text: &str) -> Result<Bytes, ClientError> {
     STANDARD.decode(text).map(Bytes::from).map_err(|error| {
-        ClientError::local(BAD_ANSWER, format!("the answer holds a {what} that is not base64: {error}"))
+        ClientError::local(BAD_ANSWER, format!("invalid response: a {what} is not base64: {error}"))
     })
 }
 
@@ -146,7 +144,7 @@ impl RawItem {
         match (&self.key_b64, &self.key) {
             (Some(text), _) => base64("key", text),
             (None, Some(text)) => Ok(Bytes::copy_from_slice(text.as_bytes())),
-            (None, None) => Err(ClientError::local(BAD_ANSWER, "the answer holds a record without its key")),
+            (None, None) => Err(ClientError::local(BAD_ANSWER, "invalid response: a record has no key")),
         }
     }
 
@@ -160,7 +158,7 @@ impl RawItem {
             None | Some("put") => Op::Put,
             Some("delete") => Op::Delete,
             Some(other) => {
-                let message = format!("the answer holds an operation this client does not know: {other}");
+                let message = format!("unsupported operation in the response: {other}");
                 return Err(ClientError::local(BAD_ANSWER, message));
             }
         };
@@ -200,7 +198,7 @@ pub(super) fn read_page(body: &[u8]) -> Result<Page, ClientError> {
 }
 
 pub(super) fn read_history(body: &[u8]) -> Result<Vec<Version>, ClientError> {
-    parse::<RawHistory>("a history call", body)?.versions.into_iter().map(|item| item.version()).collect()
+    parse::<RawHistory>("a history request", body)?.versions.into_iter().map(|item| item.version()).collect()
 }
 
 pub(super) fn read_batch(body: &[u8], replayed: bool) -> Result<BatchWritten, ClientError> {
@@ -214,7 +212,7 @@ pub(super) fn read_seq(body: &[u8]) -> Result<Seq, ClientError> {
 }
 
 pub(super) fn read_json(body: &[u8]) -> Result<Json, ClientError> {
-    parse("the call", body)
+    parse("the request", body)
 }
 
 pub(super) fn put_body(value: &[u8]) -> Bytes {

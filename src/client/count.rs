@@ -130,7 +130,7 @@ impl Client {
         let (start, end) = times_ms.into_inner();
         let step_ms = u64::try_from(step.as_millis()).unwrap_or(u64::MAX);
         if step_ms < 1_000 {
-            return Err(ClientError::local(BAD_CALL, "a step is at least one second"));
+            return Err(ClientError::local(BAD_CALL, "the step must be at least one second"));
         }
         let mut path = PathWithQuery::new("/api/loki/api/v1/query_range");
         path.add("start", just_before(start).as_bytes());

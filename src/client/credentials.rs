@@ -22,7 +22,7 @@ pub fn find_api_key(file: Option<&Path>) -> Result<Option<String>, ClientError> 
             let origin = file.display().to_string();
             let text =
                 std::fs::read(file).map(|bytes| String::from_utf8_lossy(&as_utf8(&bytes)).into_owned());
-            (text.map_err(|error| bad(format!("the key in {origin} cannot be read: {error}")))?, origin)
+            (text.map_err(|error| bad(format!("cannot read the API key from {origin}: {error}")))?, origin)
         }
         None => match std::env::var(API_KEY_VARIABLE) {
             Ok(text) if !text.is_empty() => (text, API_KEY_VARIABLE.to_owned()),

@@ -82,7 +82,7 @@ impl ClientError {
         // An answer says more than silence; and a write that may have happened is told of.
         let weight = |error: &&Self| (error.is_outcome_unknown(), error.status.is_some());
         let told = failures.iter().max_by_key(weight).cloned();
-        let told = told.unwrap_or_else(|| Self::local(UNREACHABLE, "there is no server to ask"));
+        let told = told.unwrap_or_else(|| Self::local(UNREACHABLE, "no server URL was specified"));
         let others: Vec<&str> =
             failures.iter().filter(|error| **error != told).map(|error| error.detail.as_str()).collect();
         if others.is_empty() { told } else { told.with_advice(&format!("also, {}", others.join("; "))) }
@@ -95,7 +95,8 @@ impl ClientError {
         if self.is_outcome_unknown() || matches!(self.status, Some(412 | 422)) {
             return self;
         }
-        self.detail = format!("{MAYBE_WRITTEN}: an answer was lost, and the retry failed: {}", self.detail);
+        self.detail =
+            format!("{MAYBE_WRITTEN}: the response was lost, and the retry failed: {}", self.detail);
         self.slug = if self.status.is_some() { OUTCOME_UNKNOWN } else { BROKEN }.to_owned();
         self
     }
@@ -103,7 +104,10 @@ impl ClientError {
     /// Appends advice to the error.
     #[doc(hidden)]
     pub fn with_advice(mut self, advice: &str) -> Self {
-        self.detail = format!("{}; {advice}", self.detail);
+        self.detail = match self.detail.ends_with('?') {
+            true => format!("{} ({advice})", self.detail),
+            false => format!("{}; {advice}", self.detail),
+        };
         self
     }
 

@@ -156,10 +156,11 @@ impl Answers<'_> {
                 return grpc::decode(message);
             }
             let frame = self.client.exchange(self.body.frame(), false).await?;
-            let frame =
-                frame.ok_or_else(|| ClientError::local(BAD_ANSWER, "the answer holds no gRPC message"))?;
             let frame = frame
-                .map_err(|error| ClientError::local(BROKEN, format!("the answer broke off: {error}")))?;
+                .ok_or_else(|| ClientError::local(BAD_ANSWER, "the response contains no gRPC message"))?;
+            let frame = frame.map_err(|error| {
+                ClientError::local(BROKEN, format!("the response was interrupted: {error}"))
+            })?;
             frame.trailers_ref().map_or(Ok(()), check)?;
             self.received.extend_from_slice(&frame.into_data().unwrap_or_default());
         }

@@ -109,9 +109,7 @@ impl Client {
             .authority(self.authority.as_str())
             .path_and_query(path)
             .build()
-            .map_err(|error| {
-                ClientError::local(BAD_CALL, format!("not a path that can be asked for: {error}"))
-            })?;
+            .map_err(|error| ClientError::local(BAD_CALL, format!("invalid request path: {error}")))?;
         let mut request = Request::new(Full::new(body));
         *request.method_mut() = method;
         *request.uri_mut() = uri;
@@ -126,7 +124,10 @@ impl Client {
     /// The whole body of an answer.
     pub(super) async fn whole(&self, body: Incoming, bytes_max: usize) -> Result<Bytes, ClientError> {
         let body = Limited::new(body, bytes_max).collect().await.map_err(|error| {
-            ClientError::local(BROKEN, format!("the answer of {} broke off: {error}", self.authority))
+            ClientError::local(
+                BROKEN,
+                format!("the response from {} was interrupted: {error}", self.authority),
+            )
         })?;
         Ok(body.to_bytes())
     }
@@ -140,12 +141,12 @@ impl Client {
         tokio::time::timeout(self.timeout, answer).await.map_err(|_| {
             let then = match writes {
                 true => {
-                    "a write may or may not have happened; allow more time, or send it again with the same idempotency key"
+                    "A write may or may not have happened; increase the timeout, or retry with the same idempotency key"
                 }
-                false => "allow more time, or ask again",
+                false => "Increase the timeout, or retry",
             };
             let message = format!(
-                "no answer from {} within {} s: is the node overloaded or without a quorum? {then}",
+                "timed out: no answer from {} within {} s. The node may be overloaded or without a quorum. {then}",
                 self.authority,
                 self.timeout.as_secs_f64(),
             );
@@ -173,8 +174,10 @@ impl Client {
             return ClientError::local(UNREACHABLE, message);
         }
         let then = if writes { "; a write may or may not have happened" } else { "" };
-        let message =
-            format!("the connection to {} broke before an answer came ({cause}){then}", self.authority);
+        let message = format!(
+            "the connection to {} was lost before a response arrived ({cause}){then}",
+            self.authority
+        );
         ClientError::local(BROKEN, message)
     }
 }

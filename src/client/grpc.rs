@@ -64,9 +64,10 @@ async fn call<M: Message + Default>(client: &Client, path: &str, request: Bytes)
         Some(([0, len @ ..], message)) if u32::from_be_bytes(*len) as usize == message.len() => {
             decode(answer.slice(PREFIX_BYTES..))
         }
-        _ => {
-            Err(ClientError::local(BAD_ANSWER, "the answer is not one gRPC message: is this a scribe-node?"))
-        }
+        _ => Err(ClientError::local(
+            BAD_ANSWER,
+            "expected exactly one gRPC message in the response: is this a scribe-node?",
+        )),
     }
 }
 
@@ -217,7 +218,10 @@ pub(super) struct Received {
 impl Received {
     pub fn feed(&mut self, chunk: &[u8]) -> Result<(), ClientError> {
         if self.bytes.len() > ANSWER_BYTES_MAX {
-            return Err(ClientError::local(BAD_ANSWER, "the watch holds a message that does not end"));
+            return Err(ClientError::local(
+                BAD_ANSWER,
+                "a message in the watch stream exceeds the size limit",
+            ));
         }
         self.bytes.extend_from_slice(chunk);
         while let Some(message) = take_message(&mut self.bytes) {

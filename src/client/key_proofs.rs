@@ -27,7 +27,7 @@ impl Client {
             path.add("to", to.to_string().as_bytes());
         }
         path.add("limit", limit.to_string().as_bytes());
-        answers::parse("a key proof", &self.get_bytes(&path.text).await?)
+        answers::parse("a key proof request", &self.get_bytes(&path.text).await?)
     }
 
     /// The heads of the key map at positions from `from` on, ascending: at most `limit` (1 to 1,000). A shorter page is the
@@ -56,5 +56,5 @@ pub fn read_heads(body: &[u8]) -> Result<Vec<HeadAt>, ClientError> {
     struct Page {
         heads: Vec<HeadAt>,
     }
-    answers::parse::<Page>("a list of heads", body).map(|page| page.heads)
+    answers::parse::<Page>("a request for key map heads", body).map(|page| page.heads)
 }

@@ -181,7 +181,7 @@ impl Answer {
 
     fn seq_or_bad(&self) -> Result<Seq, ClientError> {
         self.seq().ok_or_else(|| {
-            ClientError::local(BAD_ANSWER, "the answer has no Scribe-Seq header: is this a scribe-node?")
+            ClientError::local(BAD_ANSWER, "the response has no Scribe-Seq header: is this a scribe-node?")
         })
     }
 
@@ -459,7 +459,10 @@ impl Client {
         let answer = self.send(Method::POST, "/api/v1/seal", HeaderMap::new(), Bytes::new()).await?;
         let document = answers::read_json(&answer.body)?;
         document["sealed"].as_u64().map(Seq).ok_or_else(|| {
-            ClientError::local(BAD_ANSWER, format!("{} does not say how far it has sealed", self.authority))
+            ClientError::local(
+                BAD_ANSWER,
+                format!("the response from {} is missing the sealed position", self.authority),
+            )
         })
     }
 
@@ -567,7 +570,7 @@ impl Client {
         if is_it && answer.body.len() as u64 == part.end - part.start {
             return Ok(answer.body);
         }
-        let what = format!("{} sent other bytes of {path} than were asked for", self.authority);
+        let what = format!("{} returned the wrong byte range of {path}", self.authority);
         Err(ClientError::local(BAD_ANSWER, what))
     }
 
@@ -641,9 +644,10 @@ impl Client {
         let read = GzDecoder::new(&body[..]).take(bytes_max as u64 + 1).read_to_end(&mut plain);
         match read.is_ok() && plain.len() <= bytes_max {
             true => Ok(plain.into()),
-            false => {
-                Err(ClientError::local(BAD_ANSWER, format!("{} sent bad gzip for {path}", self.authority)))
-            }
+            false => Err(ClientError::local(
+                BAD_ANSWER,
+                format!("{} sent invalid gzip data for {path}", self.authority),
+            )),
         }
     }
 
@@ -751,7 +755,7 @@ pub fn authority_of(url: &str) -> Result<String, ClientError> {
 fn key_path(key: &[u8]) -> Result<KeyPath, ClientError> {
     // The other rules of keys are the server's to tell; an empty key would ask for another resource.
     if key.is_empty() {
-        return Err(ClientError::local(BAD_CALL, "a key has at least one byte"));
+        return Err(ClientError::local(BAD_CALL, "a key must have at least one byte"));
     }
     Ok(KeyPath::of(key))
 }
@@ -769,7 +773,7 @@ fn write_headers(options: &WriteOptions) -> Result<HeaderMap, ClientError> {
     };
     if let Some(key) = &options.idempotency_key {
         let value = HeaderValue::from_str(key).ok().filter(|_| !key.is_empty()).ok_or_else(|| {
-            ClientError::local(BAD_CALL, "an idempotency key is 1 to 128 bytes of printable text")
+            ClientError::local(BAD_CALL, "an idempotency key must be 1 to 128 bytes of printable text")
         })?;
         headers.insert(IDEMPOTENCY_KEY, value);
     }

@@ -13,9 +13,10 @@ use super::{
 fn require(holds: bool, otherwise: &str) -> Result<(), ClientError> {
     match holds {
         true => Ok(()),
-        false => {
-            Err(ClientError::local(BAD_ANSWER, format!("the answer does not match the request: {otherwise}")))
-        }
+        false => Err(ClientError::local(
+            BAD_ANSWER,
+            format!("the response does not match the request: {otherwise}"),
+        )),
     }
 }
 

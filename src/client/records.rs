@@ -361,6 +361,9 @@ impl RecordLines<'_> {
 
     fn broken(&self, why: &str) -> ClientError {
         let (server, seq) = (self.client.authority(), self.remaining.start);
-        ClientError::local(BROKEN, format!("the transfer from {server} broke at position {seq}: {why}"))
+        ClientError::local(
+            BROKEN,
+            format!("the transfer from {server} was interrupted at position {seq}: {why}"),
+        )
     }
 }

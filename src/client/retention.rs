@@ -101,7 +101,7 @@ impl Client {
         let (mut events, mut next) = (Vec::new(), Some(from));
         for raw in page.records.iter().map(|record| record.get().as_bytes()) {
             let mark = if asks_for_marks {
-                answers::parse::<RawMark>("a page of records", raw)?.erased
+                answers::parse::<RawMark>("a request for records", raw)?.erased
             } else {
                 None
             };
@@ -119,7 +119,9 @@ impl Client {
             .as_u64()
             .map(Seq)
             .filter(|seq| before.is_none_or(|before| *seq < before));
-        seq.ok_or_else(|| ClientError::local(BAD_ANSWER, "the history lacks its erased version"))
+        seq.ok_or_else(|| {
+            ClientError::local(BAD_ANSWER, "the erased version is missing from the key's history")
+        })
     }
 
     /// `PUT /api/v1/retention`, on the condition that the policy at position `replaces` is still the newest; 0 stands for none.

@@ -132,7 +132,7 @@ impl Client {
     pub async fn label_names(&self, query: &str) -> Result<Vec<String>, ClientError> {
         let mut path = PathWithQuery::new("/api/loki/api/v1/labels");
         path.add("query", query.as_bytes());
-        Ok(answers::parse::<RawNames>("a list of labels", &self.get_slow(&path.text).await?.body)?.data)
+        Ok(answers::parse::<RawNames>("a request for labels", &self.get_slow(&path.text).await?.body)?.data)
     }
 }
 

@@ -110,7 +110,7 @@ impl Client {
         }
         let body = frames.into_bytes();
         if body.is_empty() {
-            return Err(ClientError::local(BAD_CALL, "give at least one event"));
+            return Err(ClientError::local(BAD_CALL, "at least one event is required"));
         }
         let options = WriteOptions { condition: None, idempotency_key: idempotency_key.map(str::to_owned) };
         let mut headers = write_headers(&options)?;
@@ -139,7 +139,7 @@ impl Client {
                 path.add("after", after.as_bytes());
             }
             let page: RawStreams =
-                answers::parse("a list of streams", &self.get_slow(&path.text).await?.body)?;
+                answers::parse("a request for streams", &self.get_slow(&path.text).await?.body)?;
             let infos: Option<Vec<_>> = page.streams.iter().map(RawStream::info).collect();
             let infos = infos.filter(|_| page.next.is_none() || page.next != after);
             streams.extend(infos.ok_or_else(|| ClientError::local(BAD_ANSWER, "invalid list of streams"))?);

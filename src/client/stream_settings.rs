@@ -27,7 +27,7 @@ impl Client {
     /// 404 at a release before 0.1.2; otherwise as [`ClientError`] says.
     pub async fn stream_settings(&self) -> Result<BTreeMap<String, StreamSettings>, ClientError> {
         let answer = self.get_slow(&self.read_of("/api/v1/streams").text).await?;
-        let list: RawList = answers::parse("settings of streams", &answer.body)?;
+        let list: RawList = answers::parse("a stream settings request", &answer.body)?;
         Ok(list.settings.into_iter().map(|raw| (raw.pattern, raw.settings)).collect())
     }
 

@@ -156,14 +156,14 @@ impl Watch {
     async fn chunk(&mut self) -> Result<Bytes, ClientError> {
         let server = self.client.authority();
         let broken =
-            |why: &str| ClientError::local(BROKEN, format!("the watch of {server} broke off: {why}"));
-        let stream = self.stream.as_mut().ok_or_else(|| broken("it is not connected"))?;
+            |why: &str| ClientError::local(BROKEN, format!("the watch on {server} was interrupted: {why}"));
+        let stream = self.stream.as_mut().ok_or_else(|| broken("not connected"))?;
         match timeout(SILENCE_MAX, stream.frame()).await {
             Err(_) => {
-                let message = format!("nothing came from {server} for {} s", SILENCE_MAX.as_secs());
+                let message = format!("timed out: no data from {server} for {} s", SILENCE_MAX.as_secs());
                 Err(ClientError::local(TIMED_OUT, message))
             }
-            Ok(None) => Err(broken("the server ended it")),
+            Ok(None) => Err(broken("the server closed the stream")),
             Ok(Some(Err(error))) => Err(broken(&error.to_string())),
             Ok(Some(Ok(frame))) => match frame.trailers_ref().and_then(ClientError::from_trailers) {
                 Some(error) => Err(error),
@@ -183,7 +183,7 @@ enum Event {
 /// What an event, or a comment, says.
 fn read_event(event: &[u8]) -> Result<Event, ClientError> {
     let text = std::str::from_utf8(event)
-        .map_err(|_| ClientError::local(BAD_ANSWER, "the watch holds an event that is not UTF-8"))?;
+        .map_err(|_| ClientError::local(BAD_ANSWER, "an event in the watch stream is not UTF-8"))?;
     let (mut name, mut data) = ("", None);
     for line in text.lines() {
         let (field, value) = line.split_once(':').unwrap_or((line, ""));
@@ -221,7 +221,10 @@ struct Events {
 impl Events {
     fn feed(&mut self, chunk: &[u8]) -> Result<(), ClientError> {
         if self.bytes.len() > EVENT_BYTES_MAX {
-            return Err(ClientError::local(BAD_ANSWER, "the watch holds an event that does not end"));
+            return Err(ClientError::local(
+                BAD_ANSWER,
+                "an event in the watch stream exceeds the size limit",
+            ));
         }
         self.bytes.extend_from_slice(chunk);
         Ok(())

@@ -100,20 +100,20 @@ impl RecordAnswer {
     /// As [`ConsistencyAnswer::read`].
     pub fn read(document: Json) -> Result<Self, ProofError> {
         let raw: RawRecord = read("a record", document)?;
-        let malformed = |what: String| ProofError::Malformed(format!("the answer is not a record: {what}"));
+        let malformed = |what: String| ProofError::Malformed(format!("the response is not a record: {what}"));
         let op = match raw.op.as_str() {
             "put" => Op::Put,
             "delete" => Op::Delete,
-            other => return Err(malformed(format!("op {other:?}"))),
+            other => return Err(malformed(format!("unknown op {other:?}"))),
         };
         let bytes = |text: Option<String>, coded: Option<String>| match coded {
             Some(coded) => STANDARD.decode(coded).map(Some).map_err(|e| malformed(format!("base64: {e}"))),
             None => Ok(text.map(String::into_bytes)),
         };
-        let key = bytes(raw.key, raw.key_b64)?.ok_or_else(|| malformed("it has no key".to_owned()))?;
+        let key = bytes(raw.key, raw.key_b64)?.ok_or_else(|| malformed("missing key".to_owned()))?;
         let value = bytes(raw.value, raw.value_b64)?;
         if value.is_some() != (op == Op::Put) {
-            return Err(malformed(format!("a {} and its value do not go together", op.name())));
+            return Err(malformed(format!("the value does not match the operation {}", op.name())));
         }
         Ok(Self { seq: Seq(raw.seq), op, timestamp_ms: raw.timestamp_ms, key, value })
     }
@@ -121,7 +121,7 @@ impl RecordAnswer {
 
 fn read<T: for<'a> Deserialize<'a>>(what: &str, document: Json) -> Result<T, ProofError> {
     serde_json::from_value(document)
-        .map_err(|error| ProofError::Malformed(format!("the answer is not {what}: {error}")))
+        .map_err(|error| ProofError::Malformed(format!("the response is not {what}: {error}")))
 }
 
 /// A leaf in lower-case hex: as a hash, it has one spelling.
@@ -136,8 +136,9 @@ pub(super) fn leaf<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Leaf, D
     let bytes: Option<Vec<u8>> =
         pairs.iter().map(|[high, low]| Some(digit(*high)? << 4 | digit(*low)?)).collect();
     let bytes = bytes.filter(|_| rest.is_empty());
-    let bytes = bytes
-        .ok_or_else(|| de::Error::custom(format!("a leaf is {} lower-case hex digits", 2 * LEAF_BYTES)))?;
+    let bytes = bytes.ok_or_else(|| {
+        de::Error::custom(format!("a leaf must be {} lower-case hex digits", 2 * LEAF_BYTES))
+    })?;
     Leaf::decode(&bytes).map_err(de::Error::custom)
 }
 

@@ -427,7 +427,7 @@ impl Archived {
 
     fn entry(&self, number: u64) -> Result<&Entry> {
         let entry = usize::try_from(number).ok().and_then(|at| self.entries.get(at));
-        entry.ok_or_else(|| Error::new(Code::Internal, format!("there is no entry {number}")))
+        entry.ok_or_else(|| Error::new(Code::Internal, format!("manifest entry {number} not found")))
     }
 
     /// Records of earlier epochs that this one does not go on from.
@@ -484,13 +484,15 @@ async fn read_marker(store: &dyn Store) -> Result<Marker> {
     let object = match store.get(&name).await {
         Ok(object) => object,
         Err(error) if error.trouble() == Trouble::NotFound => {
-            let what = format!("{place} holds no archive: it has no {name}");
+            let what = format!("no archive found in {place}: {name} is missing");
             return Err(Error::new(Code::Malformed, what));
         }
         Err(error) => return Err(error.into()),
     };
     Marker::decode(&object.bytes).ok_or_else(|| {
-        let what = format!("{name} in {place} is damaged: it says whose archive this is; write it anew");
+        let what = format!(
+            "{name} in {place} is damaged. This file identifies the archive's ledger and must be recreated"
+        );
         Error::new(Code::Corrupt, what)
     })
 }

@@ -51,8 +51,8 @@ impl Chain {
             Error::new(
                 Code::Corrupt,
                 format!(
-                    "{} does not continue the segment before it, {place}: {what}; it was put in the place of \
-                     another, or belongs to another ledger",
+                    "{} does not continue the segment before it, {place}: {what}. The file was replaced, or belongs to \
+                     another ledger",
                     path.display()
                 ),
             )
@@ -84,23 +84,23 @@ impl Chain {
         // Offsets of the header's fields: see the drawing in `segment::format`.
         let (id_at, first_seq_at) = (Some(16), Some(24));
         if next.head.id.0 != self.segments {
-            return Err((id_at, format!("it is segment {}, not {}", next.head.id, self.segments)));
+            return Err((id_at, format!("found segment {}, expected {}", next.head.id, self.segments)));
         }
         if next.head.first_seq != self.end_seq {
-            let what = format!("it begins with record {}, not {}", next.head.first_seq, self.end_seq);
+            let what = format!("the first record is {}, expected {}", next.head.first_seq, self.end_seq);
             return Err((first_seq_at, what));
         }
         // Only what stands in for a lost segment has no frontier: `Segment::verify` refuses any other.
         let frontier = (!next.frontier_before.is_empty()).then(|| Frontier::decode(&next.frontier_before));
         let frontier = frontier
             .transpose()
-            .map_err(|error| (None, format!("the tree before it is not one: {error}")))?;
+            .map_err(|error| (None, format!("invalid initial Merkle tree state: {error}")))?;
         if let Some(frontier) =
             frontier.filter(|tree| tree.size() != self.end_seq.0 || tree.root() != self.root)
         {
             let (size, root) = (frontier.size(), frontier.root());
             let what = format!(
-                "it goes on from a tree of {size} records with root {root}, the one before it ends with {} and {}",
+                "the segment starts from a tree of {size} records with root {root}, expected {} records with root {}",
                 self.end_seq, self.root
             );
             return Err((None, what));
@@ -114,11 +114,17 @@ impl Chain {
             let entry = |id: LogId| format!("entry {} of term {}", id.index, id.term);
             let before = self.last_log.map_or("nothing".to_owned(), entry);
             let (first, last) = (entry(next.first_log), entry(next.last_log));
-            return Err((None, format!("it holds the log from {first} to {last}, behind {before}")));
+            return Err((
+                None,
+                format!("Raft log entries are out of order: {first} to {last}, after {before}"),
+            ));
         }
         if next.records() > 0 && next.first_timestamp_ms < self.last_timestamp_ms {
             let (first, last) = (next.first_timestamp_ms, self.last_timestamp_ms);
-            return Err((None, format!("its first record is of time {first}, the one before it of {last}")));
+            return Err((
+                None,
+                format!("the first record's timestamp {first} is earlier than the previous record's, {last}"),
+            ));
         }
         Ok(())
     }
@@ -193,15 +199,15 @@ mod tests {
     fn every_break_is_named() {
         type Change = fn(&mut SegmentSummary);
         let breaks: [(Change, &str); 9] = [
-            (|next| next.head.id = SegmentId(2), "it is segment 2, not 1"),
-            (|next| next.head.first_seq = Seq(11), "begins with record 11, not 10"),
+            (|next| next.head.id = SegmentId(2), "found segment 2, expected 1"),
+            (|next| next.head.first_seq = Seq(11), "first record is 11, expected 10"),
             (|next| next.frontier_before = tree(9).encode(), "from a tree of 9 records"),
-            (|next| next.frontier_before.truncate(9), "the tree before it is not one"),
+            (|next| next.frontier_before.truncate(9), "invalid initial Merkle tree state"),
             (|next| next.frontier_before[20] ^= 1, "from a tree of 10 records"),
-            (|next| next.first_log.index = LogIndex(9), "behind entry 9 of term 1"),
-            (|next| next.first_log.term = 0, "from entry 10 of term 0"),
+            (|next| next.first_log.index = LogIndex(9), "after entry 9 of term 1"),
+            (|next| next.first_log.term = 0, "order: entry 10 of term 0"),
             (|next| next.last_log.index = LogIndex(3), "to entry 3 of term 2"),
-            (|next| next.first_timestamp_ms = 4, "of time 4, the one before it of 5"),
+            (|next| next.first_timestamp_ms = 4, "4 is earlier than the previous record's, 5"),
         ];
         for (change, says) in breaks {
             let error = second(change).unwrap_err();

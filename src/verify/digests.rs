@@ -93,8 +93,8 @@ impl DigestCheck {
             {
                 let (first, last) = ledger.tally.unchecked_between.unwrap_or_default();
                 let why = format!(
-                    "all records are whole, but digests at positions {first} to {last} cannot be checked: a stream's chain \
-                     begins anew there, as it does when an object is lost for a while"
+                    "all records are intact, but digests at positions {first} to {last} cannot be checked. A stream's \
+                     hash chain restarts there, which happens when an archived segment is temporarily missing"
                 );
                 Err(Error::new(Code::Unavailable, why))
             }
@@ -250,10 +250,11 @@ impl Ledger {
         }
         let (chain, rounds) = self.chain(stream);
         let mark = rounds.get(&size).or_else(|| chain.asked.get(&size)).filter(|_| size < seq);
-        let mark = *mark.ok_or_else(|| format!("no mark for the stream precedes it at its size, {size}"))?;
+        let mark = *mark
+            .ok_or_else(|| format!("no earlier digest mark for the stream was found at position {size}"))?;
         let (expected, (later_start, since)) = (chain.hash_at(size), chain.later_start);
         if time_ms != mark.time_ms {
-            return Err(format!("its time, {time_ms}, is not that of its mark, {}", mark.time_ms));
+            return Err(format!("its time, {time_ms}, does not match its mark's time, {}", mark.time_ms));
         }
         if ![Restored::Unknown, digest.restored_ms.map_or(Restored::Never, Restored::At)]
             .contains(&mark.restored)
@@ -262,7 +263,7 @@ impl Ledger {
         }
         // A restore guesses the times of a segment of which all is lost.
         if size < start || self.restored == Restored::Never && self.starts.get(&start) != Some(&start_ms) {
-            return Err(format!("links do not begin at position {start} and time {start_ms}"));
+            return Err(format!("the hash chain does not start at position {start} and time {start_ms}"));
         }
         let is_of_chain = self.later_start_of(digest) == later_start
             && since <= size
@@ -277,23 +278,23 @@ impl Ledger {
         let unless = if self.gaps.is_empty() && self.lost_at.is_none() {
             ""
         } else {
-            ", or else an earlier digest that could not be checked is false"
+            ", or an earlier digest that could not be checked is invalid"
         };
-        Err(format!("its link is not that of the stream's events before position {size}{unless}"))
+        Err(format!("its chain hash does not match the stream's events before position {size}{unless}"))
     }
 }
 
 fn decode(record: &Record) -> Result<(StreamName, Digest), String> {
-    let digest = Digest::decode(&record.value).map_err(|_| "its value is not that of a digest")?;
+    let digest = Digest::decode(&record.value).map_err(|_| "its value cannot be decoded")?;
     let stream = digest.stream.parse().ok().filter(|_| digest.key() == record.key);
-    Ok((stream.ok_or("its key and its value name different streams or sizes")?, digest))
+    Ok((stream.ok_or("its key and its value specify different streams or sizes")?, digest))
 }
 
 fn false_digest(record: &Record, why: &str) -> Error {
     let rest = record.key.strip_prefix(DIGEST_KEY_PREFIX).unwrap_or_default();
     let stream = rest.split(|byte| *byte == b'/').next().unwrap_or_default().escape_ascii();
     let what = format!(
-        "the digest of stream {stream} at position {} is false: {why}; evidence that rests on it may have lied",
+        "the digest of stream {stream} at position {} is invalid: {why}. Do not trust evidence based on this digest",
         record.seq
     );
     Error::new(Code::Corrupt, what)

@@ -402,7 +402,7 @@ impl Plan {
         let path = self.listing.path(number);
         Error::new(
             Code::Corrupt,
-            format!("{} changed while it was verified: sealed segments never do", path.display()),
+            format!("{} changed during verification, but sealed segments must not change", path.display()),
         )
     }
 
@@ -484,8 +484,8 @@ fn root_in_stub(stub: &Segment, size: u64) -> Result<Hash> {
     // The tail has been verified. The leaf hashes of keyed records before it cannot be, without the events between them.
     if tree.size() < size && tile < summary.end_seq.0 / SUBTREE_LEAVES {
         let what = format!(
-            "a checkpoint of {size} records cannot be checked here: it ends among events of {}, which are only in the archive; \
-             give it to `scribe verify --archive`",
+            "a checkpoint of {size} records cannot be checked here: it ends among events of {}, which are only in the \
+             archive. Pass it to `scribe verify --archive`",
             stub.path().display()
         );
         return Err(Error::new(Code::Unavailable, what));

@@ -34,8 +34,7 @@ use serde::{Deserialize, Deserializer, de};
 use super::{Distrust, answers::leaf};
 
 /// What every verdict takes on trust if it counts missing records as expired events.
-pub const DIGESTS_ARE_TRUE: &str =
-    "that the operator's digests are true; with a false one, another record can pass for an expired event";
+pub const DIGESTS_ARE_TRUE: &str = "that the operator's digests are correct; a forged digest could disguise a deleted record as an expired event";
 
 /// `GET /api/v1/proofs/leaves?from=&to=`
 #[derive(Debug, Deserialize)]
@@ -132,7 +131,7 @@ impl LinkedPiece {
         verify_inclusion(&leaf.hash(), leaf.seq.0, checkpoint.size(), &self.siblings, checkpoint.root())?;
         let digest = Digest::decode(value)?;
         if digest.stream != stream.as_str() || !leaf.commits_to(&digest.key(), Some(value)) {
-            return Err(ProofError::Refused("the proof of its digest is of another record".to_owned()));
+            return Err(ProofError::Refused("the digest's proof is for a different record".to_owned()));
         }
         let follows = |link: &StreamLink, previous| link.previous == link_hash(previous);
         let previous = [self.before.as_ref()].into_iter().chain(self.links.iter().map(Some));
@@ -140,7 +139,8 @@ impl LinkedPiece {
         let is_chain = self.links.iter().zip(previous).all(|(link, previous)| follows(link, previous))
             && digest.link.is_some_and(|link| Some(&link) == last || follows(&link, last));
         let own = self.links.first().filter(|_| is_chain);
-        let own = own.ok_or_else(|| ProofError::Refused("its links do not lead to its digest".to_owned()))?;
+        let own =
+            own.ok_or_else(|| ProofError::Refused("the hash chain does not match the digest".to_owned()))?;
         Ok((*own, digest.start))
     }
 }
@@ -251,7 +251,8 @@ impl Span {
         let overlap = self.streams.iter().find_map(|(stream, counted)| {
             let seq = earlier.last_events.get(stream).filter(|seq| counted.positions.contains(seq))?;
             Some(format!(
-                "a horizon lies at position {}, where no segment ends: the event of {stream} at {seq} is counted behind it",
+                "the expiry cutoff at position {} is not at a segment boundary: the event of {stream} at position {seq} \
+                 is counted after the cutoff",
                 self.positions.start
             ))
         });
@@ -267,7 +268,7 @@ impl Span {
         if let Some((last_ms, last)) = self.ends.range(..(ms, 0)).find(|(_, last)| seq <= *last) {
             self.contradiction.get_or_insert_with(|| {
                 format!(
-                    "a digest dates the event at position {last} at {}, although record {seq} is of {}",
+                    "a digest dates the event at position {last} at {}, but record {seq} has the timestamp {}",
                     Iso(*last_ms),
                     Iso(ms)
                 )
@@ -336,13 +337,14 @@ impl Span {
             return self.contradiction.clone().filter(|_| missing > 0).map(Mismatch::Lasting);
         }
         let counts = format!(
-            "{missing} records from position {start} to {end} are missing, and digests account for {expected} expired events there"
+            "{missing} records from position {start} to {end} are missing, but digests account for {expected} expired \
+             events there"
         );
         Some(match &self.restarted {
             None => Mismatch::Count(counts),
             Some((stream, at)) => Mismatch::Lasting(format!(
-                "{counts}. The digests of {stream} begin anew at position {at}, as they do behind lost events, so no run can count its \
-                 events there. Only a backup from before they expired shows what they were"
+                "{counts}. The digests of {stream} restart at position {at}, which happens after events are lost, so \
+                 retrying will not help. Only a backup made before the expiry can show what the records were"
             )),
         })
     }
@@ -479,8 +481,8 @@ mod tests {
         };
         assert_eq!(judge(Place { seq: 4, ms: 9 }, 9).mismatch(), None);
         assert_eq!(judge(Place { seq: 10, ms: 10 }, 7).mismatch(), None);
-        assert_lasting(&judge(Place { seq: 4, ms: 4 }, 10), "although record 7");
-        assert_lasting(&judge(Place { seq: 4, ms: 10 }, 7), "although record 4");
+        assert_lasting(&judge(Place { seq: 4, ms: 4 }, 10), "but record 7");
+        assert_lasting(&judge(Place { seq: 4, ms: 10 }, 7), "but record 4");
     }
 
     #[test]
@@ -494,7 +496,7 @@ mod tests {
             span
         };
         assert_eq!(behind(5).mismatch(), None);
-        assert_lasting(&behind(6), "where no segment ends");
+        assert_lasting(&behind(6), "not at a segment boundary");
     }
 
     #[test]
@@ -516,7 +518,7 @@ mod tests {
         let mut span = Span::new(0..10);
         span.add_stream(&ExpiredStream { stream: logs(), first, last }, &checkpoint).unwrap();
         span.add_gap(8);
-        assert_lasting(&span, "begin anew at position 5");
+        assert_lasting(&span, "restart at position 5");
     }
 
     #[test]

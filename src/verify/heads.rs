@@ -239,14 +239,16 @@ impl HeadCheck {
         let seq = self.position();
         let false_head = |why: String| {
             Fault::FalseHead(format!(
-                "the key map's head at position {seq} is false: {why}; key proofs that rest on it may have lied. To go on \
-                 past it, give --accept-head {seq}"
+                "the key map's head at position {seq} is invalid: {why}. Do not trust key proofs based on this head. To \
+                 skip it, pass --accept-head {seq}"
             ))
         };
         let size = valid_size(leaf.op, seq, size, self.progress.tally.newest.as_ref()).map_err(false_head)?;
         let map = self.map_at(size)?;
         if !Head::new(size, map).is_in(leaf) {
-            return Err(false_head(format!("its value is not the map of the first {size} records, {map}")));
+            return Err(false_head(format!(
+                "its value does not match the map of the first {size} records, {map}"
+            )));
         }
         self.progress.tally.checked += 1;
         self.progress.tally.newest = Some(HeadAt::new(seq, size));
@@ -257,7 +259,10 @@ impl HeadCheck {
     fn map_at(&mut self, size: u64) -> Result<Hash> {
         if size < self.released {
             // An earlier run went this far for a false head, which is now accepted.
-            return Err(Error::new(Code::Corrupt, format!("the local key map is past {size} records")));
+            return Err(Error::new(
+                Code::Corrupt,
+                format!("the local key map already covers more than {size} records"),
+            ));
         }
         loop {
             let release_at = self.released + RELEASE_EVERY;
@@ -281,14 +286,14 @@ impl HeadCheck {
 /// The size of the head at `seq`, or the rule that the head breaks whatever its digest.
 fn valid_size(op: Op, seq: u64, size: Option<u64>, before: Option<&HeadAt>) -> Result<u64, String> {
     match (size, before) {
-        _ if op != Op::Put => Err("it is a delete".to_owned()),
-        (None, _) => Err("its value is not that of a head".to_owned()),
+        _ if op != Op::Put => Err("the record is a delete".to_owned()),
+        (None, _) => Err("its value cannot be decoded".to_owned()),
         (Some(size), _) if size == 0 || !size.is_multiple_of(HEAD_STEP) => {
             Err(format!("its size, {size}, is not a positive multiple of {HEAD_STEP}"))
         }
-        (Some(size), _) if size > seq => Err(format!("its size, {size}, is above its position")),
+        (Some(size), _) if size > seq => Err(format!("its size, {size}, exceeds its position")),
         (Some(size), Some(before)) if size <= before.size => {
-            Err(format!("its size, {size}, is not above the {} of the head before it", before.size))
+            Err(format!("its size, {size}, must exceed the previous head's size, {}", before.size))
         }
         (Some(size), _) => Ok(size),
     }

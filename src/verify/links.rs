@@ -42,18 +42,18 @@ pub(super) fn within(segment: &Segment, path: &Path) -> Result<Links> {
             let record = segment.record(seq)?.record;
             let wrong = |what: String| {
                 let path = path.display();
-                let what = format!("{path}: record {seq} links an epoch to the one before it, and {what}");
+                let what = format!("{path}: record {seq} is an invalid link to the previous epoch: {what}");
                 Error::new(Code::Corrupt, what)
             };
             let link = Some(&record).filter(|record| record.op == Op::Put);
             let link = link.and_then(|record| Link::decode(&record.value).ok());
             let link = link.filter(|link| Link::key(link.epoch) == key[..]);
-            let link = link.ok_or_else(|| wrong("cannot be read".to_owned()))?;
+            let link = link.ok_or_else(|| wrong("the record cannot be decoded".to_owned()))?;
             let root = segment.root_at(seq.0)?;
             if (link.size, link.root) != (seq.0, root) {
                 let Link { size, root: said, .. } = &link;
                 return Err(wrong(format!(
-                    "says that this was a tree of {size} records with root {said}; it is one of {seq} with root {root}"
+                    "the link specifies {size} records with root {said}, expected {seq} with root {root}"
                 )));
             }
             links.insert(seq.0, link);
@@ -72,18 +72,24 @@ pub(super) fn check_order(links: &Links, notes: &[&Note], ledger: Option<&str>) 
     let (mut epoch, mut covered) = (1, 0);
     for (seq, link) in links {
         let wrong = |what: String| {
-            let what = format!("record {seq} links epoch {} to the one before it: {what}", link.epoch);
+            let what = format!(
+                "record {seq} is an invalid link from epoch {} to the previous epoch: {what}",
+                link.epoch
+            );
             Err(Error::new(Code::Corrupt, what))
         };
         if let Some(ledger) = ledger.as_ref().filter(|ledger| **ledger != link.ledger) {
-            return wrong(format!("it is of the ledger {}, and what is before it of {ledger}", link.ledger));
+            return wrong(format!("the link belongs to ledger {}, expected {ledger}", link.ledger));
         }
         if link.epoch <= epoch {
-            return wrong(format!("that is epoch {epoch} already"));
+            return wrong(format!("the ledger is already in epoch {epoch}"));
         }
         let named = epoch_in(&link.origin);
         if named.is_some_and(|named| !(epoch..link.epoch).contains(&named)) {
-            return wrong(format!("it names the log {}, which is of another epoch", link.origin));
+            return wrong(format!(
+                "the link refers to the log {}, which belongs to another epoch",
+                link.origin
+            ));
         }
         let of_before = || {
             let covers = covered + 1..=link.size;
@@ -93,7 +99,9 @@ pub(super) fn check_order(links: &Links, notes: &[&Note], ledger: Option<&str>) 
             && !of_before().any(|note| note.origin() == link.origin)
         {
             let (signed, named) = (note.origin(), &link.origin);
-            return wrong(format!("it names the log {named}, and what is before it was signed as {signed}"));
+            return wrong(format!(
+                "the link refers to the log {named}, but the earlier records were signed as {signed}"
+            ));
         }
         (epoch, covered) = (link.epoch, link.size);
         ledger = Some(link.ledger.clone());

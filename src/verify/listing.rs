@@ -79,7 +79,7 @@ impl Listing {
             return Err(Error::new(
                 Code::Malformed,
                 format!(
-                    "{} holds no ledger: give the data directory of a node, or a directory of its segment-….seg files",
+                    "no ledger found in {}: expected a node's data directory, or a directory of segment-….seg files",
                     dir.display()
                 ),
             ));
@@ -95,8 +95,7 @@ impl Listing {
             // A restore writes segments in any order.
             Err(error) if is_restoring && error.code() == Code::Corrupt => {
                 let what = format!(
-                    "{} is being restored, and that has not ended: not all of its segments are there yet. Run `scribe \
-                     restore` again, to its end",
+                    "the restore into {} has not finished, so some segments are missing. Run `scribe restore` again to finish it",
                     dir.display()
                 );
                 Err(Error::new(Code::Unavailable, what))
@@ -150,7 +149,7 @@ impl Listing {
 fn missing(dir: &Path, id: SegmentId, next: &str) -> Error {
     let missing = dir.join(file_name(id));
     let what = format!(
-        "{} is missing, and {next} is there: the ledger cannot be verified across the gap; restore it from a \
+        "{} is missing, but {next} exists. The ledger cannot be verified across the gap. Restore the file from a \
          backup, another member or the archive",
         missing.display()
     );

@@ -85,7 +85,7 @@ impl Followed {
         };
         Self::decode(&bytes).map(Some).map_err(|why| {
             let what = format!(
-                "{} is not what a monitor has remembered ({why}): restore it, or remove it to begin anew",
+                "{} is not a valid monitor state file ({why}): restore it, or remove it to start over",
                 path.display()
             );
             Error::new(Code::Corrupt, what)
@@ -118,21 +118,21 @@ impl Followed {
     fn decode(bytes: &[u8]) -> std::result::Result<Self, String> {
         let stored: Stored = serde_json::from_slice(bytes).map_err(|e| e.to_string())?;
         if stored.format != FORMAT {
-            return Err(format!("its format is {}, this build knows {FORMAT}", stored.format));
+            return Err(format!("unsupported format {}, expected {FORMAT}", stored.format));
         }
         let (keys, retired) = (parse_keys(&stored.keys)?, parse_keys(&stored.retired)?);
         let keys = [&keys[..], &retired].concat();
         let checkpoint = Note::parse(stored.checkpoint.as_bytes())
             .and_then(|note| note.verify(&keys).and_then(|_| note.text().parse::<Checkpoint>()));
         let checkpoint = checkpoint.map_err(|e| e.to_string())?;
-        let checked = hex::decode(&stored.checked).map_err(|_| "its frontier is not in hex")?;
+        let checked = hex::decode(&stored.checked).map_err(|_| "the frontier field is not valid hex")?;
         let checked = Frontier::decode(&checked).map_err(|e| e.to_string())?;
         let at_end = checked.size() == checkpoint.size();
         if checkpoint.origin() != stored.origin
             || checked.size() > checkpoint.size()
             || (at_end && checked.root() != *checkpoint.root())
         {
-            return Err("its parts do not go together".to_owned());
+            return Err("inconsistent fields".to_owned());
         }
         Ok(Self {
             remembered: Remembered::new(keys, stored.checkpoint, checkpoint).without(&retired),
@@ -201,9 +201,9 @@ impl Tiles {
         let edge = frontier(&TiledTree::new(self, now.size()), now.size())?;
         match edge.root() == *now.root() {
             true => Ok(edge),
-            false => Err(Wanting::Proof(Distrust(
-                "the log's tiles do not make the root that it has signed".to_owned(),
-            ))),
+            false => {
+                Err(Wanting::Proof(Distrust("the log's tiles do not match its signed root hash".to_owned())))
+            }
         }
     }
 }

@@ -97,8 +97,8 @@ impl Note {
                 let (name, signed) = (&self.name, self.checkpoint.root());
                 let root = root.map_or("none".to_owned(), Hash::to_string);
                 let what = format!(
-                    "the checkpoint in {name} was signed for other records: its root of {size} records is {signed}, \
-                     that of these is {root}"
+                    "root hash mismatch: the checkpoint in {name} was signed for other records. Expected root {signed} \
+                     for {size} records, got {root}"
                 );
                 Err(Error::new(Code::Corrupt, what))
             }

@@ -138,7 +138,7 @@ impl Remembered {
     fn decode(bytes: &[u8]) -> Result<Self, String> {
         let stored: Stored = serde_json::from_slice(bytes).map_err(|e| e.to_string())?;
         if stored.format != FORMAT {
-            return Err(format!("its format is {}, this build knows {FORMAT}", stored.format));
+            return Err(format!("unsupported format {}, expected {FORMAT}", stored.format));
         }
         let (keys, retired) = (parse_keys(&stored.keys)?, parse_keys(&stored.retired)?);
         let keys = [&keys[..], &retired].concat();
@@ -146,7 +146,7 @@ impl Remembered {
             .and_then(|note| Checkpoint::open(&note, &keys).map(|(checkpoint, _)| checkpoint));
         let checkpoint = opened.map_err(|e| e.to_string())?;
         if checkpoint.origin() != stored.origin {
-            return Err("its checkpoint is of another log".to_owned());
+            return Err("the checkpoint belongs to another log".to_owned());
         }
         Ok(Self::new(keys, stored.checkpoint, checkpoint).without(&retired))
     }

@@ -23,7 +23,7 @@ use store::segment::Segment;
 use self::pieces::{Piece, Pieces};
 use super::{CheckedNote, Note, digests::found::records_below, expired::DIGESTS_ARE_TRUE};
 
-const ONLY_IN_ARCHIVE: &str = "cannot tell whether all removals were lawful: their records are only in the archive. Run scribe verify --archive";
+const ONLY_IN_ARCHIVE: &str = "cannot tell whether all removals were authorized: their records are only in the archive. Run scribe verify --archive";
 
 /// The error of a restore or a copy that a rewrite has overtaken.
 pub(super) fn rewritten(id: SegmentId) -> Error {
@@ -62,13 +62,13 @@ impl Removed {
         let (mut excused, needed) = (self.excuses.judge(signed_size, now_ms), self.size_needed());
         let advice = if signed_size < needed {
             format!(
-                "Give --checkpoint a newer one, of {needed} records or more, or verify a newer copy. If the ledger has none that \
-                 agrees, the records were removed without its key"
+                "Pass --checkpoint with a checkpoint of {needed} records or more, or verify a newer copy. If the ledger \
+                 has no matching checkpoint, the records were removed without its signing key"
             )
         } else {
-            "If the clock that says so is right, the records were removed before their time".to_owned()
+            "If the clock used for this check is correct, the records were removed too early".to_owned()
         };
-        let unproven = |why| format!("cannot tell whether the removals were lawful: {why}. {advice}");
+        let unproven = |why| format!("cannot tell whether the removals were authorized: {why}. {advice}");
         excused.doubt = self.doubt.clone().or_else(|| excused.doubt.as_ref().map(unproven));
         excused.unchecked.extend((excused.expired_records > 0).then(|| DIGESTS_ARE_TRUE.to_owned()));
         excused

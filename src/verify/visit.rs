@@ -60,7 +60,9 @@ impl Visit {
         let before = remembered.map(|remembered| remembered.checkpoint().origin());
         if let Some(before) = before.filter(|before| *before != checkpoint.origin()) {
             let now = checkpoint.origin();
-            return Err(Distrust(format!("it shows the log {now}, and {before} is remembered")));
+            return Err(Distrust(format!(
+                "log mismatch: the server has the log {now}, but the saved checkpoint is for {before}"
+            )));
         }
         Self::compare(&note, &keys, &signers, remembered)
     }
@@ -155,7 +157,10 @@ impl Visit {
     pub fn open_witnessed(&self, note: &Note, quorum: &Quorum) -> Result<CosignedCheckpoint, Distrust> {
         let (checkpoint, _) = SignedBy::check(note, &self.keys)?;
         if checkpoint.origin() != self.checkpoint.origin() {
-            return Err(Distrust(format!("the cosigned checkpoint is of the log {}", checkpoint.origin())));
+            return Err(Distrust(format!(
+                "the cosigned checkpoint belongs to a different log, {}",
+                checkpoint.origin()
+            )));
         }
         let by = quorum.check(note)?;
         let by = by.into_iter().map(|(witness, secs)| (format!("{}+{}", witness.name(), witness.id()), secs));
@@ -180,7 +185,7 @@ impl Visit {
                 Ok(())
             }
             None => Err(Distrust(format!(
-                "it has signed two histories: its root of {} records is {}, and witnesses have cosigned {}",
+                "the server has signed two histories: its root of {} records is {}, but witnesses have cosigned {}",
                 self.checkpoint.size(),
                 self.checkpoint.root(),
                 cosigned.checkpoint.root()
@@ -216,13 +221,11 @@ impl Visit {
         let (size, root) = (self.checkpoint.size(), self.checkpoint.root());
         if (proof.leaf_index, proof.tree_size) != (seq, size) || proof.leaf.seq.0 != seq {
             return wrong(format!(
-                "its proof is of another leaf, or of another tree than that of {size} records"
+                "the inclusion proof is for another leaf, or not for the tree of {size} records"
             ));
         }
         if proof.leaf.hash() != proof.leaf_hash || proof.root_hash != *root {
-            return wrong(
-                "its proof names a leaf hash or a root that is not the leaf's or the signed one".into(),
-            );
+            return wrong("the inclusion proof does not match the leaf hash or the signed root".into());
         }
         if let Err(error) = verify_inclusion(&proof.leaf.hash(), seq, size, &proof.siblings, root) {
             return wrong(error.to_string());
@@ -234,7 +237,7 @@ impl Visit {
         if same {
             Ok(())
         } else {
-            wrong("what the server gives for it is not what its leaf commits to".into())
+            wrong("the returned content does not match its leaf in the signed tree".into())
         }
     }
 
@@ -260,15 +263,18 @@ fn check_line(before: &Checkpoint, now: &Checkpoint, answer: &ConsistencyAnswer)
     let (from_root, to_root) = (before.root(), now.root());
     let changed = |why: &str| {
         Distrust(format!(
-            "it cannot show that its {to} records begin with the {from} that it has signed before: {why}; the log's \
-             history has changed"
+            "the log's history has changed: the server cannot prove that its {to} records begin with the {from} that it \
+             signed earlier ({why})"
         ))
     };
     if (answer.from, answer.to) != (from, to) {
-        return Err(changed(&format!("its proof is from {} to {} records", answer.from, answer.to)));
+        return Err(changed(&format!(
+            "the consistency proof is for the wrong sizes, {} to {} records",
+            answer.from, answer.to
+        )));
     }
     if (&answer.from_root, &answer.to_root) != (from_root, to_root) {
-        return Err(changed("its proof is between other roots than the signed ones"));
+        return Err(changed("the consistency proof does not match the signed roots"));
     }
     verify_consistency(from, to, from_root, to_root, &answer.hashes).map_err(|e| changed(&e.to_string()))
 }

@@ -78,15 +78,16 @@ async fn seal(client: &Client, args: &BackupArgs) -> Result<Result<Seq, String>,
         }
     };
     Ok(patiently(ask).await?.map_err(|error| match error.is_not_found() {
-        true => format!("{} is of an older version, which ends no segment on request", client.authority()),
+        true => format!("{} runs an older version that cannot seal a segment on request", client.authority()),
         false => error.to_string(),
     }))
 }
 
 async fn list(client: &Client) -> Result<Vec<Row>, Failure> {
     let listed = patiently(|| client.get_json("/api/v1/segments")).await?;
-    let rows: Vec<Row> = serde_json::from_value(listed)
-        .map_err(|error| Failure::Failed(format!("{} lists no segments: {error}", client.authority())))?;
+    let rows: Vec<Row> = serde_json::from_value(listed).map_err(|error| {
+        Failure::Failed(format!("invalid segment list from {}: {error}", client.authority()))
+    })?;
     if rows.iter().zip(0..).any(|(row, id)| row.id != id) {
         return Err(Failure::Failed(format!("{} lists segments out of order", client.authority())));
     }
@@ -134,8 +135,9 @@ pub(super) async fn copy(client: &Client, args: &BackupArgs) -> Result<Copied, F
     };
     if covered.is_none() && rows.iter().any(|row| row.edition > 0) {
         bar::say(
-            "warning: retention has removed records, and the segments do not name the key of the server's checkpoint. Without \
-             that checkpoint, scribe verify may not accept the removals. Run the backup again with --key",
+            "warning: the server's checkpoint is signed by a key that is not recorded in the segments. Without a \
+             trusted checkpoint, scribe verify may reject the removals made by retention. Run the backup again with \
+             --key",
         );
     }
     // What an older version cannot note, or this key may not tell, does not make the copy worse.
@@ -170,7 +172,7 @@ async fn fetch(client: &Client, copy: &mut Backup, row: &Row, skips_damage: bool
                         if error.status().is_some_and(|status| status >= 500) && !skips_damage =>
                     {
                         Failure::Call(error.with_advice(&format!(
-                            "if it is damage that cannot be repaired: {}",
+                            "if this is damage that cannot be repaired: {}",
                             lost::ADVICE
                         )))
                     }
@@ -194,7 +196,7 @@ async fn fetch(client: &Client, copy: &mut Backup, row: &Row, skips_damage: bool
                 file.set_len(0).map_err(broken)?;
                 return Err(match error.code() {
                     Code::Corrupt => Failure::Failed(format!(
-                        "{} has sent a damaged segment {id}: {error}; run the same command again, or ask another node; {}",
+                        "{} sent a damaged segment {id}: {error}. Retry, or use another node; {}",
                         client.authority(),
                         lost::ADVICE
                     )),
@@ -221,12 +223,12 @@ async fn cover(
     }
     let path = format!("/api/v1/segments/{last}/checkpoint");
     let bytes = patiently(|| client.get_bytes(&path)).await?;
-    let invalid = |error| Failure::Failed(format!("the checkpoint of {}: {error}", client.authority()));
+    let invalid = |error| Failure::Failed(format!("invalid checkpoint from {}: {error}", client.authority()));
     let note = Note::parse(&bytes).map_err(invalid)?;
     let (checkpoint, signed_by) = SignedBy::check(&note, &keys).map_err(invalid)?;
     if checkpoint.size() != plan.records() || checkpoint.root() != plan.root() {
         return Err(Failure::Failed(format!(
-            "{} has signed for other records than it has sent: its root of {} records is {}, that of the {} here is {}",
+            "root hash mismatch: {} signed {} records with root {}, but sent {} records with root {}",
             client.authority(),
             checkpoint.size(),
             checkpoint.root(),
@@ -266,7 +268,7 @@ where
         }
         wait *= 2;
     }
-    let advice = "run the same command again, and it goes on where it was";
+    let advice = "run the same command again to resume";
     ask().await.map_err(|error| match Failure::from(error) {
         Failure::Call(error) => Failure::Call(error.with_advice(advice)),
         other => other,

@@ -44,8 +44,9 @@ impl Monitor<'_> {
         {
             Err(error) if error.is_removed() => {
                 return Err(Trouble::Failure(Failure::Undecided(format!(
-                    "cannot tell whether the log continues the {from} entries of the last run: it says that the events there have \
-                     expired. Begin again with a new --state, and run the monitor more often than events expire"
+                    "cannot tell whether the log continues the {from} entries of the last run: the server reports that \
+                     the events there have expired. Start over with a new --state, and run the monitor more often than \
+                     events expire"
                 ))));
             }
             proof => ConsistencyAnswer::read(proof?)?,
@@ -119,8 +120,8 @@ impl Monitor<'_> {
         let accounted = accounted.await.map_err(|why| match why {
             Unexcused::False(why) => why.into(),
             why => Trouble::Failure(Failure::Undecided(format!(
-                "cannot tell what entry {from} is: the log says that it has expired, but {why}. The monitor stays there; to give up on \
-                 the entries so far, begin again with --from-now and a new --state"
+                "cannot tell what entry {from} is: the log reports it as expired, but {why}. The monitor cannot pass \
+                 this entry. To skip all existing entries, start over with --from-now and a new --state"
             ))),
         })?;
         *edge = accounted.edge;

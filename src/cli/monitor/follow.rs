@@ -25,7 +25,7 @@ impl Monitor<'_> {
                     let what = failure.message().unwrap_or_default();
                     if said.as_ref() != Some(&what) {
                         bar::say(&format!(
-                            "{what}; retrying for up to {} minutes",
+                            "{what} (retrying for up to {} minutes)",
                             FAILING_MAX.as_secs() / 60
                         ));
                         said = Some(what);

@@ -148,7 +148,7 @@ impl Heads {
                     return Err(accuse(why, *seq, entry, json!({ "seq": seq, "size": size })));
                 }
                 Err(Fault::FalseHead(_)) => {
-                    format!("the head at position {seq} does not fit the local key map")
+                    format!("the head at position {seq} does not match the local key map")
                 }
                 Err(Fault::Local(error)) if self.is_fresh || error.code() == Code::DiskFull => {
                     return Err(error.into());
@@ -187,8 +187,8 @@ impl Heads {
             let is_late = Instant::now() > deadline;
             if self.listed.range(seq..).next().is_some() || (has_signed && is_late) {
                 let why = format!(
-                    "its list of heads leaves out the key map's head at position {seq}, which therefore cannot be checked. \
-                     To go on past it, give --accept-head {seq}"
+                    "the key map's head at position {seq} is missing from the server's list of heads and cannot be \
+                     checked. To skip it, pass --accept-head {seq}"
                 );
                 return Err(accuse(why, seq, entry, json!(page)));
             }
@@ -212,7 +212,7 @@ fn leaf_at(seq: u64, entry: &[u8]) -> Result<Leaf, Trouble> {
     match Leaf::decode(entry) {
         Ok(leaf) if leaf.seq.0 == seq => Ok(leaf),
         _ if seq == 0 => Err(Trouble::Failure(Failure::Usage(
-            "--key-map is for Scribe ledgers, and this log has entries of another kind".to_owned(),
+            "--key-map requires a Scribe ledger, but this log's entries have a different format".to_owned(),
         ))),
         _ => Err(accuse(format!("entry {seq} is not the leaf of record {seq}"), seq, entry, Json::Null)),
     }

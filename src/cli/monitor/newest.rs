@@ -34,7 +34,7 @@ impl Monitor<'_> {
             && Note::parse(first)?.verify(keyring.keys()).is_ok()
         {
             return Err(Trouble::Failure(Failure::Usage(format!(
-                "the log's origin is not the name of its key: if this is the intended log, give --origin {origin:?}"
+                "the log's origin differs from the name of its key. If this is the intended log, pass --origin {origin:?}"
             ))));
         }
         Ok(keyring)
@@ -44,7 +44,7 @@ impl Monitor<'_> {
         match self.source.get("/api/v1/keys").await {
             Ok(named) => Ok(keys(serde_json::from_slice(&named).unwrap_or_default())?),
             Err(error) if error.is_not_found() => {
-                let what = format!("{origin} does not name its keys as a Scribe ledger does: give --key");
+                let what = format!("cannot get the verifier keys of {origin} from the server: pass --key");
                 Err(Failure::Usage(what).into())
             }
             Err(error) => Err(error.into()),

@@ -148,7 +148,7 @@ impl Source {
             match why {
                 Some(why) if Instant::now() > deadline || !(why.is_not_found() || why.is_retryable()) => {
                     return Err(why.with_advice(&format!(
-                        "the log has signed for {size} leaves, which need /tile/{path}"
+                        "/tile/{path} is required to check the {size} entries that the log has signed"
                     )));
                 }
                 _ => sleep(ASK_EVERY).await,

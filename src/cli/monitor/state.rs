@@ -37,8 +37,8 @@ impl StateFile {
             let first = pin_origin(monitor, &pin, origin)?;
             if first != origin && is_meant(monitor, &first)? {
                 replaced = Some(format!(
-                    "cannot tell: another log has taken the place of {first:?}: {origin:?}; if that is intended, as after \
-                     a restore, pin its keys with --keys, or remove {}",
+                    "cannot tell: the log {first:?} was replaced by {origin:?}. If this is expected, such as after a \
+                     restore, pin the new keys with --keys, or remove {}",
                     pin.display()
                 ));
                 name = first;

@@ -1,34 +1,30 @@
 //! How the findings of `--key-map` look.
 
-use std::io::{self, Write};
-
+use proof::plural::counted;
 use serde_json::{Value as Json, json};
 use verify::heads::Tally;
 
-use super::Printer;
+use super::verdict::Sections;
 
-impl<W: Write> Printer<W> {
+impl Sections {
     /// The lines of a verdict about the key map's heads.
-    pub(super) fn heads(&mut self, tally: &Tally) -> io::Result<()> {
+    pub(super) fn heads(&mut self, tally: &Tally) {
         match &tally.newest {
-            Some(newest) => writeln!(
-                self.out,
-                "  key map: {} head{} checked; the newest, at position {}, covers {} records",
-                tally.checked,
-                if tally.checked == 1 { "" } else { "s" },
+            Some(newest) => self.detail(format!(
+                "key map: {} checked; the newest, at position {}, covers {} records",
+                counted(tally.checked, "head"),
                 newest.seq,
                 newest.size
-            )?,
-            None if tally.accepted.is_empty() => writeln!(
-                self.out,
-                "  key map: no heads in the records that were checked (in files, only sealed ones); heads need ledger.key_proofs"
-            )?,
-            None => writeln!(self.out, "  key map: 0 heads checked")?,
+            )),
+            None if tally.accepted.is_empty() => self.detail(
+                "key map: no heads in the checked records (in files, only sealed records are checked); heads are written only \
+                 with ledger.key_proofs",
+            ),
+            None => self.detail("key map: 0 heads checked"),
         }
         for seq in &tally.accepted {
-            writeln!(self.out, "  not covered: the head at position {seq}, accepted by --accept-head")?;
+            self.not_proven(format!("the key map's head at position {seq}, accepted by --accept-head"));
         }
-        Ok(())
     }
 }
 

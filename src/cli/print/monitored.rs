@@ -6,6 +6,7 @@ use std::{
 };
 
 use proof::{
+    plural::counted,
     proof::Hash,
     retention::Excused,
     types::{Op, TimestampMs},
@@ -17,7 +18,7 @@ use super::{
     Format, Printer,
     heads::heads_json,
     removed::{first_line, write_removals},
-    verdict::{escaped, utc},
+    verdict::{Sections, escaped, utc},
 };
 
 /// An entry that was watched for.
@@ -70,7 +71,7 @@ impl<W: Write> Printer<W> {
             Some((op, time)) => {
                 writeln!(self.out, "record {index}: {} {key}, {}", op.name(), utc(time / 1_000))
             }
-            None => writeln!(self.out, "entry {index}: has {key}"),
+            None => writeln!(self.out, "entry {index}: contains {key}"),
         }
     }
 
@@ -90,28 +91,26 @@ impl<W: Write> Printer<W> {
             return self.line(&document);
         }
         let (verb, except) = first_line(excused, 0, problem.is_some());
-        writeln!(
-            self.out,
-            "{verb} {size} entries of {}, {new} of them new, root {root}{except}",
-            escaped(origin)
-        )?;
-        writeln!(self.out, "  signed by {}", escaped(&signers.join(", ")))?;
-        excused.lines().try_for_each(|line| writeln!(self.out, "  {line}"))?;
+        let (entries, origin) = (counted(size, "entry"), escaped(origin));
+        writeln!(self.out, "{verb} {entries} of {origin}, {new} of them new, root {root}{except}")?;
+        let mut sections = Sections::default();
+        sections.detail(format!("signed by {}", escaped(&signers.join(", "))));
+        sections.removals(excused);
         if !has_entries {
-            writeln!(
-                self.out,
-                "  not covered: what is in the entries, since --hashes-only checks their hashes only"
-            )?;
+            sections.not_proven("the contents of the entries; --hashes-only checks their hashes only");
         }
         let earlier = if new < size {
-            format!("the {} entries of earlier runs, and ", size - new)
+            format!(", and {} from earlier runs,", counted(size - new, "entry"))
         } else {
             String::new()
         };
-        writeln!(self.out, "  not read: {earlier}stored keys and values; scribe verify --all reads them")?;
+        sections.not_proven(format!(
+            "that stored keys and values{earlier} are intact; scribe verify --all reads them"
+        ));
         if let Some(heads) = heads {
-            self.heads(heads)?;
+            sections.heads(heads);
         }
-        writeln!(self.out, "  state saved in {}", escaped(&state.display().to_string()))
+        sections.detail(format!("state saved in {}", escaped(&state.display().to_string())));
+        write!(self.out, "{sections}")
     }
 }

@@ -5,7 +5,7 @@ use serde_json::Value as Json;
 
 /// The first words and the end of a verdict's first line. `on_trust` of the expired records are events only by the server's word.
 pub(super) fn first_line(excused: &Excused, on_trust: u64, is_open: bool) -> (&'static str, String) {
-    let said = if excused.doubt.is_some() { "said to be " } else { "" };
+    let said = if excused.doubt.is_some() { "reportedly " } else { "" };
     let counts = [(excused.expired_records, "expired"), (excused.erased_records, "erased")];
     let counts =
         counts.iter().filter(|(count, _)| *count > 0).map(|(count, how)| format!("{count} {said}{how}"));

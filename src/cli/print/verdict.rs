@@ -1,5 +1,7 @@
 //! How the verdicts of `scribe verify` look.
 
+mod sections;
+
 use std::{
     io::{self, Write},
     ops::Range,
@@ -8,19 +10,21 @@ use std::{
 };
 
 use proof::{
+    plural::counted,
     proof::{Hash, key::VerifierKey},
     retention::Excused,
 };
 use serde_json::{Value as Json, json};
 use verify::{CheckedNote, CosignedCheckpoint, LeftBehind, Report, digests::DigestTally, heads::Tally};
 
+pub(super) use self::sections::Sections;
 use super::{
     Format, Printer,
     heads::heads_json,
     printable,
     removed::{first_line, write_removals},
 };
-use crate::cli::{retention::counted, verify::Unsigned};
+use crate::cli::{lost::numbered, verify::Unsigned};
 
 /// A visit to a server in which everything held.
 #[derive(Debug)]
@@ -82,13 +86,10 @@ pub(in crate::cli) struct Terms<'a> {
 }
 
 impl Terms<'_> {
-    fn doubts(&self) -> impl Iterator<Item = &str> {
-        self.unsigned.map(|unsigned| unsigned.why.as_str()).into_iter().chain(self.doubt)
-    }
-
     /// All reasons why it is not verified.
     pub(in crate::cli) fn problem(&self) -> Option<String> {
-        let all = self.doubts().map(str::to_owned).chain(self.excused.problem(self.accepted));
+        let doubts = self.unsigned.map(|unsigned| unsigned.why.as_str()).into_iter().chain(self.doubt);
+        let all = doubts.map(str::to_owned).chain(self.excused.problem(self.accepted));
         all.reduce(|first, second| format!("{first}. Also, {second}"))
     }
 }
@@ -96,7 +97,7 @@ impl Terms<'_> {
 impl<W: Write> Printer<W> {
     /// What was verified in a directory or an archive.
     pub(in crate::cli) fn report(&mut self, report: &Report, terms: &Terms<'_>) -> io::Result<()> {
-        let Terms { named, is_held, archive, heads, digests, excused, .. } = terms;
+        let Terms { named, archive, heads, digests, excused, .. } = terms;
         let digests = digests.filter(|digests| digests.checked + digests.unchecked > 0);
         if self.format == Format::Json {
             let mut document = report_json(report, named);
@@ -125,110 +126,27 @@ impl<W: Write> Printer<W> {
             return self.line(&document);
         }
         writeln!(self.out, "{}", headline_of_files(report, terms))?;
-        for why in terms.doubts().chain(excused.doubt.as_deref()) {
-            writeln!(self.out, "  {}", escaped(why))?;
+        let mut sections = Sections::default();
+        for why in terms.doubt.into_iter().chain(excused.doubt.as_deref()) {
+            sections.not_proven(escaped(why));
         }
-        if let Some(last) = report.last_log {
-            let (index, term) = (last.index, last.term);
-            let (raw, file) = (report.raw_bytes, report.file_bytes);
-            writeln!(
-                self.out,
-                "  sealed up to entry {index} of term {term}: {raw} bytes of keys and values, {file} of files"
-            )?;
-        }
-        for CheckedNote { name, origin, size, signers } in &report.checkpoints {
-            let (name, origin) = (escaped(name), escaped(origin));
-            let signers = escaped(&signers.join(", "));
-            writeln!(self.out, "  agrees with {name}: {size} records of {origin}, signed by {signers}")?;
-        }
-        if report.earlier_checkpoints > 0 || report.checkpoints_left_out > 0 {
-            let (earlier, others) = (report.earlier_checkpoints, report.checkpoints_left_out);
-            let others =
-                if others > 0 { format!("; {others} older ones were not looked at") } else { String::new() };
-            writeln!(self.out, "  agrees with {earlier} earlier checkpoints in it{others}")?;
-        }
-        if !report.checkpoints.is_empty() && !named.is_empty() {
-            writeln!(
-                self.out,
-                "  trusting the {} that the ledger itself names: compare them, or pin them with --key",
-                counted(named.len() as u64, "verifier key")
-            )?;
-        }
-        if report.checkpoints.is_empty() && terms.unsigned.is_none() {
-            writeln!(self.out, "  not covered: who wrote these records; --key checks their signature")?;
-        }
+        add_signatures(&mut sections, report, terms);
         if let Some(heads) = heads {
-            self.heads(heads)?;
+            sections.heads(heads);
         }
-        excused.lines().try_for_each(|line| writeln!(self.out, "  {line}"))?;
+        sections.removals(excused);
         if let Some(DigestTally { checked, unchecked, unchecked_between, .. }) = digests {
-            writeln!(self.out, "  digests of streams: {checked} checked")?;
+            sections.detail(format!("stream digests: {checked} checked"));
             if let Some((first, last)) = unchecked_between {
-                writeln!(
-                    self.out,
-                    "  not covered: {unchecked} digests at positions {first} to {last}, whose events are not all here or \
-                     whose start has moved; later ones were checked from them on"
-                )?;
+                sections.not_proven(format!(
+                    "{} at positions {first} to {last}: events are missing here, or the hash chain restarted. The checks of \
+                     later digests depend on them",
+                    counted(unchecked, "digest")
+                ));
             }
         }
-        if let (Some(first), Some(last)) = (report.cold.first(), report.cold.last()) {
-            writeln!(
-                self.out,
-                "  not covered: the records of {} segments, {first} to {last}, which are in the archive alone: their leaf \
-                 hashes were verified; verify the archive, too (scribe verify --archive)",
-                report.cold.len()
-            )?;
-        }
-        for name in &report.unfinished {
-            // Only an archive has whole segments that nothing names.
-            let why = if name.ends_with(".seg") {
-                "being written, left behind by a crash, or an older copy that may still contain removed records"
-            } else {
-                "being written, or left behind by a crash"
-            };
-            writeln!(self.out, "  left out: {} ({why})", escaped(name))?;
-        }
-        for name in &report.stray {
-            writeln!(self.out, "  left out: {} (not a segment)", escaped(name))?;
-        }
-        if let Some(unsigned) = unsigned(report) {
-            let (from, to) = (unsigned.start, unsigned.end - 1);
-            writeln!(
-                self.out,
-                "  not covered: records {from} to {to} are under no signature, they are behind the newest checkpoint"
-            )?;
-        }
-        if let Some(why) = &report.open_end {
-            writeln!(self.out, "  not covered: {}", escaped(why))?;
-        }
-        if !is_held {
-            writeln!(
-                self.out,
-                "  not covered: whether segments at the end were taken away; --checkpoint and --key tell"
-            )?;
-        }
-        for left in &report.left_behind {
-            writeln!(self.out, "  not in it: {}", left_behind(report, left))?;
-        }
-        for what in &report.damaged_earlier {
-            writeln!(self.out, "  not needed, and damaged: {}", escaped(what))?;
-        }
-        if let Some(wal) = report.wal {
-            let (files, bytes) = (wal.files, wal.bytes);
-            writeln!(
-                self.out,
-                "  not covered: records that are not sealed yet; they are in the write-ahead log only ({files} files, \
-                 {bytes} bytes)"
-            )?;
-        }
-        if let Some(archive) = archive {
-            let archive = escaped(&archive.display().to_string());
-            writeln!(
-                self.out,
-                "  not covered: the archive in it; verify it with: scribe verify --archive {archive}"
-            )?;
-        }
-        Ok(())
+        add_files(&mut sections, report, terms);
+        write!(self.out, "{sections}")
     }
 
     /// What was verified of a server.
@@ -239,44 +157,48 @@ impl<W: Write> Printer<W> {
         let Visited { server, size, root, samples, .. } = visited;
         let (origin, state) = (escaped(&visited.origin), escaped(&visited.state.display().to_string()));
         let (verb, except) = first_line(&visited.excused, visited.on_trust, visited.problem.is_some());
-        let except = if visited.is_all { except } else { except.replacen(", ", "; the samples hold, ", 1) };
-        writeln!(self.out, "{verb} {size} records of {origin} at {server}, root {root}{except}")?;
-        writeln!(self.out, "  signed by {}", escaped(&visited.signers.join(", ")))?;
+        let except =
+            if visited.is_all { except } else { except.replacen(", ", "; the samples are valid, ", 1) };
+        let records = counted(size, "record");
+        writeln!(self.out, "{verb} {records} of {origin} at {server}, root {root}{except}")?;
+        let mut sections = Sections::default();
+        sections.detail(format!("signed by {}", escaped(&visited.signers.join(", "))));
         if let Some(CosignedCheckpoint { by, .. }) = &visited.cosigned {
             let by: Vec<String> =
                 by.iter().map(|(witness, secs)| format!("{witness} at {}", utc(*secs))).collect();
-            writeln!(self.out, "  cosigned by {}", escaped(&by.join(", ")))?;
+            sections.detail(format!("cosigned by {}", escaped(&by.join(", "))));
         }
-        match (visited.earlier, visited.keys_given) {
-            (Some(earlier), _) => {
-                writeln!(self.out, "  consistent with the saved checkpoint of {earlier} records")?;
-            }
-            (None, true) => writeln!(self.out, "  first visit: there is no earlier checkpoint to compare")?,
-            (None, false) => writeln!(
-                self.out,
-                "  FIRST VISIT: trusting the server's verifier keys on first use; compare them, or pin them with --key"
-            )?,
-        }
-        if visited.is_all && visited.unread > 0 {
-            let (read, removed) = (size - visited.unread, visited.unread);
-            writeln!(
-                self.out,
-                "  {read} records were read, and lead to that root with the hashes of the {removed} removed ones"
-            )?;
-        } else if visited.unread == 0 && samples < size {
-            writeln!(self.out, "  all {size} records were read, and lead to that root")?;
+        if let Some(earlier) = visited.earlier {
+            sections
+                .detail(format!("consistent with the saved checkpoint of {}", counted(earlier, "record")));
         } else {
-            writeln!(self.out, "  {samples} records sampled, each with a valid inclusion proof")?;
+            sections.not_proven(
+                "that the history was never rewritten (first visit: there is no earlier checkpoint to compare)",
+            );
+            if !visited.keys_given {
+                sections.not_proven(
+                    "the server's identity (FIRST VISIT: trusting the server's verifier keys); compare them with a trusted \
+                     copy, or pin them with --key",
+                );
+            }
         }
-        visited.excused.lines().try_for_each(|line| writeln!(self.out, "  {line}"))?;
+        sections.detail(if visited.is_all && visited.unread > 0 {
+            let (read, removed) =
+                (counted(size - visited.unread, "record"), counted(visited.unread, "removed record"));
+            format!("read {read} and the hashes of {removed}; together they match the signed root")
+        } else if visited.unread == 0 && samples < size {
+            format!("all records were read ({size}) and match the signed root")
+        } else {
+            format!("{} sampled, each with a valid inclusion proof", counted(samples, "record"))
+        });
+        sections.removals(&visited.excused);
         if !visited.is_all && visited.unread > 0 {
-            writeln!(
-                self.out,
-                "  not read: the other {} records, which may be damaged; --all reads them",
-                visited.unread
-            )?;
+            let unread = counted(visited.unread, "record");
+            sections
+                .not_proven(format!("the contents of {unread} outside the sample; --all reads every record"));
         }
-        writeln!(self.out, "  checkpoint saved in {state}")
+        sections.detail(format!("checkpoint saved in {state}"));
+        write!(self.out, "{sections}")
     }
 
     /// Prints text unchanged.
@@ -285,21 +207,112 @@ impl<W: Write> Printer<W> {
     }
 }
 
+/// Who has signed which records.
+fn add_signatures(sections: &mut Sections, report: &Report, terms: &Terms<'_>) {
+    for CheckedNote { name, origin, size, signers } in &report.checkpoints {
+        let (name, origin, records) = (escaped(name), escaped(origin), counted(size, "record"));
+        let signers = escaped(&signers.join(", "));
+        sections.detail(format!("agrees with {name}: {records} of {origin}, signed by {signers}"));
+    }
+    if report.earlier_checkpoints > 0 || report.checkpoints_left_out > 0 {
+        let earlier = counted(report.earlier_checkpoints, "earlier checkpoint");
+        let others = match report.checkpoints_left_out {
+            0 => String::new(),
+            others => format!("; skipped {}", counted(others, "older checkpoint")),
+        };
+        sections.detail(format!("agrees with {earlier} in the archive{others}"));
+    }
+    if !report.checkpoints.is_empty() && !terms.named.is_empty() {
+        sections.not_proven(format!(
+            "the signer's identity: {} came from the ledger itself; pin the keys you trust with --key",
+            counted(terms.named.len(), "verifier key")
+        ));
+    }
+    // The error that follows the verdict says why, and what to do.
+    if let Some(Unsigned { from, .. }) = terms.unsigned {
+        sections.not_proven(format!(
+            "who wrote the records from position {from}: no trusted key has signed them"
+        ));
+    } else if let Some(records) = unsigned(report) {
+        let records = numbered("record", records);
+        sections.not_proven(format!("who wrote {records} (not covered by a signed checkpoint)"));
+    } else if report.checkpoints.is_empty() {
+        sections.not_proven("who wrote these records; pass --key to check their signature");
+    }
+}
+
+/// Which files were read, and which were not.
+fn add_files(sections: &mut Sections, report: &Report, terms: &Terms<'_>) {
+    if let (Some(first), Some(last)) = (report.cold.first(), report.cold.last()) {
+        let numbers = if first == last { first.to_string() } else { format!("{first} to {last}") };
+        sections.not_proven(format!(
+            "the contents of {} ({numbers}) stored only in the archive; only their hashes were verified, so also run scribe \
+             verify --archive",
+            counted(report.cold.len(), "segment")
+        ));
+    }
+    if let Some(why) = report.open_end.as_ref().filter(|_| terms.doubt.is_none()) {
+        sections.not_proven(format!("that the archive is complete: {}", escaped(why)));
+    }
+    if !terms.is_held {
+        sections.not_proven(
+            "that no segments are missing at the end; to check, pass a saved checkpoint with --checkpoint",
+        );
+    }
+    if let Some(wal) = report.wal {
+        let size = format!("{}, {} bytes", counted(wal.files, "file"), wal.bytes);
+        sections.not_proven(format!(
+            "any records that are not sealed yet; they are in the write-ahead log only ({size})"
+        ));
+    }
+    if let Some(archive) = terms.archive {
+        let archive = escaped(&archive.display().to_string());
+        sections.not_proven(format!(
+            "the archive in this directory; verify it with: scribe verify --archive {archive}"
+        ));
+    }
+    if let Some(last) = report.last_log {
+        let (raw, file) = (report.raw_bytes, report.file_bytes);
+        sections.detail(format!("size: {raw} bytes of keys and values, {file} bytes stored"));
+        sections.detail(format!(
+            "last Raft log entry in these segments: index {}, term {}",
+            last.index, last.term
+        ));
+    }
+    for name in &report.unfinished {
+        // Only an archive has whole segments that nothing names.
+        let why = if name.ends_with(".seg") {
+            "being written, left behind by a crash, or an older copy that may still contain removed records"
+        } else {
+            "being written, or left behind by a crash"
+        };
+        sections.detail(format!("skipped: {} ({why})", escaped(name)));
+    }
+    for name in &report.stray {
+        sections.detail(format!("skipped: {} (not a segment)", escaped(name)));
+    }
+    for left in &report.left_behind {
+        sections.detail(left_behind(report, left));
+    }
+    for what in &report.damaged_earlier {
+        sections.detail(format!("damaged, but not needed: {}", escaped(what)));
+    }
+}
+
 /// The first line of a verdict. It has to be true for a reader who reads no other.
 fn headline_of_files(report: &Report, terms: &Terms<'_>) -> String {
     let (Report { records, segments, root, cold, .. }, excused) = (report, terms.excused);
-    let counted = |count: u64, one: &str, many: &str| match count {
+    let all = format!("{} in {}, root {root}", counted(records, "record"), counted(segments, "segment"));
+    let if_any = |count: u64, one: &str, many: &str| match count {
         0 => None,
         1 => Some(format!("1 {one}")),
         _ => Some(format!("{count} {many}")),
     };
-    let plural = if *segments == 1 { "" } else { "s" };
-    let all = format!("{records} records in {segments} segment{plural}, root {root}");
     let (expired, erased) = (excused.expired_records, excused.erased_records);
     if excused.doubt.is_some() {
-        let missing = [counted(expired, "event", "events"), counted(erased, "value", "values")];
+        let missing = [if_any(expired, "event", "events"), if_any(erased, "value", "values")];
         let missing = Vec::from_iter(missing.into_iter().flatten()).join(" and ");
-        return format!("not verified: {all}, lack {missing} whose removal is not shown to be lawful");
+        return format!("not verified: {all}; the removal of {missing} is not proven to be authorized");
     }
     if let Some(Unsigned { from, .. }) = terms.unsigned {
         let signed = if *from == 0 { "none of them".to_owned() } else { format!("only the first {from}") };
@@ -310,10 +323,10 @@ fn headline_of_files(report: &Report, terms: &Terms<'_>) -> String {
     }
     let is_unjudged = excused.is_in_use && terms.digests.is_none();
     let exceptions = [
-        counted(expired, "event has expired", "events have expired"),
-        counted(erased, "value is erased", "values are erased"),
-        counted(cold.len() as u64, "segment is only in the archive", "segments are only in the archive"),
-        is_unjudged.then(|| "some are removed, which was not checked".to_owned()),
+        if_any(expired, "event has expired", "events have expired"),
+        if_any(erased, "value is erased", "values are erased"),
+        if_any(cold.len() as u64, "segment is only in the archive", "segments are only in the archive"),
+        is_unjudged.then(|| "some were removed and the removals were not checked".to_owned()),
         excused.problem(terms.accepted).map(|_| "the removals are not accepted".to_owned()),
         terms.doubt.map(|_| "the verdict is inconclusive".to_owned()),
     ];
@@ -333,11 +346,11 @@ fn unsigned(report: &Report) -> Option<Range<u64>> {
 
 /// What an earlier epoch holds that this one does not go on from.
 fn left_behind(report: &Report, left: &LeftBehind) -> String {
-    let (epoch, from, to) = (left.epoch, left.from, left.end.0.saturating_sub(1));
+    let (epoch, records) = (left.epoch, numbered("record", left.from.0..left.end.0));
     let own = report.epoch.map_or_else(String::new, |own| format!("epoch {own}"));
     format!(
-        "epoch {epoch} holds records {from} to {to}, which {own} does not go on from (scribe restore --epoch {epoch} brings \
-         them back, in a ledger of their own)"
+        "epoch {epoch} holds {records}, which {own} does not include (scribe restore --epoch {epoch} restores that epoch as a \
+         separate ledger)"
     )
 }
 

@@ -31,7 +31,10 @@ pub(super) async fn proven(
     let tiles = stream::iter(positions.chunk_by(|a, b| a / width == b / width)).map(of_tile);
     let leaves: Vec<(u64, Leaf)> = tiles.buffered(FETCHED_AT_ONCE).try_concat().await?;
     match leaves.iter().find(|(seq, leaf)| leaf.seq.0 != *seq) {
-        Some((seq, leaf)) => Err(Distrust(format!("leaf {seq} is that of record {}", leaf.seq)).into()),
+        Some((seq, leaf)) => {
+            Err(Distrust(format!("expected the leaf of record {seq}, got the leaf of record {}", leaf.seq))
+                .into())
+        }
         None => Ok(leaves.into_iter().collect()),
     }
 }
@@ -47,7 +50,9 @@ async fn in_one_tile(
         [first, .., last] => (first, last),
     };
     let width = u64::from(TILE_WIDTH);
-    let outside = || Distrust(format!("record {last} is not among the {} that it has signed", tree.size()));
+    let outside = || {
+        Distrust(format!("record {last} is not among the {} records that the server has signed", tree.size()))
+    };
     let tile =
         Tile::of_tree(0, first / width, tree.size()).filter(|_| last < tree.size()).ok_or_else(outside)?;
     let path = format!("/tile/{}", TilePath::Entries(tile));

@@ -219,7 +219,7 @@ impl Session<'_> {
             }
             if signed < size && is_past(CATCH_UP_PATIENCE) {
                 let what = format!(
-                    "cannot tell: the answer rests on {size} records, and the server has signed {signed}"
+                    "cannot tell: the response depends on {size} records, but the server has signed only {signed}"
                 );
                 return Err(Failure::Undecided(what).into());
             }
@@ -252,7 +252,7 @@ impl Session<'_> {
             None => Ok(first),
             Some((seq, _)) if *seq == first && self.is_stale => Err(self.behind(first)),
             Some((seq, leaf)) => Err(Distrust(format!(
-                "it says that the records from {} on begin at position {first}, and record {seq} is of {}",
+                "the server claims that records since {} start at position {first}, but record {seq} has the timestamp {}",
                 Iso(time),
                 Iso(leaf.timestamp_ms)
             ))
@@ -262,7 +262,7 @@ impl Session<'_> {
 
     fn behind(&self, size: u64) -> Trouble {
         Trouble::Failure(Failure::Undecided(format!(
-            "cannot tell: this member answers for {size} of the {} records seen before; retry, or omit --consistency stale",
+            "cannot tell: this member has only {size} of the {} records seen before; retry, or omit --consistency stale",
             self.known
         )))
     }

@@ -36,7 +36,7 @@ pub(super) async fn versions(
             }
         };
         if given.first().is_none_or(|(seq, _)| *seq < newest.seq) {
-            let why = format!("it does not show record {}, which the key's proof has", newest.seq);
+            let why = format!("the server did not return record {}, which is in the key's proof", newest.seq);
             return Err(match is_stale {
                 true => {
                     Failure::Undecided(format!("cannot tell whether this member is behind: {why}")).into()
@@ -48,7 +48,7 @@ pub(super) async fn versions(
             let Leaf { seq, op, timestamp_ms, .. } = *leaf;
             if given_seq != seq || !leaf.commits_to(key, value.as_deref()) {
                 return Err(Distrust(format!(
-                    "what it gives for record {seq} is not what that leaf commits to"
+                    "the content returned for record {seq} does not match its leaf in the signed tree"
                 ))
                 .into());
             }

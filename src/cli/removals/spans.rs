@@ -21,7 +21,7 @@ pub(in crate::cli) const SPAN_POSITIONS: u64 = 1 << 20;
 
 /// To check it takes the keys of all earlier events: see [`Span::follow`].
 const HORIZONS_END_SEGMENTS: &str =
-    "that the operator's horizons lie at the ends of segments; scribe verify --url --all checks that";
+    "that each expiry cutoff is at a segment boundary; scribe verify --url URL --all checks this";
 
 /// A span in which nothing is missing but expired events.
 pub(in crate::cli) struct Accounted {
@@ -33,8 +33,9 @@ pub(in crate::cli) struct Accounted {
 
 /// Takes one of the pages that are left.
 fn spend(pages: &mut u64) -> Result<(), ClientError> {
-    *pages =
-        pages.checked_sub(1).ok_or_else(|| ClientError::local(BAD_ANSWER, "it takes too many requests"))?;
+    *pages = pages
+        .checked_sub(1)
+        .ok_or_else(|| ClientError::local(BAD_ANSWER, "the check would take too many requests"))?;
     Ok(())
 }
 
@@ -78,7 +79,7 @@ impl<G: AsyncFn(&str) -> Result<Bytes, ClientError>> Removals<'_, G> {
         if page.frontier.size() != start || page.leaves.is_empty() {
             return Err(ClientError::local(
                 BAD_ANSWER,
-                format!("the server gives no leaves from {start} on"),
+                format!("the server returned no leaves from position {start}"),
             ));
         }
         Ok(page)
@@ -105,7 +106,7 @@ impl<G: AsyncFn(&str) -> Result<Bytes, ClientError>> Removals<'_, G> {
             for remnant in &page.leaves {
                 if !remnant.append_to(tree, end) {
                     return Err(Distrust(format!(
-                        "what it gives for position {} has no place there",
+                        "the server returned an unexpected leaf for position {}",
                         tree.size()
                     ))
                     .into());
@@ -126,7 +127,7 @@ impl<G: AsyncFn(&str) -> Result<Bytes, ClientError>> Removals<'_, G> {
         verify_consistency(end, size, &edge.root(), self.checkpoint.root(), &proof.hashes).map_err(
             |error| {
                 Distrust(format!(
-                    "its leaves before position {end} are not those that it has signed: {error}"
+                    "the server's leaves before position {end} do not match its signed tree: {error}"
                 ))
             },
         )?;

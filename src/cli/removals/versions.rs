@@ -51,8 +51,7 @@ impl<G: AsyncFn(&str) -> Result<Bytes, ClientError>> Removals<'_, G> {
         };
         let bad = |why: &str| ClientError::local(BAD_ANSWER, why);
         let value = BASE64_STANDARD.decode(value).ok().filter(|_| seq < end);
-        let value =
-            value.ok_or_else(|| bad("the server gives another retention record than was asked for"))?;
+        let value = value.ok_or_else(|| bad("the server returned the wrong retention record"))?;
         let version = Version::decode(seq, ms, &value).map_err(|error| bad(error.message()))?;
         let leaf = Leaf::of(Op::Put, Seq(seq), ms, RETENTION_KEY, &value);
         Ok(Some(Found { record: Place { seq, ms }, version, leaf }))
@@ -61,7 +60,7 @@ impl<G: AsyncFn(&str) -> Result<Bytes, ClientError>> Removals<'_, G> {
     pub(super) async fn version_at(&self, seq: u64) -> Result<Found, Unexcused> {
         let found = self.version_before(seq.saturating_add(1)).await?.filter(|found| found.record.seq == seq);
         found.ok_or_else(|| {
-            Unexcused::Uncovered(format!("the server gives no retention record at position {seq}"))
+            Unexcused::Uncovered(format!("the server returned no retention record at position {seq}"))
         })
     }
 
@@ -96,8 +95,7 @@ impl<G: AsyncFn(&str) -> Result<Bytes, ClientError>> Removals<'_, G> {
             self.json(&format!("/api/v1/proofs/inclusion/{seq}?size={size}")).await?;
         verify_inclusion(&found.leaf.hash(), seq, size, &proof.siblings, self.checkpoint.root()).map_err(
             |error| {
-                Distrust(format!("retention record {seq} is not in the tree that it has signed: {error}"))
-                    .into()
+                Distrust(format!("retention record {seq} is not in the server's signed tree: {error}")).into()
             },
         )
     }

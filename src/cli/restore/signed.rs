@@ -8,6 +8,7 @@ use verify::{Report, digests::DigestCheck};
 use super::{RestoreArgs, failed};
 use crate::cli::{
     Failure, bar,
+    lost::numbered,
     verify::{Signatures, Unsigned},
 };
 
@@ -22,11 +23,9 @@ impl LeftOut {
     pub fn describe(&self) -> String {
         let Self { segments, records, .. } = self;
         format!(
-            "--signed-only left out the unsigned records {} to {}, in segments {} to {}",
-            records.start,
-            records.end - 1,
-            segments.start,
-            segments.end - 1
+            "--signed-only left out the unsigned {}, in {}",
+            numbered("record", records.clone()),
+            numbered("segment", segments.clone())
         )
     }
 }
@@ -61,7 +60,7 @@ pub(super) fn select(
 /// Fails if records are missing that no retention record covers. Anybody can drop records from a segment and keep its signed root.
 pub(super) fn check_removals(verify: impl FnOnce(&DigestCheck) -> Result<Report>) -> Result<(), Failure> {
     bar::say(
-        "records were removed from the source: reading it again, to check them against its retention records",
+        "the source has removed records; reading it again to check the removals against its retention records",
     );
     let check = DigestCheck::default();
     let report = verify(&check).map_err(failed)?;
@@ -73,7 +72,7 @@ pub(super) fn check_removals(verify: impl FnOnce(&DigestCheck) -> Result<Report>
     };
     doubt.map_or(Ok(()), |doubt| {
         Err(Failure::Undecided(format!(
-            "{doubt}. The restore was not finished; without pinned keys it skips this check"
+            "{doubt}. The restore was not finished. To skip this check, restore without --key or --keys"
         )))
     })
 }

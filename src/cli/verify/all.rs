@@ -47,9 +47,10 @@ pub(super) async fn check(client: &Client, checkpoint: &Checkpoint) -> Result<La
     let root = reading.tree.root();
     if root != *checkpoint.root() {
         let signed = checkpoint.root();
-        return Err(
-            Distrust(format!("its {size} records have the root {root}, and it has signed {signed}")).into()
-        );
+        return Err(Distrust(format!(
+            "root hash mismatch: the server's {size} records have the root {root}, but it signed {signed}"
+        ))
+        .into());
     }
     check_reported_damage(client).await?;
     reading.finish()
@@ -171,7 +172,7 @@ impl<'a> Reading<'a> {
                     span.add_gap(gap.positions())
                 }
                 (0, _) => {
-                    let why = format!("its records and its leaves differ at position {at}");
+                    let why = format!("the server's records do not match its leaves at position {at}");
                     return Err(unproven(Unexcused::Uncovered(why)));
                 }
                 (kept, _) => self.add_one_by_one(at + kept as u64).await?,
@@ -230,13 +231,16 @@ async fn check_reported_damage(client: &Client) -> Result<(), Trouble> {
         return Ok(());
     }
     let summary = integrity["summary"].as_str().unwrap_or_default().escape_debug();
-    Err(Failure::Failed(format!("all records lead to the signed root, but the server reports that a stored copy is damaged ({summary})")).into())
+    Err(Failure::Failed(format!(
+        "all records match the signed root, but the server reports that a stored copy is damaged ({summary})"
+    ))
+    .into())
 }
 
 /// A server that reports damage has answered the question.
 fn unread(error: ClientError) -> Trouble {
     if error.slug() == Code::Corrupt.slug() {
-        return Failure::Failed(format!("the server cannot give all of its records: {error}")).into();
+        return Failure::Failed(format!("the server failed to return all records: {error}")).into();
     }
     error.into()
 }

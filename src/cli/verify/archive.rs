@@ -1,6 +1,6 @@
 //! `scribe verify --archive`: the same verdict as of a directory, of objects in a store.
 
-use std::{io::Write, time::Duration};
+use std::{io::Write, path::Path, time::Duration};
 
 use proof::{evidence::Trust, proof::key::VerifierKey};
 use store::archive::Epoch;
@@ -32,10 +32,10 @@ pub(super) fn verify<W: Write>(
     if signatures.keys().is_empty() && !args.checkpoint.is_empty() {
         return Err(Failure::Usage(match archived.entries() {
             [] => format!(
-                "the archive {place} is empty, so there is nothing to compare --checkpoint with: a node archives its first \
-                 segment when that is full, or after storage.tiering.max_lag_secs"
+                "nothing is archived in {place} yet, so --checkpoint cannot be checked. A node archives its first \
+                 segment when the segment is full, or after storage.tiering.max_lag_secs"
             ),
-            _ => format!("{place} does not say who signs for it: give --key"),
+            _ => format!("no verifier keys are recorded in {place}: pass --key"),
         }));
     }
     signatures.add_files(&args.checkpoint, None)?;
@@ -58,7 +58,7 @@ pub(super) fn verify<W: Write>(
     let segment = |number| archived.verified_segment(&walked, runtime.handle(), number);
     let heads = args.key_map.then(|| heads::check(args, &report, segment)).transpose()?;
     if !report.ahead.is_empty() {
-        return Err(Failure::Undecided(cannot_tell(&report)));
+        return Err(Failure::Undecided(cannot_tell(&report, Path::new(place))));
     }
     if let Some(damaged) = report.damaged_earlier.first() {
         return Err(Failure::Failed(damaged.clone()));
@@ -85,27 +85,28 @@ pub(super) fn verify<W: Write>(
 /// Why an archive in which all is whole is not called verified. Its last segment names the `signers`.
 fn doubt(report: &Report, signers: &[VerifierKey]) -> Option<String> {
     if let Some(why) = &report.open_end {
-        return Some(format!("cannot tell yet whether that is all: {why}"));
+        return Some(format!("cannot tell yet whether the archive is complete: {why}"));
     }
     if report.segments == 0 {
         return Some(
-            "cannot tell yet: nothing is archived there. A node archives its first segment when that is full, or after \
-             storage.tiering.max_lag_secs; if one has before, the manifest's entries were taken away"
+            "cannot tell yet: the archive is empty. A node archives its first segment when the segment is full, or \
+             after storage.tiering.max_lag_secs. If segments were archived earlier, their manifest entries have been \
+             deleted"
                 .to_owned(),
         );
     }
     if !signers.is_empty() && report.checkpoints.is_empty() && report.earlier_checkpoints == 0 {
         return Some(
-            "cannot tell yet whether that is all: segments name who signs for this ledger, and no signed checkpoint is \
-             there. A node that archives its first segments leaves that; if it stays so, the checkpoints were taken away, \
-             and perhaps entries with them: one that was kept elsewhere tells (--checkpoint)"
+            "cannot tell yet whether the archive is complete: no signed checkpoint was found. This is normal while a \
+             node archives its first segments. If it persists, checkpoints and possibly manifest entries were deleted. \
+             To check, pass a saved checkpoint with --checkpoint"
                 .to_owned(),
         );
     }
     let left = report.left_behind.first()?;
     Some(format!(
-        "cannot tell whether that is all: the cluster of epoch {} archived {} records after the one behind it was \
-         restored, and this epoch does not have them. Where they do not matter this stays so; where they do: \
+        "cannot tell whether the archive is complete: the cluster of epoch {} archived {} records after its successor \
+         was restored, and this epoch does not have them. This result is permanent. If you need those records, run \
          scribe restore --epoch {}",
         left.epoch,
         left.end.0.saturating_sub(left.from.0),

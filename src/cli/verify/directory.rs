@@ -2,10 +2,14 @@
 
 use std::{io::Write, iter, path::Path, sync::Arc, time::Duration};
 
-use base::{data_dir::files::ARCHIVE_DIR, env::real::RealIo};
+use base::{
+    data_dir::files::{ARCHIVE_DIR, REMOVALS_CHECKPOINT_FILE},
+    env::real::RealIo,
+};
 use proof::{
     error::Error,
-    evidence::{RECORDS_FILE, Rejection, Trust},
+    evidence::{CHECKPOINT_FILE, RECORDS_FILE, Rejection, Trust},
+    plural::counted,
 };
 use verify::{Archived, Note, Plan, Progress, Report, digests::DigestCheck};
 
@@ -38,7 +42,7 @@ pub(super) fn verify<W: Write>(
     if signatures.keys().is_empty() && !args.checkpoint.is_empty() {
         return Err(match plan.records() {
             0 => Failure::Undecided(nothing_sealed(dir)),
-            _ => Failure::Usage(format!("{} does not say who signs for it: give --key", dir.display())),
+            _ => Failure::Usage(format!("no verifier keys are recorded in {}: pass --key", dir.display())),
         });
     }
     signatures.add_files(&args.checkpoint, plan.checkpoint())?;
@@ -56,20 +60,20 @@ pub(super) fn verify<W: Write>(
         .then(|| heads::check(args, &report, |number| plan.segment(number)));
     let heads = heads.transpose()?;
     if !report.ahead.is_empty() {
-        return Err(Failure::Undecided(cannot_tell(&report)));
+        return Err(Failure::Undecided(cannot_tell(&report, dir)));
     }
     let doubt = plan.listing().is_restoring.then(|| {
         format!(
-            "cannot tell yet whether that is all: {} is being restored, and that has not ended. Run `scribe restore` again, \
-             to its end",
+            "cannot tell yet whether the ledger is complete: the restore into {} has not finished. Run `scribe restore` \
+             again to finish it",
             dir.display()
         )
     });
     let doubt = doubt.or_else(|| stubs_in_copy(&report)).or_else(|| {
         (args.key_map && heads.is_none()).then(|| {
             format!(
-                "cannot tell whether the key map's heads are true: the records of {} segments are only in the archive. Run \
-                 scribe verify --archive --key-map, or scribe monitor --key-map",
+                "cannot tell whether the key map's heads are correct: the records of {} segments are only in the \
+                 archive. Run scribe verify --archive --key-map, or scribe monitor --key-map",
                 report.cold.len()
             )
         })
@@ -91,7 +95,7 @@ pub(super) fn verify<W: Write>(
     let mut excused = removals::judge(&digests.removed, &report, args, witnessed);
     if dir.join(RECORDS_FILE).exists() {
         excused.unchecked.insert(format!(
-            "that {RECORDS_FILE} is true; it is not verified: there is no evidence beside it"
+            "that {RECORDS_FILE} is authentic; it is not verified because the directory has no proof for it"
         ));
     }
     // A node's own, where it is not told of another place.
@@ -155,13 +159,19 @@ fn stubs_in_copy(report: &Report) -> Option<String> {
 }
 
 /// Why the checkpoints that cover more than is here prove nothing, and what to do.
-pub(in crate::cli) fn cannot_tell(report: &Report) -> String {
+pub(in crate::cli) fn cannot_tell(report: &Report, source: &Path) -> String {
     let ahead = report.ahead.iter().map(|note| format!("{} in {}", note.size, note.name));
+    let own = [CHECKPOINT_FILE, REMOVALS_CHECKPOINT_FILE].map(|name| source.join(name).display().to_string());
+    let advice = if report.wal.is_none() && report.ahead.iter().any(|note| own.contains(&note.name)) {
+        "This backup ends before its own checkpoint, so its last segment files are missing. Run scribe backup again, or use \
+         another copy"
+    } else {
+        "The other records may not be sealed yet (see storage.segment_age_max), or may be newer than this copy. Retry later, or \
+         verify a newer copy. If they never appear, they were deleted"
+    };
     format!(
-        "cannot tell yet: the {} records here are whole (root {}), and a checkpoint covers more: {}. The others may not \
-         be sealed yet, which takes storage.segment_age_max at most, or were sealed after a copy was made: verify them \
-         again later, or a newer copy. If they do not come, they were taken away",
-        report.records,
+        "cannot tell yet: found {} (root {}), but a checkpoint covers more: {}. {advice}",
+        counted(report.records, "intact record"),
         report.root,
         ahead.collect::<Vec<_>>().join(", ")
     )
@@ -170,9 +180,8 @@ pub(in crate::cli) fn cannot_tell(report: &Report) -> String {
 /// As [`cannot_tell`], where not even the signers of a checkpoint can be told.
 fn nothing_sealed(dir: &Path) -> String {
     format!(
-        "cannot tell yet: no record is sealed in {}, so the checkpoint covers more than is here, and who signs for the \
-         ledger is not said. Records are sealed after storage.segment_age_max at most: verify them again later, or a \
-         newer copy. If they do not come, they were taken away",
+        "cannot tell yet: no record is sealed in {}, so the checkpoint cannot be checked. Records are sealed within \
+         storage.segment_age_max: retry later, or verify a newer copy. If the records never appear, they were deleted",
         dir.display()
     )
 }

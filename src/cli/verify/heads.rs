@@ -21,7 +21,7 @@ use crate::cli::{Failure, bar};
 pub(super) fn check_place(verified: &Path) -> Result<(), Failure> {
     match (env::temp_dir().canonicalize(), verified.canonicalize()) {
         (Ok(temporary), Ok(verified)) if temporary.starts_with(&verified) => Err(Failure::Usage(format!(
-            "--key-map writes temporary files, and {} is within what is verified: set TMPDIR to another directory",
+            "--key-map writes temporary files, but {} is inside the directory being verified: set TMPDIR to another directory",
             temporary.display()
         ))),
         _ => Ok(()),
@@ -53,6 +53,6 @@ pub(super) fn check(
 
 fn no_verdict(error: &Error) -> Failure {
     Failure::Undecided(format!(
-        "cannot tell whether the key map's heads are true: {error}; the map is built in TMPDIR"
+        "cannot tell whether the key map's heads are correct: {error}; the map is built in TMPDIR"
     ))
 }

@@ -6,7 +6,8 @@ use verify::{Report, removals::Removed};
 
 use super::VerifyArgs;
 
-const OWN_KEYS: &str = "that the keys which vouch for the removals are the ledger's: whoever has the files can name others; --key pins them";
+const OWN_KEYS: &str = "that the keys that signed the removals belong to this ledger; anyone who can edit the files can replace them, so \
+     pin them with --key";
 
 /// A `--checkpoint` that a quorum of witnesses has cosigned.
 #[derive(Clone, Copy, Debug)]

@@ -67,7 +67,11 @@ async fn erased_value(
         let leaf = Leaf::of(record.op, record.seq, record.timestamp_ms, &record.key, b"");
         let leaf = Leaf { value_commit: mark.value_sha256, ..leaf };
         verify_inclusion(&leaf.hash(), seq, checkpoint.size(), &proof.siblings, checkpoint.root()).map_err(
-            |_| Distrust(format!("record {seq}: its mark of erasure is not what its leaf commits to")),
+            |_| {
+                Distrust(format!(
+                    "record {seq}: the erasure marker does not match its leaf in the signed tree"
+                ))
+            },
         )?;
         return Ok(Some(ErasedValue {
             stream: stream_of_record(&record.key, seq),
@@ -101,7 +105,7 @@ async fn excuse(
             accounted => excused.merge(accounted?.excused),
         }
         if let Some(seq) = kept {
-            return Err(Unexcused::Uncovered(format!("record {seq} is among those that it keeps")));
+            return Err(Unexcused::Uncovered(format!("the server also lists record {seq} as retained")));
         }
         expired = expired.split_off(&positions.end);
     }
@@ -109,7 +113,7 @@ async fn excuse(
         excused.merge(removals.excuse_any_event(last).await?);
         *on_trust = expired.len() as u64;
         excused.unchecked.insert(format!(
-            "that {on_trust} samples were events of a stream that has expired, and no other records; --all checks that"
+            "that the missing samples ({on_trust}) were expired events and not other records; --all checks this"
         ));
     }
     Ok(excused)

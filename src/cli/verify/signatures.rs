@@ -126,8 +126,8 @@ impl<'a> Signatures<'a> {
         let unknown_keys = unknown.iter().flat_map(|unknown| unknown.names()).cloned().collect();
         if !self.is_pinned() {
             let why = format!(
-                "cannot tell who signed this copy: its segments do not name {}, which may be newer than their last record. \
-                 Give it with --key",
+                "cannot tell who signed this copy: its segments do not list {}, which may have been added after their \
+                 last record. If you trust that key, pass it with --key",
                 unknown?
             );
             return Some(Unsigned { from, unknown_keys, why });

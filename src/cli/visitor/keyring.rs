@@ -107,8 +107,8 @@ pub(in crate::cli) fn name_new_origin(
 ) -> Distrust {
     match (Visit::origin_of(served), remembered.map(|remembered| remembered.checkpoint().origin())) {
         (Ok(now), Some(before)) if now != before => Distrust(format!(
-            "{why}; another log has taken the place of {before:?}: {now:?}. If that is intended, as after a restore \
-             that lost records, begin with a new state file"
+            "{why}; the log {before:?} was replaced by {now:?}. If this is expected, such as after a restore that lost \
+             records, use a new state file"
         )),
         _ => why,
     }

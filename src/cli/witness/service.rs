@@ -95,16 +95,16 @@ async fn answer(keeper: &Keeper, request: Request<Incoming>) -> Response<Full<By
         (&Method::POST, "/add-checkpoint") => {}
         (&Method::GET, "/") => return reply(200, TEXT, format!("{}\n", keeper.key())),
         (_, "/add-checkpoint" | "/") => return reply(405, TEXT, "POST /add-checkpoint, or GET /\n"),
-        _ => return reply(404, TEXT, "this is a witness: it has /add-checkpoint\n"),
+        _ => return reply(404, TEXT, "not found: this witness accepts checkpoints at /add-checkpoint\n"),
     }
     let body = Limited::new(request.into_body(), SUBMISSION_BYTES_MAX).collect();
     let body = match timeout(READ_PATIENCE, body).await {
         Ok(Ok(body)) => body.to_bytes(),
         Ok(Err(error)) if error.is::<http_body_util::LengthLimitError>() => {
-            return reply(413, TEXT, format!("most is {SUBMISSION_BYTES_MAX} bytes\n"));
+            return reply(413, TEXT, format!("request body exceeds {SUBMISSION_BYTES_MAX} bytes\n"));
         }
-        Ok(Err(_)) => return reply(400, TEXT, "the request broke off\n"),
-        Err(_) => return reply(408, TEXT, "the request was not sent in time\n"),
+        Ok(Err(_)) => return reply(400, TEXT, "incomplete request body\n"),
+        Err(_) => return reply(408, TEXT, "timed out reading the request\n"),
     };
     // The keeper writes, and waits for the disk.
     match without_blocking_others(HEAVY_BYTES, || keeper.add_checkpoint(&body)) {

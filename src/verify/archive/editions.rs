@@ -52,9 +52,8 @@ impl Archived {
         for (number, old) in self.entries.iter().enumerate() {
             let Some(new) = now.entries.get_mut(number).filter(|new| is_of_same_segment(old, new)) else {
                 let place = self.store.place();
-                let what = format!(
-                    "entry {number} in {place} was changed or taken away while the archive was verified"
-                );
+                let what =
+                    format!("manifest entry {number} in {place} was changed or deleted during verification");
                 return Err(Error::new(Code::Corrupt, what));
             };
             new.object = old.object;
@@ -110,8 +109,8 @@ pub(super) async fn explain(store: &Arc<dyn Store>, entry: &Entry, newest: Epoch
             && manifest.edition_of(&now.object.name()).await.is_ok_and(|edition| edition > Some(0))
         {
             let what = format!(
-                "cannot tell whether epoch {own} was whole: epoch {later} has replaced its segment {id} by an edition without the \
-                 records that retention has removed. Verify that epoch, which has the record of the removal: --epoch {later}"
+                "cannot tell whether epoch {own} was intact: retention in epoch {later} has removed records from its \
+                 segment {id}. The removal is recorded in the later epoch, so verify with --epoch {later}"
             );
             return Error::new(Code::Unavailable, what);
         }

@@ -71,17 +71,17 @@ pub(super) async fn judge(
     }
     Ok(doubt.map(|(entry, name)| {
         format!(
-            "{name} is in {place}, and {entry} is not: a node that was killed, or is at it, leaves that, and whoever leads \
-             next puts it right. If it stays so, the entry was taken away, and perhaps later ones"
+            "{name} is in {place}, but {entry} is missing. This is normal while a node is archiving or after a crash, \
+             and the next leader repairs it. If it persists, this manifest entry and possibly later ones were deleted"
         )
     }))
 }
 
 fn taken(place: &str, entry: &Name, name: &Name) -> Error {
     let what = format!(
-        "{entry} in {place} is missing, and perhaps later ones: {name} is there, which is written behind it only. Start \
-         a node of the cluster, which enters its segments again when it leads; if all are lost, scribe restore \
-         --skip-damaged derives the last entries from their objects"
+        "{entry} in {place} is missing, and possibly later entries: found {name}, which is only written after it. Start \
+         a node of the cluster; the leader recreates the entries. If all nodes are lost, scribe restore --skip-damaged \
+         reconstructs the last entries from the archived segments"
     );
     Error::new(Code::Corrupt, what)
 }

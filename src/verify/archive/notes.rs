@@ -104,7 +104,7 @@ impl Archived {
                     if known.is_empty() {
                         continue;
                     }
-                    let unknown = |error| format!("none of those who are known has signed it: {error}");
+                    let unknown = |error| format!("not signed by a known key: {error}");
                     Note::read(&name, &bytes, &known).map_err(|error| damaged(&name, &unknown(error)))?
                 }
             };
@@ -183,12 +183,12 @@ fn damaged(name: &str, what: &str) -> Error {
 /// Whether a checkpoint is what its name says.
 fn check(place: &Place, bytes: &Bytes) -> Result<(), String> {
     if *blake3::hash(bytes).as_bytes() != place.hash {
-        return Err("its bytes are not those that its name stands for".to_owned());
+        return Err("the content does not match the hash in the file name".to_owned());
     }
     let checkpoint: Result<Checkpoint, _> = note::Note::parse(bytes).and_then(|note| note.text().parse());
     match checkpoint {
         Ok(checkpoint) if checkpoint.size() == place.size => Ok(()),
-        Ok(checkpoint) => Err(format!("it is of {} records", checkpoint.size())),
+        Ok(checkpoint) => Err(format!("size mismatch: the checkpoint covers {} records", checkpoint.size())),
         Err(error) => Err(error.to_string()),
     }
 }

@@ -114,7 +114,7 @@ impl<K: Keeper> Walk<'_, K> {
         if let Some(segment) = self.keeper.at_hand(listed)?.filter(|segment| !segment.is_salvaged()) {
             match verify(archived, listed, &segment, sizes, progress) {
                 Err(error) if error.code() == Code::Corrupt => {
-                    base::warn!(%error, "what was in place is damaged: it is fetched again");
+                    base::warn!(%error, "local segment is damaged; fetching it again");
                 }
                 outcome => return Ok((outcome?, false)),
             }
@@ -157,8 +157,7 @@ pub(super) fn verify(
     if says != is || entry.root_after != summary.root_after {
         let name = layout::entry(archived.epoch, entry.object.segment);
         let what = format!(
-            "{name} in {} says other things of its segment than the segment does: one of them was put in the \
-                 place of another",
+            "{name} in {} does not match the segment that it describes: one of the two was replaced",
             archived.store.place()
         );
         return Err(Error::new(Code::Corrupt, what));

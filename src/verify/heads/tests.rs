@@ -79,11 +79,11 @@ fn each_rule_of_a_head_is_named() {
     assert_eq!(valid_size(Op::Put, 768, Some(768), Some(&before)), Ok(768));
     for (op, size, says) in [
         (Op::Delete, Some(768), "a delete"),
-        (Op::Put, None, "not that of a head"),
+        (Op::Put, None, "cannot be decoded"),
         (Op::Put, Some(0), "multiple of 256"),
         (Op::Put, Some(700), "multiple of 256"),
-        (Op::Put, Some(1_024), "above its position"),
-        (Op::Put, Some(512), "the head before it"),
+        (Op::Put, Some(1_024), "exceeds its position"),
+        (Op::Put, Some(512), "the previous head"),
     ] {
         let why = valid_size(op, 800, size, Some(&before)).unwrap_err();
         assert!(why.contains(says), "{why}");

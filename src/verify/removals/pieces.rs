@@ -67,8 +67,8 @@ impl Pieces {
     pub fn unproven(&self) -> Option<String> {
         let (stream, last) = self.first(true)?;
         Some(format!(
-            "cannot tell whether the missing records up to position {last} were events of {stream}: its digests begin behind them, \
-             or cannot be checked there. Only an earlier copy or a receipt shows what they were"
+            "cannot tell whether the missing records up to position {last} were events of {stream}: the stream's \
+             digests start later, or cannot be checked there. Only an earlier copy or a receipt shows what they were"
         ))
     }
 }
