@@ -24,8 +24,8 @@ use crate::{
 #[derive(Debug, Parser)]
 #[command(name = "scribe-loadgen", version, arg_required_else_help = true, after_help = EXIT_CODES)]
 pub struct Cli {
-    /// File containing the API key; without it, SCRIBE_API_KEY is used.
-    #[arg(long, global = true, value_name = "FILE")]
+    /// File containing the API key [default: the key in SCRIBE_API_KEY].
+    #[arg(long, global = true, value_name = "FILE", help_heading = "Connection options", display_order = 99)]
     pub api_key_file: Option<PathBuf>,
     #[command(flatten)]
     pub tls: client::TlsFiles,
@@ -36,49 +36,76 @@ pub struct Cli {
 const EXIT_CODES: &str = "\
 Exit codes:
     0  success: all checks passed
-    1  failure: no responses, an acknowledged write lost or wrong, a target missed, or most of a --rate not sent
+    1  failure: no responses, an acknowledged write lost or wrong, a target missed, or most --rate requests not sent
     2  usage error; nothing was run
-  130  ended by Ctrl-C, 143 by SIGTERM, 129 by SIGHUP: what was done until then is reported";
+  130  interrupted by Ctrl-C (143 for SIGTERM, 129 for SIGHUP); partial results are reported";
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Single writes: PUT /{key}.
-    Put(PutArgs),
-    /// Bulk writes: POST /api/v1/batch.
-    Bulk(BulkArgs),
-    /// Send generated events, or any file's lines, to a stream or as keyed records.
+    /// Benchmark event ingestion, with generated events or the lines of a file.
     ///
     /// A file is sent once, or repeatedly with --count or --duration.
     Events(EventsArgs),
-    /// Reads of single keys: GET /{key}.
+    /// Benchmark single writes: PUT /{key}.
+    Put(PutArgs),
+    /// Benchmark bulk writes: POST /api/v1/batch.
+    Bulk(BulkArgs),
+    /// Benchmark single reads: GET /{key}.
     Get(GetArgs),
-    /// Single reads and writes.
+    /// Benchmark a mix of single reads and writes.
     Mixed(MixedArgs),
-    /// Conditional writes (compare-and-swap): PUT if the key's version is unchanged, otherwise 412.
+    /// Benchmark conditional writes (compare-and-swap).
     Cas(CasArgs),
-    /// Writes and reads of a ledger in this process: no server, no HTTP.
+    /// Benchmark an embedded ledger in this process, without a server.
     Embedded(EmbeddedArgs),
     /// Run the same benchmark against Redis, PostgreSQL, NATS JetStream or etcd.
     Peer(PeerArgs),
     /// Bulk load an NDJSON file exactly once, retrying through crashes and overload.
     Load(LoadArgs),
-    /// Compare an NDJSON file, or a journal of acknowledged writes, with what the server holds; exits 1 when
-    /// they differ.
+    /// Check that the server has every record of an NDJSON file or a write journal; exits 1 on a mismatch.
     Verify(VerifyArgs),
-    /// Measure this build's performance targets on new nodes, or your own need on a running cluster; exits 1 on a miss.
+    /// Check this build against its performance targets, or a running cluster against your own; exits 1 if a target is
+    /// missed.
     Check(CheckArgs),
-    /// Set two runs that were saved with --json side by side.
+    /// Compare two runs that were saved with --json.
     Compare(CompareArgs),
-    /// Try settings on this machine with your records, and write a TOML file of those that help beyond measurement noise.
+    /// Benchmark settings on this machine, and write those that measurably help to a TOML file.
     Tune(TuneArgs),
-    /// Measure each profile against `balanced`, on the workload that it is made for.
+    /// Compare each tuning profile with `balanced`, on the profile's intended workload.
     Profiles(ProfilesArgs),
 }
 
-/// What every run has.
+/// What every run has. Flatten it last: clap orders headings by their first flag, and the connection options end the help.
 #[derive(Debug, Args)]
 pub struct Common {
-    /// The servers, several as a list or with the flag repeated; connections are spread over them.
+    #[command(flatten)]
+    pub choice: KeyChoice,
+    #[command(flatten)]
+    pub length: Length,
+    /// Number of connections; --sweep adds more as needed [default: 4 for bulk and for events without --fleet, otherwise
+    /// 64].
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..), help_heading = "Load options")]
+    pub connections: Option<u16>,
+    /// Pipelined requests per HTTP/1.1 connection; the server handles them in order [default: 1].
+    #[arg(long, value_name = "DEPTH", value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(help_heading = "Load options")]
+    pub pipeline: Option<u16>,
+    /// Concurrent requests per HTTP/2 connection [default: 16].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(help_heading = "Load options")]
+    pub streams: Option<u16>,
+    /// Number of load generator threads; leave enough cores for a local server.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(help_heading = "Load options")]
+    pub threads: u16,
+    #[command(flatten)]
+    pub pacing: Pacing,
+    #[command(flatten)]
+    pub output: Output,
+    /// Process ID of the server, for measuring its resource usage [default: detected on this machine].
+    #[arg(long, value_name = "PID", help_heading = "Output options")]
+    pub server_pid: Option<u32>,
+    /// Server URLs, comma-separated or repeated; connections are spread across them.
     #[arg(
         long,
         value_name = "URL",
@@ -86,41 +113,20 @@ pub struct Common {
         default_value = "http://127.0.0.1:8001",
         value_delimiter = ','
     )]
+    #[arg(help_heading = "Connection options")]
     pub url: Vec<String>,
-    /// Ask the servers who leads (GET /leader), connect there, and ask again when refused or cut off.
-    #[arg(long)]
+    /// Connect to the leader (found with GET /leader), and look it up again after a rejection or disconnect.
+    #[arg(long, help_heading = "Connection options")]
     pub leader_aware: bool,
-    /// Connections [default: 64, bulk and events without --fleet 4; --sweep adds more when it needs them].
-    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
-    pub connections: Option<u16>,
-    /// How the load is sent; grpc is scribe.v1 and implies --http 2.
-    #[arg(long, value_enum, default_value_t = Protocol::Http)]
+    /// API to use; grpc uses scribe.v1 and implies --http 2.
+    #[arg(long, value_enum, default_value_t = Protocol::Http, help_heading = "Connection options")]
     pub protocol: Protocol,
     /// HTTP version: 1 is HTTP/1.1, 2 is HTTP/2 with prior knowledge.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=2))]
+    #[arg(help_heading = "Connection options")]
     pub http: u8,
-    /// Requests in flight on an HTTP/1.1 connection, which the server serves one after the other [default: 1].
-    #[arg(long, value_name = "DEPTH", value_parser = clap::value_parser!(u16).range(1..))]
-    pub pipeline: Option<u16>,
-    /// Streams of an HTTP/2 connection, each with one request in flight [default: 16].
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
-    pub streams: Option<u16>,
-    /// Threads of this program; the server needs the rest of the cores.
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
-    pub threads: u16,
-    #[command(flatten)]
-    pub pacing: Pacing,
-    #[command(flatten)]
-    pub length: Length,
     #[command(flatten)]
     pub patience: Waiting,
-    #[command(flatten)]
-    pub choice: KeyChoice,
-    /// Process id of the server, to measure its cost [default: looked for on this machine].
-    #[arg(long, value_name = "PID")]
-    pub server_pid: Option<u32>,
-    #[command(flatten)]
-    pub output: Output,
 }
 
 /// How long a run goes on.
@@ -128,35 +134,39 @@ pub struct Common {
 pub struct Length {
     /// Stop after this many records.
     #[arg(long, conflicts_with = "duration", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(help_heading = "Load options")]
     pub count: Option<u64>,
-    /// Stop after this time, such as 10, 10s, 500ms or 2m [default: 10s; of each step of --sweep 3s].
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    /// Stop after this time, such as 10, 10s, 500ms or 2m [default: 10s, or 3s per step with --sweep].
+    #[arg(long, value_name = "TIME", value_parser = time, help_heading = "Load options")]
     pub duration: Option<Duration>,
     /// Run this long before measuring.
     #[arg(long, value_name = "TIME", default_value = "0", value_parser = time_or_none)]
+    #[arg(help_heading = "Load options")]
     pub warmup: Duration,
 }
 
 /// Which keys are written and read.
 #[derive(Debug, Args)]
 pub struct KeyChoice {
-    /// Begin every key with this text, such as loadgen-, to keep the keys apart from a ledger's others.
-    #[arg(long, value_name = "TEXT", value_parser = prefix)]
+    /// Prefix for generated keys, such as loadgen-, to separate them from existing keys.
+    #[arg(long, value_name = "TEXT", value_parser = prefix, help_heading = "Data options")]
     pub prefix: Option<String>,
-    /// Bytes of a key, without its prefix.
-    #[arg(long, default_value_t = 16)]
+    /// Key size in bytes, excluding the prefix.
+    #[arg(long, default_value_t = 16, help_heading = "Data options")]
     pub key_bytes: usize,
-    /// Which keys: sequential, uniform, or `zipfian[:EXPONENT]` [default: sequential; get, cas uniform].
+    /// Key distribution: sequential, uniform, or `zipfian[:EXPONENT]` [default: uniform for get and cas, otherwise
+    /// sequential].
     ///
-    /// Uniform writes take every key once in a random order, then again; uniform reads draw. Zipfian draws, by
-    /// default with the exponent 0.99, and spreads its frequent keys over the key space.
-    #[arg(long, value_name = "ORDER")]
+    /// With uniform, writes visit every key once per pass in random order, and reads pick keys at random. With zipfian, the
+    /// frequent keys are spread over the key space; the default exponent is 0.99.
+    #[arg(long, value_name = "ORDER", help_heading = "Data options")]
     pub keys: Option<Order>,
-    /// Distinct keys [default: for sequential writes no bound, for uniform ones --count; cas 10000; else 1000000].
-    #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+    /// Number of distinct keys [default: unlimited for sequential writes, --count for uniform writes, 10000 for cas,
+    /// otherwise 1000000].
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..), help_heading = "Data options")]
     pub key_space: Option<u64>,
-    /// Makes keys' order and values; the same seed sends the same.
-    #[arg(long, default_value_t = 1)]
+    /// Random seed; the same seed generates the same data.
+    #[arg(long, default_value_t = 1, help_heading = "Data options")]
     pub seed: u64,
 }
 
@@ -164,24 +174,26 @@ pub struct KeyChoice {
 #[derive(Debug, Args)]
 pub struct Output {
     /// Print one line of JSON.
-    #[arg(long)]
+    #[arg(long, help_heading = "Output options")]
     pub json: bool,
-    /// Write a page with plots of the run to this file.
-    #[arg(long, value_name = "FILE.html")]
+    /// Write an HTML report with charts to this file.
+    #[arg(long, value_name = "FILE.html", help_heading = "Output options")]
     pub report: Option<PathBuf>,
-    /// Say nothing while it runs, unless on a terminal.
-    #[arg(long)]
+    /// Do not print progress, except on a terminal.
+    #[arg(long, help_heading = "Output options")]
     pub quiet: bool,
 }
 
 /// How long servers are borne with.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct Waiting {
-    /// Give a request up when its answer takes this long; what a write has come to is then unknown.
+    /// Request timeout; a write that times out has an unknown outcome.
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = time)]
+    #[arg(help_heading = "Connection options")]
     pub timeout: Duration,
-    /// Give everything up when nothing at all is answered for this long.
+    /// Abort if the server sends no responses for this long.
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = time)]
+    #[arg(help_heading = "Connection options")]
     pub stall: Duration,
 }
 
@@ -194,38 +206,39 @@ impl From<Waiting> for Patience {
 /// Closed loop, open loop, or a search.
 #[derive(Debug, Args)]
 pub struct Pacing {
-    /// Open loop: this many requests a second, of all connections together, whatever the server does; latency
-    /// counts from when a request should have been sent.
-    #[arg(long, value_name = "PER_SEC", value_parser = rate)]
+    /// Send this many requests per second in total, regardless of response times (open loop). Latency is measured from each
+    /// request's scheduled send time.
+    #[arg(long, value_name = "PER_SEC", value_parser = rate, help_heading = "Rate options")]
     pub rate: Option<f64>,
-    /// How requests of an open loop are spread [default: constant].
-    #[arg(long, value_enum)]
+    /// Spacing of requests with --rate or --sweep [default: constant].
+    #[arg(long, value_enum, help_heading = "Rate options")]
     pub arrivals: Option<Arrivals>,
-    /// Raise the rate until the server cannot follow, and find the highest rate that it bears.
-    #[arg(long, conflicts_with_all = ["rate", "count"])]
+    /// Increase the rate in steps to find the highest rate that the server sustains.
+    #[arg(long, conflicts_with_all = ["rate", "count"], help_heading = "Rate options")]
     pub sweep: bool,
-    /// A rate is borne while p99 is at most this [default: 10ms].
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    /// Highest acceptable p99 latency in a sweep [default: 10ms].
+    #[arg(long, value_name = "TIME", value_parser = time, help_heading = "Rate options")]
     pub p99_max: Option<Duration>,
-    /// Where a sweep begins [default: 100 requests a second].
-    #[arg(long, value_name = "PER_SEC", value_parser = rate)]
+    /// Starting rate of a sweep, in requests per second [default: 100].
+    #[arg(long, value_name = "PER_SEC", value_parser = rate, help_heading = "Rate options")]
     pub from: Option<f64>,
-    /// Where it ends at the latest [default: 1000000].
-    #[arg(long, value_name = "PER_SEC", value_parser = rate)]
+    /// Maximum rate of a sweep, in requests per second [default: 1000000].
+    #[arg(long, value_name = "PER_SEC", value_parser = rate, help_heading = "Rate options")]
     pub to: Option<f64>,
 }
 
 #[derive(Debug, Args)]
 pub struct Values {
-    /// Bytes of a value, or a range of which every length is as likely, such as 1MiB or 50..4KiB.
-    #[arg(long, value_name = "BYTES", default_value = "100")]
+    /// Value size, or a range of uniformly distributed sizes, such as 1MiB or 50..4KiB.
+    #[arg(long, value_name = "BYTES", default_value = "100", help_heading = "Data options")]
     pub value_bytes: Sizes,
 }
 
 /// Whether what is acknowledged is looked for afterwards.
 #[derive(Debug, Args)]
 pub struct Truthful {
-    /// Write every acknowledged write to this new file, and count it only once it is on disk there.
+    /// Record acknowledged writes in this new file, for `verify --journal`. A write is counted only after its journal entry
+    /// is on disk.
     #[arg(long, value_name = "FILE")]
     pub journal: Option<PathBuf>,
     /// At the end, read back every acknowledged write; exits 1 when one is lost or wrong.
@@ -235,7 +248,7 @@ pub struct Truthful {
 
 #[derive(Debug, Args)]
 pub struct Reads {
-    /// How fresh reads have to be [the server's default: linearizable].
+    /// Read consistency level [default: linearizable].
     #[arg(long, value_enum)]
     pub consistency: Option<Consistency>,
 }
@@ -262,17 +275,15 @@ impl Consistency {
 #[derive(Debug, Args)]
 pub struct PutArgs {
     #[command(flatten)]
-    pub common: Common,
-    #[command(flatten)]
     pub values: Values,
     #[command(flatten)]
     pub truthful: Truthful,
+    #[command(flatten)]
+    pub common: Common,
 }
 
 #[derive(Debug, Args)]
 pub struct BulkArgs {
-    #[command(flatten)]
-    pub common: Common,
     #[command(flatten)]
     pub values: Values,
     #[command(flatten)]
@@ -284,59 +295,60 @@ pub struct BulkArgs {
     #[arg(long, value_name = "BATCHES", value_parser = clap::value_parser!(u16).range(1..))]
     #[arg(conflicts_with_all = ["file", "verify", "journal"])]
     pub append: Option<u16>,
-    /// How requests are written [default: binary].
+    /// Request body format [default: binary].
     #[arg(long, value_enum)]
     pub format: Option<Format>,
-    /// Send the records of this NDJSON file, plain, gzip or zstd: once, or again and again with --count or --duration.
+    /// Send the records of this NDJSON file (plain, gzip or zstd) once, or repeatedly with --count or --duration.
     #[arg(long, value_name = "PATH", conflicts_with_all = ["format", "keys", "key_space"])]
     pub file: Option<PathBuf>,
     #[command(flatten)]
     pub footprint: Footprint,
+    #[command(flatten)]
+    pub common: Common,
 }
 
 #[derive(Debug, Args)]
 pub struct Footprint {
-    /// At the end, seal, wait for the archive, and report the node's CPU time and the bytes kept and written for each
-    /// record. Needs a node on this machine.
+    /// At the end, wait until all records are archived, then report CPU time, bytes stored and bytes written per record.
+    /// Requires a node on this machine.
     #[arg(long, conflicts_with_all = ["sweep", "warmup"])]
     pub storage: bool,
 }
 
 #[derive(Debug, Args)]
 pub struct EventsArgs {
-    #[command(flatten)]
-    pub common: Common,
     /// The stream to append to.
     #[arg(long, value_name = "NAME", default_value = "loadgen")]
     pub stream: StreamName,
-    /// Events in one request; 100 with --fleet.
+    /// Events per request; --fleet changes the default to 100.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     #[arg(default_value_if("fleet", "true", "100"))]
     pub batch: u32,
-    /// Mix senders as a fleet does: 64 busy ones with batches of audit events, and a quarter as many quiet ones with single
-    /// events, which go to the stream NAME-quiet. --connections, --batch, --shape and --rate describe the busy ones; with
-    /// --rate or --count, a quiet sender makes as many requests as a busy one.
+    /// Simulate a fleet of 64 busy senders (batches of audit events) and a quarter as many quiet senders (single events).
+    /// Quiet senders write to the stream NAME-quiet. --connections, --batch, --shape and --rate apply to the busy senders.
+    /// With --rate or --count, every sender makes the same number of requests.
     #[arg(long, conflicts_with_all = ["keyed", "print", "storage", "sweep"])]
     pub fleet: bool,
-    /// The shipper's protocol.
+    /// Ingestion protocol to send the events with.
     #[arg(long, value_enum, default_value_t, conflicts_with_all = ["keyed", "print"])]
     pub form: Form,
     #[command(flatten)]
     pub input: Input,
     #[command(flatten)]
     pub footprint: Footprint,
-    /// Write the lines to standard output instead of sending them: one pass, or --count of them.
+    /// Print the events instead of sending them: one pass over the input, or --count events.
     #[arg(long, conflicts_with_all = ["duration", "verify", "storage", "json", "report", "sweep"])]
     pub print: bool,
     /// At the end, read the stream back and report the read rate; exits 1 when an event is lost or wrong.
     #[arg(long, conflicts_with = "keyed")]
     pub verify: bool,
+    #[command(flatten)]
+    pub common: Common,
 }
 
 #[derive(Debug, Args)]
 pub struct Fill {
-    /// Write the whole key space first, in bulk, so that every key is there; without it, a read may find no value,
-    /// which is counted apart.
+    /// Write every key before the run. Otherwise reads may find no value; such reads are counted separately.
     #[arg(long)]
     pub fill: bool,
 }
@@ -344,20 +356,18 @@ pub struct Fill {
 #[derive(Debug, Args)]
 pub struct GetArgs {
     #[command(flatten)]
-    pub common: Common,
-    #[command(flatten)]
     pub values: Values,
     #[command(flatten)]
     pub reads: Reads,
     #[command(flatten)]
     pub fill: Fill,
+    #[command(flatten)]
+    pub common: Common,
 }
 
 #[derive(Debug, Args)]
 pub struct MixedArgs {
     #[command(flatten)]
-    pub common: Common,
-    #[command(flatten)]
     pub values: Values,
     #[command(flatten)]
     pub reads: Reads,
@@ -365,36 +375,39 @@ pub struct MixedArgs {
     pub fill: Fill,
     #[command(flatten)]
     pub truthful: Truthful,
-    /// Which part of the requests reads, 0 to 1.
+    /// Fraction of requests that are reads, from 0 to 1.
     #[arg(long, default_value_t = 0.5, value_parser = ratio)]
     pub read_ratio: f64,
+    #[command(flatten)]
+    pub common: Common,
 }
 
 #[derive(Debug, Args)]
 pub struct CasArgs {
     #[command(flatten)]
-    pub common: Common,
-    #[command(flatten)]
     pub values: Values,
     #[command(flatten)]
     pub truthful: Truthful,
-    /// Only create: If-None-Match: * on every write.
+    /// Only create new keys: send If-None-Match: * with every write.
     #[arg(long)]
     pub create_only: bool,
+    #[command(flatten)]
+    pub common: Common,
 }
 
 #[derive(Debug, Args)]
 pub struct EmbeddedArgs {
-    /// Where the ledger is; it is kept [default: a new directory, removed at the end].
+    /// Ledger directory, kept after the run [default: a temporary directory, removed at the end].
     #[arg(long, value_name = "DIR")]
     pub dir: Option<PathBuf>,
-    /// Threads that call the ledger, each in a closed loop.
+    /// Number of threads, each making one call at a time.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..=1024))]
+    #[arg(help_heading = "Load options")]
     pub threads: u16,
-    /// Records that a thread writes at once; it gathers its writes between reads until it has so many.
+    /// Records per write; each thread buffers its writes until the batch is full.
     #[arg(long, default_value_t = 4096, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub batch: u32,
-    /// Which part of the operations reads, 0 to 1.
+    /// Fraction of operations that are reads, from 0 to 1.
     #[arg(long, default_value_t = 0.0, value_parser = ratio)]
     pub read_ratio: f64,
     #[command(flatten)]
@@ -414,35 +427,36 @@ pub struct EmbeddedArgs {
 
 #[derive(Debug, Args)]
 pub struct LoadArgs {
-    /// NDJSON as POST /api/v1/batch takes it, plain, gzip or zstd.
+    /// NDJSON file in the format of POST /api/v1/batch (plain, gzip or zstd).
     pub file: PathBuf,
-    /// Append each line to this stream as one event, whatever the line holds.
+    /// Append each line to this stream as one event, regardless of its content.
     #[arg(long, value_name = "NAME")]
     pub stream: Option<StreamName>,
-    /// The server.
+    /// Server URL.
     #[arg(long, value_name = "URL", env = "SCRIBE_SERVER", default_value = "http://127.0.0.1:8001")]
+    #[arg(help_heading = "Connection options")]
     pub url: String,
     /// Records in one request.
     #[arg(long, default_value_t = 2000, value_parser = clap::value_parser!(u64).range(1..))]
     pub chunk_records: u64,
-    /// Connections; more than one gives up the order of the file.
+    /// Number of connections; with more than one, records may be stored out of order.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
     pub connections: u16,
-    /// Number records in the order of the file: what one connection does.
+    /// Require records to be stored in file order; needs --connections 1.
     #[arg(long)]
     pub in_order: bool,
-    /// Begin with this line of the file: to go on after a load that ended too long ago for the server to know its
-    /// chunks again.
+    /// Start at this line of the file. Use this to resume a load after its idempotency keys have expired on the server.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     pub from_line: u64,
-    /// Idempotency keys are PREFIX-0, PREFIX-1, … [default: made from the file's name and what is in each chunk].
+    /// Use PREFIX-0, PREFIX-1, … as idempotency keys [default: derived from the file name and each chunk's content].
     #[arg(long, value_name = "PREFIX", value_parser = key_prefix)]
     pub key_prefix: Option<String>,
-    /// Give up when one chunk has failed for this long.
+    /// Abort after retrying a chunk for this long.
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = time)]
     pub give_up: Duration,
-    /// How long one request may take.
+    /// Request timeout.
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = time)]
+    #[arg(help_heading = "Connection options")]
     pub timeout: Duration,
     /// Print one line of JSON.
     #[arg(long)]
@@ -451,23 +465,23 @@ pub struct LoadArgs {
 
 #[derive(Debug, Args)]
 pub struct VerifyArgs {
-    /// The file that was loaded; its keys are distinct.
+    /// The NDJSON file that was loaded; its keys must be unique.
     #[arg(required_unless_present = "journal")]
     pub file: Option<PathBuf>,
-    /// Instead of a file: the journal of a run, whose every acknowledged write is looked for, always by linearizable
-    /// reads; --consistency, --connections, --first-seq and --in-order are for a file.
+    /// Verify every acknowledged write in this journal, using linearizable reads. Cannot be combined with an NDJSON file,
+    /// --consistency, --connections, --first-seq or --in-order.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["file", "first_seq", "in_order", "connections", "consistency"])]
     pub journal: Option<PathBuf>,
-    /// The server [default: http://127.0.0.1:8001; of a journal the one it was written for].
-    #[arg(long, value_name = "URL", env = "SCRIBE_SERVER")]
+    /// Server URL [default: the URL in the journal, or http://127.0.0.1:8001].
+    #[arg(long, value_name = "URL", env = "SCRIBE_SERVER", help_heading = "Connection options")]
     pub url: Option<String>,
-    /// Connections.
+    /// Number of connections.
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..))]
     pub connections: u16,
-    /// The position of the file's first record.
+    /// Expected sequence number of the file's first record.
     #[arg(long, default_value_t = 0)]
     pub first_seq: u64,
-    /// Also compare each record's position with its place in the file.
+    /// Also check that the records are stored in file order.
     #[arg(long)]
     pub in_order: bool,
     #[command(flatten)]
@@ -488,6 +502,17 @@ mod tests {
     #[test]
     fn the_arguments_fit_together() {
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn connection_options_are_the_last_heading() {
+        let mut cli = Cli::command();
+        cli.build();
+        for command in cli.get_subcommands_mut().filter(|command| command.get_name() != "help") {
+            let help = command.render_help().to_string();
+            let last = help.lines().rfind(|line| line.ends_with(':') && !line.starts_with(' '));
+            assert_eq!(last, Some("Connection options:"), "{help}");
+        }
     }
 
     /// What a journal refuses was once not to be read anywhere.

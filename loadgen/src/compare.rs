@@ -16,7 +16,7 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub struct CompareArgs {
-    /// The earlier run: what a workload, `load` or `check` printed with --json.
+    /// The earlier run: the --json output of a benchmark, `load` or `check`.
     #[arg(value_name = "A.json")]
     a: PathBuf,
     /// The later run.
@@ -82,7 +82,7 @@ fn read(path: &Path) -> Result<Json, String> {
     })?;
     if !document["command"].is_string() || figures(&document).is_empty() {
         return Err(format!(
-            "{name} has no figures of a run: expected what a workload, load or check prints with --json, without --quick"
+            "{name} has no benchmark results: expected the --json output of a benchmark, load, or check without --quick"
         ));
     }
     Ok(document)
@@ -253,6 +253,6 @@ mod tests {
         assert!(saved(text.as_bytes()).is_ok());
         assert!(saved(&text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).is_ok());
         assert!(saved(b"throughput 5 records/s").unwrap_err().contains("--json"));
-        assert!(saved(b"[1]").unwrap_err().contains("no figures"));
+        assert!(saved(b"[1]").unwrap_err().contains("no benchmark results"));
     }
 }

@@ -28,18 +28,18 @@ const KEY_OPENING: &str = "{\"key\":\"";
 /// Which events are sent, and in which form.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Input {
-    /// Send the events of this file, as `scribe import --stream` finds them, instead of generated ones.
-    #[arg(long, value_name = "PATH")]
+    /// Send events from this file instead of generating them. Accepts the same formats as `scribe import --stream`.
+    #[arg(long, value_name = "PATH", help_heading = "Data options")]
     pub file: Option<PathBuf>,
-    /// Which events are generated [default: app].
-    #[arg(long, value_enum, conflicts_with = "file")]
+    /// Type of events to generate [default: app].
+    #[arg(long, value_enum, conflicts_with = "file", help_heading = "Data options")]
     pub shape: Option<Shape>,
-    /// Send keyed records to /api/v1/batch instead. A line {"key":…,"value":…} keeps its key behind the number of the
-    /// pass through the file; any other line becomes the value of a numbered key.
-    #[arg(long)]
+    /// Send keyed records to /api/v1/batch instead of events. A {"key":…,"value":…} line keeps its key, prefixed with the
+    /// pass number. Any other line becomes the value of a numbered key.
+    #[arg(long, help_heading = "Data options")]
     pub keyed: bool,
-    /// The file has lines {"key":…,"value":…}: send each value as an event.
-    #[arg(long, requires = "file", conflicts_with = "keyed")]
+    /// Read {"key":…,"value":…} lines from --file, and send each value as an event.
+    #[arg(long, requires = "file", conflicts_with = "keyed", help_heading = "Data options")]
     pub values: bool,
 }
 

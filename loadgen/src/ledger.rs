@@ -145,13 +145,13 @@ fn differing(ledgers: &[Ledger], wanted: Option<&str>) -> Option<String> {
         let Ledger { url, cluster_id, .. } = ledgers.iter().find(|ledger| !ledger.is(wanted))?;
         let id = cluster_id.as_deref().unwrap_or_default();
         return Some(format!(
-            "different ledgers: {url} is of ledger {id}, the writes went to ledger {wanted}"
+            "different ledgers: {url} serves ledger {id}, but the writes went to ledger {wanted}"
         ));
     }
     let mut known = ledgers.iter().filter_map(|ledger| Some((&ledger.url, ledger.cluster_id.as_deref()?)));
     let (first_url, first) = known.next()?;
     let (url, id) = known.find(|(_, id)| *id != first)?;
-    Some(format!("different ledgers: {first_url} is of ledger {first}, {url} of ledger {id}"))
+    Some(format!("different ledgers: {first_url} serves ledger {first}, but {url} serves ledger {id}"))
 }
 
 #[cfg(test)]
@@ -173,9 +173,9 @@ mod tests {
         assert_eq!(differing(&[a.clone(), silent.clone()], Some("1")), None);
         assert_eq!(differing(std::slice::from_ref(&silent), Some("1")), None);
         let why = differing(&[silent, a.clone(), b.clone()], None).unwrap();
-        assert_eq!(why, "different ledgers: a is of ledger 1, b of ledger 2");
+        assert_eq!(why, "different ledgers: a serves ledger 1, but b serves ledger 2");
         let why = differing(&[a, b], Some("1")).unwrap();
-        assert_eq!(why, "different ledgers: b is of ledger 2, the writes went to ledger 1");
+        assert_eq!(why, "different ledgers: b serves ledger 2, but the writes went to ledger 1");
     }
 
     #[test]

@@ -121,7 +121,7 @@ pub async fn load(plan: LoadPlan) -> Result<Loaded, String> {
     }
     let mut in_file_order = connections == 1;
     while let Some(outcome) = senders.join_next().await {
-        match outcome.unwrap_or_else(|error| Err(format!("a sender ended: {error}"))) {
+        match outcome.unwrap_or_else(|error| Err(format!("a sender task failed: {error}"))) {
             Ok(contiguous) => in_file_order &= contiguous,
             // The first failure drops the other senders: what they have in flight stays safe to send again.
             Err(why) => {
@@ -228,8 +228,7 @@ impl Loaded {
     /// What somebody needs to know who has to go on with a load that has failed, and had begun with line `from`.
     fn what_is_in(&self, from: u64) -> String {
         if self.lines.is_empty() {
-            return "None of its lines is known to be in the ledger; the same command begins again"
-                .to_owned();
+            return "No lines are confirmed as stored. Run the same command to start again".to_owned();
         }
         let lines: Vec<String> =
             self.lines.iter().map(|lines| format!("{} to {}", lines.start(), lines.end())).collect();
@@ -237,15 +236,16 @@ impl Loaded {
         let later = match &self.lines[..] {
             [all] if *all.start() == from => {
                 format!(
-                    ", and later than that with --from-line {}, unless an answer was lost and more is in: look first",
+                    ". After that, resume with --from-line {}, but first check whether more lines were stored without \
+                     an acknowledgement",
                     all.end() + 1
                 )
             }
             _ => String::new(),
         };
         format!(
-            "In the ledger are lines {}. The same command writes only the rest, for as long as the server remembers this \
-             one (limits.idempotency_window_secs, 300 unless it was set){later}",
+            "Lines {} are stored. To write only the rest, run the same command again within \
+             limits.idempotency_window_secs (default 300){later}",
             lines.join(", ")
         )
     }
@@ -313,7 +313,7 @@ impl Sender {
                         ));
                     }
                     if failing_since.is_some() {
-                        crate::note("the server takes records again");
+                        crate::note("the server is accepting records again");
                     }
                     return Ok(answer);
                 }
@@ -324,7 +324,7 @@ impl Sender {
                     });
                 }
                 Attempt::Unreadable(error) => {
-                    return Err(format!("{lines}: the answer is not what was expected: {error}"));
+                    return Err(format!("{lines}: unexpected response: {error}"));
                 }
                 Attempt::Again { after, why } => (after, why),
             };
@@ -333,7 +333,7 @@ impl Sender {
                 Instant::now()
             });
             if since.elapsed() >= self.plan.give_up {
-                return Err(format!("{lines}: given up after {} s: {why}", self.plan.give_up.as_secs_f64()));
+                return Err(format!("{lines}: gave up after {} s: {why}", self.plan.give_up.as_secs_f64()));
             }
             self.total.lock().await.retries += 1;
             tokio::time::sleep(after.map_or(backoff, |after| after.min(RETRY_AFTER_MAX))).await;

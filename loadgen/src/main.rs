@@ -174,7 +174,7 @@ fn print_events(args: &EventsArgs) -> Result<ExitCode, Failure> {
 fn perform(task: Result<Task, String>) -> Result<ExitCode, Failure> {
     let task = task.map_err(Failure::Usage)?;
     if let Some(journal) = task.plan.journal.as_ref().filter(|journal| journal.exists()) {
-        let why = format!("--journal {}: there is such a file; a journal needs a new one", journal.display());
+        let why = format!("--journal {}: the file already exists; choose a new name", journal.display());
         return Err(Failure::Usage(why));
     }
     if let Some(path) = &task.report {
@@ -196,7 +196,7 @@ fn perform(task: Result<Task, String>) -> Result<ExitCode, Failure> {
             print(&swept.document.to_string())?;
         }
         return match swept.interrupted {
-            Some(signal) => Err(Failure::Interrupted(signal, "the search was not finished")),
+            Some(signal) => Err(Failure::Interrupted(signal, "the sweep was not finished")),
             None if swept.borne => Ok(ExitCode::SUCCESS),
             None => Ok(ExitCode::FAILURE),
         };
@@ -317,7 +317,7 @@ fn carry_out_alone(task: &Task, observer: &mut dyn Observer) -> Result<(Measured
         measured.plan.insert("sent_late_us".to_owned(), json!({"p50": p50, "p99": p99, "max": max}));
     }
     if let Some(signal) = interrupted {
-        failure.get_or_insert(Failure::Interrupted(signal, "the report says what was done until then"));
+        failure.get_or_insert(Failure::Interrupted(signal, "the report shows partial results"));
         measured.plan.insert("interrupted".to_owned(), true.into());
     }
     if let Some((watch, server)) = storage.filter(|_| failure.is_none()).zip(measured.servers.first_mut()) {
@@ -453,8 +453,8 @@ async fn read_back(
     // Other servers may listen there by now.
     if let Some(end) = agree().await? {
         note(&format!(
-            "this ledger was restored, and goes on from that of the journal behind its first {end} records: \
-             whatever was acknowledged at later positions is not in it, and is counted as lost"
+            "this ledger was restored with only the first {end} records of the journal's ledger. Writes acknowledged \
+             after those are missing, and count as lost"
         ));
     }
     let truth = tokio::select! {

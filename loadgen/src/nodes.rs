@@ -84,7 +84,8 @@ pub fn supervised(program: Option<&Path>, profile: Option<&str>) -> Result<(Node
 }
 
 fn beside_this() -> Result<PathBuf, String> {
-    let this = std::env::current_exe().map_err(|error| format!("where this program is: {error}"))?;
+    let this =
+        std::env::current_exe().map_err(|error| format!("failed to find this program's path: {error}"))?;
     Ok(this.parent().unwrap_or(Path::new(".")).join("scribe-node"))
 }
 
@@ -145,7 +146,7 @@ impl Nodes {
         config: Option<&str>,
         round_trip: Duration,
     ) -> Result<Vec<Node>, String> {
-        let failed = |error| format!("ports for the nodes: {error}");
+        let failed = |error| format!("failed to allocate ports for the nodes: {error}");
         // All ports are held until all are known, so that they differ.
         let mut places = Vec::new();
         for _ in 0..count {
@@ -182,7 +183,8 @@ impl Nodes {
         config: Option<&str>,
         relay: Option<Relay>,
     ) -> Result<Launched, String> {
-        let dir = Directory::new().map_err(|error| format!("a directory for the node: {error}"))?;
+        let dir = Directory::new()
+            .map_err(|error| format!("failed to create a directory for the node: {error}"))?;
         let at = dir.0.clone();
         let failed = |error: io::Error| format!("starting {}: {error}", self.program.display());
         let mut arguments: Vec<String> =
@@ -244,7 +246,7 @@ impl Nodes {
             let running = running.ok_or("the node has been stopped")?;
             if !running.end().is_some_and(|status| status.success()) {
                 let said = fs::read_to_string(&log).unwrap_or_default();
-                return Err(format!("the node did not stop as it should{}", last_lines(&said)));
+                return Err(format!("the node did not shut down cleanly{}", last_lines(&said)));
             }
             let mut command = self.command(&node.dir, &node.command[1..]).map_err(failed)?;
             let began = Instant::now();
@@ -267,7 +269,7 @@ impl Nodes {
             if ended.is_some() || Instant::now() >= deadline {
                 let why = ended.map_or_else(
                     || format!("the node was not ready within {} s", READY_MAX.as_secs()),
-                    |status| format!("the node ended before it was ready ({status})"),
+                    |status| format!("the node exited before it was ready ({status})"),
                 );
                 self.stop_one(pid);
                 return Err(format!("{why}{}", last_lines(&said)));
@@ -291,11 +293,11 @@ impl Nodes {
         let ended = self.ended(node.pid);
         let Some((status, said)) = self.stop_one(node.pid) else { return Ok(()) };
         match ended {
-            Some(status) => Err(format!("the node ended by itself ({status}){}", last_lines(&said))),
+            Some(status) => Err(format!("the node exited unexpectedly ({status}){}", last_lines(&said))),
             None if status.is_some_and(|status| status.success()) => Ok(()),
             None => {
                 let status = status.map_or_else(|| "killed".to_owned(), |status| status.to_string());
-                Err(format!("the node did not stop as it should ({status}){}", last_lines(&said)))
+                Err(format!("the node did not shut down cleanly ({status}){}", last_lines(&said)))
             }
         }
     }
@@ -466,12 +468,12 @@ mod tests {
             thread::sleep(LOOK_EVERY);
         }
         let error = nodes.stop(&node).unwrap_err();
-        assert!(error.contains("ended by itself") && error.contains("disk on fire"), "{error}");
+        assert!(error.contains("exited unexpectedly") && error.contains("disk on fire"), "{error}");
 
         let (_dir, path) = program(&format!("trap 'exit 9' TERM; {READY}; while :; do sleep 0.01; done"));
         let nodes = Nodes::new(&path, None).unwrap();
         let node = nodes.start().unwrap();
-        assert!(nodes.stop(&node).unwrap_err().contains("did not stop as it should"));
+        assert!(nodes.stop(&node).unwrap_err().contains("did not shut down cleanly"));
     }
 
     #[test]

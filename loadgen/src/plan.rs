@@ -84,7 +84,7 @@ pub fn task_of(command: &Command) -> Result<Task, String> {
         | Command::Check(_)
         | Command::Compare(_)
         | Command::Tune(_)
-        | Command::Profiles(_) => Err("this is no workload of servers".to_owned()),
+        | Command::Profiles(_) => Err("this command is not a server workload".to_owned()),
     }
 }
 
@@ -216,14 +216,14 @@ pub fn events(args: &EventsArgs) -> Result<Task, String> {
 fn batch_task(common: &Common, parts: Parts<'_>, file: Option<&Path>) -> Result<Task, String> {
     let Some(file) = file else { return task(common, &parts) };
     if common.choice.prefix.is_some() {
-        return Err("--prefix is for generated keys: it does not go with --file".to_owned());
+        return Err("--prefix is for generated keys and cannot be used with --file".to_owned());
     }
     if common.pacing.sweep {
-        return Err("--sweep needs records without end: it does not go with --file".to_owned());
+        return Err("--sweep needs unlimited records and cannot be used with --file".to_owned());
     }
     if common.length.count.is_some() && !common.length.warmup.is_zero() {
         return Err(
-            "--file with --count counts from its first record: it does not go with --warmup".to_owned()
+            "--file with --count measures from the first record and cannot be used with --warmup".to_owned()
         );
     }
     let again = common.length.count.is_some() || common.length.duration.is_some();
@@ -253,9 +253,9 @@ fn task(common: &Common, parts: &Parts<'_>) -> Result<Task, String> {
         return Err("--protocol grpc sends batches as binary frames, not as NDJSON".to_owned());
     }
     let http = match (if is_grpc { 2 } else { common.http }, common.pipeline, common.streams) {
-        (2, Some(_), _) => return Err("--pipeline is for HTTP/1.1; with --http 2 say --streams".to_owned()),
+        (2, Some(_), _) => return Err("--pipeline is for HTTP/1.1; with --http 2 use --streams".to_owned()),
         (2, None, streams) => Http::Two { streams: usize::from(streams.unwrap_or(STREAMS_DEFAULT)) },
-        (_, _, Some(_)) => return Err("--streams needs --http 2; with HTTP/1.1 say --pipeline".to_owned()),
+        (_, _, Some(_)) => return Err("--streams needs --http 2; with HTTP/1.1 use --pipeline".to_owned()),
         (_, depth, None) => Http::One { depth: usize::from(depth.unwrap_or(1)) },
     };
     let pacing = &common.pacing;
@@ -272,10 +272,10 @@ fn task(common: &Common, parts: &Parts<'_>) -> Result<Task, String> {
     let verify = truthful.is_some_and(|truthful| truthful.verify);
     let journal = truthful.and_then(|truthful| truthful.journal.clone());
     if sweep.is_some() && (verify || journal.is_some()) {
-        return Err("--sweep is many runs: it does not go with --verify and --journal".to_owned());
+        return Err("--sweep cannot be used with --verify or --journal".to_owned());
     }
     if sweep.is_some() && common.output.report.is_some() {
-        return Err("--report is about one run: it does not go with --sweep".to_owned());
+        return Err("--report covers a single run and cannot be used with --sweep".to_owned());
     }
     let batch = matches!(workload, Workload::Bulk { .. } | Workload::File { .. });
     let duration =

@@ -47,7 +47,7 @@ impl StorageWatch {
             })
         });
         found.ok_or_else(|| {
-            "--storage needs a node that runs on this machine as this user; name it with --server-pid"
+            "--storage needs a node that runs on this machine as this user; specify it with --server-pid"
                 .to_owned()
         })
     }
@@ -62,7 +62,7 @@ impl StorageWatch {
         wait_for_filters(&client, stall).await.map_err(|error| format!("--storage: {error}"))?;
         let each = |dir: &Path| bytes_in(dir) as f64 / stored.max(1) as f64;
         let (written, cpu_secs) =
-            self.process.disk_bytes().zip(self.process.cpu_secs()).ok_or("--storage: the node has ended")?;
+            self.process.disk_bytes().zip(self.process.cpu_secs()).ok_or("--storage: the node has exited")?;
         // The archive gets the same filters a little later, so the node's stand in for them.
         let (archive, filters) = (self.dir.join("archive"), each(&self.dir.join("search")));
         // The archive's filters are measured once: an upload between two looks would be counted twice.

@@ -44,8 +44,8 @@ const CONFIRMATION_STEPS: u32 = 5;
 const LOWER: f64 = 0.8;
 const CONFIRMATIONS_MAX: usize = 8;
 
-const TOO_FEW_CONNECTIONS: &str = "this program has too few connections: more --connections";
-const TOO_FEW_THREADS: &str = "this program is too slow: more --threads";
+const TOO_FEW_CONNECTIONS: &str = "this program has too few connections: raise --connections";
+const TOO_FEW_THREADS: &str = "this program is too slow: raise --threads";
 
 /// What to search for.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -206,7 +206,7 @@ impl Step {
 const fn step_time(plan: &Plan) -> Duration {
     match plan.limit {
         Limit::Time(time) => time,
-        Limit::Count(_) | Limit::File => panic!("a sweep has neither a count nor a file's end"),
+        Limit::Count(_) | Limit::File => panic!("a sweep cannot be limited by --count or --file"),
     }
 }
 
@@ -324,7 +324,7 @@ pub fn sweep(
         say(&step.row())?;
         steps.push(step.json());
         if step.broke.is_some() && stepper.add_connections(rate) {
-            say(&format!("going on with {} connections", stepper.plan.connections))?;
+            say(&format!("continuing with {} connections", stepper.plan.connections))?;
             continue;
         }
         position.told(rate, step.broke.is_none());
@@ -372,9 +372,9 @@ pub fn sweep(
             knee.offered, knee.p99_us
         ),
         (None, _) if unconfirmed.is_some() => {
-            format!("no rate was borne for long with p99 at most {bound_ms} ms, only in short steps")
+            format!("no rate was sustained with p99 at most {bound_ms} ms, except in short steps")
         }
-        (None, _) => format!("no rate was borne with p99 at most {bound_ms} ms"),
+        (None, _) => format!("no rate was sustained with p99 at most {bound_ms} ms"),
     })?;
     let mut document: Map<String, Json> = task.about;
     for key in ["loop", "rate"] {

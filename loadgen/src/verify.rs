@@ -79,7 +79,7 @@ impl Verdict {
         if self.bad_seqs == 0 && self.missing == 0 && self.records > 0 {
             let _ = write!(out, "seqs {}..{}", self.first_seq, self.first_seq + self.records - 1);
         } else {
-            let _ = write!(out, "{} positions not as they should be", self.bad_seqs);
+            let _ = write!(out, "{} at unexpected positions", self.bad_seqs);
         }
         for line in &self.shown {
             let _ = write!(out, "\n  {line}");
@@ -88,7 +88,8 @@ impl Verdict {
             let last = first + self.records - 1;
             let _ = write!(
                 out,
-                "\n  the file's records are all at seqs {first}..{last}: if the ledger was not empty before them, say --first-seq {first}"
+                "\n  the file's records are all at seqs {first}..{last}: if the ledger was not empty before them, pass \
+                 --first-seq {first}"
             );
         }
         if let Some(total) = self.total_records {
@@ -166,7 +167,7 @@ pub async fn verify(plan: VerifyPlan) -> Result<Verdict, String> {
         tasks.spawn(async move { reader.run().await });
     }
     while let Some(outcome) = tasks.join_next().await {
-        outcome.map_err(|error| format!("a reader ended: {error}"))??;
+        outcome.map_err(|error| format!("a reader task failed: {error}"))??;
     }
     let Found { mut verdict, mut seqs } = std::mem::take(&mut *reader.found.lock().await);
     let plan = &reader.plan;
@@ -199,7 +200,8 @@ fn check_seqs(verdict: &mut Verdict, seqs: &mut [(u64, u64)], in_order: bool) {
         } else if in_order && seq - range.start != number {
             verdict.bad_seqs += 1;
             let expected = range.start + number;
-            verdict.show(|| format!("record {record}: at seq {seq}, in the file's order it is {expected}"));
+            verdict
+                .show(|| format!("record {record}: at seq {seq}, expected {expected} from the file's order"));
         }
         before = Some(seq);
     }
@@ -323,9 +325,10 @@ pub fn from_json(body: &mut Vec<u8>) -> Result<u64, String> {
         value_b64: Option<String>,
         seq: u64,
     }
-    let record: Record = serde_json::from_slice(body).map_err(|error| format!("a record's JSON: {error}"))?;
+    let record: Record =
+        serde_json::from_slice(body).map_err(|error| format!("invalid JSON in a record: {error}"))?;
     let text = record.value_b64.unwrap_or(record.value);
-    *body = STANDARD.decode(text).map_err(|error| format!("a record's value: {error}"))?;
+    *body = STANDARD.decode(text).map_err(|error| format!("invalid record value: {error}"))?;
     Ok(record.seq)
 }
 

@@ -121,7 +121,7 @@ impl Shared {
             }
             let lost = self.lost.load(Relaxed);
             if lost > told {
-                crate::warn!(lines = lost - told, "lines of this log could not be written and are lost");
+                crate::warn!(lines = lost - told, "dropped log lines that could not be written");
                 told = lost;
             }
         }

@@ -97,7 +97,7 @@ fn main() -> ExitCode {
         Ok(log) => log,
         Err(error) => {
             // Nobody reads a closed standard error.
-            let _ = writeln!(io::stderr(), "scribe-node: starting the thread that logs: {error}");
+            let _ = writeln!(io::stderr(), "scribe-node: failed to start the logging thread: {error}");
             return ExitCode::FAILURE;
         }
     };

@@ -6,8 +6,9 @@ use base::config::value::parse_duration_or_seconds;
 
 /// More than no time.
 pub fn time(text: &str) -> Result<Duration, String> {
-    time_or_none(text)
-        .and_then(|time| if time.is_zero() { Err("expected more than no time".to_owned()) } else { Ok(time) })
+    time_or_none(text).and_then(|time| {
+        if time.is_zero() { Err("expected a time greater than zero".to_owned()) } else { Ok(time) }
+    })
 }
 
 /// A number of seconds, or a number with a unit.

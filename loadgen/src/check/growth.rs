@@ -85,11 +85,11 @@ impl Watch {
         let status = status.and_then(|text| serde_json::from_str::<Json>(&text).ok()).unwrap_or_default();
         let position = |name: &str| {
             let position = status.pointer(&format!("/records/{name}")).and_then(Json::as_u64);
-            position.ok_or_else(|| format!("/api/v1/status of the node does not say how much is {name}"))
+            position.ok_or_else(|| format!("{name} count not found in the node's /api/v1/status"))
         };
         let (applied, archived) = (position("applied")?, position("archived")?);
         let process = Process { pid: *pid };
-        let unknown = || "how a node grows is read from /proc, which does not tell it here".to_owned();
+        let unknown = || "cannot read the node's resource usage from /proc".to_owned();
         let cpu_secs = process.cpu_secs().ok_or_else(unknown)?;
         Ok(Sample {
             at,

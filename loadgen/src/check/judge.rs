@@ -140,7 +140,7 @@ pub fn correctness(target: &Target, measured: &Measured, beside: Option<&Beside>
     let right = |is_load: bool, run: &Measured| {
         answers(run)?;
         match &run.truth {
-            None if is_load || target.writes() => Err("what was acknowledged was not read back".to_owned()),
+            None if is_load || target.writes() => Err("acknowledged writes were not read back".to_owned()),
             _ => Ok(()),
         }
     };
@@ -222,9 +222,9 @@ pub fn answers(measured: &Measured) -> Result<(), String> {
     match &measured.truth {
         Some(Ok(truth)) if !truth.holds() => {
             let (lost, wrong) = (units::count(truth.lost), units::count(truth.wrong));
-            Err(format!("of what was acknowledged, {lost} records are lost and {wrong} are wrong"))
+            Err(format!("of the acknowledged writes, {lost} records are lost and {wrong} are wrong"))
         }
-        Some(Err(why)) => Err(format!("what was acknowledged was not read back: {why}")),
+        Some(Err(why)) => Err(format!("acknowledged writes were not read back: {why}")),
         _ if measured.records() == 0 => Err("nothing was answered".to_owned()),
         _ => Ok(()),
     }

@@ -49,31 +49,32 @@ const ATTEMPTS_MAX: u32 = 3;
 
 #[derive(Debug, Args)]
 pub struct CheckArgs {
-    /// The targets [default: configs/targets.toml here, above here or above this program, or else its built-in copy].
+    /// File of performance targets [default: configs/targets.toml, searched upwards from the working directory and from
+    /// this program; otherwise the built-in targets].
     #[arg(long, value_name = "FILE")]
     targets: Option<PathBuf>,
-    /// Start ledgers of up to this many nodes; targets that want more are only listed.
+    /// Maximum number of nodes to start; targets that need more are skipped.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=3))]
     spawn: u16,
-    /// Profile of the nodes' configuration [default: the node's own].
+    /// Tuning profile for the nodes [default: balanced].
     #[arg(long)]
     profile: Option<String>,
-    /// Run only a few records of each workload, and judge only whether every answer is right.
+    /// Run each workload with only a few records, and check correctness but not speed.
     #[arg(long)]
     quick: bool,
-    /// Check only these targets; those that take minutes are checked only when they are named here.
+    /// Check only these targets. Long-running targets are skipped unless listed here.
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     only: Vec<String>,
-    /// Records of the targets that have a `count`, instead of theirs.
+    /// Override the number of records for targets that have a `count`.
     #[arg(long, value_name = "RECORDS", conflicts_with = "quick", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
-    /// The node's program [default: scribe-node beside this program].
+    /// Path to scribe-node [default: next to this program].
     #[arg(long, value_name = "PATH")]
     node_binary: Option<PathBuf>,
     /// Print one line of JSON.
     #[arg(long)]
     json: bool,
-    /// Write a page with the verdicts and every run to this file.
+    /// Write an HTML report of all verdicts and runs to this file.
     #[arg(long, value_name = "FILE.html")]
     report: Option<PathBuf>,
     #[command(flatten)]
@@ -125,7 +126,7 @@ pub fn check(args: &CheckArgs) -> Result<ExitCode, Failure> {
     }
     let (nodes, _stop_all) = nodes::supervised(args.node_binary.as_deref(), args.profile.as_deref())?;
     if cfg!(debug_assertions) && !args.quick {
-        note("this is a build for development; build with --release to judge speed");
+        note("this is a debug build; build with --release to check performance");
     }
 
     let bare = reference.as_ref().map(|_| Bare::measure()).transpose().map_err(Failure::Failed)?;
@@ -305,7 +306,7 @@ fn missing(target: &Target, args: &CheckArgs) -> Option<String> {
         Some(needs) => Some(format!("needs {needs}")),
         None if target.nodes > args.spawn => Some(format!("needs --spawn {}", target.nodes)),
         None if target.long && !args.quick && args.only.is_empty() => {
-            Some(format!("takes long: --only {}", target.name))
+            Some(format!("slow; run with --only {}", target.name))
         }
         None => None,
     }
@@ -327,7 +328,7 @@ fn count_to<'a>(targets: impl Iterator<Item = &'a mut Target>, count: u64) -> Re
 fn nothing_to_judge(targets: &[Target], args: &CheckArgs) -> Option<String> {
     let why = targets.iter().map(|target| Some(format!("{} {}", target.name, missing(target, args)?)));
     let why: Option<Vec<String>> = why.collect();
-    Some(format!("nothing can be judged: {}", why?.join(", ")))
+    Some(format!("no target can be checked: {}", why?.join(", ")))
 }
 
 /// The targets that `--only` names, each under the name that it was asked for by.
@@ -417,7 +418,7 @@ mod tests {
     #[test]
     fn what_takes_long_is_run_when_it_is_asked_for() {
         let long = target("a", "long = true\ncount = 7");
-        assert_eq!(missing(&long, &args("")).as_deref(), Some("takes long: --only a"));
+        assert_eq!(missing(&long, &args("")).as_deref(), Some("slow; run with --only a"));
         assert_eq!(missing(&long, &args("--only a")), None);
         assert_eq!(missing(&long, &args("--quick")), None);
         let mut targets = [long, target("b", "")];

@@ -31,10 +31,9 @@ pub fn heading(machines: Option<&(Reference, Bare)>) -> String {
     );
     let Some((reference, bare)) = machines else { return columns };
     format!(
-        "bare work here:   {}\non the reference: {} ({})\n\n\
-         A count is judged on every machine. A speed's bound is scaled by the bare work around its target: at ×2.00, half\n\
-         the reference's rate passes. A promise is absolute, and a miss is not judged on a slower machine.\n\n\
-         {columns}",
+        "this machine:      {}\nreference machine: {} ({})\n\nCount targets apply on every machine. Speed targets are \
+         scaled by a calibration run: at ×2.00, half the reference\nmachine's rate passes. Promise targets are \
+         absolute, but a miss does not count on a slower machine.\n\n{columns}",
         bare.text(),
         reference.bare.text(),
         reference.machine
@@ -62,7 +61,7 @@ fn kind(checked: &Checked, finding: &Finding) -> String {
 
 fn why_not_judged(outcome: &Outcome) -> &'static str {
     if outcome.has_swung() {
-        "the bare work before and after the target differs by more than half"
+        "the calibration runs before and after the target differ by more than half"
     } else {
         "this machine is slower than the reference"
     }
@@ -80,7 +79,7 @@ pub fn lines(checked: &Checked) -> String {
         Outcome::NotYet(why) => plain("not yet", why),
         Outcome::Broken(why) => plain("BROKEN", why),
         Outcome::Right if checked.target.kind == Kind::Search => {
-            plain("right", "every search answered as a plain scan does")
+            plain("right", "every search result matches a plain scan")
         }
         Outcome::Right => {
             let records = checked.measured.as_ref().map_or(0, |measured| measured.records());

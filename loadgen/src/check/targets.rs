@@ -182,7 +182,7 @@ fn parse_file(text: &str) -> Result<File, String> {
                 return Err(format!("name = {name:?}: expected lower-case letters, digits and hyphens"));
             }
             if !names.insert(name.as_str()) {
-                return Err(format!("name = {name:?} stands twice"));
+                return Err(format!("name = {name:?} appears twice"));
             }
         }
         target.check().map_err(|error| format!("target {:?}: {error}", target.name))?;
@@ -579,11 +579,11 @@ mod tests {
             ("peak_rss_mib_max = 0\n", "peak_rss_mib_max = 0"),
             ("last_tenth_rate_min = 0.8\n", "last_tenth_rate_min: only kind = \"bulk\" with a count"),
             ("last_tenth_rate_min = 0.8\ncount = 9\nwarmup = 1\n", "warmup: with last_tenth_rate_min"),
-            ("after_rate_min = 0.5\n", "after_rate_min: beside what?"),
+            ("after_rate_min = 0.5\n", "after_rate_min: needs a background load"),
             ("beside = \"put\"\n", "beside = \"put\": expected a bulk load"),
             ("beside = \"bulk\"\n", "beside: expected single requests"),
-            (GOOD, "stands twice"),
-            ("aliases = [\"a-1\"]\n", "stands twice"),
+            (GOOD, "appears twice"),
+            ("aliases = [\"a-1\"]\n", "appears twice"),
             ("[other]\n", "other"),
         ] {
             let error = parse(&format!("{GOOD}{more}")).unwrap_err();

@@ -84,7 +84,7 @@ impl Plan {
         let bytes = batch * (keys.key_bytes() + sizes.max) as u64;
         if bytes > BATCH_BYTES_MAX {
             return Err(format!(
-                "--batch: {batch} records have up to {bytes} bytes, the most is {BATCH_BYTES_MAX}"
+                "--batch: {batch} records have up to {bytes} bytes, the limit is {BATCH_BYTES_MAX}"
             ));
         }
         let duration = length.duration.unwrap_or(DURATION_DEFAULT);

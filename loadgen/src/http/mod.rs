@@ -61,7 +61,7 @@ impl fmt::Display for Broken {
         match self {
             Self::Io(error) => write!(f, "the connection broke: {error}"),
             Self::Late(time) => write!(f, "no answer within {} s", time.as_secs_f64()),
-            Self::BadAnswer(what) => write!(f, "not an answer of scribe-node: {what}"),
+            Self::BadAnswer(what) => write!(f, "invalid response from the server: {what}"),
         }
     }
 }

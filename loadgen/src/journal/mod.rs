@@ -176,28 +176,30 @@ impl Spec {
     /// Reads what [`Spec::encode`] gave, whatever follows it. Gives its length, too.
     pub fn decode(bytes: &[u8]) -> Result<(Self, usize), String> {
         let head = bytes.get(..HEADER_BYTES).filter(|head| head.starts_with(MAGIC));
-        let head = head.ok_or("it does not begin as a journal does")?;
+        let head = head.ok_or("not a journal file")?;
         let version = u16::from_le_bytes([head[8], head[9]]);
         if !(1..=VERSION).contains(&version) {
-            return Err(format!("it is of version {version}, this program reads versions 1 to {VERSION}"));
+            return Err(format!(
+                "unsupported journal version {version}; this program reads versions 1 to {VERSION}"
+            ));
         }
         let (url_bytes, path_bytes) = (u16_at(head, 68) as usize, u16_at(head, 70) as usize);
         let path_at = HEADER_BYTES + url_bytes;
         let id_at = path_at + path_bytes;
         let prefix_at = id_at + usize::from(head[13]);
         let end = prefix_at + usize::from(u16_at(head, 14));
-        let whole = bytes.get(..end + 4).ok_or("its header is cut short")?;
+        let whole = bytes.get(..end + 4).ok_or("the header is truncated")?;
         if crc_fast::crc32_iscsi(&whole[..end]) != u32_at(whole, end) {
-            return Err("its header is damaged".to_owned());
+            return Err("the header is damaged".to_owned());
         }
         let text = |from: usize, to: usize| {
-            String::from_utf8(whole[from..to].to_vec()).map_err(|_| "a name in its header is not text")
+            String::from_utf8(whole[from..to].to_vec()).map_err(|_| "invalid UTF-8 in the header")
         };
         let order = match head[11] {
             0 => Order::Sequential,
             1 => Order::Uniform,
             2 => Order::Zipfian(f64::from_bits(u64_at(head, 32))),
-            _ => return Err("its order of keys is not known".to_owned()),
+            _ => return Err("unknown key order in the header".to_owned()),
         };
         let path = text(path_at, id_at)?;
         let spec = Self {
@@ -215,7 +217,7 @@ impl Spec {
             file: (head[10] == 2).then(|| OwnFile { path, bytes: u64_at(head, 56), crc: u32_at(head, 64) }),
         };
         if spec.sizes.min > spec.sizes.max || spec.sizes.max > proof::types::VALUE_BYTES_MAX {
-            return Err("its sizes of values cannot be".to_owned());
+            return Err("invalid value sizes in the header".to_owned());
         }
         Ok((spec, end + 4))
     }

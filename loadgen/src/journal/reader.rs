@@ -28,10 +28,11 @@ impl Journal {
         }
         let torn = match self.torn_bytes {
             0 => String::new(),
-            bytes => format!(", its last {bytes} bytes are no whole group"),
+            bytes => format!(" and its last {bytes} bytes are incomplete"),
         };
         Some(format!(
-            "it was not closed{torn}: the run was killed, or the file was cut; what is not in it cannot be looked for"
+            "the journal was not closed{torn}: the run was killed, or the file was truncated. Writes missing from the \
+             journal cannot be verified"
         ))
     }
 }
@@ -56,7 +57,7 @@ pub fn read(bytes: &[u8]) -> Result<Journal, String> {
             return Err(format!("group {number} is missing before byte {at}"));
         }
         if closed {
-            return Err(format!("a group follows its end, at byte {at}"));
+            return Err(format!("unexpected entries after the end marker, at byte {at}"));
         }
         closed = group.is_empty();
         entries.extend(group);
@@ -69,10 +70,10 @@ pub fn read(bytes: &[u8]) -> Result<Journal, String> {
     if let Some(whole) =
         memmem::find_iter(tail, GROUP_MAGIC).find(|&from| decode_group(&tail[from..]).is_some())
     {
-        return Err(format!("it is damaged at byte {at}: a whole group follows at byte {}", at + whole));
+        return Err(format!("damaged at byte {at}; valid data resumes at byte {}", at + whole));
     }
     if closed && !tail.is_empty() {
-        return Err(format!("{} bytes follow its end", tail.len()));
+        return Err(format!("{} bytes follow the end marker", tail.len()));
     }
     Ok(Journal { spec, entries, torn_bytes: tail.len(), closed })
 }
@@ -134,6 +135,6 @@ mod tests {
         }
         let without_one = [&bytes[..starts[1]], &bytes[starts[2]..]].concat();
         assert!(read(&without_one).unwrap_err().contains("group 1 is missing"));
-        assert!(read(b"not a journal").unwrap_err().contains("does not begin"));
+        assert!(read(b"not a journal").unwrap_err().contains("not a journal file"));
     }
 }

@@ -54,7 +54,7 @@ impl Writer {
     ) -> Result<Self, String> {
         let failed = |error: std::io::Error| match error.kind() {
             std::io::ErrorKind::AlreadyExists => {
-                format!("--journal {}: there is such a file; a journal needs a new one", path.display())
+                format!("--journal {}: the file already exists; choose a new name", path.display())
             }
             _ => format!("--journal {}: {error}", path.display()),
         };
@@ -68,7 +68,7 @@ impl Writer {
         let name = path.display().to_string();
         let thread = thread::spawn(move || {
             let outcome = write(file, &queue, &tally, &begun).map_err(|error| {
-                format!("the journal {name} cannot be written ({error}): what came later is not counted")
+                format!("the journal {name} cannot be written ({error}): later writes are not counted")
             });
             if outcome.is_err() {
                 on_failure();
@@ -232,7 +232,7 @@ mod tests {
         std::fs::write(&path, "evidence").unwrap();
         let tally = Arc::new(Mutex::new(Tally::new()));
         let error = Writer::create(&path, &spec(), tally, || 0, || ()).err().unwrap();
-        assert!(error.contains("there is such a file"), "{error}");
+        assert!(error.contains("the file already exists"), "{error}");
         assert_eq!(std::fs::read(&path).unwrap(), b"evidence");
     }
 

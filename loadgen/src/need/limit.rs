@@ -25,8 +25,8 @@ const SMALL_SYNC_BYTES: f64 = 128e3;
 /// Commits that take longer than this have made the node put fewer entries in flight.
 const THROTTLED_COMMIT_SECS: f64 = 1.0;
 
-const LARGER_SYNCS: &str = "syncs are slow, so let each carry more: set wal.compression = \"on\", \
-    pipeline.batch_bytes_max = \"8MiB\" and pipeline.batch_ops_max = 65536 on every member, or use a faster disk";
+const LARGER_SYNCS: &str = "syncs are slow. Use a faster disk, or write more per sync: set wal.compression = \"on\", pipeline.batch_bytes_max \
+     = \"8MiB\" and pipeline.batch_ops_max = 65536 on every member";
 const MORE_CORES: &str = "give the node more cores of its own, or send larger requests; if it has idle cores, raise node.worker_threads";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,15 +116,20 @@ pub fn name(offer: &Offer, nodes: &[NodeLoad]) -> Limit {
         .or_else(|| by_time(offer, nodes));
     found.unwrap_or_else(|| Limit {
         part: Part::Unknown,
-        evidence: if nodes.is_empty() { "no metrics could be read" } else { "the metrics show no part that is busy or slow" }.to_owned(),
-        advice: "run `scribe health`, and give --url the addresses of the members instead of a load balancer's",
+        evidence: if nodes.is_empty() {
+            "no metrics could be read"
+        } else {
+            "the metrics show no bottleneck"
+        }
+        .to_owned(),
+        advice: "run `scribe health`, and set --url to the members' addresses instead of a load balancer",
     })
 }
 
 fn by_refusal(offer: &Offer) -> Option<Limit> {
     if offer.is_rate_limited || offer.refusal.contains("rate-limited") || offer.refusal.starts_with("429") {
         let advice = "raise security.rate_limit or limits.max_requests_per_client_per_sec";
-        return limit(Part::Setting, "a node's rate limit held this client back".to_owned(), advice);
+        return limit(Part::Setting, "a node's rate limit throttled this client".to_owned(), advice);
     }
     let evidence = format!("requests were refused with {}", offer.refusal);
     match offer.refusal.split_once(' ')? {
@@ -134,10 +139,10 @@ fn by_refusal(offer: &Offer) -> Option<Limit> {
         ("401" | "403", _) => limit(
             Part::Setting,
             evidence,
-            "give --api-key-file or SCRIBE_API_KEY a key that may write the stream and has the grant monitor",
+            "use an API key (--api-key-file or SCRIBE_API_KEY) that may write the stream and has the grant monitor",
         ),
         (status, _) if status.starts_with('4') => {
-            limit(Part::Unknown, evidence, "correct what the refusal names")
+            limit(Part::Unknown, evidence, "fix the error that the server reported")
         }
         (_, "disk-full") => limit(Part::Disk, evidence, "free space on the members' disks"),
         _ => None,
@@ -199,7 +204,7 @@ fn by_busy_part(offer: &Offer, nodes: &[NodeLoad]) -> Option<Limit> {
     let old =
         nodes.iter().find(|node| node.cpu_busy.is_none() && node.takes_load && node.cpu_cores >= CPU_FULL)?;
     let evidence = format!(
-        "probably: {} used {:.1} cores, and is too old to say how many it has",
+        "probably: {} used {:.1} cores, and its version does not report how many it has",
         old.url, old.cpu_cores
     );
     limit(Part::Cpu, evidence, MORE_CORES)
@@ -217,7 +222,7 @@ fn by_incident(offer: &Offer, nodes: &[NodeLoad]) -> Option<Limit> {
     if ["connect", "no-quorum", "unavailable"].iter().any(|word| offer.failure.contains(word)) {
         return limit(
             Part::Unknown,
-            format!("no part was busy, but requests failed with {}", offer.failure),
+            format!("no bottleneck found, but requests failed with {}", offer.failure),
             LOOK,
         );
     }
@@ -229,7 +234,7 @@ fn by_incident(offer: &Offer, nodes: &[NodeLoad]) -> Option<Limit> {
             format!("most requests were quick, but p99 of the log's syncs is {}", seconds(offer.slow_sync));
         return limit(Part::Disk, evidence, "use a disk with steadier latency, and keep other work off it");
     }
-    limit(Part::Unknown, "most requests were quick, and a few waited for a pause".to_owned(), LOOK)
+    limit(Part::Unknown, "most requests were quick, but a few were delayed by a pause".to_owned(), LOOK)
 }
 
 fn disk(node: &NodeLoad, nodes: &[NodeLoad]) -> Option<Limit> {

@@ -139,7 +139,9 @@ impl Members {
         let unread = self.all.iter().filter(|member| loads.iter().all(|load| load.url != member.url));
         let why = match self.is_rate_limited() {
             true => "a rate limit refused the request",
-            false => "it has to be reachable and must not restart, and an API key needs the grant monitor",
+            false => {
+                "the node must be reachable and must not restart, and an API key needs the grant monitor"
+            }
         };
         unread.map(|member| format!("warning: no metrics from {}: {why}", member.url)).collect()
     }

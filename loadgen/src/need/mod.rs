@@ -36,35 +36,43 @@ const BATCH_MAX: f64 = 1_000.0;
 const LATENCY_MIN: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Args)]
-#[command(next_help_heading = "A running cluster")]
 pub struct NeedArgs {
-    /// Judge the cluster at these URLs instead of starting nodes. The events stay in it.
+    /// Check the running cluster at these URLs instead of starting nodes. The test events remain in its ledger.
     #[arg(long, value_name = "URL", value_delimiter = ',', requires_all = ["events_per_sec", "p99_max"])]
     #[arg(conflicts_with_all = ["targets", "spawn", "profile", "quick", "only", "count", "node_binary"])]
+    #[arg(help_heading = "Options for a running cluster")]
     url: Vec<String>,
-    /// The events a second that it has to take.
+    /// Required throughput, in events per second.
     #[arg(long, value_name = "N", requires = "url", value_parser = events_per_sec)]
+    #[arg(help_heading = "Options for a running cluster")]
     events_per_sec: Option<f64>,
-    /// The time in which 99 % of the requests have to be answered, such as 250ms.
+    /// Highest acceptable p99 latency, such as 250ms.
     #[arg(long, value_name = "TIME", requires = "url", value_parser = time)]
+    #[arg(help_heading = "Options for a running cluster")]
     p99_max: Option<Duration>,
     /// Send the events of this file, repeatedly, instead of generated JSON events of 400 bytes.
     #[arg(long, value_name = "PATH", requires = "url")]
+    #[arg(help_heading = "Options for a running cluster")]
     file: Option<String>,
-    /// The stream to append to; its name has to begin with `loadgen` [default: loadgen-check].
+    /// The stream to append to; its name must start with `loadgen` [default: loadgen-check].
     #[arg(long, value_name = "NAME", requires = "url", value_parser = own_stream)]
+    #[arg(help_heading = "Options for a running cluster")]
     stream: Option<StreamName>,
-    /// How long the load lasts [default: 30s].
+    /// Duration of the test [default: 30s].
     #[arg(long, value_name = "TIME", requires = "url", value_parser = time)]
+    #[arg(help_heading = "Options for a running cluster")]
     duration: Option<Duration>,
     /// Events in one request [default: a fiftieth of the rate, at most 1000].
     #[arg(long, requires = "url", value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    #[arg(help_heading = "Options for a running cluster")]
     batch: Option<u32>,
     /// Connections [default: as many as the rate needs, at most 512].
     #[arg(long, requires = "url", value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(help_heading = "Options for a running cluster")]
     connections: Option<u16>,
-    /// Threads of this program [default: 1].
+    /// Number of load generator threads [default: 1].
     #[arg(long, requires = "url", value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(help_heading = "Options for a running cluster")]
     threads: Option<u16>,
 }
 
@@ -113,7 +121,7 @@ fn task(args: &NeedArgs, need: Need, stream: &str) -> Result<Task, String> {
     let rate = need.events_per_sec / f64::from(batch);
     if rate * need.duration.as_secs_f64() < 1.0 {
         return Err(format!(
-            "--batch {batch} is more than all events of the run: lower it, or raise --duration"
+            "--batch {batch} exceeds the run's total number of events: lower it, or raise --duration"
         ));
     }
     let connections = args
@@ -145,7 +153,7 @@ pub fn check(args: &NeedArgs, as_json: bool, page: Option<&Path>) -> Result<Exit
     let Some((events_per_sec, p99_max)) =
         args.events_per_sec.zip(args.p99_max).filter(|_| !args.url.is_empty())
     else {
-        return Err(Failure::Usage("to judge a running cluster, give --url, --events-per-sec and --p99-max, and no flag of the targets".to_owned()));
+        return Err(Failure::Usage("to check a running cluster, pass --url, --events-per-sec and --p99-max, without the flags for built-in targets".to_owned()));
     };
     let need = Need { events_per_sec, p99_max, duration: args.duration.unwrap_or(DURATION_DEFAULT) };
     let stream = args.stream.as_ref().map_or_else(|| STREAM_DEFAULT.to_owned(), ToString::to_string);

@@ -30,46 +30,48 @@ const DURATION_DEFAULT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
 pub struct PeerArgs {
-    /// redis://HOST, `postgres://[USER@]HOST[/DATABASE]`, nats://HOST, etcd://HOST or, for scribe-node, http://HOST, each
-    /// with its :PORT; of a cluster several members, over which connections are spread.
+    /// Server URL, with :PORT: redis://HOST, `postgres://[USER@]HOST[/DATABASE]`, nats://HOST, etcd://HOST, or http://HOST
+    /// for scribe-node. Pass several URLs to spread connections across a cluster.
     ///
-    /// Records are written there and stay: keys of 16 digits, in PostgreSQL a table and in NATS a stream with the name
-    /// scribe_loadgen. The server has to ask for no password.
+    /// The test data is not removed afterwards: 16-digit keys, or a PostgreSQL table or NATS stream named scribe_loadgen.
+    /// The server must not require a password.
     #[arg(required = true, value_name = "URL")]
     pub url: Vec<String>,
     /// What each request does.
     #[arg(long, value_enum, default_value_t = Load::Single)]
     pub workload: Load,
-    /// Connections, each with one request in flight [default: 64, bulk 4].
-    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    /// Number of connections, each with one request in flight [default: 4 for bulk, otherwise 64].
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..), help_heading = "Load options")]
     pub connections: Option<u16>,
-    /// Records in one request of bulk.
+    /// Records per request in the bulk workload.
     #[arg(long, default_value_t = 4096, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub batch: u32,
-    /// Keys that are written before they are read.
+    /// Number of keys to write before the read workload starts.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(help_heading = "Data options")]
     pub key_space: u64,
-    /// Makes keys' order and values [default: another one each time, so that no key is written twice].
-    #[arg(long)]
+    /// Random seed for keys and values [default: different for each run, so that no key is written twice].
+    #[arg(long, help_heading = "Data options")]
     pub seed: Option<u64>,
-    /// Threads of this program; the server needs the rest of the cores.
+    /// Number of load generator threads; leave enough cores for a local server.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(help_heading = "Load options")]
     pub threads: u16,
     #[command(flatten)]
     pub values: Values,
     #[command(flatten)]
     pub length: Length,
     #[command(flatten)]
-    pub patience: Waiting,
-    #[command(flatten)]
     pub output: Output,
+    #[command(flatten)]
+    pub patience: Waiting,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Load {
     /// Writes one record.
     Single,
-    /// Writes many: a batch here, MSET, a COPY, a transaction, or messages published without waiting for each.
+    /// Writes many records, using the system's bulk method: a batch, MSET, COPY, a transaction or pipelined publishing.
     Bulk,
     /// Reads the newest value of a key, linearizable.
     Read,
@@ -88,9 +90,9 @@ impl Load {
 /// Who is asked, and where; `None` is ours.
 fn resolve(url: &str) -> Result<(Option<Peer>, Target), String> {
     let bad = |why: &str| format!("{url}: {why}");
-    let uri: Uri = url.parse().map_err(|_| bad("this is no URL"))?;
+    let uri: Uri = url.parse().map_err(|_| bad("invalid URL"))?;
     let (user, host) = match uri.authority().map(|authority| authority.as_str()) {
-        None => return Err(bad("this is no URL with a host")),
+        None => return Err(bad("invalid URL: missing host")),
         Some(authority) => {
             authority.rsplit_once('@').map_or((None, authority), |(user, host)| (Some(user), host))
         }
@@ -106,13 +108,13 @@ fn resolve(url: &str) -> Result<(Option<Peer>, Target), String> {
             let database = if database.is_empty() { user.clone() } else { database.to_owned() };
             (Peer::Postgres { user, database }, 5432)
         }
-        _ => return Err(bad("begin it with redis, postgres, nats, etcd or, for scribe-node, http")),
+        _ => return Err(bad("the scheme must be redis, postgres, nats, etcd or, for scribe-node, http")),
     };
     if !matches!(peer, Peer::Postgres { .. }) && (user.is_some() || !database.is_empty()) {
         return Err(bad("only PostgreSQL has a user and a database"));
     }
     if user.is_some_and(|user| user.contains(':')) {
-        return Err(bad("no password can be given: the server has to trust this user"));
+        return Err(bad("passwords are not supported: the server must trust this user"));
     }
     let port = if uri.port().is_some() { String::new() } else { format!(":{port}") };
     Ok((Some(peer), Target::resolve(&format!("http://{host}{port}"))?))
@@ -126,7 +128,8 @@ pub fn task_of(args: &PeerArgs) -> Result<Task, String> {
     let all = args.url.iter().map(|url| resolve(url)).collect::<Result<Vec<_>, _>>()?;
     let peer = all.first().and_then(|(peer, _)| peer.clone());
     if all.iter().any(|(other, _)| *other != peer) {
-        return Err("all URLs have to be of one system: they are taken for members of one cluster".to_owned());
+        return Err("all URLs must have the same scheme, because they are treated as members of one cluster"
+            .to_owned());
     }
     let is_read = args.workload == Load::Read;
     let workload = match args.workload {
@@ -218,7 +221,7 @@ pub async fn count(plan: &Plan) -> Result<u64, String> {
         let counted = match &plan.peer {
             Some(peer) => peer.count(target, &plan.records, plan.timeout).await,
             None => ledger::ask(target, plan.timeout).await.and_then(|ledger| {
-                ledger.end.ok_or_else(|| format!("{} does not say how many records it has", ledger.url))
+                ledger.end.ok_or_else(|| format!("{} did not report its record count", ledger.url))
             }),
         };
         // A follower may not have applied yet what others have acknowledged.

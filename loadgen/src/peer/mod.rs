@@ -91,7 +91,7 @@ impl Peer {
                 Box::new(postgres::Postgres::greet(stream, user, database).await?)
             }
             Self::Nats => Box::new(nats::Nats::greet(stream).await?),
-            Self::Etcd => return Err(io::Error::other("etcd is spoken to by HTTP/2")),
+            Self::Etcd => return Err(io::Error::other("etcd requires HTTP/2")),
         })
     }
 
@@ -113,7 +113,7 @@ impl Peer {
         let counted = tokio::time::timeout(timeout, counting).await;
         match counted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
             Ok(Said::Count(count)) => Ok(count),
-            Ok(said) => Err(format!("{} does not say how many records it has: {said:?}", target.authority)),
+            Ok(said) => Err(format!("{} did not report its record count: {said:?}", target.authority)),
             Err(error) => Err(format!("{}: {error}", target.authority)),
         }
     }

@@ -179,7 +179,7 @@ impl Speech for Nats {
                 }
                 b"-ERR" => Some(Said::Refused(in_short(&line[4..]))),
                 b"INFO" | b"PONG" | b"+OK" => None,
-                _ => return Err(Broken::BadAnswer("no message of NATS")),
+                _ => return Err(Broken::BadAnswer("invalid NATS message")),
             };
             self.bytes += bytes;
             unread.advance(bytes);
@@ -188,7 +188,7 @@ impl Speech for Nats {
             }
         }
         if unread.len() > LINE_BYTES_MAX {
-            return Err(Broken::BadAnswer("its line does not end"));
+            return Err(Broken::BadAnswer("unterminated line"));
         }
         Ok(None)
     }

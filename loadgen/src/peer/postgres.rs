@@ -166,14 +166,17 @@ impl Speech for Postgres {
             let body_bytes = length
                 .checked_sub(4)
                 .filter(|&bytes| bytes <= ANSWER_BYTES_MAX)
-                .ok_or(Broken::BadAnswer("no message of PostgreSQL"))?;
+                .ok_or(Broken::BadAnswer("invalid PostgreSQL message"))?;
             let Some(body) = rest.get(..body_bytes) else { return Ok(None) };
             let mut is_over = false;
             match head[0] {
                 // Ready for the next query.
                 b'Z' => is_over = true,
                 b'R' if body != [0; 4] => {
-                    self.error = Some("it asks for a password: it has to trust this user".to_owned());
+                    self.error = Some(
+                        "the server asks for a password: configure trust authentication for this user"
+                            .to_owned(),
+                    );
                     is_over = true;
                 }
                 b'E' => {

@@ -52,7 +52,7 @@ impl Speech for Redis {
     fn hear(&mut self, unread: &mut BytesMut, _: &mut Vec<u8>) -> Result<Option<Reply>, Broken> {
         let Some(end) = memchr(b'\n', unread) else {
             return if unread.len() > LINE_BYTES_MAX {
-                Err(Broken::BadAnswer("its line does not end"))
+                Err(Broken::BadAnswer("unterminated line"))
             } else {
                 Ok(None)
             };
@@ -72,7 +72,7 @@ impl Speech for Redis {
                 }
                 Said::Done
             }
-            _ => return Err(Broken::BadAnswer("no reply of Redis")),
+            _ => return Err(Broken::BadAnswer("invalid Redis reply")),
         };
         unread.advance(bytes);
         Ok(Some(Reply { said, bytes }))

@@ -105,7 +105,11 @@ fn latency_over_time(points: &[Tick], grouped: bool) -> Chart {
     }
     Chart {
         title: "Latency over time".to_owned(),
-        note: if grouped { "Each point is the worst of its neighbours.".to_owned() } else { String::new() },
+        note: if grouped {
+            "Each point shows the worst value in its interval.".to_owned()
+        } else {
+            String::new()
+        },
         legend: [("c1", "p50"), ("c2", "p99"), ("c3", "max")].map(|(c, name)| (c, name.to_owned())).into(),
         svg: plot.finish(),
     }

@@ -70,7 +70,7 @@ pub fn charts(tenths: &[Tenth]) -> Vec<Chart> {
     let behind = |tenth: &Tenth| tenth.archive_behind_secs;
     let memory: [Line<'_>; 2] = [
         ("c1", "at the end of each tenth", &|tenth| tenth.rss_bytes as f64 / MIB),
-        ("c2", "the most until then", &|tenth| tenth.peak_rss_bytes as f64 / MIB),
+        ("c2", "peak so far", &|tenth| tenth.peak_rss_bytes as f64 / MIB),
     ];
     let disk: [Line<'_>; 2] = [
         ("c1", "taken by all files", &Tenth::disk_bytes_per_record),

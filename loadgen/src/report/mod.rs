@@ -51,8 +51,8 @@ pub fn why_not_sent(measured: &Measured) -> String {
         return "the generator was the limit, with its threads busy: raise --threads".to_owned();
     }
     format!(
-        "the generator was the limit, with all of its {} connections waiting for answers: raise --connections. \
-         If no more is answered then, the server cannot take this rate",
+        "the generator was the limit, with all of its {} connections waiting for responses: raise --connections. If \
+         that does not help, the server cannot sustain this rate",
         number("connections")
     )
 }

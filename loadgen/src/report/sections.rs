@@ -209,21 +209,21 @@ fn server_section(out: &mut String, server: &ServerCost, machine: &Machine) {
     known("process", server.pid.map(|pid| pid.to_string()));
     known("CPU", server.cpu_cores.map(|cores| format!("{cores:.2} of {} cores", machine.cores)));
     known("memory at the end", server.rss_bytes.map(units::bytes));
-    known("most memory since its start", server.peak_rss_bytes.map(units::bytes));
+    known("peak memory since startup", server.peak_rss_bytes.map(units::bytes));
     known("written to its log", server.log_bytes.map(units::bytes));
     known("log bytes a record", server.log_bytes_per_record().map(units::rate));
-    known("written to disk, the log's files filled ahead included", server.disk_bytes.map(units::bytes));
+    known("written to disk, including WAL preallocation", server.disk_bytes.map(units::bytes));
     known("kept", server.storage.map(super::kept));
     known(
-        "bytes written a record until all were archived",
+        "bytes written per record, including archiving",
         server.storage.map(|storage| units::rate(storage.written)),
     );
     known(
-        "CPU a record until all were archived",
+        "CPU per record, including archiving",
         server.storage.map(|storage| format!("{:.2} µs", storage.cpu_us)),
     );
     known("fsyncs", server.syncs.map(units::count));
-    known("records a fsync", server.records_per_sync().map(units::rate));
+    known("records per fsync", server.records_per_sync().map(units::rate));
     known("data on", server.file_system.clone());
     out.push_str("<section class=\"pair\">\n");
     facts(out, &format!("Server {}", server.url), &rows);

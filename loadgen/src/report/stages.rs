@@ -55,8 +55,8 @@ pub fn chart(stages: &[StageTimes]) -> Option<Chart> {
     }
     Some(Chart {
         title: "Stage by stage".to_owned(),
-        note: "How long items stayed in each stage of the server; heights are shares of that stage's items. \
-               Times are counted in buckets: where the lines of percentiles stand is estimated."
+        note: "Time spent in each stage of the server. Bar heights show the share of that stage's items. Percentiles are \
+             estimated from histogram buckets."
             .to_owned(),
         legend: [("c4", "items"), ("q50", "p50"), ("q90", "p90"), ("q99", "p99")]
             .map(|(class, name)| (class, name.to_owned()))

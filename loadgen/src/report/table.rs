@@ -140,7 +140,7 @@ fn cost(out: &mut Lines, server: &ServerCost, machine: &Machine) {
     ];
     out.row("server", &about.into_iter().flatten().collect::<Vec<_>>().join("   "));
     if server.ended {
-        out.row("", "it ended during the run: what it cost is not known");
+        out.row("", "exited during the run; resource usage is unknown");
     }
     if let Some(cores) = server.cpu_cores {
         out.row("  CPU", &share(cores, machine));
@@ -158,15 +158,15 @@ fn cost(out: &mut Lines, server: &ServerCost, machine: &Machine) {
         out.row("  log", &format!("{} written{each}", units::bytes(log)));
     }
     if let Some(disk) = server.disk_bytes {
-        let all = "by the whole process, files filled ahead for the log included";
+        let all = "by the whole process, including WAL preallocation";
         out.row("  disk", &format!("{} written {all}", units::bytes(disk)));
     }
     if let Some(storage) = server.storage {
         out.row("  kept", &super::kept(storage));
-        out.row("  written", &format!("{:.0} bytes a record until all were archived", storage.written));
+        out.row("  written", &format!("{:.0} bytes per record, including archiving", storage.written));
         out.row(
             "  CPU",
-            &format!("{:.2} µs a record until all were sealed, filtered and archived", storage.cpu_us),
+            &format!("{:.2} µs per record, including sealing, search filters and archiving", storage.cpu_us),
         );
     }
     if let Some(syncs) = server.syncs {
@@ -198,9 +198,9 @@ fn told(out: &mut Lines, truth: &Result<Truth, String>) {
     };
     let acknowledged = units::count(truth.acknowledged);
     let verdict = if truth.holds() && !truth.is_good() {
-        "nothing was acknowledged, nothing could be looked for".to_owned()
+        "nothing was acknowledged, so there is nothing to verify".to_owned()
     } else if truth.holds() {
-        let how = if truth.counted { "by their number" } else { "byte for byte" };
+        let how = if truth.counted { "checked by count only" } else { "byte for byte" };
         format!("all {acknowledged} acknowledged records are there, {how}")
     } else {
         format!(
@@ -244,7 +244,7 @@ server       http://127.0.0.1:8001   version 0.1.0   profile balanced   pid 9
   CPU        0.50 of 2 cores (25%)
   memory     200 MiB, at most 288 MiB
   log        586 KiB written, 150 bytes a record
-  disk       781 KiB written by the whole process, files filled ahead for the log included
+  disk       781 KiB written by the whole process, including WAL preallocation
   fsyncs     50, 80.0 records each
   stages            p50       p90       p99      mean
     apply     ≤ 1.00 ms ≤ 4.00 ms ≤ 4.00 ms   2.00 ms   10 times

@@ -218,8 +218,7 @@ async fn spec(plan: &Plan) -> Result<Spec, String> {
     let Ledger { url, cluster_id, end, .. } = any_ledger(plan).await?;
     Ok(Spec {
         cluster_id,
-        first_seq: end
-            .ok_or_else(|| format!("/api/v1/status of {url} does not say where the ledger ends"))?,
+        first_seq: end.ok_or_else(|| format!("ledger size not found in /api/v1/status of {url}"))?,
         batch: plan.workload.batch() as u32,
         file: plan.file.as_deref().map(OwnFile::of).transpose()?,
         ..Spec::of(&plan.records, plan.seed, url)
@@ -260,7 +259,7 @@ pub fn run(plan: Plan, observer: &mut dyn Observer) -> Result<Outcome, String> {
     if let Some(leader) = &shared.leader
         && !runtime.block_on(leader.ask())
     {
-        return Err("--leader-aware: no server says who leads (GET /leader)".to_owned());
+        return Err("--leader-aware: no server reports a leader (GET /leader)".to_owned());
     }
     let plan = &shared.plan;
 

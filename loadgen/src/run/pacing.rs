@@ -15,7 +15,7 @@ const SALT: u64 = 0x6172_7269_7661_6c73;
 pub enum Arrivals {
     /// One every 1/rate seconds.
     Constant,
-    /// Independent of each other, as requests of many users are: exponential gaps.
+    /// Random, exponentially distributed gaps, as from many independent users.
     Poisson,
 }
 

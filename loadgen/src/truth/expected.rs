@@ -65,7 +65,7 @@ impl Writes {
         let mut next = 0;
         for span in known {
             if span.first < next {
-                return Err(format!("two different things are said about write {}", span.first));
+                return Err(format!("conflicting journal entries for write {}", span.first));
             }
             if span.first > next {
                 spans.push(Span { first: next, end: span.first, fate: Fate::Unknown });
@@ -206,7 +206,7 @@ fn reread(file: &OwnFile, spec: &Spec, writes: &Writes, grouping: &mut Grouping)
     let path = Path::new(&file.path);
     let now = OwnFile::of(path)?;
     if (now.bytes, now.crc) != (file.bytes, file.crc) {
-        return Err(format!("{} is not what it was when it was sent", file.path));
+        return Err(format!("{} has changed since it was sent", file.path));
     }
     let (mut write, mut request) = (0, 0);
     let mut spans = writes.spans.iter().peekable();
@@ -342,6 +342,6 @@ mod tests {
         ];
         assert_eq!(seen, expected);
         std::fs::write(&path, "{\"key\":\"k0\",\"value\":\"other\"}\n").unwrap();
-        assert!(all(spec(Some(file)), writes()).unwrap_err().contains("is not what it was"));
+        assert!(all(spec(Some(file)), writes()).unwrap_err().contains("has changed since it was sent"));
     }
 }

@@ -62,7 +62,7 @@ impl Findings {
 pub fn text(truth: &Truth) -> String {
     let Truth { acknowledged, lost, wrong, unknown, unknown_present, shown, counted: _ } = truth;
     let mut out = if truth.holds() && !truth.is_good() {
-        "nothing was acknowledged, nothing could be looked for: ".to_owned()
+        "nothing was acknowledged, so there is nothing to verify: ".to_owned()
     } else {
         String::new()
     };
@@ -126,7 +126,7 @@ pub async fn check(question: Question) -> Result<Truth, String> {
         readers.spawn(reader.run());
     }
     while let Some(outcome) = readers.join_next().await {
-        outcome.map_err(|error| format!("a reader ended: {error}"))??;
+        outcome.map_err(|error| format!("a reader task failed: {error}"))??;
     }
     let mut findings = findings.lock().unwrap_or_else(PoisonError::into_inner);
     let batches = std::mem::take(&mut findings.batches);
@@ -141,7 +141,7 @@ pub async fn check(question: Question) -> Result<Truth, String> {
     if findings.unprobed > 0 {
         let unprobed = findings.unprobed;
         findings.truth.shown.push(format!(
-            "{unprobed} writes without an acknowledgement were not looked for: their keys have too many versions"
+            "{unprobed} unacknowledged writes were not checked: their keys have too many versions"
         ));
     }
     Ok(std::mem::take(&mut findings.truth))

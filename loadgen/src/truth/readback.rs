@@ -263,8 +263,8 @@ impl Reader {
         let (write, key) = (expected.write, String::from_utf8_lossy(&expected.key));
         let newest = |seq: Option<u64>| seq.map_or_else(|| "nothing".to_owned(), |seq| format!("seq {seq}"));
         let what = match difference {
-            Difference::Missing(seq) => format!("is not there: in its place is {}", newest(seq)),
-            Difference::Hidden(seq) => format!("does not show: its key's newest is {}", newest(seq)),
+            Difference::Missing(seq) => format!("is missing: found {} instead", newest(seq)),
+            Difference::Hidden(seq) => format!("is not visible: the key's latest version is {}", newest(seq)),
             Difference::Bytes { have, at } => {
                 let want = expected.bytes().len();
                 format!("has {have} bytes where {want} were written, the first difference at byte {at}")
@@ -334,7 +334,7 @@ impl Reader {
             match self.ask(connection, request.as_bytes(), &mut body).await {
                 Ok(head) if head.status == 200 => {
                     return serde_json::from_slice(&body)
-                        .map_err(|error| format!("a history's JSON: {error}"));
+                        .map_err(|error| format!("invalid JSON in a key history: {error}"));
                 }
                 Ok(head) if head.status == 404 => {
                     return Ok(Page { versions: Vec::new(), next_before: None });
@@ -416,9 +416,12 @@ fn record(body: &mut Vec<u8>, expected: &Expected) -> Result<u64, String> {
         op: Option<String>,
         seq: u64,
     }
-    let record: Record = serde_json::from_slice(body).map_err(|error| format!("a record's JSON: {error}"))?;
+    let record: Record =
+        serde_json::from_slice(body).map_err(|error| format!("invalid JSON in a record: {error}"))?;
     let bytes = |text: Option<String>, base64: Option<String>| match (text, base64) {
-        (_, Some(base64)) => STANDARD.decode(base64).map_err(|error| format!("a record's base64: {error}")),
+        (_, Some(base64)) => {
+            STANDARD.decode(base64).map_err(|error| format!("invalid base64 in a record: {error}"))
+        }
         (text, None) => Ok(text.unwrap_or_default().into_bytes()),
     };
     *body = bytes(record.value, record.value_b64)?;

@@ -37,35 +37,39 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub struct TuneArgs {
-    /// What is to get better.
+    /// Metric to optimize.
     #[arg(long, value_enum, default_value_t = Goal::Throughput)]
     goal: Goal,
-    /// Start no trial that would end after this time.
+    /// Total time limit; trials that would exceed it are not started.
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = time)]
     time: Duration,
-    /// The configuration file to write if something gains; it must not exist.
+    /// Configuration file to write if better settings are found; must not exist yet.
     #[arg(long, value_name = "FILE", default_value = "tuned.toml")]
     output: PathBuf,
-    /// The baseline.
+    /// Baseline profile to compare against.
     #[arg(long, default_value = profile::BALANCED, value_parser = PossibleValuesParser::new(profile::ALL.iter().copied()))]
     profile: String,
-    /// Try these values of this setting instead of the goal's own choice; may be repeated.
+    /// Try these values of a setting instead of the built-in candidates; may be repeated.
     #[arg(long, value_name = "KEY=VALUE,…")]
     set: Vec<Knob>,
-    /// Senders of the load.
+    /// Number of concurrent senders.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=512))]
+    #[arg(help_heading = "Trial options")]
     connections: u16,
     /// Records in one request.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    #[arg(help_heading = "Trial options")]
     batch: u32,
-    /// Members of each trial's cluster: 1 or 3. The load goes to the leader.
+    /// Number of nodes per trial: 1 or 3. The load goes to the leader.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = members)]
+    #[arg(help_heading = "Trial options")]
     spawn: u16,
-    /// With --spawn 3, the round-trip time between any two members, such as 30ms.
-    #[arg(long, value_name = "TIME", value_parser = time_or_none)]
+    /// Simulated round-trip time between members, such as 30ms; requires --spawn 3.
+    #[arg(long, value_name = "TIME", value_parser = time_or_none, help_heading = "Trial options")]
     rtt: Option<Duration>,
-    /// The most rounds of the race, and of the confirmation.
+    /// Maximum rounds of trials in each phase: comparing the settings, then confirming the best.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u16).range(ROUNDS_MIN as i64..=1000))]
+    #[arg(help_heading = "Trial options")]
     rounds: u16,
     #[command(flatten)]
     trials: TrialArgs,
@@ -76,14 +80,16 @@ pub struct TuneArgs {
 struct TrialArgs {
     #[command(flatten)]
     input: Input,
-    /// Length of a trial of throughput or latency; at least three times that of a request.
+    /// Duration of each throughput or latency trial; should be at least three times the request latency.
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = time)]
+    #[arg(help_heading = "Trial options")]
     trial: Duration,
-    /// Records of a trial of disk or memory [default: 96 MiB and 512 MiB of them].
+    /// Records per disk or memory trial [default: 96 MiB of records for disk, 512 MiB for memory].
     #[arg(long, value_name = "RECORDS", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(help_heading = "Trial options")]
     count: Option<u64>,
-    /// The node's program [default: scribe-node beside this program]. Its data goes to TMPDIR.
-    #[arg(long, value_name = "PATH")]
+    /// Path to scribe-node; nodes store their data in TMPDIR [default: next to this program].
+    #[arg(long, value_name = "PATH", help_heading = "Trial options")]
     node_binary: Option<PathBuf>,
     /// Print one line of JSON.
     #[arg(long)]
@@ -211,7 +217,7 @@ pub fn tune(args: &TuneArgs) -> Result<ExitCode, Failure> {
     let settings = settings(args).map_err(Failure::Usage)?;
     let cluster = Cluster { members: args.spawn, round_trip: args.rtt.unwrap_or_default() };
     if args.rtt.is_some() && cluster.members == 1 {
-        return Err(Failure::Usage("--rtt is the distance between members: it needs --spawn 3".to_owned()));
+        return Err(Failure::Usage("--rtt simulates latency between members and needs --spawn 3".to_owned()));
     }
     let trial = args.trials.prepare(goal, args.connections, args.batch, cluster)?;
     let (nodes, _stop_all) = nodes::supervised(args.trials.node_binary.as_deref(), None)?;

@@ -42,8 +42,9 @@ pub struct ProfilesArgs {
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     #[arg(value_parser = PossibleValuesParser::new(profile::ALL[1..].iter().copied()))]
     only: Vec<String>,
-    /// Trials of each profile, and as many of `balanced` in turn with them.
+    /// Number of trials per profile, alternating with trials of `balanced`.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u16).range(ROUNDS_MIN as i64..=1000))]
+    #[arg(help_heading = "Trial options")]
     rounds: u16,
     #[command(flatten)]
     trials: TrialArgs,

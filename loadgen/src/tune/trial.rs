@@ -33,11 +33,11 @@ const MEMORY_INPUT_BYTES: u64 = 512 << 20;
 /// What is to get better.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Goal {
-    /// Records a second of the load.
+    /// Records written per second.
     Throughput,
-    /// Median latency of single writes beside the load.
+    /// Median latency of single writes during a bulk load.
     Latency,
-    /// Bytes kept for a record: segments, index and archive.
+    /// Bytes stored per record in segments, index and archive.
     Disk,
     /// The node's peak memory under the load.
     Memory,
@@ -169,8 +169,9 @@ impl Trial {
             let panicked = |_| Err("the thread of single writes panicked".to_owned());
             (load, singles.map(|singles| singles.join().unwrap_or_else(panicked)).transpose())
         });
-        figures(self.goal, &load?, singles?.as_ref())
-            .ok_or_else(|| "nothing was acknowledged, or /proc does not say what the node cost".to_owned())
+        figures(self.goal, &load?, singles?.as_ref()).ok_or_else(|| {
+            "nothing was acknowledged, or the node's resource usage is not available in /proc".to_owned()
+        })
     }
 }
 

@@ -9,7 +9,7 @@ use serde_json::{Value as Json, json};
 /// The protocol of a request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Form {
-    /// One event a line.
+    /// One event per line.
     #[default]
     Ndjson,
     /// NDJSON with Content-Encoding: gzip.
@@ -18,7 +18,7 @@ pub enum Form {
     EventList,
     /// Elasticsearch's _bulk.
     Bulk,
-    /// Loki's push, as protobuf in a snappy block.
+    /// Loki push API, as snappy-compressed protobuf.
     Loki,
     /// OTLP logs as protobuf.
     Otlp,

@@ -32,7 +32,7 @@ impl FromStr for Order {
             ("zipfian", _) => Ok(Self::Zipfian(THETA_DEFAULT)),
             (_, Some(theta)) => match theta.parse() {
                 Ok(theta) if (0.01..=10.0).contains(&theta) => Ok(Self::Zipfian(theta)),
-                _ => Err(format!("the exponent of zipfian is 0.01 to 10, not {theta:?}")),
+                _ => Err(format!("the zipfian exponent must be 0.01 to 10, got {theta:?}")),
             },
             _ => Err("expected sequential, uniform, zipfian or zipfian:EXPONENT".to_owned()),
         }
@@ -65,14 +65,16 @@ impl Keys {
     /// `space` distinct keys of `key_bytes` bytes; `None` means as many as fit.
     pub fn new(key_bytes: usize, space: Option<u64>, order: Order, seed: u64) -> Result<Self, String> {
         if !(1..=proof::types::KEY_BYTES_MAX).contains(&key_bytes) {
-            return Err(format!("--key-bytes is 1 to 1024, not {key_bytes}"));
+            return Err(format!("--key-bytes must be 1 to 1024, got {key_bytes}"));
         }
         // Below 2^63, so that the permutation has room.
         let fits = u32::try_from(key_bytes).ok().and_then(|digits| 10u64.checked_pow(digits));
         let fits = fits.unwrap_or(u64::MAX).min(1 << 62);
         let space = space.unwrap_or(fits);
         if !(1..=fits).contains(&space) {
-            return Err(format!("--key-space is 1 to {fits} for keys of {key_bytes} bytes, not {space}"));
+            return Err(format!(
+                "--key-space must be 1 to {fits} for keys of {key_bytes} bytes, got {space}"
+            ));
         }
         let zipf = match order {
             Order::Zipfian(theta) => Some(Zipf::new(space, theta)),
@@ -86,7 +88,7 @@ impl Keys {
     pub fn after(self, prefix: Option<&str>) -> Result<Self, String> {
         let keys = Self { prefix: prefix.unwrap_or_default().to_owned(), ..self };
         if keys.key_bytes() > proof::types::KEY_BYTES_MAX {
-            return Err("--prefix and --key-bytes together are at most 1024 bytes".to_owned());
+            return Err("--prefix and --key-bytes together must not exceed 1024 bytes".to_owned());
         }
         Ok(keys)
     }

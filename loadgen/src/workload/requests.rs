@@ -12,9 +12,9 @@ use crate::credentials::head_line;
 /// How a bulk request's body is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Format {
-    /// `application/vnd.scribe.batch`: frames of lengths and bytes.
+    /// `application/vnd.scribe.batch`: length-prefixed binary frames.
     Binary,
-    /// `application/x-ndjson`: a JSON object a line.
+    /// `application/x-ndjson`: one JSON object per line.
     Ndjson,
 }
 

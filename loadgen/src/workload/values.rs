@@ -33,7 +33,7 @@ impl FromStr for Sizes {
             Some((min, max)) => (number(min)?, number(max.strip_prefix('=').unwrap_or(max))?),
         };
         if max > VALUE_BYTES_MAX {
-            return Err(format!("a value is at most 64 MiB, not {max} bytes"));
+            return Err(format!("a value must be at most 64 MiB, got {max} bytes"));
         }
         if min > max {
             return Err(format!("the range {text} is empty"));

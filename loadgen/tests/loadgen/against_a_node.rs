@@ -220,7 +220,7 @@ async fn what_a_restored_ledger_has_is_there_and_what_was_acknowledged_later_is_
     let verify =
         async |journal: &str| loadgen(&["verify", "--journal", journal, "--url", &url, "--json"]).await;
     let (before, after) = (verify(&before).await, verify(&after).await);
-    assert!(stderr(&before).contains("behind its first 3000 records"), "{}", stderr(&before));
+    assert!(stderr(&before).contains("only the first 3000 records"), "{}", stderr(&before));
     let verified = json(&before);
     assert_eq!((&verified["acknowledged"], &verified["lost"]), (&3_000.into(), &0.into()), "{verified}");
     let verified = document(&after);
@@ -241,7 +241,11 @@ async fn a_refusal_says_why() {
     for part in ["1 × 400 malformed", "the first: ", "line 2", "NONE was acknowledged"] {
         assert!(stdout(&output).contains(part), "{part} in {}", stdout(&output));
     }
-    assert!(stdout(&output).contains("nothing was acknowledged, nothing could"), "{}", stdout(&output));
+    assert!(
+        stdout(&output).contains("nothing was acknowledged, so there is nothing to verify"),
+        "{}",
+        stdout(&output)
+    );
     assert!(stderr(&output).contains("not one write was acknowledged"), "{}", stderr(&output));
 }
 

@@ -106,7 +106,7 @@ async fn a_refused_chunk_names_its_lines() {
     fs::write(&path, "{\"key\":\"a\",\"value\":\"1\"}\n\n{\"key\":\"b\",\"value_b64\":\"\"}\n").unwrap();
     let output = loadgen(&["load", path.to_str().unwrap(), "--url", &format!("http://{address}")]).await;
     assert_eq!((output.status.code(), stub.total()), (Some(1), 0));
-    for part in ["lines 1 to 3 of", "400 malformed", "None of its lines"] {
+    for part in ["lines 1 to 3 of", "400 malformed", "No lines are confirmed"] {
         assert!(stderr(&output).contains(part), "{part} in {}", stderr(&output));
     }
 }
@@ -122,7 +122,7 @@ async fn a_bad_line_of_a_pipe_is_named_once_the_server_refuses_it() {
     child.stdin.take().unwrap().write_all(text.as_bytes()).unwrap();
     let output = end_of(child).await;
     assert_eq!((output.status.code(), stub.total()), (Some(1), 2));
-    for part in ["/dev/stdin, line 5: not a JSON object", "In the ledger are lines 1 to 2"] {
+    for part in ["/dev/stdin, line 5: not a JSON object", "Lines 1 to 2 are stored"] {
         assert!(stderr(&output).contains(part), "{part} in {}", stderr(&output));
     }
 }
@@ -149,7 +149,7 @@ async fn a_second_run_writes_each_record_once_whatever_was_changed_behind() {
     fs::write(&file, &good).unwrap();
     let given_up = loadgen(&[&load[..], &["--give-up", "0.1"]].concat()).await;
     let said = stderr(&given_up);
-    assert!(said.contains("lines 1 to 2000") && said.contains("--from-line 2001"), "{said}");
+    assert!(said.contains("Lines 1 to 2000 are stored") && said.contains("--from-line 2001"), "{said}");
     assert_eq!(stub.total(), 2_000);
 
     // It is back, and the rest of the file has changed: lines are gone, others are new.
@@ -229,7 +229,7 @@ async fn trouble_has_a_message_and_an_exit_code() {
     let load = ["load", file.to_str().unwrap(), "--url", "http://127.0.0.1:1", "--give-up", "0.2"];
     let given_up = loadgen(&load).await;
     assert_eq!(given_up.status.code(), Some(1));
-    assert!(stderr(&given_up).contains("given up after 0.2 s"), "{}", stderr(&given_up));
+    assert!(stderr(&given_up).contains("gave up after 0.2 s"), "{}", stderr(&given_up));
     let no_file = loadgen(&["load", "/no/such/file", "--url", "http://127.0.0.1:1"]).await;
     assert_eq!(no_file.status.code(), Some(1));
     for usage in [

@@ -214,7 +214,7 @@ async fn what_cannot_begin_is_a_mistake_of_the_caller() {
     let node = node(dir.path(), None);
     for (more, part) in [
         (&["--only", "nope"][..], "there are reads, on-three"),
-        (&["--only", "on-three"], "nothing can be judged: on-three needs cluster"),
+        (&["--only", "on-three"], "no target can be checked: on-three needs cluster"),
         (&["--spawn", "4"], "--spawn"),
         (&["--quick", "--events-per-sec", "5", "--p99-max", "1s"], "--url"),
     ] {

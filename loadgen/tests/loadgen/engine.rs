@@ -168,7 +168,7 @@ async fn what_is_lost_or_changed_is_found() {
         assert_eq!(verified.status.code(), Some(1), "{workload}");
         let text = stdout(&verified);
         assert!(text.starts_with("50 acknowledged, 2 lost, 1 wrong, 0 unknown"), "{text}");
-        assert!(text.contains(&format!("acknowledged as seq {lost}, is not there")), "{text}");
+        assert!(text.contains(&format!("acknowledged as seq {lost}, is missing")), "{text}");
         assert!(text.contains("the first difference at byte 3"), "{text}");
     }
 }
@@ -200,7 +200,7 @@ async fn another_ledger_is_not_taken_for_a_loss() {
     run("put --count 20", &first_url, &["--journal", &journal]).await;
     let elsewhere = loadgen(&["verify", "--journal", &journal, "--url", &second_url]).await;
     assert_eq!((elsewhere.status.code(), stdout(&elsewhere)), (Some(2), ""));
-    assert!(stderr(&elsewhere).contains("is of ledger second"), "{}", stderr(&elsewhere));
+    assert!(stderr(&elsewhere).contains("serves ledger second"), "{}", stderr(&elsewhere));
 
     // A server that does not say which ledger it is of is taken at its word.
     let (_third, _, third_url) = stub([]).await;
@@ -298,7 +298,7 @@ async fn a_file_of_ones_own_is_sent_once_or_again_and_again() {
     assert_eq!(verified.status.code(), Some(1));
     fs::write(&file, "{\"key\":\"k\",\"value\":\"v\"}\n").unwrap();
     let verified = loadgen(&["verify", "--journal", &journal]).await;
-    assert!(stderr(&verified).contains("is not what it was when it was sent"), "{}", stderr(&verified));
+    assert!(stderr(&verified).contains("has changed since it was sent"), "{}", stderr(&verified));
 }
 
 #[tokio::test]
@@ -323,7 +323,7 @@ async fn a_journal_outlives_the_program_and_its_torn_end_is_said() {
     let whole = bytes.len() - verified["torn_bytes"].as_u64().unwrap() as usize;
     fs::write(&journal, &bytes[..whole - 5]).unwrap();
     let torn = loadgen(&["verify", "--journal", &journal, "--json"]).await;
-    assert!(stderr(&torn).contains("it was not closed, its last "), "{}", stderr(&torn));
+    assert!(stderr(&torn).contains("was not closed and its last "), "{}", stderr(&torn));
     let torn = json(&torn);
     assert!(
         torn["acknowledged"].as_u64() < verified["acknowledged"].as_u64()
@@ -367,7 +367,7 @@ async fn connections_are_spread_or_go_to_the_leader() {
 
     let (_leaderless, _, url) = stub([]).await;
     let nobody = loadgen(&["put", "--url", &url, "--leader-aware"]).await;
-    assert!(stderr(&nobody).contains("no server says who leads"), "{}", stderr(&nobody));
+    assert!(stderr(&nobody).contains("no server reports a leader"), "{}", stderr(&nobody));
 }
 
 #[tokio::test]
@@ -486,7 +486,7 @@ async fn a_sweep_ends_at_its_bounds() {
     let words = ["put", "--url", &url, "--sweep", "--from", "2", "--duration", "400ms", "--p99-max", "1us"];
     let never = loadgen(&words).await;
     assert_eq!(never.status.code(), Some(1));
-    assert!(stdout(&never).contains("no rate was borne"), "{}", stdout(&never));
+    assert!(stdout(&never).contains("no rate was sustained"), "{}", stdout(&never));
 }
 
 #[tokio::test]
@@ -496,7 +496,7 @@ async fn what_cannot_be_is_said_before_anything_is_sent() {
     let there = path(&dir, "there");
     fs::write(&there, "somebody's evidence").unwrap();
     for (words, says) in [
-        (&["put", "--journal", &there][..], "there is such a file"),
+        (&["put", "--journal", &there][..], "the file already exists"),
         (&["put", "--http", "2", "--pipeline", "2"], "--streams"),
         (&["put", "--sweep", "--verify"], "--sweep"),
         (&["put", "--keys", "gaussian"], "zipfian"),
@@ -518,7 +518,7 @@ async fn what_cannot_be_is_said_before_anything_is_sent() {
     for (words, says) in [
         (&["bulk", "--file", "/no/such/file"][..], "/no/such/file"),
         (&["put", "--journal", "/no/such/dir/j"], "/no/such/dir/j"),
-        (&["verify", "--journal", &there], "does not begin as a journal does"),
+        (&["verify", "--journal", &there], "not a journal file"),
     ] {
         let words = [words, &["--url", &url]].concat();
         let output = loadgen(&words).await;

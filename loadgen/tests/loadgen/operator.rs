@@ -51,7 +51,7 @@ async fn a_sweep_adds_the_connections_that_it_lacks() {
     let lines = BufReader::new(added.stdout.take().unwrap()).lines().map(Result::unwrap);
     let third = tokio::task::spawn_blocking(move || lines.take(3).last()).await.unwrap();
     added.kill().and_then(|()| added.wait()).unwrap();
-    assert_eq!(third.unwrap(), "going on with 512 connections");
+    assert_eq!(third.unwrap(), "continuing with 512 connections");
 }
 
 #[tokio::test]

@@ -16,7 +16,7 @@ pub(super) fn parse(item: &str) -> Result<Identity, String> {
             && !name.chars().any(char::is_control)
     };
     let (name, grants) = (item.trim().rsplit_once(':').filter(|(name, _)| is_name(name)))
-        .ok_or("accepted is CN=NAME:GRANTS, DNS=NAME:GRANTS or URI=NAME:GRANTS")?;
+        .ok_or("expected CN=NAME:GRANTS, DNS=NAME:GRANTS or URI=NAME:GRANTS")?;
     Ok(Identity::new(name, Grants::parse(grants)?, Source::Config(hash(name))))
 }
 

@@ -163,9 +163,7 @@ impl Grant {
         let Some((name, right)) = RIGHTS.into_iter().find(|(known, _)| *known == name) else {
             let known = RIGHTS.map(|(known, _)| known).join(", ");
             // What stands there may be a key.
-            return Err(format!(
-                "there is a grant that is none: accepted are {known}, several with + between them"
-            ));
+            return Err(format!("unknown grant: expected {known}, or several joined with +"));
         };
         if right == Evidence && prefix.is_none() {
             return Err(
@@ -173,11 +171,11 @@ impl Grant {
             );
         }
         let prefix = prefix.map(|prefix| match right {
-            Monitor | Proofs => Err(format!("{name} is not about keys: accepted is {name} without a prefix")),
+            Monitor | Proofs => Err(format!("{name} does not apply to keys: use {name} without a prefix")),
             _ => decode(prefix).ok_or_else(|| {
                 format!(
-                    "{name}@{prefix} has no good prefix: accepted is the beginning of keys, with %XX for spaces and for \
-                     the characters %:+,"
+                    "invalid prefix in {name}@{prefix}: expected a key prefix, with %XX escapes for spaces and the \
+                     characters %:+,"
                 )
             }),
         });
@@ -293,7 +291,7 @@ impl Grants {
                 let prefix = Some(start.as_bytes().to_vec()).filter(|start| !start.is_empty());
                 let (meant, grant) = (Self(vec![Grant { prefix, ..*grant }]), Self(vec![grant.clone()]));
                 return Some(format!(
-                    "{grant} opens no stream, because a grant has a prefix, in which * stands for itself; did you mean {meant}?"
+                    "{grant} matches no stream, because * is not a wildcard in a grant's prefix; did you mean {meant}?"
                 ));
             }
             let is_name =
@@ -301,7 +299,7 @@ impl Grants {
             let grant = Self(vec![grant.clone()]);
             is_name.then(|| {
                 format!(
-                    "{grant} also opens streams such as {name}-2; for the stream {name} alone, use {grant}/"
+                    "{grant} also matches streams such as {name}-2; for the stream {name} alone, use {grant}/"
                 )
             })
         })
@@ -385,10 +383,10 @@ mod tests {
     #[test]
     fn what_is_no_grant_is_answered_with_what_is() {
         for (text, says) in [
-            ("", "accepted are read-only"),
-            ("root", "accepted are read-only"),
-            ("read-write+", "accepted are read-only"),
-            ("read-only@", "beginning of keys"),
+            ("", "expected read-only"),
+            ("root", "expected read-only"),
+            ("read-write+", "expected read-only"),
+            ("read-only@", "expected a key prefix"),
             ("read-only@a%2", "%XX"),
             ("read-only@a b", "%XX"),
             ("monitor@x", "without a prefix"),

@@ -98,7 +98,7 @@ impl Eq for Identity {}
 pub(super) fn check_name(name: &str) -> Result<(), String> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.@/".contains(&byte);
     if name.is_empty() || name.len() > NAME_BYTES_MAX || !name.bytes().all(is_allowed) {
-        return Err(format!("its name is not 1 to {NAME_BYTES_MAX} letters, digits and -_.@/"));
+        return Err(format!("the name must be 1 to {NAME_BYTES_MAX} letters, digits and -_.@/"));
     }
     Ok(())
 }

@@ -113,22 +113,18 @@ fn random_char(random: &mut impl FnMut() -> u8) -> u8 {
 /// A sentence that says what is wrong with it.
 pub fn check(key: &str) -> Result<(), &'static str> {
     if key.is_empty() {
-        return Err("there is no key");
+        return Err("the key is empty");
     }
     if !key.bytes().all(|byte| byte.is_ascii_graphic() && byte != b',') {
-        return Err("a key has no spaces and no commas, and only characters of ASCII");
+        return Err("the key must be ASCII, with no spaces and no commas");
     }
     if key.bytes().all(|byte| byte == b'*') {
-        return Err("these stars stand where a key was hidden");
+        return Err("the key was redacted (***): use the real key");
     }
     let is_whole = !key.starts_with(MARK)
         || key.len() == CHARS
             && key.split_at_checked(CHARS - SUM_CHARS).is_some_and(|(of, is)| sum(of) == is);
-    if is_whole {
-        Ok(())
-    } else {
-        Err("a part of the key is missing or mistyped: its last characters do not fit the others")
-    }
+    if is_whole { Ok(()) } else { Err("part of the key is missing or mistyped (checksum mismatch)") }
 }
 
 /// Whether a key that was checked may be guessed by trying.

@@ -60,9 +60,9 @@ impl KeyRecord {
     pub fn identity(&self, id: KeyId) -> Result<Identity, String> {
         check_name(&self.name)?;
         if self.grants.len() > GRANTS_BYTES_MAX {
-            return Err(format!("its grants have more than {GRANTS_BYTES_MAX} bytes"));
+            return Err(format!("the key's grants exceed {GRANTS_BYTES_MAX} bytes"));
         }
-        let hash = key::parse_hash(&self.sha256).ok_or("its hash is not 64 hex digits")?;
+        let hash = key::parse_hash(&self.sha256).ok_or("the key's hash must be 64 hex digits")?;
         let identity = Identity::new(&self.name, Grants::parse(&self.grants)?, Source::Ledger(id, hash));
         Ok(Identity { expires_ms: self.expires_ms, ..identity })
     }

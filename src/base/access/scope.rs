@@ -106,7 +106,8 @@ impl Scope {
             Self::Of(identity) if identity.grants.fulfil(Need::Read) && !self.allows(Act::Read, prefix) => {
                 let Identity { name, grants, .. } = &**identity;
                 let detail = format!(
-                    "{name} may not read all of this: it has {grants}; ask with a stream= or prefix= within that"
+                    "{name} may not read all of this: it has {grants}; limit the request with a stream= or prefix= that \
+                     the grant covers"
                 );
                 Err(Error::new(Code::Forbidden, detail))
             }
@@ -266,7 +267,7 @@ impl Scope {
 }
 
 fn forbidden(Identity { name, grants, .. }: &Identity, what: &str, need: Need) -> Error {
-    let detail = format!("{name} may not {what}: it has {grants}, and this takes {}", need.grants());
+    let detail = format!("{name} may not {what}: it has {grants}, but needs {}", need.grants());
     Error::new(Code::Forbidden, detail)
 }
 
@@ -303,7 +304,7 @@ mod tests {
         assert_eq!(refused.code(), Code::Forbidden);
         assert_eq!(
             refused.message(),
-            "ops may not delete this key: it has read-write@in/, and this takes delete or admin"
+            "ops may not delete this key: it has read-write@in/, but needs delete or admin"
         );
     }
 
@@ -312,9 +313,9 @@ mod tests {
         let refused = of("read-only@in/").allow(Act::Read, b"out/1").unwrap_err();
         assert_eq!(refused.message(), "ops may not read this: it has read-only@in/, which is for other keys");
         let refused = of("read-only@in/").allow_below(b"i").unwrap_err();
-        assert!(
-            refused.message().ends_with("it has read-only@in/; ask with a stream= or prefix= within that")
-        );
+        assert!(refused.message().ends_with(
+            "it has read-only@in/; limit the request with a stream= or prefix= that the grant covers"
+        ));
         assert!(of("read-only@in/").allow_below(b"in/1").is_ok() && of("append").allow_below(b"").is_err());
     }
 

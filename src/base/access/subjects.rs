@@ -19,10 +19,10 @@ impl Subjects {
     /// Adds `SUBJECT:GRANTS`. A subject may have colons, grants have none.
     pub fn add(&mut self, item: &str) -> Result<(), String> {
         let (subject, grants) = (item.trim().rsplit_once(':').filter(|(subject, _)| is_subject(subject)))
-            .ok_or("accepted is SUBJECT:GRANTS, with a subject of 1 to 255 bytes")?;
+            .ok_or("expected SUBJECT:GRANTS, with a subject of 1 to 255 bytes")?;
         Grants::parse(grants)?;
         match self.0.insert(subject.into(), grants.into()) {
-            Some(_) => Err("the subject is listed twice: join its grants by +".into()),
+            Some(_) => Err("the subject is listed twice: join its grants with +".into()),
             None => Ok(()),
         }
     }

@@ -40,9 +40,9 @@ impl Table {
     pub fn add(&mut self, item: &str) -> Result<(), String> {
         let mut parts = item.trim().splitn(3, ':');
         let (Some(name), Some(grants), Some(key)) = (parts.next(), parts.next(), parts.next()) else {
-            return Err("it has fewer than three parts: accepted is NAME:GRANTS:KEY".into());
+            return Err("the entry has fewer than three parts: expected NAME:GRANTS:KEY".into());
         };
-        check_name(name).map_err(|why| format!("{why}: accepted is NAME:GRANTS:KEY"))?;
+        check_name(name).map_err(|why| format!("{why}: expected NAME:GRANTS:KEY"))?;
         let of_it = |why: String| format!("{name}: {why}");
         let grants = Grants::parse(grants).map_err(of_it)?;
         self.insert(name, grants, key).map_err(of_it)
@@ -72,7 +72,7 @@ impl Table {
     pub fn add_certificate(&mut self, item: &str) -> Result<(), String> {
         let identity = super::certificate_name::parse(item)?;
         match self.identities.insert(super::certificate_name::hash(&identity.name), Arc::new(identity)) {
-            Some(_) => Err("the name is listed twice: join its grants by +".into()),
+            Some(_) => Err("the name is listed twice: join its grants with +".into()),
             None => Ok(()),
         }
     }
@@ -81,11 +81,14 @@ impl Table {
         // The parser's own words may quote a key.
         let keys: serde_json::Map<String, serde_json::Value> =
             serde_json::from_str(text).map_err(|error| {
-                format!("line {}: this is not JSON as in {{\"KEY\":\"read-only\"}}", error.line())
+                format!(
+                    "line {}: invalid JSON: expected an object such as {{\"KEY\":\"read-only\"}}",
+                    error.line()
+                )
             })?;
         for (number, (key, grants)) in (1..).zip(&keys) {
             let of_it = |why: String| format!("key {number}: {why}");
-            let grants = grants.as_str().ok_or_else(|| of_it("its role is no text".into()))?;
+            let grants = grants.as_str().ok_or_else(|| of_it("the role must be a string".into()))?;
             let grants = Grants::parse(grants).map_err(of_it)?;
             let [a, b, c, d, ..] = hash_of(key).map_err(of_it)?;
             self.insert(&format!("key-{a:02x}{b:02x}{c:02x}{d:02x}"), grants, key).map_err(of_it)?;
@@ -100,9 +103,7 @@ impl Table {
         }
         let identity = Arc::new(Identity::new(name, grants, Source::Config(hash)));
         match self.identities.insert(hash, identity) {
-            Some(other) => {
-                Err(format!("{} has the same key: accepted is one that nobody else has", other.name))
-            }
+            Some(other) => Err(format!("{} has the same key: keys must be unique", other.name)),
             None => Ok(()),
         }
     }
@@ -141,8 +142,9 @@ impl Table {
 /// What a key is known by, whether it stands there itself or that.
 fn hash_of(key: &str) -> Result<KeyHash, String> {
     match key.strip_prefix(HASHED) {
-        Some(hex) => key::parse_hash(hex)
-            .ok_or_else(|| "accepted behind sha256: are the 64 digits of printf %s KEY | sha256sum".into()),
+        Some(hex) => key::parse_hash(hex).ok_or_else(|| {
+            "expected 64 hex digits after sha256:, as printed by `printf %s KEY | sha256sum`".into()
+        }),
         None if !key.is_empty() && HASHED.starts_with(key) => {
             Err("the line ends inside sha256: and seems cut off".into())
         }
@@ -195,16 +197,16 @@ mod tests {
     fn what_is_wrong_is_told_without_the_key() {
         let twice = format!("{CI}\nops:admin:abc");
         for (text, says) in [
-            ("hunter2", "line 1: it has fewer than three parts"),
+            ("hunter2", "line 1: the entry has fewer than three parts"),
             ("ops:hunter2", "fewer than three"),
-            ("\nhunter2 hunter2:admin:x", "line 2: its name"),
-            ("ops:hunter2:admin", "line 1: ops: there is a grant that is none"),
+            ("\nhunter2 hunter2:admin:x", "line 2: the name"),
+            ("ops:hunter2:admin", "line 1: ops: unknown grant"),
             ("ops:admin:hunter2 hunter2", "no spaces"),
             ("ops:admin:scribe_hunter2", "missing or mistyped"),
-            ("ops:admin:sha256:hunter2", "64 digits"),
-            ("ops:admin:***", "hidden"),
-            ("{\"hunter2\":7}", "key 1: its role is no text"),
-            ("{\"hunter2\":\"admin\",", "line 1: this is not JSON"),
+            ("ops:admin:sha256:hunter2", "64 hex digits"),
+            ("ops:admin:***", "redacted"),
+            ("{\"hunter2\":7}", "key 1: the role must be a string"),
+            ("{\"hunter2\":\"admin\",", "line 1: invalid JSON"),
             (&twice, "line 2: ops: ci has the same key"),
         ] {
             let why = Table::default().add_file(text).unwrap_err();

@@ -57,8 +57,9 @@ impl TokenVerifier {
     /// # Errors
     /// A sentence that says what is accepted.
     pub fn new(jwks: &str, rules: TokenRules) -> Result<Self, String> {
-        let set: Value = serde_json::from_str(jwks)
-            .map_err(|error| format!("line {}: this is not JSON as in {{\"keys\":[…]}}", error.line()))?;
+        let set: Value = serde_json::from_str(jwks).map_err(|error| {
+            format!("line {}: invalid JSON: expected an object such as {{\"keys\":[…]}}", error.line())
+        })?;
         let signer = |jwk: &Value| {
             let (kid, key) = (jwk.get("kid").cloned(), PublicKey::of(jwk)?);
             Some(Signer { fingerprint: key::hash(format!("{kid:?}{key:?}{rules:?}").as_bytes()), kid, key })
@@ -66,7 +67,7 @@ impl TokenVerifier {
         let signers: Vec<_> = set["keys"].as_array().into_iter().flatten().filter_map(signer).collect();
         if signers.is_empty() {
             return Err(
-                "there is no usable key under \"keys\": accepted are public signing keys for RS256 to RS512 \
+                "there is no usable key under \"keys\": expected public signing keys for RS256 to RS512 \
                         and PS256 to PS512 (2,048 to 8,192 bits), ES256, ES384 and EdDSA (Ed25519)"
                     .into(),
             );
@@ -133,7 +134,7 @@ impl TokenVerifier {
                 && signer.key.has_signed(algorithm, signed.as_bytes(), &signature)
         };
         let signer = self.signers.iter().find(has_signed);
-        let signer = signer.ok_or("no key of security.auth.jwks_path has signed this token")?;
+        let signer = signer.ok_or("this token is not signed by any key in security.auth.jwks_path")?;
         self.rules.identity(&decode_json(claims)?, &self.subjects, Source::Token(signer.fingerprint), now_ms)
     }
 }
@@ -155,14 +156,14 @@ impl TokenRules {
         now_ms: TimestampMs,
     ) -> Result<Identity, &'static str> {
         if claims["iss"] != self.issuer.as_str() {
-            return Err("the issuer of this token (iss) is not security.auth.issuer");
+            return Err("the issuer of this token (iss) does not match security.auth.issuer");
         }
         if !texts(&claims["aud"]).any(|audience| audience == self.audience) {
-            return Err("the audience of this token (aud) is not security.auth.audience");
+            return Err("the audience of this token (aud) does not match security.auth.audience");
         }
         // The cast saturates.
         let time_ms = |secs: &Value| secs.as_f64().map(|secs| (secs * 1e3) as TimestampMs);
-        let expires_ms = time_ms(&claims["exp"]).ok_or("this token does not say when it expires (exp)")?;
+        let expires_ms = time_ms(&claims["exp"]).ok_or("this token has no expiry time (exp)")?;
         if claims
             .get("nbf")
             .is_some_and(|nbf| time_ms(nbf).is_none_or(|from| from.saturating_sub(LEEWAY_MS) > now_ms))
@@ -266,7 +267,7 @@ mod tests {
     fn a_token_cannot_choose_its_algorithm() {
         for (header, says) in [
             (json!({"alg": "EdDSA", "kid": "one"}), "monitor"),
-            (json!({"alg": "EdDSA", "kid": "two"}), "no key"),
+            (json!({"alg": "EdDSA", "kid": "two"}), "not signed by any key"),
             (json!({"alg": "none"}), "none, is not supported"),
             (json!({"alg": "HS256"}), "HS256, is not supported"),
             (json!({"alg": "PS256"}), "no key for this token's algorithm, PS256"),

@@ -19,16 +19,16 @@ Exit codes:
   1  failure: see the last log line; a restart may help
   2  invalid flag or setting
   3  the cluster has removed this node, or its ID is already in use: do not restart it
-  4  one of its tasks panicked: a bug, and a restart helps in most cases";
+  4  internal error (a task panicked): this is a bug; a restart usually helps";
 
 /// The flags of `scribe-node`.
 ///
 /// A setting comes from, in rising order: its default, the profile, the configuration file, a SCRIBE_*
 /// variable, a flag.
 #[derive(Clone, Debug, Default, PartialEq, Parser)]
-#[command(name = "scribe-node", version, about = "A node of Scribe Ledger", long_about = None, after_help = EXIT_CODES)]
+#[command(name = "scribe-node", version, about = "Run a Scribe Ledger server", long_about = None, after_help = EXIT_CODES)]
 pub struct NodeArgs {
-    /// Configuration file, TOML; a bare name is also looked for in ., configs/ and /etc/scribe/.
+    /// Configuration file (TOML). A bare name is searched for in the working directory, configs/ and /etc/scribe/.
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
 
@@ -45,60 +45,62 @@ pub struct NodeArgs {
     pub data_dir: Option<String>,
 
     /// HTTP listen address, such as 0.0.0.0:8001; put an IPv6 address in brackets.
-    #[arg(long, value_name = "HOST:PORT")]
+    #[arg(long, value_name = "HOST:PORT", help_heading = "Network options")]
     pub http_addr: Option<String>,
 
     /// HTTP listen port; 0 picks a free port.
     #[arg(long, value_name = "PORT", allow_negative_numbers = true)]
+    #[arg(help_heading = "Network options")]
     pub http_port: Option<String>,
 
     /// Additional listen port; both ports serve gRPC and HTTP.
     #[arg(long, value_name = "PORT", allow_negative_numbers = true)]
+    #[arg(help_heading = "Network options")]
     pub grpc_port: Option<String>,
 
     /// Listen address for Raft peer traffic; a non-loopback address requires cluster.secret.
-    #[arg(long, alias = "bind-address", value_name = "HOST:PORT")]
+    #[arg(long, alias = "bind-address", value_name = "HOST:PORT", help_heading = "Network options")]
     pub raft_addr: Option<String>,
 
-    /// Bootstrap a new cluster unless a peer already belongs to one; ignored once the node has state. The default
-    /// without peers or discovery.
-    #[arg(long)]
+    /// Bootstrap a new cluster unless a peer already belongs to one; ignored once the node has state. This is the
+    /// default if neither peers nor discovery are configured.
+    #[arg(long, help_heading = "Cluster options")]
     pub bootstrap: bool,
 
     /// Never bootstrap; wait to join the existing cluster. Use with a new --node-id after data loss.
-    #[arg(long)]
+    #[arg(long, help_heading = "Cluster options")]
     pub rejoin: bool,
 
     /// Permanently convert an embedded ledger's data directory for use by this node.
     #[arg(long)]
     pub adopt_embedded: bool,
 
-    /// Raft addresses of the other nodes; this node's own may be among them.
-    #[arg(long, value_name = "HOST:PORT,…")]
+    /// Raft addresses of the other nodes; may include this node's own address.
+    #[arg(long, value_name = "HOST:PORT,…", help_heading = "Cluster options")]
     pub peers: Option<String>,
 
     /// Log level: off, error, warn, info, debug, trace, or RUST_LOG directives.
-    #[arg(long, value_name = "LEVEL")]
+    #[arg(long, value_name = "LEVEL", help_heading = "Logging options")]
     pub log_level: Option<String>,
 
     /// Log format: text or json.
-    #[arg(long, alias = "format", value_name = "FORMAT")]
+    #[arg(long, alias = "format", value_name = "FORMAT", help_heading = "Logging options")]
     pub log_format: Option<String>,
 
     /// Write every setting with its default, commented out, to a new file (- = standard output), and exit.
-    #[arg(long, value_name = "FILE", group = "command")]
+    #[arg(long, value_name = "FILE", group = "command", help_heading = "Configuration tools")]
     pub generate_config: Option<PathBuf>,
 
     /// Check the configuration and exit.
-    #[arg(long, group = "command")]
+    #[arg(long, group = "command", help_heading = "Configuration tools")]
     pub validate_config: bool,
 
     /// Print the configuration search paths and exit.
-    #[arg(long, group = "command")]
+    #[arg(long, group = "command", help_heading = "Configuration tools")]
     pub list_config_paths: bool,
 
     /// Print the effective configuration, with the source of each setting, and exit.
-    #[arg(long, group = "command")]
+    #[arg(long, group = "command", help_heading = "Configuration tools")]
     pub print_config: bool,
 }
 

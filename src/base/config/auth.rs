@@ -18,7 +18,7 @@ impl AuthConfig {
     pub fn keys(&self) -> Result<Table> {
         let mut keys = Table::default();
         for (number, item) in (1..).zip(self.api_keys.expose()) {
-            let named = |why| invalid(format!("security.auth.api_keys, number {number}: {why}"));
+            let named = |why| invalid(format!("security.auth.api_keys, entry {number}: {why}"));
             keys.add(item).map_err(named)?;
         }
         for item in &self.certificates {
@@ -46,13 +46,12 @@ impl AuthConfig {
         let named = |why: &str| invalid(format!("security.auth.jwks_path = {jwks_path:?}: {why}"));
         if jwks_path.contains("://") {
             return Err(named(
-                "the node fetches no URL: accepted is a file that a timer or a sidecar keeps up to date",
+                "URLs are not supported: use a local file, and keep it up to date with a timer or a sidecar",
             ));
         }
         if issuer.is_empty() || audience.is_empty() {
             return Err(named(
-                "tokens that are meant for other services would pass: accepted is to set security.auth.issuer and \
-                 security.auth.audience too",
+                "set security.auth.issuer and security.auth.audience too, so that tokens for other services are rejected",
             ));
         }
         let rules = TokenRules { issuer, audience, roles_claim };
@@ -65,7 +64,7 @@ impl AuthConfig {
 
 fn read_text(path: &str) -> Result<String, String> {
     let bytes = fs::read(path).map_err(|error| format!("the file cannot be read: {error}"))?;
-    String::from_utf8(as_utf8(&bytes).into_owned()).map_err(|_| "this is not UTF-8 text".into())
+    String::from_utf8(as_utf8(&bytes).into_owned()).map_err(|_| "the file is not UTF-8 text".into())
 }
 
 impl Config {

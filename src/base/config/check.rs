@@ -27,8 +27,8 @@ pub fn reconcile(settings: &mut Settings) {
         && election < shortest
     {
         settings.notes.push(format!(
-            "raft.election_timeout_min = {election} ({}) is less than three heartbeats, so that a lost one would be an \
-             election: consensus.election_timeout_ms is {shortest}",
+            "raft.election_timeout_min = {election} ({}) is less than three heartbeats, so a lost heartbeat could cause \
+             an election; using consensus.election_timeout_ms = {shortest}",
             settings.origin("consensus.election_timeout_ms")
         ));
         settings.config.consensus.election_timeout_ms = shortest;
@@ -40,7 +40,7 @@ pub fn reconcile(settings: &mut Settings) {
     let cache = settings.config.storage.max_cache_size;
     if (1..CACHE_BYTES_PLAUSIBLE).contains(&cache) {
         settings.notes.push(format!(
-            "{} is in bytes, and too small to be useful: write \"{cache}MiB\" if that is meant",
+            "{} is in bytes, and too small to be useful; did you mean \"{cache}MiB\"?",
             said(settings, "storage.max_cache_size")
         ));
     }
@@ -52,7 +52,7 @@ fn note_keys(settings: &mut Settings) {
     // What is wrong with them is told by the check.
     for name in auth.keys().iter().flat_map(|keys| keys.weak()) {
         settings.notes.push(format!(
-            "the key of {name} is so short that it can be guessed: scribe access generate makes one that cannot"
+            "the key of {name} is so short that it can be guessed: create a strong key with `scribe access generate`"
         ));
     }
     for identity in auth.keys().iter().flat_map(|keys| keys.identities()) {
@@ -61,7 +61,7 @@ fn note_keys(settings: &mut Settings) {
     }
     if auth.jwks_path.is_empty() && !settings.extra.auth_subjects.is_empty() {
         let note =
-            "security.auth.subjects changes nothing: no token is accepted without security.auth.jwks_path";
+            "security.auth.subjects has no effect: no token is accepted without security.auth.jwks_path";
         settings.notes.push(note.into());
     }
     if auth.enabled {
@@ -76,7 +76,7 @@ fn note_keys(settings: &mut Settings) {
         if is_set {
             let origin = settings.origin(name);
             settings.notes.push(format!(
-                "{name} ({origin}) changes nothing yet: authentication is off while security.auth.enabled is false"
+                "{name} ({origin}) has no effect yet: authentication is off while security.auth.enabled is false"
             ));
         }
     }
@@ -92,7 +92,7 @@ fn note_limit(settings: &mut Settings) {
         if is_set && limit.max_requests == 0 {
             let said = said(settings, name);
             settings.notes.push(format!(
-                "{said} changes nothing: there is no limit while security.rate_limit.max_requests is 0"
+                "{said} has no effect: there is no limit while security.rate_limit.max_requests is 0"
             ));
         }
     }
@@ -110,18 +110,18 @@ fn reconcile_address(settings: &mut Settings) {
         return;
     }
     let said = format!(
-        "node.address = {address:?} ({}) names another port than {}",
+        "node.address = {address:?} ({}) has a different port than {}",
         settings.origin("network.advertise_http_addr"),
         said(settings, "network.client_port")
     );
     // Where the node listens for others, something on this machine may lead from there to here.
     if is_loopback(&host) && is_loopback(&settings.config.network.listen_addr) {
-        settings.notes.push(format!("{said}, where the node listens: others are told that one"));
+        settings.notes.push(format!("{said}; advertising the listen port instead"));
         settings.config.network.advertise_http_addr = host;
     } else {
-        settings
-            .notes
-            .push(format!("{said}: others are told the first, so something has to lead from there to here"));
+        settings.notes.push(format!(
+            "{said}; node.address is advertised, so its port must be forwarded to the listen port"
+        ));
     }
 }
 
@@ -134,7 +134,8 @@ pub fn check(settings: &Settings) -> Result<()> {
     let consensus = &config.consensus;
     if consensus.heartbeat_interval_ms.saturating_mul(3) > consensus.election_timeout_ms {
         return Err(invalid(format!(
-            "{} does not fit {}: accepted is at most a third of it, {}, so that a lost heartbeat is no election",
+            "{} conflicts with {}: the heartbeat interval must be at most a third of the election timeout, {}, so that \
+             a lost heartbeat does not cause an election",
             said(settings, "consensus.heartbeat_interval_ms"),
             said(settings, "consensus.election_timeout_ms"),
             consensus.election_timeout_ms / 3,
@@ -142,7 +143,7 @@ pub fn check(settings: &Settings) -> Result<()> {
     }
     if config.limits.max_batch_request_bytes > config.pipeline.ingest_bytes_max {
         return Err(invalid(format!(
-            "{} does not fit {}: accepted is at most that, {}, since a larger request could never be admitted",
+            "{} conflicts with {}: the request size limit must be at most {}, since a larger request could never be admitted",
             said(settings, "limits.max_batch_request_bytes"),
             said(settings, "pipeline.ingest_bytes_max"),
             format_size(config.pipeline.ingest_bytes_max as u64),
@@ -164,17 +165,13 @@ pub fn check(settings: &Settings) -> Result<()> {
 fn check_audit_and_clients(settings: &Settings) -> Result<()> {
     let Config { security, limits, .. } = &settings.config;
     let misfit = |one, other, accepted| {
-        Err(invalid(format!(
-            "{} does not fit {}: accepted is {accepted}",
-            said(settings, one),
-            said(settings, other)
-        )))
+        Err(invalid(format!("{} conflicts with {}: {accepted}", said(settings, one), said(settings, other))))
     };
     if security.audit.ledger && !security.audit.enabled {
-        return misfit("security.audit.ledger", "security.audit.enabled", "to switch both on");
+        return misfit("security.audit.ledger", "security.audit.enabled", "enable both");
     }
     if security.rate_limit.max_bytes > 0 && limits.max_requests_per_client_per_sec > 0 {
-        let accepted = "security.rate_limit.max_requests instead, so that both limits have one window";
+        let accepted = "use security.rate_limit.max_requests instead, so that both limits share a window";
         return misfit("security.rate_limit.max_bytes", "limits.max_requests_per_client_per_sec", accepted);
     }
     let is_origin = |origin: &String| {
@@ -183,7 +180,7 @@ fn check_audit_and_clients(settings: &Settings) -> Result<()> {
     };
     if !security.cors_origins.iter().all(is_origin) {
         return Err(invalid(format!(
-            "{} lists an invalid origin: accepted are scheme, host and port without a path or *, as in \
+            "{} lists an invalid origin: expected scheme, host and port without a path or *, as in \
              \"https://app.example:8443\"",
             said(settings, "security.cors_origins")
         )));
@@ -198,7 +195,7 @@ fn check_auth(settings: &Settings) -> Result<()> {
         ("security.rate_limit.max_requests", "limits.max_requests_per_client_per_sec");
     if security.rate_limit.max_requests > 0 && settings.config.limits.max_requests_per_client_per_sec > 0 {
         return Err(invalid(format!(
-            "{} does not fit {}: both limit each client; accepted is one of the two",
+            "{} conflicts with {}: both limit each client; set only one of the two",
             said(settings, per_window),
             said(settings, per_sec)
         )));
@@ -216,9 +213,9 @@ fn check_auth(settings: &Settings) -> Result<()> {
         && !is_behind_proxy
     {
         return Err(invalid(format!(
-            "{} does not fit {}: clients would send their keys over the network in clear text; accepted is a loopback \
-             address, security.tls.enabled, network.trusted_proxies where one in front speaks TLS, or \
-             security.tls.plain = \"allow\" where the network is trusted",
+            "{} conflicts with {}: clients would send their keys over the network in clear text. Set \
+             security.tls.enabled, or listen on a loopback address. Behind a TLS proxy, set network.trusted_proxies. On \
+             a trusted network, set security.tls.plain = \"allow\"",
             said(settings, "security.auth.enabled"),
             said(settings, "network.listen_addr"),
         )));
@@ -254,8 +251,8 @@ fn check_free_space(settings: &Settings) -> Result<()> {
         return Ok(());
     }
     Err(invalid(format!(
-        "{} does not fit {}: accepted is at least {}, a file of the log and {} beside it, so that what was admitted \
-         before, votes and a restart find room on a disk that is full to clients; or 0, to write until nothing is left",
+        "{} conflicts with {}: expected at least {} (one WAL file plus {}), to leave room for pending writes, elections \
+         and a restart. Use 0 to write until the disk is full",
         said(settings, "wal.disk_free_bytes_min"),
         said(settings, "wal.file_bytes"),
         format_size(free_bytes_min),
@@ -271,8 +268,8 @@ fn check_archive(settings: &Settings) -> Result<()> {
     if storage.tiering.local_bytes_max > 0 && !storage.tiering.enable_auto_archival {
         return refuse(
             "storage.tiering.local_bytes_max",
-            "needs storage.tiering.enable_auto_archival = true: files leave for an archive; accepted without it is 0. \
-             What has left before is read all the same",
+            "needs storage.tiering.enable_auto_archival = true, because only archived segments can be evicted. Enable \
+             archiving, or set the limit to 0; segments already evicted stay readable",
         );
     }
     for name in ["node.data_dir", "storage.archive_dir"] {
@@ -281,28 +278,27 @@ fn check_archive(settings: &Settings) -> Result<()> {
         if path.to_string_lossy().contains("://") {
             return refuse(
                 name,
-                "is no directory of this machine: accepted is a path; a bucket is named by storage.s3.bucket",
+                "is not a local directory: expected a path; for a bucket, use storage.s3.bucket",
             );
         }
         if path.starts_with("~") {
             return refuse(
                 name,
-                "begins with a ~, which only shells replace: accepted is the whole path, as in /home/me/data, or ./~ for \
-                 a directory of that name",
+                "starts with ~, which only shells expand: use the full path, such as /home/me/data, or ./~ for a \
+                 directory named ~",
             );
         }
     }
     if is_among_own_files(&storage.archive_dir, &settings.config.node.data_dir) {
         return refuse(
             "storage.archive_dir",
-            "is where the node keeps its own files: accepted within node.data_dir is archive, and any other directory",
+            "overlaps the node's own files: use the archive subdirectory of node.data_dir, or a directory outside node.data_dir",
         );
     }
     if s3.access_key_id.is_empty() != s3.secret_access_key.is_empty() {
         return refuse(
             "storage.s3.access_key_id",
-            "and storage.s3.secret_access_key go together: accepted is to set both, or neither and have the \
-             environment name a key",
+            "and storage.s3.secret_access_key must be set together: set both, or neither to use credentials from the environment",
         );
     }
     if s3.bucket.is_empty() {
@@ -319,26 +315,29 @@ fn check_archive(settings: &Settings) -> Result<()> {
     if !storage.archive_dir.as_os_str().is_empty() {
         return refuse(
             "storage.archive_dir",
-            "does not fit storage.s3.bucket: an archive is in a directory or in a bucket; accepted is one of the two",
+            "conflicts with storage.s3.bucket: the archive is either a directory or a bucket; set only one of the two",
         );
     }
     if s3.bucket.contains('/') {
-        return refuse("storage.s3.bucket", "is not a valid bucket name: accepted is one without slashes");
+        return refuse("storage.s3.bucket", "is not a valid bucket name: expected a name without slashes");
     }
     if s3.region.is_empty() {
-        return refuse("storage.s3.region", "names none: a store without regions takes \"us-east-1\"");
+        return refuse(
+            "storage.s3.region",
+            "must not be empty: for a store without regions, use \"us-east-1\"",
+        );
     }
     let host = ["http://", "https://"].iter().find_map(|scheme| s3.endpoint.strip_prefix(scheme));
     if !s3.endpoint.is_empty() && host.is_none_or(str::is_empty) {
         return refuse(
             "storage.s3.endpoint",
-            "is no URL: accepted is one such as \"https://s3.example.com\"",
+            "is not a valid URL: expected a URL such as \"https://s3.example.com\"",
         );
     }
     if !s3.prefix.is_empty() && s3.prefix.split('/').any(str::is_empty) {
         return refuse(
             "storage.s3.prefix",
-            "has a slash at an end or two in a row: accepted is one such as \"ledgers/orders\"",
+            "has a leading, trailing or double slash: expected a prefix such as \"ledgers/orders\"",
         );
     }
     Ok(())
@@ -378,8 +377,8 @@ fn check_reach(settings: &Settings) -> Result<()> {
         network.raft_listen_addr.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified());
     if cluster.finds_others() && listens_everywhere && network.advertise_raft_addr.is_empty() {
         return Err(invalid(format!(
-            "{} is no address that another node can call: set network.advertise_raft_addr to one that reaches this \
-             node, or accepted is the address of one interface",
+            "{} is not an address that other nodes can connect to: set network.advertise_raft_addr to a reachable \
+             address, or listen on a specific interface",
             said(settings, "network.raft_listen_addr")
         )));
     }
@@ -387,8 +386,8 @@ fn check_reach(settings: &Settings) -> Result<()> {
         |address: &String| parse_host(address).is_some_and(|(host, _)| host.parse::<Ipv6Addr>().is_ok());
     if cluster.discovery.addresses.iter().any(is_ipv6) {
         return Err(invalid(format!(
-            "{} has an IPv6 address, and announcements go by IPv4: list the node in cluster.peers; accepted are IPv4 \
-             addresses and names",
+            "{} has an IPv6 address, but discovery supports only IPv4 addresses and host names: list the node in \
+             cluster.peers instead",
             said(settings, "cluster.discovery.addresses")
         )));
     }
@@ -400,8 +399,7 @@ fn check_founding(settings: &Settings) -> Result<()> {
     let (node, cluster) = (&settings.config.node, &settings.config.cluster);
     if cluster.bootstrap_expect > 1 && !cluster.finds_others() && !node.bootstrap {
         return Err(invalid(format!(
-            "{} needs others to be found: list them in cluster.peers, or set cluster.discovery.enabled; without them \
-             accepted is 1",
+            "{} needs other nodes: list them in cluster.peers, or set cluster.discovery.enabled; for a single node, use 1",
             said(settings, "cluster.bootstrap_expect")
         )));
     }
@@ -410,7 +408,7 @@ fn check_founding(settings: &Settings) -> Result<()> {
     }
     if node.bootstrap {
         return Err(invalid(format!(
-            "{} does not fit {}: a rejoining member cannot bootstrap a cluster; accepted is one of the two",
+            "{} conflicts with {}: a rejoining member cannot bootstrap a cluster; set only one of the two",
             said(settings, "node.rejoin"),
             said(settings, "node.bootstrap"),
         )));
@@ -419,8 +417,8 @@ fn check_founding(settings: &Settings) -> Result<()> {
     let (rejoin, id) = (settings.origin("node.rejoin"), settings.origin("node.id"));
     if rank(id) < rank(rejoin) {
         return Err(invalid(format!(
-            "{} does not fit {}: a member that lost its data comes back under an id that no member ever had; accepted \
-             is a new node.id beside node.rejoin, as in --rejoin --node-id N",
+            "{} conflicts with {}: a member that lost its data must rejoin with a new node.id that was never used, as \
+             in --rejoin --node-id N",
             said(settings, "node.rejoin"),
             said(settings, "node.id"),
         )));

@@ -42,7 +42,7 @@ pub fn file_part_layer(path: &Path, prefix: &str) -> Result<Layer> {
 pub fn profile_layer(name: &str) -> Result<Layer> {
     let known = profile::ALL.iter().copied().find(|known| *known == name);
     let (Some(name), Some(text)) = (known, profile::text(name)) else {
-        return Err(invalid(format!("there is no profile {name}")));
+        return Err(invalid(format!("unknown profile {name}")));
     };
     bytes_layer(text.as_bytes(), |_| Origin::Profile(name))
 }
@@ -60,17 +60,15 @@ fn part_layer(bytes: &[u8], prefix: &str, origin: impl Fn(usize) -> Origin) -> R
     let line_at = |offset: usize| 1 + bytes.iter().take(offset).filter(|byte| **byte == b'\n').count();
     let text = std::str::from_utf8(bytes).map_err(|error| {
         let origin = origin(line_at(error.valid_up_to()));
-        invalid(format!(
-            "{origin}: this is not UTF-8 text: accepted is a file that was saved as UTF-8 or UTF-16"
-        ))
+        invalid(format!("{origin}: invalid encoding: save the file as UTF-8 or UTF-16"))
     })?;
     // The error's own text quotes the line, which may hold a secret; its message does not.
     let table = DeTable::parse(text).map_err(|error| {
         let number = line_at(error.span().map_or(0, |span| span.start));
         let line = text.lines().nth(number - 1).unwrap_or_default();
-        let strange = strange(line).map(|what| format!(" (there is {what} in it)")).unwrap_or_default();
+        let strange = strange(line).map(|what| format!(" (found {what})")).unwrap_or_default();
         let message = error.message().replace('\n', ", ");
-        invalid(format!("{}: this is not TOML{strange}: {message}", origin(number)))
+        invalid(format!("{}: invalid TOML{strange}: {message}", origin(number)))
     })?;
     let mut leaves = Vec::new();
     collect("", table.get_ref(), &mut leaves);
@@ -131,7 +129,7 @@ fn raw(value: &DeValue<'_>) -> Raw {
         DeValue::String(text) => Raw::Text(text.to_string()),
         DeValue::Integer(number) => match i128::from_str_radix(number.as_str(), number.radix()) {
             Ok(number) => Raw::Int(number),
-            Err(_) => Raw::Other("an integer beyond all bounds".into()),
+            Err(_) => Raw::Other("an out-of-range integer".into()),
         },
         DeValue::Boolean(value) => Raw::Bool(*value),
         DeValue::Float(number) => Raw::Other(number.as_str().into()),

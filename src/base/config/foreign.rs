@@ -9,8 +9,7 @@ const ALWAYS_SYNCED: &str =
     "writes are always synced before they are answered; there is no setting that turns it off";
 const HEARTBEAT: &str = "use consensus.heartbeat_interval_ms";
 const ELECTION: &str = "use consensus.election_timeout_ms";
-const SNAPSHOT: &str =
-    "segments take the place of snapshots, and end by storage.segment_size and storage.segment_age_max";
+const SNAPSHOT: &str = "segments replace snapshots; see storage.segment_size and storage.segment_age_max";
 const LISTEN: &str = "use network.listen_addr and network.client_port";
 const RAFT_LISTEN: &str = "use network.raft_listen_addr and network.raft_tcp_port";
 const PEERS: &str = "use cluster.peers";
@@ -21,9 +20,11 @@ const SEGMENT: &str = "use storage.segment_size";
 const DATA: &str = "use node.data_dir";
 const LEVEL: &str = "use logging.level";
 const CHECKED: &str = "everything read from disk is checked; there is no setting that turns it off";
-const TO_STANDARD_ERROR: &str = "log lines go to standard error; whoever starts the node (systemd, Docker, a shell) keeps and rotates them";
-const BY_HTTP: &str = "that is between a client and its server: see [limits] for what clients may do";
-const APPEND_ONLY: &str = "the ledger is append-only: records are never compacted away or expired";
+const TO_STANDARD_ERROR: &str =
+    "log lines go to standard error; use systemd, Docker or your shell to store and rotate them";
+const BY_HTTP: &str = "this is a client connection option; see [limits] for the server's limits on clients";
+const APPEND_ONLY: &str =
+    "the ledger is append-only and is never compacted; to expire events, see ledger.retention";
 
 /// Names as they would stand in a file, and the sentence that answers them.
 const FOREIGN: &[(&str, &str)] = &[
@@ -82,13 +83,13 @@ const FOREIGN: &[(&str, &str)] = &[
     ("network.max_retries", BY_HTTP),
     ("network.compression", BY_HTTP),
     ("network.max_message_size", "use limits.max_batch_request_bytes"),
-    ("cluster.priority", "members have no priorities: any voter may lead, and transfer-leader hands over"),
+    ("cluster.priority", "members have no priorities; use `scribe member transfer` to change the leader"),
     // storage engines
     ("storage.fsync", ALWAYS_SYNCED),
     ("storage.flush_every_ms", ALWAYS_SYNCED),
     ("wal.sync", ALWAYS_SYNCED),
     ("wal.fsync", ALWAYS_SYNCED),
-    ("wal.sync_mode", "writes are always synced; how is set by wal.io"),
+    ("wal.sync_mode", "writes are always synced; choose the method with wal.io"),
     ("wal.segment_size", WAL_FILE),
     ("wal.max_file_size", WAL_FILE),
     ("wal.batch_size", "use wal.group_bytes_max"),

@@ -151,26 +151,26 @@ impl Kind {
             Self::NodeId => NODE_ID_FORM.into(),
             Self::Path => "a path".into(),
             Self::Bind { .. } => "HOST or HOST:PORT, as in 127.0.0.1, [::1]:8001 or 0.0.0.0".into(),
-            Self::Address => "HOST:PORT, HOST, or an empty text".into(),
+            Self::Address => "HOST:PORT, HOST, or an empty string".into(),
             Self::LogFilter => {
                 "off, error, warn, info, debug, trace, or directives such as info,scribe_ledger=debug".into()
             }
-            Self::Text => "a text".into(),
+            Self::Text => "a string".into(),
             Self::Addresses => format!(
-                "a list of at most {ADDRESSES_MAX} HOST:PORT, as in [\"127.0.0.1:9001\", \"[::1]:9002\"]; with commas \
-                 between them in a flag or the environment"
+                "a list of at most {ADDRESSES_MAX} HOST:PORT, as in [\"127.0.0.1:9001\", \"[::1]:9002\"] \
+                 (comma-separated in a flag or environment variable)"
             )
             .into(),
             Self::SomeOf { names } => format!(
-                "a list with any of {}, as in [\"{}\"]; with commas between them in the environment",
+                "a list with any of {}, as in [\"{}\"] (comma-separated in an environment variable)",
                 names.join(", "),
                 names.first().copied().unwrap_or_default()
             )
             .into(),
-            Self::Networks => "a list of addresses and networks, as in [\"127.0.0.1\", \"10.0.0.0/8\"]; with commas between \
-                               them in the environment"
+            Self::Networks => "a list of addresses and networks, as in [\"127.0.0.1\", \"10.0.0.0/8\"] (comma-separated in an \
+                 environment variable)"
                 .into(),
-            Self::Texts => "a list of texts; with commas between them in the environment".into(),
+            Self::Texts => "a list of strings (comma-separated in an environment variable)".into(),
         }
     }
 
@@ -197,7 +197,7 @@ impl Kind {
 const ADDRESSES_MAX: usize = 1_024;
 
 /// How an id is written.
-pub const NODE_ID_FORM: &str = "a positive integer, also as \"2\" or \"node2\"; a StatefulSet's pod \"ledger-1\" is 2, because pods count from 0";
+pub const NODE_ID_FORM: &str = "a positive integer, or a name such as \"node2\" (the StatefulSet pod \"ledger-1\" is node 2, because pods count from 0)";
 
 /// The largest integer that TOML can hold.
 pub const INT_MAX: u64 = i64::MAX as u64;

@@ -75,7 +75,7 @@ struct Setting {
 fn not_done(name: &str, raw: &Raw, origin: &Origin, why: &str, accepted: &str) -> Error {
     let shown = raw.shown();
     invalid(format!(
-        "{name} is {shown} ({origin}), which is not done here: {why}; accepted is {accepted}, or no such line"
+        "{name} is {shown} ({origin}), which is not supported: {why}. Set it to {accepted}, or remove it"
     ))
 }
 
@@ -118,13 +118,16 @@ impl Layer {
         if key.secret && key.kind != Kind::Texts || NAMES_OF_WHAT_IS_STORED.contains(&key.name) {
             // All members have to say the same secret, and what is stored has to be found again: an older version has kept
             // the quotes.
-            self.note(format!("{} ({origin}) stands in quotes, and they are part of it", key.name));
+            self.note(format!(
+                "{} ({origin}) is in quotes, which are treated as part of the value",
+                key.name
+            ));
             return Ok(text.into());
         }
         if key.is_path() && Path::new(text).exists() {
             return Err(invalid(format!(
-                "{} is {text} ({origin}), and there is a directory whose name has these quotes, from an earlier start: \
-                 accepted is ./{text} to go on with it, or {inner} without quotes",
+                "{} is {text} ({origin}), and an earlier start created a directory with these quotes in its name. Use \
+                 ./{text} to keep that directory, or {inner} without quotes",
                 key.name
             )));
         }
@@ -137,8 +140,8 @@ impl Layer {
                 let Some((key, scale)) = find(here) else { return Err(unknown(name, origin)) };
                 self.set(key, scale, name, &unit.convert(raw), origin.clone(), unit == Unit::IsJson)?;
                 let value = self.settings.iter().find(|setting| setting.key == here && !key.secret);
-                let value = value.map(|setting| format!(", and is {}", key.kind.write(&setting.value)));
-                self.note(format!("{name} ({origin}) is called {here} here{}", value.unwrap_or_default()));
+                let value = value.map(|setting| format!(" = {}", key.kind.write(&setting.value)));
+                self.note(format!("{name} ({origin}) is treated as {here}{}", value.unwrap_or_default()));
             }
             Meaning::Always(why) if manuals::is_off(raw) => {
                 return Err(not_done(name, raw, origin, why, "true"));
@@ -152,11 +155,12 @@ impl Layer {
                 let off = if key.kind == Kind::Text { "" } else { "0" };
                 self.set(key, scale, name, &Raw::Text(off.into()), origin.clone(), false)?;
             }
-            Meaning::Switch(here) => self.note(format!("{name} ({origin}) changes nothing: {here} does it")),
+            Meaning::Switch(here) => self
+                .note(format!("{name} ({origin}) has no effect: the feature is enabled by setting {here}")),
             Meaning::Always(why) | Meaning::Nothing(why) | Meaning::Only(_, why) => {
                 // Zero is what an older version has written into files that it generated.
                 if *raw != Raw::Int(0) {
-                    self.note(format!("{name} ({origin}) changes nothing: {why}"));
+                    self.note(format!("{name} ({origin}) has no effect: {why}"));
                 }
             }
         }
@@ -220,7 +224,7 @@ impl Layer {
                 return Ok(());
             }
             return Err(invalid(format!(
-                "{key} is set twice: by {} ({}) and by {name} ({origin}); accepted is one of the two",
+                "{key} is set twice: by {} ({}) and by {name} ({origin}); set only one of the two",
                 other.spelling, other.origin
             )));
         }
@@ -242,32 +246,32 @@ fn read(key: &Key, scale: u64, raw: &Raw) -> Result<Value, String> {
             if value.as_ref() == Some(&today) {
                 return Ok(today);
             }
-            Err(format!("this is not built yet: accepted value is {}", key.kind.write(&today)))
+            Err(format!("not implemented yet: the only supported value is {}", key.kind.write(&today)))
         }
         Held::Config { .. } => value.ok_or_else(|| {
             let accepts = kind.accepts();
             match (&kind, raw) {
                 (Kind::OneOf { names, planned }, Raw::Text(text) | Raw::Untyped(text)) => {
                     if planned.contains(&&text[..]) {
-                        format!("this is not built yet: accepted is {accepts}")
+                        format!("not implemented yet: expected {accepts}")
                     } else if key.name == "profile" && (text.ends_with(".toml") || text.contains('/')) {
-                        format!("accepted is {accepts}; for a configuration file, use --config")
+                        format!("expected {accepts}; for a configuration file, use --config")
                     } else {
                         let near = nearest(text, names.iter().copied());
                         format!(
-                            "accepted is {accepts}{}",
-                            near.map(|near| format!(" (the nearest is {near})")).unwrap_or_default()
+                            "expected {accepts}{}",
+                            near.map(|near| format!(" (did you mean {near}?)")).unwrap_or_default()
                         )
                     }
                 }
                 (Kind::NodeId, Raw::Text(text) | Raw::Untyped(text)) => match two_readings(text) {
                     Some((id, next)) => format!(
-                        "it could be node {id}, or the pod of a StatefulSet, which is node {next} because pods count \
-                         from 0: accepted is {id} or {next}"
+                        "ambiguous ID, which could mean node {id} or, as a StatefulSet pod name (counted from 0), node \
+                         {next}; use {id} or {next}"
                     ),
-                    None => format!("accepted is {accepts}"),
+                    None => format!("expected {accepts}"),
                 },
-                _ => format!("accepted is {accepts}"),
+                _ => format!("expected {accepts}"),
             }
         }),
     }
@@ -284,8 +288,8 @@ fn in_units_of(kind: Kind, scale: u64) -> Kind {
 fn refused(key: &Key, name: &str, raw: &Raw, origin: &Origin, accepted: &str) -> Error {
     let shown = if key.secret { "(a secret)".into() } else { raw.shown() };
     let now = match find(name) {
-        Some((_, scale)) if scale > 1 => format!(", another name of {} in units of {scale},", key.name),
-        _ if name != key.name => format!(", another name of {},", key.name),
+        Some((_, scale)) if scale > 1 => format!(", an alias of {} in units of {scale},", key.name),
+        _ if name != key.name => format!(", an alias of {},", key.name),
         _ => String::new(),
     };
     invalid(format!("{name}{now} is {shown} ({origin}): {accepted}"))
@@ -293,17 +297,17 @@ fn refused(key: &Key, name: &str, raw: &Raw, origin: &Origin, accepted: &str) ->
 
 fn unknown(name: &str, origin: &Origin) -> Error {
     if let Some(instead) = foreign(name) {
-        return invalid(format!("{name} ({origin}) is not a setting here: {instead}"));
+        return invalid(format!("{name} ({origin}) is not a supported setting: {instead}"));
     }
     let (name, near) = match origin {
         Origin::Environment(variable) => (&variable[..], nearest_variable(variable)),
         _ => (name, nearest_key(name).map(str::to_owned)),
     };
     invalid(format!(
-        "{} ({origin}) is not a setting; {}",
+        "unknown setting {} ({origin}); {}",
         quote(name).trim_matches('"'),
-        near.map_or("--generate-config - shows all there are".into(), |near| format!(
-            "the nearest is {near}"
+        near.map_or("run `scribe-node --generate-config -` to list all settings".into(), |near| format!(
+            "did you mean {near}?"
         ))
     ))
 }
@@ -311,20 +315,20 @@ fn unknown(name: &str, origin: &Origin) -> Error {
 /// An unknown section without keys, or a value where a section belongs.
 pub(super) fn not_a_section(name: &str, origin: &Origin) -> Error {
     if is_section(name) {
-        return invalid(format!("{name} ({origin}) is a section: accepted is [{name}] with keys below it"));
+        return invalid(format!("{name} ({origin}) is a section: expected [{name}] with keys below it"));
     }
     if find(name).is_some() {
-        return invalid(format!("{name} ({origin}) is a key: accepted is {name} = VALUE, not a section"));
+        return invalid(format!("{name} ({origin}) is a key: expected {name} = VALUE, not a section"));
     }
     if let Some(instead) = foreign(name) {
-        return invalid(format!("{name} ({origin}) is not a setting here: {instead}"));
+        return invalid(format!("{name} ({origin}) is not a supported setting: {instead}"));
     }
     let near = nearest(name, SECTIONS.iter().map(|(section, _)| *section));
     invalid(format!(
-        "[{}] ({origin}) is not a section; {}",
+        "unknown section [{}] ({origin}); {}",
         quote(name).trim_matches('"'),
-        near.map_or("--generate-config - shows all there are".into(), |near| format!(
-            "the nearest is [{near}]"
+        near.map_or("run `scribe-node --generate-config -` to list all settings".into(), |near| format!(
+            "did you mean [{near}]?"
         ))
     ))
 }

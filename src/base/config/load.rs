@@ -153,7 +153,7 @@ pub fn run_config_command_within(
         render::defaults(true)
     } else if let Some(path) = &args.generate_config {
         generate(path)?;
-        format!("{} is written; every setting in it is commented out\n", path.display())
+        format!("wrote {}; every setting in it is commented out\n", path.display())
     } else if args.list_config_paths {
         list_paths(args.config.as_deref())
     } else if args.print_config {
@@ -167,7 +167,7 @@ pub fn run_config_command_within(
     };
     out.write_all(answer.as_bytes())
         .and_then(|()| out.flush())
-        .map_err(|error| Error::io("writing the answer", &error))?;
+        .map_err(|error| Error::io("writing the output", &error))?;
     Ok(true)
 }
 
@@ -175,10 +175,10 @@ pub fn run_config_command_within(
 fn generate(path: &Path) -> Result<()> {
     let refused = |error: std::io::Error| {
         let why = match error.kind() {
-            std::io::ErrorKind::AlreadyExists => "it exists already".into(),
+            std::io::ErrorKind::AlreadyExists => "the file already exists".into(),
             _ => error.to_string(),
         };
-        invalid(format!("--generate-config {}: {why}; accepted is the name of a new file", path.display()))
+        invalid(format!("--generate-config {}: {why}; expected the name of a new file", path.display()))
     };
     let mut file = OpenOptions::new().write(true).create_new(true).open(path).map_err(refused)?;
     file.write_all(render::defaults(true).as_bytes()).map_err(|error| {

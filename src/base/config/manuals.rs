@@ -36,18 +36,17 @@ pub enum Unit {
 use Meaning::{Always, Key, Nothing, Only, Switch};
 
 const TO_STANDARD_ERROR: &str =
-    "log lines go to standard error; whoever starts the node keeps and rotates them";
-const LONGEST: &str = "the longest election timeout is twice consensus.election_timeout_ms";
-const SNAPSHOT: &str =
-    "segments take the place of snapshots, and end by storage.segment_size and storage.segment_age_max";
-const DISCOVERY: &str = "nodes find each other where cluster.discovery.enabled is true and cluster.bootstrap_expect says how many found the \
-     cluster; without both, each has a ledger of its own";
-const STORE: &str = "the store is asked again by itself, and given up after a while";
-const CONNECTIONS: &str = "[limits] bounds connections and what they may wait for";
+    "log lines go to standard error; use your service manager to store and rotate them";
+const LONGEST: &str = "the maximum election timeout is derived from consensus.election_timeout_ms";
+const SNAPSHOT: &str = "segments replace snapshots; see storage.segment_size and storage.segment_age_max";
+const DISCOVERY: &str = "for discovery, set cluster.discovery.enabled to true and cluster.bootstrap_expect to the initial number of nodes; \
+     otherwise each node creates its own ledger";
+const STORE: &str = "S3 connections, retries and timeouts are managed automatically";
+const CONNECTIONS: &str = "see [limits] for connection limits and timeouts";
 
 const KEYS: &[(&str, Meaning)] = &[
     ("node.http_addr", Key("network.listen_addr", Unit::Same)),
-    ("node.metadata", Nothing("a node is known by its id, and keeps no other words about itself")),
+    ("node.metadata", Nothing("nodes have only an ID and store no other metadata")),
     ("logging.structured", Key("logging.format", Unit::IsJson)),
     ("storage.enable_wal", Always("every write goes through the write-ahead log")),
     ("storage.sync_writes", Always("writes are always synced before they are answered")),
@@ -58,29 +57,32 @@ const KEYS: &[(&str, Meaning)] = &[
     ("raft.election_timeout_max", Nothing(LONGEST)),
     ("raft.max_append_entries", Key("consensus.max_payload_entries", Unit::Same)),
     ("raft.max_inflight_requests", Key("pipeline.inflight_entries_max", Unit::Same)),
-    ("raft.snapshot_policy.enable_auto_snapshot", Always("segments are sealed by themselves")),
+    ("raft.snapshot_policy.enable_auto_snapshot", Always("segments are sealed automatically")),
     ("consensus.snapshot_logs_since_last", Nothing(SNAPSHOT)),
     (
         "consensus.max_in_snapshot_log_to_keep",
-        Nothing("the log that is kept behind a segment is counted in bytes, by wal.keep_bytes"),
+        Nothing("use wal.keep_bytes to set how much of the write-ahead log is kept"),
     ),
     ("rate_limit.enabled", Switch("security.rate_limit.max_requests")),
     ("security.rate_limit.enabled", Switch("security.rate_limit.max_requests")),
     (
         "security.rate_limit.limit_by",
-        Nothing("a client is known by the name of its key, or else by its address"),
+        Nothing("clients are identified by API key name, or else by IP address"),
     ),
-    ("security.rate_limit.distributed", Only("false", "each node counts for itself")),
+    ("security.rate_limit.distributed", Only("false", "each node enforces rate limits separately")),
     ("rate_limit.max_requests", Key("security.rate_limit.max_requests", Unit::Same)),
     ("rate_limit.window_secs", Key("security.rate_limit.window_secs", Unit::Same)),
     ("rate_limit.burst_size", Key("security.rate_limit.burst_size", Unit::Same)),
     ("auth.enabled", Key("security.auth.enabled", Unit::Same)),
     ("auth.api_keys_file", Key("security.auth.api_keys_path", Unit::Same)),
     ("security.auth.api_keys_file", Key("security.auth.api_keys_path", Unit::Same)),
-    ("security.auth.method", Only("api_key", "clients show a key")),
-    ("security.auth.session_timeout", Nothing("there are no sessions: a key is shown with each request")),
-    ("security.auth.enable_key_rotation", Only("false", "scribe access rotate replaces a key")),
-    ("security.auth.key_rotation_interval", Nothing("scribe access rotate replaces a key")),
+    (
+        "security.auth.method",
+        Only("api_key", "the authentication method follows from the credentials that a client sends"),
+    ),
+    ("security.auth.session_timeout", Nothing("there are no sessions; clients send a key with each request")),
+    ("security.auth.enable_key_rotation", Only("false", "use `scribe access rotate` to rotate a key")),
+    ("security.auth.key_rotation_interval", Nothing("use `scribe access rotate` to rotate a key")),
     ("network.raft_port", Key("network.raft_tcp_port", Unit::Same)),
     ("network.consensus_port", Key("network.raft_tcp_port", Unit::Same)),
     ("network.max_connections", Key("limits.max_connections", Unit::Same)),
@@ -90,7 +92,7 @@ const KEYS: &[(&str, Meaning)] = &[
     ("discovery.cluster_secret", Key("cluster.secret", Unit::Same)),
     ("discovery", Nothing(DISCOVERY)),
     ("storage.flush_interval_ms", Nothing("writes are always synced before they are answered")),
-    ("storage.storage_mode", Nothing("profile says what a node is good for")),
+    ("storage.storage_mode", Nothing("use the profile setting to tune the node")),
     ("storage.enable_s3", Switch("storage.s3.bucket")),
     ("storage.archive_age_threshold", Key("storage.tiering.age_threshold_secs", Unit::Same)),
     ("storage.buffer_size", Nothing("records in memory are bounded by storage.unsealed_bytes_max")),
@@ -105,7 +107,7 @@ const KEYS: &[(&str, Meaning)] = &[
     ("consensus.election_timeout_max", Nothing(LONGEST)),
     ("consensus.raft_batch_size", Key("consensus.max_payload_entries", Unit::Same)),
     ("consensus.snapshot_threshold", Nothing(SNAPSHOT)),
-    ("consensus.auto_compact", Always("the log is given up behind each segment")),
+    ("consensus.auto_compact", Always("the write-ahead log is truncated automatically after each segment")),
     ("logging.enable_audit", Key("security.audit.enabled", Unit::Same)),
     ("logging.enable_console", Always(TO_STANDARD_ERROR)),
     ("logging.enable_file", Only("false", TO_STANDARD_ERROR)),
@@ -114,13 +116,13 @@ const KEYS: &[(&str, Meaning)] = &[
     ("logging.max_log_size", Nothing(TO_STANDARD_ERROR)),
     ("logging.keep_logs", Nothing(TO_STANDARD_ERROR)),
     ("performance.worker_threads", Key("node.worker_threads", Unit::Same)),
-    ("performance.batch_size", Nothing("batches grow by themselves while the disk is busy")),
+    ("performance.batch_size", Nothing("batches grow automatically while the disk is busy")),
     ("performance.max_concurrency", Nothing(CONNECTIONS)),
-    ("performance.enable_pipelining", Always("entries are sent while others are on their way")),
+    ("performance.enable_pipelining", Always("replication is always pipelined")),
     ("performance.connection_pool_size", Nothing(CONNECTIONS)),
     ("performance.idle_timeout", Nothing(CONNECTIONS)),
     ("network.request_timeout", Key("limits.write_timeout", Unit::Milliseconds)),
-    ("network.connect_timeout", Nothing("members stay connected, and try again by themselves")),
+    ("network.connect_timeout", Nothing("members stay connected and reconnect automatically")),
 ];
 
 /// What a name from a manual means here. Whatever stands below one that needs nothing needs nothing either.

@@ -114,7 +114,7 @@ impl Settings {
         let values: Vec<String> =
             keys.map(|key| format!("{} = {}", key.name, key.kind.write(&self.value_of(key)))).collect();
         Some(format!(
-            "defaults follow the memory limit of {}: {}",
+            "defaults adjusted to the memory limit of {}: {}",
             format_size(limit / MIB * MIB),
             values.join(", ")
         ))

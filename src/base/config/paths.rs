@@ -27,7 +27,7 @@ pub fn resolve(asked: &Path) -> Result<PathBuf> {
         .find(|path| path.is_file())
         .ok_or_else(|| {
             invalid(format!(
-                "the configuration file {} is in none of {}: accepted is an existing file",
+                "configuration file {} not found in {}",
                 asked.display(),
                 SEARCH_PATHS.join(", ")
             ))

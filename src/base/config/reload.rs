@@ -45,7 +45,8 @@ impl Settings {
             if PROTECTIONS.contains(&key.name) && matches!(fresh.origin(key.name), Origin::Default) {
                 let (name, off) = (key.name, key.kind.write(&fresh.value_of(key)));
                 return Err(invalid(format!(
-                    "{name} is in force and no longer set: is the file complete? To switch it off, write {name} = {off}"
+                    "{name} is in effect but no longer set: check that the file is complete. To switch it off, write \
+                     {name} = {off}"
                 )));
             }
             // A new key may be that of a new store, and the one in use would refuse it.

@@ -12,14 +12,14 @@ use super::{
 const GENERATED_HEAD: &str = "\
 # Configuration of scribe-node: every setting with its default.
 #
-# Layers, each over the one before: defaults < profile < this file < SCRIBE_* environment < flags.
-# SCRIBE_NETWORK_CLIENT_PORT is network.client_port, and so on for every setting.
+# Precedence, lowest to highest: defaults < profile < this file < SCRIBE_* environment < flags.
+# Every setting has an environment variable: for example, SCRIBE_NETWORK_CLIENT_PORT sets network.client_port.
 # Sizes are bytes, or text such as \"64MiB\" or \"64M\", which is the same; durations are text such as \"200us\", \"3ms\" or \"3s\".
 ";
 
 const COMMENTED_HEAD: &str = "\
 #
-# All settings are commented out, so that a profile shows through: uncomment what you change.
+# All settings are commented out, so that the profile's values apply. Uncomment only those you want to change.
 ";
 
 /// Every setting with its documentation and default; commented out if asked.
@@ -53,7 +53,7 @@ pub fn defaults(commented: bool) -> String {
 /// Every value in force and where it came from; reads back as the same configuration.
 #[must_use]
 pub fn in_force(settings: &Settings) -> String {
-    let mut text = String::from("# The configuration in force.\n");
+    let mut text = String::from("# The effective configuration.\n");
     by_section(&mut text, |text, key| {
         let value = settings.value_of(key);
         let value = match &value {

@@ -11,19 +11,19 @@ use super::{
 /// Notes settings that protect less than they seem to.
 pub(super) fn note(settings: &mut Settings) {
     let (tls, auth) = (&settings.config.security.tls, &settings.config.security.auth);
-    let is_off = "changes nothing while security.tls.enabled is false";
+    let is_off = "has no effect while security.tls.enabled is false";
     for (holds, name, what) in [
         (!tls.enabled && !tls.cert_path.is_empty(), "security.tls.cert_path", is_off),
         (!tls.enabled && tls.require_client_cert, "security.tls.require_client_cert", is_off),
         (
             tls.enabled && tls.require_client_cert && tls.plain == "allow",
             "security.tls.plain",
-            "lets clients without a certificate in by clear text, in spite of security.tls.require_client_cert",
+            "lets clients connect in clear text without a certificate, despite security.tls.require_client_cert",
         ),
         (
             !auth.enabled && !auth.certificates.is_empty(),
             "security.auth.certificates",
-            "changes nothing while security.auth.enabled is false",
+            "has no effect while security.auth.enabled is false",
         ),
     ] {
         if holds {
@@ -43,7 +43,7 @@ pub(super) fn check(settings: &Settings) -> Result<()> {
         (
             tls.enabled && (tls.cert_path.is_empty() || tls.key_path.is_empty()),
             "security.tls.enabled",
-            "security.tls.cert_path and security.tls.key_path: scribe certs init DIR makes both",
+            "security.tls.cert_path and security.tls.key_path: create both with `scribe certs init DIR`",
         ),
         (lacks_ca && tls.require_client_cert, "security.tls.require_client_cert", ca),
         (lacks_ca && !tls.crl_path.is_empty(), "security.tls.crl_path", ca),
@@ -55,12 +55,12 @@ pub(super) fn check(settings: &Settings) -> Result<()> {
         (
             parse_host(&config.network.monitor_addr).is_some_and(|(_, port)| port.is_none()),
             "network.monitor_addr",
-            "a port: accepted is HOST:PORT, as in 0.0.0.0:8002",
+            "a port: expected HOST:PORT, as in 0.0.0.0:8002",
         ),
         (
             cluster.secret.is_empty() && cluster.requires_tls(),
             "cluster.encryption",
-            "cluster.secret: scribe certs secret makes one",
+            "cluster.secret: generate one with `scribe certs secret`",
         ),
     ] {
         if is_broken {
@@ -69,7 +69,7 @@ pub(super) fn check(settings: &Settings) -> Result<()> {
     }
     if cluster.secret.is_empty() && !cluster.old_secrets.expose().is_empty() {
         let origin = settings.origin("cluster.old_secrets");
-        return Err(invalid(format!("cluster.old_secrets ({origin}) needs cluster.secret, the node's own")));
+        return Err(invalid(format!("cluster.old_secrets ({origin}) needs cluster.secret to be set too")));
     }
     Ok(())
 }

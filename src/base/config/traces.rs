@@ -48,8 +48,8 @@ impl TracingConfig {
         });
         if !is_url || base.contains(['@', '?', '#']) {
             return Err(invalid(
-                "tracing.endpoint: accepted is the URL of a collector for OTLP over HTTP, such as http://127.0.0.1:4318; \
-                 credentials go into tracing.headers".to_owned(),
+                "tracing.endpoint: expected the URL of a collector for OTLP over HTTP, such as http://127.0.0.1:4318; \
+                 put credentials in tracing.headers".to_owned(),
             ));
         }
         Ok(Some(format!("{base}/v1/traces")))
@@ -68,9 +68,7 @@ impl TracingConfig {
                 value.set_sensitive(true);
                 headers.try_append(HeaderName::try_from(name.trim()).ok()?, value).ok()
             });
-            added.ok_or_else(|| {
-                invalid(format!("tracing.headers, number {number}: accepted is NAME=VALUE"))
-            })?;
+            added.ok_or_else(|| invalid(format!("tracing.headers, entry {number}: expected NAME=VALUE")))?;
         }
         Ok(headers)
     }

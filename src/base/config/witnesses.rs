@@ -27,12 +27,11 @@ impl LedgerConfig {
         for (number, item) in (1..).zip(&self.witnesses) {
             let named = |why: &str| {
                 invalid(format!(
-                    "ledger.witnesses, number {number}: {why}; accepted is \"KEY URL\", as scribe witness --print-key gives \
-                     the key, and http://HOST:PORT, or with a path"
+                    "ledger.witnesses, entry {number}: {why}; expected \"KEY URL\", with the key from `scribe witness \
+                     --print-key` and a URL such as http://HOST:PORT[/PATH]"
                 ))
             };
-            let (key, url) =
-                item.trim().split_once(' ').ok_or_else(|| named("this is not a key and a URL"))?;
+            let (key, url) = item.trim().split_once(' ').ok_or_else(|| named("invalid format"))?;
             let key = key.parse().map_err(|error| named(&format!("{error}")))?;
             let url = url.trim().trim_end_matches('/');
             let uri = url.parse::<Uri>().ok().filter(|uri| uri.scheme().is_some() && uri.query().is_none());
@@ -43,7 +42,7 @@ impl LedgerConfig {
         }
         if all.len() > WITNESSES_MAX {
             return Err(invalid(format!(
-                "ledger.witnesses: {} are too many, {WITNESSES_MAX} at most",
+                "ledger.witnesses: too many witnesses ({}); the maximum is {WITNESSES_MAX}",
                 all.len()
             )));
         }
@@ -70,8 +69,8 @@ mod tests {
         assert_eq!(good[0], WitnessAddress { key: key(1), url: "http://h:1/w".into() });
         assert_eq!(good[1], WitnessAddress { key: key(2), url: "https://h".into() });
         for (bad, says) in [
-            (vec![key(1).to_string()], "number 1: this is not a key and a URL"),
-            (vec!["x http://h:1".into()], "number 1: verifier key"),
+            (vec![key(1).to_string()], "entry 1: invalid format"),
+            (vec!["x http://h:1".into()], "entry 1: verifier key"),
             (vec![format!("{} h:1", key(1))], "is not a URL"),
             (vec![format!("{} /w", key(1))], "is not a URL"),
             (vec![format!("{} http://h:1", key(1)), format!("{} http://h:2", key(1))], "given twice"),

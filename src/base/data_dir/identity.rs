@@ -98,7 +98,7 @@ pub fn open(env: &Env, data_dir: &Path, node_id: NodeId, claim: Claim, fresh: Fr
         if check(&identity, data_dir, node_id, claim)? == Ownership::Adopted {
             identity.embedded = false;
             write(env, data_dir, &identity)?;
-            crate::info!(data_dir = %data_dir.display(), "an embedded ledger is this node's from now on");
+            crate::info!(data_dir = %data_dir.display(), "adopted embedded ledger");
         }
         return Ok(identity);
     }
@@ -167,7 +167,7 @@ fn check(identity: &Identity, data_dir: &Path, node_id: NodeId, claim: Claim) ->
         return Err(Error::new(
             Code::Corrupt,
             format!(
-                "{dir}/{IDENTITY_FILE} has layout {format}, this build knows {DIRECTORY_FORMAT}: use a newer build"
+                "{dir}/{IDENTITY_FILE} has layout {format}, but this build supports {DIRECTORY_FORMAT}: use a newer build"
             ),
         ));
     }
@@ -178,8 +178,8 @@ fn check(identity: &Identity, data_dir: &Path, node_id: NodeId, claim: Claim) ->
             "{dir} belongs to node {owner} of a server: read it through that server, or open another directory"
         )),
         (true, Claim::Server { adopt: false }) => refused(format!(
-            "{dir} holds an embedded ledger: choose another --data-dir, or make it this node's for good with \
-             --adopt-embedded (node.adopt_embedded)"
+            "{dir} holds an embedded ledger: choose another --data-dir, or convert it permanently with --adopt-embedded \
+             (node.adopt_embedded)"
         )),
         _ if owner != node_id => refused(format!(
             "{dir} belongs to node {owner}, but node.id is {node_id}: use its id, or another --data-dir"

@@ -37,7 +37,7 @@ pub fn lock(io: &dyn Io, data_dir: &Path) -> Result<Lock> {
     io.lock(&data_dir.join(LOCK_FILE)).map_err(|e| match e.kind() {
         ErrorKind::WouldBlock => Error::new(
             Code::Io,
-            in_dir("another process, or an open ledger of this one, uses the data directory")
+            in_dir("another process (or a ledger already open in this process) uses the data directory")
                 + ": stop it, or choose another directory",
         ),
         _ => Error::io(in_dir("locking data directory"), &e),
@@ -53,7 +53,7 @@ pub fn refuse_unfinished_restore(io: &dyn Io, data_dir: &Path) -> Result<()> {
         io,
         data_dir,
         RESTORING_FILE,
-        "is being restored: run `scribe restore` again, to its end",
+        "is being restored: run `scribe restore` again and let it finish",
     )
 }
 
@@ -62,7 +62,7 @@ fn refuse_unfinished_recovery(io: &dyn Io, data_dir: &Path) -> Result<()> {
         io,
         data_dir,
         RECOVERING_FILE,
-        "is being recovered: run `scribe recover` again, to its end",
+        "is being recovered: run `scribe recover` again and let it finish",
     )
 }
 

@@ -32,7 +32,10 @@ pub fn open(env: &Env, data_dir: &Path, origin: &str) -> Result<Signer> {
         None => draw(env, file)?,
     };
     Signer::from_seed(origin, &seed).map_err(|error| {
-        Error::new(Code::InvalidConfig, format!("ledger.origin = {origin:?} cannot name a key: {error}"))
+        Error::new(
+            Code::InvalidConfig,
+            format!("ledger.origin = {origin:?} is not a valid signing key name: {error}"),
+        )
     })
 }
 
@@ -44,7 +47,8 @@ fn decode(bytes: &[u8], path: &Path) -> Result<[u8; 32]> {
         Error::new(
             Code::Corrupt,
             format!(
-                "{} is damaged: restore it; or remove it, and tell verifiers of the key that is drawn then",
+                "{} is damaged: restore it from a backup, or remove it to generate a new key and give verifiers the new \
+                 public key",
                 path.display()
             ),
         )

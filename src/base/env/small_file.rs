@@ -15,7 +15,7 @@ pub fn read_small(io: &dyn Io, path: &Path, bytes_max: u64) -> io::Result<Vec<u8
     let file = io.open(path, OpenMode::Read)?;
     let bytes = file.len()?;
     if bytes > bytes_max {
-        return Err(io::Error::new(ErrorKind::InvalidData, "it is too large to be one of ours"));
+        return Err(io::Error::new(ErrorKind::InvalidData, "the file is too large to be valid"));
     }
     let mut out = vec![0; bytes as usize];
     file.read_at(&mut out, 0)?;

@@ -302,8 +302,9 @@ impl Reservation {
 }
 
 fn overloaded(share: &str) -> Error {
-    let why =
-        format!("other requests use the node's memory budget ({share}): retry, or ask for less at a time");
+    let why = format!(
+        "the node's memory budget ({share}) is used up by other requests: retry, or request less data at a time"
+    );
     Error::new(Code::Overloaded, why)
 }
 

@@ -174,7 +174,7 @@ impl Drop for Task {
 #[must_use]
 pub fn panic_text(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<String>().map(String::as_str);
-    text.or(panic.downcast_ref::<&str>().copied()).unwrap_or("without a word")
+    text.or(panic.downcast_ref::<&str>().copied()).unwrap_or("no panic message")
 }
 
 #[cfg(test)]

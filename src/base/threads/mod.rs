@@ -35,7 +35,7 @@ pub async fn behind_others<T: Send + 'static>(work: impl FnOnce() -> T + Send + 
         drop(tell.send(work()));
     });
     thread.map_err(|e| Error::new(Code::Internal, format!("starting a thread: {e}")))?;
-    told.await.map_err(|_| Error::new(Code::Internal, "work behind the scenes panicked"))
+    told.await.map_err(|_| Error::new(Code::Internal, "a background task panicked"))
 }
 
 /// How far a thread stands behind others.

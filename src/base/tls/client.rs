@@ -27,12 +27,15 @@ use super::{CertificateInfo, invalid, pem::PemFile, provider, stream::RECORD_BYT
 pub struct TlsFiles {
     /// CA certificates (PEM) for verifying https servers; defaults to the system trust store.
     #[arg(long, global = true, env = "SCRIBE_CACERT", value_name = "FILE", value_parser = any_path())]
+    #[arg(help_heading = "Connection options", display_order = 100)]
     pub cacert: Option<PathBuf>,
     /// Client certificate (PEM) for mTLS.
     #[arg(long, global = true, env = "SCRIBE_CERT", value_name = "FILE", value_parser = any_path())]
+    #[arg(help_heading = "Connection options", display_order = 100)]
     pub cert: Option<PathBuf>,
     /// Private key of the client certificate, PEM, unless it is in the same file.
     #[arg(long, global = true, env = "SCRIBE_CERT_KEY", value_name = "FILE", value_parser = any_path())]
+    #[arg(help_heading = "Connection options", display_order = 100)]
     pub cert_key: Option<PathBuf>,
 }
 
@@ -58,9 +61,14 @@ impl TlsFiles {
         let identity = match (read("--cert", &self.cert)?, read("--cert-key", &self.cert_key)?) {
             (Some(cert), Some(key)) => Some(cert.with_key(&key)?),
             (Some(both), None) => Some(both.with_key(&both).map_err(|error| {
-                invalid(format!("{}; a key in a file of its own is named by --cert-key", error.message()))
+                invalid(format!(
+                    "{}; if the key is in a separate file, pass it with --cert-key",
+                    error.message()
+                ))
             })?),
-            (None, Some(key)) => return Err(key.error("a key needs its certificate: give --cert too")),
+            (None, Some(key)) => {
+                return Err(key.error("a client key requires its certificate: pass --cert too"));
+            }
             (None, None) => None,
         };
         Ok(ClientTls { trust: Arc::new(trust), identity: identity.map(Arc::new) })

@@ -18,7 +18,9 @@ pub(super) fn certificate_fault(fault: &Fault) -> String {
             format!("has the wrong usage ({fault})")
         }
         // rustls passes these on without a variant of its own.
-        _ if fault.to_string().contains("CaUsedAsEndEntity") => "is self-signed or a CA's own".into(),
+        _ if fault.to_string().contains("CaUsedAsEndEntity") => {
+            "is self-signed or is a CA certificate".into()
+        }
         _ if fault.to_string().contains("UnsupportedCertVersion") => {
             "is X.509 version 1: issue it again with an extension such as subjectAltName".into()
         }
@@ -47,10 +49,10 @@ pub(super) fn explain_to_server(error: &io::Error) -> Option<String> {
             "the client has no certificate (security.tls.require_client_cert)".into()
         }
         Error::AlertReceived(alert) => {
-            format!("the client refuses this node's certificate or settings ({alert:?})")
+            format!("the client rejected this node's certificate or TLS settings ({alert:?})")
         }
         Error::PeerIncompatible(why) => {
-            format!("the client needs TLS 1.2 or 1.3 with current ciphers ({why:?})")
+            format!("the client must support TLS 1.2 or 1.3 with current ciphers ({why:?})")
         }
         other => other.to_string(),
     })
@@ -62,14 +64,14 @@ pub(super) fn explain_to_server(error: &io::Error) -> Option<String> {
 pub fn explain_to_client(error: &(dyn StdError + 'static)) -> Option<String> {
     match tls_cause(error)? {
         Error::InvalidCertificate(fault @ (Fault::UnknownIssuer | Fault::Other(_))) => Some(format!(
-            "the server's certificate {}: name its CA with --cacert or SCRIBE_CACERT",
+            "the server's certificate {}: specify its CA with --cacert or SCRIBE_CACERT",
             certificate_fault(fault)
         )),
         Error::InvalidCertificate(fault) => {
             Some(format!("the server's certificate {}", certificate_fault(fault)))
         }
         Error::AlertReceived(Alert::CertificateRequired) => {
-            Some("the server requires a client certificate: give --cert and --cert-key".into())
+            Some("the server requires a client certificate: pass --cert and --cert-key".into())
         }
         Error::AlertReceived(
             alert @ (Alert::BadCertificate
@@ -78,7 +80,7 @@ pub fn explain_to_client(error: &(dyn StdError + 'static)) -> Option<String> {
             | Alert::CertificateUnknown
             | Alert::UnknownCA
             | Alert::UnsupportedCertificate),
-        ) => Some(format!("the server refuses the client certificate ({alert:?})")),
+        ) => Some(format!("the server rejected the client certificate ({alert:?})")),
         _ => None,
     }
 }

@@ -96,7 +96,7 @@ impl NodeTls {
         let secrets = ClusterSecrets::of(&config.cluster);
         if secrets.is_empty() != self.secrets.is_empty() {
             return Err(invalid(
-                "cluster.secret can be changed in a running node, but not added or removed: restart it",
+                "adding or removing cluster.secret requires a restart; a reload can only change it",
             ));
         }
         let settings = &config.security.tls;
@@ -117,7 +117,7 @@ impl NodeTls {
         let secrets = prepared.secrets.accepted();
         if secrets != self.secrets.accepted() {
             self.secrets.replace(&secrets);
-            crate::info!(accepted = secrets.len(), "the cluster's secrets have changed");
+            crate::info!(accepted = secrets.len(), "updated cluster secrets");
         }
         if let Some(warning) = prepared.warning {
             crate::warn!("{warning}");
@@ -144,7 +144,7 @@ impl NodeTls {
             let next = next.await.and_then(|next| next);
             let error = next.as_ref().err().map(|error| error.message().to_owned());
             if let Some(why) = error.as_ref().filter(|_| error != last_error) {
-                crate::warn!("the TLS files have changed, and the previous ones stay in use: {why}");
+                crate::warn!("failed to reload TLS files; the previous ones stay in use: {why}");
             }
             self.failures.are_files_unusable.store(error.is_some(), Relaxed);
             last_error = error;
@@ -207,7 +207,7 @@ impl NodeTls {
 
 fn log_loaded(server: &ServerTls) {
     let (subject, expires) = (&server.leaf.subject, date(server.leaf.not_after));
-    crate::info!(subject, expires, "TLS certificates are loaded");
+    crate::info!(subject, expires, "loaded TLS certificates");
     log_warnings(server);
 }
 

@@ -31,7 +31,7 @@ impl PemFile {
         let mut file = Self { name: format!("{setting} {:?}", path.as_ref()), bytes: Vec::new() };
         match File::open(path).and_then(|open| open.take(FILE_BYTES_MAX).read_to_end(&mut file.bytes)) {
             Ok(len) if (len as u64) < FILE_BYTES_MAX => Ok(file),
-            Ok(_) => Err(file.error("the file has 16 MiB or more: accepted is a smaller PEM file")),
+            Ok(_) => Err(file.error("the file is too large: a PEM file must be under 16 MiB")),
             Err(error) => Err(file.error(format!("the file cannot be read: {error}"))),
         }
     }
@@ -91,7 +91,7 @@ impl PemFile {
             rustls::Error::InvalidCertificate(fault) => {
                 self.error(format!("the certificate {}", certificate_fault(&fault)))
             }
-            _ => key.error("accepted are keys of P-256, P-384, Ed25519, and RSA with 2048 to 4096 bits"),
+            _ => key.error("unsupported key: expected P-256, P-384, Ed25519, or RSA with 2048 to 4096 bits"),
         })
     }
 

@@ -109,22 +109,21 @@ impl Revocations {
             .with_crls(ders.clone())
             .build()
             .map_err(|error| {
-                crl.error(format!("{error}: accepted is a list of version 2, with a CRL number"))
+                crl.error(format!("{error}: expected a version 2 revocation list with a CRL number"))
             })?;
         let cas: Vec<_> = ca_ders.iter().filter_map(|der| parse(der)).collect();
         let lists: Option<Vec<_>> = ders.iter().map(|der| List::parse(der, &cas)).collect();
-        let lists = lists.ok_or_else(|| crl.error("a list is damaged"))?;
+        let lists = lists.ok_or_else(|| crl.error("a revocation list is damaged"))?;
         if lists.iter().all(|list| list.signer.is_none()) {
             return Err(crl.error(
-                "no list is issued by a CA of security.tls.ca_cert_path, by name and signature: add the CA that issued \
-                 it, or use the right list",
+                "no revocation list has the name and signature of a CA in security.tls.ca_cert_path: add the issuing CA, or use the correct list",
             ));
         }
         let loaded = Self { lists, cas: ca_ders.clone() };
         for (number, list) in (1..).zip(&loaded.lists).filter(|(_, list)| list.signer.is_none()) {
             if let Some(ca) = cas.iter().find(|ca| loaded.is_in_force(list, ca, now_secs())) {
                 return Err(crl.error(format!(
-                    "list number {number} names {} but lacks that CA's signature: replace or remove the list",
+                    "revocation list number {number} has the issuer {} but lacks that CA's signature: replace or remove the list",
                     ca.subject()
                 )));
             }

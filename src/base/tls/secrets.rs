@@ -80,7 +80,7 @@ pub fn weak_secret(config: &Config) -> Option<String> {
     (is_exposed && ClusterSecrets::of(&config.cluster).accepted().iter().any(is_weak)).then(|| {
         format!(
             "cluster.secret or one of cluster.old_secrets has fewer than {SECRET_CHARS_MIN} characters or is from an \
-             example, so it can be guessed: scribe certs secret makes a good one"
+             example, so it can be guessed: generate a strong secret with `scribe certs secret`"
         )
     })
 }

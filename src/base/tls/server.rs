@@ -94,7 +94,7 @@ pub struct Expiry {
 impl Expiry {
     fn warning(self, now_secs: i64) -> Option<String> {
         let what = match (self.file, self.at_secs - now_secs) {
-            ("crl", ..0) => "the revocation list is still used, but its successor was due",
+            ("crl", ..0) => "the revocation list is still used, but its next update was due",
             (_, ..0) => "a certificate has expired",
             (_, left) if left < WARN_BEFORE_SECS.min(self.lifetime_secs? / 5) => "a certificate expires",
             _ => return None,

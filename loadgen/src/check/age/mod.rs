@@ -74,10 +74,13 @@ impl Aged {
             let time = |read| runtime.block_on(time_of(read, &reader, &history, if quick { 5 } else { 300 }));
             let read_secs = Read::ALL.into_iter().map(time).collect::<Result<_, _>>()?;
             let metrics = runtime.block_on(reader.get_json("/metrics")).map_err(|error| error.to_string())?;
-            let (process, unknown) = (Process { pid: node.pid }, "/proc does not tell what the node holds");
+            let (process, unknown) =
+                (Process { pid: node.pid }, "cannot read the node's resource usage from /proc");
             Ok(Costs {
                 records,
-                segments: metrics["storage"]["segments"].as_u64().ok_or("/metrics counts no segments")?,
+                segments: metrics["storage"]["segments"]
+                    .as_u64()
+                    .ok_or("segment count not found in /metrics")?,
                 start_secs,
                 rss_bytes: process.rss_bytes().ok_or(unknown)?,
                 descriptors: process.descriptors().ok_or(unknown)?,

@@ -120,10 +120,6 @@ impl Read {
             }
         };
         let time = began.elapsed();
-        if is_right {
-            Ok(time)
-        } else {
-            Err(format!("the answer about {key}, record {seq}, is wrong").into())
-        }
+        if is_right { Ok(time) } else { Err(format!("wrong response for key {key}, record {seq}").into()) }
     }
 }

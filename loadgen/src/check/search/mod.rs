@@ -80,7 +80,7 @@ fn connect(url: &str) -> Result<Client, String> {
 async fn leader(urls: &[&str]) -> Result<String, String> {
     let first = urls.first().ok_or("there is no node")?;
     let answer = connect(first)?.get_json("/leader").await.map_err(|error| error.to_string())?;
-    Ok(format!("http://{}", answer["http_addr"].as_str().ok_or("/leader names no address")?))
+    Ok(format!("http://{}", answer["http_addr"].as_str().ok_or("/leader returned no address")?))
 }
 
 /// Events a second, to a stream that no question asks about.
@@ -108,8 +108,9 @@ async fn wait_for_filters(client: &Client) -> Result<(), String> {
     let (mut fewest, mut since) = (f64::INFINITY, Instant::now());
     loop {
         let metrics = client.get_json("/metrics").await.map_err(|error| error.to_string())?;
-        let left =
-            metrics["search"]["unfiltered_segments"].as_f64().ok_or("/metrics counts no search filters")?;
+        let left = metrics["search"]["unfiltered_segments"]
+            .as_f64()
+            .ok_or("search filter count not found in /metrics")?;
         if left == 0.0 {
             return Ok(());
         }

@@ -182,5 +182,5 @@ async fn actions(client: &Client) -> Result<BTreeMap<String, u64>, Box<dyn Error
         Some((series["metric"]["action"].as_str()?.to_owned(), series["value"][1].as_str()?.parse().ok()?))
     };
     let counts = answer["data"]["result"].as_array().and_then(|result| result.iter().map(count).collect());
-    Ok(counts.ok_or("the answer is no vector of counts by action")?)
+    Ok(counts.ok_or("invalid response: expected a vector of counts by action")?)
 }

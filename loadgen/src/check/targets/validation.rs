@@ -78,7 +78,7 @@ impl Target {
         let is_kind = self.kind == kind;
         if let Some((what, ..)) = self.bounds().iter().find(|(what, ..)| own.contains(what) != is_kind) {
             return Err(format!(
-                "{}: kind = \"{name}\" has the bounds {keys}, and no other kind has",
+                "{}: kind = \"{name}\" takes only the bounds {keys}, which no other kind accepts",
                 what.key()
             ));
         }
@@ -110,7 +110,7 @@ impl Target {
         let bound = self.bounds().into_iter().map(|(what, ..)| what).find(|what| of_beside.contains(what));
         match (&self.beside, bound) {
             (None, Some(what)) => {
-                Err(format!("{}: beside what? Expected beside = \"{LOAD}\" or the like", what.key()))
+                Err(format!("{}: needs a background load, such as beside = \"{LOAD}\"", what.key()))
             }
             (Some(load), _) if load.split_whitespace().next() != Some("bulk") => {
                 Err(format!("beside = {load:?}: expected a bulk load, such as \"{LOAD}\""))

@@ -129,7 +129,7 @@ async fn a_system_that_refuses_is_quoted() {
         (format!("postgres://locked@{postgres}"), 1, "asks for a password"),
         ("redis://127.0.0.1:1".to_owned(), 1, "refused"),
         (format!("mysql://{postgres}"), 2, "postgres, nats, etcd"),
-        (format!("postgres://a:secret@{postgres}"), 2, "no password can be given"),
+        (format!("postgres://a:secret@{postgres}"), 2, "passwords are not supported"),
         (format!("redis://{postgres}/1"), 2, "only PostgreSQL"),
     ] {
         let output = loadgen(&["peer", &url]).await;

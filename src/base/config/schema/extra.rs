@@ -38,83 +38,94 @@ pub(super) static EXTRA_KEYS: &[ExtraKey] = &[
         "node.memory_limit",
         memory_limit,
         Kind::Size { min: 0, max: 1 << 50, step: 1 },
-        "The memory that the node may take, which budgets, the number of threads and the defaults of buffers and caches follow; 0 = the limit of its control group, or the machine's memory if that is less. Set it where the node cannot see its limit."
+        "Memory limit of the node. Memory budgets, thread counts and default buffer and cache sizes are derived from \
+         it. 0 = use the cgroup limit or the machine's memory, whichever is less. Set this if the node cannot detect \
+         its limit."
     ),
     key!(
         Restart,
         "ledger.key_proofs",
         key_proofs,
         Kind::Bool,
-        "Whether a key's newest value, absence and whole history can be proven; the same on all members. The ledger then appends heads of its key map, which take positions."
+        "Enable proofs of a key's latest value, absence and full history. The ledger then appends records with the root \
+         hash of its key map, which use up sequence numbers. Must be the same on all members."
     ),
     key!(
         Restart,
         "ledger.digest_secs",
         digest_secs,
         Kind::Int { min: 0, max: 366 * 86_400 },
-        "Seconds between two rounds of stream digests, which take positions; the same on all members. 0 = no rounds; empty = every 3600 once a client has asked for a digest."
+        "Interval in seconds between stream digests, the records that let a reader verify that a stream is complete. \
+         Digests use up sequence numbers. 0 = no periodic digests; empty = 3600, once a client has requested a digest. \
+         Must be the same on all members."
     ),
     key!(
         Restart,
         "ledger.retention",
         retention,
         Kind::Bool,
-        "Whether a policy may expire events, and requests may erase values; the same on all members. This destroys data: read docs/retention.md first."
+        "Allow retention policies to expire events, and erasure requests to erase values. This destroys data: read \
+         docs/retention.md first. Must be the same on all members."
     ),
     key!(
         Restart,
         "ledger.retention_notice_secs",
         retention_notice_secs,
         Kind::Int { min: 0, max: 366 * 86_400 },
-        "Seconds that an erasure, a shorter age or the release of a hold waits, so that it can be undone."
+        "Delay in seconds before an erasure, a shorter retention period or the release of a hold is applied. The change \
+         can be undone during this time."
     ),
     key!(
         Restart,
         "ledger.retention_check_secs",
         retention_check_secs,
         Kind::Int { min: 1, max: 86_400 },
-        "Seconds between two looks for records that are due for removal."
+        "Interval in seconds between checks for records that are due to expire or be erased."
     ),
     key!(
         Restart,
         "wal.compression",
         wal_compression,
         Kind::OneOf { names: &["auto", "on", "off"], planned: &[] },
-        "Whether log entries are compressed with zstd, for the disk and the links between members: auto (in a cluster, and on a single node with four or more processors), on or off."
+        "Compress WAL entries with zstd, on disk and between members: auto, on or off. auto compresses in a cluster, \
+         and on a single node with four or more processors."
     ),
     key!(
         Restart,
         "storage.compression",
         compression,
         Kind::OneOf { names: &["fast", "best", "off"], planned: &[] },
-        "How the segments that this node seals are compressed with zstd: fast, best (least disk, more CPU) or off."
+        "zstd compression of the segments that this node writes: fast, best (least disk space, more CPU) or off."
     ),
     key!(
         Restart,
         "storage.scrub_secs",
         scrub_secs,
         Kind::Int { min: 0, max: 366 * 86_400 },
-        "Seconds between two passes that verify this node's segments again, and an archive in a directory; 0 = never."
+        "Interval in seconds between background integrity checks of this node's segments, and of the archive if it is a \
+         directory; 0 = disabled."
     ),
     key!(
         Restart,
         "storage.scrub_bucket_secs",
         scrub_bucket_secs,
         Kind::Int { min: 0, max: 366 * 86_400 },
-        "Seconds between two passes in which the leader downloads and verifies all of an archive in a bucket; 0 = never."
+        "Interval in seconds between integrity checks of an S3 archive. For each check, the leader downloads the entire \
+         archive. 0 = disabled."
     ),
     key!(
         Restart,
         "storage.s3.instance_metadata",
         s3_instance_metadata,
         Kind::Bool,
-        "Whether EC2's instance metadata service may be asked for the credentials of the machine's role."
+        "Allow fetching S3 credentials for the instance's IAM role from the EC2 instance metadata service."
     ),
     key!(
         Live,
         "security.auth.subjects",
         auth_subjects,
         Kind::Texts,
-        "Grants of tokens by their claim sub, each SUBJECT:GRANTS, in addition to those of roles_claim."
+        "Grants for bearer tokens by subject (the sub claim), each as SUBJECT:GRANTS. They are added to the grants from \
+         security.auth.roles_claim."
     ),
 ];

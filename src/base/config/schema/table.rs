@@ -55,29 +55,39 @@ const MONTH_SECS: u64 = 31 * 24 * 3_600;
 
 /// The sections, in the order they are written, with a line on each.
 pub const SECTIONS: &[(&str, &str)] = &[
-    ("node", "Who this node is and where it keeps its data."),
+    ("node", "Node identity, data directory and resources."),
     ("network", "Addresses. Behind NAT or in a container, set advertise_http_addr and advertise_raft_addr."),
-    ("pipeline", "How writes are gathered into entries; a profile sets these together."),
-    ("wal", "The write-ahead log. Every write is synced before it is answered, whatever is set here."),
-    ("storage", "Segments and caches."),
-    ("storage.s3", "The bucket of the archive, where it is not a directory."),
-    ("storage.tiering", "When segments are archived, and how."),
-    ("ledger", "The log as verifiers see it."),
+    (
+        "pipeline",
+        "Batching of writes. Each batch becomes one entry of the write-ahead log. Profiles tune these settings together.",
+    ),
+    (
+        "wal",
+        "The write-ahead log (WAL). Every write is synced to disk before it is acknowledged, regardless of these settings.",
+    ),
+    ("storage", "Segments (the files that store records) and caches."),
+    ("storage.s3", "S3 bucket for the archive, as an alternative to storage.archive_dir."),
+    ("storage.tiering", "Archiving of segments, and their eviction from the local disk."),
+    ("ledger", "Checkpoints, proofs and retention."),
     ("consensus", "Raft."),
-    ("cluster", "Finding and trusting the other nodes. Without a secret all of it stays on this machine."),
-    ("cluster.discovery", "Finding nodes that are not listed: signed announcements by UDP, over IPv4."),
-    ("security", "Web pages that may call."),
+    (
+        "cluster",
+        "Cluster membership and peer authentication. Without cluster.secret, peer traffic is limited to loopback.",
+    ),
+    ("cluster.discovery", "Automatic peer discovery, using signed UDP announcements over IPv4."),
+    ("security", "Cross-origin access from browsers (CORS)."),
     ("security.tls", "Encryption of client connections."),
     (
         "security.auth",
-        "Who may do what. While it is off, whoever reaches the HTTP port may do everything; probes are never asked.",
+        "Authentication and permissions. While disabled, anyone who can reach the HTTP port has full access. Health \
+         probes never need credentials.",
     ),
     (
         "security.rate_limit",
-        "How often one client may ask: by its key, or else by its address. Each node counts for itself.",
+        "Rate limits per client, identified by API key or else by IP address. Each node enforces the limits separately.",
     ),
-    ("security.audit", "Who did what."),
-    ("limits", "What one client, one request and one node may use."),
+    ("security.audit", "The node's own audit log."),
+    ("limits", "Resource limits and timeouts."),
     ("logging", "Log lines go to standard error."),
     ("tracing", "OpenTelemetry traces of sampled requests."),
 ];
@@ -88,7 +98,8 @@ pub static KEYS: &[Key] = &[
         name: "profile",
         effect: Effect::Restart,
         kind: Kind::OneOf { names: profile::ALL, planned: &[] },
-        doc: "Values to start from: balanced, low-latency, high-throughput, high-durability, low-disk or small-machine.",
+        doc: "Tuning profile that provides the defaults: balanced, low-latency, high-throughput, high-durability, \
+             low-disk or small-machine.",
         older: &[],
         secret: false,
         held: Held::Config {
@@ -96,501 +107,526 @@ pub static KEYS: &[Key] = &[
             get: |config| config.profile.get(),
         },
     },
-    key!(Restart, node.id, Kind::NodeId, "This member's id: positive, never used twice. \"node2\" means 2, and so does a StatefulSet's pod \"ledger-1\"."),
-    key!(Restart, node.data_dir, Kind::Path, "Where everything the node stores is; relative to where it is started."),
+    key!(Restart, node.id, Kind::NodeId, "Unique node ID, a positive integer that must never be reused. Names are accepted too: \"node2\" means 2, and \
+         so does the StatefulSet pod name \"ledger-1\", because pods count from 0."),
+    key!(Restart, node.data_dir, Kind::Path, "Directory for the node's data. A relative path is resolved from the working directory."),
     key!(
         Restart,
         node.worker_threads,
         int(0, 1_024),
-        "Threads of the async runtime; 0 = half the cores, at least one."
+        "Number of async worker threads; 0 = half the CPU cores, at least one."
     ),
     key!(
         Restart,
         node.adopt_embedded,
         Kind::Bool,
-        "Whether a data_dir that an embedded ledger has written becomes this node's, for good."
+        "Permanently convert node.data_dir for use by this node, if it was written by an embedded ledger."
     ),
     key!(
         Restart,
         node.bootstrap,
         Kind::Bool,
-        "Whether a node without state bootstraps a new ledger if no peer belongs to one; ignored once it has state."
+        "Create a new ledger on the first start, unless a peer already belongs to one. Ignored once the node has state."
     ),
     key!(
         Restart,
         node.rejoin,
         Kind::Bool,
-        "Whether this is a member that lost its data and comes back under a new id: it never bootstraps, and waits to \
-         be let in."
+        "Never create a new ledger; wait to join the existing cluster. Use this with a new node.id after a member has \
+         lost its data."
     ),
     key!(
         Restart,
         network.listen_addr,
         Kind::Bind { port: "network.client_port" },
-        "Address the HTTP server binds; with a port, as in \"[::1]:8001\", it sets client_port too."
+        "Listen address for clients. If it includes a port, as in \"[::1]:8001\", it also sets network.client_port."
     ),
-    key!(Restart, network.client_port, int(0, 65_535), "Port of the HTTP server; 0 = any free one."),
+    key!(Restart, network.client_port, int(0, 65_535), "Listen port for HTTP and gRPC clients; 0 = pick a free port."),
     key!(
         Restart,
         network.raft_listen_addr,
         Kind::Bind { port: "network.raft_tcp_port" },
-        "Address for node traffic; with a port it sets raft_tcp_port too. Beyond loopback only with a cluster.secret."
+        "Listen address for Raft peer traffic. If it includes a port, it also sets network.raft_tcp_port. A \
+         non-loopback address requires cluster.secret."
     ),
-    key!(Restart, network.raft_tcp_port, int(0, 65_535), "Port for node traffic; 0 = any free one."),
+    key!(Restart, network.raft_tcp_port, int(0, 65_535), "Listen port for Raft peer traffic; 0 = pick a free port."),
     key!(
         Restart,
         network.advertise_raft_addr,
         Kind::Address,
-        "HOST:PORT that the other members are told to use; empty = the bound address."
+        "Raft address (HOST:PORT) to advertise to other members; empty = the listen address."
     ),
     key!(
         Restart,
         network.advertise_http_addr,
         Kind::Address,
-        "HOST:PORT that clients and members are told to use; empty = the bound address."
+        "HTTP address (HOST:PORT) to advertise to clients and other members; empty = the listen address."
     )
     .older(&[renamed("node.address")]),
     key!(
         Restart,
         network.monitor_addr,
         Kind::Address,
-        "HOST:PORT that serves probes and metrics only, in clear text and without credentials; empty = none."
+        "Extra listen address (HOST:PORT) that serves only health probes and metrics, without TLS or authentication; \
+         empty = disabled."
     ),
     key!(
         Live,
         network.trusted_proxies,
         Kind::Networks,
-        "Proxies in front of this node, whose X-Forwarded-For says which client a request counts for."
+        "Addresses or networks of proxies whose X-Forwarded-For header is trusted to identify the client."
     ),
-    key!(Restart, network.grpc_port, int(0, 65_535), "A second port for gRPC and HTTP, which client_port serves too; 0 = none."),
-    key!(Restart, pipeline.batch_ops_max, int(1, 1_000_000), "Operations after which an entry closes. Unless it is set, it grows up to eight times where syncs are slow."),
+    key!(Restart, network.grpc_port, int(0, 65_535), "Additional client port. Like network.client_port, it serves both gRPC and HTTP. 0 = disabled."),
+    key!(Restart, pipeline.batch_ops_max, int(1, 1_000_000), "Maximum number of operations in a write batch. If not set, the limit grows to up to 8 times the default when \
+         disk syncs are slow."),
     key!(
         Restart,
         pipeline.batch_bytes_max,
         size(KIB, 256 * MIB),
-        "Bytes after which an entry closes; one request may be larger. Unless it is set, it grows up to eight times where syncs are slow."
+        "Maximum size of a write batch; a single request may exceed it. If not set, the limit grows to up to 8 times \
+         the default when disk syncs are slow."
     ),
     key!(
         Restart,
         pipeline.batch_linger,
         time(Duration::ZERO, Duration::from_millis(100)),
-        "How long a batch waits for more writes although nothing is in flight; rounded up to a millisecond."
+        "How long to wait for more writes before committing a batch, when no other batch is in flight. Rounded up to a \
+         millisecond."
     ),
-    key!(Restart, pipeline.inflight_entries_max, int(1, 1_024), "Entries proposed and not yet applied."),
+    key!(Restart, pipeline.inflight_entries_max, int(1, 1_024), "Maximum number of write batches in flight (proposed but not yet applied)."),
     key!(
         Restart,
         pipeline.ingest_bytes_max,
         size(64 * KIB, 64 * GIB),
-        "Bytes of requests admitted and not yet answered, decoded; more get 503."
+        "Maximum total size of the write requests in progress, after decoding. Further requests get HTTP 503."
     ),
     key!(
         Restart,
         wal.io,
         Kind::OneOf { names: &["auto", "direct", "buffered", "uring"], planned: &[] },
-        "Who commits: direct (O_DIRECT), buffered (fdatasync), uring (as direct, but large groups by io_uring; as \
-         auto where that is forbidden), auto (direct where the disk takes it, else buffered)."
+        "I/O method for WAL writes: direct (O_DIRECT), buffered (fdatasync), uring or auto. auto uses direct if the \
+         file system supports it, otherwise buffered. uring is direct with io_uring for large writes, and falls back to \
+         auto if io_uring is unavailable."
     ),
     key!(
         Restart,
         wal.file_bytes,
         Kind::Size { min: 64 * KIB, max: 4 * GIB, step: 4_096 },
-        "Size of a WAL file; files are filled ahead and recycled."
+        "Size of each WAL file. Files are preallocated and reused."
     ),
     key!(
         Restart,
         wal.group_bytes_max,
         size(4 * KIB, GIB),
-        "Most bytes committed by one sync, unless one entry alone is larger."
+        "Maximum bytes written to the WAL per disk sync; a single entry may exceed it."
     ),
-    key!(Restart, wal.tail_bytes_max, size(0, 64 * GIB), "Recent entries kept in memory for readers."),
+    key!(Restart, wal.tail_bytes_max, size(0, 64 * GIB), "Maximum memory for caching recent WAL entries."),
     key!(
         Restart,
         wal.idle_close,
         time(Duration::from_millis(1), HOUR),
-        "Idle time after which the last group is certified by a closing one."
+        "Idle time after which the WAL marks its last write as complete, so that recovery can distinguish corruption \
+         from an interrupted write."
     ),
     key!(
         Restart,
         wal.keep_bytes,
         size(0, 16 * TIB),
-        "Log kept although its records are sealed, for members that are a little behind."
+        "Amount of WAL to keep after its records are stored in segments, so that lagging members can catch up from it."
     ),
     key!(
         Restart,
         wal.keep_bytes_for_followers,
         size(0, 16 * TIB),
-        "Most log that the leader keeps instead while a member that answers still needs it."
+        "Maximum amount of WAL that the leader keeps for a reachable follower that still needs it. Overrides \
+         wal.keep_bytes in that case."
     ),
     key!(
         Restart,
         wal.disk_free_bytes_min,
         size(0, 16 * TIB),
-        "Free disk space below which writes stop; reads go on. At least wal.file_bytes and 8MiB; or 0 for none."
+        "Minimum free disk space. Below it, writes are rejected and reads still work. Must be at least wal.file_bytes \
+         plus 8MiB; 0 = no minimum."
     ),
     key!(
         Ledger,
         storage.segment_size,
         size(4 * KIB, GIB),
-        "Record bytes of a segment; seeds the cluster setting of a new ledger."
+        "Target size of a segment, in bytes of records. Applies to the whole cluster."
     ),
     key!(
         Restart,
         storage.segment_age_max,
         time(Duration::from_millis(10), Duration::from_secs(MONTH_SECS)),
-        "Time after which the leader ends a segment although it is not full."
+        "Maximum time a segment stays open. The leader then seals it, even if it is not full."
     ),
     key!(
         Restart,
         storage.max_cache_size,
         size(0, TIB),
-        "Memory of all read caches: blocks of segments, and the index's rows and blocks."
+        "Total memory for read caches (segment blocks, index rows and index blocks)."
     ),
     key!(
         Restart,
         storage.unsealed_bytes_max,
         size(64 * KIB, 64 * GIB),
-        "Memory of records that are not in segments yet; above it writes wait. Never less than \
-         four segments."
+        "Maximum memory for records not yet written to segments. Writes wait when it is full. The effective limit is at \
+         least four times the segment size."
     ),
     key!(
         Restart,
         storage.archive_dir,
         Kind::Text,
-        "Directory of the archive; empty = archive in node.data_dir. Shared by all nodes, or each has its own; not with \
-         a bucket."
+        "Archive directory, either shared by all nodes or separate for each; empty = \"archive\" inside node.data_dir. \
+         Cannot be combined with storage.s3.bucket."
     ),
-    key!(Restart, storage.s3.bucket, Kind::Text, "Bucket of the archive; empty = it is a directory.")
+    key!(Restart, storage.s3.bucket, Kind::Text, "S3 bucket for the archive; empty = archive to a directory (storage.archive_dir).")
         .older(&[renamed("storage.s3_bucket")]),
     key!(
         Restart,
         storage.s3.prefix,
         Kind::Text,
-        "What names in the bucket begin with, without a slash at the end; empty = the bucket is the ledger's alone."
+        "Prefix for object names in the S3 bucket, without a trailing slash; empty = the ledger uses the entire bucket."
     ),
-    key!(Restart, storage.s3.region, Kind::Text, "Region of the bucket; where it is not set, that of AWS_REGION. A store without regions takes any.")
+    key!(Restart, storage.s3.region, Kind::Text, "Region of the S3 bucket. If not set, AWS_REGION is used. Any value works for a store without regions.")
         .older(&[renamed("storage.s3_region")]),
-    key!(Restart, storage.s3.endpoint, Kind::Text, "URL of a store that is not AWS; where it is not set, that of AWS_ENDPOINT_URL; empty = AWS.")
+    key!(Restart, storage.s3.endpoint, Kind::Text, "URL of an S3-compatible store. If not set, AWS_ENDPOINT_URL is used; empty = Amazon S3.")
         .older(&[renamed("storage.s3_endpoint")]),
     key!(
         Live,
         storage.s3.access_key_id,
         Kind::Text,
-        "Access key id; empty = AWS_ACCESS_KEY_ID and its like, an AWS profile, or the role of the pod or container."
+        "S3 access key ID; empty = use the AWS environment variables (such as AWS_ACCESS_KEY_ID), an AWS profile, or \
+         the pod's or container's role."
     ),
-    key!(Live, storage.s3.secret_access_key, Kind::Text, "Secret access key, with the id or not at all.").secret(),
+    key!(Live, storage.s3.secret_access_key, Kind::Text, "S3 secret access key. Must be set together with storage.s3.access_key_id.").secret(),
     key!(
         Restart,
         storage.s3.path_style,
         Kind::Bool,
-        "Bucket in the path instead of the host, as most stores that are not AWS want it."
+        "Use path-style S3 URLs, with the bucket in the path instead of the host name. Most stores other than AWS require this."
     ),
     key!(
         Restart,
         storage.tiering.enable_auto_archival,
         Kind::Bool,
-        "Whether the leader copies sealed segments to the archive. Without it nothing more is evicted; evicted \
-         segments are still read from the archive."
+        "Copy sealed segments to the archive automatically, from the leader. If false, eviction from the local disk \
+         stops too; segments already evicted are still read from the archive."
     ),
     key!(
         Restart,
         storage.tiering.local_bytes_max,
         size(0, 1_024 * TIB),
-        "Bytes of segments on this node's disk above which archived ones are evicted, the oldest first; their \
-         records are read from the archive then. 0 = no eviction. Set it on all members: nothing is evicted before each has \
-         marked the archive as its own, too."
+        "Local disk space for segments. Above this size, the oldest archived segments are evicted from the disk and \
+         read from the archive instead. 0 = never evict. Set this on all members: eviction starts only after every \
+         member has registered with the same archive."
     ),
     key!(
         Restart,
         storage.tiering.age_threshold_secs,
         int(0, INT_MAX),
-        "Age of a segment's newest record before which it is not evicted."
+        "Minimum age in seconds of a segment's newest record before the segment can be evicted from the local disk."
     ),
     key!(
         Restart,
         storage.tiering.archival_check_interval_secs,
         int(1, INT_MAX),
-        "The longest wait before a failed upload or eviction is retried."
+        "Maximum delay in seconds before retrying a failed archive upload or eviction."
     ),
     key!(
         Restart,
         storage.tiering.audit_interval_secs,
         int(1, INT_MAX),
-        "How often the leader reads the archive's whole manifest again and looks for each object, to put back what is \
-         gone: a request for each segment."
+        "Interval in seconds at which the leader checks the archive against its manifest and uploads missing objects \
+         again. Each check costs one request per segment."
     ),
     key!(
         Restart,
         storage.tiering.enable_compression,
         Kind::Bool,
-        "Whether archived segments are compressed, block by block."
+        "Compress archived segments, block by block."
     ),
-    key!(Restart, storage.tiering.compression_level, int(0, 9), "0 = copy the blocks as they were sealed; 1 to 9 = compress them again at this zstd level."),
+    key!(Restart, storage.tiering.compression_level, int(0, 9), "Compression level for archived segments: 0 = keep the compression of the local segment; 1 to 9 = recompress at \
+         this zstd level."),
     key!(
         Restart,
         storage.tiering.max_lag_secs,
         int(1, MONTH_SECS),
-        "While segments are archived: time after which one ends although it is not full, where \
-         storage.segment_age_max is longer."
+        "Maximum time in seconds before an open segment is sealed so that it can be archived. Applies if archiving is \
+         enabled and storage.segment_age_max is longer."
     ),
     key!(
         Restart,
         storage.tiering.cache_disk_size,
         size(0, 1_024 * TIB),
-        "Disk for copies of blocks that were read from the archive; 0 = none. It is empty after a start."
+        "Size of the disk cache for blocks read from the archive; 0 = disabled. The cache is cleared at startup."
     ),
     key!(
         Restart,
         ledger.origin,
         Kind::Text,
-        "Name of the log in its signed checkpoints, a URL without scheme for a public one; empty = made of the \
-         cluster's id. Never change it: verifiers know the log by it."
+        "Name of the ledger in its signed checkpoints. For a public ledger, use a URL without the scheme; empty = \
+         derived from the cluster ID. Never change it: verifiers identify the ledger by this name."
     ),
     key!(
         Restart,
         ledger.witnesses,
         Kind::Texts,
-        "Witnesses that the leader has checkpoints cosigned by, each \"KEY URL\", the same on all members. None of them \
-         holds up a write."
+        "Witnesses that cosign the ledger's checkpoints, each as \"KEY URL\". Writes never wait for a witness. Must be \
+         the same on all members."
     ),
     key!(
         Restart,
         consensus.election_timeout_ms,
         int(30, 600_000),
-        "A leader that was not heard for twice this is replaced, half of this later at most; at least three heartbeats."
+        "Election timeout in milliseconds. A follower starts an election after 2 to 2.5 times this long without a \
+         heartbeat. Must be at least 3 times consensus.heartbeat_interval_ms."
     )
     .older(&[in_ticks("consensus.election_timeout")]),
-    key!(Restart, consensus.heartbeat_interval_ms, int(10, 200_000), "Time between heartbeats.")
+    key!(Restart, consensus.heartbeat_interval_ms, int(10, 200_000), "Interval in milliseconds between the leader's heartbeats.")
         .older(&[in_ticks("consensus.heartbeat_timeout")]),
-    key!(Restart, consensus.max_payload_entries, int(1, 100_000), "Entries of one append message.")
+    key!(Restart, consensus.max_payload_entries, int(1, 100_000), "Maximum number of log entries in one Raft append message.")
         .older(&[renamed("consensus.max_log_entries")]),
     key!(
         Restart,
         consensus.leader_patience,
         time(Duration::from_millis(1), Duration::from_secs(60)),
-        "How long a read or write is kept waiting, instead of refused, while a leader is being elected."
+        "How long a read or write waits for a leader to be elected before it fails."
     ),
     key!(
         Live,
         cluster.secret,
         Kind::Text,
-        "What nodes prove to know to each other, the same text on all of them; empty = none, and then they talk on \
-         loopback only."
+        "Shared secret that nodes use to authenticate each other. Must be the same on all nodes; empty = peer traffic \
+         is limited to loopback."
     )
     .secret(),
-    key!(Live, cluster.old_secrets, Kind::Texts, "Secrets that are accepted too, while the secret is being changed.").secret(),
+    key!(Live, cluster.old_secrets, Kind::Texts, "Additional secrets to accept from peers while rotating cluster.secret.").secret(),
     key!(
         Restart,
         cluster.encryption,
         Kind::OneOf { names: &["auto", "required"], planned: &[] },
-        "Members with a secret talk by TLS. auto allows clear text with members of a release without TLS until all are \
-         upgraded; required never does."
+        "TLS between members, which needs cluster.secret: auto or required. auto also allows unencrypted connections \
+         with older releases that lack TLS, until all members are upgraded. required always uses TLS."
     ),
     key!(
         Restart,
         cluster.peers,
         Kind::Addresses,
-        "Raft addresses of the other nodes; this node's own may be among them."
+        "Raft addresses (HOST:PORT) of the other nodes. The list may include this node's own address."
     ),
     key!(
         Restart,
         cluster.bootstrap_expect,
         int(1, 1_024),
-        "Nodes that have to find each other before they bootstrap a cluster; 1 = one node bootstraps alone, and \
-         those with peers or discovery join it."
+        "Number of nodes that must find each other before they form a new cluster. With 1, one node bootstraps alone, \
+         and nodes configured with peers or discovery join it."
     ),
     key!(
         Restart,
         cluster.catch_up_bytes_per_sec,
         size(64 * KIB, 1_024 * GIB),
-        "How fast this node takes segments from another member while it is far behind, in bytes a second: less slows \
-         that member and a shared disk less, more is done sooner."
+        "Maximum rate, in bytes per second, at which this node downloads segments from another member to catch up. A \
+         lower rate takes longer, but puts less load on that member and on shared disks."
     ),
     key!(
         Restart,
         cluster.discovery.enabled,
         Kind::Bool,
-        "Whether this node announces itself and listens for others."
+        "Discover peers automatically by sending and receiving UDP announcements."
     ),
     key!(
         Restart,
         cluster.discovery.port,
         int(1, 65_520),
-        "First of 16 UDP ports, so that 16 nodes of one machine have one each; the same on all nodes."
+        "First of 16 consecutive UDP ports for discovery, which lets up to 16 nodes share a machine. Must be the same \
+         on all nodes."
     ),
     key!(
         Restart,
         cluster.discovery.addresses,
         Kind::Addresses,
-        "Where announcements go, broadcast addresses included, each with the 15 ports after it; empty = \
-         255.255.255.255 and loopback on `port`, and without a secret loopback alone."
+        "Addresses (HOST:PORT) to send discovery announcements to; broadcast addresses are allowed. Announcements also \
+         go to the next 15 ports. Empty = 255.255.255.255 and loopback on cluster.discovery.port, or only loopback if \
+         cluster.secret is not set."
     ),
     key!(
         Restart,
         cluster.discovery.interval,
         time(Duration::from_millis(10), Duration::from_secs(60)),
-        "Time between announcements; a node is forgotten after five without one."
+        "Interval between discovery announcements. A peer is forgotten after five missed announcements."
     ),
-    key!(Restart, security.tls.enabled, Kind::Bool, "Whether the client port speaks TLS; `scribe certs init` makes the files."),
-    key!(Live, security.tls.cert_path, Kind::Text, "The node's certificate chain, PEM. Changed files are taken up by themselves."),
-    key!(Live, security.tls.key_path, Kind::Text, "The certificate's private key, PEM, not encrypted."),
-    key!(Live, security.tls.ca_cert_path, Kind::Text, "CAs of client certificates, PEM; empty = clients are not asked for one."),
-    key!(Live, security.tls.require_client_cert, Kind::Bool, "Whether a handshake without a client certificate fails."),
-    key!(Live, security.tls.crl_path, Kind::Text, "Lists of revoked client certificates, PEM; empty = none."),
+    key!(Restart, security.tls.enabled, Kind::Bool, "Enable TLS on the client port. `scribe certs init` creates the certificate files."),
+    key!(Live, security.tls.cert_path, Kind::Text, "Path to the node's TLS certificate chain (PEM). The file is reloaded automatically when it changes."),
+    key!(Live, security.tls.key_path, Kind::Text, "Path to the private key of the node's TLS certificate (unencrypted PEM)."),
+    key!(Live, security.tls.ca_cert_path, Kind::Text, "Path to the CA certificates (PEM) used to verify client certificates; empty = do not request client certificates."),
+    key!(Live, security.tls.require_client_cert, Kind::Bool, "Reject TLS connections without a client certificate."),
+    key!(Live, security.tls.crl_path, Kind::Text, "Path to revocation lists (CRLs, PEM) for client certificates; empty = none."),
     key!(
         Live,
         security.tls.plain,
         Kind::OneOf { names: &["refuse", "loopback", "allow"], planned: &[] },
-        "Clear HTTP beside TLS on the same port: refuse, loopback (from this machine only) or allow. Without TLS, allow \
-         lets clients send keys over a trusted network."
+        "How to treat unencrypted HTTP on the TLS port: refuse, loopback (accept from this machine only) or allow. With \
+         TLS disabled, allow permits sending API keys unencrypted, for trusted networks."
     ),
     key!(
         Live,
         security.auth.enabled,
         Kind::Bool,
-        "Whether clients need a key; all nodes of a cluster the same, or the one that asks nobody opens it."
+        "Require clients to authenticate. Enable this on every node: a single node without it exposes the entire cluster."
     ),
     key!(
         Live,
         security.auth.public,
         Kind::SomeOf { names: &["proofs", "metrics"] },
-        "What is shown without a key: proofs (short keys and values can be guessed from them), metrics."
+        "Endpoints that need no authentication: proofs, metrics or both. Short record keys and values can be guessed \
+         from proofs."
     ),
     key!(
         Live,
         security.auth.certificates,
         Kind::Texts,
-        "Grants of client certificates, each CN=NAME:GRANTS, DNS=NAME:GRANTS or URI=NAME:GRANTS; others have none."
+        "Grants for client certificates, each as CN=NAME:GRANTS, DNS=NAME:GRANTS or URI=NAME:GRANTS. Unlisted \
+         certificates have no grants."
     ),
     key!(
         Live,
         security.auth.api_keys,
         Kind::Texts,
-        "Keys, each NAME:GRANTS:KEY, as `scribe access generate` prints them; KEY may be sha256:HEX. Grants are \
-         read-only, read-write (which may not delete), delete, append, admin, monitor, proofs, evidence, joined by +, and \
-         bounded to keys that begin with PREFIX by @PREFIX."
+        "API keys, each as NAME:GRANTS:KEY, as printed by `scribe access generate`. KEY may be a hash, written as \
+         sha256:HEX. The grants are read-only, read-write (excludes delete), delete, append, admin, monitor, proofs and \
+         evidence. Combine grants with +. Add @PREFIX to limit a grant to record keys with that prefix."
     )
     .secret(),
     key!(
         Live,
         security.auth.api_keys_path,
         Kind::Text,
-        "File with more of them, one a line, or JSON as in {\"KEY\": \"read-only\"}; empty = none."
+        "Path to a file of additional API keys, with one NAME:GRANTS:KEY per line, or JSON such as {\"KEY\": \
+         \"read-only\"}; empty = none."
     ),
     key!(
         Live,
         security.auth.jwks_path,
         Kind::Text,
-        "File with the JSON Web Key Set of an identity provider whose bearer tokens are accepted; empty = none."
+        "Path to an identity provider's JSON Web Key Set, used to verify bearer tokens (JWTs); empty = tokens are not accepted."
     ),
-    key!(Live, security.auth.issuer, Kind::Text, "What the claim iss of a token has to be."),
-    key!(Live, security.auth.audience, Kind::Text, "What the claim aud of a token has to be or to list."),
+    key!(Live, security.auth.issuer, Kind::Text, "Required issuer (iss claim) of bearer tokens."),
+    key!(Live, security.auth.audience, Kind::Text, "Required audience (aud claim) of bearer tokens. If the claim is a list, it must include this value."),
     key!(
         Live,
         security.auth.roles_claim,
         Kind::Text,
-        "The claim that lists a token's grants; dots lead into objects, as in realm_access.roles."
+        "Name of the bearer token claim that lists the grants. Use dots for nested claims, as in realm_access.roles."
     ),
     key!(
         Live,
         security.rate_limit.max_requests,
         int(0, u32::MAX as u64),
-        "Requests of one client in a window; 0 = no limit. Probes are never limited; a wrong key counts as ten."
+        "Maximum requests per client in each rate limit window; 0 = unlimited. Health probes are exempt. A request with \
+         an invalid API key counts as ten."
     ),
-    key!(Live, security.rate_limit.window_secs, int(1, MONTH_SECS), "Length of the window."),
+    key!(Live, security.rate_limit.window_secs, int(1, MONTH_SECS), "Length of the rate limit window, in seconds."),
     key!(
         Live,
         security.rate_limit.burst_size,
         int(0, u32::MAX as u64),
-        "How many of them may come at once; the others are allowed evenly over the window. 0 = all."
+        "Maximum requests that a client may send in a burst. The rest of security.rate_limit.max_requests is spread \
+         evenly over the window. 0 = allow all at once."
     ),
     key!(
         Live,
         security.rate_limit.max_bytes,
         size(0, 1_024 * TIB),
-        "Bytes of one client's request and response bodies in a window; 0 = no limit. No request is cut: the next is refused."
+        "Maximum bytes of request and response bodies per client in each rate limit window; 0 = unlimited. The request \
+         that exceeds the limit completes, and the next is rejected."
     ),
     key!(
         Live,
         security.rate_limit.max_connections,
         int(0, 1_000_000),
-        "Open connections of one address, unless it is in network.trusted_proxies; 0 = no limit."
+        "Maximum open connections per IP address, except for network.trusted_proxies; 0 = unlimited."
     ),
     key!(
         Live,
         security.cors_origins,
         Kind::Texts,
-        "Origins such as https://app.example whose pages may read and write through a browser."
+        "Origins allowed to read and write from a browser (CORS), such as https://app.example."
     ),
-    key!(Live, security.audit.enabled, Kind::Bool, "Whether audit events are logged, with the target audit."),
+    key!(Live, security.audit.enabled, Kind::Bool, "Write the node's audit events to its log, under the log target \"audit\"."),
     key!(
         Live,
         security.audit.ledger,
         Kind::Bool,
-        "Whether audit events become records of the ledger too, for `scribe audit`. They take positions and stay for ever."
+        "Also store the node's audit events in the ledger, where `scribe audit` reads them. They use up sequence \
+         numbers and are never removed."
     ),
     key!(
         Live,
         limits.max_batch_request_bytes,
         size(KIB, GIB),
-        "Largest bulk request, decoded; at most pipeline.ingest_bytes_max."
+        "Maximum size of a bulk request, after decoding. Must not exceed pipeline.ingest_bytes_max."
     ),
-    key!(Live, limits.max_connections, int(1, 1_000_000), "Open client connections."),
+    key!(Live, limits.max_connections, int(1, 1_000_000), "Maximum number of open client connections."),
     key!(
         Live,
         limits.max_requests_per_client_per_sec,
         int(0, u32::MAX as u64),
-        "Requests a second from one client; 0 = unlimited. security.rate_limit says the same for any window: set one of the two."
+        "Maximum requests per second per client; 0 = unlimited. Cannot be combined with \
+         security.rate_limit.max_requests, which sets the same limit for any window length."
     ),
     key!(
         Live,
         limits.read_timeout,
         time(Duration::from_millis(10), HOUR),
-        "How long a client may take to send a request's head, or to let its body pause."
+        "Timeout for slow clients. Request headers must arrive within this time. Request and response bodies must \
+         transfer at 1 KiB per second or more, averaged over each such period; large uploads must be faster."
     ),
     key!(
         Restart,
         limits.write_timeout,
         time(Duration::from_millis(10), HOUR),
-        "How long a write may wait for its outcome before it is answered 504."
+        "How long a write waits to be committed before the server responds with HTTP 504."
     ),
     key!(
         Ledger,
         limits.idempotency_window_secs,
         int(1, MONTH_SECS),
-        "How long an idempotency outcome is kept; seeds the cluster setting of a new ledger."
+        "How long, in seconds, the cluster remembers an idempotency key to detect retries of a write."
     ),
     key!(
         Ledger,
         limits.idempotency_keys_max,
         int(1, 100_000_000),
-        "How many idempotency outcomes are kept; seeds the cluster setting of a new ledger."
+        "Maximum number of idempotency keys that the cluster remembers."
     ),
     key!(
         Restart,
         limits.clock_skew_max_ms,
         int(1, MONTH_SECS * 1_000),
-        "How far the clock may differ from those of most members, or from ledger time, before that is taken for a fault: health then warns, and a member whose clock is wrong hands leadership over."
+        "Maximum clock skew in milliseconds, compared with the majority of members or with the ledger's timestamps. \
+         Beyond it, health checks warn, and a leader with a wrong clock transfers leadership."
     ),
     key!(
         Restart,
         limits.shutdown_timeout,
         time(Duration::ZERO, HOUR),
-        "How long a stopping node waits for requests under way."
+        "How long the node waits for requests in progress when it shuts down."
     ),
     key!(
         Live,
         logging.level,
         Kind::LogFilter,
-        "off, error, warn, info, debug, trace, or directives as RUST_LOG takes them."
+        "Log level: off, error, warn, info, debug, trace, or RUST_LOG directives."
     ),
-    key!(Restart, logging.format, Kind::OneOf { names: &["text", "json"], planned: &[] }, "text or json."),
+    key!(Restart, logging.format, Kind::OneOf { names: &["text", "json"], planned: &[] }, "Log format: text or json."),
     key!(
         Restart,
         logging.slow_request,
         time(Duration::ZERO, HOUR),
-        "A request that takes the server longer is logged, with what it waited for; 0 = none is."
+        "Log requests that take the server longer than this, and what they waited for; 0 = disabled."
     ),
-    key!(Restart, tracing.endpoint, Kind::Text, "URL of a collector that takes OTLP over HTTP, such as http://127.0.0.1:4318; empty = no traces."),
-    key!(Restart, tracing.sample_one_in, int(0, 1_000_000_000), "One in so many requests is traced, unless its traceparent header decides; 0 = none."),
-    key!(Restart, tracing.headers, Kind::Texts, "Headers for the collector, each NAME=VALUE.").secret(),
+    key!(Restart, tracing.endpoint, Kind::Text, "URL of an OTLP/HTTP collector for traces, such as http://127.0.0.1:4318; empty = tracing is disabled."),
+    key!(Restart, tracing.sample_one_in, int(0, 1_000_000_000), "Trace one in this many requests; 0 = none. A request's traceparent header overrides this sampling."),
+    key!(Restart, tracing.headers, Kind::Texts, "HTTP headers to send to the trace collector, each as NAME=VALUE.").secret(),
 ];

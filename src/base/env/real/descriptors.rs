@@ -24,7 +24,7 @@ pub fn descriptors_max() -> u64 {
         && let Err(error) =
             setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum })
     {
-        crate::debug!(%error, "the limit of open files stays at {:?}", limit.current);
+        crate::debug!(%error, "failed to raise the open file limit from {:?}", limit.current);
     }
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }

@@ -115,7 +115,7 @@ fn syncs_no_dirs(error: &io::Error) -> bool {
 fn without_links(error: io::Error) -> io::Error {
     match error.raw_os_error() {
         Some(libc::EPERM | libc::ENOSYS | libc::EOPNOTSUPP) => {
-            io::Error::new(ErrorKind::Unsupported, format!("no hard links here ({error})"))
+            io::Error::new(ErrorKind::Unsupported, format!("failed to create a hard link ({error})"))
         }
         _ => error,
     }
@@ -190,8 +190,8 @@ impl Io for RealIo {
                 crate::warn!(
                     dir = %dir.display(),
                     %error,
-                    "the file system makes no names durable on request, as shared folders of virtual machines do not: a \
-                     power cut may cost files that were just made"
+                    "file system does not support directory sync (common for VM shared folders); a power failure may \
+                     lose new files"
                 );
             }
         }

@@ -156,7 +156,9 @@ impl Slot {
             self.refusals.notify_one();
             Error::new(
                 Code::Overloaded,
-                format!("one key may have {part} connections open: reuse or close one"),
+                format!(
+                    "too many connections for this API key (the limit is {part}): reuse or close a connection"
+                ),
             )
         })
     }
