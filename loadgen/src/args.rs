@@ -520,7 +520,7 @@ mod tests {
     fn what_does_not_go_with_a_journal_is_told() {
         let mut cli = Cli::command();
         let help = cli.find_subcommand_mut("verify").unwrap().render_long_help().to_string();
-        let journal = help.split("--journal").nth(1).unwrap().split("--url").next().unwrap();
+        let journal = help.split("--journal").nth(1).unwrap().split("--connections <").next().unwrap();
         for flag in
             [&["--consistency", "stale"][..], &["--connections", "2"], &["--first-seq", "1"], &["--in-order"]]
         {

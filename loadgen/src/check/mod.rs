@@ -411,7 +411,7 @@ mod tests {
         assert_eq!(missing(&target("a", "nodes = 3"), &one).as_deref(), Some("needs --spawn 3"));
         let all = [target("a", "nodes = 3"), target("b", "needs = \"embedded\"")];
         let why = nothing_to_judge(&all, &one).unwrap();
-        assert_eq!(why, "nothing can be judged: a needs --spawn 3, b needs embedded");
+        assert_eq!(why, "no target can be checked: a needs --spawn 3, b needs embedded");
         assert_eq!(nothing_to_judge(&all, &three), None);
     }
 
