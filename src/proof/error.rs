@@ -275,8 +275,7 @@ impl Error {
     pub fn cold(blocks: Vec<ColdBlock>) -> Self {
         let segment =
             blocks.first().map_or_else(String::new, |block| format!(" of segment {}", block.segment));
-        let what =
-            format!("the records{segment} that were asked for are in the archive alone, and not here yet");
+        let what = format!("the requested records{segment} have not been fetched from the archive yet");
         Self { cold: blocks, ..Self::new(Code::Unavailable, what) }
     }
 

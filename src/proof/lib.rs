@@ -6,6 +6,8 @@
 pub mod duration;
 pub mod error;
 pub mod evidence;
+#[doc(hidden)]
+pub mod plural;
 pub mod proof;
 pub mod retention;
 pub mod stream_name;

@@ -111,7 +111,8 @@ impl FromStr for StreamName {
 
     fn from_str(name: &str) -> Result<Self> {
         if !is_name(name.as_bytes()) {
-            let rule = format!("invalid stream name: use 1 to {NAME_BYTES_MAX} of A-Z a-z 0-9 . _ -");
+            let rule =
+                format!("invalid stream name: use 1 to {NAME_BYTES_MAX} characters from A-Z a-z 0-9 . _ -");
             return Err(Error::new(Code::InvalidKey, rule));
         }
         Ok(Self { prefix: format!("{name}/") })

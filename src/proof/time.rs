@@ -76,7 +76,7 @@ pub fn apart_in_words(ahead_ms: i64) -> String {
         (0, 0, 0) => format!("{secs} s"),
         (0, 0, minutes) => format!("{minutes} min {} s", secs % 60),
         (0, hours, minutes) => format!("{hours} h {} min", minutes % 60),
-        (days, hours, _) => format!("{days} days {} h", hours % 24),
+        (days, hours, _) => format!("{} {} h", crate::plural::counted(days, "day"), hours % 24),
     };
     distance + if ahead_ms < 0 { " behind" } else { " ahead of" }
 }
@@ -91,7 +91,7 @@ mod tests {
             (9_000, "9 s ahead of"),
             (-61_000, "1 min 1 s behind"),
             (7_380_000, "2 h 3 min ahead of"),
-            (-90_000_000, "1 days 1 h behind"),
+            (-90_000_000, "1 day 1 h behind"),
         ] {
             assert_eq!(apart_in_words(ms), text);
         }

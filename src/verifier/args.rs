@@ -15,29 +15,31 @@ use crate::moment::parse_bound;
 /// What the evidence has to cover, and which files to write of it.
 #[derive(Debug, Args)]
 pub struct ExpectedArgs {
-    /// The stream that the evidence in DIR has to be of.
-    #[arg(long, value_name = "NAME", requires = "dir")]
+    /// Require evidence for this stream.
+    #[arg(long, value_name = "NAME", requires = "dir", help_heading = "Evidence options")]
     stream: Option<StreamName>,
-    /// The evidence has to be complete from this time or position on, inclusive.
-    #[arg(long, value_name = "TIME|SEQ", value_parser = parse_bound, requires = "dir")]
+    /// Require the evidence to be complete from this time or position (inclusive).
+    #[arg(long, value_name = "TIME|SEQ", value_parser = parse_bound, requires = "dir", help_heading = "Evidence options")]
     since: Option<Bound>,
-    /// The evidence has to be complete up to this time or position, exclusive.
-    #[arg(long, value_name = "TIME|SEQ", value_parser = parse_bound, requires = "dir")]
+    /// Require the evidence to be complete up to this time or position (exclusive).
+    #[arg(long, value_name = "TIME|SEQ", value_parser = parse_bound, requires = "dir", help_heading = "Evidence options")]
     until: Option<Bound>,
-    /// The evidence has to continue the one whose verdict ends with this hash. Needs evidence by digests.
-    #[arg(long, value_name = "HASH", requires = "dir")]
+    /// Require the evidence to continue an earlier bundle: pass the `ends` hash printed for that bundle. Needs evidence
+    /// exported with --digests.
+    #[arg(long, value_name = "HASH", requires = "dir", help_heading = "Evidence options")]
     after: Option<Hash>,
-    /// Longest time that events may have gone without a cosigned digest; default 2d. Needs evidence by digests.
-    #[arg(long, value_name = "DURATION", value_parser = span, requires_all = ["dir", "witness"])]
+    /// Maximum delay between an event's arrival and a witness's cosignature (default: 2d). Needs evidence
+    /// exported with --digests.
+    #[arg(long, value_name = "DURATION", value_parser = span, requires_all = ["dir", "witness"], help_heading = "Evidence options")]
     within: Option<Duration>,
-    /// Accept what the retention policies and erasure requests up to this position have removed.
-    #[arg(long, value_name = "SEQ")]
+    /// Accept removals made by retention policies and erasure requests recorded at or before this position.
+    #[arg(long, value_name = "SEQ", help_heading = "Evidence options")]
     pub accept_removals: Option<u64>,
-    /// Write the verdict, whichever it is, as one printable page.
-    #[arg(long, value_name = "FILE.html", requires = "dir")]
+    /// Write the result as a printable HTML page, even if verification fails.
+    #[arg(long, value_name = "FILE.html", requires = "dir", help_heading = "Evidence options")]
     pub(crate) report: Option<PathBuf>,
     /// Write the events as CSV for a spreadsheet, if they are verified.
-    #[arg(long, value_name = "FILE", requires = "dir")]
+    #[arg(long, value_name = "FILE", requires = "dir", help_heading = "Evidence options")]
     pub(crate) csv: Option<PathBuf>,
 }
 

@@ -33,6 +33,9 @@ pub use crate::{
 /// More than a ledger's keys, a checkpoint or a receipt can take.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
+/// How the lines of a verdict begin that say what is not proven.
+const NOT_PROVEN: [&str; 2] = ["not covered: ", "taken on trust: "];
+
 /// What is to be verified, and against what.
 #[derive(Clone, Copy, Debug)]
 pub struct Request<'a> {
@@ -55,12 +58,29 @@ pub struct Report {
 }
 
 impl Report {
-    /// For people: a headline with indented details.
+    /// For people: the result, what is not proven, and the details.
     #[must_use]
     pub fn text(&self) -> String {
-        let lines: Vec<_> = self.lines.iter().map(|line| printable(line.as_bytes(), usize::MAX)).collect();
-        lines.join("\n  ") + "\n"
+        let line = |text: &str| format!("{}\n", printable(text.as_bytes(), usize::MAX));
+        let mut text = line(&self.lines[0]);
+        for (heading, items) in [("Not proven:\n", self.not_proven()), ("Details:\n", self.details())] {
+            text += heading;
+            text.extend(items.into_iter().map(|item| format!("  {}", line(item))));
+        }
+        text
     }
+
+    fn not_proven(&self) -> Vec<&str> {
+        self.lines.iter().filter_map(|line| unproven_part(line)).collect()
+    }
+
+    fn details(&self) -> Vec<&str> {
+        self.lines.iter().skip(1).map(String::as_str).filter(|line| unproven_part(line).is_none()).collect()
+    }
+}
+
+fn unproven_part(line: &str) -> Option<&str> {
+    NOT_PROVEN.into_iter().find_map(|start| line.strip_prefix(start))
 }
 
 /// What is printed for scripts if something was not verified; nothing after a usage error.
@@ -92,13 +112,13 @@ pub fn verify(request: &Request<'_>) -> Result<Report, Rejection> {
 fn verify_bundle(request: &Request<'_>) -> Result<Report, Rejection> {
     // An export is private to its owner, and another account would see no file in it.
     fs::read_dir(request.path).map_err(|error| {
-        Rejection::Undecided(format!("cannot tell: listing {}: {error}", request.path.display()))
+        Rejection::Undecided(format!("cannot tell: failed to list {}: {error}", request.path.display()))
     })?;
     let bundle = Directory::new(request.path);
     if !evidence::is_bundle(&bundle) {
         return Err(Rejection::Usage(format!(
-            "{} is not evidence: it has no {MANIFEST_FILE}. Give the directory that export --evidence wrote. \
-             For a backup or a data directory, use scribe verify without a stream or range",
+            "{} is not evidence: it has no {MANIFEST_FILE}. Pass the directory that `scribe export --evidence` wrote. \
+             For a backup or a data directory, use `scribe verify` without a stream or range",
             request.path.display()
         )));
     }
@@ -121,7 +141,7 @@ pub fn check_exists(path: &Path) -> Result<(), Rejection> {
     if path.exists() {
         return Ok(());
     }
-    Err(Rejection::Usage(format!("{} is not a directory or a file: it does not exist", path.display())))
+    Err(Rejection::Usage(format!("{} does not exist", path.display())))
 }
 
 /// The quorum of `--witness` and `--quorum`; none without witnesses.
@@ -146,7 +166,7 @@ pub fn trust_of(
     (trust.keys, trust.quorum) = (keys.to_vec(), quorum);
     if let Some(path) = saved {
         trust.add_saved_keys(&read(path)?).map_err(|error| {
-            Rejection::Usage(format!("{} is not a saved answer of /api/v1/keys: {error}", path.display()))
+            Rejection::Usage(format!("{} is not a saved response of /api/v1/keys: {error}", path.display()))
         })?;
     }
     Ok(trust)
@@ -172,11 +192,11 @@ fn read(path: &Path) -> Result<Vec<u8>, Rejection> {
     let mut bytes = Vec::new();
     File::open(path)
         .and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes))
-        .map_err(|error| Rejection::Usage(format!("reading {}: {error}", path.display())))?;
+        .map_err(|error| Rejection::Usage(format!("failed to read {}: {error}", path.display())))?;
     match &bytes[..] {
         [0xef, 0xbb, 0xbf, text @ ..] => Ok(text.to_vec()),
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => Err(Rejection::Usage(format!(
-            "{} is UTF-16, as PowerShell's > writes it: save it as UTF-8",
+            "{} is UTF-16 (the default of PowerShell's > operator): save it as UTF-8",
             path.display()
         ))),
         _ => Ok(bytes),

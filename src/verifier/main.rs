@@ -15,42 +15,45 @@ use proof::{
 use scribe_verify::{ExpectedArgs, Report, Request, check_exists, document_of, quorum_of, trust_of};
 
 const AFTER_HELP: &str = "\
-Nothing verifies without --key or --keys. --quorum and --within need --witness. TIME is like 2026-03-01T12:00Z or
-2026-03-01 (UTC), or 1h30m for so long ago.
+Verification requires --key or --keys. --quorum and --within require --witness.
+TIME is 2026-03-01T12:00Z, 2026-03-01 (UTC), or a duration such as 1h30m (90 minutes ago). SEQ is a ledger position.
 
-Example:
+Examples:
+  scribe-verify bundle --keys keys.json --report report.html
   scribe-verify march --keys keys.json --stream audit --since 2026-03-01 --until 2026-04-01
 
 Exit codes:
   0  verified
-  1  wrong: something is damaged, missing, or not what was signed or asked for
+  1  verification failed: data is damaged, missing, or differs from what was signed or requested
   2  invalid arguments, or no evidence in DIR
-  3  cannot tell: the disk did not answer; or cosignatures are missing; or evidence is checked without keys or with \
-those from before a restore, is signed by retired keys only, does not reach its end, was witnessed too late, needs \
---since as a time for --witness, has no proof or no closing digest for --checkpoint, has wrong times, \
-has CRLF line endings, or is of a later version; or retention has removed records, and --accept-removals does not \
-cover that";
+  3  cannot tell: nothing was found wrong, but the proof is incomplete. The message says why. Common causes:
+       - no key was passed, or the signing key is unknown or retired
+       - witness cosignatures are missing or late
+       - the evidence does not reach --until, or has no proof for --checkpoint
+       - records were removed, and --accept-removals does not cover them
+       - a clock was wrong
+       - a file is unreadable, has CRLF line endings, or needs a newer verifier";
 
-/// Verify an evidence bundle or a receipt of Scribe Ledger, offline.
+/// Verify a Scribe Ledger evidence bundle or receipt offline.
 #[derive(Debug, Parser)]
 #[command(name = "scribe-verify", version, arg_required_else_help = true, after_help = AFTER_HELP)]
 struct Cli {
     /// The directory that `scribe export --evidence` wrote, or a file with a receipt.
     dir: PathBuf,
-    /// A signed checkpoint that you have kept, with which the evidence has to agree; repeatable.
-    #[arg(long, value_name = "FILE")]
+    /// Require the evidence to be consistent with a checkpoint that you saved earlier; repeatable.
+    #[arg(long, value_name = "FILE", help_heading = "Trust options")]
     checkpoint: Vec<PathBuf>,
-    /// Trusted verifier key, name+id+base64; repeatable.
-    #[arg(long, value_name = "VKEY")]
+    /// Trusted public key of the ledger, as name+id+base64; repeatable.
+    #[arg(long, value_name = "VKEY", help_heading = "Trust options")]
     key: Vec<VerifierKey>,
-    /// A saved answer of /api/v1/keys. Its keys are trusted, retired ones only with --witness.
-    #[arg(long, value_name = "FILE")]
+    /// File of trusted public keys, saved from /api/v1/keys. Retired keys are trusted only with --witness.
+    #[arg(long, value_name = "FILE", help_heading = "Trust options")]
     keys: Option<PathBuf>,
     /// Public key of a witness whose cosignature is required on checkpoints; repeatable.
-    #[arg(long, value_name = "VKEY")]
+    #[arg(long, value_name = "VKEY", help_heading = "Trust options")]
     witness: Vec<WitnessKey>,
     /// Number of witness cosignatures required; defaults to all.
-    #[arg(long, value_name = "N", requires = "witness")]
+    #[arg(long, value_name = "N", requires = "witness", help_heading = "Trust options")]
     quorum: Option<usize>,
     #[command(flatten)]
     expected: ExpectedArgs,
@@ -61,9 +64,9 @@ struct Cli {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Format {
-    /// For people.
+    /// Human-readable text.
     Table,
-    /// For scripts.
+    /// JSON, for scripts.
     Json,
 }
 

@@ -18,15 +18,15 @@ use proof::{duration::parse_span, evidence::Bound, types::TimestampMs};
 pub fn parse_bound(text: &str) -> Result<Bound, String> {
     let text = text.trim();
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
-        return text.parse().map(Bound::Seq).map_err(|_| "no ledger is that long".to_owned());
+        return text.parse().map(Bound::Seq).map_err(|_| "the position is too large".to_owned());
     }
     let span = text.strip_prefix('-').or_else(|| text.strip_suffix(" ago")).unwrap_or(text);
     if let Some(span) = if text == "now" { Some(Duration::ZERO) } else { parse_span(span) } {
         let span_ms = u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
         return Ok(Bound::TimeMs(started_ms().saturating_sub(span_ms)));
     }
-    let accepted = "expected a position, such as 4711, or a time, such as 2026-03-01T12:00Z, 2026-03-01 (UTC), \
-                    now, or 1h30m for so long ago";
+    let accepted = "expected a position, such as 4711, or a time, such as 2026-03-01T12:00Z, 2026-03-01 (UTC), now, or 1h30m (90 \
+         minutes ago)";
     // A space between date and time is what most programs print.
     let iso = text.to_ascii_uppercase().replacen(' ', "T", 1);
     let iso = if iso.contains('T') { iso } else { iso + "T00:00Z" };
@@ -38,7 +38,7 @@ pub fn parse_bound(text: &str) -> Result<Bound, String> {
     let is_without_zone =
         ["%FT%T%.f", "%FT%R"].iter().any(|form| NaiveDateTime::parse_from_str(&iso, form).is_ok());
     Err(match is_without_zone {
-        true => format!("in which time zone? Write {iso}Z for UTC, or an offset, as in {iso}+01:00"),
+        true => format!("missing time zone: write {iso}Z for UTC, or add an offset, as in {iso}+01:00"),
         false => accepted.to_owned(),
     })
 }

@@ -15,14 +15,14 @@ pub fn check_paths(Request { path: bundle, expected, .. }: &Request<'_>) -> Resu
     for path in expected.report.iter().chain(&expected.csv) {
         let real = path.canonicalize().or_else(|_| std::path::absolute(path)).unwrap_or_default();
         let why = match real.parent().and_then(|folder| folder.canonicalize().ok()) {
-            _ if !bundle.is_dir() => "--report and --csv need the directory of evidence, not a receipt",
-            _ if expected.report == expected.csv => "--report and --csv need a file each",
-            None => "its folder does not exist",
+            _ if !bundle.is_dir() => "--report and --csv require an evidence directory, not a receipt",
+            _ if expected.report == expected.csv => "--report and --csv must be different files",
+            None => "its directory does not exist",
             folder if folder == bundle.canonicalize().ok() && real.exists() => {
                 "it would replace a file of the evidence"
             }
             _ if has_content(path) && !path.extension().is_some_and(|end| end == "html" || end == "csv") => {
-                "it exists, and only a .html or .csv file is replaced"
+                "the file exists, and only .html and .csv files are overwritten"
             }
             _ => continue,
         };

@@ -5,9 +5,13 @@ use serde_json::Value as Json;
 
 use crate::{Report, Request, started_ms};
 
-/// The lines of a verdict that have rows of their own, or stand beside the headline.
-const SHOWN_APART: [&str; 6] =
-    ["signed by ", "cosigned by ", "still trusted: ", "removed under ", "not covered: ", "taken on trust: "];
+/// The details of a verdict that have rows of their own.
+const SHOWN_APART: [&str; 3] = ["signed by ", "cosigned by ", "removed under "];
+
+const TERMS: &str = "<p>The <i>operator</i> runs the ledger, and <i>senders</i> write events to it. A <i>position</i> is a \
+    record's number in the ledger, counted across all streams. A <i>digest</i> is a hash of one stream's events so far, and \
+    <i>begins</i> and <i>ends</i> are that stream's hashes at both ends of the range. A <i>checkpoint</i> is the ledger's \
+    signed size and hash. A <i>witness</i> is an independent party that also signs checkpoints.</p>\n";
 
 fn escaped(text: &str) -> String {
     printable(text.as_bytes(), usize::MAX).replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
@@ -17,7 +21,7 @@ pub fn render(request: &Request<'_>, outcome: &Result<Report, Rejection>) -> Str
     let (head, mut rows) = match outcome {
         Ok(report) => (top_of(report), rows_of(report)),
         Err(Rejection::Wrong(problem)) => {
-            (top("wrong", "Wrong: do not rely on this evidence", problem), Vec::new())
+            (top("wrong", "Verification failed: do not rely on this evidence", problem), Vec::new())
         }
         Err(other) => (
             top("undecided", "Cannot tell: this evidence is not verified", &other.to_string()),
@@ -28,12 +32,15 @@ pub fn render(request: &Request<'_>, outcome: &Result<Report, Rejection>) -> Str
     let asked = [
         expected.stream.map(|name| format!("stream {name}")),
         expected.since.map(|since| format!("from {since}")),
-        expected.until.map(|until| format!("to before {until}")),
+        expected.until.map(|until| format!("to {until} (exclusive)")),
     ];
     let asked = asked.into_iter().flatten().reduce(|text, more| text + " " + &more);
     rows.push((
-        "Asked for",
-        vec![asked.unwrap_or_else(|| "no stream or range; the evidence names its own".to_owned())],
+        "Requested",
+        vec![asked.unwrap_or_else(|| {
+            "no stream or range was specified, so the evidence was checked for the range that it states"
+                .to_owned()
+        })],
     ));
     rows.push((
         "Checked",
@@ -52,7 +59,9 @@ pub fn render(request: &Request<'_>, outcome: &Result<Report, Rejection>) -> Str
             lines.as_deref().unwrap_or("none")
         );
     }
-    page + "</table>\n<p>This page is not signed. Rely on it only if you ran the verifier yourself.</p>\n</html>\n"
+    page + "</table>\n"
+        + TERMS
+        + "<p>This page is not signed. Rely on it only if you ran the verifier yourself.</p>\n</html>\n"
 }
 
 fn top(class: &str, heading: &str, summary: &str) -> String {
@@ -60,22 +69,15 @@ fn top(class: &str, heading: &str, summary: &str) -> String {
 }
 
 /// The headline, and beside it all that was not checked: many readers stop there.
-fn top_of(Report { lines, document }: &Report) -> String {
-    let texts = |field: &str| {
-        Vec::from_iter(document[field].as_array().into_iter().flatten().filter_map(Json::as_str))
-    };
-    let summary = format!("This program has {}", lines[0]);
-    let mut html = match texts("exceptions").is_empty() {
+fn top_of(report: &Report) -> String {
+    let summary = format!("The verifier has {}", report.lines[0]);
+    let top = match report.document["exceptions"].as_array().is_none_or(Vec::is_empty) {
         true => top("verified", "Verified", &summary),
         false => top("partly", "Verified only in part", &summary),
     };
-    for (name, items) in [("Not covered", texts("not_covered")), ("Taken on trust", texts("unchecked"))] {
-        let items: String = items.iter().map(|item| ["<li>", &escaped(item), "</li>"].concat()).collect();
-        if !items.is_empty() {
-            html += &format!("<h2>{name}</h2>\n<ul>{items}</ul>\n");
-        }
-    }
-    html
+    let items: String =
+        report.not_proven().into_iter().map(|item| ["<li>", &escaped(item), "</li>"].concat()).collect();
+    format!("{top}<h2>Not proven</h2>\n<ul>{items}</ul>\n")
 }
 
 /// What the evidence has, if only removals leave the verdict open.
@@ -85,30 +87,39 @@ fn rows_of_undecided(rejection: &Rejection) -> Vec<(&'static str, Vec<String>)> 
     let texts = |field: &str| document[field].as_array().into_iter().flatten().filter_map(text).collect();
     vec![
         ("Stream", Vec::from_iter(text(&document["stream"]))),
-        ("Range", vec![format!("from position {} to before {}", document["start"], document["end"])]),
-        ("Count", vec![document["records"].to_string()]),
-        ("Keys", texts("signers")),
+        ("Range", vec![format!("ledger positions {} to {} (exclusive)", document["start"], document["end"])]),
+        ("Records", vec![document["records"].to_string()]),
+        ("Signed by", texts("signers")),
         ("Witnesses", texts("cosigners")),
-        ("Not covered", texts("not_covered")),
+        ("Not proven", texts("not_covered")),
     ]
 }
 
-fn rows_of(Report { lines, document }: &Report) -> Vec<(&'static str, Vec<String>)> {
-    let after = |start| lines.iter().filter_map(|line| line.strip_prefix(start)).map(str::to_owned).collect();
-    let [keys, witnesses, trusted, removals, ..] = SHOWN_APART.map(after);
-    let mut details =
-        lines.iter().skip(1).filter(|line| !SHOWN_APART.iter().any(|start| line.starts_with(start))).cloned();
-    let times = ["after", "before"]
-        .map(|side| Some(format!("arrived {side} {}", document[format!("complete_{side}")].as_str()?)));
+fn rows_of(report: &Report) -> Vec<(&'static str, Vec<String>)> {
+    let (lines, document) = (report.details(), &report.document);
+    let after = |start: &str| -> Vec<String> {
+        lines.iter().filter_map(|line| line.strip_prefix(start)).map(str::to_owned).collect()
+    };
+    let [keys, witnesses, removals] = SHOWN_APART.map(after);
+    let mut details = lines
+        .iter()
+        .copied()
+        .filter(|line| !SHOWN_APART.iter().any(|start| line.starts_with(start)))
+        .map(str::to_owned);
+    let times = ["after", "before"].map(|side| {
+        Some(format!("received by the ledger {side} {}", document[format!("complete_{side}")].as_str()?))
+    });
     let stream = document.get("stream").and_then(Json::as_str).unwrap_or("the whole ledger");
-    vec![
+    let mut rows = vec![
         ("Stream", vec![stream.to_owned()]),
         ("Range", times.into_iter().flatten().chain(details.next()).collect()),
-        ("Count", vec![document["records"].to_string()]),
-        ("Keys", keys),
+        ("Records", vec![document["records"].to_string()]),
+        ("Signed by", keys),
         ("Witnesses", witnesses),
-        ("Still trusted", trusted),
-        ("Removed under", removals),
-        ("Details", details.collect()),
-    ]
+    ];
+    if !removals.is_empty() {
+        rows.push(("Removals authorized by", removals));
+    }
+    rows.push(("Details", details.collect()));
+    rows
 }

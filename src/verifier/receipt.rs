@@ -5,6 +5,7 @@ use serde_json::{Value as Json, json};
 use crate::{Report, Request, read};
 use proof::{
     evidence::{Rejection, cosigned},
+    plural::counted,
     proof::{
         ProofError,
         receipt::{HEADER, Receipt, Verified},
@@ -25,12 +26,13 @@ pub(crate) fn verify(request: &Request<'_>) -> Result<Report, Rejection> {
     let text = response["receipt"].as_str().unwrap_or(&text);
     let Some(rest) = text.strip_prefix(HEADER) else {
         return Err(Rejection::Usage(format!(
-            "{name} is not a directory, nor a receipt. If it is a zip or tar file of evidence, unpack it and give the directory"
+            "{name} is neither a directory nor a receipt. If it is a zip or tar file of evidence, unpack it and pass \
+             the directory"
         )));
     };
     if trust.keys.is_empty() || expected.is_given() || !checkpoints.is_empty() {
         return Err(Rejection::Usage(format!(
-            "{name} is a receipt: it needs --key or --keys, and takes no --checkpoint, stream or range"
+            "{name} is a receipt: it needs --key or --keys, and cannot be used with --checkpoint, a stream or a range"
         )));
     }
     if rest.starts_with("\r\n") {
@@ -57,8 +59,8 @@ pub(crate) fn verify(request: &Request<'_>) -> Result<Report, Rejection> {
     let mut lines = vec![
         format!("verified the receipt of record {}, a {op} at {time}", leaf.seq),
         format!(
-            "checkpoint: {} records of {}, root {}",
-            checkpoint.size(),
+            "checkpoint: {} of {}, root {}",
+            counted(checkpoint.size(), "record"),
             checkpoint.origin(),
             checkpoint.root()
         ),
@@ -68,8 +70,10 @@ pub(crate) fn verify(request: &Request<'_>) -> Result<Report, Rejection> {
     lines.extend(cosigners.iter().map(|name| format!("cosigned by {name}")));
     lines.extend(witnessed.iter().map(|time| format!("witnessed at {time}")));
     lines.push(
-        "not covered: any other record, and which key and value these are; compare the hashes".to_owned(),
+        "not covered: that this is the record you expect: compare the SHA-256 hashes below with your own"
+            .to_owned(),
     );
+    lines.push("not covered: any other record".to_owned());
     let document = json!({
         "verified": true,
         "seq": leaf.seq.0,

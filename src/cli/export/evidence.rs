@@ -22,6 +22,7 @@ use clap::Args;
 use client::{Client, ClientError};
 use proof::{
     evidence::{self, Bound, CHECKPOINT_FILE, Closing, MANIFEST_FILE, Manifest, VERSION_ERASURE_CLAIMED},
+    plural::counted,
     proof::{Hash, ProofError, checkpoint::Checkpoint, note::Note, stream::check::Signers},
 };
 use serde_json::{Value as Json, json};
@@ -44,13 +45,14 @@ use crate::cli::{
 
 #[derive(Debug, Args)]
 pub(super) struct EvidenceArgs {
-    /// Prove the --stream by its digests: the evidence is small, names the senders, and shows nothing of other streams.
+    /// Build the proof from the stream's digests (hashes of its events). The evidence is then small, includes senders, and
+    /// omits other streams.
     #[arg(long, requires = "evidence", requires = "stream")]
     digests: bool,
-    /// With witnesses, include a cosigned digest for each such period; 1d by default.
+    /// If the ledger has witnesses, include one cosigned digest per DURATION (default: 1d).
     #[arg(long, value_name = "DURATION", requires = "digests", value_parser = period)]
     every: Option<Duration>,
-    /// Add proof that the ledger continues this checkpoint, such as that of last month's evidence. May be repeated.
+    /// Add proof that the ledger is consistent with this earlier checkpoint, such as last month's; repeatable.
     #[arg(long, value_name = "FILE", requires = "evidence")]
     checkpoint: Vec<PathBuf>,
 }
@@ -127,18 +129,25 @@ pub(super) fn run<W: Write>(
     })
     .map_err(|failure| match &failure {
         Failure::Call(error) if error.is_removed() && !args.proof.digests => {
-            Failure::Undecided(format!("{error}; export a --stream with --digests"))
+            Failure::Undecided(format!("{error}; export a single stream with --stream NAME --digests"))
         }
-        Failure::Call(error) if error.status() == Some(403) && !args.proof.digests => {
-            failure.and("with the grant evidence, add --digests")
+        Failure::Call(error)
+            if error.status() == Some(403)
+                && !args.proof.digests
+                && !error.detail().contains("--digests") =>
+        {
+            failure.and("if your API key has the `evidence` grant, add --digests")
         }
         _ => failure,
     })?;
     removed.retention.warning().inspect(|warning| bar::say(&format!("warning: {warning}")));
     let checked =
-        check(dir, args).map_err(|error| failure(error).and("the exported evidence does not verify"))?;
+        check(dir, args).map_err(|error| failure(error).and("the exported evidence failed verification"))?;
     if let Some(why) = contradiction {
-        return Err(Failure::Failed(format!("{why}; what the ledger has now is in {}", dir.display())));
+        return Err(Failure::Failed(format!(
+            "{why}; the ledger's current records were exported to {}",
+            dir.display()
+        )));
     }
     if let Some(unknown) = &checked.signers.unknown {
         return Err(Failure::Undecided(format!(
@@ -150,7 +159,8 @@ pub(super) fn run<W: Write>(
     if let Some(until) = checked.manifest.until.filter(|_| !checked.is_closed) {
         bar::say(&match args.proof.digests {
             true => format!(
-                "warning: the ledger has not reached {until} yet, so scribe verify will not call the evidence complete"
+                "warning: the ledger has not reached {until} yet, so `scribe verify` cannot confirm that the evidence \
+                 is complete"
             ),
             false => format!(
                 "warning: the ledger has no record at or after {until} yet, so the evidence is complete only up to its checkpoint"
@@ -160,15 +170,16 @@ pub(super) fn run<W: Write>(
     for Earlier { path, kept, .. } in &export.earlier {
         if checked.closing.as_ref().is_some_and(|closing| closing.is_missing_under(kept)) {
             bar::say(&format!(
-                "warning: {} is later than the events, but no digest under it closes the range, so scribe verify \
-                 cannot confirm this evidence with it: leave out --digests, or set ledger.digest_secs for next time",
+                "warning: checkpoint {} is newer than the events but covers no digest that closes the range, so `scribe \
+                 verify` cannot check this evidence against it. Export without --digests, or set ledger.digest_secs for \
+                 future exports",
                 path.display()
             ));
         }
     }
     if clock_warning.is_some() {
         bar::say(
-            "warning: this evidence is not known to be complete for its range of time, and scribe verify will say so",
+            "warning: this evidence may be incomplete for its time range, and `scribe verify` will report that",
         );
     }
     runtime()?.block_on(arrival::warn(args, client, checked.records));
@@ -201,7 +212,7 @@ impl Export<'_> {
                 Some(stream) => digests::fetch(self, stream, &witnesses, bundle).await?,
                 None => leaves::fetch(self, &witnesses, bundle).await?,
             };
-        let (note, _) = checkpoints.last().ok_or_else(|| invalid("a proof without a digest"))?;
+        let (note, _) = checkpoints.last().ok_or_else(|| invalid("the proof contains no digest"))?;
         witnesses.warn_of_missing(least_cosigned(&checkpoints).unwrap_or(note));
         bundle.add_json(MANIFEST_FILE, &manifest)?;
         bundle.add(CHECKPOINT_FILE, note.to_string().as_bytes())?;
@@ -270,22 +281,23 @@ fn summary(
     let options: Vec<_> = options.map(|(name, value)| format!("--{name} {}", shell_word(&value))).collect();
     let name = dir.display().to_string();
     let mut text = format!(
-        "{records} records and their evidence are in {name}; check them with\n  scribe verify {} {}\n",
+        "{} exported with evidence to {name}; verify with\n  scribe verify {} {}\n",
+        counted(records, "record"),
         shell_word(&name),
         options.join(" ")
     );
     if manifest.version == VERSION_ERASURE_CLAIMED {
-        text += "that checks all but the erased values and exits with 3: proof of an erasure needs the grant proofs\n";
+        text += "That command checks all but the erased values and exits with 3: this API key cannot export proof of an erasure\n";
     } else if let Some(request) = removed.last_request {
         text += &format!(
-            "that names the erasures and exits with 3: if they are as intended, add --accept-removals {request}\n"
+            "That command lists the erasures and exits with 3. If they were intended, add --accept-removals {request}\n"
         );
     }
     if !cosigners.is_empty() {
         let names = printable(cosigners.join(", ").as_bytes(), usize::MAX);
         let needs_time = checked.closing.is_some() && !matches!(manifest.since, Some(Bound::TimeMs(_)));
-        let since = if needs_time { ", and give --since as a time" } else { "" };
-        text += &format!("cosigned by {names}: add --witness with the key that you have from each{since}\n");
+        let since = if needs_time { ", and pass --since as a time" } else { "" };
+        text += &format!("cosigned by {names}: add --witness with each witness's public key{since}\n");
     }
     if let Some(ends) = checked.ends {
         text += &format!("ends {ends}: verify the next range with this as --after\n");

@@ -74,7 +74,10 @@ pub(super) fn verify_digests_until(
     let (manifest, stream, keys) = read_manifest(bundle, VERSION_DIGESTS, keys)?;
     let Some(stream) = stream.filter(|_| manifest.first_proof.is_empty() && manifest.last_proof.is_empty())
     else {
-        return Err(wrong(MANIFEST_FILE, "version 2 names a stream, and has no inclusion proofs here"));
+        return Err(wrong(
+            MANIFEST_FILE,
+            "a version 2 manifest must specify a stream and must not contain inclusion proofs",
+        ));
     };
     let proof: StreamProof = serde_json::from_slice(&read_whole(bundle, PROOF_FILE, PROOF_BYTES_MAX)?)
         .map_err(wrong_in(PROOF_FILE))?;
@@ -83,7 +86,7 @@ pub(super) fn verify_digests_until(
     if read_small(bundle, CHECKPOINT_FILE)? != digests.last.note.to_string().as_bytes() {
         return Err(wrong(
             CHECKPOINT_FILE,
-            format!("not the checkpoint of the last receipt in {PROOF_FILE}"),
+            format!("does not match the checkpoint of the last receipt in {PROOF_FILE}"),
         ));
     }
 
@@ -138,8 +141,9 @@ fn event(
     mark: Option<Erased>,
     canonical: &mut Vec<u8>,
 ) -> Result<(Leaf, String)> {
-    let (record, sender) = parse_line_with_sender(&lines.text)
-        .map_err(|why| lines.wrong(&format!("added or changed, not an event: {why}")))?;
+    let (record, sender) = parse_line_with_sender(&lines.text).map_err(|why| {
+        lines.wrong(&format!("the line was added or changed, and is not a valid event: {why}"))
+    })?;
     let seq = record.seq;
     if record.op != Op::Put || !stream.has_event(&record.key, seq) {
         return Err(lines.wrong(&format!("record {seq} is not an event of stream {stream}")));

@@ -107,11 +107,12 @@ impl Expected {
 
     /// Fails if the evidence is of something else.
     pub(super) fn check_same(&self, found: &Findings) -> Result<(), Rejection> {
-        let other = |what| Err(Rejection::Wrong(format!("the evidence {what}: it holds {}", claim(found))));
+        let other =
+            |what| Err(Rejection::Wrong(format!("the evidence {what}: it contains {}", claim(found))));
         if let Some(stream) = &self.stream
             && found.manifest.stream.as_deref() != Some(stream.as_str())
         {
-            return other(format!("is not of stream {stream}"));
+            return other(format!("is not for stream {stream}"));
         }
         if let Some(since) =
             self.since.filter(|since| !found.covers_since(*since) && found.removals.expiry.is_none())
@@ -129,8 +130,8 @@ impl Expected {
                 if after != chained.begins && self.after_expired(found).is_none() =>
             {
                 Err(Rejection::Wrong(format!(
-                    "the evidence does not continue {after}: it begins with {}. Earlier events were changed, or the two \
-                 ranges do not meet",
+                    "the evidence does not continue from --after {after}: it begins with hash {}. Earlier events were \
+                     changed, or the two ranges are not adjacent",
                     chained.begins
                 )))
             }
@@ -144,7 +145,7 @@ impl Expected {
             let is_shown = found.removals.expiry.as_ref().is_some_and(|expiry| !expiry.is_only_claimed());
             let state = if is_shown { "have" } else { "are said to have" };
             return Err(Rejection::Undecided(format!(
-                "cannot tell whether the evidence continues {after}: events in between {state} expired"
+                "cannot tell whether the evidence continues from --after {after}: events in between {state} expired"
             )));
         }
         let claimed = found.manifest.until.filter(|_| found.chained.is_some());
@@ -152,11 +153,11 @@ impl Expected {
             [self.until, claimed, self.since].into_iter().flatten().find(|until| !found.covers_until(*until))
         {
             let when = match found.chained {
-                Some(_) => "has got there",
+                Some(_) => "has reached that point",
                 None => "has a later record",
             };
             return Err(Rejection::Undecided(format!(
-                "cannot tell whether the evidence is complete until {until}: it holds {}. Export it again once the \
+                "cannot tell whether the evidence is complete until {until}: it contains {}. Export it again once the \
                  ledger {when}",
                 claim(found)
             )));
@@ -166,8 +167,8 @@ impl Expected {
             && until_ms <= start_ms
         {
             return Err(Rejection::Undecided(format!(
-                "cannot tell anything of the time before {}: this ledger began at {}. Evidence goes by the time of arrival, \
-                 not by an event's own time. For imported events, ask for evidence of the time of the import",
+                "cannot tell what happened before {}: this ledger began at {}. Evidence selects events by time of \
+                 arrival, not by their own timestamps. For imported events, request evidence for the time of the import",
                 Iso(until_ms),
                 Iso(start_ms)
             )));
@@ -180,8 +181,8 @@ impl Expected {
         if found.manifest.since.is_none_or(is_early) || self.since.is_some_and(is_early) {
             let Place { seq, ms } = start;
             return Err(Rejection::Undecided(format!(
-                "cannot tell whether the evidence is complete: this stream's digests count events from position {seq} \
-                 ({}) on, and the range begins before that. Export the earlier part without --digests",
+                "cannot tell whether the evidence is complete: this stream's digests only cover events from position \
+                 {seq} ({}), and the range begins earlier. Export the earlier part without --digests",
                 Iso(ms)
             )));
         }
@@ -193,9 +194,9 @@ impl Expected {
         let Some(chained) = &found.chained else { return Ok(()) };
         match self.checkpoints.iter().find(|kept| chained.closing.is_missing_under(kept)) {
             Some(KeptCheckpoint { name, .. }) => Err(Rejection::Undecided(format!(
-                "cannot tell whether the events were rewritten after {name} was kept: that checkpoint is later than the \
-                 events, but no digest under it closes the range. If the ledger had no such digest then, ask for an \
-                 export without --digests"
+                "cannot tell whether the events were rewritten after {name} was saved: that checkpoint is newer than \
+                 the events but covers no digest that closes the range. If the ledger had no such digest then, ask for \
+                 an export without --digests"
             ))),
             None => Ok(()),
         }
@@ -218,13 +219,14 @@ impl Expected {
             {
                 let is_joined = ties.join(checkpoint, own).map_err(|error| {
                     Rejection::Wrong(format!(
-                        "the evidence is not of the history that {name} was kept from: {error}"
+                        "the evidence is inconsistent with the saved checkpoint {name}: {error}"
                     ))
                 })?;
                 if !is_joined {
                     doubt = Some(Rejection::Undecided(format!(
-                        "cannot tell whether the evidence is of the history that {name} was kept from: no proof between {} \
-                         and {} records is in {CONSISTENCY_FILE}. Ask for an export with --checkpoint and that file",
+                        "cannot tell whether the evidence is consistent with the saved checkpoint {name}: \
+                         {CONSISTENCY_FILE} has no proof between ledger sizes {} and {}. Ask for an export with \
+                         --checkpoint {name}",
                         checkpoint.size(),
                         own.size()
                     )));

@@ -235,7 +235,10 @@ pub(super) fn read_manifest(
     if manifest.version != version
         && !matches!((manifest.version, version), (VERSION_ERASED | VERSION_ERASURE_CLAIMED, VERSION_DIGESTS))
     {
-        return Err(wrong(MANIFEST_FILE, format!("version {}, not {version}", manifest.version)));
+        return Err(wrong(
+            MANIFEST_FILE,
+            format!("unexpected version {}, expected {version}", manifest.version),
+        ));
     }
     let stream = manifest.stream.as_deref().map(str::parse::<StreamName>).transpose();
     let stream = stream.map_err(wrong_in(MANIFEST_FILE))?;

@@ -43,7 +43,9 @@ impl<'a> Lines<'a> {
     }
 
     fn record(&self) -> Result<Record> {
-        parse_line(&self.text).map_err(|why| self.wrong(&format!("added or changed, not a record: {why}")))
+        parse_line(&self.text).map_err(|why| {
+            self.wrong(&format!("the line was added or changed, and is not a valid record: {why}"))
+        })
     }
 }
 
@@ -100,7 +102,9 @@ impl<'a> RecordsCheck<'a> {
         };
         let key = BASE64_STANDARD.decode(key.trim_ascii_end()).unwrap_or_default();
         if !is_hidden_key(&key) || Hash::of(&key) != leaf.key_commit {
-            return Err(lines.wrong(&format!("record {} is not this internal record", leaf.seq)));
+            return Err(
+                lines.wrong(&format!("record {} does not match the internal record listed here", leaf.seq))
+            );
         }
         lines.advance().map(|()| true)
     }

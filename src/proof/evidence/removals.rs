@@ -13,8 +13,7 @@ use crate::{
     types::TimestampMs,
 };
 
-const SAME_HISTORY: &str =
-    "that the retention records are of the same history as the events; this evidence has no proof of that";
+const SAME_HISTORY: &str = "that the retention records belong to the same ledger history as the events";
 
 /// The expiry of all events before a range.
 #[derive(Debug)]
@@ -113,8 +112,8 @@ impl Removals {
             gaps.push(format!("the {values} of {count} {events}"));
             excused.erased_records = count;
             excused.doubt = Some(format!(
-                "{count} {values} {are} said to be erased, but anybody can replace a value with such a mark. Only an \
-                 export by a key with the grant proofs has the retention records that prove an erasure"
+                "{count} {values} {are} marked as erased without proof, and anyone could have added such a mark. For \
+                 proof, ask the ledger's operator for an export that includes the retention records"
             ));
         }
         Ok(Judged { problem: excused.problem(expected.accept_removals), excused, gaps, expired_before })
@@ -130,8 +129,8 @@ impl Expiry {
 
 fn only_claimed(time_ms: TimestampMs) -> String {
     format!(
-        "only the server says so. Retention records name other streams, so only an export by a key with the grant proofs has them. \
-         To verify the events that remain, give --since {}",
+        "the expiry is only the server's claim. For proof, ask the ledger's operator for an export that includes the \
+         retention records. To verify the remaining events, use --since {}",
         Iso(time_ms.saturating_add(1))
     )
 }

@@ -109,8 +109,8 @@ impl<'a> Times<'a> {
         if bounds.into_iter().flatten().any(|bound| time_of(bound).is_some()) {
             if let Some(why) = self.wrong_clock(bundle)? {
                 return Err(Rejection::Undecided(format!(
-                    "cannot tell whether the evidence is complete for its range of time: {why}. It holds {} by ledger \
-                     time, unchanged and in order, but records that arrived then may have other times. Export and \
+                    "cannot tell whether the evidence is complete for its time range: {why}. It contains {} by ledger \
+                     time, unchanged and in order. Other records from that period may have wrong timestamps. Export and \
                      verify a range of positions instead",
                     claim(found)
                 )));
@@ -123,18 +123,18 @@ impl<'a> Times<'a> {
         // A false digest can give a position any time, and so can the claim if the auditor asks for a position.
         if stretch.is_some() && expected.since.or(found.manifest.since).and_then(time_of).is_none() {
             return Err(Rejection::Undecided(
-                "cannot tell how soon the events were witnessed: the range does not begin at a time, so its first \
-                 events may have been removed long afterwards. Give --since as a time"
+                "cannot tell how soon the events were witnessed: the range has no start time, so its first events could \
+                 have been removed much later. Pass --since as a time"
                     .to_owned(),
             ));
         }
         let within = expected.within.unwrap_or(WITHIN_DEFAULT);
         match stretch.filter(|stretch| Duration::from_millis(stretch.ms) > within) {
             Some(Stretch { ms, from_ms }) => Err(Rejection::Undecided(format!(
-                "cannot tell whether the events were rewritten: those from {} on were first witnessed at {}, {} s \
-                 later, and --within allows {} s. A witness was down, the digests were written afterwards, the \
-                 export has too few of them (--every), or the stream is younger than the range: then export from its \
-                 first event on, and verify with that --since, and --after with 64 zeros",
+                "cannot tell whether the events were rewritten: events from {} were first witnessed at {}, {} s later, \
+                 but --within allows {} s. Possible causes: a witness was down, the digests were written late, or the \
+                 export has too few digests (see --every). If the stream started after the range did, export and verify \
+                 with --since set to its first event's time, and pass 64 zeros as --after",
                 Iso(from_ms),
                 Iso(from_ms + ms),
                 ms.div_ceil(1_000),

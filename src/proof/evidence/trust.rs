@@ -44,7 +44,7 @@ impl Trust {
         };
         let listed = list("keys")?;
         if listed.is_empty() {
-            return Err(ProofError::Malformed("it lists no key".to_owned()));
+            return Err(ProofError::Malformed("the list of keys is empty".to_owned()));
         }
         if !document["retired"].is_null() {
             self.retired.get_or_insert_default().extend(list("retired")?.iter().map(ToString::to_string));
@@ -58,14 +58,14 @@ impl Trust {
         let signed_by = match &found.signers.unknown {
             Some(unknown) => format!("only by {unknown}. {}", UnknownSigners::ADVICE),
             None if self.keys.is_empty() => format!(
-                "by {}, but only the evidence itself names that key. Get the ledger's keys from a source you trust, and \
+                "by {}, but that key comes from the evidence itself. Get the ledger's keys from a source you trust, and \
                  pass them with --key or --keys",
                 found.signers.trusted.join(", ")
             ),
             None => return Ok(()),
         };
         Err(Rejection::Undecided(format!(
-            "cannot tell who made this evidence: its {} agree with a checkpoint signed {signed_by}",
+            "cannot tell who made this evidence ({}). Its checkpoint is signed {signed_by}",
             claim(found)
         )))
     }
@@ -84,8 +84,9 @@ impl Trust {
             return Ok(());
         }
         Err(Rejection::Undecided(format!(
-            "cannot tell whether the ledger made this: only retired keys signed it ({}), and whoever has such a key can \
-             still sign. Ask for new evidence, or require a cosignature with --witness",
+            "cannot tell whether the ledger made this: only retired keys signed it ({}), and anyone who has a retired \
+             key can still sign. Ask for new evidence, or require a cosignature with --witness. If you still trust that \
+             key, pin it with --key instead of --keys",
             signers.join(", ")
         )))
     }
@@ -107,8 +108,8 @@ impl Cosigned {
     pub fn require(&self, quorum: Option<&Quorum>) -> Result<(), Rejection> {
         let Some(quorum) = quorum.filter(|_| self.at_ms.is_none()) else { return Ok(()) };
         Err(Rejection::Undecided(format!(
-            "cannot tell whether others saw the same ledger: {} of {} witnesses have cosigned the checkpoint, and {} \
-             are needed. A witness may have been down or late: ask again for a cosigned one",
+            "cannot tell whether others saw the same ledger: {} of {} witnesses have cosigned the checkpoint ({} \
+             required). A witness may have been down or late: ask for new evidence or a new receipt",
             self.names.len(),
             quorum.witnesses().len(),
             quorum.count_min()
@@ -126,9 +127,12 @@ pub fn keys(document: Json) -> Result<Vec<VerifierKey>, ProofError> {
         other => other,
     };
     let keys: Vec<String> = serde_json::from_value(listed)
-        .map_err(|error| ProofError::Malformed(format!("the answer is not a list of keys: {error}")))?;
+        .map_err(|error| ProofError::Malformed(format!("the response is not a list of keys: {error}")))?;
     if keys.len() > KEYS_MAX {
-        return Err(ProofError::Malformed(format!("a log has at most {KEYS_MAX} keys, not {}", keys.len())));
+        return Err(ProofError::Malformed(format!(
+            "too many keys: expected at most {KEYS_MAX}, got {}",
+            keys.len()
+        )));
     }
     keys.iter().map(|key| key.parse()).collect()
 }

@@ -8,7 +8,7 @@ use super::{
     Bound, Bundle, CONSISTENCY_FILE, Expected, FILES, INTERNAL_FILE, LEAVES_FILE, PROOF_FILE, Rejection,
     findings::Findings, removals::Judged, times::Times,
 };
-use crate::{proof::Hash, time::Iso, types::TimestampMs};
+use crate::{plural::counted, proof::Hash, time::Iso, types::TimestampMs};
 
 /// Most senders that are listed in words. JSON has all.
 const SENDERS_SHOWN_MAX: usize = 20;
@@ -67,7 +67,8 @@ impl Grounds<'_> {
             removed.excused.write_fields(&mut document);
         }
         if let Some(problem) = &removed.problem {
-            let mut why = format!("the evidence holds, but lacks {}: {problem}", removed.gaps.join(", and "));
+            let mut why =
+                format!("the evidence is intact, but lacks {}: {problem}", removed.gaps.join(", and "));
             // No flag leads to a full verdict on such a bundle, so this message has to give the range and its hash.
             if let Some(chained) = found.chained.as_ref().filter(|_| has_claims) {
                 let continues =
@@ -83,6 +84,7 @@ impl Grounds<'_> {
         }
         let mut lines = self.lines(headline);
         lines.extend(not_covered.iter().map(|what| format!("not covered: {what}")));
+        lines.extend(self.assumptions().iter().map(|what| format!("taken on trust: {what}")));
         lines.extend(removed.excused.lines());
         Ok(Verdict {
             records: found.records,
@@ -99,15 +101,17 @@ impl Grounds<'_> {
     fn lines(&self, headline: String) -> Vec<String> {
         let Self { found, times, .. } = self;
         let (positions, checkpoint) = (&found.positions, &found.last.checkpoint);
-        let mut lines = vec![
-            headline,
-            format!(
-                "unchanged, in order and complete from position {} to before {}{}",
+        let what = if found.manifest.stream.is_some() { "the stream's events" } else { "the records" };
+        let lost = if times.restored_ms().is_some() { ", except for any lost in the restore" } else { "" };
+        let range = match positions.is_empty() {
+            true => format!("the range is empty, at ledger position {}", positions.start),
+            false => format!(
+                "{what} within ledger positions {} to {} are unchanged, in order and complete{lost}",
                 positions.start,
-                positions.end,
-                if times.restored_ms().is_some() { ", but for what the restore lost" } else { "" }
+                positions.end - 1
             ),
-        ];
+        };
+        let mut lines = vec![headline, range];
         lines.extend(times.restored_ms().map(|ms| {
             format!("RESTORED: the ledger was restored at {}, which may have lost earlier records", Iso(ms))
         }));
@@ -119,8 +123,8 @@ impl Grounds<'_> {
             lines.push(format!("ends {}; verify the next range with --after and this hash", chained.ends));
         }
         lines.push(format!(
-            "checkpoint: {} records of {}, root {}",
-            checkpoint.size(),
+            "checkpoint: {} of {}, root {}",
+            counted(checkpoint.size(), "record"),
             checkpoint.origin(),
             checkpoint.root()
         ));
@@ -131,43 +135,66 @@ impl Grounds<'_> {
         lines.extend(times.cosigned.names.iter().map(|name| format!("cosigned by {name}")));
         if let (Some(at_ms), Some(secs)) = (times.cosigned.at_ms, self.stretch_secs()) {
             lines.push(format!(
-                "witnessed at {}; no part of the range waited more than {secs} s for that",
+                "witnessed at {}; every part of the range was cosigned within {secs} s",
                 Iso(at_ms)
             ));
         }
         lines.extend(self.fixed.map(|fixed| {
             let covered = if fixed > 0 {
-                format!(", which covers the first {fixed} of {} lines", found.records)
+                format!(", which covers the first {fixed} of {}", counted(found.records, "record"))
             } else {
                 String::new()
             };
-            let closes = if self.is_closed_by_kept == Some(true) { "closes" } else { "does not close" };
-            format!("of the same history as the kept checkpoint{covered}; it {closes} the range")
+            let closes = if self.is_closed_by_kept == Some(true) { "covers" } else { "does not cover" };
+            format!(
+                "consistent with your saved checkpoint{covered}; that checkpoint {closes} the whole range"
+            )
         }));
-        lines.push(
-            "times are times of arrival by the ledger's clock, which is trusted never to go back".to_owned(),
-        );
-        lines.push(format!("still trusted: {}", self.trusted()));
         lines
     }
 
-    fn trusted(&self) -> String {
+    /// What [`Self::trusted`] says, as one phrase for each party. The removals add their own.
+    fn assumptions(&self) -> Vec<String> {
+        let (has_witnesses, when) = self.operator_trust();
+        let mut phrases = vec![
+            format!("that the operator did not change or drop records {when}"),
+            "that the senders reported the truth".to_owned(),
+            "that the public keys you used belong to this ledger".to_owned(),
+        ];
+        phrases.extend(has_witnesses.then(|| "that the witnesses are honest".to_owned()));
+        phrases.push("that the ledger's clock, which records each arrival time, never went back".to_owned());
+        phrases
+    }
+
+    /// Whether witnesses limit the time in which the operator could change records, and that time.
+    fn operator_trust(&self) -> (bool, String) {
         let Self { found, times, .. } = self;
         let since_ms = times.since_ms.filter(|_| found.chained.is_some());
-        let (witnesses, when) = match (times.cosigned.at_ms.zip(self.stretch_secs()), since_ms) {
-            _ if self.is_closed_by_kept == Some(true) => ("", "before you kept the checkpoint".to_owned()),
+        match (times.cosigned.at_ms.zip(self.stretch_secs()), since_ms) {
+            _ if self.is_closed_by_kept == Some(true) => {
+                (false, "before you saved the checkpoint".to_owned())
+            }
             (Some((_, secs)), Some(since_ms)) => (
-                " the witnesses,",
-                format!("in their first {secs} s (or ever, those before {})", Iso(since_ms)),
+                true,
+                format!(
+                    "within {secs} s of their arrival (or at any time, for records before {})",
+                    Iso(since_ms)
+                ),
             ),
-            (Some((at_ms, _)), None) => (" the witnesses,", format!("before {}", Iso(at_ms))),
-            (None, _) => ("", "before you got this evidence".to_owned()),
-        };
+            (Some((at_ms, _)), None) => (true, format!("before {}", Iso(at_ms))),
+            (None, _) => (false, "before you got this evidence".to_owned()),
+        }
+    }
+
+    fn trusted(&self) -> String {
+        let (has_witnesses, when) = self.operator_trust();
+        let witnesses = if has_witnesses { " the witnesses," } else { "" };
         let holds = match self.removed.excused.removals.is_empty() {
             true => "",
             false => ", and to have left no hold or later policy out of the retention records",
         };
-        let clock = if found.chained.is_none() { ", and never to turn the ledger's clock back" } else { "" };
+        let clock =
+            if self.found.chained.is_none() { ", and never to turn the ledger's clock back" } else { "" };
         format!(
             "the senders, the source of your keys,{witnesses} and the operator not to have changed or dropped records \
              {when}{clock}{holds}"
@@ -222,12 +249,14 @@ impl Grounds<'_> {
             && expected.after.is_none()
             && found.removals.expiry.is_none()
         {
-            gaps.push(format!("the stream's {} events before position {seq}", chained.earlier_events));
+            gaps.push(format!(
+                "the stream's {} before position {seq}",
+                counted(chained.earlier_events, "event")
+            ));
         }
         if found.records == 0 && times.since_ms.is_some() {
             gaps.push(
-                "events that arrived at another time, such as imported ones, whatever their own times"
-                    .to_owned(),
+                "events dated in this range that arrived outside it, such as imported events".to_owned(),
             );
         }
         gaps
@@ -237,13 +266,13 @@ impl Grounds<'_> {
         let Self { found, times, .. } = self;
         let mut gaps = Vec::new();
         if let Some(until) = found.manifest.until.filter(|until| !found.covers_until(*until)) {
-            gaps.push(format!("records written after {}, even before {until}", self.end()));
+            gaps.push(format!("records written between {} and {until}", self.end()));
         }
         if let Some(ms) = found.ledger_start_ms.filter(|ms| times.since_ms.is_some_and(|since| since < *ms)) {
             gaps.push(format!("the time before {}, when this ledger did not exist", Iso(ms)));
         }
         gaps.extend(
-            times.restored_ms().map(|ms| format!("records that were lost in the restore at {}", Iso(ms))),
+            times.restored_ms().map(|ms| format!("records lost in the restore at {}, if any", Iso(ms))),
         );
         gaps.extend(times.ahead.iter().map(|ahead| format!("the records' times: {ahead}")));
         let start = found.chained.as_ref().and_then(|chained| chained.start);
@@ -264,10 +293,16 @@ impl Grounds<'_> {
             found.manifest.until.is_none().then(|| format!("records written after {}", self.end()));
         let mut gaps = Vec::from_iter(open_end.into_iter().chain(self.gaps_in_range()));
         if let Some(at_ms) = times.cosigned.at_ms.filter(|_| found.chained.is_none()) {
-            gaps.push(format!("whether the records were written, backdated, as late as {}", Iso(at_ms)));
+            gaps.push(format!(
+                "that the records were not backdated: they could have been written as late as {}",
+                Iso(at_ms)
+            ));
         }
         if found.internal_records > 0 {
-            gaps.push(format!("the values of {} internal records (API keys, audit)", found.internal_records));
+            gaps.push(format!(
+                "the contents of {} (API keys, audit)",
+                counted(found.internal_records, "internal record")
+            ));
         }
         let mut others = self.bundle.names();
         others.retain(|name| !self.is_checked(name));
@@ -297,7 +332,7 @@ pub(super) fn claim(found: &Findings) -> String {
     };
     let since = manifest.since.map_or("the start of the ledger".to_owned(), |since| since.to_string());
     let until = match (manifest.until, found.end_ms.map(Iso)) {
-        (Some(until), _) if found.covers_until(until) => format!("before {until}"),
+        (Some(until), _) if found.covers_until(until) => format!("{until} (exclusive)"),
         (_, Some(end)) if found.chained.is_some() => format!("the last digest ({end})"),
         (_, Some(end)) => format!("the checkpoint's last record ({end})"),
         (_, None) => "a checkpoint of the empty ledger".to_owned(),
@@ -310,12 +345,12 @@ fn senders(counts: &BTreeMap<String, u64>) -> Vec<String> {
     let mut counts: Vec<_> = counts.iter().collect();
     counts.sort_by_key(|(_, count)| Reverse(**count));
     let line = |(name, count): &(&String, &u64)| match name.is_empty() {
-        true => format!("{count} without a sender"),
-        false => format!("{count} sent by {name:?}"),
+        true => format!("{} without a sender", counted(count, "event")),
+        false => format!("{} sent by {name:?}", counted(count, "event")),
     };
     let mut lines: Vec<_> = counts.iter().take(SENDERS_SHOWN_MAX).map(line).collect();
     if counts.len() > lines.len() {
-        lines.push(format!("and {} more senders, which --format json lists", counts.len() - lines.len()));
+        lines.push(format!("and {} (see --format json)", counted(counts.len() - lines.len(), "more sender")));
     }
     lines
 }

@@ -56,7 +56,7 @@ impl Proven {
         let receipt: Receipt = receipt.parse()?;
         let (Verified { leaf, checkpoint }, signers) = Signers::of_receipt(&receipt, keys)?;
         if !leaf.commits_to(RETENTION_KEY, Some(value.as_bytes())) {
-            return Err(corrupt("the receipt of a retention record is of another record"));
+            return Err(corrupt("a retention record has the receipt of another record"));
         }
         Ok(Self {
             version: Version::decode(leaf.seq.0, leaf.timestamp_ms, value.as_bytes())?,
@@ -89,7 +89,7 @@ impl Versions {
         for given in &proof.retention {
             let proven = Proven::open(given, keys)?;
             if let Some(Proven { record, .. }) = versions.0.insert(proven.record.seq, proven) {
-                return Err(corrupt(format!("retention record {} is given twice", record.seq)));
+                return Err(corrupt(format!("retention record {} appears twice", record.seq)));
             }
         }
         versions.tie(proof, digests)?;
@@ -104,7 +104,8 @@ impl Versions {
             return Ok(());
         };
         let join = |checkpoint| {
-            let other = |error| format!("the retention records are not of the digests' history: {error}");
+            let other =
+                |error| format!("the retention records are inconsistent with the digests' history: {error}");
             ties.join(checkpoint, &largest).map_err(|error| corrupt(other(error)))
         };
         let is_last_joined = join(last)?;
@@ -158,18 +159,21 @@ impl Versions {
                     UnknownSigners::ADVICE
                 )
             } else if ms.saturating_sub(now_ms.min(witnessed_ms.unwrap_or(now_ms))) > APART_MS_MAX {
-                format!("retention record {seq} is dated ahead, at {}", Iso(*ms))
+                format!("retention record {seq} is dated in the future, at {}", Iso(*ms))
             } else if *tie == Tie::OutOfOrder {
-                format!("retention record {seq} of {} is out of order with the digests", Iso(*ms))
+                format!("retention record {seq}, dated {}, is out of order with the digests", Iso(*ms))
             } else if *tie == Tie::Nothing {
                 format!(
-                    "nothing shows that retention record {seq} is of the same history as the events. Ask for new evidence"
+                    "nothing proves that retention record {seq} belongs to the same history as the events. Ask for new evidence"
                 )
             } else if trust.quorum.is_some() && witnessed_ms.is_none_or(is_late) {
-                format!("witnesses did not cosign retention record {seq} in its time")
+                format!(
+                    "witnesses did not cosign retention record {seq} within the time that --within allows"
+                )
             } else if trust.check_current(&signers.trusted).is_err() {
                 format!(
-                    "only retired keys signed retention record {seq}: require a cosignature with --witness"
+                    "only retired keys signed retention record {seq}. Require a cosignature with --witness or, if you \
+                     still trust that key, pin it with --key instead of --keys"
                 )
             } else {
                 continue;

@@ -15,7 +15,10 @@ const LENGTH_BYTES: usize = 2;
 /// [`ProofError::Malformed`] for a leaf of more than 65,535 bytes.
 pub fn push_entry(bundle: &mut Vec<u8>, leaf: &[u8]) -> Result<(), ProofError> {
     let Ok(length) = u16::try_from(leaf.len()) else {
-        return Err(ProofError::malformed(format!("a bundle holds no leaf of {} bytes", leaf.len())));
+        return Err(ProofError::malformed(format!(
+            "a leaf of {} bytes is too large for an entry bundle",
+            leaf.len()
+        )));
     };
     bundle.extend_from_slice(&length.to_be_bytes());
     bundle.extend_from_slice(leaf);
@@ -38,14 +41,14 @@ pub fn decode_entries(tile: Tile, bundle: &[u8]) -> Result<Vec<&[u8]>, ProofErro
             .split_first_chunk::<LENGTH_BYTES>()
             .and_then(|(length, rest)| rest.split_at_checked(usize::from(u16::from_be_bytes(*length))));
         let Some((leaf, later)) = entry else {
-            return malformed(format!("ends within leaf {n}, {} bytes before its end", rest.len()));
+            return malformed(format!("is truncated: leaf {n} is missing {} bytes", rest.len()));
         };
         leaves.push(leaf);
         rest = later;
     }
     match rest {
         [] => Ok(leaves),
-        _ => malformed(format!("goes on for {} bytes behind its last leaf", rest.len())),
+        _ => malformed(format!("has {} unexpected bytes after its last leaf", rest.len())),
     }
 }
 

@@ -72,7 +72,9 @@ impl Checkpoint {
     pub fn sign(&self, signer: &Signer) -> Result<Note, ProofError> {
         if signer.name() != self.origin {
             let (origin, name) = (&self.origin, signer.name());
-            return Err(ProofError::malformed(format!("a checkpoint of {origin} is not signed as {name}")));
+            return Err(ProofError::malformed(format!(
+                "cannot sign a checkpoint of {origin} with a key named {name}"
+            )));
         }
         Note::sign(self.to_string(), signer)
     }
@@ -110,17 +112,17 @@ impl FromStr for Checkpoint {
 
     /// Reads a note's text. The origin may be any line: other logs' need not be key names.
     fn from_str(text: &str) -> Result<Self, ProofError> {
-        let malformed = |what: &str| ProofError::malformed(format!("not a checkpoint: {what}"));
-        let text = text.strip_suffix('\n').ok_or_else(|| malformed("its last line has no newline"))?;
+        let malformed = |what: &str| ProofError::malformed(format!("invalid checkpoint: {what}"));
+        let text = text.strip_suffix('\n').ok_or_else(|| malformed("missing final newline"))?;
         let mut lines = text.split('\n');
         let mut next = |what| lines.next().filter(|line| !line.is_empty()).ok_or_else(|| malformed(what));
-        let origin = next("it has no origin")?.to_owned();
-        let size = from_decimal(next("it has no size")?)?;
-        let root = Hash::from_base64(next("it has no root")?)?;
+        let origin = next("missing origin")?.to_owned();
+        let size = from_decimal(next("missing size")?)?;
+        let root = Hash::from_base64(next("missing root hash")?)?;
         check_size(size)?;
         let extensions: Vec<String> = lines.map(str::to_owned).collect();
         if extensions.iter().any(String::is_empty) {
-            return Err(malformed("it has an empty line"));
+            return Err(malformed("unexpected empty line"));
         }
         Ok(Self { origin, size, root, extensions })
     }

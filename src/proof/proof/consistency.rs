@@ -54,7 +54,9 @@ pub fn verify_consistency(
     hashes: &[Hash],
 ) -> Result<(), ProofError> {
     check_order(from, to)?;
-    let refused = |what: &str| Err(ProofError::refused(format!("from {from} to {to} leaves: {what}")));
+    let refused = |what: &str| {
+        Err(ProofError::refused(format!("consistency proof from tree size {from} to {to} failed: {what}")))
+    };
     if from == 0 || from == to {
         // Nothing was appended to, or nothing was appended: the roots speak for themselves.
         let expected = if from == to { to_root } else { &Hash::EMPTY_ROOT };
@@ -102,7 +104,9 @@ pub fn verify_consistency(
 
 fn check_order(from: u64, to: u64) -> Result<(), ProofError> {
     if from > to {
-        return Err(ProofError::out_of_range(format!("a tree of {to} leaves has no earlier tree of {from}")));
+        return Err(ProofError::out_of_range(format!(
+            "invalid tree sizes: the earlier size {from} exceeds the later size {to}"
+        )));
     }
     Ok(())
 }

@@ -158,7 +158,8 @@ impl Quorum {
         let count_min = count_min.unwrap_or(count);
         if !(1..=count).contains(&count_min) || count > WITNESSES_MAX {
             return Err(ProofError::malformed(format!(
-                "{count_min} of {count} witnesses: at least one has to be asked for, and at most all, {WITNESSES_MAX} at most"
+                "invalid quorum of {count_min} of {count} witnesses: the quorum must be between 1 and the number of \
+                 witnesses (at most {WITNESSES_MAX})"
             )));
         }
         let mut keys = BTreeSet::new();
@@ -191,7 +192,7 @@ impl Quorum {
             let (needed, have) = (self.count_min, cosigned.len());
             let of = self.witnesses.len();
             return Err(ProofError::refused(format!(
-                "{have} of {of} witnesses have cosigned the checkpoint, and {needed} are needed"
+                "{have} of {of} witnesses have cosigned the checkpoint ({needed} required)"
             )));
         }
         Ok(cosigned)
@@ -210,7 +211,7 @@ impl Quorum {
             else {
                 let (name, id) = (&line.name, line.key_id);
                 return Err(ProofError::refused(format!(
-                    "the cosignature of {name}+{id} is not over this text"
+                    "the cosignature of {name}+{id} does not match the signed text"
                 )));
             };
             if !cosigned.iter().any(|(witness, _)| *witness == by.0) {

@@ -60,7 +60,7 @@ impl Frontier {
     pub fn append_subtree(&mut self, level: u8, root: Hash) {
         assert!(
             self.size.trailing_zeros() >= u32::from(level),
-            "a subtree of 2^{level} leaves begins at a multiple of its size, not at {}",
+            "a subtree of 2^{level} leaves must begin at a multiple of its size, got {}",
             self.size
         );
         let mut hash = root;
@@ -88,13 +88,16 @@ impl Frontier {
     /// [`ProofError::Malformed`] for another length than the size implies, or a size above [`SIZE_MAX`].
     pub fn decode(bytes: &[u8]) -> Result<Self, ProofError> {
         let Some((size, peaks)) = bytes.split_first_chunk::<SIZE_BYTES>() else {
-            return Err(ProofError::malformed(format!("a frontier of {} bytes has no size", bytes.len())));
+            return Err(ProofError::malformed(format!(
+                "invalid Merkle frontier: too short ({} bytes)",
+                bytes.len()
+            )));
         };
         let size = u64::from_be_bytes(*size);
         let (peaks, rest) = peaks.as_chunks::<HASH_BYTES>();
         if size > SIZE_MAX || peaks.len() != size.count_ones() as usize || !rest.is_empty() {
             return Err(ProofError::malformed(format!(
-                "a frontier of {size} leaves does not have {} bytes",
+                "invalid Merkle frontier: wrong length for {size} leaves ({} bytes)",
                 bytes.len()
             )));
         }
@@ -120,7 +123,7 @@ impl Frontier {
 /// Unless their number is a power of two.
 #[must_use]
 pub fn complete_root(hashes: &[Hash]) -> Hash {
-    assert!(hashes.len().is_power_of_two(), "{} hashes are no complete subtree", hashes.len());
+    assert!(hashes.len().is_power_of_two(), "{} hashes do not form a complete subtree", hashes.len());
     let mut level = hashes.to_vec();
     let mut width = level.len();
     while width > 1 {

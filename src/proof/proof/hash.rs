@@ -58,10 +58,9 @@ impl Hash {
     /// # Errors
     /// [`ProofError::Malformed`] unless there are exactly [`HASH_BYTES`].
     pub fn from_slice(bytes: &[u8]) -> Result<Self, ProofError> {
-        bytes
-            .try_into()
-            .map(Self)
-            .map_err(|_| ProofError::malformed(format!("a hash has {HASH_BYTES} bytes, not {}", bytes.len())))
+        bytes.try_into().map(Self).map_err(|_| {
+            ProofError::malformed(format!("invalid hash: expected {HASH_BYTES} bytes, got {}", bytes.len()))
+        })
     }
 }
 
@@ -119,7 +118,10 @@ impl FromStr for Hash {
     /// Reads lower-case hex only: a hash has one spelling.
     fn from_str(text: &str) -> Result<Self, ProofError> {
         let malformed = || {
-            ProofError::malformed(format!("{:?} is not a hash: 64 lower-case hex digits", shortened(text)))
+            ProofError::malformed(format!(
+                "invalid hash {:?}: expected 64 lower-case hex digits",
+                shortened(text)
+            ))
         };
         let mut bytes = [0; HASH_BYTES];
         hex::decode_to_slice(text, &mut bytes).map_err(|_| malformed())?;

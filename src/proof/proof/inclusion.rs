@@ -49,7 +49,7 @@ pub fn verify_inclusion(
     let (inner, border) = proof_shape(index, size);
     if siblings.len() != inner + border {
         return Err(ProofError::refused(format!(
-            "leaf {index} of {size} has a proof of {} hashes, not {}",
+            "invalid inclusion proof for leaf {index} of {size}: expected {} hashes, got {}",
             inner + border,
             siblings.len()
         )));
@@ -61,7 +61,7 @@ pub fn verify_inclusion(
     }
     if hash != *root {
         return Err(ProofError::refused(format!(
-            "the proof of leaf {index} leads to root {hash}, not to {root} of the tree of {size} leaves"
+            "root hash mismatch: the proof of leaf {index} leads to root {hash}, expected {root} (tree size {size})"
         )));
     }
     Ok(())

@@ -48,7 +48,7 @@ pub fn check_key_name(name: &str) -> Result<(), ProofError> {
     let is_bad = |c: char| c.is_whitespace() || c < ' ' || c == '+';
     if name.is_empty() || name.contains(is_bad) {
         return Err(ProofError::malformed(format!(
-            "{:?} is not a key name: one or more characters, no space, control character or plus sign",
+            "invalid key name {:?}: must not be empty or contain spaces, control characters or plus signs",
             shortened(name)
         )));
     }
@@ -76,22 +76,23 @@ pub(super) fn parse_vkey(
     signature_type: u8,
     kind: &str,
 ) -> Result<(String, KeyId, VerifyingKey), ProofError> {
-    let malformed = |what: &str| ProofError::malformed(format!("verifier key {:?}: {what}", shortened(text)));
+    let malformed =
+        |what: &str| ProofError::malformed(format!("invalid verifier key {:?}: {what}", shortened(text)));
     // Base 64 has plus signs of its own; a name has none.
     let [name, id, key] = text
         .splitn(3, '+')
         .collect::<Vec<_>>()
         .try_into()
-        .map_err(|_| malformed("not of the form name+id+key"))?;
+        .map_err(|_| malformed("expected the form name+id+key"))?;
     let key = match from_base64(key)?.split_first() {
         Some((found, key)) if *found == signature_type => {
             <[u8; KEY_BYTES]>::try_from(key).map_err(|_| malformed("not 32 bytes"))
         }
         _ => Err(malformed(&format!("not {kind}"))),
     }?;
-    let key = VerifyingKey::from_bytes(&key).map_err(|_| malformed("not a point of the curve"))?;
+    let key = VerifyingKey::from_bytes(&key).map_err(|_| malformed("not a valid Ed25519 public key"))?;
     if key.is_weak() {
-        return Err(malformed("a weak key, under which anyone can sign"));
+        return Err(malformed("weak key whose signatures anyone can forge"));
     }
     check_key_name(name)?;
     let right_id = KeyId::of(name, signature_type, &key);
@@ -153,7 +154,7 @@ impl FromStr for VerifierKey {
 
     /// Reads what `Display` writes, and no other spelling of it.
     fn from_str(text: &str) -> Result<Self, ProofError> {
-        let (name, id, key) = parse_vkey(text, ED25519, "an Ed25519 key that signs notes")?;
+        let (name, id, key) = parse_vkey(text, ED25519, "an Ed25519 key that signs checkpoints")?;
         Ok(Self { name, id, key })
     }
 }

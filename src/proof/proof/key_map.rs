@@ -142,7 +142,7 @@ impl Head {
         serde_json::from_slice::<Self>(value)
             .ok()
             .filter(|head| is_head_size(head.size) && head.value() == value)
-            .ok_or_else(|| ProofError::malformed("the value is not a head of the key map"))
+            .ok_or_else(|| ProofError::malformed("the value is not a valid key map head"))
     }
 
     /// Whether this leaf is the head's record.

@@ -80,13 +80,14 @@ impl Leaf {
     /// [`ProofError::Malformed`] for another length or version, an unknown op, or reserved bytes that are not
     /// zero.
     pub fn decode(bytes: &[u8]) -> Result<Self, ProofError> {
-        let malformed = |what: String| ProofError::malformed(format!("not a leaf: {what}"));
-        let bytes: &[u8; LEAF_BYTES] =
-            bytes.try_into().map_err(|_| malformed(format!("{} bytes, not {LEAF_BYTES}", bytes.len())))?;
+        let malformed = |what: String| ProofError::malformed(format!("invalid leaf: {what}"));
+        let bytes: &[u8; LEAF_BYTES] = bytes
+            .try_into()
+            .map_err(|_| malformed(format!("expected {LEAF_BYTES} bytes, got {}", bytes.len())))?;
         if bytes[0] != VERSION {
-            return Err(malformed(format!("version {}, not {VERSION}", bytes[0])));
+            return Err(malformed(format!("expected version {VERSION}, got {}", bytes[0])));
         }
-        let op = Op::from_byte(bytes[1]).ok_or_else(|| malformed(format!("op {}", bytes[1])))?;
+        let op = Op::from_byte(bytes[1]).ok_or_else(|| malformed(format!("unknown op {}", bytes[1])))?;
         if bytes[2] != 0 || bytes[19..27] != [0; 8] {
             return Err(malformed("its reserved bytes are not zero".into()));
         }
@@ -100,7 +101,7 @@ impl Leaf {
             value_commit: hash_at(59),
         };
         if op == Op::Delete && leaf.value_commit != NO_VALUE {
-            return Err(malformed("a delete that commits to a value".into()));
+            return Err(malformed("a delete must not have a value hash".into()));
         }
         Ok(leaf)
     }

@@ -50,7 +50,7 @@ impl Link {
     /// [`Code::Internal`] when memory is short.
     pub fn encode(&self) -> Result<Vec<u8>> {
         serde_json::to_vec(self)
-            .map_err(|error| Error::new(Code::Internal, format!("building a link: {error}")))
+            .map_err(|error| Error::new(Code::Internal, format!("failed to encode the epoch link: {error}")))
     }
 
     /// Reads what [`Link::encode`] wrote.
@@ -59,7 +59,7 @@ impl Link {
     /// [`Code::Corrupt`] for anything else.
     pub fn decode(value: &[u8]) -> Result<Self> {
         serde_json::from_slice(value)
-            .map_err(|error| Error::new(Code::Corrupt, format!("not the link of an epoch: {error}")))
+            .map_err(|error| Error::new(Code::Corrupt, format!("invalid epoch link: {error}")))
     }
 }
 

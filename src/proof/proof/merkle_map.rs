@@ -54,7 +54,7 @@ impl MerkleTree {
         pairs.sort_unstable();
         if let Some(twice) = pairs.array_windows().find(|[one, next]| one.0 == next.0) {
             let key = String::from_utf8_lossy(&twice[0].0);
-            return Err(ProofError::malformed(format!("the key {:?} comes twice", shortened(&key))));
+            return Err(ProofError::malformed(format!("duplicate key {:?}", shortened(&key))));
         }
         let (keys, leaves): (Vec<_>, Vec<_>) = pairs.into_iter().unzip();
         let hashes: MemoryTree = leaves.into_iter().collect();
@@ -89,8 +89,9 @@ impl MerkleTree {
 }
 
 fn pair_hash(key: &[u8], value: &[u8]) -> Result<Hash, ProofError> {
-    let key_bytes = u32::try_from(key.len())
-        .map_err(|_| ProofError::malformed(format!("a key of {} bytes: most is 4 GiB", key.len())))?;
+    let key_bytes = u32::try_from(key.len()).map_err(|_| {
+        ProofError::malformed(format!("a key of {} bytes exceeds the limit of 4 GiB", key.len()))
+    })?;
     Ok(leaf_hash(&[&key_bytes.to_be_bytes()[..], key, value].concat()))
 }
 

@@ -71,7 +71,7 @@ impl FromStr for NoteSignature {
 
     /// Reads a line without its newline.
     fn from_str(line: &str) -> Result<Self, ProofError> {
-        let malformed = || ProofError::malformed(format!("{:?} is not a signature line", shortened(line)));
+        let malformed = || ProofError::malformed(format!("invalid signature line {:?}", shortened(line)));
         let (name, bytes) =
             line.strip_prefix(SIGNATURE_MARK).and_then(|rest| rest.split_once(' ')).ok_or_else(malformed)?;
         check_key_name(name)?;
@@ -99,7 +99,7 @@ impl Note {
     pub fn sign(text: impl Into<String>, signer: &Signer) -> Result<Self, ProofError> {
         let text = text.into();
         if !text.ends_with('\n') {
-            return Err(ProofError::malformed("the text of a note ends in a newline"));
+            return Err(ProofError::malformed("invalid checkpoint: the text must end in a newline"));
         }
         check_characters(&text)?;
         let signatures = vec![signer.sign(&text)];
@@ -132,7 +132,7 @@ impl Note {
             .find(|key| signature.is_by(key) && key.accepts(&self.text, &signature.signature))
             .ok_or_else(|| {
                 let (name, id) = (shortened(&signature.name), signature.key_id);
-                ProofError::refused(format!("the signature of {name}+{id} is no known key's over this text"))
+                ProofError::refused(format!("the signature of {name}+{id} is not valid for any known key"))
             })?;
         self.add(signature);
         Ok(signer)
@@ -158,25 +158,29 @@ impl Note {
     pub fn parse(bytes: &[u8]) -> Result<Self, ProofError> {
         if bytes.len() > NOTE_BYTES_MAX {
             let length = bytes.len();
-            return Err(ProofError::malformed(format!("a note of {length} bytes: most is {NOTE_BYTES_MAX}")));
+            return Err(ProofError::malformed(format!(
+                "invalid checkpoint: {length} bytes exceeds the limit of {NOTE_BYTES_MAX}"
+            )));
         }
-        let note =
-            std::str::from_utf8(bytes).map_err(|e| ProofError::malformed(format!("a note is UTF-8: {e}")))?;
+        let note = std::str::from_utf8(bytes)
+            .map_err(|e| ProofError::malformed(format!("invalid checkpoint: not UTF-8: {e}")))?;
         check_characters(note)?;
-        let (text, lines) = note
-            .rfind(SEPARATOR)
-            .map(|at| (&note[..=at], &note[at + SEPARATOR.len()..]))
-            .ok_or_else(|| ProofError::malformed("a note has an empty line before its signatures"))?;
-        let lines = lines
-            .strip_suffix('\n')
-            .ok_or_else(|| ProofError::malformed("a note ends in a signature line and its newline"))?;
+        let (text, lines) =
+            note.rfind(SEPARATOR).map(|at| (&note[..=at], &note[at + SEPARATOR.len()..])).ok_or_else(
+                || ProofError::malformed("invalid checkpoint: missing empty line before the signatures"),
+            )?;
+        let lines = lines.strip_suffix('\n').ok_or_else(|| {
+            ProofError::malformed("invalid checkpoint: missing signature line or final newline")
+        })?;
         let signatures = lines
             .split('\n')
             .take(SIGNATURES_MAX + 1)
             .map(str::parse)
             .collect::<Result<Vec<NoteSignature>, _>>()?;
         if signatures.len() > SIGNATURES_MAX {
-            return Err(ProofError::malformed(format!("a note has at most {SIGNATURES_MAX} signatures")));
+            return Err(ProofError::malformed(format!(
+                "invalid checkpoint: more than {SIGNATURES_MAX} signatures"
+            )));
         }
         Ok(Self { text: text.to_owned(), signatures })
     }
@@ -196,7 +200,7 @@ impl Note {
             let Some(signer) = named.find(|key| key.accepts(&self.text, &signature.signature)) else {
                 let (name, id) = (&signature.name, signature.key_id);
                 return Err(ProofError::refused(format!(
-                    "the signature of {name}+{id} is not over this text"
+                    "the signature of {name}+{id} does not match the signed text"
                 )));
             };
             if !signers.contains(&signer) {
@@ -204,7 +208,7 @@ impl Note {
             }
         }
         if signers.is_empty() {
-            return Err(ProofError::refused("no known key has signed the note"));
+            return Err(ProofError::refused("no known key has signed the checkpoint"));
         }
         Ok(signers)
     }
@@ -224,7 +228,7 @@ impl fmt::Display for Note {
 
 fn check_characters(text: &str) -> Result<(), ProofError> {
     match text.bytes().position(|byte| byte < b' ' && byte != b'\n') {
-        Some(at) => Err(ProofError::malformed(format!("a note has no control characters: byte {at}"))),
+        Some(at) => Err(ProofError::malformed(format!("invalid checkpoint: control character at byte {at}"))),
         None => Ok(()),
     }
 }

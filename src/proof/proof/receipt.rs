@@ -73,7 +73,9 @@ impl Receipt {
         let leaf = Leaf::decode(&self.leaf)?;
         if leaf.seq.0 != self.index {
             let (seq, index) = (leaf.seq, self.index);
-            return Err(ProofError::refused(format!("the leaf of record {seq} cannot be leaf {index}")));
+            return Err(ProofError::refused(format!(
+                "position mismatch: the receipt has index {index}, but its leaf is for record {seq}"
+            )));
         }
         verify_inclusion(&leaf.hash(), self.index, checkpoint.size(), &self.hashes, checkpoint.root())?;
         Ok(Verified { leaf, checkpoint })
@@ -93,7 +95,7 @@ impl FromStr for Receipt {
 
     /// Reads what `Display` writes. A proof without extra data may be a good one, but it is not a receipt.
     fn from_str(text: &str) -> Result<Self, ProofError> {
-        let malformed = |what: &str| ProofError::malformed(format!("not a receipt: {what}"));
+        let malformed = |what: &str| ProofError::malformed(format!("invalid receipt: {what}"));
         let (proof, checkpoint) =
             text.split_once("\n\n").ok_or_else(|| malformed("no empty line before the checkpoint"))?;
         let mut lines = proof.split('\n');
@@ -102,7 +104,7 @@ impl FromStr for Receipt {
         }
         let mut labelled = |label: &str| {
             let line = lines.next().and_then(|line| line.strip_prefix(label));
-            line.ok_or_else(|| malformed(&format!("no line {label:?} where it should be")))
+            line.ok_or_else(|| malformed(&format!("missing line {label:?}")))
         };
         let leaf = from_base64(labelled(EXTRA)?)?
             .try_into()
@@ -110,7 +112,7 @@ impl FromStr for Receipt {
         let index = from_decimal(labelled(INDEX)?)?;
         let hashes = lines.take(HASHES_MAX + 1).map(Hash::from_base64).collect::<Result<Vec<_>, _>>()?;
         if hashes.len() > HASHES_MAX {
-            return Err(malformed("more hashes than any tree has levels"));
+            return Err(malformed("too many proof hashes"));
         }
         Ok(Self { leaf, index, hashes, checkpoint: Note::parse(checkpoint.as_bytes())? })
     }

@@ -60,9 +60,9 @@ pub struct UnknownSigners(Vec<String>);
 
 impl UnknownSigners {
     /// What to do about an unknown signer, as whole sentences.
-    pub const ADVICE: &str = "A ledger gets a new key when a member is replaced, a signing key is lost, or the ledger is \
-        restored, but a forger's key looks the same. GET /api/v1/keys lists the ledger's keys: confirm the new key with a \
-        source you trust, then pin it beside your other keys with --key or --keys";
+    pub const ADVICE: &str = "The key may be new (after a member was replaced, a signing key was lost, or the ledger was restored), or it \
+         may be a forger's. GET /api/v1/keys lists the ledger's keys. Confirm the new key with a source you trust, then \
+         add it with --key or --keys";
 
     /// Leaves out the lines of witnesses, unless there are no others.
     fn of(note: &Note, origin: &str) -> Self {

@@ -51,8 +51,8 @@ impl Submission {
     /// # Errors
     /// [`ProofError::Malformed`] for anything else.
     pub fn parse(bytes: &[u8]) -> Result<Self, ProofError> {
-        let malformed = |what: &str| ProofError::malformed(format!("not a submission: {what}"));
-        let text = std::str::from_utf8(bytes).map_err(|_| malformed("it is not UTF-8"))?;
+        let malformed = |what: &str| ProofError::malformed(format!("invalid witness submission: {what}"));
+        let text = std::str::from_utf8(bytes).map_err(|_| malformed("not UTF-8"))?;
         let (head, checkpoint) =
             text.split_once("\n\n").ok_or_else(|| malformed("no empty line before the checkpoint"))?;
         let mut lines = head.split('\n');
@@ -61,7 +61,7 @@ impl Submission {
             from_decimal(old_size.ok_or_else(|| malformed("its first line is not \"old SIZE\""))?)?;
         let proof = lines.take(HASHES_MAX + 1).map(Hash::from_base64).collect::<Result<Vec<_>, _>>()?;
         if proof.len() > HASHES_MAX {
-            return Err(malformed("more hashes than any consistency proof has"));
+            return Err(malformed("too many hashes for a consistency proof"));
         }
         Ok(Self { old_size, proof, checkpoint: Note::parse(checkpoint.as_bytes())? })
     }

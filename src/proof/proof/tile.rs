@@ -51,7 +51,7 @@ impl Tile {
     /// [`ProofError::Malformed`] for a level above 63 or a width that is not 1 to 256.
     pub fn new(level: u8, index: u64, width: u16) -> Result<Self, ProofError> {
         if level > LEVEL_MAX || !(1..=TILE_WIDTH).contains(&width) {
-            return Err(ProofError::malformed(format!("no tile has level {level} and width {width}")));
+            return Err(ProofError::malformed(format!("invalid tile: level {level}, width {width}")));
         }
         Ok(Self { level, index, width })
     }
@@ -100,7 +100,7 @@ impl Tile {
     /// Those of the source; [`ProofError::OutOfRange`] for a tile that no tree has.
     pub fn hashes<S: HashSource>(self, source: &S) -> Result<Vec<Hash>, S::Error> {
         if !self.is_in_tree(SIZE_MAX) {
-            return Err(ProofError::out_of_range(format!("no tree has tile {self}")).into());
+            return Err(ProofError::out_of_range(format!("tile {self} is out of range")).into());
         }
         let first = self.index * u64::from(TILE_WIDTH);
         let level = self.level * TILE_HEIGHT;
@@ -117,7 +117,7 @@ impl Tile {
                 Ok(hashes.iter().copied().map(Hash).collect())
             }
             _ => Err(ProofError::malformed(format!(
-                "tile {self} has {} bytes, not {}",
+                "invalid tile {self}: expected {} bytes, got {}",
                 usize::from(self.width) * HASH_BYTES,
                 bytes.len()
             ))),
@@ -180,7 +180,7 @@ impl FromStr for TilePath {
 
     /// Reads what `Display` writes, and no other spelling of it.
     fn from_str(path: &str) -> Result<Self, ProofError> {
-        let malformed = || ProofError::malformed(format!("{:?} is not the path of a tile", shortened(path)));
+        let malformed = || ProofError::malformed(format!("invalid tile path {:?}", shortened(path)));
         let (row, place) = path.split_once('/').ok_or_else(malformed)?;
         let (index, width) = match place.split_once(".p/") {
             Some((index, width)) => (index, from_decimal(width)?),

@@ -77,7 +77,10 @@ impl<S: TileSource> HashSource for TiledTree<S> {
         let hashes = self.source.tile(tile)?;
         if hashes.len() != usize::from(tile.width()) {
             let hashes = hashes.len();
-            return Err(ProofError::malformed(format!("tile {tile} came with {hashes} hashes")).into());
+            return Err(ProofError::malformed(format!(
+                "tile {tile} has the wrong number of hashes ({hashes})"
+            ))
+            .into());
         }
         let root = complete_root(&hashes[wanted]);
         tiles.insert(tile, hashes);

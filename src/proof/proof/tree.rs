@@ -52,7 +52,9 @@ pub fn frontier<S: HashSource>(source: &S, size: u64) -> Result<Frontier, S::Err
 /// A tree of this size can exist.
 pub(super) fn check_size(size: u64) -> Result<(), ProofError> {
     if size > SIZE_MAX {
-        return Err(ProofError::out_of_range(format!("a tree has at most {SIZE_MAX} leaves, not {size}")));
+        return Err(ProofError::out_of_range(format!(
+            "tree size {size} exceeds the limit of {SIZE_MAX} leaves"
+        )));
     }
     Ok(())
 }

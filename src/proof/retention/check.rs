@@ -16,8 +16,7 @@ use crate::{
 };
 
 /// What a verifier believes without proof if it has not seen every version.
-const NO_HOLD_LEFT_OUT: &str = "that the operator left no hold or later policy out of the retention records; only a check of the whole \
-                                ledger shows that";
+const NO_HOLD_LEFT_OUT: &str = "that the retention records include every legal hold and later policy (verify the whole ledger to check this)";
 
 /// An open request, as its own record has it.
 #[derive(Debug)]
@@ -205,12 +204,12 @@ impl RemovalCheck {
     pub fn finish_partly(mut self) -> (Excuses, Option<String>) {
         let expired = self.expired.iter().find_map(|(stream, runs)| {
             Some(format!(
-                "events of {stream} before position {} are missing, and no retention policy covers that",
+                "events of {stream} before position {} are missing, and no retention policy covers their removal",
                 runs.front()?.seq.saturating_add(1)
             ))
         });
         let erased = self.erased.values().flatten().next().map(|(seq, _)| {
-            format!("the value of record {seq} is missing, and no erasure request covers that")
+            format!("the value of record {seq} is missing, and no erasure request covers its removal")
         });
         let excused = &mut self.excused;
         excused.is_in_use = self.state.seq.is_some() || excused.expired_records + excused.erased_records > 0;
@@ -248,11 +247,11 @@ impl Excuses {
         let doubt = self.newest.and_then(|Place { seq, ms }| {
             if signed_size <= seq {
                 return Some(format!(
-                    "the removals rest on record {seq}, which no checkpoint of a trusted key covers"
+                    "the removals depend on record {seq}, which is not covered by a checkpoint signed with a trusted key"
                 ));
             }
             (ms.saturating_sub(now_ms) > APART_MS_MAX)
-                .then(|| format!("the removals rest on record {seq}, which is dated ahead, at {}", Iso(ms)))
+                .then(|| format!("the removals depend on record {seq}, which is dated in the future, at {}", Iso(ms)))
         });
         Excused { doubt, ..self.excused.clone() }
     }

@@ -52,9 +52,10 @@ impl Excused {
         }
         let open = Vec::from_iter(self.removals.iter().filter(|removal| Some(removal.seq) > accepted));
         let last = open.last()?.seq;
-        let names = Vec::from_iter(open.iter().map(|removal| self.describe(removal))).join("; and under ");
+        let names = Vec::from_iter(open.iter().map(|removal| self.describe(removal)))
+            .join(". More were removed under ");
         Some(format!(
-            "records were removed under {names}. If that is as intended, give --accept-removals {last}"
+            "records were removed under {names}. If that was intended, pass --accept-removals {last}"
         ))
     }
 
@@ -94,19 +95,19 @@ impl Excused {
             )
         }));
         let holds = match listed(holds.iter().map(|hold| text(&hold.streams))) {
-            held if held.is_empty() => "no hold".to_owned(),
-            held => format!("a hold on {held}"),
+            held if held.is_empty() => "no legal hold".to_owned(),
+            held => format!("a legal hold on {held}"),
         };
         let notice = match origin.notice_secs {
-            0 => "no notice".to_owned(),
-            secs => format!("a notice of {}", spelled(secs)),
+            0 => "no notice period".to_owned(),
+            secs => format!("a notice period of {}", spelled(secs)),
         };
-        format!("{removal}, which keeps {ages}, with {holds} and {notice}")
+        format!("{removal}. That policy keeps {ages}, with {holds} and {notice}")
     }
 }
 
 fn listed(entries: impl ExactSizeIterator<Item = String>) -> String {
     let more = entries.len().saturating_sub(ENTRIES_SHOWN_MAX);
-    let more = (more > 0).then(|| format!("{more} more that --format json lists"));
+    let more = (more > 0).then(|| format!("{more} more (see --format json)"));
     Vec::from_iter(entries.take(ENTRIES_SHOWN_MAX).chain(more)).join(", ")
 }

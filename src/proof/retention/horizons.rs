@@ -18,7 +18,7 @@ pub fn check_pattern(pattern: &str) -> Result<()> {
     match pattern.strip_suffix('*').unwrap_or(pattern).parse::<StreamName>() {
         Err(error) if pattern != "*" => Err(Error::new(
             Code::Malformed,
-            format!("a pattern is a stream's name, or a prefix and *: {error}"),
+            format!("a pattern must be a stream name, or a prefix followed by *: {error}"),
         )),
         _ => Ok(()),
     }

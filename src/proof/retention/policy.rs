@@ -50,7 +50,7 @@ impl Origin {
     /// [`Code::Malformed`] for an empty or overlong reason.
     pub fn check(&self) -> Result<()> {
         if self.reason.trim().is_empty() || self.reason.len() > REASON_BYTES_MAX {
-            return malformed(format!("give a reason of 1 to {REASON_BYTES_MAX} bytes"));
+            return malformed(format!("a reason of 1 to {REASON_BYTES_MAX} bytes is required"));
         }
         Ok(())
     }
@@ -82,11 +82,11 @@ impl Policy {
         for Hold { name, streams } in &self.holds {
             if name.trim().is_empty() || name.len() > HOLD_NAME_BYTES_MAX || name.contains(char::is_control) {
                 return malformed(format!(
-                    "a hold's name has 1 to {HOLD_NAME_BYTES_MAX} bytes, and no control character"
+                    "a hold's name must be 1 to {HOLD_NAME_BYTES_MAX} bytes long, without control characters"
                 ));
             }
             if !seen.insert((name, streams)) {
-                return malformed(format!("the hold {name} names {streams} twice"));
+                return malformed(format!("the hold {name} lists {streams} twice"));
             }
         }
         Ok(())
@@ -96,7 +96,7 @@ impl Policy {
     pub(super) fn check_terms(&self) -> Result<()> {
         if self.rules.len().max(self.holds.len()) > ENTRIES_MAX {
             return malformed(format!(
-                "a policy has at most {ENTRIES_MAX} rules and {ENTRIES_MAX} holds: use prefixes"
+                "a policy can have at most {ENTRIES_MAX} rules and {ENTRIES_MAX} holds: use prefixes to combine them"
             ));
         }
         self.patterns().try_for_each(|pattern| check_pattern(pattern))?;
@@ -104,11 +104,11 @@ impl Policy {
         for Rule { streams, keep_secs } in &self.rules {
             if *keep_secs == Some(0) {
                 return malformed(format!(
-                    "the age of {streams} is 0: give at least a second, or null for no limit"
+                    "invalid retention period 0 for {streams}: use at least a second, or null for no limit"
                 ));
             }
             if !seen.insert(streams) {
-                return malformed(format!("{streams} has two rules"));
+                return malformed(format!("the policy has two rules for {streams}"));
             }
         }
         Ok(())

@@ -97,10 +97,11 @@ impl Removal {
 
 impl fmt::Display for Removal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {} of {}", self.kind, self.seq, self.time)?;
+        let kind = if self.kind == "policy" { "retention policy" } else { "erasure request" };
+        write!(f, "the {kind} at position {}, made at {}", self.seq, self.time)?;
         if let Some(by) = &self.by {
             write!(f, " by {}", printable(by.as_bytes(), 200))?;
         }
-        write!(f, " ({})", printable(self.reason.as_bytes(), 200))
+        write!(f, " (reason: {})", printable(self.reason.as_bytes(), 200))
     }
 }

@@ -180,10 +180,14 @@ fn a_ledger_needs_every_version_and_a_selection_the_policies_in_order() {
     let excused = selected(&[0, 3]).unwrap().judge(u64::MAX, 112_000);
     let lines = Vec::from_iter(excused.lines());
     assert!(
-        lines[0].ends_with("keeps a* for 5 seconds, with a hold on ab and a notice of 10 seconds"),
+        lines[0]
+            .ends_with("keeps a* for 5 seconds, with a legal hold on ab and a notice period of 10 seconds"),
         "{lines:?}"
     );
-    assert!(lines[1].starts_with("taken on trust: that the operator left no hold"), "{lines:?}");
+    assert!(
+        lines[1].starts_with("taken on trust: that the retention records include every legal hold"),
+        "{lines:?}"
+    );
 }
 
 #[test]
@@ -196,8 +200,10 @@ fn an_excuse_counts_only_if_it_is_signed_not_dated_ahead_and_accepted() {
         |size, now_ms, accepted| excuses.judge(size, now_ms).problem(Some(accepted)).unwrap_or_default();
     assert_eq!(problem(113_001, 413_000, 101_000), "");
     assert!(problem(113_001, 413_000, 100_999).ends_with("--accept-removals 101000"));
-    assert!(problem(113_000, 413_000, u64::MAX).contains("no checkpoint of a trusted key"));
-    assert!(problem(113_001, 412_999, u64::MAX).contains("dated ahead"));
+    assert!(
+        problem(113_000, 413_000, u64::MAX).contains("not covered by a checkpoint signed with a trusted key")
+    );
+    assert!(problem(113_001, 412_999, u64::MAX).contains("dated in the future"));
 }
 
 #[test]

@@ -232,7 +232,7 @@ impl Retention {
                 old.before < new.before && Some(new.before) <= self.seq.map(|seq| seq.saturating_add(1));
             if new != old && (!is_due || !is_forward || self.is_paused()) {
                 return Err(format!(
-                    "the binding policies do not let {pattern} expire before position {}",
+                    "the policies in force do not let {pattern} expire before position {}",
                     new.before
                 ));
             }
@@ -287,7 +287,7 @@ impl Version {
         let version: Self = serde_json::from_slice(value).map_err(|_| wrong("its value cannot be read"))?;
         // Parsers disagree on repeated names, on arrays in place of objects, and on much else. One spelling leaves them no choice.
         if version.encode() != value {
-            return Err(wrong("its value is not spelled as the ledger writes it"));
+            return Err(wrong("its value is not in the ledger's canonical encoding"));
         }
         version.check_terms().map_err(|error| wrong(error.message()))?;
         if version.before.seq.max(version.before.last_erasure) >= Some(seq)
@@ -323,13 +323,15 @@ impl Version {
                 Err(format!("request {id} is not open: it was carried out or cancelled"))
             }
             Change::Erase(id) if before.request_due_ms(*id) > Some(before.time_ms) => {
-                Err(format!("the notice of request {id} is not over"))
+                Err(format!("the notice period of request {id} is not over"))
             }
             Change::Request(_) if before.requests.len() >= REQUESTS_MAX => Err(format!(
-                "{REQUESTS_MAX} requests are open: cancel some, and put their positions into one"
+                "too many erasure requests are open (limit {REQUESTS_MAX}): cancel some, and combine their positions in \
+                 one request"
             )),
             Change::Policy(_) if self.apply(0, before.time_ms).policies.len() > POLICIES_MAX => Err(format!(
-                "{POLICIES_MAX} policies are within their notice: until one is over, only holds and longer ages can be set"
+                "too many policies are still in their notice period (limit {POLICIES_MAX}). Until one period ends, you \
+                 can only add holds or lengthen retention"
             )),
             _ => Ok(()),
         };

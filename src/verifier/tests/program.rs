@@ -77,6 +77,25 @@ fn a_bundle_of_another_account_cannot_be_told() {
     assert!(code == 3 && said.contains("Permission denied"), "{code}: {said}");
 }
 
+#[test]
+fn a_verdict_has_the_result_then_what_is_not_proven_then_the_details() {
+    let args = ["v3-erased", "--keys", "keys.json", "--accept-removals", "5"];
+    let output = Command::new(PROGRAM).current_dir(VECTORS).args(args).output().unwrap();
+    let said = String::from_utf8(output.stdout).unwrap();
+    let (result, rest) = said.split_once("\nNot proven:\n").unwrap();
+    let (not_proven, details) = rest.split_once("\nDetails:\n").unwrap();
+    assert!(result.starts_with("verified 2 events") && !result.contains('\n'), "{said}");
+    assert!(not_proven.lines().chain(details.lines()).all(|line| line.starts_with("  ")), "{said}");
+    for part in ["  the value of 1 erased event", "  that the operator did not change", "every legal hold"] {
+        assert!(not_proven.contains(part) && !details.contains(part), "{part}: {said}");
+    }
+    for part in
+        ["positions 2 to 7 are", "\n  1 event sent by", "\n  begins ", "\n  ends ", "request at position 5"]
+    {
+        assert!(details.contains(part), "{part}: {said}");
+    }
+}
+
 /// The exit code, and the report down to its table.
 fn top_of_report(args: &str) -> (i32, String) {
     let home = tempfile::tempdir().unwrap();
@@ -95,11 +114,15 @@ fn the_top_of_a_report_is_true_by_itself() {
             0,
             &[">Verified only in part<", "but not events before position 2", "which have expired"],
         ),
-        ("v2-expired --since 2025-03-01T01:00Z", 3, &["Cannot tell", "aud* for 1 day", "a notice of 1 hour"]),
+        (
+            "v2-expired --since 2025-03-01T01:00Z",
+            3,
+            &["Cannot tell", "aud* for 1 day", "a notice period of 1 hour"],
+        ),
         (
             "v3-erased --accept-removals 5",
             0,
-            &["only in part", "1 erased event", "Taken on trust", "no hold"],
+            &["only in part", "1 erased event", "Not proven", "every legal hold"],
         ),
         ("v2-second --until 2021-08-01", 3, &["Cannot tell", "this ledger began at 2025-03-01"]),
     ] {

@@ -24,8 +24,8 @@ pub(super) async fn warn(args: &ExportArgs, client: &Client, records: u64) {
     };
     if let Some(why) = why {
         bar::say(&format!(
-            "warning: {why}. Evidence goes by the time of arrival, not by an event's own time: see \"Imported events\" in \
-             docs/evidence.md"
+            "warning: {why}. Evidence selects events by time of arrival, not by their own timestamps: see \"Imported \
+             events\" in docs/evidence.md"
         ));
     }
 }

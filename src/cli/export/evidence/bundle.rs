@@ -31,9 +31,12 @@ impl<'a> Bundle<'a> {
     /// Refuses a directory in which a file of something else would be replaced. A backup, for one, has a checkpoint.
     pub(super) fn new(dir: &'a Path) -> Result<Self, Failure> {
         match all_files().find(|file| dir.join(file).exists()) {
-            Some(file) if !evidence::is_bundle(&evidence::Directory::new(dir)) => Err(Failure::Usage(
-                format!("{} has a file {file} and is not evidence: choose another directory", dir.display()),
-            )),
+            Some(file) if !evidence::is_bundle(&evidence::Directory::new(dir)) => {
+                Err(Failure::Usage(format!(
+                    "{} is not evidence, but already contains a file named {file}: choose another directory",
+                    dir.display()
+                )))
+            }
             _ => Ok(Self { dir, complete: Vec::new() }),
         }
     }

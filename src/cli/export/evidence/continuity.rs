@@ -36,7 +36,7 @@ impl Earlier {
     pub(super) fn read(path: &Path) -> Result<Self, Failure> {
         let refuse = |why: String| {
             Failure::Usage(format!(
-                "--checkpoint {}: {why}; give the file `checkpoint` of earlier evidence",
+                "--checkpoint {}: {why}; pass the `checkpoint` file of an earlier evidence bundle",
                 path.display()
             ))
         };
@@ -71,7 +71,7 @@ pub(super) async fn add_proofs(
     {
         let (name, size) = (path.display(), earlier.size());
         if size > end {
-            contradiction = Some(format!("{name} is of {size} records, but the ledger has only {end}"));
+            contradiction = Some(format!("{name} covers {size} records, but the ledger has only {end}"));
             continue;
         }
         for (own_note, own) in checkpoints.values().copied().filter(|(_, own)| own.size() > 0) {
@@ -88,7 +88,7 @@ pub(super) async fn add_proofs(
                 proofs.insert((from, to), ConsistencyProof::new(from, to, hashes.clone()));
             }
             if verify_consistency(from, to, older.root(), newer.root(), &hashes).is_err() {
-                contradiction = Some(format!("{name} is of another history than the ledger has"));
+                contradiction = Some(format!("{name} does not match the ledger's history"));
             }
         }
     }

@@ -60,7 +60,7 @@ impl Proof {
     fn read(json: Bytes, stream: &StreamName, hides_erasures: bool) -> Result<Self, Failure> {
         let StreamProof { base, pieces, before, digests, retention, .. } =
             serde_json::from_slice(&json).map_err(invalid)?;
-        let last = digests.last().ok_or_else(|| invalid("a proof without a digest"))?;
+        let last = digests.last().ok_or_else(|| invalid("the proof contains no digest"))?;
         let last = Digest::decode(last.value.as_bytes()).map_err(invalid)?;
         let checkpoints = retention
             .iter()
@@ -99,7 +99,7 @@ pub(super) async fn fetch(
         export.done.store(0, Ordering::Relaxed);
     }
     Err(Failure::Undecided(format!(
-        "retention removed events of {stream} during each of {ATTEMPTS_MAX} attempts: give a later --since, or a shorter range"
+        "retention removed events of {stream} during each of {ATTEMPTS_MAX} attempts: use a later --since, or a shorter range"
     )))
 }
 
@@ -124,12 +124,12 @@ async fn attempt(
     let (range, expired) = positions_and_expiry(args, client).await?;
     if let Some(end) = expired {
         if range.end == 0 {
-            let why = "the range ends before the ledger began. Evidence goes by the time of arrival, not by an event's own time";
+            let why = "the range ends before the ledger began. Evidence selects events by time of arrival, not by their own timestamps";
             return Err(Failure::Undecided(why.to_owned()));
         }
         if range.end < end {
             return Err(Failure::Undecided(format!(
-                "the whole range has expired: {stream} is kept from position {end} on"
+                "the whole range has expired: stream {stream} now starts at position {end}"
             )));
         }
         query.since = Some(Bound::Seq(end));

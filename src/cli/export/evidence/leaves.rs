@@ -79,11 +79,13 @@ fn size_notice(leaves: u64, is_of_stream: bool) -> String {
         |(unit, name)| format!("{:.1} {name}", bytes as f64 / unit),
     );
     let advice = if is_of_stream && bytes >= LARGE_BYTES {
-        "; with --digests it is far smaller, and has no hashes of other streams' events"
+        ". With --digests the proof is far smaller, and has no hashes of other streams' events"
     } else {
         ""
     };
-    format!("the proof takes {size} besides the records, for the leaves of {leaves} positions{advice}")
+    format!(
+        "the proof adds {size} to the export: it has hashes of every ledger record in the range ({leaves} in total){advice}"
+    )
 }
 
 /// A checkpoint of at least `size_min` records: that with the most witnesses, and of those the newest.
@@ -150,7 +152,7 @@ async fn write_records(
             if let Some(mark) = mark_of_line(line) {
                 let erased = Removed::Erased(mark).error(record.seq);
                 return Err(Failure::Undecided(format!(
-                    "{}; export a --stream with --digests",
+                    "{}; export a single stream with --stream NAME --digests",
                     erased.message()
                 )));
             }

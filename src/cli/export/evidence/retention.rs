@@ -60,7 +60,8 @@ impl Retention {
             kinds.map(|(kind, names)| format!("{kind} ({})", listed(names.iter().map(String::as_str))));
         let revealed = Vec::from_iter(named.chain(["the reasons for removals".to_owned()])).join(", ");
         (self.records > 0).then(|| {
-            format!("the retention records in this evidence reveal {revealed}: give it only to those who may know that")
+            format!("the retention records in this evidence reveal {revealed}: share it only with people who may see that \
+                 information")
         })
     }
 }

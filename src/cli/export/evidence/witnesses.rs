@@ -91,8 +91,8 @@ impl Witnesses {
         let missing = self.missing_in(note);
         if !missing.is_empty() {
             bar::say(&format!(
-                "warning: no cosignature from {} within {} s, so scribe verify --witness cannot confirm this evidence: see \
-                 the witnesses in scribe status, and export again",
+                "warning: no cosignature from {} within {} s, so `scribe verify --witness` cannot confirm this \
+                 evidence. Check the witnesses with `scribe status`, then export again",
                 printable(missing.join(", ").as_bytes(), usize::MAX),
                 TIMEOUT.as_secs()
             ));

@@ -79,13 +79,17 @@ impl KeyProof {
         if cover(size).take(self.runs.len() + 1).count() != self.runs.len() {
             let runs = self.runs.len();
             return Err(ProofError::refused(format!(
-                "a key map of {size} records does not have {runs} runs"
+                "wrong number of runs ({runs}) for a key map of {size} records"
             )));
         }
         let mut rows = Vec::new();
         for (run, shown) in cover(size).zip(&self.runs) {
             let found = matching_rows(shown, &run, &query.key_hash, &range).map_err(|error| {
-                ProofError::refused(format!("the run of records {} to {}: {error}", run.start, run.end - 1))
+                ProofError::refused(format!(
+                    "invalid key proof for the run of records {} to {}: {error}",
+                    run.start,
+                    run.end - 1
+                ))
             })?;
             rows.extend(found);
         }
@@ -105,10 +109,13 @@ impl KeyProof {
         let why = match query.to {
             Some(asked) if asked != to => format!("the proof ends at position {to}, not at {asked}"),
             _ if to < query.known_size => {
-                format!("the proof is stale: it has {to} records, and the ledger had {}", query.known_size)
+                format!(
+                    "the proof is stale: it covers {to} records, but the ledger already had {}",
+                    query.known_size
+                )
             }
             _ if from < query.start => format!("the proof starts at position {from}, before {}", query.start),
-            _ if from > to || to > POSITION_MAX => format!("{from} to {to} is not a range of positions"),
+            _ if from > to || to > POSITION_MAX => format!("invalid range of positions: {from} to {to}"),
             _ => return Ok(from..to),
         };
         Err(ProofError::refused(why))
@@ -117,12 +124,14 @@ impl KeyProof {
     /// The size of the map; 0 without a head.
     fn checked_size(&self) -> Result<u64, ProofError> {
         if let Some(head) = self.head.filter(|head| !head.is_possible()) {
-            let why = format!("no head of size {} can be at position {}", head.size, head.seq);
+            let why =
+                format!("invalid key map head: size {} is impossible at position {}", head.size, head.seq);
             return Err(ProofError::refused(why));
         }
         let size = self.head.map_or(0, |head| head.size);
         if size + HEAD_STEP <= self.to {
-            let why = format!("a key map of {size} records is too old for a proof of {}", self.to);
+            let why =
+                format!("a key map of {size} records is too old for a proof at ledger size {}", self.to);
             return Err(ProofError::refused(why));
         }
         Ok(size)
@@ -166,7 +175,7 @@ fn matching_rows(
     let positions: Vec<u64> =
         rows.into_iter().filter(|row| wanted.contains(row)).map(Row::position).collect();
     if !positions.iter().all(|position| run.contains(position)) {
-        return refused("it has a row of another run");
+        return refused("it contains a row from another run");
     }
     Ok(positions)
 }
@@ -211,7 +220,9 @@ impl Claim {
             if Row::new(&leaf.key_commit, 0) == Row::new(&self.key_hash, 0) {
                 leaves.push(leaf);
             } else if !self.tail.contains(&seq) {
-                return Err(ProofError::refused(format!("the head is false: record {seq} has another key")));
+                return Err(ProofError::refused(format!(
+                    "invalid key map head: record {seq} has another key"
+                )));
             }
         }
         // Or a server could keep a verifier paging, one position at a time.

@@ -104,7 +104,7 @@ fn links_of(proof: &StreamProof, last: &OpenedDigest) -> Result<Vec<StreamLink>,
         };
         let root = root.filter(|_| events > 0).ok_or_else(|| {
             ProofError::refused(format!(
-                "piece {number} needs events, and either its root or all of its pages"
+                "piece {number} of the proof must have events, and either its root or all of its pages"
             ))
         })?;
         let link =
@@ -112,7 +112,7 @@ fn links_of(proof: &StreamProof, last: &OpenedDigest) -> Result<Vec<StreamLink>,
         links.push(link);
         previous = Some(link);
     }
-    need(previous == last.digest.link, || "the pieces do not lead to the last digest".to_owned())?;
+    need(previous == last.digest.link, || "the proof's hashes do not lead to the last digest".to_owned())?;
     Ok(links)
 }
 
@@ -143,7 +143,7 @@ impl<'a> EventsCheck<'a> {
         })?;
         proof.before.iter().try_for_each(|neighbour| check.add_neighbour(neighbour))?;
         need(check.last.is_none_or(|last| since.is_some_and(|since| !last.reaches(since))), || {
-            "the range begins too early: events at its start have no line".to_owned()
+            "the range begins too early: its first events are missing from the records".to_owned()
         })?;
         let start = check.count;
         check.range.counts = start..start;
@@ -230,7 +230,7 @@ impl<'a> EventsCheck<'a> {
 
     fn add_neighbour(&mut self, Neighbour { leaf, sender }: &Neighbour) -> Result<(), ProofError> {
         need(leaf.op == Op::Put && leaf.key_commit == Hash::of(&self.stream.key(leaf.seq)), || {
-            format!("record {} beside the range is not an event of stream {}", leaf.seq, self.stream)
+            format!("record {}, next to the range, is not an event of stream {}", leaf.seq, self.stream)
         })?;
         self.add(leaf, sender.as_bytes())
     }
@@ -258,20 +258,21 @@ impl<'a> EventsCheck<'a> {
             need(std::mem::take(&mut self.page).finish() == [*expected], || changed(page_events, seq.0))?;
         }
         need(!ends_piece || place == Place::of_link(link), || {
-            format!("record {seq} ends a piece that names another position or time")
+            format!("the position or time of record {seq} does not match the end of its piece in the proof")
         })
     }
 }
 
 fn changed(events: u64, seq: u64) -> String {
     format!(
-        "among the {events} events up to record {seq}, one was removed, added, changed or given another sender"
+        "among the {events} events up to record {seq}, one was removed, added, changed or attributed to another sender"
     )
 }
 
 fn differs(older: &OpenedDigest) -> String {
     format!(
-        "the events differ from the digest of size {}: one was removed, added, changed or given another sender",
+        "the events differ from the digest at ledger size {}: one was removed, added, changed or attributed to \
+         another sender",
         older.digest.size
     )
 }

@@ -76,6 +76,7 @@ impl Digest {
     /// # Errors
     /// [`ProofError::Malformed`] for what is no digest.
     pub fn decode(value: &[u8]) -> Result<Self, ProofError> {
-        serde_json::from_slice(value).map_err(|error| ProofError::malformed(format!("not a digest: {error}")))
+        serde_json::from_slice(value)
+            .map_err(|error| ProofError::malformed(format!("invalid digest: {error}")))
     }
 }

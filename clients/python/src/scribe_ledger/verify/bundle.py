@@ -197,7 +197,7 @@ def _bound(bound: Any) -> Optional[Bound]:
     if bound is None:
         return None
     if not isinstance(bound, dict) or list(bound) not in (["seq"], ["time_ms"]):
-        raise VerificationError("a bound is null, or has one of seq and time_ms")
+        raise VerificationError("a bound must be null, or have exactly one of seq and time_ms")
     return Bound(parsing.number(bound, *bound), "time_ms" in bound)
 
 

@@ -39,13 +39,18 @@ def parse_time(text: str) -> int:
     return cycles * _CYCLE_MS + (time - EPOCH) // MILLISECOND
 
 
+def counted(count: int, noun: str) -> str:
+    """A number with its noun: "1 day", "2 days"."""
+    return f"{count} {noun}{'' if count == 1 else 's'}"
+
+
 def spell_secs(secs: int) -> str:
     """An age in words, exactly: ``1 day 12 hours``."""
     parts = []
     for unit, unit_secs in (("day", 86_400), ("hour", 3_600), ("minute", 60), ("second", 1)):
         count, secs = divmod(secs, unit_secs)
         if count:
-            parts.append(f"{count} {unit}{'' if count == 1 else 's'}")
+            parts.append(counted(count, unit))
     return " ".join(parts)
 
 
@@ -53,5 +58,5 @@ def spell_distance(ms: int) -> str:
     """A distance between two clocks, roughly: ``2 h 3 min``."""
     secs = (min(ms, 2**63 - 1) + 500) // 1000
     if secs >= 86_400:
-        return f"{secs // 86_400} days {secs // 3_600 % 24} h"
+        return f"{counted(secs // 86_400, 'day')} {secs // 3_600 % 24} h"
     return f"{secs // 3_600} h {secs // 60 % 60} min" if secs >= 3_600 else f"{secs // 60} min {secs % 60} s"

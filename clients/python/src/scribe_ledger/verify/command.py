@@ -18,6 +18,7 @@ from ..proof.stream import field, parse_object
 from ..streams import check_name
 from ..times import EPOCH, MILLISECOND, duration_ms, parse_time
 from .bundle import LEAVES, MANIFEST, PROOF, Bound, read_manifest
+from .clock import counted
 from .verdict import Asked, judge
 from .versions import WITHIN_MS
 
@@ -26,9 +27,9 @@ T = TypeVar("T")
 _FILE_BYTES_MAX = 1 << 20
 _EXIT_CODES = """exit codes:
   0  verified
-  1  wrong: something is damaged, missing, or not what was signed
+  1  verification failed: data is damaged, missing, or differs from what was signed or requested
   2  invalid arguments, or no evidence in DIR
-  3  cannot tell: nothing is shown to be wrong, but something that was asked for is not proven"""
+  3  cannot tell: nothing was found wrong, but the proof is incomplete"""
 
 
 def main(arguments: Optional[Sequence[str]] = None) -> int:
@@ -44,11 +45,11 @@ def main(arguments: Optional[Sequence[str]] = None) -> int:
             advice = "if it is an archive, unpack it first" if flags.dir.exists() else "it does not exist"
             parser.error(f"{_printable(str(flags.dir))} is not a directory: {advice}")
         if not any((flags.dir / name).exists() for name in (MANIFEST, LEAVES, PROOF)):
-            parser.error(f"{_printable(str(flags.dir))} has no {MANIFEST}: name the directory of `export --evidence`")
+            parser.error(f"{_printable(str(flags.dir))} has no {MANIFEST}: pass an `export --evidence` directory")
         manifest = read_manifest(flags.dir)
         if manifest.version == 1 and (flags.after or flags.within is not None):
             parser.error("--after and --within need evidence of version 2: export it with --digests")
-        verdict, headline, removals = judge(flags.dir, manifest, asked)
+        verdict, headline, not_proven, removals = judge(flags.dir, manifest, asked)
     except Undecided as error:
         return _refuse(flags, None, error.why)
     except VerificationError as error:
@@ -58,7 +59,9 @@ def main(arguments: Optional[Sequence[str]] = None) -> int:
     if flags.format == "json":
         print(json.dumps(verdict))
     elif verdict["verified"]:
-        _say(sys.stdout, [headline, *_details(verdict), *removals])
+        _say(sys.stdout, [headline])
+        _say(sys.stdout, ["Not proven:", *not_proven])
+        _say(sys.stdout, ["Details:", *_details(verdict), *removals])
     if not verdict["verified"]:
         _say(sys.stderr, [verdict["problem"]])
     return 0 if verdict["verified"] else 3
@@ -80,17 +83,17 @@ def _parser() -> ArgumentParser:
         parser.add_argument(name, metavar=metavar, type=_explained(parse), help=help, **more)
 
     flag("--key", "VKEY", VerifierKey.parse, "a trusted key of the ledger, name+id+base64", repeats=True)
-    flag("--keys", "FILE", _read_keys, "a saved /api/v1/keys: trusted keys, and which of them are retired")
-    flag("--stream", "NAME", check_name, "the stream that the evidence has to be of")
-    flag("--since", "TIME|SEQ", _bound, "the evidence has to be complete from this time or position on, inclusive")
-    flag("--until", "TIME|SEQ", _bound, "the evidence has to be complete up to this time or position, exclusive")
-    flag("--after", "HASH", _hash, "`ends` of the earlier evidence that this one has to continue")
-    flag("--checkpoint", "FILE", _read_checkpoint, "a checkpoint that the evidence has to agree with", repeats=True)
+    flag("--keys", "FILE", _read_keys, "file of trusted public keys, saved from /api/v1/keys")
+    flag("--stream", "NAME", check_name, "require evidence for this stream")
+    flag("--since", "TIME|SEQ", _bound, "require complete evidence from this time or position (inclusive)")
+    flag("--until", "TIME|SEQ", _bound, "require complete evidence up to this time or position (exclusive)")
+    flag("--after", "HASH", _hash, "require the evidence to continue the earlier bundle with this `ends` hash")
+    flag("--checkpoint", "FILE", _read_checkpoint, "require consistency with this saved checkpoint", repeats=True)
     flag("--witness", "VKEY", WitnessKey.parse, "the key of a witness whose cosignature is required", repeats=True)
     flag("--quorum", "N", int, "how many cosignatures are required; all by default")
     flag("--within", "DURATION", _duration_ms, "how soon witnesses must have seen each event; 2d by default")
-    flag("--accept-removals", "SEQ", _position, "accept what policies and erasure requests up to this position removed")
-    parser.add_argument("--format", choices=("table", "json"), default="table", help="for people, or for scripts")
+    flag("--accept-removals", "SEQ", _position, "accept removals by policies and erasure requests up to this position")
+    parser.add_argument("--format", choices=("table", "json"), default="table", help="output format")
     return parser
 
 
@@ -175,7 +178,7 @@ def _duration_ms(text: str) -> int:
 
 def _hash(text: str) -> str:
     if not re.fullmatch("[0-9a-f]{64}", text):
-        raise ValueError("a hash is 64 lower-case hex digits")
+        raise ValueError("invalid hash: expected 64 lower-case hex digits")
     return text
 
 
@@ -187,32 +190,34 @@ def _refuse(flags: Namespace, verified: Optional[bool], problem: str) -> int:
 
 
 def _details(verdict: Dict[str, Any]) -> Iterator[str]:
-    lost = ", but for what the restore lost" if verdict["restored"] else ""
-    yield f"unchanged, in order and complete from position {verdict['start']} to before {verdict['end']}{lost}"
+    what = "the stream's events" if verdict["stream"] else "the records"
+    lost = ", except for any lost in the restore" if verdict["restored"] else ""
+    first, last = verdict["start"], verdict["end"] - 1
+    if first > last:
+        yield f"the range is empty, at ledger position {first}"
+    else:
+        yield f"{what} within ledger positions {first} to {last} are unchanged, in order and complete{lost}"
     for name, sentence in [
         ("complete_after", "complete after {}"),
         ("complete_before", "complete before {}"),
         ("ledger_start", "the ledger began at {}"),
-        ("restored", "the ledger was RESTORED at {}: what the restore lost is not in this evidence"),
+        ("restored", "the ledger was RESTORED at {}, which may have lost earlier records"),
         ("begins", "begins {}"),
         ("ends", "ends {}: pass this as --after with the next evidence"),
-        ("fixed", "fixed by your checkpoint: {}"),
+        ("fixed", "records covered by your checkpoint: {}"),
         ("witnessed", "witnessed at {}"),
-        ("stretch_secs", "the longest stretch without a witness was {} s"),
+        ("stretch_secs", "every part of the range was cosigned within {} s"),
     ]:
         if verdict[name] is not None:
             yield sentence.format(verdict[name])
     if verdict["closed_by_checkpoint"] is not None:
-        yield f"your checkpoint {'closes' if verdict['closed_by_checkpoint'] else 'does not close'} the range"
+        yield f"your checkpoint {'covers' if verdict['closed_by_checkpoint'] else 'does not cover'} the whole range"
     for sender, count in (verdict["senders"] or {}).items():
-        yield f"{count} sent by {sender!r}" if sender else f"{count} without a sender"
-    yield f"checkpoint: {verdict['size']} records of {verdict['origin']}, root {verdict['root']}"
+        yield counted(count, "event") + (f" sent by {sender!r}" if sender else " without a sender")
+    yield f"checkpoint: {counted(verdict['size'], 'record')} of {verdict['origin']}, root {verdict['root']}"
     for key in verdict["signers"]:
         yield f"signed by {key}" + (", which is retired" if key in (verdict["retired"] or ()) else "")
     yield from (f"cosigned by {name}" for name in verdict["cosigners"])
-    yield "times are times of arrival by the ledger's clock, which is trusted never to go back"
-    yield f"still trusted: {verdict['trusted']}"
-    yield from (f"not covered: {what}" for what in verdict["not_covered"])
 
 
 def _say(out: TextIO, lines: Sequence[str]) -> None:

@@ -16,8 +16,7 @@ from .retention import Binding, Close, Expire, Horizon, Origin, Policy, Request,
 #: The most rules, and the most holds, of a policy that are listed in words. JSON has all.
 _ENTRIES_SHOWN_MAX = 10
 _NO_HOLD_LEFT_OUT = (
-    "that the operator left no hold or later policy out of the retention records; only a check of the whole ledger "
-    "shows that"
+    "that the retention records include every legal hold and later policy (verify the whole ledger to check this)"
 )
 
 
@@ -37,7 +36,8 @@ class Removal(NamedTuple):
 
     def __str__(self) -> str:
         by = "" if self.by is None else f" by {self.by[:200]}"
-        return f"{self.kind} {self.seq} of {self.time}{by} ({self.reason[:200]})"
+        kind = "retention policy" if self.kind == "policy" else "erasure request"
+        return f"the {kind} at position {self.seq}, made at {self.time}{by} (reason: {self.reason[:200]})"
 
 
 class Expiry(NamedTuple):
@@ -83,7 +83,7 @@ class RemovalCheck:
             why = "the stream was on hold"
         else:
             return Removal.of("erasure", request, asked.time_ms, asked.change.origin)
-        raise VerificationError(f"the value of record {seq} is missing, and no erasure request covers that: {why}")
+        raise VerificationError(f"the value of record {seq} is missing, and no erasure request covers it: {why}")
 
     def expiry(self, stream: str, last: Place) -> Optional[Expiry]:
         """The first expiry that covers the stream's events up to ``last``."""
@@ -160,13 +160,12 @@ class Excused:
         new = [removal for removal in sorted(self.removals) if removal.seq > _rank(accepted)]
         if self.doubt or not new:
             return self.doubt
-        names = "; and under ".join(map(self._describe, new))
-        return f"records were removed under {names}. If that is as intended, give --accept-removals {new[-1].seq}"
+        names = ". More were removed under ".join(map(self._describe, new))
+        return f"records were removed under {names}. If that was intended, pass --accept-removals {new[-1].seq}"
 
     def lines(self) -> Iterator[str]:
-        """A line for each policy and request, and for each thing that is taken on trust."""
+        """A line for each policy and request."""
         yield from (f"removed under {self._describe(removal)}" for removal in sorted(self.removals))
-        yield from (f"taken on trust: {what}" for what in sorted(self.unchecked))
 
     def fields(self) -> Dict[str, Any]:
         """What the JSON verdict gains."""
@@ -189,9 +188,9 @@ class Excused:
         rules, holds, origin = self.policies[removal.seq]
         own_first = sorted(rules, key=lambda rule: not covers(rule[0], self.stream))
         ages = _listed([f"{pattern} for {spell_secs(secs) if secs else 'ever'}" for pattern, secs in own_first])
-        held = f"a hold on {_listed([pattern for _, pattern in holds])}" if holds else "no hold"
-        notice = f"a notice of {spell_secs(origin.notice_secs)}" if origin.notice_secs else "no notice"
-        return f"{removal}, which keeps {ages}, with {held} and {notice}"
+        held = f"a legal hold on {_listed([pattern for _, pattern in holds])}" if holds else "no legal hold"
+        notice = f"a notice period of {spell_secs(origin.notice_secs)}" if origin.notice_secs else "no notice period"
+        return f"{removal}. That policy keeps {ages}, with {held} and {notice}"
 
 
 def _terms(seq: int, policy: Policy) -> Dict[str, Any]:
@@ -205,4 +204,4 @@ def _terms(seq: int, policy: Policy) -> Dict[str, Any]:
 
 def _listed(entries: List[str]) -> str:
     more = len(entries) - _ENTRIES_SHOWN_MAX
-    return ", ".join(entries[:_ENTRIES_SHOWN_MAX] + ([f"{more} more that --format json lists"] if more > 0 else []))
+    return ", ".join(entries[:_ENTRIES_SHOWN_MAX] + ([f"{more} more (see --format json)"] if more > 0 else []))

@@ -50,7 +50,7 @@ class Lines:
             return _parse(self.text, has_sender, may_be_erased)
         except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
             why = f"no field {error}" if isinstance(error, KeyError) else str(error)[:200]
-            raise self.wrong(f"added or changed, not a record as it is exported: {why}") from error
+            raise self.wrong(f"the line was added or changed, and is not a valid record: {why}") from error
 
 
 def _parse(text: bytes, has_sender: bool, may_be_erased: bool) -> Line:

@@ -23,7 +23,7 @@ from .excuses import Excused, Expiry, RemovalCheck
 from .retention import Horizon
 from .versions import Trust, Versions
 
-_SAME_HISTORY = "that the retention records are of the same history as the events; this evidence has no proof of that"
+_SAME_HISTORY = "that the retention records belong to the same ledger history as the events"
 
 
 class Judged(NamedTuple):
@@ -85,8 +85,8 @@ class Removals:
             gaps.append(f"the {values} of {count} {events}")
             excused.erased_records = count
             excused.doubt = (
-                f"{count} {values} {are} said to be erased, but anybody can replace a value with such a mark. Only an "
-                "export by a key with the grant proofs has the retention records that prove an erasure"
+                f"{count} {values} {are} marked as erased without proof, and anyone could have added such a mark. "
+                "For proof, ask the ledger's operator for an export that includes the retention records"
             )
         is_in_use = self.versions.all or self.expiry or self.claimed_erasures
         return Judged(excused, gaps, {"expired_before": expired_before, **excused.fields()} if is_in_use else {})
@@ -94,6 +94,6 @@ class Removals:
 
 def _only_claimed(horizon: Horizon) -> str:
     return (
-        "only the server says so. Retention records name other streams, so only an export by a key with the grant "
-        f"proofs has them. To verify the events that remain, give --since {format_time(horizon.time_ms + 1)}"
+        "the expiry is only the server's claim. For proof, ask the ledger's operator for an export that includes the "
+        f"retention records. To verify the remaining events, use --since {format_time(horizon.time_ms + 1)}"
     )

@@ -218,7 +218,7 @@ class Version:
             version = Version(seq, time_ms, _state(fields["before"]), _change(fields["change"]))
             # Parsers disagree on much. One spelling leaves them no choice.
             if json.dumps(fields, ensure_ascii=False, separators=(",", ":")) != value.decode():
-                raise VerificationError("its value is not spelled as the ledger writes it")
+                raise VerificationError("its value is not in the ledger's canonical encoding")
             for why in version._faults():
                 raise VerificationError(why)
         except VerificationError as error:
@@ -260,7 +260,7 @@ class Version:
             patterns = [pattern for binding in before.policies for pattern in binding.policy.patterns()]
             for pattern in (*patterns, *before.expired.horizons, *change.horizons):
                 if not self._may_expire(pattern, change.of(pattern)):
-                    yield f"the binding policies do not let {pattern} expire before {change.of(pattern).before}"
+                    yield f"the policies in force do not let {pattern} expire before {change.of(pattern).before}"
         elif isinstance(change, Close):
             request = before.requests.get(change.request)
             if request is None:
@@ -268,11 +268,11 @@ class Version:
             elif change.erases:
                 due_ms = after(request.time_ms, max(request.notice_secs, before.notice_secs))
                 if before.is_paused or before.time_ms < due_ms:
-                    yield f"the notice of request {change.request} is not over"
+                    yield f"the notice period of request {change.request} is not over"
         elif isinstance(change, Request) and len(before.requests) >= _REQUESTS_MAX:
             yield "too many requests are open"
         elif isinstance(change, Policy) and len(before.at(before.time_ms).policies_with(0, change)) > _POLICIES_MAX:
-            yield "too many policies are within their notice"
+            yield "too many policies are still in their notice period"
 
     def _may_expire(self, pattern: str, new: Horizon) -> bool:
         before = self.before
@@ -304,7 +304,7 @@ def _ascending(items: List[Any], name: str) -> None:
 
 def _pattern(text: str) -> str:
     if not _PATTERN.fullmatch(text):
-        raise VerificationError("a pattern is a stream's name, or a prefix and *")
+        raise VerificationError("a pattern must be a stream name, or a prefix followed by *")
     return text
 
 
@@ -334,7 +334,7 @@ def _policy(document: Any) -> Policy:
     fields = _object(document, "rules", "holds", "origin")
     rules, holds = tuple(map(_rule, field(fields, "rules", list))), tuple(map(_hold, field(fields, "holds", list)))
     if max(len(rules), len(holds)) > _ENTRIES_MAX:
-        raise VerificationError(f"a policy has at most {_ENTRIES_MAX} rules and {_ENTRIES_MAX} holds")
+        raise VerificationError(f"a policy can have at most {_ENTRIES_MAX} rules and {_ENTRIES_MAX} holds")
     if len(dict(rules)) < len(rules) or 0 in dict(rules).values():
         raise VerificationError("a pattern has two rules, or an age of 0")
     return Policy(rules, holds, _origin(fields["origin"]))
@@ -357,7 +357,7 @@ def _request(document: Any) -> Request:
 def _open_requests(document: Any) -> Dict[int, OpenRequest]:
     entries = field(document, "requests", dict)
     if not all(re.fullmatch("0|[1-9][0-9]{0,19}", seq) and int(seq) <= _NUMBER_MAX for seq in entries):
-        raise VerificationError("the id of a request is no position")
+        raise VerificationError("invalid request id: expected a position")
     _ascending([int(seq) for seq in entries], "requests")
     return {int(seq): OpenRequest(*_numbers(request, "time_ms", "notice_secs")) for seq, request in entries.items()}
 

@@ -11,9 +11,9 @@ from ..proof.tree import verify_inclusion
 
 _NAMED_MAX = 7
 _ADVICE = (
-    "A ledger gets a new key when a member is replaced, a signing key is lost, or the ledger is restored, but a "
-    "forger's key looks the same. GET /api/v1/keys lists the ledger's keys: confirm the new key with a source you "
-    "trust, then pin it beside your other keys with --key or --keys"
+    "The key may be new (after a member was replaced, a signing key was lost, or the ledger was restored), or it may "
+    "be a forger's. GET /api/v1/keys lists the ledger's keys. Confirm the new key with a source you trust, then add "
+    "it with --key or --keys"
 )
 
 
@@ -25,7 +25,7 @@ def signers_of(note: str, keys: Sequence[VerifierKey]) -> List[VerifierKey]:
         named = [key for key in keys if (key.name, key.id) == (name, key_id)]
         valid = [key for key in named if key.accepts(text, signature)]
         if named and not valid:
-            raise VerificationError(f"the signature of {name}+{key_id.hex()} is not over this text")
+            raise VerificationError(f"the signature of {name}+{key_id.hex()} does not match the signed text")
         signers += valid
     origin = Checkpoint.hearsay(note).origin
     return list(dict.fromkeys(signers)) if any(key.name == origin for key in signers) else []

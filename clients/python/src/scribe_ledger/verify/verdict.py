@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Dict, Iterator, List, NamedTuple, Optional, Sequence
+from typing import Any, Dict, Iterator, List, NamedTuple, Optional, Sequence, Tuple
 
 from ..errors import Undecided, VerificationError
 from ..proof import Checkpoint, Quorum, VerifierKey, verify_consistency
 from . import bundle, version1, version2
 from .bundle import Bound, Manifest, Proven, blaming
-from .clock import AHEAD_MS_MAX, format_time, spell_distance
+from .clock import AHEAD_MS_MAX, counted, format_time, spell_distance
 from .excuses import Excused
 from .removals import Judged
 from .signers import describe_unknown, signers_of
@@ -50,7 +50,9 @@ class Verdict(NamedTuple):
     document: Dict[str, Any]
     #: What is verified, and what of that is not.
     headline: str
-    #: A line for each policy and request, and for each thing that is taken on trust.
+    #: The gaps, and all that is taken on trust.
+    not_proven: List[str]
+    #: A line for each policy and request.
     removals: List[str]
 
 
@@ -65,7 +67,7 @@ def judge(directory: Path, manifest: Manifest, asked: Asked) -> Verdict:
     verdict = _Verdict(directory, proven, asked, keys)
     verdict.check_range()
     if doubts := [*verdict.doubts_of_signer(), *verdict.check_kept(), *verdict.doubts()]:
-        raise Undecided(f"cannot tell {doubts[0]}. The evidence holds {claim(proven)}")
+        raise Undecided(f"cannot tell {doubts[0]}. The evidence contains {claim(proven)}")
     document, (excused, gaps, _) = verdict.document(), verdict.removed
     if problem := excused.problem(asked.accept_removals):
         # No flag leads to a full verdict on such a bundle, so this message has to give the range and its hash.
@@ -73,9 +75,10 @@ def judge(directory: Path, manifest: Manifest, asked: Asked) -> Verdict:
             continues = ", and continues the earlier evidence" if asked.after else ""
             problem += f". The evidence has {claim(proven)}{continues}"
             problem += f". Verify the next range with --after {proven.ends}"
-        document.update(verified=None, problem=f"the evidence holds, but lacks {', and '.join(gaps)}: {problem}")
+        document.update(verified=None, problem=f"the evidence is intact, but lacks {', and '.join(gaps)}: {problem}")
     exceptions = f", but not {', nor '.join(document['exceptions'])}" if document["exceptions"] else ""
-    return Verdict(document, f"verified {claim(proven)}{exceptions}", list(excused.lines()))
+    not_proven = [*document["not_covered"], *verdict.assumptions(), *sorted(excused.unchecked)]
+    return Verdict(document, f"verified {claim(proven)}{exceptions}", not_proven, list(excused.lines()))
 
 
 def claim(proven: Proven) -> str:
@@ -83,7 +86,7 @@ def claim(proven: Proven) -> str:
     manifest, plural = proven.manifest, "" if proven.records == 1 else "s"
     what = f"event{plural} of stream {manifest.stream}" if manifest.stream else f"record{plural}"
     if manifest.until and proven.covers_until(manifest.until):
-        until = f"before {manifest.until}"
+        until = f"{manifest.until} (exclusive)"
     elif proven.end_ms is None:
         until = "a checkpoint of the empty ledger"
     else:
@@ -113,7 +116,7 @@ class _Verdict:
         """Fails if the bundle is of another stream or range than was asked for."""
         proven, asked = self.proven, self.asked
         if asked.stream and asked.stream != proven.manifest.stream:
-            why = f"is not of stream {asked.stream}"
+            why = f"is not for stream {asked.stream}"
         elif self.is_asked_earlier and not self.expiry:
             why = f"begins after {asked.since}"
         elif asked.until and proven.after and not proven.covers_until(asked.until):
@@ -121,10 +124,10 @@ class _Verdict:
         elif asked.since and self._ends_before(asked.since):
             why = f"ends before {asked.since}"
         elif asked.after and asked.after != proven.begins and not self._is_after_expired():
-            why = f"does not continue {asked.after}, but {proven.begins}"
+            why = f"does not continue from --after {asked.after}, but from {proven.begins}"
         else:
             return
-        raise VerificationError(f"the evidence {why}: it holds {claim(proven)}")
+        raise VerificationError(f"the evidence {why}: it contains {claim(proven)}")
 
     def check_kept(self) -> Iterator[str]:
         """Fails if a checkpoint of the auditor's is of another history. Yields where there is no proof."""
@@ -141,12 +144,12 @@ class _Verdict:
                         f"from {old.size} to {new.size}. Export it again with --checkpoint"
                     )
                     continue
-                with blaming(f"the evidence is of another history than the checkpoint of {kept.size} records"):
+                with blaming(f"the evidence is inconsistent with the checkpoint of {kept.size} records"):
                     verify_consistency(old.size, new.size, old.root, new.root, hashes)
             if any(end.precedes(kept) and not end.is_closed_under(kept.size) for end in self.proven.range_ends):
                 yield (
-                    f"whether the events were rewritten after the checkpoint of {kept.size} records: it is later than "
-                    "the events, but no digest under it closes the range. If the ledger had no such digest then, "
+                    f"whether the events were rewritten after the checkpoint of {kept.size} records: it is newer than "
+                    "the events but covers no digest that closes the range. If the ledger had no such digest then, "
                     "export without --digests"
                 )
 
@@ -157,7 +160,7 @@ class _Verdict:
         elif not self.asked.keys:
             signers = ", ".join(map(str, self.signers))
             yield (
-                f"who made this evidence: only the evidence itself names its key, {signers}. Get the ledger's keys "
+                f"who made this evidence: its key {signers} comes from the evidence itself. Get the ledger's keys "
                 "from a source you trust, and pass them with --key or --keys"
             )
 
@@ -166,15 +169,15 @@ class _Verdict:
         proven, asked, digest = self.proven, self.asked, self.digest
         if self._is_after_expired():
             state = "have" if self.expiry and self.expiry.policies else "are said to have"
-            yield f"whether the evidence continues {asked.after}: events in between {state} expired"
+            yield f"whether the evidence continues from --after {asked.after}: events in between {state} expired"
         for until in (asked.until, proven.manifest.until if digest else None, asked.since):
             if until and not proven.covers_until(until):
                 yield f"whether the evidence is complete until {until}: nothing closes the range. Export it again later"
         until, start_ms = asked.until or proven.manifest.until, proven.ledger_start_ms
         if until and until.is_time and start_ms is not None and until.value <= start_ms:
             yield (
-                f"anything of the time before {until}: this ledger began at {_time(start_ms)}. Evidence goes by the "
-                "time of arrival, not by an event's own time. For imported events, ask for evidence of the time of "
+                f"what happened before {until}: this ledger began at {_time(start_ms)}. Evidence selects events by "
+                "time of arrival, not by their own timestamps. For imported events, request evidence for the time of "
                 "the import"
             )
         if start := proven.digests_start:
@@ -182,7 +185,10 @@ class _Verdict:
                 if not since or since.value < start[since.is_time]:
                     yield f"what came before position {start[0]}, where digests begin. Export without --digests"
         if self.trust.is_retired(self.signers):
-            yield "who made this evidence: only retired keys have signed it. Export it again, or pass --witness"
+            yield (
+                "who made this evidence: only retired keys have signed it. Export it again, or pass --witness. "
+                "If you still trust that key, pin it with --key instead of --keys"
+            )
         # Without the records of an expiry, it would look like a time in which no witness saw the stream.
         if not (self.is_asked_earlier and self.expiry and not self.expiry.policies):
             yield from self._doubts_of_times()
@@ -194,7 +200,7 @@ class _Verdict:
             yield "whether witnesses have seen this history: too few have cosigned it. Export it again later"
         elif asked.quorum and digest and not (since and since.is_time):
             # A false digest can give a position any time, and so can the claim if the auditor asks for a position.
-            yield "how soon the events were witnessed: the range does not begin at a time. Give --since as a time"
+            yield "how soon the events were witnessed: the range has no start time. Pass --since as a time"
         elif asked.quorum and digest and stretch_ms > asked.within_ms:
             yield (
                 f"whether the history was rewritten: witnesses saw some of it only after {stretch_ms // 1000} "
@@ -203,7 +209,7 @@ class _Verdict:
         bounds = (proven.manifest.since, proven.manifest.until, asked.since, asked.until)
         if any(bound and bound.is_time for bound in bounds) or (digest and asked.quorum):
             for why in (*self._ahead(), *self._clock_warning()):
-                yield f"whether the evidence is complete for its range of time: {why}. Use a range of positions"
+                yield f"whether the evidence is complete for its time range: {why}. Use a range of positions"
 
     def document(self) -> Dict[str, Any]:
         """The keys are those of ``scribe verify --format json``."""
@@ -257,16 +263,30 @@ class _Verdict:
             return all(end.is_closed_under(size) for end in self.proven.range_ends)
         return leaf is None or leaf.seq < size
 
-    def _trusted(self) -> str:
-        witnesses = " the witnesses,"
+    def assumptions(self) -> Iterator[str]:
+        """What the field ``trusted`` says, as one phrase for each party. The removals add their own."""
+        has_witnesses, when = self._operator_trust()
+        yield f"that the operator did not change or drop records {when}"
+        yield "that the senders reported the truth"
+        yield "that the public keys you used belong to this ledger"
+        if has_witnesses:
+            yield "that the witnesses are honest"
+        yield "that the ledger's clock, which records each arrival time, never went back"
+
+    def _operator_trust(self) -> Tuple[bool, str]:
+        """Whether witnesses limit the time in which the operator could change records, and that time."""
         if self._is_closed_by_kept():
-            witnesses, when = "", "before you kept the checkpoint"
-        elif self.witnessed_ms[-1] is None:
-            witnesses, when = "", "before you got this evidence"
-        elif self.digest and self.since_ms:
-            when = f"in their first {self._stretch_secs()} s (or ever, those before {_time(min(self.since_ms))})"
-        else:
-            when = f"before {_time(self.witnessed_ms[-1])}"
+            return False, "before you saved the checkpoint"
+        if self.witnessed_ms[-1] is None:
+            return False, "before you got this evidence"
+        if self.digest and self.since_ms:
+            secs, since = self._stretch_secs(), _time(min(self.since_ms))
+            return True, f"within {secs} s of their arrival (or at any time, for records before {since})"
+        return True, f"before {_time(self.witnessed_ms[-1])}"
+
+    def _trusted(self) -> str:
+        has_witnesses, when = self._operator_trust()
+        witnesses = " the witnesses," if has_witnesses else ""
         clock = "" if self.digest else ", and never to turn the ledger's clock back"
         holds = ", and to have left no hold or later policy out of the retention records"
         return (
@@ -322,35 +342,36 @@ class _Verdict:
         # A position tells a reader nothing of what is left out, and nobody has stated where the range has to begin.
         is_explained = self.asked.since or self.asked.after or self.expiry
         if since and not since.is_time and proven.earlier_events and not is_explained:
-            yield f"the stream's {proven.earlier_events} events before position {since.value}"
+            yield f"the stream's {counted(proven.earlier_events, 'event')} before position {since.value}"
         if not proven.records and self.since_ms:
-            yield "events that arrived at another time, such as imported ones, whatever their own times"
+            yield "events dated in this range that arrived outside it, such as imported events"
 
     def _gaps_in_range(self) -> Iterator[str]:
         proven, until = self.proven, self.proven.manifest.until
         if until and not proven.covers_until(until):
-            yield f"{self._written_later()}, even before {until}"
+            yield f"records written between {self._end()} and {until}"
         if proven.ledger_start_ms is not None and any(since < proven.ledger_start_ms for since in self.since_ms):
             yield f"the time before {_time(proven.ledger_start_ms)}, when this ledger did not exist"
         if self._restored_ms() is not None:
-            yield f"records that were lost in the restore at {_time(self._restored_ms())}"
+            yield f"records lost in the restore at {_time(self._restored_ms())}, if any"
         yield from (f"the records' times: {why}" for why in self._ahead())
         if proven.digests_start and not proven.before:
             yield f"events before position {proven.digests_start[0]}, where the stream's digests begin"
         yield from self.removed.gaps
 
-    def _written_later(self) -> str:
-        return f"records written after the {'last digest' if self.digest else 'checkpoint'}"
+    def _end(self) -> str:
+        return "the last digest" if self.digest else "the checkpoint"
 
     def _not_covered(self) -> Iterator[str]:
         proven = self.proven
         if not proven.manifest.until:
-            yield self._written_later()
+            yield f"records written after {self._end()}"
         yield from self._gaps_in_range()
         if self.asked.quorum and not self.digest:
-            yield f"whether the records were written, backdated, as late as {_time(self.witnessed_ms[-1])}"
+            witnessed = _time(self.witnessed_ms[-1])
+            yield f"that the records were not backdated: they could have been written as late as {witnessed}"
         if proven.internal_records:
-            yield f"the values of {proven.internal_records} internal records (API keys, audit)"
+            yield f"the contents of {counted(proven.internal_records, 'internal record')} (API keys, audit)"
         checked = {bundle.MANIFEST, bundle.CHECKPOINT, bundle.RECORDS, *proven.files}
         if self.asked.checkpoints:
             checked.add(bundle.CONSISTENCY)

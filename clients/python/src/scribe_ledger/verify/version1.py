@@ -106,7 +106,7 @@ def _skip_internal(lines: Lines, leaf: Leaf) -> bool:
     except VerificationError:
         key = b""
     if not key.startswith(HIDDEN_PREFIXES) or sha256(key).digest() != leaf.key_commit:
-        raise lines.wrong(f"record {leaf.seq} is not this internal record")
+        raise lines.wrong(f"record {leaf.seq} does not match the internal record listed here")
     lines.advance()
     return True
 

@@ -38,14 +38,14 @@ def check(
     """As :func:`.version1.check`. ``until`` is the end that the auditor asks for."""
     stream = manifest.stream
     if stream is None or manifest.first_proof or manifest.last_proof:
-        raise VerificationError(f"{MANIFEST}: version 2 names a stream, and has empty proofs")
+        raise VerificationError(f"{MANIFEST}: version 2 must specify a stream and have empty proofs")
     checkpoint = read_checkpoint(directory, keys)
     document = read_object(directory, PROOF, PROOF_BYTES_MAX)
     with blaming(PROOF):
         proof = StreamProof.parse(document)
         last = proof.digests[-1]
         if last.receipt.note != checkpoint.note:
-            raise VerificationError(f"the last receipt is not under the file {CHECKPOINT}")
+            raise VerificationError(f"the last receipt does not match the file {CHECKPOINT}")
         # An older receipt may be signed by the keys of an earlier epoch. It does not count, and is no tampering.
         # If the last signer is unknown too, all digests are kept: they prove nothing, but can show a contradiction.
         is_last_unknown = not signers_of(checkpoint.note, keys)
@@ -78,7 +78,7 @@ def check(
                 end.push((leaf.seq, leaf.timestamp_ms))
             senders[sender] += 1
             lines.advance()
-    with blaming(f"{RECORDS} against {PROOF}"):
+    with blaming(f"{RECORDS} does not match {PROOF}"):
         proven.after = events.finish()
     if proven.after:
         for end in proven.range_ends:
@@ -102,10 +102,10 @@ def check(
 
 
 def _open(digest: Digest, keys: Sequence[VerifierKey]) -> Checkpoint:
-    with blaming(f"the digest of size {digest.size}"):
+    with blaming(f"the digest at ledger size {digest.size}"):
         checkpoint, _ = open_receipt(digest.receipt, keys)
         if not digest.receipt.leaf.commits_to(digest.key, digest.value):
-            raise VerificationError("the receipt is of another record")
+            raise VerificationError("the receipt is for another record")
         return checkpoint
 
 

@@ -74,7 +74,7 @@ class Versions:
         self.checkpoints = [opened.checkpoint for opened in self._opened]
         for one, other in zip(self.all, self.all[1:]):
             if one.seq == other.seq:
-                raise VerificationError(f"retention record {one.seq} is given twice")
+                raise VerificationError(f"retention record {one.seq} appears twice")
         self._ties = _ties(self._opened, proof, keys) if self._opened else []
 
     def trusts_history(self, trust: Trust) -> bool:
@@ -91,15 +91,15 @@ class Versions:
             if not signers:
                 doubt = f"no trusted key has signed {record}, only {describe_unknown(checkpoint)}"
             elif version.time_ms > clock_ms + AHEAD_MS_MAX:
-                doubt = f"{record} is dated ahead, at {time}"
+                doubt = f"{record} is dated in the future, at {time}"
             elif tie is _Tie.OUT_OF_ORDER:
-                doubt = f"{record} of {time} is out of order with the digests"
+                doubt = f"{record}, dated {time}, is out of order with the digests"
             elif tie is _Tie.NOTHING:
-                doubt = f"nothing shows that {record} is of the same history as the events. Ask for new evidence"
+                doubt = f"nothing proves that {record} belongs to the same history as the events. Ask for new evidence"
             elif trust.quorum and (witnessed_ms is None or witnessed_ms - version.time_ms > trust.within_ms):
-                doubt = f"witnesses did not cosign {record} in its time"
+                doubt = f"witnesses did not cosign {record} within the time that --within allows"
             elif trust.is_retired(signers):
-                doubt = f"only retired keys signed {record}: require a cosignature with --witness"
+                doubt = f"only retired keys signed {record}: use --witness, or pin the key with --key instead of --keys"
         return doubt
 
 
@@ -107,7 +107,7 @@ def _open(value: bytes, receipt: Receipt, keys: Sequence[VerifierKey]) -> _Opene
     leaf = receipt.leaf
     checkpoint, signers = open_receipt(receipt, keys)
     if not leaf.commits_to(RETENTION_KEY, value):
-        raise VerificationError("the receipt of a retention record is of another record")
+        raise VerificationError("a retention record has the receipt of another record")
     return _Opened(Version.parse(leaf.seq, leaf.timestamp_ms, value), checkpoint, signers)
 
 
@@ -123,7 +123,7 @@ def _ties(versions: Sequence[_Opened], proof: StreamProof, keys: Sequence[Verifi
             if hashes is not None:
                 verify_consistency(old.size, largest.size, old.root, largest.root, hashes)
         except VerificationError as error:
-            raise VerificationError(f"the retention records are not of the digests' history: {error.why}") from error
+            raise VerificationError(f"the retention records contradict the digests' history: {error.why}") from error
         return hashes is not None
 
     def tie(version: Version, checkpoint: Checkpoint, signers: Sequence[VerifierKey]) -> _Tie:

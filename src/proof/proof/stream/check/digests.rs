@@ -70,17 +70,21 @@ impl OpenedDigest {
         let (Verified { leaf, checkpoint }, signers) = Signers::of_receipt(&receipt, keys)?;
         let digest = Digest::decode(value.as_bytes())?;
         if !leaf.commits_to(&digest.key(), Some(value.as_bytes())) {
-            return Err(ProofError::refused("the receipt is of another record"));
+            return Err(ProofError::refused("the receipt is for another record"));
         }
         if digest.stream != stream.as_str() {
-            return Err(ProofError::refused(format!("it is not of stream {stream}")));
+            return Err(ProofError::refused(format!("the digest is not for stream {stream}")));
         }
         let opened = Self { digest, leaf, note: receipt.checkpoint, checkpoint, signers };
         if !Place::of(&leaf).reaches(opened.place()) {
-            return Err(ProofError::refused("its size or time is later than its own record"));
+            return Err(ProofError::refused(
+                "the digest claims a size or time later than the record that stores it",
+            ));
         }
         if opened.digest.link.is_some_and(|link| !opened.place().follows(Place::of_link(&link))) {
-            return Err(ProofError::refused("its last event is later than its size or time"));
+            return Err(ProofError::refused(
+                "the digest's last event is later than the size or time that the digest covers",
+            ));
         }
         Ok(opened)
     }
@@ -134,7 +138,7 @@ impl Digests {
             }
             all.push(opened);
         }
-        let last = all.pop().ok_or_else(|| ProofError::refused("there is no digest"))?;
+        let last = all.pop().ok_or_else(|| ProofError::refused("the proof contains no digest"))?;
         Ok(Self { older: all, last })
     }
 
