@@ -52,7 +52,7 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
             &["proof"],
             &["stream_name"],
             &["error", "time", "duration", "terminal"],
-            &["types"],
+            &["plural", "types"],
         ],
     ),
 ];

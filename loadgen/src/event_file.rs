@@ -114,7 +114,7 @@ mod tests {
         };
         for_each(file.path(), &mut take_three).unwrap();
         assert_eq!(count, 3);
-        assert!(lines(&packed[..packed.len() - 1]).unwrap_err().to_string().contains("cut short"));
+        assert!(lines(&packed[..packed.len() - 1]).unwrap_err().to_string().contains("truncated"));
         assert!(lines(b"ElfFile\0\n").unwrap_err().to_string().contains("evtx"));
     }
 }

@@ -313,7 +313,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} cannot write the digests that evidence stands on"
-          runbook: "Its log says why, at `a round of digests waits`. Mostly the archive is away, or the disk is full."
+          runbook: "Its log says why, at `digest round delayed`. Mostly the archive is away, or the disk is full."
 
       - alert: ScribeDigestsNotWitnessed
         expr: scribe_digests_witnessed_age_seconds{job="scribe-ledger"} > 2 * scribe_digests_interval_seconds{job="scribe-ledger"} + 10

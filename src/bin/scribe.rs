@@ -2,9 +2,8 @@
 
 use std::process::ExitCode;
 
-use clap::Parser;
-use scribe_ledger::cli::{self, Cli};
+use scribe_ledger::cli;
 
 fn main() -> ExitCode {
-    ExitCode::from(cli::run(Cli::parse()))
+    ExitCode::from(cli::run(cli::parse()))
 }

@@ -7,7 +7,7 @@ use clap::{Args, Command, CommandFactory, ValueEnum};
 use clap_complete::Shell;
 use clap_mangen::Man;
 
-use super::{Cli, Failure, print::Printer};
+use super::{Failure, help, print::Printer};
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Program {
@@ -18,7 +18,7 @@ enum Program {
 impl Program {
     fn command(self) -> Command {
         match self {
-            Self::Scribe => Cli::command(),
+            Self::Scribe => help::command(),
             Self::ScribeNode => NodeArgs::command(),
         }
     }
@@ -26,6 +26,7 @@ impl Program {
 
 #[derive(Debug, Args)]
 pub(super) struct CompletionsArgs {
+    /// The shell to generate completions for.
     shell: Shell,
     /// The program to generate completions for.
     #[arg(value_enum, default_value_t = Program::Scribe)]
@@ -50,10 +51,10 @@ pub(super) struct ManualArgs {
 pub(super) fn pages(args: &ManualArgs) -> Result<(), Failure> {
     let write = || {
         fs::create_dir_all(&args.dir)?;
-        clap_mangen::generate_to(Cli::command(), &args.dir)?;
+        clap_mangen::generate_to(help::command(), &args.dir)?;
         let mut page = Vec::new();
         Man::new(NodeArgs::command()).render(&mut page)?;
         fs::write(args.dir.join("scribe-node.1"), page)
     };
-    write().map_err(|error| Failure::Usage(format!("writing to {}: {error}", args.dir.display())))
+    write().map_err(|error| Failure::Usage(format!("failed to write to {}: {error}", args.dir.display())))
 }

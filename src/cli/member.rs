@@ -133,8 +133,12 @@ fn voters_with(members: &Json, id: NodeId) -> Result<Vec<NodeId>, Failure> {
     }
     let mut voters = vec![id];
     for member in members.as_array().into_iter().flatten() {
+        // Leaving out a member that is being promoted would remove it.
+        let is_pending = member["promotion_pending"] == true;
         match (member["node_id"].as_u64(), member["role"].as_str()) {
-            (Some(other), Some(role)) if other != id && role != "learner" => voters.push(other),
+            (Some(other), Some(role)) if other != id && (role != "learner" || is_pending) => {
+                voters.push(other)
+            }
             _ => {}
         }
     }
@@ -145,6 +149,15 @@ fn voters_with(members: &Json, id: NodeId) -> Result<Vec<NodeId>, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_promotion_keeps_a_member_whose_own_is_pending() {
+        let members = json!([
+            { "node_id": 1, "role": "leader" }, { "node_id": 2, "role": "learner", "promotion_pending": true },
+            { "node_id": 3, "role": "learner" },
+        ]);
+        assert_eq!(voters_with(&members, 3).unwrap(), [1, 2, 3]);
+    }
 
     #[test]
     fn a_replica_votes_beside_those_that_do() {

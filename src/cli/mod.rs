@@ -12,6 +12,7 @@ mod doctor;
 mod erase;
 mod export;
 mod failure;
+mod help;
 mod home;
 mod import;
 mod import_etcd;
@@ -49,17 +50,18 @@ use std::{
     time::Duration,
 };
 
-use clap::{Parser, Subcommand, ValueEnum};
+use clap::{FromArgMatches, Parser, Subcommand, ValueEnum};
 use client::{Client, TlsFiles, find_api_key, is_https, split_url};
 use proof::{terminal, types::IDEMPOTENCY_KEY_BYTES_MAX};
 use tokio::runtime::Runtime;
 
 use self::{
     failure::{EXIT_CODES, Failure},
+    help::CONNECTION,
     print::{Format, Looks, Printer},
 };
 
-/// Command-line client and administration tool for Scribe Ledger.
+/// Command-line client for Scribe Ledger, a tamper-evident store for events, audit logs and key-value data.
 #[derive(Debug, Parser)]
 #[command(name = "scribe", version, arg_required_else_help = true, after_help = EXIT_CODES)]
 pub struct Cli {
@@ -69,20 +71,21 @@ pub struct Cli {
         global = true,
         env = "SCRIBE_SERVER",
         value_name = "URL,…",
-        default_value = "http://127.0.0.1:8001"
+        default_value = "http://127.0.0.1:8001",
+        help_heading = CONNECTION
     )]
     server: String,
-    /// Client protocol; with grpc, calls that scribe.v1 lacks use HTTP/2.
-    #[arg(long, global = true, value_enum, default_value_t = Protocol::Http)]
+    /// Client protocol. With grpc, operations that have no gRPC method use HTTP/2.
+    #[arg(long, global = true, value_enum, default_value_t = Protocol::Http, help_heading = CONNECTION)]
     protocol: Protocol,
-    /// Output format; with `table`, `get` prints the value as raw bytes.
-    #[arg(long, global = true, value_enum, default_value_t = Format::Table)]
+    /// Output format: table for people, json for scripts.
+    #[arg(long, global = true, value_enum, default_value_t = Format::Table, display_order = 900)]
     format: Format,
-    /// Request timeout; for object stores it includes retries.
-    #[arg(long, global = true, value_name = "SECS", default_value = "30", value_parser = seconds)]
+    /// Request timeout. For S3 requests, this includes retries.
+    #[arg(long, global = true, value_name = "SECS", default_value = "30", value_parser = seconds, help_heading = CONNECTION)]
     timeout: Duration,
-    /// File containing the API key; without it, SCRIBE_API_KEY is used.
-    #[arg(long, global = true, value_name = "FILE")]
+    /// File containing the API key. Defaults to the key in SCRIBE_API_KEY.
+    #[arg(long, global = true, value_name = "FILE", help_heading = CONNECTION)]
     api_key_file: Option<PathBuf>,
     #[command(flatten)]
     tls: TlsFiles,
@@ -154,8 +157,7 @@ enum Protocol {
 enum Command {
     #[command(flatten)]
     Call(Call),
-    /// Verify integrity and detect tampering in a data directory, evidence export, receipt, archive or running
-    /// node.
+    /// Check a server, backup, data directory, archive, evidence bundle or receipt for tampering.
     Verify(verify::VerifyArgs),
     /// Take an incremental backup of a running node, or of a data directory's sealed segments.
     Backup(backup::BackupArgs),
@@ -163,17 +165,17 @@ enum Command {
     Reindex(reindex::ReindexArgs),
     /// Restore a data directory for a new cluster from an archive or backup, verifying every record.
     Restore(restore::RestoreArgs),
-    /// Import records or events from files; an interrupted run resumes.
+    /// Import events or key-value records from files; an interrupted run resumes.
     Import(import::ImportArgs),
     /// Migrate from a running etcd, including retained history, and verify the copy.
     ImportEtcd(import_etcd::ImportEtcdArgs),
-    /// Export keys, records or events as NDJSON, CSV or Parquet, or as evidence for an auditor.
+    /// Export events, keys or records as NDJSON, CSV or Parquet, or as evidence for an auditor.
     Export(export::ExportArgs),
     /// Manage cluster membership and transfer leadership.
     Member(member::MemberArgs),
     /// Manage API keys and permissions.
     Access(access::AccessArgs),
-    /// Query or follow the audit log.
+    /// Query or follow the server's own audit log of access and administration.
     Audit(audit::AuditArgs),
     /// Reload the configuration of every node in --server and show the changes.
     Reload,
@@ -189,7 +191,7 @@ enum Command {
     Recover(recover::RecoverArgs),
     /// Monitor a transparency log: verify every entry and report inconsistencies.
     Monitor(monitor::MonitorArgs),
-    /// Run a witness that cosigns consistent checkpoints, to detect split views.
+    /// Run a witness, which cosigns checkpoints so that a ledger cannot show two histories.
     Witness(witness::WitnessArgs),
 }
 
@@ -202,7 +204,7 @@ enum Call {
     Get(records::GetArgs),
     /// Delete one or more keys by appending tombstones; older versions stay readable.
     Delete(records::DeleteArgs),
-    /// List live keys in key order.
+    /// List keys and their values, sorted by key.
     List(records::ListArgs),
     /// Show the versions of a key, newest first.
     History(records::HistoryArgs),
@@ -218,9 +220,9 @@ enum Call {
     /// Show or change how long streams are kept, and which are on legal hold.
     #[command(subcommand)]
     Retention(retention::Command),
-    /// Erase the values of single records, or of the events that a search finds, on the record.
+    /// Permanently erase the values of selected records or events; the erasure itself is recorded.
     Erase(erase::EraseArgs),
-    /// Show the node's positions, role and stages.
+    /// Show the node's role, record counts and write queues.
     Status,
     /// Run a health check; exits 1 if the node is unhealthy.
     Health,
@@ -228,6 +230,12 @@ enum Call {
     ClusterStatus,
     /// Seal the open segment, so that backups and the archive can include all writes so far.
     Seal,
+}
+
+/// Parses the process's arguments. Exits after `--help` or a usage error.
+#[must_use]
+pub fn parse() -> Cli {
+    Cli::from_arg_matches(&help::command().get_matches()).unwrap_or_else(|error| error.exit())
 }
 
 /// Runs one command and gives the process's exit code.
@@ -295,7 +303,7 @@ fn runtime() -> Result<Runtime, Failure> {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .map_err(|error| Failure::Failed(format!("the runtime did not start: {error}")))
+        .map_err(|error| Failure::Failed(format!("failed to start the async runtime: {error}")))
 }
 
 /// A runtime that goes on while other threads wait for it.
@@ -304,7 +312,7 @@ fn runtime_beside() -> Result<Runtime, Failure> {
         .worker_threads(2)
         .enable_all()
         .build()
-        .map_err(|error| Failure::Failed(format!("the runtime did not start: {error}")))
+        .map_err(|error| Failure::Failed(format!("failed to start the async runtime: {error}")))
 }
 
 async fn ask<W: Write>(client: &Client, printer: &mut Printer<W>, call: Call) -> Result<(), Failure> {
@@ -341,7 +349,7 @@ fn seconds(text: &str) -> Result<Duration, String> {
 }
 
 fn positive(text: &str) -> Result<usize, String> {
-    text.parse().ok().filter(|&number| number > 0).ok_or_else(|| "expected a whole number from 1".to_owned())
+    text.parse().ok().filter(|&number| number > 0).ok_or_else(|| "expected a positive integer".to_owned())
 }
 
 fn idempotency_key(text: &str) -> Result<String, String> {

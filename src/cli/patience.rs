@@ -27,7 +27,7 @@ pub(super) async fn until_answered<T>(
             answered => return answered,
         };
         let since = *failing_since.get_or_insert_with(|| {
-            bar::say(&format!("{error}; retrying for up to {} s", PATIENCE.as_secs()));
+            bar::say(&format!("{error} (retrying for up to {} s)", PATIENCE.as_secs()));
             Instant::now()
         });
         if since.elapsed() >= PATIENCE {

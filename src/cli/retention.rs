@@ -255,13 +255,17 @@ fn describe(status: &Json) -> Result<String, Failure> {
     }
     let horizons = || status["expired"].as_object().into_iter().flatten();
     for (streams, before) in horizons().filter(|(_, before)| **before != 0) {
+        // A horizon may come from a wider pattern, and then need not have passed an event of these streams.
+        let has_wider =
+            horizons().any(|(other, own)| other != streams && covers(other, streams) && *own != 0);
+        let if_any = if has_wider { " (if it had events by then)" } else { "" };
         // A hold or a closer rule has a horizon of its own.
         let kept = horizons().filter(|(other, own)| covers(streams, other) && own.as_u64() < before.as_u64());
         let kept = Vec::from_iter(kept.map(|(other, _)| text(&other.as_str().into())));
         let except = if kept.is_empty() { String::new() } else { format!(", except {}", kept.join(", ")) };
         line(
             "expired",
-            format!("{} before position {}{except}", text(&streams.as_str().into()), text(before)),
+            format!("{} before position {}{if_any}{except}", text(&streams.as_str().into()), text(before)),
         );
     }
     for next in items("next") {

@@ -47,7 +47,7 @@ impl Table {
         let (name, _) = self.names().iter().zip(&self.has_text).find(|(_, has_text)| !**has_text)?;
         let advice = match name.as_str() {
             "sender" => {
-                r#"it is the API key that sent the event, and the event's own field is written as ["sender"]"#
+                r#"this column shows the API key that sent the event; for the event's own field, use ["sender"]"#
             }
             _ => "a nested field is written as user.name",
         };

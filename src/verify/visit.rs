@@ -379,7 +379,7 @@ mod tests {
         let other = Signer::from_seed("other", &[1; 32]).unwrap();
         let theirs = Checkpoint::new("other", 30, Hash::of(b"x")).unwrap().sign(&other).unwrap().to_string();
         assert!(says(theirs.as_bytes(), vec![other.verifier_key().clone()]).contains("the log other"));
-        assert!(says(b"<html>\n", keys()).contains("a note"));
+        assert!(says(b"<html>\n", keys()).contains("invalid checkpoint"));
     }
 
     #[test]

@@ -72,7 +72,7 @@ fn the_commands_answer_and_leave_the_disk_alone() {
     assert!(command(&generate).unwrap().0);
     assert_eq!(fs::read_to_string(&path).unwrap(), render::defaults(true));
     fs::write(&path, "mine").unwrap();
-    assert!(command(&generate).unwrap_err().contains("exists already"));
+    assert!(command(&generate).unwrap_err().contains("already exists"));
     assert_eq!(fs::read_to_string(&path).unwrap(), "mine", "an existing file is never touched");
     assert_eq!(command(&start().args(&["--generate-config", "-"])).unwrap(), (true, render::defaults(true)));
     assert!(!Path::new("-").exists(), "a dash is standard output and no file");

@@ -77,7 +77,7 @@ fn quotes_that_no_shell_took_off_are_not_meant() {
 #[test]
 fn a_home_that_no_shell_has_filled_in_is_refused() {
     for text in ["[node]\ndata_dir = \"~/ledger\"", "[storage]\narchive_dir = \"~\""] {
-        start().file(text).refused(&["_dir = \"~", "line 2", "whole path", "./~"]);
+        start().file(text).refused(&["_dir = \"~", "line 2", "full path", "./~"]);
     }
     start().args(&["--data-dir=~/ledger"]).refused(&["node.data_dir", "--data-dir"]);
     assert_eq!(start().args(&["--data-dir", "./~/x"]).config().node.data_dir, Path::new("./~/x"));
@@ -90,5 +90,5 @@ fn a_pod_s_name_is_a_node_s_id() {
     assert_eq!((config.node.id, &*config.node.name.0), (2, "ledger-1"));
     let config = start().env("SCRIBE_NODE_ID", "ledger-1").args(&["--node-id", "7"]).config();
     assert_eq!((config.node.id, &*config.node.name.0), (7, ""));
-    start().env("SCRIBE_NODE_ID", "node-1").refused(&["SCRIBE_NODE_ID", "\"node-1\"", "accepted is 1 or 2"]);
+    start().env("SCRIBE_NODE_ID", "node-1").refused(&["SCRIBE_NODE_ID", "\"node-1\"", "use 1 or 2"]);
 }

@@ -40,12 +40,12 @@ fn a_file_may_be_named_by_a_variable() {
 
 #[test]
 fn unreadable_files_are_refused_with_their_line() {
-    start().file(b"[node]\nid = 1 # \xff\n").refused(&["line 2", "not UTF-8"]);
-    start().file("[node]\nid = = 3").refused(&["line 2", "not TOML"]);
+    start().file(b"[node]\nid = 1 # \xff\n").refused(&["line 2", "invalid encoding"]);
+    start().file("[node]\nid = = 3").refused(&["line 2", "invalid TOML"]);
     start().file("```toml\n[node]\nid = 3\n```").refused(&["line 1", "Markdown fence"]);
     start().file("[node]\nid\u{a0}= 3").refused(&["line 2", "a non-ASCII space"]);
     start().file("[node]\ndata_dir = \u{201c}/data\u{201d}").refused(&["line 2", "quotation mark"]);
-    start().file("[node]\nid = 1\nid = 2").refused(&["line 3", "not TOML"]);
+    start().file("[node]\nid = 1\nid = 2").refused(&["line 3", "invalid TOML"]);
     start().args(&["--config", "/no/such/file.toml"]).refused(&["/no/such/file.toml", "cannot be read"]);
     start().args(&["--config", "no-such-name"]).refused(&["no-such-name", "configs/", "/etc/scribe/"]);
 }

@@ -181,11 +181,11 @@ fn files_written_after_a_manual_load() {
     assert_eq!(config.consensus.election_timeout_ms, 300, "three heartbeats");
     for (key, says) in [
         ("node.http_addr", "network.listen_addr"),
-        ("node.metadata.zone", "changes nothing"),
-        ("storage.block_cache_size", "storage.max_cache_size here, and is \"1GiB\""),
+        ("node.metadata.zone", "has no effect"),
+        ("storage.block_cache_size", "storage.max_cache_size = \"1GiB\""),
         ("storage.sync_writes", "always synced"),
         ("raft.election_timeout_min", "three heartbeats"),
-        ("network.request_timeout", "limits.write_timeout here, and is \"5s\""),
+        ("network.request_timeout", "limits.write_timeout = \"5s\""),
         ("consensus.snapshot_logs_since_last", "storage.segment_size"),
         ("logging.structured", "logging.format"),
     ] {

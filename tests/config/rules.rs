@@ -15,14 +15,14 @@ fn an_archive_that_cannot_be_found_is_refused_by_its_keys() {
         ),
         (
             "[storage]\narchive_dir = \"s3://a/b\"",
-            ["storage.archive_dir", "a bucket is named by storage.s3.bucket", "line 2"],
+            ["storage.archive_dir", "for a bucket, use storage.s3.bucket", "line 2"],
         ),
         (
             "[storage]\narchive_dir = \"data/segments\"",
-            ["storage.archive_dir", "where the node keeps its own files", "line 2"],
+            ["storage.archive_dir", "overlaps the node's own files", "line 2"],
         ),
-        ("[storage]\narchive_dir = \"./data\"", ["storage.archive_dir", "its own files", "line 2"]),
-        ("[node]\ndata_dir = \"s3://a/b\"", ["node.data_dir", "no directory of this machine", "line 2"]),
+        ("[storage]\narchive_dir = \"./data\"", ["storage.archive_dir", "node's own files", "line 2"]),
+        ("[node]\ndata_dir = \"s3://a/b\"", ["node.data_dir", "not a local directory", "line 2"]),
         ("[storage.s3]\naccess_key_id = \"id\"", ["storage.s3.access_key_id", "secret_access_key", "line 2"]),
         ("[storage.s3]\nendpoint = \"http://h\"", ["storage.s3.endpoint", "bucket", "line 2"]),
         ("[storage.s3]\nbucket = \"a/b\"", ["storage.s3.bucket", "slashes", "line 2"]),
@@ -161,7 +161,9 @@ fn without_a_secret_nothing_leaves_the_machine() {
 fn keys_are_checked_before_anybody_needs_one() {
     let on = "[security.auth]\nenabled = true\napi_keys = [\"ops:admin:correct-horse-battery\"]\n";
     assert_eq!(start().file(on).config().security.auth.keys().unwrap().len(), 1);
-    start().file("security.auth.jwks_path = \"https://idp.example/keys\"").refused(&["fetches no URL"]);
+    start()
+        .file("security.auth.jwks_path = \"https://idp.example/keys\"")
+        .refused(&["URLs are not supported"]);
     start().file("logging.enable_audit = false\nsecurity.audit.ledger = true").refused(&["line 1", "line 2"]);
     let beyond = format!("{on}[network]\nlisten_addr = \"0.0.0.0\"\n");
     start().file(&beyond).refused(&["security.auth.enabled", "0.0.0.0", "clear text", "security.tls.plain"]);
@@ -176,7 +178,7 @@ fn keys_are_checked_before_anybody_needs_one() {
     start().file("[security.auth]\npublic = [\"proof\"]").refused(&["public", "proofs, metrics"]);
     start()
         .file("[security.auth]\napi_keys = [\"a:admin:b\", \"c\"]")
-        .refused(&["number 2", "NAME:GRANTS:KEY"]);
+        .refused(&["entry 2", "NAME:GRANTS:KEY"]);
     start()
         .file("[security.auth]\napi_keys_path = \"/nowhere/at/all\"")
         .refused(&["/nowhere/at/all", "read"]);
@@ -221,13 +223,7 @@ fn others_are_told_an_address_that_they_can_call() {
 #[test]
 fn bootstrap_settings_must_not_contradict_each_other() {
     let expect = || start().file("[cluster]\nbootstrap_expect = 3");
-    expect().refused(&[
-        "cluster.bootstrap_expect = 3",
-        "line 2",
-        "cluster.peers",
-        "discovery",
-        "accepted is 1",
-    ]);
+    expect().refused(&["cluster.bootstrap_expect = 3", "line 2", "cluster.peers", "discovery", "use 1"]);
     assert_eq!(expect().args(&["--peers", "127.0.0.1:1"]).config().cluster.bootstrap_expect, 3);
     expect().env("SCRIBE_CLUSTER_DISCOVERY_ENABLED", "true").config();
     assert!(expect().args(&["--bootstrap"]).config().node.bootstrap);
@@ -252,7 +248,7 @@ fn the_space_kept_free_suffices_for_a_restart_or_there_is_none() {
         "wal.file_bytes = \"64MiB\"",
         "at least 72MiB",
         "restart",
-        "or 0",
+        "Use 0",
     ] {
         assert!(said.contains(part), "{part} in {said}");
     }

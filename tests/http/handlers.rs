@@ -43,7 +43,7 @@ fn a_write_that_gets_no_receipt_stands_and_says_so() {
     assert_eq!((put["seq"].as_u64(), batch["last_seq"].as_u64()), (Some(0), Some(1)));
     for answer in [put, batch] {
         assert!(answer.as_object().unwrap()["receipt"].is_null(), "{answer}");
-        assert!(answer["receipt_error"].as_str().unwrap().starts_with("it is written"), "{answer}");
+        assert!(answer["receipt_error"].as_str().unwrap().starts_with("the write succeeded"), "{answer}");
     }
     client.call("PUT", "/k", &[("Scribe-Receipt", "maybe")], b"x").is_problem(400, "malformed");
     assert_eq!(client.get("/k").is(200).body, b"v");

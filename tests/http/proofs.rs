@@ -331,7 +331,8 @@ fn a_key_is_verified_by_whoever_asks() {
     client.put("/a/b", "old").is(201);
     write_batch(&mut client, 1, 300);
     let check = |client: &mut Client, value: Option<&str>| {
-        let is_early = |answer: &Value| answer["error"].as_str().is_some_and(|why| why.contains("ask again"));
+        let is_early =
+            |answer: &Value| answer["error"].as_str().is_some_and(|why| why.contains("yet: retry"));
         let answer = outwait(CHECKPOINT_WAIT, is_early, || client.get("/verify/a%2Fb").is(200).json());
         assert_eq!((&answer["verified"], &answer["error"]), (&true.into(), &Value::Null), "{answer}");
         assert_eq!(

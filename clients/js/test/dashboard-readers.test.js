@@ -161,7 +161,7 @@ test('a customer follows a link with a token, and is refused nothing until it ex
   }
   assert.deepEqual(refusals, []);
 
-  await says(page, '#events-said', 'waits while an event is open');
+  await says(page, '#events-said', 'is paused while an event is open');
   await page.route('**/api/v1/records?*', (route) => route.fulfill({ status: 401, json: { detail: 'the token has expired' } }));
   await page.locator('.opener').click();
   await says(page, '#key-why', 'expired');

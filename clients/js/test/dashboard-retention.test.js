@@ -63,7 +63,7 @@ test('removed records show as removed, and only a reader of everything sees the 
     await page.getByRole('button', { name: 'Verify' }).click();
     await says(page, '#record-verdict [data-state=well]', `Record ${seq} has this key`);
   }
-  await says(page, '#record-verdict strong', 'Verified in this browser, without its value');
+  await says(page, '#record-verdict strong', 'Verified in this browser, except for the value');
   await says(page, '#record-versions tr:last-child', 'erased');
 
   const tenant = await open(t, url, { hash: `#/retention?key=${TENANT}` });
@@ -88,7 +88,7 @@ test('removed records show as removed, and only a reader of everything sees the 
   await call('PUT', 'retention', { rules: [{ streams: 'logs', keep_secs: 86_400 }], holds: [], reason: 'the next event has to stay' });
   const { seq: fresh } = await ledger.append('logs', ['behind the expired events']);
   await verify(fresh, 'well', /^Verified in this browserRecord.*recorded ann as its sender.*Taken on trust/);
-  await verify(kept, 'well', 'of the same history as the one that this browser saved');
+  await verify(kept, 'well', 'consistent with the one that this browser saved');
   await verify(kept + 1, 'warned', /^Verified only in part: the value is missing.*could be withholding it/);
   assert.deepEqual(refused.filter((path) => path !== `/api/v1/records/${kept + 1}`), []);
   lie = (path, text) => (path.startsWith('/api/v1/records/') ? text.replace('"ann"', '"eve"') : text);

@@ -105,7 +105,7 @@ test('an event opens to its JSON as written, and leads to a filter, its neighbou
   await search(page, '{stream="audit"} | line_format "{{ upper .a }}"');
   await says(page, '#events-error', 'upper');
   await search(page, 'name BOB');
-  await says(page, '#events-hint', /all the words.*case count/);
+  await says(page, '#events-hint', /all the words.*case-sensitive/);
   assert.ok(await page.locator('#events-error').isHidden());
   await click(page, 'Search again and ignore case');
   await says(page, '#histogram-reading', '100 matching events');
@@ -194,7 +194,7 @@ test('a backfilled year is listed, counted and paged by its own time, or by arri
   await says(page, '#histogram-reading', '182 matching events');
   assert.doesNotMatch(await page.locator('#histogram-axis').textContent(), /2199/);
   await says(page, '#events-head th', 'Time (UTC)');
-  await click(page, '1 dated in the future has no bar');
+  await click(page, '1 dated in the future is not in the chart');
   await says(page, '#histogram-reading', /^1 matching event/);
   await says(page, '#histogram-axis', '2199');
 });

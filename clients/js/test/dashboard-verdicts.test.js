@@ -29,7 +29,7 @@ test('another record than the one asked for is red, and what cannot be told is a
     const given = await (await fetch(`${node.url}/api/v1/records/${other}`)).json();
     lie = (path, text) => (path.startsWith('/api/v1/records') ? JSON.stringify({ ...given, records: [{ ...given, value_bytes: 7 }] }) : text);
     await visit();
-    await says(page, '#record-verdict [data-state=bad]', `asked for record 4 and gave record ${other}`);
+    await says(page, '#record-verdict [data-state=bad]', `requested record 4, got record ${other}`);
     assert.equal(await page.locator('#record-key').textContent(), '');
     assert.ok(await page.locator('#record-actions').isHidden());
   }
@@ -105,7 +105,7 @@ test('an unknown key is amber until the user accepts it, and the saved checkpoin
     await verify(page);
     await says(page, '#record-verdict [data-state=warned]', key.split('+', 2).join('+'));
     await paste(first);
-    await says(page, '#record-verdict [data-state=warned]', /^Cannot tell.*does not name this key/);
+    await says(page, '#record-verdict [data-state=warned]', /^Cannot tell.*has no signature from this key/);
     await paste(key);
     await says(page, '#record-verdict [data-state=well]', 'has only grown since this browser last saw it');
   };
@@ -140,7 +140,7 @@ test('a sender is the node’s word and leads to a filter, and digests have name
   await says(page, '#events-filters', 'sender is bob');
   await page.locator('#events-rows .excerpt').click();
   await page.getByRole('link', { name: 'Record and proof' }).click();
-  await says(page, '#record-sender', 'Sent by bob, says the node');
+  await says(page, '#record-sender', 'Sent by bob (reported by the node)');
   await verify(page);
   await says(page, '#record-verdict [data-state=well]', 'Not proven: that bob sent it');
 

@@ -77,5 +77,5 @@ test('a stage is stuck when its queue is old and nothing passes', () => {
 test('a witness that does not cosign is a warning, and a grave one if it has seen another history', () => {
   const witnesses = ['ok', 'standby', 'away', 'disputed'].map((state) => ({ name: state, state, error: null }));
   const found = warnings({ ...well, witnesses }).map(({ what, isGrave }) => [what, isGrave]);
-  assert.deepEqual(found, [['Witness disputed does not cosign', true], ['Witness away does not cosign', false]]);
+  assert.deepEqual(found, [['Witness disputed is not cosigning', true], ['Witness away is not cosigning', false]]);
 });

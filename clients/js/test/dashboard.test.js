@@ -118,7 +118,7 @@ test('a node that asks for keys is shown one, which only its tab keeps', { skip 
   const page = await open(t, url);
   await page.getByLabel('API key', { exact: true }).fill('wrong');
   await page.keyboard.press('Enter');
-  await says(page, '#key-why', 'not known');
+  await says(page, '#key-why', 'unknown API key');
   await page.getByLabel('API key', { exact: true }).fill(narrow);
   await page.getByRole('button', { name: 'Sign in' }).click();
   // It reads, and may not see how the node is.
@@ -185,5 +185,5 @@ test('any node shows all members, and which of them is dead', { skip }, async (t
   await says(page, '#warnings', 'Node 3 is down');
   assert.equal(await page.locator('#members-rows [data-state=well]').count(), 2);
   await says(page, '#state', '1 warning');
-  await says(page, '#quorum[data-state=bad]', 'no more may fail');
+  await says(page, '#quorum[data-state=bad]', 'one more failure will stop writes');
 });

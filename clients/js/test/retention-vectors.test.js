@@ -19,7 +19,7 @@ const hasVersions = (bundle) => existsSync(place(`${bundle}/proof.json`)) && rea
 const cases = JSON.parse(read('index.json')).cases.filter(({ args }) => hasVersions(args[0]));
 
 /** What `scribe` says of a bundle whose versions break the rule. */
-const BROKEN = /is invalid|cannot be read|not spelled|a pattern is|does not continue the one|given twice|is not over|is not open|do not let|no erasure request covers/;
+const BROKEN = /is invalid|cannot be read|canonical encoding|a pattern must be|does not continue the one|appears twice|is not over|is not open|do not let|no erasure request covers/;
 
 /** The excuses for the marks of a bundle, and for the events before its range. */
 function judge(bundle) {
@@ -63,7 +63,7 @@ test('an expiry that verifiers do not find is not found', () => {
 });
 
 test('a removal that is dated ahead is in doubt', () => {
-  const ahead = cases.filter(({ args, says }) => /dated ahead/.test(says) && !args.includes('--witness'));
+  const ahead = cases.filter(({ args, says }) => /dated in the future/.test(says) && !args.includes('--witness'));
   assert.ok(ahead.length >= 1);
   for (const { name, args: [bundle] } of ahead) {
     const { marks, expiry } = judge(bundle);

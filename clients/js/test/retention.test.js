@@ -114,7 +114,7 @@ test('reads beside removed records', { timeout: 120_000 }, async (t) => {
       return page.records ? JSON.stringify({ ...page, records: [{ ...page.records[0], value: null, erased }] }) : text;
     };
     const proxy = await startProxy(t, () => url, { change });
-    const forgeries = [[start, request, 'before', /does not name it/], [start + 1, password + 1, 'secret', /no request/], [start + 1, request, 'other', /differ|page/]];
+    const forgeries = [[start, request, 'before', /does not list the record/], [start + 1, password + 1, 'secret', /not an erasure request/], [start + 1, request, 'other', /differ|page/]];
     for (const [seq, named, value, why] of forgeries) {
       erased = { request: named, value_sha256: hashOf(value) };
       for (const digests of [false, true]) {
@@ -186,7 +186,7 @@ test('a cancelled request excuses nothing', async (t) => {
   const proxy = await startProxy(t, () => url, { change });
   for (const [at, digests] of [[0, false], [1, false], [2, false], [0, true]]) {
     const read = all(connect({ verify: true, digests }, proxy).events('audit', { start: seq + at, end: seq + at + 1 }));
-    await assert.rejects(read, { name: 'VerificationError', message: /not carried out by the rules/ });
+    await assert.rejects(read, { name: 'VerificationError', message: /violated the retention rules/ });
   }
 });
 

@@ -76,7 +76,7 @@ for (const order of ['asc', 'desc']) {
       await assert.rejects(all(search), VerificationError);
     }
     lies.push((page) => Object.assign(page, { records: [], next: found[1].seq + (order === 'asc' ? 1 : 0) }));
-    await assert.rejects(all(search), /cannot go on/);
+    await assert.rejects(all(search), /cannot resume/);
     assert.equal([...found, ...(await all(search))].map(({ text }) => text).join(''), order === 'asc' ? 'abcdef' : 'fedcba');
   });
 }

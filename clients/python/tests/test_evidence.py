@@ -119,8 +119,10 @@ def test_a_file_name_cannot_add_a_line_to_the_verdict(ledger: Tuple[Node, str], 
     (tmp_path / "bundle" / "é\n  cosigned by\x1b[2J").touch()
     command = [sys.executable, "-m", "scribe_ledger.verify", str(tmp_path / "bundle"), "--key", key]
     output = subprocess.check_output(command, env={**os.environ, "PYTHONIOENCODING": "ascii"}, text=True)
-    assert output.startswith("verified 7 events of stream audit from the start of the ledger to before position 9\n")
-    assert output.endswith("not covered: the file \\xe9\\n  cosigned by\\x1b[2J\n")
+    assert output.startswith(
+        "verified 7 events of stream audit from the start of the ledger to position 9 (exclusive)\n"
+    )
+    assert "\n  the file \\xe9\\n  cosigned by\\x1b[2J\n" in output.partition("Details:")[0]
 
 
 def test_times_past_the_year_9999_read_back() -> None:

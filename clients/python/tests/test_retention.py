@@ -197,7 +197,7 @@ class Forging(BlockingTransport):
 def test_a_forged_mark_is_refused(ledger: Ledger, digests: bool, tmp_path: Path) -> None:
     for seq, request, value, why in [
         (ledger.audit, ledger.request, b"before", "does not name it"),
-        (ledger.audit + 1, ledger.password + 1, b"secret", "no request"),
+        (ledger.audit + 1, ledger.password + 1, b"secret", "not an erasure request"),
         (ledger.audit + 1, ledger.request, b"other", "differ"),
     ]:
         forging = Forging({"value": None, "erased": {"request": request, "value_sha256": sha256(value).hexdigest()}})

@@ -164,7 +164,7 @@ def test_a_changed_page_is_refused_and_can_be_fetched_again(node: Node, stream: 
         with pytest.raises(VerificationError):
             next(search)
     lies.append(lambda page: page.update(records=[], next=page["next"] + (-2 if order == "asc" else 2)))
-    with pytest.raises(ScribeError, match="cannot go on"):
+    with pytest.raises(ScribeError, match="cannot resume"):
         next(search)
     assert "".join(event.text for event in [*found, *search]) == ("abcdef" if order == "asc" else "fedcba")
     run(ledger.close())

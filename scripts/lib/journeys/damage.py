@@ -17,7 +17,7 @@ from journeys.report import wait_for
 
 SCRUB: dict[str, object] = {"storage.scrub_secs": 4, "storage.scrub_bucket_secs": 4}
 # What a node logs only of damage.
-SIGNS = re.compile(r".*(?:has found damage|is damaged|had lost an|lacks an object|begin anew).*")
+SIGNS = re.compile(r".*(?:has found damage|is damaged|missing manifest entry|missing or incomplete|had lost an|lacks an object|begin anew).*")
 # The trailer and the end of the footer, in a segment of any size.
 FOOTER_BYTES = 300
 

@@ -58,6 +58,15 @@ impl Scope {
             Self::Open => Ok(()),
             Self::Unverified(why) => Err(Error::new(Code::Unavailable, *why)),
             Self::Of(identity) if identity.grants.fulfil(need) => Ok(()),
+            // The grant that this needs shows hashes of all streams, so a customer must not be told to ask for it.
+            Self::Of(identity) if need == Need::Proofs && identity.grants.fulfil(Need::Evidence) => {
+                let detail = format!(
+                    "permission denied: {} can verify events only by stream digests. With `scribe export --evidence`, \
+                     add --digests. In a client library, read events with the `digests` option",
+                    identity.name
+                );
+                Err(Error::new(Code::Forbidden, detail))
+            }
             Self::Of(identity) => Err(forbidden(identity, "do this", need)),
             Self::Stranger { wrong: Some(why), .. } => Err(Error::new(Code::Unauthorized, *why)),
             Self::Stranger { public, wrong: None } => match need {

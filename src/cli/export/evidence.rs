@@ -47,13 +47,13 @@ use crate::cli::{
 pub(super) struct EvidenceArgs {
     /// Build the proof from the stream's digests (hashes of its events). The evidence is then small, includes senders, and
     /// omits other streams.
-    #[arg(long, requires = "evidence", requires = "stream")]
+    #[arg(long, requires = "evidence", requires = "stream", help_heading = "Evidence")]
     digests: bool,
     /// If the ledger has witnesses, include one cosigned digest per DURATION (default: 1d).
-    #[arg(long, value_name = "DURATION", requires = "digests", value_parser = period)]
+    #[arg(long, value_name = "DURATION", requires = "digests", value_parser = period, help_heading = "Evidence")]
     every: Option<Duration>,
     /// Add proof that the ledger is consistent with this earlier checkpoint, such as last month's; repeatable.
-    #[arg(long, value_name = "FILE", requires = "evidence")]
+    #[arg(long, value_name = "FILE", requires = "evidence", help_heading = "Evidence")]
     checkpoint: Vec<PathBuf>,
 }
 

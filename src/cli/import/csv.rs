@@ -432,7 +432,7 @@ mod tests {
             ("key,value\na,1\nb,\"2\nc,3\n", "line 3: a quote is opened in this row and never closed"),
             ("key,value\na,\"1\"x\n", "line 2: unexpected text after a closing quote"),
             ("key,value\r\na,1\r\nb", "line 3: found 1 field for"),
-            ("key,value\n,1\n", "line 2: a key has at least one byte"),
+            ("key,value\n,1\n", "line 2: the key must not be empty"),
         ] {
             let error = read(&[text.as_bytes()]).unwrap_err();
             assert!(error.message().starts_with(says), "{text:?}: {error}");

@@ -146,6 +146,9 @@ fn first_unknown(segment: &Segment, stream: &StreamName, from: Seq) -> Result<Se
 
 /// The error of a read that meets lost records.
 pub(super) fn lost_records(Range { start, end }: &Range<Seq>) -> Error {
+    if start.plus(1) == *end {
+        return lost(format_args!("record {start} is lost; resume reading at {end}"));
+    }
     lost(format_args!("records from {start} to {} are lost; resume reading at {end}", end.0 - 1))
 }
 

@@ -148,6 +148,25 @@ impl Retainer {
         visited
     }
 
+    /// Whether events have expired in those streams of a pattern that have no closer horizon. True if that cannot be ruled out.
+    pub(super) fn has_expired_events(&self, state: &Retention, pattern: &str) -> bool {
+        let (sealed, pattern) = (self.node.state.sealed(), &pattern.to_owned());
+        let all = &BTreeSet::from_iter(state.expired.0.keys().chain([pattern]));
+        let end = state.expired.of(pattern).before;
+        // A salvaged segment may have lost its list of streams.
+        let mut is_found = sealed
+            .segments()
+            .iter()
+            .any(|listed| listed.flags().is_salvaged && listed.summary().end_seq.0 <= end);
+        let visited = without_blocking_others(HEAVY_BYTES, || {
+            Streams { sealed, pattern, all }.visit(0..end, |_, _| {
+                is_found = true;
+                Ok(ControlFlow::Break(()))
+            })
+        });
+        is_found || visited.is_err()
+    }
+
     /// The segments whose events have expired in `later`, and not in `earlier`.
     pub(super) fn expired_between(
         &self,

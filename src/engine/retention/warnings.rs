@@ -16,7 +16,8 @@ impl Retainer {
         let Ok(records) = self.known_records().await else { return Vec::new() };
         let mut warnings = Vec::from_iter(self.unarchived(&records));
         if let Ok((Version { before, change: Change::Policy(policy) }, _)) = self.version(seq).await {
-            warnings.extend(too_late(&before, &policy, &records.erasures));
+            let has_expired = |pattern: &str| self.has_expired_events(&before, pattern);
+            warnings.extend(too_late(&before, &policy, &records.erasures, has_expired));
         }
         warnings
     }
@@ -45,14 +46,19 @@ impl Retainer {
 }
 
 /// What the new holds of a policy do not bring back.
-fn too_late(before: &Retention, policy: &Policy, erasures: &Erasures) -> Vec<String> {
+fn too_late(
+    before: &Retention,
+    policy: &Policy,
+    erasures: &Erasures,
+    has_expired: impl Fn(&str) -> bool,
+) -> Vec<String> {
     let is_new = |hold: &&Hold| before.policy().is_none_or(|earlier| !earlier.policy.holds.contains(hold));
     let mut warnings = Vec::new();
     for Hold { name, streams } in policy.holds.iter().filter(is_new) {
         let narrower = before.expired.0.keys().filter(|pattern| covers(streams, pattern));
         for pattern in BTreeSet::from_iter(narrower.chain([streams])) {
             let horizon = before.expired.of(pattern);
-            if horizon.before > 0 {
+            if horizon.before > 0 && has_expired(pattern) {
                 warnings.push(format!(
                     "the hold {name} comes too late for any events of {pattern} up to {} (before position {}): if there were any, they have expired",
                     Iso(horizon.time_ms),
@@ -94,11 +100,12 @@ mod tests {
         for (streams, expected) in [
             ("audit", &[][..]),
             ("app-old", &[]),
+            ("app-young", &[]),
             ("app-1", &["any events of app-1 up to 1970"]),
             ("pay", &["request 101"]),
             ("*", &["events of app-* ", "request 101"]),
         ] {
-            let warnings = too_late(&state, &holding(streams), &erasures);
+            let warnings = too_late(&state, &holding(streams), &erasures, |pattern| pattern != "app-young");
             assert_eq!(warnings.len(), expected.len(), "{warnings:?}");
             assert!(
                 warnings.iter().zip(expected).all(|(warning, part)| warning.contains(part)),

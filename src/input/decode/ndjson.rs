@@ -150,7 +150,7 @@ mod tests {
             (b"{\"op\":\"PUT\",\"key\":\"k\",\"value\":\"v\"}", Code::Malformed, "\"PUT\""),
             (b"{\"op\":\"delete\",\"key\":\"k\",\"value\":\"v\"}", Code::Malformed, "no \"value\""),
             (b"{\"key\":\"k\",\"value\":\"\xff\"}", Code::Malformed, "column 21: invalid UTF-8"),
-            (b"{\"key\":\"\",\"value\":\"v\"}", Code::InvalidKey, "at least one byte"),
+            (b"{\"key\":\"\",\"value\":\"v\"}", Code::InvalidKey, "must not be empty"),
             (b"{\"key\":\"k\",\"value\":\"v\"} x", Code::Malformed, "trailing"),
         ] {
             let mut body = b"{\"key\":\"k\",\"value\":\"v\"}\n\n".to_vec();

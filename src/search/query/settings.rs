@@ -76,7 +76,7 @@ impl StreamSettings {
         }
         if self.line_field.is_some() && LineField::of(self).is_none() {
             return Err(refusal(
-                r#"the line field is a path of names without arrays, such as body, event.line or ["log.original"]"#,
+                r#"invalid line field: expected a field path without array indexes, such as body, event.line or ["log.original"]"#,
             ));
         }
         match self.columns.iter().find(|path| Path::parse(path).is_none()) {

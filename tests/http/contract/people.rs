@@ -41,7 +41,7 @@ fn lines_as_people_save_them(server: &mut dyn Server) {
     ] {
         let problem = client.post("/api/v1/batch", NDJSON, body).is_problem(400, "malformed");
         let detail = problem["detail"].as_str().unwrap();
-        assert!(detail.contains(line) && detail.contains("object a line"), "{detail}");
+        assert!(detail.contains(line) && detail.contains("object per line"), "{detail}");
     }
     client.get("/a").is_problem(404, "not-found");
 }

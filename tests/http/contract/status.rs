@@ -141,6 +141,6 @@ fn not_built_yet(server: &mut dyn Server) {
     let mut client = server.client();
     for path in ["/docs", "/v3/nothing"] {
         let problem = client.get(path).is_problem(404, "no-such-route");
-        assert!(problem["detail"].as_str().unwrap().contains("not built"), "{problem}");
+        assert!(problem["detail"].as_str().unwrap().contains("not implemented"), "{problem}");
     }
 }

@@ -140,7 +140,11 @@ fn other_flags_and_edited_copies_are_refused() {
     it.adds("app.log", &["E one", " at a"]);
     for text in ["E one\n at a\n", "E one\n at a\nE two\n"] {
         it.write("app.log", text);
-        assert!(it.run("app.log --multiline ^E", 2).contains("with no flags; now it has --multiline '^E'"));
+        assert!(
+            it.run("app.log --multiline ^E", 2).contains(
+                "with no flags, and would now be split into different events with --multiline '^E'"
+            )
+        );
     }
     it.adds("app.log --multiline ^E --again", &["E one\n at a", "E two"]);
     it.write("app.log", "E one\n at a\nE two\n at b\n");
@@ -170,7 +174,7 @@ fn no_copy_of_a_file_is_stored_or_skipped_silently() {
     it.write("short", lines(0..60));
     assert!(it.run("short", 0).contains("stored again"));
     it.write("app.log", lines(1_400..1_500));
-    assert!(it.run("app.log", 0).contains("imported before with other content"));
+    assert!(it.run("app.log", 0).contains("imported before with different content"));
     it.write("monday", "backup ok\n");
     it.write("tuesday", "backup ok\n");
     it.adds("monday", &["backup ok"]);

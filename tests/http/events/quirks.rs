@@ -44,7 +44,7 @@ fn dedup_is_spelled_in_any_usual_way_and_an_unknown_value_takes_the_default() {
         }
     }
     node.wait_says("maybe");
-    assert_eq!(node.said().matches("has an unknown value").count(), 1);
+    assert_eq!(node.said().matches("ignoring invalid parameter").count(), 1);
 
     node.call("POST", &format!("{STREAM}?dedupe=body"), &[], b"misspelt").is(200);
     node.wait_says("dedupe");

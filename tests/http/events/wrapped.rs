@@ -68,8 +68,8 @@ fn binary_bodies_are_refused_whole_and_text_never() {
         ("application/gzip", &noise(1, 5_000), 415, "binary data"),
         ("", &tar(&[("a", b"1\n"), ("wtmp", &noise(1, 5_000))]), 415, "wtmp"),
         ("", &(0..7).fold(b"x".to_vec(), |bytes, _| gzip(&bytes)), 415, "6 times"),
-        ("", &packed[..packed.len() - 1], 400, "cut short"),
-        ("", &tar(&[("a", b"1\n")])[..1_024], 400, "cut short"),
+        ("", &packed[..packed.len() - 1], 400, "truncated"),
+        ("", &tar(&[("a", b"1\n")])[..1_024], 400, "truncated"),
         ("", &tar(&[("a", &zeros), ("b", &zeros)]), 413, "1048576"),
     ] {
         let problem = node.call("POST", STREAM, &[("Content-Type", content_type)], body).is(status).json();

@@ -30,12 +30,12 @@ fn a_mistyped_hold_or_age_shows_at_once() {
     says(
         &node,
         "retention set trail 12m --dry-run",
-        &["trail for 12 minutes: 1 event in trail", " 1 events of about 8 bytes"],
+        &["trail for 12 minutes: 1 event in trail", " 1 event of about 8 bytes"],
     );
     says(
         &node,
         "retention hold case-18 Billing --reason test",
-        &["on Billing: no stream", "did you mean billing?"],
+        &["on Billing: no matching streams", "did you mean billing?"],
     );
     says(&node, "retention hold case-18 pay- --dry-run", &["did you mean pay-*?"]);
     says(&node, "retention hold case-18 pay-* --reason test", &["on pay-*: 2 events in pay-eu, pay-us"]);
@@ -53,7 +53,7 @@ fn expired_events_leave_the_count() {
     send(&node, "audit", "kept");
     seal(&node);
     says(&node, "retention set * forever --reason test", &["3 events in audit, logs"]);
-    says(&node, "retention set logs 1s --reason test", &["* for ever: 1 event in audit"]);
+    says(&node, "retention set logs 1s --reason test", &["* forever: 1 event in audit"]);
     wait_until_done(&node);
     says(&node, "retention unset logs --reason test", &["1 event in audit, logs"]);
     send(&node, "logs", "new");
@@ -64,6 +64,29 @@ fn expired_events_leave_the_count() {
         &["1 event in logs", "warning: the hold case comes too late"],
     );
     assert_eq!(node.get("/api/v1/retention").is(200).json()["overdue_secs"], 0);
+}
+
+#[test]
+fn a_hold_warns_of_expired_events_only_if_its_streams_lost_some() {
+    let home = tempfile::tempdir().unwrap();
+    let node = start_without_notice(home.path());
+    // After this many segments without a stream, the search for it uses the index.
+    for stream in ["audit"; 10].into_iter().chain(["app-old"]) {
+        send(&node, stream, "event");
+        seal(&node);
+    }
+    says(&node, "retention set app-* 1s --reason test", &[]);
+    wait_until_done(&node);
+    says(&node, "retention unset app-* --reason test", &[]);
+    send(&node, "app-young", "event");
+    seal(&node);
+    for (streams, warns) in
+        [("app-young", false), ("app-y*", false), ("app-old", true), ("app-o*", true), ("*", true)]
+    {
+        let said = exits_with(&run(&node, &format!("retention hold case {streams} --reason test")), 0);
+        let has_warned = said.lines().any(|line| line.contains("warning:") && line.contains("expired"));
+        assert_eq!(has_warned, warns, "{streams}: {said}");
+    }
 }
 
 #[test]

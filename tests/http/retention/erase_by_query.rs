@@ -91,14 +91,14 @@ fn nothing_is_filed_in_doubt() {
         ("--query ann --stream logs --reason test", 2, "add --yes"),
         ("--query ann --stream logs --dry-run", 0, r"\u{1b}[31m\u202e"),
         ("--query ann --stream logs --yes", 2, "--reason"),
-        ("--query ann --stream logs --yes --reason for-Ann", 2, "--reason has the query"),
+        ("--query ann --stream logs --yes --reason for-Ann", 2, "--reason must not contain the query"),
         ("--query= --yes --reason test", 2, "empty"),
         (r#"--query rate({stream="logs"}[1m]) --yes --reason test"#, 2, "metric"),
         ("--query bob --yes --reason test", 1, "no events match"),
         ("--query ann --yes --reason test", 1, "the hold case covers held: add --stream logs, or"),
         ("--query ann --stream held --yes --reason test", 1, "covers held: release the hold"),
         (r#"--query |json|usr!="bob" --stream logs --yes --reason test"#, 3, "warning"),
-        ("--query ann --stream logs --until 1700000000 --yes --reason test", 3, "is a position"),
+        ("--query ann --stream logs --until 1700000000 --yes --reason test", 3, "is read as a position"),
         ("0 --dry-run --reason test", 2, "cannot be used"),
         ("0 --stream held --reason test", 2, "cannot be used"),
     ] {
@@ -107,7 +107,7 @@ fn nothing_is_filed_in_doubt() {
     }
     exits_with(&run(&node, "retention release case --reason test"), 0);
     let again = exits_with(&run(&node, "retention release case --reason test"), 2);
-    assert!(again.contains("is already released, and in force until 2"), "{again}");
+    assert!(again.contains("is already released, but stays in force until 2"), "{again}");
     for (arguments, part) in [
         ("--query ann --dry-run", "or wait until 2"),
         ("--query ann --yes --reason test", "or wait until 2"),

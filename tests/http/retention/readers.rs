@@ -76,7 +76,7 @@ fn an_import_by_ids_counts_expired_events_as_stored() {
     adds(&by_ids("skipped.json", 21..=23), 0);
     assert_eq!(values(&node, "stream=logs"), [events(4..=4, "a"), events(14..=14, "a")]);
     let said = import(&node, "new.json", &events(30..=30, "a"), "--id-field id --state lost");
-    assert!(said.contains("have expired, and the state file has no import of that time"), "{said}");
+    assert!(said.contains("have expired, so their ids cannot be checked"), "{said}");
 }
 
 #[test]

@@ -143,7 +143,7 @@ fn a_monitor_stays_at_a_tile_that_is_refused_without_retention() {
     for _ in 0..2 {
         let said = ask(home, &liar.url(), monitor, 3);
         assert!(
-            said.contains(&format!("no retention record lets an event at position {door} expire")),
+            said.contains(&format!("no retention record allows an event at position {door} to expire")),
             "{said}"
         );
     }
@@ -178,15 +178,20 @@ fn a_write_among_expired_events_is_found_and_cannot_be_hidden() {
     assert!(
         said.contains(&format!("except {expired} expired"))
             && said.contains("keeps logs* for 1 second")
-            && said.contains("digests are true"),
+            && said.contains("digests are correct"),
         "{said}"
     );
     assert!(honest.paths.lock().unwrap().len() < 400, "not a request for each event");
     let said = ask(home, &node.url(), &all, 0);
     assert!(
         said.contains(&format!("except {expired} expired"))
-            && said.matches("taken on trust").count() == 1
-            && said.contains("digests are true"),
+            && !said.contains("taken on trust")
+            && said
+                .lines()
+                .filter(|line| line.starts_with("  that ") && !line.contains("first visit"))
+                .count()
+                == 1
+            && said.contains("digests are correct"),
         "{said}"
     );
     ask(home, &node.url(), "verify --state v.json --all --accept-removals 0", 3);
@@ -194,7 +199,7 @@ fn a_write_among_expired_events_is_found_and_cannot_be_hidden() {
     // A policy that is not accepted is reported once, because its events are accounted for.
     let unaccepted = "monitor --state n.json --watch door --accept-removals 0";
     let said = ask(home, &node.url(), unaccepted, 3);
-    assert!(hits(&said) == doors && said.contains(&format!("give --accept-removals {policy}")), "{said}");
+    assert!(hits(&said) == doors && said.contains(&format!("pass --accept-removals {policy}")), "{said}");
     assert!(hits(&ask(home, &node.url(), unaccepted, 0)).is_empty());
 
     // The monitor ends within a segment, and comes back after both sides of that have expired.
@@ -270,7 +275,7 @@ fn expired_samples_are_counted_by_digests_or_named_as_taken_on_trust() {
             answer.body = page.to_string().into_bytes();
         }
     });
-    assert!(ask(home, &forger.url(), &monitor, 1).contains("is not in the tree"));
+    assert!(ask(home, &forger.url(), &monitor, 1).contains("is not in the server's signed tree"));
 }
 
 #[test]
@@ -314,7 +319,7 @@ fn an_erased_value_needs_a_request_that_names_it() {
     };
     for how in ["--all", "--samples 999"] {
         let verify = |accepted: u64| format!("verify --state v.json {how} --accept-removals {accepted}");
-        assert!(ask(home, &node.url(), &verify(0), 3).contains(&format!("give --accept-removals {request}")));
+        assert!(ask(home, &node.url(), &verify(0), 3).contains(&format!("pass --accept-removals {request}")));
         let said = ask(home, &node.url(), &verify(request), 0);
         assert!(
             said.lines().next().unwrap().ends_with("except 1 erased") && !said.contains("  all "),
@@ -322,7 +327,7 @@ fn an_erased_value_needs_a_request_that_names_it() {
         );
         for claimed in [request, 0, u64::MAX] {
             let said = ask(home, &withholding(claimed).url(), &verify(u64::MAX), 3);
-            assert!(said.contains("no erasure request covers that"), "{how}: {said}");
+            assert!(said.contains("no erasure request covers its removal"), "{how}: {said}");
         }
     }
 }

@@ -71,8 +71,11 @@ fn a_customer_proves_its_own_stream_and_sees_no_other_leaves() {
     let verify =
         "verify second --keys keys.json --checkpoint first/checkpoint --report report.html --csv events.csv";
     it.run(&format!("{verify} --stream other"), 1);
-    assert!(it.read("report.html").contains(">Wrong") && !it.home.path().join("events.csv").exists());
-    assert!(it.run(verify, 0).contains("not covered: the file README.txt"));
+    assert!(
+        it.read("report.html").contains(">Verification failed")
+            && !it.home.path().join("events.csv").exists()
+    );
+    assert!(it.run(verify, 0).split_once("Details:").unwrap().0.contains("\n  the file README.txt"));
     let (report, events) = (it.read("report.html"), it.read("events.csv"));
     for text in [">Verified<", "<td>acme<", "<td>4<", "&lt;img&gt;"] {
         assert!(report.contains(text), "{text} in {report}");
@@ -86,7 +89,8 @@ fn a_customer_proves_its_own_stream_and_sees_no_other_leaves() {
     it.run("verify second --keys keys.json --report first/checkpoint", 2);
     it.run(&format!("{verify} --stream other"), 1);
     assert_eq!(it.read("events.csv"), "");
-    assert!(it.run("export --stream acme --evidence third", 5).contains("add --digests"));
+    let refused = it.run("export --stream acme --evidence third", 5);
+    assert!(refused.contains("add --digests") && !refused.contains("proofs"), "{refused}");
 }
 
 #[test]

@@ -423,7 +423,7 @@ fn a_watch_ends_with_its_key_although_nothing_is_written() {
     let (mut watch, mut seen) = watch(&server, &key_of("read-only"), ": next 0");
     guard.commit(guard.prepare(&config(&["monitor"])).unwrap());
     watch.stream.read_to_string(&mut seen).unwrap();
-    assert!(seen.contains("event: error") && seen.contains("not known"), "{seen}");
+    assert!(seen.contains("event: error") && seen.contains("unknown API key"), "{seen}");
 }
 
 /// As the documentation tells it: a key is made, nodes know its hash, and it is taken away again without a restart.
@@ -473,7 +473,7 @@ fn a_key_that_was_generated_is_known_by_its_hash_until_it_is_taken_away() {
     node.client().call("PUT", "/k", &[("X-API-Key", "another-key-that-is-long")], b"unseen").is(201);
     watch.stream.read_to_string(&mut seen).unwrap();
     assert!(
-        seen.contains("event: error") && seen.contains("not known") && !seen.contains("unseen"),
+        seen.contains("event: error") && seen.contains("unknown API key") && !seen.contains("unseen"),
         "{seen}"
     );
     node.stop();

@@ -208,7 +208,7 @@ fn a_stream_that_was_held_while_a_wider_pattern_expired_verifies_after_its_relea
     assert!(!site.read("admin/README.txt").contains("legal holds"));
     assert_eq!(site.proof("admin")["retention"], Value::Null);
     site.verify_as_printed(&said, "", 0);
-    assert!(site.run(ROOT, &format!("verify admin {ALL} {ACCEPT}"), 3).contains("only the server says so"));
+    assert!(site.run(ROOT, &format!("verify admin {ALL} {ACCEPT}"), 3).contains("only the server's claim"));
 
     // A stream that began after the horizon needs no excuse.
     site.send("acme-us", "young");
@@ -228,19 +228,19 @@ fn an_export_says_what_is_erased_and_what_its_evidence_reveals() {
 
     let said = site.export(ROOT, "e");
     for part in ["other streams (billing), legal holds (case-17), authors (root)", "erased values: 1"] {
-        assert!(said.contains(part) && !said.contains("broke"), "{said}");
+        assert!(said.contains(part) && !said.contains("interrupted") && !said.contains("was lost"), "{said}");
     }
     let accept = format!("--accept-removals {request}");
     assert!(said.contains(&accept), "{said}");
     site.verify_as_printed(&said, "", 3);
     site.verify_as_printed(&said, &accept, 0);
     for (options, code, part) in [
-        ("e.ndjson", 0, "have the field erased"),
+        ("e.ndjson", 0, "have the field \"erased\""),
         ("e.csv", 0, "only NDJSON"),
         ("--evidence leaves", 3, "was erased by request"),
     ] {
         let said = site.run(ROOT, &format!("export --stream acme {options}"), code);
-        assert!(said.contains(part) && !said.contains("broke"), "{said}");
+        assert!(said.contains(part) && !said.contains("interrupted") && !said.contains("was lost"), "{said}");
     }
 
     let customer = site.customer();
@@ -264,8 +264,8 @@ fn a_customer_exports_erased_events_as_marks_that_never_verify() {
     assert!(said.contains("erased values: 20") && !said.contains("--accept-removals"), "{said}");
     site.verify_as_printed(&said, "", 3);
     let said = site.run(&customer, &format!("verify all {ALL} {ACCEPT} --report all.html --csv all.csv"), 3);
-    assert!(said.contains("20 values are said to be erased"), "{said}");
-    for part in ["Cannot tell", "20 values are said to be erased", "<td>200<"] {
+    assert!(said.contains("20 values are marked as erased without proof"), "{said}");
+    for part in ["Cannot tell", "20 values are marked as erased without proof", "<td>200<"] {
         assert!(site.read("all.html").contains(part), "{part}");
     }
     assert!(!site.home.path().join("all.csv").exists());

@@ -53,5 +53,5 @@ fn evidence_of_the_whole_ledger_accounts_for_internal_records() {
     scribe(&node, "access create reader read-only", 0);
     let exported = scribe(&node, &format!("export --evidence {}", home.path().join("e").display()), 0);
     let verdict = scribe(&node, exported.split_once("  scribe ").unwrap().1.lines().next().unwrap(), 0);
-    assert!(verdict.contains("verified 1 record ") && verdict.contains("internal records"), "{verdict}");
+    assert!(verdict.contains("verified 1 record ") && verdict.contains("internal record"), "{verdict}");
 }

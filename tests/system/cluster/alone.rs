@@ -122,7 +122,7 @@ fn a_member_that_is_refused_says_why_and_serves_what_it_has() {
     });
     wait_until("it says why it is refused", || {
         let ready = other.get("/readyz");
-        ready.status == 503 && String::from_utf8_lossy(&ready.body).contains("another cluster secret")
+        ready.status == 503 && String::from_utf8_lossy(&ready.body).contains("a different cluster secret")
     });
 }
 

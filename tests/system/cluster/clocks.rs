@@ -67,7 +67,7 @@ fn a_node_that_wrote_eight_hours_ahead_goes_on_with_the_right_time() {
     assert!((8 * HOUR_MS - 60_000..=8 * HOUR_MS).contains(&ledger_ahead_ms), "{ledger_ahead_ms}");
     let ready = node.look("/readyz?verbose").unwrap();
     let says = ready["checks"]["clock"].as_str().unwrap();
-    assert!(says.contains("ahead of this node's clock") && says.contains("Writes go on"), "{says}");
+    assert!(says.contains("ahead of this node's clock") && says.contains("Writes continue"), "{says}");
     assert_eq!(ready["checks"]["writes"], "ok");
     wait_until("files leave", || {
         node.put("more", &"value ".repeat(1_000));
@@ -130,7 +130,7 @@ fn a_corrected_clock_is_followed_and_a_ledger_that_differs_from_it_says_so() {
     fs::remove_file(home.path().join("e/clock-warning.txt")).unwrap();
     assert!(scribe(&node, &verify, 3).contains("ahead of this machine's clock"));
     assert!(!scribe(&node, "export --since 1 --evidence e", 0).contains("warning"));
-    assert!(scribe(&node, &verify, 0).contains("not covered: the records' times"));
+    assert!(scribe(&node, &verify, 0).contains("\n  the records' times"));
     node.stop();
 }
 

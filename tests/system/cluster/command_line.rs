@@ -49,13 +49,13 @@ fn members_come_lead_and_go_and_any_server_answers() {
     let added = run(&["member", "add", "4", &replica.spec.raft, "--learner"]);
     assert!(added.ends_with("node 4 is a read replica\n"), "{added}");
     assert_eq!(added.lines().filter(|line| line.contains("learner")).count(), 1, "{added}");
-    assert!(run(&["member", "promote", "node4"]).ends_with("node 4 votes\n"));
+    assert!(run(&["member", "promote", "node4"]).ends_with("node 4 is a voter\n"));
     wait_voters(&trio.nodes[0], &[1, 2, 3, 4]);
     let next = trio.nodes[trio.followers()[0]].id().to_string();
     run(&["member", "transfer", &next]);
     let leader = trio.leader();
     assert_eq!(trio.nodes[leader].id().to_string(), next);
-    assert!(run(&["member", "remove", "4"]).ends_with("node 4 is no member\n"));
+    assert!(run(&["member", "remove", "4"]).ends_with("removed node 4\n"));
     wait_voters(&trio.nodes[0], &[1, 2, 3]);
     let refused = command(&all, &home, &["member", "promote", "9"]).output().unwrap();
     assert!(ended(&refused, 1).contains("member add 9"));

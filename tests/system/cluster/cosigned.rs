@@ -95,7 +95,7 @@ fn every_checkpoint_is_soon_signed_by_all_members() {
     let dir = trio.nodes[here].spec.dir.to_str().unwrap();
     let (code, said) = scribe(&["verify", dir, "--checkpoint", path.to_str().unwrap()]);
     assert_eq!(code, Some(0), "{said}");
-    assert!(said.contains("trusting the 3 verifier keys that the ledger itself names"), "{said}");
+    assert!(said.contains("3 verifier keys came from the ledger itself"), "{said}");
 }
 
 #[test]

@@ -110,7 +110,7 @@ fn a_slow_pipe_is_stored_as_it_arrives_and_resumes_after_a_signal() {
         wait_until("the first line is stored", || importer.values().len() == 1);
         pipe.write_all(format!("{LINE}{{\"key").as_bytes()).unwrap();
         assert!(Command::new("kill").arg(import.id().to_string()).status().unwrap().success());
-        assert!(exits(import, 3).contains("2 records are in the ledger"));
+        assert!(exits(import, 3).contains("2 records imported so far"));
 
         // The last acknowledgement is lost, and the server has forgotten the idempotency key.
         let journal = fs::read_to_string(importer.home.path().join("state")).unwrap();

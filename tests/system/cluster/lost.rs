@@ -45,7 +45,7 @@ fn what_one_member_has_goes_on_without_the_others_and_they_do_not_mix_in() {
     // While it runs, and while two others do.
     refused(&recover(&dir, &[]), 1, "uses the data directory");
     trio.nodes[left].stop();
-    refused(&recover(&dir, &[]), 1, "there is a majority");
+    refused(&recover(&dir, &[]), 1, "form a majority");
     let looked = recovered(&recover(&dir, &["--dry-run"]));
     assert_eq!((&looked["recovered"], &looked["records"]), (&false.into(), &100.into()), "{looked}");
     // Nothing was changed by that.
@@ -92,7 +92,7 @@ fn what_one_member_has_goes_on_without_the_others_and_they_do_not_mix_in() {
         addresses.into_iter().any(|address| address == node.spec.raft)
     });
     others[1].stop();
-    refused(&recover(&others[1].spec.dir, &[]), 1, "there is a majority");
+    refused(&recover(&others[1].spec.dir, &[]), 1, "form a majority");
 }
 
 #[test]
@@ -107,7 +107,7 @@ fn where_nothing_can_be_told_of_the_others_somebody_has_to_say_that_they_are_los
     let config = trio.home.path().join("node.toml");
     fs::write(&config, "[cluster]\nsecret = \"a secret that all members of it know\"\n").unwrap();
     let config = config.to_str().unwrap();
-    refused(&recover(&dir, &["--config", config, "--others-are-lost"]), 1, "there is a majority");
+    refused(&recover(&dir, &["--config", config, "--others-are-lost"]), 1, "form a majority");
     trio.nodes[0].restart();
     trio.nodes[0].get("/key").is(200);
     trio.nodes[0].stop();

@@ -123,7 +123,7 @@ fn what_cannot_be_done_is_refused_with_its_reason() {
     // Nobody there.
     let nobody = format!("127.0.0.1:{}", free_port());
     let refused = add(node, 4, &nobody).is_problem(503, "unreachable");
-    assert!(detail(&refused).contains(&nobody) && detail(&refused).contains("start it there"), "{refused}");
+    assert!(detail(&refused).contains(&nobody) && detail(&refused).contains("start it with"), "{refused}");
     // An id that is taken, whether the stranger answers or not.
     let refused = add(node, 2, &nobody).is_problem(409, "conflict");
     assert!(detail(&refused).contains("node id 2 is taken"), "{refused}");
@@ -135,7 +135,7 @@ fn what_cannot_be_done_is_refused_with_its_reason() {
     // Another secret, and another cluster.
     let thief = Spec::new(home, 5).with(&[("CLUSTER_SECRET", "a guess")]).start_ready();
     let refused = add(node, 5, &thief.spec.raft).is_problem(409, "conflict");
-    assert!(detail(&refused).contains("another cluster secret"), "{refused}");
+    assert!(detail(&refused).contains("a different cluster secret"), "{refused}");
     let other = Spec::new(home, 6).flags(&["--bootstrap"]).with(&[SECRET]).start_ready();
     other.put("mine", "stays");
     let refused = add(node, 6, &other.spec.raft).is_problem(409, "conflict");
@@ -146,7 +146,7 @@ fn what_cannot_be_done_is_refused_with_its_reason() {
     assert_eq!((&again["node_id"], &again["changed"]), (&json!(2), &json!(false)), "{again}");
     let replica = json!({ "node_id": 2, "address": trio.nodes[1].spec.raft, "learner": true });
     let refused = node.post(nodes, &replica).is_problem(409, "conflict");
-    assert!(detail(&refused).contains("votes"), "{refused}");
+    assert!(detail(&refused).contains("is a voting member"), "{refused}");
     let unknown = node.call("DELETE", "/api/v1/cluster/nodes/9", &[], b"").is_problem(404, "not-found");
     assert!(detail(&unknown).contains("node 9"), "{unknown}");
 

@@ -64,7 +64,7 @@ fn a_monitor_notices_another_ledger_at_the_same_address() {
     assert!(monitor(&node, home.path(), &[]).status.success());
     node.kill();
     spec.dir = home.path().join("another");
-    fails(&monitor(&start_with_two_records(&spec), home.path(), &[]), 1, "another log has taken the place");
+    fails(&monitor(&start_with_two_records(&spec), home.path(), &[]), 1, "was replaced by");
 }
 
 #[test]

@@ -162,7 +162,7 @@ fn rot_is_repaired_from_another_member_and_never_served() {
     let (status, said) = (record.status, String::from_utf8(record.body).unwrap());
     let name = path.file_name().unwrap().to_str().unwrap();
     assert_eq!(status, 500, "{said}");
-    for part in [name, "damaged at offset", "segment 1 could not be repaired now", "start the other members"]
+    for part in [name, "damaged at offset", "segment 1 could not be repaired now", "Start the other members"]
     {
         assert!(said.contains(part), "{said}");
     }

@@ -58,7 +58,7 @@ fn every_member_ends_a_segment_on_request_and_all_cut_the_same() {
     trio.nodes[other].kill();
     let (code, told, said) = backup(&trio.nodes[asked], &trio.home.path().join("less"), &[]);
     assert_eq!((code, &told["records"]), (Some(3), &4.into()), "{told} {said}");
-    assert!(said.contains("may lack what was written last"), "{said}");
+    assert!(said.contains("may lack the latest writes"), "{said}");
 }
 
 #[test]

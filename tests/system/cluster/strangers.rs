@@ -19,7 +19,7 @@ fn strangers_are_refused_with_the_reason_and_the_cluster_goes_on() {
 
     // Another secret: it waits, and both ends say why.
     let thief = Spec::new(home, 4).flags(&["--peers", &peers]).with(&[("CLUSTER_SECRET", "a guess")]).start();
-    thief.wait_says("another cluster secret");
+    thief.wait_says("a different cluster secret");
     wait_until("a member says it, too", || trio.nodes.iter().any(|node| node.said().contains("secret")));
     let waits = thief.try_call("GET", "/readyz", &[], b"").unwrap();
     // Nobody keeps a connection to a node that waits: its server goes when it is ready.

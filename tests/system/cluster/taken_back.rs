@@ -54,7 +54,7 @@ fn a_member_that_has_what_others_have_lost_stops_instead_of_following_them() {
     assert_eq!(trio.nodes[keeps].wait_ended(), Some(if cfg!(debug_assertions) { 4 } else { 1 }));
     if !cfg!(debug_assertions) {
         let said = trio.nodes[keeps].said();
-        assert!(said.contains("a member's directory was taken back to an older state"), "{said}");
+        assert!(said.contains("A member's directory was rolled back to an older state"), "{said}");
         assert!(!said.contains("StorageError") && !said.contains("LogId"), "{said}");
     }
     trio.nodes[away].put("after-all", "value");

@@ -111,7 +111,7 @@ fn a_collector_that_is_away_is_not_called_a_node() {
 
 #[test]
 fn traces_that_the_collector_refuses_are_counted_and_the_log_says_why() {
-    are_dropped("", "the collector answers 401");
+    are_dropped("", "the collector returned 401");
     are_dropped("/partial", "rejected 9999 spans: too old");
 }
 

@@ -29,7 +29,7 @@ async fn calls_wait_for_the_start_while_probes_and_plain_http_do_not() {
     let caller = channel.clone();
     let waiting = tokio::spawn(async move { caller.call::<()>(PUT, put("a", "1")).await });
     let hurried = channel.with("grpc-timeout", "200m").refusal(PUT, put("b", "1")).await;
-    assert!(hurried.message().contains("does not serve yet"), "{hurried}");
+    assert!(hurried.message().contains("is not ready yet"), "{hurried}");
     assert_eq!(channel.refusal("/grpc.health.v1.Health/Check", ()).await.code(), Code::Unavailable);
     node.get("/readyz").is(503);
     node.call("PUT", "/b", &[], b"1").is(503);

@@ -49,7 +49,7 @@ async fn an_etcd_is_copied_with_its_kept_history_and_caught_up_with() {
     );
     assert_eq!(node.get("/api/v1/kv/a/history").json()["versions"].as_array().unwrap().len(), 2);
     node.get("/lock").is(200);
-    assert!(import(&[], 2).to_string().contains("has keys already"));
+    assert!(import(&[], 2).to_string().contains("already has keys"));
     assert!(import(&["--since=3"], 3).to_string().contains("compacted"));
 
     let delete = DeleteRangeRequest { key: "k/".into(), range_end: "k0".into(), prev_kv: false };
@@ -129,7 +129,7 @@ fn an_etcd_that_wants_a_certificate_and_a_login_is_copied_with_both() {
         String::from_utf8(output.stderr).unwrap()
     };
     assert!(import(&[cert, user], "right", 3).contains("--etcd-cacert"));
-    assert!(import(&[ca, user], "right", 3).contains("reading etcd"));
+    assert!(import(&[ca, user], "right", 3).contains("cannot read from etcd"));
     assert!(import(&[ca, cert], "right", 3).contains("--etcd-user"));
     assert!(import(&[ca, cert, user], "wrong", 3).contains("authentication failed"));
     import(&[ca, cert, user], "right", 0);

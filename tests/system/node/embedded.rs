@@ -193,9 +193,9 @@ fn values_of_types_come_back_as_they_were() {
 fn mistakes_are_refused_and_change_nothing() {
     let ledger = Ledger::temp().unwrap();
     for (key, says) in [
-        (vec![], "at least one byte"),
-        (vec![b'k'; 1_025], "at most 1024"),
-        (b"\0scribe\0x".to_vec(), "belong"),
+        (vec![], "must not be empty"),
+        (vec![b'k'; 1_025], "exceeds the limit of 1024"),
+        (b"\0scribe\0x".to_vec(), "reserved"),
     ] {
         for refused in [ledger.put(&key, "v"), ledger.delete(&key)] {
             let error = refused.unwrap_err();

@@ -114,7 +114,7 @@ fn cli_store() {
     let expected = format!(
         "0 keys; help shows the commands\nwritten at 0\nwritten at 1\nwritten at 2\nthree\nnot found\n\
          a = three\nb = 4\n1 put three\n0 put one two\na is in root {root}\nno such command: fly; help shows them\n\
-         failed: a key has at least one byte\nbye\n"
+         failed: the key must not be empty\nbye\n"
     );
     assert_eq!(text, expected);
     ledger.close().unwrap();

@@ -3,6 +3,7 @@
 mod adopt;
 mod embedded;
 mod examples;
+mod help;
 mod kill;
 mod process;
 mod watchers;

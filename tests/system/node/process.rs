@@ -120,7 +120,7 @@ fn a_member_without_a_quorum_is_not_reported_as_ready() {
     manager.set_nonblocking(true).unwrap();
     let variables = [("NOTIFY_SOCKET", socket.to_str().unwrap())];
     let alone = trio.nodes[0].spec.clone().with_environment(&variables).start();
-    alone.wait_says("the service manager is kept waiting");
+    alone.wait_says("delaying readiness notification");
     alone.get("/readyz").is(503);
     let mut message = [0; 64];
     assert!(manager.recv(&mut message).is_err());
@@ -246,7 +246,7 @@ fn an_index_that_cannot_be_written_holds_up_nobody_and_is_said_once() {
     node.terminate();
     assert_eq!(node.wait_ended(), Some(0));
     let log = node.said();
-    assert_eq!(log.matches("the index does not answer").count(), 1, "{log}");
+    assert_eq!(log.matches("index lookup failed").count(), 1, "{log}");
 }
 
 /// Whoever reads a log may not be whoever may read the ledger.
@@ -255,7 +255,7 @@ fn a_slow_request_is_told_with_its_steps_and_without_its_key() {
     let environment = vec![("SCRIBE_LOGGING_SLOW_REQUEST", "1us".to_owned())];
     let node = support::node::start(&Setup { environment, ..Setup::default() });
     node.client().put("/hidden%20name", "hidden value").is(201);
-    let line = node.wait_next_line("a slow request");
+    let line = node.wait_next_line("slow request");
     for part in [
         "\"method\":\"PUT\"",
         "\"route\":\"/{key}\"",
@@ -268,6 +268,6 @@ fn a_slow_request_is_told_with_its_steps_and_without_its_key() {
     }
     assert!(!line.contains("hidden"), "{line}");
     node.client().get("/api/v1/kv/hidden%20name").is(200);
-    let line = node.wait_next_line("a slow request");
+    let line = node.wait_next_line("slow request");
     assert!(line.contains("/api/v1/kv/{key}") && line.contains("rest "), "{line}");
 }

@@ -227,12 +227,12 @@ fn an_export_names_the_flag_that_gives_the_events_of_a_search() {
                 continue;
             };
             assert!(
-                exported != found && said.contains(&format!("{flag} {as_search} gives the search's events")),
+                exported != found && said.contains(&format!("{flag} {as_search} to match the search")),
                 "{said}"
             );
             assert_eq!(export(&[&words[..], &[flag, as_search]].concat()).0, found);
             let (chosen, said) = export(&[&words[..], &[flag, default]].concat());
-            assert!(chosen == exported && !said.contains("the search's events"), "{said}");
+            assert!(chosen == exported && !said.contains("to match the search"), "{said}");
         }
     };
     check();

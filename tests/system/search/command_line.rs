@@ -170,14 +170,14 @@ fn wrong_use_is_refused_before_a_server_is_asked() {
     let count = "count_over_time({stream=\"a\"} [1h])";
     for (arguments, expected) in [
         (&["search", "{stream=x}"][..], "use --text"),
-        (&["search", "{stream=\"a\"}", "--stream", "b"], "leave out --stream"),
+        (&["search", "{stream=\"a\"}", "--stream", "b"], "omit --stream"),
         (&["search", "a", "--since", "1h", "--until", "2h"], "--since is after --until"),
         (&["search", "a", "--time-field", "t"], "needs a time"),
         (&["search", "a", "--since", "1h", "--step", "1m"], "needs a metric query"),
         (&["search", "a", "--since", "2026-03-01T12:00"], "time zone"),
-        (&["search", count, "--follow"], "takes no --follow"),
+        (&["search", count, "--follow"], "does not support --follow"),
         (&["search", count, "--since", "7"], "needs a time"),
-        (&["export", "--query", count], "takes a log query"),
+        (&["export", "--query", count], "must be a log query"),
         (&["export", "--query", "a", "--evidence", "dir"], "cannot prove a search complete"),
     ] {
         let said =
@@ -224,7 +224,11 @@ fn a_time_field_selects_by_the_events_own_time() {
         assert!(said.contains("warning") && said.ends_with("a time in t: 1\n"), "{said}");
     }
     site.scribe(&["streams", "set", "old", "--time-field", "t"], 0);
-    site.says(&["search", "2020", "--stream", "old", "--since", "1h"], 1, "go by the stream's time field");
+    site.says(
+        &["search", "2020", "--stream", "old", "--since", "1h"],
+        1,
+        "select by the stream's time field",
+    );
 }
 
 #[test]
@@ -249,11 +253,11 @@ fn an_empty_result_is_explained() {
     append(&site.node, "audit", "a\n");
     for (command, code) in [("search", 1), ("export", 0)] {
         for (options, expected) in [
-            (&["--stream", "audti"][..], "no stream audti that you may read; did you mean audit?"),
+            (&["--stream", "audti"][..], "stream audti not found or not readable; did you mean audit?"),
             (&["--stream", "audit", "--until", "2020-01-01"], "ends before the first event of stream audit"),
             (
                 &["--stream", "audit", "--until", "1h"],
-                "by time of arrival; for a time within the events, use --time-field",
+                "by time of arrival. To select by a timestamp inside the events, use --time-field",
             ),
             (&["--stream", "audit", "--since", "2100-01-01"], "begins after the last event of stream audit"),
         ] {
@@ -262,13 +266,16 @@ fn an_empty_result_is_explained() {
     }
     assert_eq!(
         site.scribe(&["search", "b"], 1),
-        (String::new(), "scribe: no events match: case counts without -i\n".to_owned())
+        (
+            String::new(),
+            "scribe: no events match: the search is case-sensitive; to ignore case, use -i\n".to_owned()
+        )
     );
-    site.says(&["search", r#"user="ann""#], 1, "searched for as plain text");
+    site.says(&["search", r#"user="ann""#], 1, "treated as plain text");
     site.says(
         &["search", r#"| user!="ann""#],
         0,
-        "the field user, and no | json or | logfmt comes before it",
+        "the field user; to extract fields, add | json or | logfmt before it",
     );
     site.says(&["search", "a b"], 1, "as one phrase");
     assert_eq!(site.found(&["-i", "A"]), "a\n");
@@ -276,7 +283,7 @@ fn an_empty_result_is_explained() {
     site.says(&["search", r#"| json | tags="red""#], 1, "json skips arrays");
     for arguments in [["watch", "--stream", "audti"], ["watch", "--prefix", "audti/"]] {
         let said = take(&Running::start(&mut site.command(&arguments)).errors, 1);
-        assert!(said.contains("no stream audti") && said.ends_with(" audit?\n"), "{said}");
+        assert!(said.contains("stream audti not found") && said.ends_with(" audit?\n"), "{said}");
     }
 }
 
@@ -288,9 +295,9 @@ fn every_command_reads_the_same_times() {
         assert_eq!(site.scribe(&["export", "--values", "--since", time], 0).0, "v\n");
         assert!(site.scribe(&["watch", "--limit", "1", "--from", time], 0).0.ends_with(" v\n"));
         site.says(&["get", "k", "--at", time], 1, "no record from before");
-        site.says(&["audit", "--since", time], 1, "no such audit events");
+        site.says(&["audit", "--since", time], 1, "no matching audit events");
     }
-    let warning = "warning: 1700000000 is a position, beyond the end of the ledger at 1; for a time, write 2023-11-14T22:13:20";
+    let warning = "warning: 1700000000 is read as a position, and is beyond the end of the ledger at 1; for a time, write 2023-11-14T22:13:20";
     site.says(&["export", "--until", "1700000000"], 0, warning);
     site.says(&["search", "v", "--until", "1700000000"], 1, warning);
     site.says(&["history", "k", "--before", "1700000000"], 0, warning);

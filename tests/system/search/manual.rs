@@ -26,7 +26,7 @@ const ANSWERS: [&str; 14] = [
     "3 login 1 read",
     "2 bob 1 ann",
     "UNTIL VALUE 3",
-    "2 records are in ann.parquet",
+    "2 records exported to ann.parquet",
     "e5",
 ];
 

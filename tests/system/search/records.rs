@@ -193,9 +193,9 @@ fn wrong_parameters_are_named() {
     let node = Spec::new(home.path(), 1).start_ready();
     for (search, named) in [
         (format!("query={}", escaped(r#"{stream="a"} | distinct x"#)), "distinct"),
-        (format!("stream=a&query={}", escaped(r#"{stream="a"}"#)), "leave out stream"),
+        (format!("stream=a&query={}", escaped(r#"{stream="a"}"#)), "cannot be combined with stream"),
         ("order=newest".into(), "asc or desc"),
-        ("order=desc&from=5".into(), "nothing at 5"),
+        ("order=desc&from=5".into(), "position 5 is not written yet"),
     ] {
         let problem = node.get(&format!("/api/v1/records?{search}")).is_problem(400, "malformed");
         assert!(problem["detail"].as_str().unwrap().contains(named), "{problem}");

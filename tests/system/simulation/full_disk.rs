@@ -156,7 +156,7 @@ fn a_start_that_has_no_room_says_how_much_it_needs() {
     let error = life(&io, 4, async { start(&io, &config, 4).await.err().expect("there is no room") });
     assert_eq!(error.code(), Code::DiskFull);
     let needed = config.wal.free_bytes_to_start();
-    assert!(error.message().contains(&format!("with {needed} bytes free it does, 0 are")), "{error}");
+    assert!(error.message().contains(&format!("needs {needed} bytes free and has 0")), "{error}");
     assert!(error.message().contains("free some space and start it again"), "{error}");
 
     io.set_capacity(Some(used(&io) + needed));

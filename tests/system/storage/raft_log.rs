@@ -193,7 +193,7 @@ async fn what_is_known_to_be_committed_is_never_cut_off() {
     log.save_committed(Some(written[5].log_id)).await.unwrap();
     for kept in [None, Some(written[0].log_id), Some(written[4].log_id)] {
         let why = log.truncate_after(kept).await.unwrap_err().to_string();
-        assert!(why.contains("was taken back to an older state") && why.contains("up to 5"), "{why}");
+        assert!(why.contains("was rolled back to an older state") && why.contains("up to 5"), "{why}");
         assert_eq!(log.try_get_log_entries(0..100).await.unwrap(), written, "nothing was changed");
     }
     log.truncate_after(Some(written[5].log_id)).await.unwrap();

@@ -106,8 +106,8 @@ fn a_log_without_its_end_is_not_taken_for_the_whole() {
     logs.sort();
     let newest = logs.last().unwrap().clone();
     for (lost, says) in [
-        (vec![newest], "held 3 records, and its log reached entry"),
-        (logs, "held 3 records and has no write-ahead log"),
+        (vec![newest], "held 3 records, but its log, which had reached entry"),
+        (logs, "held 3 records but has no write-ahead log"),
     ] {
         let why = refused_without(&config, &lost);
         assert!(why.contains(says), "{why}");

@@ -20,7 +20,7 @@ fn certs_makes_files_that_openssl_accepts_and_overwrites_none() {
     site.says("scribe certs client certs ../x", 2, "letters");
     site.says("scribe certs node certs x --host db1:8001", 2, "without scheme and port");
     site.says("scribe certs client nowhere x", 2, "scribe certs init");
-    site.says("scribe certs revoke certs ca", 2, "no certificate that");
+    site.says("scribe certs revoke certs ca", 2, "not a client or node certificate");
 
     site.ok("for name in db1 client db1; do scribe certs revoke certs $name & done; wait");
     assert_eq!(site.ok("openssl crl -in certs/crl.pem -noout -text").matches("Serial Number").count(), 2);
@@ -38,7 +38,10 @@ fn wrong_tls_settings_exit_with_two_and_name_the_cause() {
         ("[security.tls]\nenabled = true".to_owned(), "scribe certs init"),
         (good.replace("node.key", "client.key"), "does not belong"),
         (good.replace("node.pem", "absent.pem"), "cannot be read"),
-        (good.replace("certs/crl.pem", "other/crl.pem"), "no list is issued by a CA"),
+        (
+            good.replace("certs/crl.pem", "other/crl.pem"),
+            "no revocation list has the name and signature of a CA",
+        ),
         (good.replace("crl.pem", "ca.pem"), "BEGIN X509 CRL"),
         (good.replace("ca_cert_path", "require_client_cert = true #"), "needs security.tls.ca_cert_path"),
         ("[cluster]\nencryption = 'required'".to_owned(), "needs cluster.secret"),
@@ -56,6 +59,6 @@ fn doctor_finds_an_expired_certificate() {
     site.says(
         "scribe doctor --config node1.toml --data-dir data",
         1,
-        "the node's certificate has expired at 2001",
+        "the node's certificate expired at 2001",
     );
 }

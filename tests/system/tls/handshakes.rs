@@ -33,7 +33,7 @@ fn the_client_port_speaks_current_tls_and_both_versions_of_http() {
         1,
         "alert",
     );
-    node.wait_says("the client needs TLS 1.2 or 1.3");
+    node.wait_says("the client must support TLS 1.2 or 1.3");
 }
 
 #[test]
@@ -100,7 +100,7 @@ fn the_node_refuses_bad_client_certificates_and_logs_why() {
         ("certs/server", "has the wrong usage"),
     ] {
         let put = format!("--cert {name}.pem --cert-key {name}.key put k v");
-        site.says(&scribe(&node, &put), 4, "refuses the client certificate");
+        site.says(&scribe(&node, &put), 4, "rejected the client certificate");
         node.wait_says(&format!("the client's certificate {why}"));
     }
     assert_eq!(site.status(&https(&node, "/k"), AS_CLIENT), 404);

@@ -136,7 +136,7 @@ fn the_cluster_secret_changes_under_load_without_a_failed_request() {
         for node in &nodes {
             site.configure(node.id(), &format!("[cluster]\n{step}"));
             node.hang_up();
-            node.wait_next_line("the cluster's secrets have changed");
+            node.wait_next_line("updated cluster secrets");
             load.wait_more();
         }
     }
@@ -145,7 +145,7 @@ fn the_cluster_secret_changes_under_load_without_a_failed_request() {
     nodes[0].restart();
     assert_eq!(trio::wait_same_trees(&nodes.iter().collect::<Vec<_>>()), written);
     let late = Spec::new(site.home.path(), 4).with(&[("CLUSTER_SECRET", "old")]);
-    late.flags(&["--peers", &nodes[1].spec.raft]).start().wait_says("another cluster secret");
+    late.flags(&["--peers", &nodes[1].spec.raft]).start().wait_says("a different cluster secret");
 }
 
 #[test]

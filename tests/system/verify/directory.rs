@@ -137,11 +137,11 @@ fn files_that_are_missing_cut_or_in_the_wrong_place_are_named() {
         fs::rename(built.segment(2), built.segment(1)).unwrap();
         fs::rename(built.path().join("x"), built.segment(2)).unwrap();
     });
-    refused(swapped.path(), "it is segment 2, not 1");
+    refused(swapped.path(), "found segment 2, expected 1");
     let twice = fresh(&|built| {
         fs::copy(built.segment(3), built.segment(4)).unwrap();
     });
-    refused(twice.path(), "it is segment 3, not 4");
+    refused(twice.path(), "found segment 3, expected 4");
 
     // Whole, and of a ledger of the same shape: only the tree tells.
     let foreign = fresh(&|built| {
@@ -238,7 +238,7 @@ fn checkpoints_are_read_from_files_and_their_signatures_checked() {
     exits_with(&with_key(&key), 0);
     let unnamed = scribe(&["verify", dir, "--checkpoint", path]);
     exits_with(&unnamed, 2);
-    assert!(stderr(&unnamed).contains("does not say who signs for it: give --key"), "{}", stderr(&unnamed));
+    assert!(stderr(&unnamed).contains("no verifier keys are recorded in"), "{}", stderr(&unnamed));
     exits_with(&scribe(&["verify", dir, "--checkpoint", "/nowhere", "--key", &key]), 2);
 }
 
@@ -264,7 +264,7 @@ fn a_checkpoint_of_what_is_not_sealed_yet_proves_nothing_yet() {
     assert_eq!(document["verified"], Json::Null);
     let says = format!("a checkpoint covers more: {} in {}", built.records() + 5, fresh.display());
     assert!(document["problem"].as_str().unwrap().contains(&says), "{document}");
-    assert!(stderr(&with("table")).contains("cannot tell yet: the 2800 records here are whole"));
+    assert!(stderr(&with("table")).contains("cannot tell yet: found 2800 intact records"));
     // What is wrong is wrong whatever else cannot be told.
     fs::write(&old, note(&signer, 1_234, built.roots[1_233])).unwrap();
     exits_with(&with("table"), 1);
@@ -302,14 +302,14 @@ fn a_directory_in_the_place_of_a_segment_is_named() {
     fs::create_dir(built.segment(1)).unwrap();
     let output = scribe(&["verify", built.path().to_str().unwrap()]);
     exits_with(&output, 1);
-    let says = format!("{} is a directory and no segment: ", built.segment(1).display());
+    let says = format!("{} is a directory, not a segment file: ", built.segment(1).display());
     assert!(stderr(&output).contains(&says) && stderr(&output).contains("restore"), "{}", stderr(&output));
 }
 
 #[test]
 fn the_exit_codes_are_told() {
     let help = stdout(&scribe(&["verify", "--help"]));
-    for says in ["0  verified", "1  wrong", "2  invalid arguments", "3  cannot tell yet"] {
+    for says in ["0  verified", "1  failed", "2  invalid arguments", "3  cannot tell yet"] {
         assert!(help.contains(says), "{help}");
     }
 }
@@ -374,7 +374,7 @@ fn the_directory_of_a_running_ledger_is_verified_beside_it() {
     let before = files(home.path());
     let output = scribe(&["verify", home.path().to_str().unwrap()]);
     exits_with(&output, 0);
-    let says = "not covered: records that are not sealed yet; they are in the write-ahead log only";
+    let says = "any records that are not sealed yet; they are in the write-ahead log only";
     assert!(stdout(&output).contains(says), "{}", stdout(&output));
     assert_eq!(files(home.path()), before, "nothing was written");
 }

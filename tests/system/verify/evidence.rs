@@ -46,7 +46,7 @@ impl Site {
 fn a_line_that_was_removed_added_changed_or_moved_is_named() {
     let site = Site::with_events();
     site.scribe("export --records --stream audit --since 1 --until 304 --evidence e", 0);
-    site.verdict("e", 0, "verified 3 events of stream audit from position 1 to before position 304");
+    site.verdict("e", 0, "verified 3 events of stream audit from position 1 to position 304 (exclusive)");
     assert_eq!((site.mode("e"), site.mode("e/records.ndjson")), (0o700, 0o600));
     let text = site.read("e/records.ndjson");
     let lines: Vec<_> = text.split_inclusive('\n').collect();
@@ -108,7 +108,7 @@ fn the_manifest_the_leaves_and_the_key_are_not_taken_on_trust() {
     assert!(stderr(&site.scribe("verify e", 3)).contains("--key"));
 
     site.verdict("e --stream audit --since 2 --until 304", 0, "verified 2 events");
-    site.verdict("e --stream other", 1, "not of stream other");
+    site.verdict("e --stream other", 1, "not for stream other");
     site.verdict("e --since 1", 1, "begins after");
     site.verdict("e --until 305", 1, "ends before");
     site.verdict("e --epoch 1", 2, "--epoch needs --archive");
@@ -125,7 +125,7 @@ fn a_clients_record_cannot_pass_for_an_internal_one() {
         site.rejects(
             "internal-keys.txt",
             format!("0 {}\n", BASE64_STANDARD.encode(key)),
-            "not this internal",
+            "does not match the internal record",
         );
     }
 }
@@ -147,7 +147,7 @@ fn times_empty_ranges_and_open_ends_are_stated_as_proven() {
     });
     let range = format!("--since {} --until {}", times[1], times[2]);
     export(&range);
-    site.verdict(&format!("e {range}"), 0, &format!("from {} to before {}", times[1], times[2]));
+    site.verdict(&format!("e {range}"), 0, &format!("from {} to {} (exclusive)", times[1], times[2]));
     site.verdict(&format!("e --since {}", times[0]), 1, "begins after");
     export("--until 2001-01-01T00:00Z");
     site.verdict("e", 3, "this ledger began at");
@@ -156,7 +156,7 @@ fn times_empty_ranges_and_open_ends_are_stated_as_proven() {
         site.verdict("e", 0, "verified 0 events");
     }
     assert!(stderr(&export("--until 2999-01-01T00:00Z")).contains("warning"));
-    site.verdict("e", 0, "not covered: records written after the checkpoint, even before 2999");
+    site.verdict("e", 0, "Not proven:\n  records written between the checkpoint and 2999");
     site.verdict("e --until 2999-01-01T00:00Z", 3, "cannot tell");
 }
 
@@ -184,7 +184,7 @@ fn a_receipt_is_verified_offline() {
     assert!(said.contains("the unknown key scribe/") && said.contains("/api/v1/keys"), "{said}");
     fs::write(site.path("resized"), answer.json()["receipt"].as_str().unwrap().replace("\n307\n", "\n308\n"))
         .unwrap();
-    site.verdict("resized", 1, "not over this text");
+    site.verdict("resized", 1, "does not match the signed text");
     site.verdict(
         &format!("receipt --witness {}", super::mock_ledger::witness(1).key()),
         3,

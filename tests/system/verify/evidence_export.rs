@@ -89,7 +89,11 @@ fn a_bundle_replaces_one_of_the_other_version_and_continues_only_its_own_history
     assert_eq!(files(&site, "e"), "README.txt checkpoint evidence.json leaves.bin records.ndjson");
 
     fs::copy(site.path("first/checkpoint"), other.path("kept")).unwrap();
-    for says in ["the ledger has only 1", "another history", "another history"] {
+    for says in [
+        "the ledger has only 1",
+        "does not match the ledger's history",
+        "does not match the ledger's history",
+    ] {
         other.append("audit", b"eve");
         let refused = stderr(&other.scribe("export --stream audit --evidence e --checkpoint kept", 1));
         assert!(refused.contains(says), "{refused}");
@@ -103,7 +107,7 @@ fn an_export_says_what_a_verifier_cannot_confirm() {
     export_and_verify(&site, "--evidence first --since 2999-01-01T00:00Z");
     let late = site
         .scribe("export --stream audit --digests --evidence e --until 1 --checkpoint first/checkpoint", 0);
-    assert!(stderr(&late).contains("no digest under it closes the range"));
+    assert!(stderr(&late).contains("covers no digest that closes the range"));
     let verdict = export_and_verify(&site, "--digests --evidence again --until 1 --checkpoint e/checkpoint");
     assert_eq!(verdict["closed_by_checkpoint"], true);
 }

@@ -146,7 +146,7 @@ fn an_operator_and_an_auditor_get_through_two_months() {
         scribe export --stream audit --evidence now $version
         scribe verify now --keys keys.json --witness "$WITNESS" --since 2026-02-01T00:00Z
     done"#;
-    assert!(manual.run(up_to_now, 0).contains("and give --since as a time"));
+    assert!(manual.run(up_to_now, 0).contains("and pass --since as a time"));
     manual.run(r#"scribe verify now --keys keys.json --witness "$WITNESS""#, 3);
     drop(stop);
     busy.join().unwrap();

@@ -132,11 +132,11 @@ fn the_words_name_restores_and_witnesses_and_quote_senders() {
     for part in [
         "witnessed at 2025-03-06T00:00:02.000Z",
         "the ledger began at 2025-03-01",
-        "2 sent by \"alice#Xq3kP0aZ\"",
+        "2 events sent by \"alice#Xq3kP0aZ\"",
     ] {
         assert!(said.contains(part), "{said}");
     }
-    assert!(said.contains(r#"1 sent by "jwt:\u{1b}[2J\u{202e}é\"\n""#), "{said}");
+    assert!(said.contains(r#"1 event sent by "jwt:\u{1b}[2J\u{202e}é\"\n""#), "{said}");
     for bundle in ["v1-restored", "v2-restored"] {
         let said = words(&format!("{bundle} --keys keys-restored.json"));
         assert!(said.contains("RESTORED: the ledger was restored at 2025-03-04T01:00:00.000Z"), "{said}");

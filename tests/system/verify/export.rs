@@ -89,7 +89,7 @@ fn the_file_ending_picks_the_format() {
     assert!(stderr(&site.scribe("export --records a.csv", 0)).contains("--spreadsheet"));
     let csv = site.read("a.csv");
     assert!(csv.contains(",,\"say \"\"hi\"\",\",\n") && csv.contains(",,,\"/w==\"\n"), "{csv}");
-    assert!(stderr(&site.scribe("export keys.csv", 1)).contains("no text"));
+    assert!(stderr(&site.scribe("export keys.csv", 1)).contains("is binary"));
     assert!(!site.path("keys.csv.part").exists());
 
     site.export("--prefix k", "a.tsv");
@@ -162,6 +162,6 @@ fn a_broken_transfer_resumes_at_the_same_server_or_another() {
     for (servers, breaks) in [(format!("{proxy},{}", site.node.url()), 1..2), (proxy, 2..9)] {
         let output = site.scribe(&format!("export --records --server {servers}"), 0);
         assert_eq!(stdout(&output), whole);
-        assert!(breaks.contains(&stderr(&output).matches("broke").count()), "{}", stderr(&output));
+        assert!(breaks.contains(&stderr(&output).matches("was interrupted").count()), "{}", stderr(&output));
     }
 }

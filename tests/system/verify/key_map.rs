@@ -111,7 +111,7 @@ fn one_false_head_among_true_ones_is_named_until_it_is_accepted() {
     watched.show(&rows, &HEADS);
     for flags in ["--key-map", "--key-map --accept-head 600"] {
         let said = watched.monitor(flags, 1);
-        assert!(said.contains("head at position 2000 is false"), "{said}");
+        assert!(said.contains("head at position 2000 is invalid"), "{said}");
         let evidence = fs::read(said.trim().rsplit("kept in ").next().unwrap()).unwrap();
         assert_eq!(serde_json::from_slice::<Json>(&evidence).unwrap()["answers"]["seq"], 2_000);
     }
@@ -128,7 +128,7 @@ fn runs_without_the_flag_let_no_head_go_unchecked() {
         watched.monitor(first, 0);
         watched.show(&rows, &HEADS);
         watched.monitor("", 0);
-        assert!(watched.monitor("--key-map", 1).contains("head at position 600 is false"));
+        assert!(watched.monitor("--key-map", 1).contains("head at position 600 is invalid"));
     }
 }
 
@@ -140,13 +140,16 @@ fn a_head_that_the_list_omits_or_misstates_is_found() {
         let (seq, _) = listed.remove(omitted);
         watched.show(&rows, &listed);
         let said = watched.monitor("--key-map --timeout 1", 1);
-        assert!(said.contains(&format!("leaves out the key map's head at position {seq}")), "{said}");
+        assert!(
+            said.contains(&format!("head at position {seq} is missing from the server's list")),
+            "{said}"
+        );
     }
     watched.show(&rows, &[HEADS[0], (600, 256)]);
-    assert!(watched.monitor("--key-map", 1).contains("head at position 600 is false"));
+    assert!(watched.monitor("--key-map", 1).contains("head at position 600 is invalid"));
     rows.push((Op::Delete, HEAD_KEY.to_vec(), Vec::new()));
     watched.show(&rows, &HEADS);
-    assert!(watched.monitor("--key-map", 1).contains("position 2800 is false: it is a delete"));
+    assert!(watched.monitor("--key-map", 1).contains("position 2800 is invalid: the record is a delete"));
 }
 
 #[test]
@@ -164,13 +167,13 @@ fn a_map_that_is_lost_damaged_or_of_another_log_is_rebuilt() {
     rows[3].1 = b"another key".to_vec();
     fs::remove_file(watched.path("state.json")).unwrap();
     watched.show(&rows, &HEADS);
-    assert!(watched.monitor("--key-map", 1).contains("head at position 260 is false"));
+    assert!(watched.monitor("--key-map", 1).contains("head at position 260 is invalid"));
 }
 
 #[test]
 fn a_log_of_another_kind_has_no_key_map() {
     let watched = Watched { log: TileLog::start(3), ..Watched::new() };
-    assert!(watched.monitor("--key-map", 2).contains("for Scribe ledgers"));
+    assert!(watched.monitor("--key-map", 2).contains("requires a Scribe ledger"));
 }
 
 #[test]
@@ -186,7 +189,7 @@ fn verify_judges_the_heads_of_a_directory_and_writes_nothing_into_it() {
     assert!(verify(&Built::of(&rows(None)), "--key-map", 0).contains("4 heads checked"));
     let built = Built::of(&rows(Some(2_000)));
     assert!(!verify(&built, "", 0).contains("key map"));
-    assert!(verify(&built, "--key-map", 1).contains("head at position 2000 is false"));
+    assert!(verify(&built, "--key-map", 1).contains("head at position 2000 is invalid"));
     assert!(verify(&built, "--key-map --accept-head 2000", 0).contains("3 heads checked"));
     let mut within = support::programs::scribe();
     within.env("TMPDIR", built.path()).args(["verify", "--key-map"]).arg(built.path());

@@ -78,7 +78,7 @@ fn a_log_that_lies_is_found_out_and_the_evidence_kept() {
     exits_with(&follower.look(&[]), 0);
     follower.is_lied_to(700, Lie::Fork(500), "history has changed");
     follower.is_lied_to(600, Lie::Fork(500), "history has changed");
-    let kept = follower.is_lied_to(700, Lie::Entry(650), "entry 650 is another one than its tree has");
+    let kept = follower.is_lied_to(700, Lie::Entry(650), "entry 650 does not match its hash");
     assert!(kept["answers"]["/tile/entries/002.p/188"].is_string(), "{kept}");
     follower.log.show(700, Lie::Nothing);
     exits_with(&follower.look(&[]), 0);
@@ -131,7 +131,7 @@ fn arguments_that_cannot_be_meant_are_refused() {
     let follower = Follower::of(3);
     let output = scribe(&["monitor", &follower.log.url(), "--state", follower.state().to_str().unwrap()]);
     exits_with(&output, 2);
-    assert!(stderr(&output).contains("give --key"), "{}", stderr(&output));
+    assert!(stderr(&output).contains("pass --key"), "{}", stderr(&output));
     exits_with(&scribe(&["monitor", "--quorum", "2"]), 2);
     exits_with(&scribe(&["monitor", "http://127.0.0.1:1", "--timeout", "1", "--state", "/nowhere/x"]), 4);
 }

@@ -110,8 +110,9 @@ fn verify(built: &Built, format: &str, code: i32) -> String {
     exits_with(&scribe(&["verify", built.path().to_str().unwrap(), "--format", format]), code)
 }
 
-fn tally(built: &Built) -> Json {
-    serde_json::from_str::<Json>(&verify(built, "json", 0)).unwrap()["digests"].take()
+fn tally(built: &Built, code: i32) -> Json {
+    serde_json::from_str::<Json>(verify(built, "json", code).lines().next().unwrap()).unwrap()["digests"]
+        .take()
 }
 
 fn make_cold(built: Built, id: u64) -> Built {
@@ -126,30 +127,33 @@ fn make_cold(built: Built, id: u64) -> Built {
 
 #[test]
 fn a_false_digest_among_true_ones_is_named() {
-    assert_eq!(tally(&ledger(|_, _| ())), json!({"checked": 14, "unchecked": 0, "unchecked_between": null}));
+    assert_eq!(
+        tally(&ledger(|_, _| ()), 0),
+        json!({"checked": 14, "unchecked": 0, "unchecked_between": null})
+    );
     type Lie = fn(&mut Digest);
     let lies: [(u64, &str, Lie, &str); 11] = [
-        (310, "a", other_root, "its link"),
-        (2_500, "a", other_root, "its link"),
-        (2_212, "early", |digest| digest.link = None, "its link"),
-        (1_611, "b", |digest| digest.link.as_mut().unwrap().count -= 1, "its link"),
+        (310, "a", other_root, "its chain hash"),
+        (2_500, "a", other_root, "its chain hash"),
+        (2_212, "early", |digest| digest.link = None, "its chain hash"),
+        (1_611, "b", |digest| digest.link.as_mut().unwrap().count -= 1, "its chain hash"),
         (701, "b", |digest| digest.time_ms -= 1, "its time"),
-        (701, "b", |digest| digest.size -= 1, "no mark"),
-        (501, "b", |digest| digest.stream = "b".into(), "no mark"),
-        (310, "a", |digest| digest.size = 699, "no mark"),
+        (701, "b", |digest| digest.size -= 1, "no earlier digest mark"),
+        (501, "b", |digest| digest.stream = "b".into(), "no earlier digest mark"),
+        (310, "a", |digest| digest.size = 699, "no earlier digest mark"),
         (1_610, "a", |digest| digest.restored_ms = Some(1), "its restored_ms"),
-        (2_210, "a", |digest| (digest.start, digest.start_ms) = (700, time_at(699) + 1), "its link"),
+        (2_210, "a", |digest| (digest.start, digest.start_ms) = (700, time_at(699) + 1), "its chain hash"),
         (
             2_210,
             "a",
             |digest| (digest.start, digest.start_ms) = (701, time_at(700) + 1),
-            "links do not begin",
+            "the hash chain does not start",
         ),
     ];
     for (at, stream, lie, why) in lies {
         let said = verify(&with_false(at, lie), "json", 1);
         assert!(
-            said.contains(&format!("digest of stream {stream} at position {at} is false: {why}")),
+            said.contains(&format!("digest of stream {stream} at position {at} is invalid: {why}")),
             "{said}"
         );
     }
@@ -159,14 +163,15 @@ fn a_false_digest_among_true_ones_is_named() {
 fn behind_a_cold_segment_the_check_goes_on_from_a_digest() {
     // The first digests of "a" and "b" behind the stub are trusted. The stub says that it has no event of "early".
     let built = make_cold(ledger(|_, _| ()), 1);
-    assert_eq!(tally(&built), json!({"checked": 10, "unchecked": 2, "unchecked_between": [1_510, 1_610]}));
+    assert_eq!(tally(&built, 3), json!({"checked": 10, "unchecked": 2, "unchecked_between": [1_510, 1_610]}));
     // Digests whose marks are in the stub cannot be checked either.
     let built = make_cold(ledger(|_, _| ()), 0);
-    assert_eq!(tally(&built), json!({"checked": 5, "unchecked": 6, "unchecked_between": [700, 2_500]}));
-    let said = exits_with(&scribe(&["verify", built.path().to_str().unwrap()]), 0);
-    assert!(said.contains("not covered: 6 digests at positions 700 to 2500"), "{said}");
+    assert_eq!(tally(&built, 3), json!({"checked": 5, "unchecked": 6, "unchecked_between": [700, 2_500]}));
+    let said = exits_with(&scribe(&["verify", built.path().to_str().unwrap()]), 3);
+    assert!(said.starts_with("not verified"), "a copy with stubs lacks records: {said}");
+    assert!(said.contains("\n  6 digests at positions 700 to 2500"), "{said}");
     assert!(
-        verify(&make_cold(with_false(2_210, other_root), 0), "json", 1).contains("position 2210 is false")
+        verify(&make_cold(with_false(2_210, other_root), 0), "json", 1).contains("position 2210 is invalid")
     );
 }
 
@@ -185,7 +190,7 @@ fn the_digests_of_a_real_node_are_true_in_its_directory_and_its_archive() {
         wait_until("both digests are sealed and archived", || {
             let output = site.command(command).output().unwrap();
             assert_ne!(output.status.code(), Some(1), "{output:?}");
-            String::from_utf8_lossy(&output.stdout).contains("digests of streams: 2 checked")
+            String::from_utf8_lossy(&output.stdout).contains("stream digests: 2 checked")
         });
     }
 }

@@ -40,7 +40,10 @@ fn fresh_events_do_not_expire_without_the_key_or_before_their_time() {
 
     // Even the ledger's own key does not make them a day old.
     for what in ["forged", "copy", "--archive copy/archive"] {
-        says(&site.run(&format!("verify {what} --key {key} --key {own_key} {ACCEPT}"), 3), "dated ahead");
+        says(
+            &site.run(&format!("verify {what} --key {key} --key {own_key} {ACCEPT}"), 3),
+            "dated in the future",
+        );
     }
     site.copy("backup/checkpoint", "forged/checkpoint");
     for what in ["forged", "copy"] {
@@ -49,7 +52,7 @@ fn fresh_events_do_not_expire_without_the_key_or_before_their_time() {
             said.starts_with("not verified") && said.lines().next().unwrap().contains("300 events"),
             "{said}"
         );
-        says(&said, "no checkpoint of a trusted key");
+        says(&said, "not covered by a checkpoint signed with a trusted key");
     }
     site.run(&format!("restore --from forged --key {key} --data-dir again"), 3);
 }
@@ -68,7 +71,7 @@ fn a_value_is_not_erased_without_the_key() {
     site.back_up(&node, "forged");
     node.stop();
     // Without --key the forger's own key counts, and the verdict says so.
-    says(&site.json(&format!("verify forged {ACCEPT}"), 0)["unchecked"].to_string(), "--key pins them");
+    says(&site.json(&format!("verify forged {ACCEPT}"), 0)["unchecked"].to_string(), "pin them with --key");
 
     site.copy("backup/checkpoint", "forged/checkpoint");
     site.run("backup --data-dir copy --to beside", 0);
@@ -76,10 +79,10 @@ fn a_value_is_not_erased_without_the_key() {
         let verdict =
             site.json(&format!("verify {what} --key {key} --checkpoint backup/checkpoint {ACCEPT}"), 3);
         assert_eq!((&verdict["verified"], &verdict["erased_records"]), (&Value::Null, &json!(1)));
-        says(verdict["problem"].as_str().unwrap(), "no checkpoint of a trusted key");
+        says(verdict["problem"].as_str().unwrap(), "not covered by a checkpoint signed with a trusted key");
     }
     let restored = site.json("restore --from forged --data-dir again", 0);
-    says(&restored["unchecked"].to_string(), "a restore does not judge");
+    says(&restored["unchecked"].to_string(), "run scribe verify on the source");
 }
 
 #[test]
@@ -110,7 +113,7 @@ fn every_honest_copy_has_a_signature_over_its_removals() {
         let headline = said.lines().next().unwrap();
         assert!(headline.ends_with("but 4 events have expired and 1 value is erased"), "{said}");
         says(&said, "keeps app-* for 1 second, with a hold on app-held and no notice");
-        says(&said, "taken on trust: that the operator's digests are true");
+        says(said.split_once("\nDetails:").unwrap().0, "\n  that the operator's digests are correct");
         assert_eq!(site.json(&format!("verify {what}"), 3)["policies"][0]["rules"][0]["keep_secs"], 1);
     }
 
@@ -118,7 +121,7 @@ fn every_honest_copy_has_a_signature_over_its_removals() {
     fs::remove_file(site.home().join("node/removals.checkpoint")).unwrap();
     site.run(&format!("verify node {ACCEPT}"), 0);
     fs::remove_dir_all(site.home().join("node/archive")).unwrap();
-    says(&site.run(&format!("verify node {trust}"), 3), "Give --checkpoint");
+    says(&site.run(&format!("verify node {trust}"), 3), "Pass --checkpoint");
     site.run(&format!("verify node {trust} --checkpoint beside/removals.checkpoint"), 0);
 
     let now_secs =
@@ -158,10 +161,10 @@ fn a_true_expiry_covers_no_later_event() {
         (Vec::new(), ToRemove { expired: ["logs".parse().unwrap()].into(), ..ToRemove::default() });
     segment.write_edition(&logs, &BTreeSet::new(), &mut forged).unwrap();
     fs::write(segment.path(), forged).unwrap();
-    says(&site.run(&format!("verify backup {ACCEPT}"), 1), "no retention policy covers that");
+    says(&site.run(&format!("verify backup {ACCEPT}"), 1), "no retention policy covers their removal");
     says(
         &site.run(&format!("restore --from backup --data-dir copy --key {key}"), 1),
-        "no retention policy covers that",
+        "no retention policy covers their removal",
     );
     assert!(!site.home().join("copy/identity.json").exists());
 }
@@ -187,7 +190,7 @@ fn an_epoch_whose_objects_a_later_removal_has_replaced_is_not_called_damaged() {
     let node = spec("second").start_ready();
     for seq in seqs {
         erase(&node, seq);
-        says(&site.run("verify --archive archive --epoch 1", 3), "epoch 2 has replaced");
+        says(&site.run("verify --archive archive --epoch 1", 3), "epoch 2 has removed records");
     }
     node.stop();
     site.run(&format!("verify --archive archive {ACCEPT}"), 0);
@@ -205,7 +208,7 @@ fn a_backup_under_a_key_that_is_newer_than_its_segments_is_not_accused() {
     let signer = Signer::from_seed(note.signatures()[0].name(), &[9; 32]).unwrap();
     fs::write(&path, Note::sign(note.text(), &signer).unwrap().to_string()).unwrap();
     for command in ["verify backup", "restore --from backup --data-dir copy"] {
-        says(&site.run(command, 3), "Give it with --key");
+        says(&site.run(command, 3), "pass it with --key");
         site.run(&format!("{command} --key {}", signer.verifier_key()), 0);
     }
 }

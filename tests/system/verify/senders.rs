@@ -175,5 +175,5 @@ fn events_whose_senders_are_lost_are_read_and_say_so() {
     assert_eq!(events.len(), 7);
     assert!(events.iter().all(|event| event["sender_lost"] == true && event.get("sender").is_none()));
     assert!(scribe(&node, "export --stream audit --senders --csv", 3).contains("was lost"));
-    assert!(scribe(&node, "search six", 3).contains("the senders of the events from 0 to 6 are lost"));
+    assert!(scribe(&node, "search six", 3).contains("sender information is lost for events 0 to 6"));
 }

@@ -101,15 +101,15 @@ fn every_lie_is_found_and_kept_as_evidence() {
         (0, Lie::Nothing, "the log has shrunk"),
         (40, Lie::Fork, "history has changed"),
         (90, Lie::Fork, "history has changed"),
-        (90, Lie::Signature, "is not over this text"),
+        (90, Lie::Signature, "does not match the signed text"),
         (40, Lie::ForkAndKey, "history has changed"),
         (90, Lie::ForkAndKey, "history has changed"),
-        (90, Lie::Value, "not what its leaf commits to"),
-        (90, Lie::Leaf, "its proof is of another leaf"),
-        (90, Lie::Hex, "not a hash"),
+        (90, Lie::Value, "does not match its leaf"),
+        (90, Lie::Leaf, "proof is for another leaf"),
+        (90, Lie::Hex, "invalid hash"),
         (90, Lie::Cut, "history has changed"),
-        (40, Lie::Cut, "has a proof of"),
-        (90, Lie::NoProof, "does not show what it has signed for"),
+        (40, Lie::Cut, "invalid inclusion proof"),
+        (90, Lie::NoProof, "failed to return data that it has signed"),
     ] {
         visitor.is_lied_to(size, lie, says);
     }

@@ -124,7 +124,7 @@ def stay_local(run: Run) -> None:
     damage_object(bucket, name_in(bucket, "manifest", 3), 100)
     shutil.rmtree(node.disk / "data")
     done = with_bucket(cluster, "restore", "--from", ARCHIVE, "--data-dir", node.disk / "data", "--skip-damaged")
-    check_exit(cluster, done, 3, "was derived from its object", "restore --skip-damaged")
+    check_exit(cluster, done, 3, "was reconstructed from the archived segment", "restore --skip-damaged")
     # The witness does not know the new epoch.
     cluster.settings["ledger.witnesses"] = []
     ledger.start()

@@ -118,7 +118,7 @@ def customer_verifies(run: Run) -> None:
 
     why = scribe(3, *verify, "--since", began, "--accept-removals", fresh.first)
     expect("Cannot tell" in page.read_text(), "that the report of the whole range is undecided", page)
-    advice = re.search(r"give --since (\S+Z)", why)
+    advice = re.search(r"use --since (\S+Z)", why)
     run.report.check(bool(advice), "the whole range is undecided, with advice", why)
     if advice:
         scribe(0, *verify, "--since", advice[1])

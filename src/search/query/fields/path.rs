@@ -36,7 +36,8 @@ pub(super) enum Step {
 
 impl Path {
     /// What a user is told about a path that does not parse.
-    pub const SYNTAX: &str = r#"write up to 32 steps, as in items[0].user["first name"]"#;
+    pub const SYNTAX: &str =
+        r#"expected a field path such as items[0].user["first name"], at most 32 levels deep"#;
 
     /// None for an invalid path.
     pub fn parse(text: &str) -> Option<Self> {

@@ -3,7 +3,7 @@
 //! Takes small JSON bodies, gives wishes to [`Admin`](engine::membership::admin::Admin) and says what the cluster is
 //! afterwards. Whatever holds already is answered as if it had just been done.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use axum::{
     body::Body,
@@ -29,6 +29,9 @@ use crate::api::{
     },
     response::{json, problem::Problem},
 };
+
+/// How long a follower waits to learn of a commit, so that its answer shows the new voters.
+const COMMIT_NEWS_PATIENCE: Duration = Duration::from_secs(1);
 
 /// `POST /api/v1/cluster/nodes`
 ///
@@ -127,7 +130,12 @@ pub async fn change_membership(
     let admin = app.backend.admin()?;
     let changed = !admin.are_the_voters(&voters);
     let event = change(&scope, "set_voters").on(format!("{voters:?}"));
-    app.guard.audited(event, admin.fulfil(ChangeRequest::Voters(voters))).await?;
+    app.guard.audited(event, admin.fulfil(ChangeRequest::Voters(voters.clone()))).await?;
+    for id in voters {
+        if !admin.votes_within(id, COMMIT_NEWS_PATIENCE).await {
+            break;
+        }
+    }
     members(&app, first, changed)
 }
 

@@ -37,7 +37,10 @@ impl NodeView for NodeInfo {
         Status {
             node_id: self.identity.node_id,
             cluster_id: Some(self.identity.cluster_id.clone()),
-            role: positions.role,
+            role: match positions.role {
+                "follower" if positions.pending_voters.contains(&self.identity.node_id) => "learner",
+                role => role,
+            },
             leader_id: positions.leader_id.filter(|_| self.is_led()),
             term: positions.term,
             log: LogPositions {
@@ -110,9 +113,10 @@ impl NodeView for NodeInfo {
             node_id: *id,
             role: match *id {
                 id if positions.leader_id == Some(id) => "leader",
-                id if positions.voters.contains(&id) => "follower",
+                id if positions.is_committed_voter(id) => "follower",
                 _ => "learner",
             },
+            promotion_pending: positions.pending_voters.contains(id),
             http_addr: member.http_addr.clone(),
             raft_addr: member.raft_addr.clone(),
             healthy: match *id == self.identity.node_id {

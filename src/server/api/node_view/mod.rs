@@ -25,6 +25,9 @@ pub struct MemberView {
     pub node_id: NodeId,
     /// `leader`, `follower` or `learner`.
     pub role: &'static str,
+    /// Whether it is being promoted to voter, and that is not committed yet.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub promotion_pending: bool,
     /// Where clients reach the member.
     pub http_addr: String,
     /// Where members reach it; empty while nothing listens there.

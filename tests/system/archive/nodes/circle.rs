@@ -163,7 +163,7 @@ fn a_ledger_is_lost_and_restored_twice_and_goes_on_in_its_archive() {
 
     // Whoever was thought lost comes back: it serves, and archives no more.
     let first = spec(home.path(), "first", 1, &archive).start_ready();
-    first.wait_says("belongs to epoch 2 of the ledger now");
+    first.wait_says("now belongs to epoch 2 of the ledger");
     write(&first, 3_000..3_500);
     let status = wait_for("it says so, and is behind", || {
         let status = first.status()?;
@@ -172,7 +172,7 @@ fn a_ledger_is_lost_and_restored_twice_and_goes_on_in_its_archive() {
     });
     let why = status["archive"]["error"].as_str().unwrap();
     let second_cluster = second_id.trim_end_matches("-2");
-    assert!(why.contains(second_cluster) && why.contains("archives no more"), "{why}");
+    assert!(why.contains(second_cluster) && why.contains("has stopped archiving"), "{why}");
     assert_eq!(status["records"]["archived"], 3_000);
     has_all(&first, 0..3_500, &[]);
     let mut now = files(&archive, "epoch-0000000001");
@@ -230,7 +230,7 @@ fn a_restored_cluster_grows_and_whoever_leads_archives() {
         // What lies behind the link comes from the archive: the leader sends the link's segment at most.
         let said = joined.said();
         let fetched = |from: &str| {
-            said.lines().filter(|line| line.contains("a segment was fetched") && line.contains(from)).count()
+            said.lines().filter(|line| line.contains("segment fetched") && line.contains(from)).count()
         };
         let (from_archive, from_leader) = (fetched(archive.to_str().unwrap()), fetched("member 1"));
         assert!(from_archive > 2 && from_leader <= 1, "{from_archive} {from_leader}");

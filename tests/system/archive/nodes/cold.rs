@@ -295,7 +295,12 @@ fn whatever_the_bucket_does_a_cold_read_is_right_or_refused() {
             assert!(why.contains(&place()) || why.contains(TAKES_LONG), "{during}: {why}");
         }
     }
-    assert!(heard.refused("gone").iter().any(|why| why.contains("there is no such")));
+    assert!(
+        heard
+            .refused("gone")
+            .iter()
+            .any(|why| why.contains("object not found") || why.contains("bucket not found"))
+    );
     assert!(metric(&node, "scribe_archive_download_errors_total") > 20.0);
     node.stop();
 }

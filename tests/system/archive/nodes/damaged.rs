@@ -179,10 +179,10 @@ fn a_ledger_with_damaged_objects_is_backed_up_joined_and_restored() {
         for protocol in ["http", "grpc"] {
             assert!(
                 scribe(3, &["--server", &url, "--protocol", protocol, "get", "key-2100"])
-                    .contains("were lost")
+                    .contains("this ledger lost")
             );
         }
-        assert!(scribe(0, &["--server", &url, "streams"]).contains("were lost"));
+        assert!(scribe(0, &["--server", &url, "streams"]).contains("this ledger lost"));
         restored.post("/api/v1/seal", &json!({})).is(200);
         wait_archived(&restored, RECORDS + 3);
         let second = spec(home, &format!("second-{id}"), id).flags(&["--peers", &restored.spec.raft]);
@@ -226,7 +226,8 @@ fn lost_entries_cost_no_record() {
         // Only an entry at the manifest's end needs the flag.
         let said = scribe(0, &restore[..if epoch == 1 { 6 } else { 5 }]);
         assert!(
-            said.matches("was derived").count() >= 3 && said.contains(&format!("in epoch {}", epoch + 1)),
+            said.matches("was reconstructed").count() >= 3
+                && said.contains(&format!("in epoch {}", epoch + 1)),
             "{said}"
         );
         let restored = spec(home.path(), &name, 1).start_ready();

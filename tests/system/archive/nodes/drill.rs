@@ -148,7 +148,7 @@ fn a_ledger_that_has_lost_its_majority_goes_on_as_the_document_says() {
     let played = Drill { section: "## A majority is lost for good", steps: 5 }.play(home.path(), &ports, &[]);
     let (text, step) = (&played.text, |number| played.step(number));
     assert!(step(1).contains("would be recovered with 101 records"), "{text}");
-    assert!(step(2).contains("101 records, up to record 100"), "{text}");
+    assert!(step(2).contains("101 records, up to position 100"), "{text}");
     assert!(step(4).lines().any(|line| line.starts_with("hello")), "{text}");
     assert!(step(5).contains("hello"), "{text}");
 }
@@ -198,7 +198,7 @@ fn drill(conditions: Conditions) {
         Drill { section: "## Only the archive is left", steps: 6 }.play(home.path(), &ports, &environment);
     let (text, step) = (&played.text, |number| played.step(number));
     assert!(step(1).contains("verified 2001 records") && step(1).contains("agrees with"), "{text}");
-    assert!(step(2).contains("proven up to record 2001"), "{text}");
+    assert!(step(2).contains("2001 records proven"), "{text}");
     assert!(step(4).lines().any(|line| line.starts_with("hello")), "{text}");
     assert!(step(4).contains("100 records sampled") || step(4).contains("101 records sampled"), "{text}");
     // The link, and what the drill has written.

@@ -94,7 +94,7 @@ fn spoil(file: &Path, node: &Node) -> Vec<u8> {
     fs::write(file, &whole[1..]).unwrap();
     let why = wait_state(node, "broken");
     let name = file.file_name().unwrap().to_str().unwrap();
-    assert!(why.contains(name) && why.contains("move it away"), "{why}");
+    assert!(why.contains(name) && why.contains("move the file away"), "{why}");
     whole
 }
 
@@ -167,8 +167,8 @@ fn objects_whose_entries_were_lost_are_entered_again() {
     node.wait_ready();
     write(&node, 2_500..2_900);
     let status = wait_archived(&node, 2_900);
-    node.wait_says("is to be entered again");
-    node.wait_says("the archive lacks segments that were archived before");
+    node.wait_says("the missing entry will be written again");
+    node.wait_says("previously archived segments are missing from the archive");
     assert_eq!(status["archive"]["state"], "ok", "{status}");
     for (entry, before) in entries.iter().zip(before) {
         assert!(fs::read(entry).unwrap() == before, "{} is another", entry.display());
@@ -196,7 +196,7 @@ fn what_cannot_be_entered_again_is_said_with_what_to_do() {
     node.wait_ready();
     write(&node, 2_500..2_600);
     let why = wait_state(&node, "broken");
-    for says in [name, &format!("has no entry of segment {at},"), "Bring the object back"] {
+    for says in [name, &format!("has no entry for segment {at},"), "Restore the object"] {
         assert!(why.contains(says), "{says}: {why}");
     }
     // It is brought back, and all goes on by itself.

@@ -119,7 +119,7 @@ fn a_former_bucket_is_looked_at_or_the_operator_is_told_how_to_go_on() {
     node.stop();
 
     let node = Spec::new(home.path(), 1).with(&RETENTION).start_ready();
-    wait_until_pending_for(&node, "storage.s3 is not set any more");
+    wait_until_pending_for(&node, "storage.s3 is no longer set");
     fs::write(node.spec.dir.join("archive.places"), "").unwrap();
     wait_until_done(&node);
 }

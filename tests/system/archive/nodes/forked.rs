@@ -22,7 +22,7 @@ fn what_the_old_cluster_archived_meanwhile_is_told_and_brought_back() {
     new.wait_says("epoch 1 of the archive holds records 600 to 1399, which are not in this ledger");
     wait_archived(&new, 601);
     write(&old, 1_400..1_500);
-    old.wait_says("belongs to epoch 2 of the ledger now");
+    old.wait_says("now belongs to epoch 2 of the ledger");
     old.stop();
     new.stop();
     let verify = |arguments: &[&str], code| {
@@ -33,7 +33,7 @@ fn what_the_old_cluster_archived_meanwhile_is_told_and_brought_back() {
         told
     };
     let told = verify(&[], 3);
-    assert!(told.contains("epoch 1 holds records 600 to 1399, which epoch 2 does not go on from"), "{told}");
+    assert!(told.contains("epoch 1 holds records 600 to 1399, which epoch 2 does not include"), "{told}");
 
     // They matter: the first epoch is restored, and goes on in the same archive.
     let third = home.path().join("third");
@@ -45,5 +45,5 @@ fn what_the_old_cluster_archived_meanwhile_is_told_and_brought_back() {
     // The second cluster's link is left behind now.
     let told = verify(&[], 3);
     assert!(told.contains("verified 1401 records"), "{told}");
-    assert!(told.contains("epoch 2 holds records 600 to 600, which epoch 3 does not go on from"), "{told}");
+    assert!(told.contains("epoch 2 holds record 600, which epoch 3 does not include"), "{told}");
 }

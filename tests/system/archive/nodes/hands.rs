@@ -24,7 +24,7 @@ fn a_bucket_without_if_match_changes_hands() {
     write(&new, 300..400);
     wait_archived(&new, 401);
     write(&old, 300..400);
-    assert!(wait_state(&old, "refused").contains("belongs to epoch 2 of the ledger now"));
+    assert!(wait_state(&old, "refused").contains("now belongs to epoch 2 of the ledger"));
     assert_eq!(old.status().unwrap()["records"]["archived"], 300);
     old.stop();
     write(&new, 400..500);

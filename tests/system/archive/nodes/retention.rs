@@ -360,7 +360,15 @@ fn an_edition_that_no_record_covers_fails_verification_and_is_repaired() {
             file.set_len(0).and_then(|()| file.write_at(&forged, 0)).and_then(|()| file.sync()).unwrap();
 
             let error = world.verify(0).unwrap_err();
-            assert!(error.code() == Code::Corrupt && error.message().ends_with("covers that"), "{error}");
+            assert!(
+                error.code() == Code::Corrupt
+                    && error.message().ends_with(if erases {
+                        "covers its removal"
+                    } else {
+                        "covers their removal"
+                    }),
+                "{error}"
+            );
             world.finish().await;
         });
     }

@@ -187,6 +187,13 @@ impl Scene {
         group.start_missing().await;
 
         let retainer = group[0].retainer();
+        if fault == Fault::OldArchive {
+            let warnings = retainer.status().await.unwrap().warnings;
+            assert!(
+                !warnings.concat().contains("not archived yet"),
+                "the policy is from the archive: {warnings:?}"
+            );
+        }
         self.world.events.retain(|seq, _| *seq < size);
         let requests = retainer.erasures().await.unwrap();
         self.world.erased.retain(|seq| requests.iter().any(|asked| asked.request.seqs.contains(&seq.0)));

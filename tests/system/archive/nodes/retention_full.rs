@@ -293,8 +293,8 @@ fn the_room_for_a_restart_stays_free_and_the_operator_is_told() {
             all.iter().for_each(|at| world.leave_free(*at, RESTART_BYTES + 2 * FILE_BYTES));
 
             let refusal = world.set_policy(world.any_member(), AGE_SECS, &["audit"]).await.unwrap_err();
-            assert!(refusal.message().contains("stay free for a restart"), "{refusal}");
-            world.wait_for(Some(&["stay free for a restart", "free some space"])).await;
+            assert!(refusal.message().contains("reserved for a restart"), "{refusal}");
+            world.wait_for(Some(&["reserved for a restart", "free some space"])).await;
             assert!(all.iter().all(|at| world.free_bytes(*at) >= RESTART_BYTES));
             world.cut_all_power().await;
 

@@ -229,7 +229,7 @@ fn what_is_spoiled_in_the_archive_comes_from_a_member_that_has_it() {
         assert!(record["value"].as_str().unwrap().starts_with(&format!("value {n}, ")), "{record}");
     }
     assert!(repaired(&nodes[0]) > came_back);
-    nodes[0].wait_says("another member is asked for it");
+    nodes[0].wait_says("fetching it from another member");
 
     // Where nobody has it any more, whoever asks is told, and may ask again.
     nodes[2].stop();

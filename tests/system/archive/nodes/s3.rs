@@ -151,14 +151,14 @@ fn what_a_start_finds_wrong_with_a_bucket_is_said_and_the_node_serves_on() {
         (
             ("STORAGE_S3_SECRET_ACCESS_KEY", "guessed"),
             "refused",
-            "set storage.s3.access_key_id and storage.s3.secret",
+            "check storage.s3.access_key_id and storage.s3.secret",
         ),
         (
             ("STORAGE_S3_ACCESS_KEY_ID", "nobody"),
             "refused",
-            "set storage.s3.access_key_id and storage.s3.secret",
+            "check storage.s3.access_key_id and storage.s3.secret",
         ),
-        (("STORAGE_S3_BUCKET", "no-such-bucket"), "refused", "there is no such bucket"),
+        (("STORAGE_S3_BUCKET", "no-such-bucket"), "refused", "bucket not found"),
         (("STORAGE_S3_ENDPOINT", "http://127.0.0.1:9"), "away", "storage.s3.endpoint"),
     ];
     let mut written = 0;
@@ -249,7 +249,7 @@ fn a_bucket_of_another_ledger_is_refused() {
     let other = other.start_ready();
     write(&other, 100..300);
     let why = wait_state(&other, "refused");
-    assert!(why.contains("is the archive of the ledger") && why.contains("take another bucket"), "{why}");
+    assert!(why.contains("is the archive of the ledger") && why.contains("use another bucket"), "{why}");
     other.stop();
     is_whole(&server, 300);
     // Beside it, under a name of its own, it is welcome.

@@ -77,7 +77,7 @@ fn damage_in_both_copies_is_reported_until_one_comes_back() {
     let (url, state) = (node.url(), home.path().join("state.json"));
     let verify =
         |code, more| scribe(code, &["verify", "--url", &url, "--state", state.to_str().unwrap(), more]);
-    assert!(verify(0, "--all").contains("all 3 records were read"));
+    assert!(verify(0, "--all").contains("all records were read (3)"));
     let object =
         home.path().join("archive").join(node.get("/api/v1/segments").json()[0]["object"].as_str().unwrap());
     node.stop();
@@ -94,7 +94,7 @@ fn damage_in_both_copies_is_reported_until_one_comes_back() {
     let node = node.spec.clone().with(&[("STORAGE_SCRUB_SECS", "604800")]).start_ready();
     wait_until("the alert is back", || metric(&node, "scribe_storage_damaged_segments") == 1.0);
     assert!(scribe(0, &["--server", &url, "health"]).contains("damaged and not repaired"));
-    assert!(verify(0, "--samples=0").contains("not read: the other 2 records"));
+    assert!(verify(0, "--samples=0").contains("the contents of 2 records outside the sample"));
     assert!(verify(1, "--all").contains("is damaged"));
     flip(&object, 70, 1);
     wait_says(&node, "all 3 records verified as of");

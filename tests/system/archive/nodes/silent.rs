@@ -29,14 +29,14 @@ fn while_a_store_says_nothing_cold_reads_are_refused_at_once() {
 
     METHODS.into_iter().for_each(|method| server.arm(method, Fault::Hang, u64::MAX));
     let why = wait_state(&node, "away");
-    assert!(why.contains("it does not answer"), "{why}");
+    assert!(why.contains("no response from the object store"), "{why}");
     // Each that waited for a time-out would ask the store; now and then one does.
     let before = server.requests();
     for (path, body) in
         expected.iter().filter(|(path, _)| path.starts_with("/api/v1/records/")).cycle().take(200)
     {
         let why = is_right(&node, path, body).unwrap_err();
-        assert!(why.contains("it does not answer"), "{why}");
+        assert!(why.contains("no response from the object store"), "{why}");
     }
     let asked = server.requests() - before;
     assert!(asked < 20, "{asked} requests for 200 reads");
@@ -66,6 +66,6 @@ fn objects_that_cannot_be_looked_for_are_not_lost() {
     wait_state(&node, "ok");
     node.stop();
     let said = node.said();
-    assert!(!said.contains("the archive lacks an object") && !said.contains("ERROR"), "{said}");
+    assert!(!said.contains("archive object is missing or incomplete") && !said.contains("ERROR"), "{said}");
     assert_eq!(said.matches("cannot check the archive's objects").count(), 1, "{said}");
 }

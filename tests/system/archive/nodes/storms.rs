@@ -87,7 +87,7 @@ fn whatever_the_store_does_the_archive_is_right_and_goes_on_by_itself() {
         wait_state(&node, "away");
         std::fs::rename(&bucket, &away).unwrap();
         let why = wait_state(&node, "refused");
-        assert!(why.contains("there is no such bucket") || why.contains("is gone from"), "{why}");
+        assert!(why.contains("bucket not found") || why.contains("is missing from"), "{why}");
         std::fs::rename(&away, &bucket).unwrap();
         server.revive();
         wait_until("it has recovered", is_ok);

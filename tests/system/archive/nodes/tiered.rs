@@ -192,7 +192,7 @@ fn a_directory_whose_files_have_left_is_verified_and_so_is_its_archive() {
     let verified = scribe(&["verify", of]);
     let said =
         String::from_utf8_lossy(&verified.stdout).into_owned() + &String::from_utf8_lossy(&verified.stderr);
-    assert!(verified.status.success() && said.contains("in the archive alone"), "{said}");
+    assert!(verified.status.success() && said.contains("stored only in the archive"), "{said}");
     assert!(scribe(&["verify", "--archive", archive.to_str().unwrap()]).status.success());
 }
 
@@ -223,7 +223,7 @@ fn a_backup_of_a_node_or_its_directory_has_the_files_that_have_left() {
         let verified = scribe(&["verify", copy.to_str().unwrap()]);
         let said = String::from_utf8_lossy(&verified.stdout).into_owned();
         assert!(verified.status.success(), "{}", String::from_utf8_lossy(&verified.stderr));
-        assert!(!said.contains("in the archive alone"), "{said}");
+        assert!(!said.contains("stored only in the archive"), "{said}");
         for entry in fs::read_dir(&asked).unwrap().map(Result::unwrap) {
             let name = entry.file_name();
             let is_segment = name.to_str().unwrap().ends_with(".seg");

@@ -75,7 +75,7 @@ fn a_running_node_is_copied_and_the_next_time_only_what_is_new() {
     let fourth = backup(dir.path(), &copy);
     assert!(fourth["copied"].as_u64() <= Some(1) && fourth["records"].as_u64() >= third["records"].as_u64());
     let told = exits_with(&scribe(&["verify", copy.to_str().unwrap()], &[]), 0);
-    assert!(told.contains("not covered"), "{told}");
+    assert!(told.contains("Not proven:\n  who wrote these records"), "{told}");
     node.stop();
     is_bit_for_bit(&copy, dir.path());
 
@@ -85,7 +85,7 @@ fn a_running_node_is_copied_and_the_next_time_only_what_is_new() {
     let arguments =
         ["backup", "--data-dir", dir.path().to_str().unwrap(), "--to", other.path().to_str().unwrap()];
     let told = exits_with(&scribe(&arguments, &[]), 2);
-    assert!(told.contains("mine.txt, which is no segment"), "{told}");
+    assert!(told.contains("mine.txt, which is not a segment"), "{told}");
 }
 
 /// Passes on what clients and a server say to each other, and ends each connection when so many bytes of answers have
@@ -194,7 +194,9 @@ fn a_running_server_is_copied_up_to_a_signed_checkpoint_and_the_next_time_only_w
         assert!(kept.exists() && !part.exists());
     }
     let told = exits_with(&scribe(&["verify", copy.to_str().unwrap()], &[]), 0);
-    assert!(told.contains("agrees with") && !told.contains("not covered"), "{told}");
+    assert!(told.contains("agrees with"), "{told}");
+    let not_proven = Vec::from_iter(told.lines().skip(2).take_while(|line| *line != "Details:"));
+    assert!(matches!(not_proven[..], [only] if only.contains("the signer's identity")), "{told}");
     is_bit_for_bit(&copy, dir.path());
 
     // What was signed holds: neither less nor other records pass for it, and another server's are not mixed in.
@@ -203,6 +205,7 @@ fn a_running_server_is_copied_up_to_a_signed_checkpoint_and_the_next_time_only_w
     fs::remove_file(names.last().unwrap()).unwrap();
     let told = exits_with(&scribe(&["verify", copy.to_str().unwrap()], &[]), 3);
     assert!(told.contains("a checkpoint covers more"), "{told}");
+    assert!(told.contains("last segment files are missing") && !told.contains("sealed yet"), "{told}");
     fs::write(names.last().unwrap(), end).unwrap();
     let note = fs::read_to_string(copy.join("checkpoint")).unwrap();
     let (head, tail) = note.split_once("— ").unwrap();
@@ -216,7 +219,7 @@ fn a_running_server_is_copied_up_to_a_signed_checkpoint_and_the_next_time_only_w
     other.stop();
     node.stop();
     let told = ask(&format!("http://{}", node.addr()), &copy, 4);
-    assert!(told.contains("goes on where it was"), "{told}");
+    assert!(told.contains("again to resume"), "{told}");
 }
 
 /// Two at once, one that breaks, places that are none: the copy is good, or it is said why there is none.
@@ -239,7 +242,7 @@ fn a_copy_is_one_backup_at_a_time_and_mends_what_it_cannot_open() {
         });
         assert!(ended.iter().any(|ended| ended.status.success()), "{ended:?}");
         for ended in ended.iter().filter(|ended| !ended.status.success()) {
-            assert!(exits_with(ended, 2).contains("is being copied into"));
+            assert!(exits_with(ended, 2).contains("is in use by another backup"));
         }
         verified(&copy);
     }
@@ -251,8 +254,8 @@ fn a_copy_is_one_backup_at_a_time_and_mends_what_it_cannot_open() {
     is_bit_for_bit(&copy, dir.path());
 
     let within = dir.path().join("segments");
-    assert!(ask(&url, &within, 2).contains("within the data directory of a node"));
+    assert!(ask(&url, &within, 2).contains("inside the data directory of a node"));
     let told = exits_with(&scribe(&["backup", "--server", &url, "--to", "s3://a/b"], &[]), 2);
-    assert!(told.contains("a directory of this machine, not of s3://"), "{told}");
+    assert!(told.contains("expected a local directory; s3://"), "{told}");
     node.stop();
 }

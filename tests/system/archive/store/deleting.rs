@@ -211,7 +211,7 @@ async fn hidden_versions_of_a_forked_epoch_are_named_until_they_are_gone() {
     let error = leader.delete_earlier(1, 1).await.unwrap_err();
     assert_eq!(error.code(), Code::Conflict, "{error}");
     assert!(
-        error.message().contains(forked.as_str()) && error.message().ends_with("each version by its id"),
+        error.message().contains(forked.as_str()) && error.message().ends_with("each version by its id)"),
         "{error}"
     );
     assert_eq!((server.holds(old.as_str()), server.holds(forked.as_str())), (false, true));

@@ -94,9 +94,9 @@ fn a_whole_archive_says_what_tells_of_its_end() {
     let archive = Archive::new();
     let told = archive.verify(0);
     assert!(told.contains("84 records of scribe/test/1, signed by"), "{told}");
-    assert!(told.contains("agrees with 4 earlier checkpoints in it"), "{told}");
-    assert!(told.contains("whether segments at the end were taken away; --checkpoint"), "{told}");
-    assert!(!told.contains("under no signature"), "{told}");
+    assert!(told.contains("agrees with 4 earlier checkpoints in the archive"), "{told}");
+    assert!(told.contains("missing at the end; to check, pass a saved checkpoint"), "{told}");
+    assert!(!told.contains("who wrote"), "{told}");
     let told = archive.json();
     assert_eq!((&told["earlier_checkpoints"], &told["checkpoints_left_out"]), (&4.into(), &0.into()));
     assert_eq!((&told["open_end"], &told["not_covered"]["unsigned"]), (&Value::Null, &Value::Null));
@@ -106,7 +106,7 @@ fn a_whole_archive_says_what_tells_of_its_end() {
     let (place, note) = (archive.dir(), note.to_str().unwrap());
     let held = ["verify", "--archive", place.to_str().unwrap(), "--checkpoint", note];
     let told = exits_with(&scribe(&held, &[]), 0);
-    assert!(!told.contains("whether segments at the end"), "{told}");
+    assert!(!told.contains("missing at the end"), "{told}");
 }
 
 /// As after a kill: whoever leads next puts it right. Or as after a theft.
@@ -123,11 +123,11 @@ fn one_entry_that_is_gone_leaves_a_doubt() {
     assert!(json["open_end"].as_str().unwrap().contains(missing.as_str()), "{json}");
     // All that is left is brought back, and said to be perhaps not all.
     let told = archive.restore(0);
-    assert!(told.contains(missing.as_str()) && told.contains("proven up to record 74"), "{told}");
+    assert!(told.contains(missing.as_str()) && told.contains("74 records proven"), "{told}");
     // Without a checkpoint it is as if the object had only just come.
     fs::remove_file(archive.checkpoints().pop().unwrap()).unwrap();
     let told = archive.verify(0);
-    assert!(told.contains("left out: epoch-0000000001/segments/00000000000000000005-"), "{told}");
+    assert!(told.contains("skipped: epoch-0000000001/segments/00000000000000000005-"), "{told}");
     assert!(told.contains("may still contain removed records"), "{told}");
 }
 
@@ -139,7 +139,7 @@ fn more_entries_that_are_gone_are_damage() {
         let missing = layout::entry(Epoch::FIRST, SegmentId(from));
         let told = archive.verify(1);
         assert!(
-            told.contains(missing.as_str()) && told.contains("is missing, and perhaps later ones"),
+            told.contains(missing.as_str()) && told.contains("is missing, and possibly later entries"),
             "{told}"
         );
         assert!(archive.restore(1).contains(missing.as_str()));
@@ -170,13 +170,13 @@ fn a_manifest_without_entries_beside_objects_is_not_verified() {
     archive.verify(3);
     fs::remove_file(&archive.files(layout::segments(Epoch::FIRST))[0]).unwrap();
     // Also with nothing left: that is no ledger of no records.
-    assert!(archive.verify(3).contains("nothing is archived there"));
+    assert!(archive.verify(3).contains("the archive is empty"));
     // A key would not help to check a checkpoint against an empty archive.
     let (place, note) = (archive.dir(), archive.home.path().join("kept.note"));
     fs::write(&note, &archive.ledger.checkpoints[5]).unwrap();
     let held = ["verify", "--archive", place.to_str().unwrap(), "--checkpoint", note.to_str().unwrap()];
     let told = exits_with(&scribe(&held, &[]), 2);
-    assert!(told.contains("is empty") && !told.contains("--key"), "{told}");
+    assert!(told.contains("nothing is archived in") && !told.contains("--key"), "{told}");
 }
 
 /// The newest epoch's manifest is gone: the one before it is whole, and not the ledger.
@@ -205,13 +205,13 @@ fn records_behind_the_newest_checkpoint_are_under_no_signature() {
     let mut checkpoints = archive.checkpoints();
     fs::remove_file(checkpoints.pop().unwrap()).unwrap();
     let told = archive.verify(0);
-    assert!(told.contains("records 74 to 83 are under no signature"), "{told}");
+    assert!(told.contains("records 74 to 83 (not covered by a signed checkpoint)"), "{told}");
     let unsigned = &archive.json()["not_covered"]["unsigned"];
     assert_eq!(*unsigned, serde_json::json!({ "from": 74, "end": END }));
     checkpoints.iter().for_each(|note| fs::remove_file(note).unwrap());
     let told = archive.verify(3);
-    assert!(told.contains("records 0 to 83 are under no signature"), "{told}");
-    assert!(told.contains("no signed checkpoint is there"), "{told}");
+    assert!(told.contains("records 0 to 83 (not covered by a signed checkpoint)"), "{told}");
+    assert!(told.contains("no signed checkpoint was found"), "{told}");
     // One that was kept is as good.
     let (place, note) = (archive.dir(), archive.home.path().join("kept.note"));
     fs::write(&note, &archive.ledger.checkpoints[5]).unwrap();
@@ -236,7 +236,7 @@ fn every_checkpoint_is_looked_at() {
     for path in archive.checkpoints() {
         let whole = fs::read(&path).unwrap();
         fs::write(&path, "junk").unwrap();
-        refused(&path, "not those that its name stands for");
+        refused(&path, "does not match the hash in the file name");
         fs::write(&path, whole).unwrap();
     }
     let signed = |signer: &Signer, size: u64, root: Hash| {
@@ -246,10 +246,10 @@ fn every_checkpoint_is_looked_at() {
     let root = |at: usize| Hash(archive.ledger.segments[at].summary().root_after);
     let wrong = [
         (30, Bytes::from_static(b"whoever reads this believes it"), "is damaged"),
-        (30, signed(&stranger, 30, root(0)), "none of those who are known has signed it"),
+        (30, signed(&stranger, 30, root(0)), "not signed by a known key"),
         (30, signed(ours, 30, root(1)), "was signed for other records"),
         (31, signed(ours, 31, root(1)), "was signed for other records"),
-        (30, signed(ours, 50, root(1)), "it is of 50 records"),
+        (30, signed(ours, 50, root(1)), "the checkpoint covers 50 records"),
     ];
     for (size, note, says) in wrong {
         let path = put(size, &note);
@@ -262,7 +262,7 @@ fn every_checkpoint_is_looked_at() {
     let keys = [ours.verifier_key(), stranger.verifier_key()].map(ToString::to_string);
     let given = ["verify", "--archive", place.to_str().unwrap(), "--key", &keys[0], "--key", &keys[1]];
     let told = exits_with(&scribe(&given, &[]), 0);
-    assert!(told.contains("agrees with 5 earlier checkpoints in it"), "{told}");
+    assert!(told.contains("agrees with 5 earlier checkpoints in the archive"), "{told}");
     fs::remove_file(path).unwrap();
     archive.verify(0);
 }
@@ -272,7 +272,7 @@ fn every_checkpoint_is_looked_at() {
 fn checkpoints_of_what_epochs_share_are_looked_at() {
     let archive = Archive::new();
     runtime().block_on(begin(in_directory(&archive.dir()), Epoch(2), &archive.ledger)).unwrap();
-    assert!(archive.verify(0).contains("agrees with 5 earlier checkpoints in it"));
+    assert!(archive.verify(0).contains("agrees with 5 earlier checkpoints in the archive"));
     let path = &archive.checkpoints()[1];
     fs::write(path, "junk").unwrap();
     assert!(archive.verify(1).contains(path.file_name().unwrap().to_str().unwrap()));

@@ -206,7 +206,7 @@ async fn bits_that_flip_on_the_way_are_found() {
     let segment = ledger.segments[0].summary();
     let error = soon(manifest.add(&mut Tip::default(), segment, &[], pack)).await.unwrap_err();
     assert!(error.code() == Code::Unavailable && server.fired(Fault::FlipUpload) == 1, "{error}");
-    assert!(error.message().contains("spoiled on its way"), "{error}");
+    assert!(error.message().contains("corrupted in transit"), "{error}");
     let object = *pack().unwrap().object();
     let at = server.bucket().join("some/prefix").join(object.name().as_str());
     assert!(!at.exists());
@@ -249,7 +249,7 @@ async fn wrong_keys_and_lost_buckets_are_for_an_operator() {
     for (wrong, says) in [
         (with(&|options| options.credentials = key(&id, "guessed")), "storage.s3.secret_access_key"),
         (with(&|options| options.credentials = key("nobody", "guessed")), "storage.s3.access_key_id"),
-        (with(&|options| options.bucket = "no-such-bucket".into()), "there is no such bucket"),
+        (with(&|options| options.bucket = "no-such-bucket".into()), "bucket not found"),
     ] {
         let error = soon(probe(&wrong, LEDGER, &OsRng)).await.unwrap_err();
         assert_eq!(error.trouble(), Trouble::Denied, "{error}");
@@ -366,7 +366,7 @@ async fn a_store_that_knows_no_conditions_is_warned_of_and_written_to() {
         for _ in 0..2 {
             let report = soon(probe(&store, LEDGER, &OsRng)).await.unwrap();
             assert_eq!((report.keeps_what_is_there, report.compares_before_it_sets), (keeps, false));
-            assert!(report.warnings.last().unwrap().contains("Restore from it once at a time"), "{report:?}");
+            assert!(report.warnings.last().unwrap().contains("Run one restore at a time"), "{report:?}");
         }
         // A cluster that was restored takes the archive over, and the one before is told.
         let claim = |epoch, cluster| Claim { epoch: Epoch(epoch), cluster: LedgerId([cluster; 16]) };
@@ -386,7 +386,7 @@ async fn an_object_that_was_moved_to_glacier_is_said_to_be() {
     for error in [store.get(&at).await.unwrap_err(), store.head(&at).await.unwrap_err()] {
         assert_eq!(error.trouble(), Trouble::Denied, "{error}");
         assert!(
-            error.to_string().contains("restore the object, and take the archive out of that rule"),
+            error.to_string().contains("Restore the object, and exclude the archive from that rule"),
             "{error}"
         );
     }
@@ -426,7 +426,7 @@ async fn a_key_that_may_not_write_is_found_out_at_once() {
     server.arm(Method::PUT, Fault::Denied, u64::MAX);
     let error = soon(try_out(&server.store(), &OsRng)).await.unwrap_err();
     assert_eq!(error.trouble(), Trouble::Denied, "{error}");
-    assert!(error.to_string().contains("let this key list, read and write"), "{error}");
+    assert!(error.to_string().contains("use credentials that may list, read and write"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

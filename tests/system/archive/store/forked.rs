@@ -98,10 +98,10 @@ fn people_and_scripts_are_told_and_can_have_it_back() {
     let dir = home.path().join("archive");
     forked(&in_directory(&dir));
     let place = dir.to_str().unwrap();
-    let says = "epoch 1 holds records 50 to 68, which epoch 2 does not go on from";
+    let says = "epoch 1 holds records 50 to 68, which epoch 2 does not include";
     let told = exits_with(&scribe(&["verify", "--archive", place], &[]), 3);
     assert!(told.contains("verified 50 records in 3 segments") && told.contains(says), "{told}");
-    assert!(told.contains("archived 19 records after the one behind it was restored"), "{told}");
+    assert!(told.contains("archived 19 records after its successor was restored"), "{told}");
     let output = scribe(&["verify", "--archive", place, "--format", "json"], &[]);
     exits_with(&output, 3);
     let told: Value = serde_json::from_slice(&output.stdout).unwrap();
@@ -144,7 +144,10 @@ fn an_earlier_manifest_that_is_damaged_is_named_and_stands_in_nobodys_way() {
     let data = home.path().join("data");
     let told =
         exits_with(&scribe(&["restore", "--from", place, "--data-dir", data.to_str().unwrap()], &[]), 0);
-    assert!(told.contains("was derived from its object") && told.contains(name.as_str()), "{told}");
+    assert!(
+        told.contains("was reconstructed from the archived segment") && told.contains(name.as_str()),
+        "{told}"
+    );
     runtime().block_on(async {
         let store = in_directory(&dir);
         assert_eq!(begin(store.clone(), Epoch(3), &ledger(&SEEN)).await.unwrap(), 3);

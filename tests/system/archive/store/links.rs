@@ -68,13 +68,13 @@ fn links_that_tell_the_truth_are_verified() {
 fn links_that_lie_are_named() {
     type Change = fn(&mut Link);
     let lies: [(Change, &str); 7] = [
-        (|link| link.size -= 1, "says that this was a tree of"),
-        (|link| link.root.0[31] ^= 1, "says that this was a tree of"),
-        (|link| link.epoch += 1, "cannot be read"),
-        (|link| link.origin = "scribe/test/7".to_owned(), "which is of another epoch"),
+        (|link| link.size -= 1, "the link specifies"),
+        (|link| link.root.0[31] ^= 1, "the link specifies"),
+        (|link| link.epoch += 1, "cannot be decoded"),
+        (|link| link.origin = "scribe/test/7".to_owned(), "which belongs to another epoch"),
         (|link| link.origin = "scribe/test/2".to_owned(), ""),
-        (|link| link.ledger = "0f".repeat(16), "it is of the ledger"),
-        (|link| (link.size, link.root) = (0, Hash::EMPTY_ROOT), "says that this was a tree of"),
+        (|link| link.ledger = "0f".repeat(16), "the link belongs to ledger"),
+        (|link| (link.size, link.root) = (0, Hash::EMPTY_ROOT), "the link specifies"),
     ];
     for (number, (lie, says)) in lies.into_iter().enumerate() {
         for at in [FIRST, SECOND] {
@@ -90,7 +90,7 @@ fn links_that_lie_are_named() {
                 continue;
             }
             // Whose ledger it is, is known of files by the link before alone.
-            if says.starts_with("it is of") && at == FIRST {
+            if says.starts_with("the link belongs") && at == FIRST {
                 assert!(files.unwrap_err().message().contains(&format!("record {SECOND} ")));
             } else {
                 let error = files.unwrap_err();
@@ -107,11 +107,11 @@ fn links_that_lie_are_named() {
     }
     // What is no link at all, in the place of one; and the same epoch twice.
     let ledger = ledger_with(&RECORDS, |seq, _| (seq == 5).then(|| (Link::key(2), b"{}".to_vec())));
-    assert!(of_files(&ledger, &[]).unwrap_err().message().contains("record 5 links"));
+    assert!(of_files(&ledger, &[]).unwrap_err().message().contains("record 5 is an invalid link"));
     let ledger = ledger_with(&RECORDS, |seq, root| {
         [FIRST, SECOND].contains(&seq).then(|| (Link::key(2), link(2, seq, root).encode().unwrap()))
     });
-    assert!(of_files(&ledger, &[]).unwrap_err().message().contains("that is epoch 2 already"));
+    assert!(of_files(&ledger, &[]).unwrap_err().message().contains("already in epoch 2"));
 }
 
 /// Whoever trusts the old log knows its name: a link does not give it another one.

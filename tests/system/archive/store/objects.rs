@@ -238,9 +238,9 @@ async fn what_does_not_belong_is_not_added() {
     let later = &ledger.checkpoints[1..];
     let nonsense = &[Bytes::from_static(b"signed, it says")];
     for (segment, notes, packed, says) in [
-        (second, note, second, "another segment's"),
-        (first, later, first, "a checkpoint is of size 50"),
-        (first, nonsense, first, "a checkpoint is not one"),
+        (second, note, second, "belongs to another segment"),
+        (first, later, first, "checkpoint size 50 is past the end"),
+        (first, nonsense, first, "invalid checkpoint file"),
         (first, note, second, "another segment"),
     ] {
         let mut tip = Tip::default();
@@ -259,10 +259,14 @@ async fn another_ledgers_entries_are_refused() {
     let manifest = Manifest::new(store.clone(), LEDGER, Epoch::FIRST);
     add_all(&manifest, &ours, &mut Tip::default()).await.unwrap();
     let diverged = add_all(&manifest, &theirs, &mut Tip::default()).await.unwrap_err();
-    assert!(diverged.code() == Code::Corrupt && diverged.message().contains("another segment"), "{diverged}");
+    assert!(
+        diverged.code() == Code::Corrupt
+            && diverged.message().contains("does not match the segment that this node sealed"),
+        "{diverged}"
+    );
     let other = Manifest::new(store.clone(), LedgerId([9; 16]), Epoch::FIRST);
     let other = add_all(&other, &theirs, &mut Tip::default()).await.unwrap_err();
-    assert!(other.message().contains("it is of the ledger 5c5c"), "{other}");
+    assert!(other.message().contains("belongs to another ledger (5c5c"), "{other}");
     assert_eq!(restore(&store, &ours).await.unwrap(), 2);
 }
 

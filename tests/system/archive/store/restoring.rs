@@ -306,7 +306,7 @@ fn a_node_on_a_restored_directory_has_every_record_and_goes_on_as_a_new_cluster(
     let dir_text = dir.to_str().unwrap();
     let told = exits_with(&scribe(&["restore", "--from", from, "--data-dir", dir_text], &[]), 0);
     assert!(told.contains(&format!("verified {end} records")), "{told}");
-    assert!(told.contains(&format!("proven up to record {} by a checkpoint of scribe/", note.1)), "{told}");
+    assert!(told.contains(&format!("{} records proven by a checkpoint of scribe/", note.1)), "{told}");
     exits_with(&scribe(&["restore", "--from", from, "--data-dir", dir_text], &[]), 2);
     exits_with(&scribe(&["verify", dir_text], &[]), 0);
 
@@ -395,7 +395,7 @@ fn half_a_restore_is_not_verified() {
     // Segments come in any order.
     fs::remove_file(data.join("segments").join(file_name(SegmentId(0)))).unwrap();
     let told = exits_with(&verify(&[]), 3);
-    assert!(told.contains("not all of its segments are there yet"), "{told}");
+    assert!(told.contains("some segments are missing"), "{told}");
     // Nothing but the first step.
     fs::remove_dir_all(data.join("segments")).unwrap();
     exits_with(&verify(&[]), 3);
@@ -468,7 +468,7 @@ fn a_copy_of_a_backup_brings_the_ledger_back() {
         dir = home.path().join(["second", "third", "fourth"][epoch as usize - 1]);
         let told = restored_from(&copy, &dir, 0, &[]);
         assert!(
-            told.contains("proven up to record") && told.contains(&format!("in epoch {}", epoch + 1)),
+            told.contains("proven by a checkpoint") && told.contains(&format!("in epoch {}", epoch + 1)),
             "{told}"
         );
         restored_from(&copy, &dir, 2, &[]);

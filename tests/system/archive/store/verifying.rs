@@ -172,7 +172,7 @@ fn objects_that_changed_places_are_refused() {
     fs::rename(entry(1), dir.join("kept")).unwrap();
     fs::copy(entry(2), entry(1)).unwrap();
     let error = verify(in_directory(home.path())).unwrap_err();
-    assert!(error.message().contains("in the place of another"), "{error}");
+    assert!(error.message().contains("does not match its file name"), "{error}");
 }
 
 #[test]
@@ -202,7 +202,7 @@ fn people_and_scripts_see_what_verify_always_shows() {
 
     let empty = tempfile::tempdir().unwrap();
     let told = exits_with(&scribe(&["verify", "--archive", empty.path().to_str().unwrap()], &[]), 2);
-    assert!(told.contains("holds no archive"), "{told}");
+    assert!(told.contains("no archive found"), "{told}");
     exits_with(&scribe(&["verify", "--archive", place, place], &[]), 2);
 }
 
@@ -217,7 +217,7 @@ async fn a_bucket_is_verified_by_its_url() {
     assert!(told.contains("verified 569 records in 4 segments"), "{told}");
     // No credentials, no answer: neither says anything of the ledger.
     let told = exits_with(&scribe(&["verify", "--archive", &place], &environment[..2]), 2);
-    assert!(told.contains("there are no credentials"), "{told}");
+    assert!(told.contains("no credentials found"), "{told}");
     let mut wrong = environment.clone();
     wrong.push(("SCRIBE_STORAGE_S3_SECRET_ACCESS_KEY", "another"));
     exits_with(&scribe(&["verify", "--archive", &place], &wrong), 3);

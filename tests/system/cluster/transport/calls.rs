@@ -149,7 +149,7 @@ async fn what_is_too_long_for_its_lane_is_not_sent() {
     assert_eq!(one.call(&two, Lane::Control, vec![0; (1 << 20) - 20]).await.unwrap().len(), (1 << 20) - 10);
     // The echo is longer than what may come back.
     let error = one.call(&two, Lane::Control, vec![0; 1 << 20]).await.unwrap_err();
-    assert!(error.to_string().contains("the lane takes 1048576"), "{error}");
+    assert!(error.to_string().contains("exceeds the limit of 1048576"), "{error}");
 }
 
 #[tokio::test]
@@ -261,7 +261,7 @@ async fn silence_ends_a_connection_and_pings_are_no_silence() {
     proxy.silent.store(true, SeqCst);
     let error = one.call_at(2, &proxy.address, Lane::Urgent, "lost").await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::ConnectionAborted, "it may have been seen");
-    assert!(error.to_string().contains("nothing was heard for 800ms"), "{error}");
+    assert!(error.to_string().contains("nothing received for 800ms"), "{error}");
     wait_until_async("the answerer gives it up, too", || two.peer(1).unwrap().connections == 0).await;
 }
 

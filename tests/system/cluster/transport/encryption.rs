@@ -49,7 +49,7 @@ async fn a_relay_with_tls_sessions_of_its_own_is_refused() {
         let _ = copy_bidirectional(&mut near, &mut far).await;
     });
     let error = one.call_at(2, &address.await, Lane::Propose, "pay").await.unwrap_err();
-    assert!(error.to_string().contains("another cluster secret"), "{error}");
+    assert!(error.to_string().contains("a different cluster secret"), "{error}");
     assert_eq!(two.traffic().connects, 0);
 }
 
@@ -76,7 +76,7 @@ async fn an_older_release_is_talked_to_until_tls_is_required() {
     new.transport.require_tls();
     for (from, to) in [(&new, &old), (&old, &new)] {
         let error = from.call(to, Lane::Control, "").await.unwrap_err();
-        assert!(error.to_string().contains("node 2 is of a release without it"), "{error}");
+        assert!(error.to_string().contains("the release on node 2 does not support"), "{error}");
     }
     old.call(&new, Lane::Append, "on the open connection").await.unwrap_err();
 }

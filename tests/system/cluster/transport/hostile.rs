@@ -74,7 +74,7 @@ async fn garbage_gets_no_answer() {
     stream.write_all(b"SCRB\x02\x00\x01\x00\x00").await.unwrap();
     let told = read_to_end(&mut stream).await;
     // Words for people, and a byte for programs.
-    assert!(told.ends_with(b"protocol version 1 is spoken here, version 2 there\x08"), "{told:?}");
+    assert!(told.ends_with(b"protocol version mismatch: expected 1, got 2\x08"), "{told:?}");
     assert_eq!(node(1).await.call(&two, Lane::Urgent, "well?").await.unwrap(), "Urgent 1 well?");
 }
 
@@ -131,7 +131,7 @@ async fn a_member_that_is_mute_fails_calls_in_time() {
     let call = one.transport.call(2, &address, Lane::Urgent, Bytes::new());
     let error = within(call).await.unwrap_err();
     assert_eq!(error.kind(), std::io::ErrorKind::NotConnected);
-    assert!(error.to_string().contains("no handshake within 100ms"), "{error}");
+    assert!(error.to_string().contains("handshake timed out after 100ms"), "{error}");
 }
 
 #[tokio::test]

@@ -28,7 +28,7 @@ async fn refused(from: &Node, to: &Node, wanted: NodeId, why: &str) {
 #[tokio::test]
 async fn another_secret() {
     let (one, two) = (Plan { secret: Some(b"another"), ..plan(1) }.start().await, node(2).await);
-    refused(&one, &two, 2, "node 1 has another cluster secret").await;
+    refused(&one, &two, 2, "node 1 has a different cluster secret").await;
 }
 
 #[tokio::test]
@@ -71,7 +71,7 @@ async fn another_cluster_unless_one_side_has_none() {
 #[tokio::test]
 async fn another_node_than_was_expected() {
     let (one, five) = (node(1).await, node(5).await);
-    let why = format!("node 2 was expected at {}, node 5 answers there", five.address);
+    let why = format!("node 2 was expected at {}, but node 5 answers there", five.address);
     refused(&one, &five, 2, &why).await;
     assert_eq!(one.call_at(ANYBODY, &five.address, Lane::Control, "").await.unwrap(), "Control 1 ");
 }
@@ -106,7 +106,7 @@ async fn an_id_that_is_used_again_whoever_dials() {
 
     let again = Plan { incarnation: 9, ..plan(2) }.start().await;
     let error = again.call(&one, Lane::Control, "").await.unwrap_err();
-    assert!(error.to_string().contains("it refuses: id 2 belongs to another node"), "{error}");
+    assert!(error.to_string().contains("refused by the peer: id 2 belongs to another node"), "{error}");
     let error = one.call_at(2, &again.address, Lane::Control, "").await.unwrap_err();
     assert!(error.to_string().contains("id 2 belongs to another node"), "{error}");
     assert_eq!(error.kind(), ErrorKind::NotConnected);

@@ -74,7 +74,7 @@ fn a_node_begins_again_in_the_same_process() {
         network.heal();
         let ended = timeout(PATIENCE, nodes[follower].ended()).await.expect("it gets segments");
         let Ended::Restart(why) = ended else { panic!("{ended:?}") };
-        assert!(why.contains("segments of member"), "{why}");
+        assert!(why.contains("segments fetched for catch-up"), "{why}");
         nodes.remove(follower).stop().await.unwrap();
         let again = start(MEMBERS[follower], dirs[follower].path(), &network).await;
         nodes.insert(follower, again);

@@ -186,7 +186,7 @@ fn many_readers_wait_for_one_repair_and_what_is_wrong_is_not_taken() {
             })
         };
         let said = wrong.repair(damage()).await.unwrap_err();
-        for part in ["segment 1 could not be repaired now", "the other disk", "start the other members"] {
+        for part in ["segment 1 could not be repaired now", "the other disk", "Start the other members"] {
             assert!(said.message().contains(part), "{said}");
         }
         assert_eq!((said.code(), asked.load(Relaxed), wrong.repaired()), (Code::Corrupt, 2, 0));

@@ -197,7 +197,7 @@ fn a_cursor_is_refused_once_its_time_field_has_changed() {
         site.set("acme-app", &json!({"time_field": "b"})).await;
         for (query, cursor) in queries.iter().zip(&cursors) {
             let refusal = page(query, Some(cursor)).await;
-            assert!(refusal.status == 400 && refusal.body.contains("begin the search again"), "{refusal}");
+            assert!(refusal.status == 400 && refusal.body.contains("restart the search"), "{refusal}");
         }
         site
     });

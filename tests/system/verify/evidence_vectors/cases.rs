@@ -184,7 +184,7 @@ fn before_the_ledger(vectors: &mut Vectors) {
             "this ledger began at",
         );
     }
-    let exceptions = ["events that arrived at another time, such as imported ones, whatever their own times"];
+    let exceptions = ["events dated in this range that arrived outside it, such as imported events"];
     vectors.bundle("v2-no-arrivals", ledger.by_digests(Bound::Time(at(9)), Bound::Time(at(10)), &[0])).holds(
         "an empty range of time",
         "K",
@@ -226,7 +226,7 @@ fn in_both_versions(vectors: &mut Vectors, version: u32) {
             &unknown_key(1),
         )
         .holds("the new key beside the old one", "K2 K --checkpoint kept-day-4", json!({ "fixed": 3 }))
-        .wrong("another stream", "K --stream other", "not of stream other")
+        .wrong("another stream", "K --stream other", "not for stream other")
         .wrong("asked from earlier", &format!("K --since {}", iso(56)), "begins after")
         .wrong("asked from its end", &format!("K --since {}", iso(120)), "ends before")
         .wrong(
@@ -238,7 +238,7 @@ fn in_both_versions(vectors: &mut Vectors, version: u32) {
         .misuse("swapped times", &format!("K --since {} --until {}", iso(120), iso(60)), "swap them")
         .misuse("swapped positions", "K --since 20 --until 15", "swap them")
         .holds("equal bounds", "K --since 15 --until 15", json!({}))
-        .wrong("wrong outranks cannot tell", "W2 --stream other", "not of stream other")
+        .wrong("wrong outranks cannot tell", "W2 --stream other", "not for stream other")
         .misuse("an empty file of keys", "--keys empty", "/api/v1/keys")
         .misuse("an empty kept checkpoint", "K --checkpoint empty", "not a saved checkpoint");
     if version == 1 {
@@ -267,8 +267,16 @@ fn in_both_versions(vectors: &mut Vectors, version: u32) {
     vectors
         .bundle(&name("fork"), tied(&live(fork, 3..5, |_| true)))
         .holds("by itself", "K", json!({ "records": 6 }))
-        .wrong("against a kept checkpoint", "K --checkpoint kept-day-4", "not of the history")
-        .wrong("an unknown key hides no fork", "K2 --checkpoint kept-day-4", "not of the history");
+        .wrong(
+            "against a kept checkpoint",
+            "K --checkpoint kept-day-4",
+            "inconsistent with the saved checkpoint",
+        )
+        .wrong(
+            "an unknown key hides no fork",
+            "K2 --checkpoint kept-day-4",
+            "inconsistent with the saved checkpoint",
+        );
 
     let mut restored = honest(3);
     restored.restore(at(73));
@@ -285,7 +293,7 @@ fn in_both_versions(vectors: &mut Vectors, version: u32) {
             json!({ "restored": iso(73), "retired": [] }),
         )
         .open("with keys from before the restore", "--keys keys.json", "the unknown key")
-        .wrong("old keys hide no contradiction", "--keys keys.json --stream other", "not of stream other")
+        .wrong("old keys hide no contradiction", "--keys keys.json --stream other", "not for stream other")
         .holds("without the earlier epoch's key", &format!("--key {new}"), json!({ "restored": iso(73) }));
     vectors
         .bundle(&name("restored-later"), export(&restored, BORDER, Bound::Time(at(72) + 1), &[3], None))
@@ -340,7 +348,7 @@ fn in_both_versions(vectors: &mut Vectors, version: u32) {
     vectors.bundle(&name("forged-cosignature"), with_file(&second_of(&forged), "checkpoint", note)).wrong(
         "the witness signed something else",
         "K W",
-        "not over this text",
+        "does not match the signed text",
     );
     for (what, order) in
         [("omitted", &[0, 1, 3, 4][..]), ("added", &[0, 1, 1, 2, 3, 4]), ("moved", &[0, 2, 1, 3, 4])]

@@ -121,7 +121,7 @@ pub fn changed_on_the_way(vectors: &mut Vectors) {
         ("cut-off", with_lines(&second, &[0, 1, 2, 3]), "are missing"),
         ("first-as-neighbour", claim(later), "begins too early"),
         ("last-as-neighbour", claim(sooner), "are missing"),
-        ("another-stream", stranger, "not of stream other"),
+        ("another-stream", stranger, "not for stream other"),
         (
             "no-neighbour",
             proof(|proof| (proof["first"], proof["before"]) = (json!(5), json!([]))),

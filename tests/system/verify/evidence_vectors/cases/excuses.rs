@@ -15,13 +15,11 @@ use super::{
 };
 use crate::verify::mock_ledger::member;
 
-const NO_HOLD_LEFT_OUT: &str = "that the operator left no hold or later policy out of the retention records; only a check of the whole \
-                                ledger shows that";
-const SAME_HISTORY: &str =
-    "that the retention records are of the same history as the events; this evidence has no proof of that";
+const NO_HOLD_LEFT_OUT: &str = "that the retention records include every legal hold and later policy (verify the whole ledger to check this)";
+const SAME_HISTORY: &str = "that the retention records belong to the same ledger history as the events";
 const UNSIGNED: &str = "no trusted key has signed retention record";
-const UNTIED: &str = "is of the same history as the events";
-const FORKED: &str = "not of the digests' history";
+const UNTIED: &str = "belongs to the same history as the events";
+const FORKED: &str = "inconsistent with the digests' history";
 const UNCOVERED: &str = "no erasure request covers";
 
 /// The flags of an auditor who asks for the expired events, and accepts whatever has removed them.
@@ -57,7 +55,7 @@ pub fn honest(vectors: &mut Vectors) {
     vectors
         .bundle("v2-tied", expired(kept()).tied().export())
         .holds("accepted", &accepted("K"), verdict.clone())
-        .open("not accepted", &format!("K --since {}", iso(1)), "keeps aud* for 1 day, with no hold")
+        .open("not accepted", &format!("K --since {}", iso(1)), "keeps aud* for 1 day, with no legal hold")
         .holds("without --since", "K", unasked.clone())
         .holds("after the last expired event", &format!("K --after {}", cut(2)), unasked)
         .open("after an earlier one", &format!("K --after {}", cut(1)), "have expired")
@@ -136,7 +134,7 @@ pub fn unsigned_or_misdated(vectors: &mut Vectors) {
     vectors.bundle("v2-ahead-of-witness", hasty.tied().export()).open(
         "the expiry is dated after its cosignature",
         &accepted("K W"),
-        "dated ahead",
+        "dated in the future",
     );
     vectors.bundle("v2-ahead-of-digest", kept().change(at(31), expire()).tied().export()).open(
         "the clock was turned back after the expiry",
@@ -267,8 +265,8 @@ pub fn only_claimed(vectors: &mut Vectors) {
         json!({ "expired_before": null, "expired_records": 0, "exceptions": [gap("are said to have")] });
     vectors
         .bundle("v2-claimed", claiming(json!({ "before": EXPIRED_BEFORE, "time_ms": at(2) })))
-        .open("asked from earlier", &accepted("K"), "only the server says so")
-        .open("no witness is blamed", &accepted("K W --within 1h"), "only the server says so")
+        .open("asked from earlier", &accepted("K"), "only the server's claim")
+        .open("no witness is blamed", &accepted("K W --within 1h"), "only the server's claim")
         .holds("asked from behind them", &format!("K W --since {}", iso(3)), verdict.clone())
         .holds("without --since", "K", verdict);
     vectors
@@ -288,9 +286,15 @@ pub fn malformed(vectors: &mut Vectors) {
     let horizon = format!(r#"{{"before":{EXPIRED_BEFORE},"time_ms":{}}}"#, at(2));
     let (array, twice) = (format!("[{EXPIRED_BEFORE},{}]", at(2)), format!(r#"{horizon},"aud*":{horizon}"#));
     for (name, what, honest, forged, says) in [
-        ("v2-spelled-array", "an array for an object", horizon.as_str(), array.as_str(), "not spelled"),
-        ("v2-spelled-twice", "a repeated pattern", &horizon, &twice, "not spelled"),
-        ("v2-spelled-absent", "a null field is left out", r#","done":null"#, "", "not spelled"),
+        (
+            "v2-spelled-array",
+            "an array for an object",
+            horizon.as_str(),
+            array.as_str(),
+            "canonical encoding",
+        ),
+        ("v2-spelled-twice", "a repeated pattern", &horizon, &twice, "canonical encoding"),
+        ("v2-spelled-absent", "a null field is left out", r#","done":null"#, "", "canonical encoding"),
         (
             "v2-spelled-unknown",
             "an unknown field",
@@ -303,7 +307,7 @@ pub fn malformed(vectors: &mut Vectors) {
             "no pattern",
             r#""expired_by":{}"#,
             r#""expired_by":{"a*b":1}"#,
-            "a pattern is",
+            "a pattern must be",
         ),
     ] {
         let ledger = ticked.clone().edited(|it| {

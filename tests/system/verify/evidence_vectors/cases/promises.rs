@@ -5,7 +5,7 @@ use serde_json::json;
 use super::{BORDER, END, SECOND, Vectors, at, honest, iso, live, with_file};
 use crate::verify::mock_ledger::{Bound, Event, Files, Ledger, witness};
 
-const NOT_CLOSED: &str = "no digest under it closes the range";
+const NOT_CLOSED: &str = "covers no digest that closes the range";
 const NO_TIME: &str = "--since as a time";
 const LATE: &str = "--within allows";
 
@@ -153,14 +153,14 @@ pub fn new_beginnings(vectors: &mut Vectors) {
 }
 
 pub fn who_is_trusted(vectors: &mut Vectors) {
-    let stretch = format!("in their first 86402 s (or ever, those before {})", iso(60));
+    let stretch = format!("within 86402 s of their arrival (or at any time, for records before {})", iso(60));
     for (bundle, flags, witnesses, when) in [
         ("v2-kept", "K", "", "before you got this evidence"),
         ("v2-kept", "K --checkpoint kept-day-3", "", "before you got this evidence"),
-        ("v2-kept", "K --checkpoint kept-day-6", "", "before you kept the checkpoint"),
+        ("v2-kept", "K --checkpoint kept-day-6", "", "before you saved the checkpoint"),
         ("v2-kept", "K W", " the witnesses,", &stretch),
         ("v1-second", "K --checkpoint kept-day-4", "", "before you got this evidence"),
-        ("v1-second", "K --checkpoint v1-second/checkpoint", "", "before you kept the checkpoint"),
+        ("v1-second", "K --checkpoint v1-second/checkpoint", "", "before you saved the checkpoint"),
         ("v1-second", "K W", " the witnesses,", "before 2025-03-06T00:00:02.000Z"),
     ] {
         let clock = if bundle == "v1-second" { ", and never to turn the ledger's clock back" } else { "" };

@@ -65,7 +65,7 @@ pub fn erasures(vectors: &mut Vectors) {
             asked.clone().change(at(7) - 1, Change::Erase(REQUEST)),
             "is not over",
         ),
-        ("v3-twice", "a cosigned tick hides a forged erasure at its position", twice, "given twice"),
+        ("v3-twice", "a cosigned tick hides a forged erasure at its position", twice, "appears twice"),
         ("v3-held", "the stream is on hold", held, uncovered),
     ] {
         vectors.bundle(name, ledger.export_erased()).wrong(what, accepted, says);
@@ -96,7 +96,7 @@ pub fn erasures(vectors: &mut Vectors) {
     vectors.bundle("v3-forged-cosignature", forged.export_erased()).wrong(
         "the witness signed something else",
         &witnessed,
-        "not over this text",
+        "does not match the signed text",
     );
 }
 
@@ -107,7 +107,7 @@ pub fn claimed_erasures(vectors: &mut Vectors) {
         with_json(&ledger.export_erased(), "evidence.json", |manifest| manifest["version"] = 4.into())
     };
     let files = export(lawful.clone().edited(|it| it.versions.clear()));
-    let (said, accepted) = ("1 value is said to be erased", "K --accept-removals 99");
+    let (said, accepted) = ("1 value is marked as erased without proof", "K --accept-removals 99");
     let after = |events| format!("K --after {}", lawful.ledger.cut(events));
     let verdict = json!({
         "verified": null, "version": 4, "records": 2, "erased_records": 1, "removals": [], "ends": lawful.ledger.cut(4),
@@ -192,6 +192,6 @@ pub fn expiries(vectors: &mut Vectors) {
     vectors.bundle("v2-expired-ahead", ahead.export()).open(
         "any event is due in the future",
         &accepted,
-        "dated ahead",
+        "dated in the future",
     );
 }
