@@ -40,7 +40,7 @@ fn sentences_are_short_and_connection_options_come_last() {
         }
         if command.contains(' ') && page.contains("  --cacert") {
             let (own, rest) = page.split_once("\nConnection options:\n").expect(&command);
-            assert!(!own.contains("  --cacert") && !own.contains("  --server"), "{command}");
+            assert!(!own.contains("  --cacert") && !own.contains("  --server "), "{command}");
             assert!(!rest.contains("ptions:\n"), "{command}: {rest}");
         }
     }
