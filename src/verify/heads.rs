@@ -239,8 +239,8 @@ impl HeadCheck {
         let seq = self.position();
         let false_head = |why: String| {
             Fault::FalseHead(format!(
-                "the key map's head at position {seq} is invalid: {why}. Do not trust key proofs based on this head. To \
-                 skip it, pass --accept-head {seq}"
+                "the key map's head at position {seq} is invalid: {why}. That record holds the root hash for key \
+                 proofs, so do not trust proofs based on it. To skip it, pass --accept-head {seq}"
             ))
         };
         let size = valid_size(leaf.op, seq, size, self.progress.tally.newest.as_ref()).map_err(false_head)?;

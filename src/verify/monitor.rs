@@ -125,7 +125,7 @@ impl Followed {
         let checkpoint = Note::parse(stored.checkpoint.as_bytes())
             .and_then(|note| note.verify(&keys).and_then(|_| note.text().parse::<Checkpoint>()));
         let checkpoint = checkpoint.map_err(|e| e.to_string())?;
-        let checked = hex::decode(&stored.checked).map_err(|_| "the frontier field is not valid hex")?;
+        let checked = hex::decode(&stored.checked).map_err(|_| "the field `checked` is not valid hex")?;
         let checked = Frontier::decode(&checked).map_err(|e| e.to_string())?;
         let at_end = checked.size() == checkpoint.size();
         if checkpoint.origin() != stored.origin

@@ -45,8 +45,8 @@ impl Monitor<'_> {
             Err(error) if error.is_removed() => {
                 return Err(Trouble::Failure(Failure::Undecided(format!(
                     "cannot tell whether the log continues the {from} entries of the last run: the server reports that \
-                     the events there have expired. Start over with a new --state, and run the monitor more often than \
-                     events expire"
+                     the events needed for this check have expired. Start over with a new --state, and run the monitor \
+                     more often than events expire"
                 ))));
             }
             proof => ConsistencyAnswer::read(proof?)?,

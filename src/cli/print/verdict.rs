@@ -139,8 +139,8 @@ impl<W: Write> Printer<W> {
             sections.detail(format!("stream digests: {checked} checked"));
             if let Some((first, last)) = unchecked_between {
                 sections.not_proven(format!(
-                    "{} at positions {first} to {last}: events are missing here, or the hash chain restarted. The checks of \
-                     later digests depend on them",
+                    "{} at positions {first} to {last} could not be checked, because this copy lacks their events or \
+                     the stream's hash chain restarted. Later digests were checked assuming that these are correct",
                     counted(unchecked, "digest")
                 ));
             }
@@ -319,15 +319,15 @@ fn headline_of_files(report: &Report, terms: &Terms<'_>) -> String {
         return format!("not verified: {all}; a trusted key has signed {signed}");
     }
     if !cold.is_empty() && report.wal.is_none() {
-        return format!("not verified: {all}; stubs have replaced {} of the segments", cold.len());
+        return format!("not verified: {all}; this copy lacks the records of {} of the segments", cold.len());
     }
     let is_unjudged = excused.is_in_use && terms.digests.is_none();
     let exceptions = [
         if_any(expired, "event has expired", "events have expired"),
         if_any(erased, "value is erased", "values are erased"),
         if_any(cold.len() as u64, "segment is only in the archive", "segments are only in the archive"),
-        is_unjudged.then(|| "some were removed and the removals were not checked".to_owned()),
-        excused.problem(terms.accepted).map(|_| "the removals are not accepted".to_owned()),
+        is_unjudged.then(|| "some records were removed and the removals were not checked".to_owned()),
+        excused.problem(terms.accepted).map(|_| "you have not accepted the removals with --accept-removals".to_owned()),
         terms.doubt.map(|_| "the verdict is inconclusive".to_owned()),
     ];
     match Vec::from_iter(exceptions.into_iter().flatten()).split_last() {

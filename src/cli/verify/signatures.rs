@@ -71,7 +71,7 @@ impl<'a> Signatures<'a> {
             let mut bytes = Vec::new();
             fs::File::open(path)
                 .and_then(|file| file.take(NOTE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes))
-                .map_err(|error| Failure::Usage(format!("reading {}: {error}", path.display())))?;
+                .map_err(|error| Failure::Usage(format!("failed to read {}: {error}", path.display())))?;
             self.notes.push(self.read(&path.display().to_string(), &bytes)?);
         }
         Ok(())
@@ -126,8 +126,8 @@ impl<'a> Signatures<'a> {
         let unknown_keys = unknown.iter().flat_map(|unknown| unknown.names()).cloned().collect();
         if !self.is_pinned() {
             let why = format!(
-                "cannot tell who signed this copy: its segments do not list {}, which may have been added after their \
-                 last record. If you trust that key, pass it with --key",
+                "cannot tell who signed this copy: its checkpoint is signed by {}. The ledger may have added that key \
+                 after the copy's last record. If you trust that key, pass it with --key",
                 unknown?
             );
             return Some(Unsigned { from, unknown_keys, why });

@@ -109,9 +109,9 @@ impl<'a> Times<'a> {
         if bounds.into_iter().flatten().any(|bound| time_of(bound).is_some()) {
             if let Some(why) = self.wrong_clock(bundle)? {
                 return Err(Rejection::Undecided(format!(
-                    "cannot tell whether the evidence is complete for its time range: {why}. It contains {} by ledger \
-                     time, unchanged and in order. Other records from that period may have wrong timestamps. Export and \
-                     verify a range of positions instead",
+                    "cannot tell whether the evidence is complete for its time range: {why}. Going by the ledger's \
+                     timestamps, the evidence contains {}, unchanged and in order. Other records from that period may \
+                     have wrong timestamps. Export and verify a range of positions instead",
                     claim(found)
                 )));
             }
@@ -133,8 +133,9 @@ impl<'a> Times<'a> {
             Some(Stretch { ms, from_ms }) => Err(Rejection::Undecided(format!(
                 "cannot tell whether the events were rewritten: events from {} were first witnessed at {}, {} s later, \
                  but --within allows {} s. Possible causes: a witness was down, the digests were written late, or the \
-                 export has too few digests (see --every). If the stream started after the range did, export and verify \
-                 with --since set to its first event's time, and pass 64 zeros as --after",
+                 export has too few digests (see --every). Time before the stream's first event also counts as delay. \
+                 To exclude that time, export and verify with --since set to the first event's time, and pass 64 zeros \
+                 as --after (meaning no earlier events)",
                 Iso(from_ms),
                 Iso(from_ms + ms),
                 ms.div_ceil(1_000),

@@ -196,8 +196,8 @@ impl Grounds<'_> {
         let clock =
             if self.found.chained.is_none() { ", and never to turn the ledger's clock back" } else { "" };
         format!(
-            "the senders, the source of your keys,{witnesses} and the operator not to have changed or dropped records \
-             {when}{clock}{holds}"
+            "the senders, the source of your keys,{witnesses} and the operator. The operator is trusted not to have \
+             changed or dropped records {when}{clock}{holds}"
         )
     }
 

@@ -89,7 +89,7 @@ impl Frontier {
     pub fn decode(bytes: &[u8]) -> Result<Self, ProofError> {
         let Some((size, peaks)) = bytes.split_first_chunk::<SIZE_BYTES>() else {
             return Err(ProofError::malformed(format!(
-                "invalid Merkle frontier: too short ({} bytes)",
+                "corrupt Merkle tree hashes: too short ({} bytes)",
                 bytes.len()
             )));
         };
@@ -97,7 +97,7 @@ impl Frontier {
         let (peaks, rest) = peaks.as_chunks::<HASH_BYTES>();
         if size > SIZE_MAX || peaks.len() != size.count_ones() as usize || !rest.is_empty() {
             return Err(ProofError::malformed(format!(
-                "invalid Merkle frontier: wrong length for {size} leaves ({} bytes)",
+                "corrupt Merkle tree hashes: {} bytes is the wrong length for a tree of {size} records",
                 bytes.len()
             )));
         }

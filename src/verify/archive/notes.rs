@@ -176,7 +176,7 @@ pub(super) async fn earlier(manifest: &Manifest, shared: &[(Epoch, Seq)], end: S
 
 fn damaged(name: &str, what: &str) -> Error {
     let what =
-        format!("{name} is damaged: {what}; if the newest checkpoint is intact, you can delete this one");
+        format!("{name} is damaged: {what}; if the newest checkpoint is intact, you can delete the damaged file");
     Error::new(Code::Corrupt, what)
 }
 

@@ -104,7 +104,7 @@ fn links_of(proof: &StreamProof, last: &OpenedDigest) -> Result<Vec<StreamLink>,
         };
         let root = root.filter(|_| events > 0).ok_or_else(|| {
             ProofError::refused(format!(
-                "piece {number} of the proof must have events, and either its root or all of its pages"
+                "event group {number} of the proof must have events, and either its root or all of its pages"
             ))
         })?;
         let link =
@@ -258,7 +258,7 @@ impl<'a> EventsCheck<'a> {
             need(std::mem::take(&mut self.page).finish() == [*expected], || changed(page_events, seq.0))?;
         }
         need(!ends_piece || place == Place::of_link(link), || {
-            format!("the position or time of record {seq} does not match the end of its piece in the proof")
+            format!("the position or time of record {seq} does not match the end of its event group in the proof")
         })
     }
 }

@@ -90,7 +90,7 @@ impl StreamLink {
     pub fn decode(mut bytes: &[u8]) -> Result<Self, ProofError> {
         if bytes.len() != LINK_BYTES || bytes[..8] == [0; 8] {
             return Err(ProofError::malformed(format!(
-                "invalid stream link: expected {LINK_BYTES} bytes and at least one event"
+                "invalid entry in a stream's hash chain: expected {LINK_BYTES} bytes and at least one event"
             )));
         }
         let (count, last_seq, last_ms) = (bytes.get_u64(), bytes.get_u64(), bytes.get_u64());

@@ -290,7 +290,8 @@ class _Verdict:
         clock = "" if self.digest else ", and never to turn the ledger's clock back"
         holds = ", and to have left no hold or later policy out of the retention records"
         return (
-            f"the senders, the source of your keys,{witnesses} and the operator not to have changed or dropped records "
+            f"the senders, the source of your keys,{witnesses} and the operator. "
+            "The operator is trusted not to have changed or dropped records "
             f"{when}{clock}{holds if self.removed.excused.removals else ''}"
         )
 
