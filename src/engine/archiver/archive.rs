@@ -289,7 +289,7 @@ impl Archive {
             return Ok(());
         };
         let ledger = LedgerId::parse(&Link::decode(&record.value)?.ledger)
-            .ok_or_else(|| Error::new(Code::Corrupt, "the epoch's link record has an invalid ledger ID"))?;
+            .ok_or_else(|| Error::new(Code::Corrupt, "the record that starts this epoch has an invalid ledger ID"))?;
         self.manifest = Some(Manifest::new(store.clone(), ledger, *epoch));
         Ok(())
     }
@@ -331,7 +331,7 @@ impl Archive {
     /// Forgets the store, so that the new one is probed: it may be another ledger's.
     fn other_store(&mut self) {
         let archive = self.deps.store.place();
-        base::warn!(archive, "another store has replaced the archive");
+        base::warn!(archive, "a different archive is now at the configured location");
         self.store = None;
         self.read_at = None;
     }

@@ -260,8 +260,8 @@ impl FormerPlaces {
         if let Some(holder) = holder.filter(|holder| holder.excludes(former.claim)) {
             let (name, Claim { epoch, cluster }) = (&former.place.name, holder);
             return Err(conflict(format!(
-                "the former archive {name} still holds removed records, and the cluster {cluster} of epoch {} has taken it over. Remove \
-                 them in that cluster, too, or retire it and destroy the archive{}",
+                "the former archive {name} still holds removed records, and the cluster {cluster} of epoch {} has taken \
+                 it over. Remove the records in that cluster, too, or retire that cluster and destroy the archive{}",
                 epoch.0,
                 self.then_forget(&former.place)
             )));
@@ -281,7 +281,7 @@ impl FormerPlaces {
             return stays("a member deletes nothing outside its data directory and its archive");
         }
         if !former.is_marked {
-            return stays("its marker is missing or damaged");
+            return stays("that archive's marker is missing or damaged");
         }
         for dir in folders(former.claim.epoch).filter(|_| !former.unfinished.is_empty()) {
             store.remove_all_unfinished(&dir)?;

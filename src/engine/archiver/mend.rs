@@ -116,8 +116,10 @@ impl Mend {
             let (name, place, summary) = (object.name(), self.store.place(), segment.summary());
             let (first, last) = (summary.head.first_seq, summary.end_seq.0.saturating_sub(1));
             Ok(Found::Damaged(format!(
-                "{name} in {place} {what}, and {why}. It holds records {first} to {last}. Restore it from a copy of the \
-                 archive, or copy its segment's file from an earlier backup to a stopped member. Do not remove anything"
+                "{name} in {place} {what} and was not repaired automatically, because {why}. The object holds records \
+                 {first} to {last}. Restore it from a copy of the archive. Or stop a member that writes to the archive, \
+                 copy the segment's file to it from an earlier backup, and start it so that it can upload the object \
+                 again. Do not remove anything"
             )))
         };
         let Some(packing) = self.packing else { return stays("this node does not write to the archive") };

@@ -72,7 +72,7 @@ impl Reread {
     /// The object that a stub names, verified.
     pub(crate) async fn object_of_stub(&self, listed: Arc<ListedSegment>) -> Result<Arc<Segment>> {
         let (store, id) = (self.store.clone(), listed.summary().id());
-        let is_local = || Error::new(Code::Unavailable, format!("segment {id} is not cold"));
+        let is_local = || Error::new(Code::Unavailable, format!("segment {id} is not in the cold tier"));
         let object = ObjectRef::of_stub(id, listed.stub().ok_or_else(is_local)?);
         let fetch = async move {
             let path = Path::new(store.place()).join(object.name().as_str());

@@ -405,7 +405,7 @@ impl Admin {
         match self.consensus.member(id) {
             Some(known) if known.incarnation != 0 && known.incarnation != incarnation => {
                 Err(Err(conflict(format!(
-                    "node id {id} is taken by the member at {}: start this one under a new --node-id",
+                    "node id {id} is taken by the member at {}: start the joining node under a new --node-id",
                     known.raft_addr
                 ))))
             }

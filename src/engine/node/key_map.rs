@@ -68,7 +68,7 @@ async fn follow_heads(node: NodeInfo, mapping: Arc<Mapping>, recovery: Recovery)
         if mapping.set_heads_error(read.as_ref().err())
             && let Err(error) = &read
         {
-            base::warn!(%error, "cannot read the key map's heads; key proofs are delayed, writes are not affected");
+            base::warn!(%error, "cannot read the key map's root hashes from the ledger; key proofs are delayed, writes are not affected");
         }
         let Ok(heads) = read else {
             sleep(READ_RETRY).await;
@@ -102,7 +102,7 @@ async fn write_heads(node: NodeInfo, mut proposals: watch::Receiver<Option<Propo
     while proposals.changed().await.is_ok() {
         let Some(proposal) = *proposals.borrow_and_update() else { continue };
         if let Err(error) = write_head(&node, proposal).await {
-            base::debug!(%error, "failed to write a key map head");
+            base::debug!(%error, "failed to record the key map's root hash in the ledger; key proofs are delayed");
         }
     }
 }

@@ -351,7 +351,7 @@ impl KeyStore {
 fn load_page(state: &State, scan: &Scan) -> Result<Page> {
     let page = state.scan(scan)?;
     if let Err(error) = state.sealed().keep_cold_access_records(&page.records) {
-        base::warn!(%error, "the next start needs the archive to load the ledger's API keys");
+        base::warn!(%error, "failed to keep a local copy of the ledger's API keys; the next start needs the archive to load them");
     }
     Ok(page)
 }

@@ -60,7 +60,7 @@ pub(super) fn warn_of_long_gap(clocks: &Clocks, last_ms: TimestampMs) {
             clock = %Iso(now_ms),
             last_record = %Iso(last_ms),
             "the clock is {} the ledger's last record. If the clock is wrong, stop the node and set the clock before \
-             anything is written: the next record gets this time, and ledger time never goes back",
+             anything is written. Otherwise the next record gets the wrong time, and record timestamps never go back",
             apart_in_words(ahead_ms(now_ms, last_ms))
         );
     }

@@ -505,7 +505,7 @@ async fn is_sealed(stages: &Background, wal: &Wal, last: LogId) -> Result<()> {
         reached = boundaries.wait_for(|newest| newest.as_ref().is_some_and(|newest| newest.log >= last)) => {
             reached.map(drop).map_err(|_| Error::new(Code::Internal, "the seal stage has stopped"))
         }
-        why = stages.stopped() => Err(Error::new(Code::Io, why.unwrap_or_else(|| "a stage stopped".into()))),
+        why = stages.stopped() => Err(Error::new(Code::Io, why.unwrap_or_else(|| "a pipeline stage stopped".into()))),
         why = wal.poisoned() => Err(Error::new(Code::Io, why)),
         () = full => Err(Error::new(
             Code::DiskFull,

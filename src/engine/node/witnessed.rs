@@ -43,7 +43,7 @@ pub(super) async fn follow(node: NodeInfo) {
         match look(&node, known.as_ref()).await {
             Ok(newer) => known = newer.or(known),
             Err(error) => {
-                base::debug!(%error, "the last witnessed round cannot be read");
+                base::debug!(%error, "cannot read the last checkpoint that witnesses cosigned");
                 sleep(RETRY).await;
             }
         }

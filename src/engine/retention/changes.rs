@@ -30,7 +30,7 @@ fn check_not_held(now: &Retention, streams: &BTreeSet<String>) -> Result<()> {
     };
     let advice = match released_holds(now).iter().find(|(released, _)| released == hold) {
         Some((_, until_ms)) => format!("it is released, but in force until {}", Iso(*until_ms)),
-        None => "release it, and wait for the notice".to_owned(),
+        None => "release it, and wait for the notice period to end".to_owned(),
     };
     let is_held = |stream: &String| {
         now.hold_on(stream).is_some()

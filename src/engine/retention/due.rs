@@ -60,8 +60,9 @@ impl Retainer {
                 }
                 if clock_ms < due_ms {
                     due.blocked = Some(format!(
-                        "events of {pattern} are due by ledger time, but not by the leader's clock before {}. Set that \
-                         clock if it is wrong. If ledger time is ahead, wait, or remove them with scribe erase",
+                        "events of {pattern} have not expired yet: the leader's clock has not reached their expiry \
+                         time, {}, although ledger time (used for record timestamps) has. If the leader's clock is \
+                         wrong, correct it. Otherwise wait, or remove the events with scribe erase",
                         Iso(due_ms)
                     ));
                     return Ok(Break(()));
@@ -72,7 +73,7 @@ impl Retainer {
                     if !self.reader.has_digest_after(&stream, last)? {
                         due.lacks_digest = true;
                         due.blocked = Some(format!(
-                            "events of {stream} wait for the next round of digests (ledger.digest_secs)"
+                            "expiry is delayed: events of {stream} wait for the next round of digests (ledger.digest_secs)"
                         ));
                         return Ok(Break(()));
                     }

@@ -37,7 +37,7 @@ impl Retainer {
     /// Notes why a round of digests that retention waits for is not written, or that there is no such round.
     pub(crate) fn note_round(&self, error: Option<&Error>) {
         *self.shared().round_error.lock() =
-            error.map(|error| format!("due events wait for a round of digests: {error}"));
+            error.map(|error| format!("events cannot expire until a round of digests covers them: {error}"));
     }
 }
 

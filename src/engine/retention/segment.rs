@@ -41,7 +41,7 @@ impl Rewriter {
     pub fn listed(&self, id: SegmentId) -> Result<Arc<ListedSegment>> {
         self.sealed()
             .segment(id)
-            .ok_or_else(|| Error::new(Code::Unavailable, format!("segment {id} is not sealed here yet")))
+            .ok_or_else(|| Error::new(Code::Unavailable, format!("segment {id} is not sealed on this member yet")))
     }
 
     pub fn archive(&self) -> Result<&ArchivedEditions> {

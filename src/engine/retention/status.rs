@@ -64,11 +64,11 @@ impl Retainer {
         let (records, is_on) = (self.known_records().await?, self.shared().settings.retention);
         let (state, mut waiting_for) = (records.state.at(self.node.ledger_now_ms()), Vec::new());
         if !is_on && state.seq.is_some() {
-            waiting_for.push("ledger.retention is off, so nothing more becomes due".to_owned());
+            waiting_for.push("ledger.retention is off, so nothing more becomes due for removal".to_owned());
         } else if state.is_paused() {
             let until = Iso(state.paused_until_ms);
             waiting_for.push(format!(
-                "ledger time has jumped by more than two days, so nothing is removed until {until}"
+                "ledger time has jumped by more than two days, which may mean a wrong clock, so nothing is removed until {until}"
             ));
         }
         if let Some(until_ms) =
@@ -106,7 +106,8 @@ impl Retainer {
         let overdue = self.shared().overdue(state.time_ms);
         if waiting_for.is_empty() && !overdue.is_zero() {
             waiting_for.push(
-                "the leader has not yet recorded the removal of the records that are due: see scribe health"
+                "the leader has not yet recorded the removal of records whose retention or notice period has ended: see \
+                 scribe health"
                     .to_owned(),
             );
         }

@@ -165,7 +165,8 @@ fn check_root(sealed: &Sealed, proofs: &Proofs, segment: &Segment) -> Result<()>
         return Ok(());
     }
     let what = format!(
-        "{} is intact, but not a part of the signed tree: stop this member, remove that file and segments/catalog, and start it",
+        "{} is intact, but not a part of the signed tree: stop this member, remove that file and segments/catalog, and \
+         start the member again",
         segment.path().display()
     );
     Err(Error::new(Code::Corrupt, what))

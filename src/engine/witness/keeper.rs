@@ -191,7 +191,7 @@ impl Keeper {
             base::error!(
                 log = origin,
                 size,
-                "the log has signed two histories; saving both checkpoints next to its newest one"
+                "the log has signed two histories; saving both conflicting checkpoints in the witness's directory"
             );
             return Err(Answer::Conflict(size));
         }

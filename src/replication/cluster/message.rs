@@ -137,7 +137,7 @@ impl Question {
     pub fn bytes_of(&self, answer: &Bytes) -> Result<Bytes> {
         match answer.first() == self.encode().first() {
             true => Ok(answer.slice(1..)),
-            false => Err(malformed("expected a stub")),
+            false => Err(malformed("expected a segment's metadata (stub)")),
         }
     }
 }

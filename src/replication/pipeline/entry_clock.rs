@@ -96,7 +96,7 @@ impl EntryClock {
             base::warn!(
                 step_ms = stamp.step_ms,
                 entry_ms,
-                "the clock has jumped ahead, and ledger time follows it"
+                "the clock has jumped ahead, and new record timestamps follow it"
             );
         }
         match (last.is_none_or(|last| last.follows_wall), stamp.follows_wall) {
@@ -106,7 +106,7 @@ impl EntryClock {
                 "{}",
                 self.wall.offset_trouble(stamp.offset_ms)
             ),
-            (false, true) => base::info!("ledger time follows the clock again"),
+            (false, true) => base::info!("new record timestamps match the clock again"),
             _ => {}
         }
         *last = Some(stamp);

@@ -198,13 +198,14 @@ impl Clocks {
                  by position"
             }
             _ if self.now_and_agreed().1 => {
-                "The clock has jumped by more than 7 days, and ledger time approaches it at double speed. If the clock \
-                 is wrong, set it, preferably with NTP, before any restart. If it is right, restart the node to accept \
-                 its time; in a cluster, restart each member in turn"
+                "The clock has jumped by more than 7 days, so ledger time catches up gradually, at double speed. If the \
+                 clock is wrong, set it, preferably with NTP, before any restart. If it is right, restart the node to \
+                 accept its time; in a cluster, restart each member in turn"
             }
             _ => {
-                "The clock has jumped, and no majority of members agrees with it, so ledger time approaches it at \
-                 double speed. Correct the wrong clocks, preferably with NTP"
+                "This node's clock has jumped, and no majority of members confirms the new time. In case the clock is \
+                 wrong, ledger time does not jump with it, but catches up gradually, at double speed. Check every \
+                 member's clock and correct the wrong ones, preferably with NTP"
             }
         };
         format!(

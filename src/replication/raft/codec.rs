@@ -92,7 +92,7 @@ pub fn decode_stored_membership(
         let id = wal::LogId { term: word(term), index: LogIndex(word(index)) };
         Some(((*is_set != 0).then(|| to_raft_id(id)), removed, membership))
     };
-    let none = || Error::new(Code::Corrupt, "a segment's boundary holds no membership");
+    let none = || Error::new(Code::Corrupt, "a segment's metadata lacks the cluster membership");
     let (id, removed, membership) = head().ok_or_else(none)?;
     Ok((super::state_machine::Membership::new(id, decode_membership(membership)?), removed))
 }

@@ -253,8 +253,8 @@ impl Fetcher {
         let free =
             free_bytes(&**self.sealed.io(), self.sealed.dir())?.saturating_sub(self.options.free_bytes_min);
         let mut way_out =
-            "set storage.tiering.local_bytes_max below that, on all members and with one shared archive, \
-                           to keep only stubs of old segments"
+            "set storage.tiering.local_bytes_max below the available space, on all members and with one shared archive, \
+             to keep old records only in the archive"
                 .to_owned();
         // Until the archive says more: nothing is known of records, and all but the newest segment could be stubs.
         let mut need = plan.need(listed.len().saturating_sub(1), 0);
@@ -263,7 +263,7 @@ impl Fetcher {
                 Ok((segments, stub_bytes)) => need = plan.need(segments, stub_bytes),
                 Err(error) => {
                     way_out = format!(
-                        "let this node keep only stubs of old segments, which currently fails: {}",
+                        "let this node keep old records only in the archive, which currently fails: {}",
                         error.message()
                     );
                     plan = room(None);

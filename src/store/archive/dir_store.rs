@@ -418,7 +418,7 @@ impl Store for DirectoryStore {
 
     fn remove_unfinished(&self, dir: &str) -> Result<()> {
         self.prepare(&self.root.join(dir)).map_err(|error| {
-            StoreError::new(Trouble::Away, format!("cleaning {dir} in {}: {error}", self.place))
+            StoreError::new(Trouble::Away, format!("failed to clean up {dir} in {}: {error}", self.place))
         })
     }
 

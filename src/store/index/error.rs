@@ -60,7 +60,7 @@ impl IndexError {
     }
 
     pub(super) fn io(path: &Path, doing: &str, error: &io::Error) -> Self {
-        let why = format!("{doing}: {error}");
+        let why = format!("{doing} failed: {error}");
         if is_refusal(error) { Self::refused(path, why) } else { Self::damaged(path, why) }
     }
 
@@ -70,7 +70,7 @@ impl IndexError {
                 Self::io(path, doing, error)
             }
             fjall::Error::Locked => Self::refused(path, "locked by another handle or process"),
-            error => Self::damaged(path, format!("{doing}: {error:?}")),
+            error => Self::damaged(path, format!("{doing} failed: {error:?}")),
         }
     }
 }

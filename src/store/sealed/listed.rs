@@ -152,7 +152,8 @@ impl ListedSegment {
             return Ok(());
         }
         let what = format!(
-            "{} is not the expected edition ({}) of its segment. If you replaced the file, remove segments/catalog and restart",
+            "{} is not the expected edition ({}) of its segment; retention writes a new edition each time it removes \
+             records. If you replaced the file, remove segments/catalog and restart",
             segment.path().display(),
             self.edition()
         );

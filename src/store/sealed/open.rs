@@ -220,8 +220,8 @@ fn list_directory(io: &dyn Io, dir: &Path) -> Result<(Vec<bool>, Vec<String>)> {
             Some(id) if id < expected => leftovers.push(stub_name(id)),
             Some(_) => {
                 let what = format!(
-                    "{} is missing and has no stub, but later segments exist: restore it from a backup, another member \
-                     or the archive",
+                    "{} is missing and has no stub file to show that it was moved to the archive, but later segments \
+                     exist. Restore it from a backup, another member or the archive",
                     dir.join(file_name(expected)).display()
                 );
                 return Err(Error::new(Code::Corrupt, what).of_damage(Some(expected)));

@@ -54,7 +54,8 @@ impl HighWater {
         let high_water = Self::decode(&bytes);
         if high_water.is_none() {
             // A crash may leave it so where names and contents are not kept in order.
-            base::warn!(path = %file.path().display(), "the high-water mark file is damaged; skipping the check for lost records on this start");
+            base::warn!(path = %file.path().display(), "the file `proven`, which stores the last known record count, is damaged; skipping the check for lost \
+                 records on this start");
         }
         Ok(high_water)
     }
@@ -118,7 +119,7 @@ impl HighWaterMark {
             SmallFile::new(&*self.io, &self.data_dir, HIGH_WATER_FILE).replace_lazily(&high_water.encode());
         match &written {
             Ok(()) if self.failures.goes_on.swap(false, Relaxed) => {
-                base::info!("high-water mark writes have recovered");
+                base::info!("the record count is being saved to the file `proven` again; client writes do not depend on this file");
             }
             Ok(()) => {}
             Err(error) => {
@@ -126,7 +127,8 @@ impl HighWaterMark {
                 if !self.failures.goes_on.swap(true, Relaxed) {
                     base::warn!(
                         %error,
-                        "cannot write the high-water mark, so a restart could not detect a truncated WAL; retrying"
+                        "failed to save the record count to the file `proven`, which a restart uses to detect lost \
+                         records; retrying without blocking client writes"
                     );
                 }
             }

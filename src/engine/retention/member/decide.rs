@@ -305,15 +305,15 @@ impl Knowledge {
         let count = |is_kind: fn(&Step) -> bool| self.failed.keys().filter(|step| is_kind(step)).count();
         self.failed.iter().find_map(|(step, Failure { error, .. })| match step {
             Step::Rewrite { .. } => Some(format!(
-                "rewriting segments ({} left): {error}",
+                "failed while rewriting segments ({} left): {error}",
                 count(|step| matches!(step, Step::Rewrite { .. }))
             )),
             Step::Delete { .. } => Some(format!(
-                "deleting old objects ({} left): {error}",
+                "failed while deleting old objects ({} left): {error}",
                 count(|step| matches!(step, Step::Delete { .. }))
             )),
             Step::CheckEpochs => {
-                Some(format!("deleting old objects ({} left): {error}", self.segments.len()))
+                Some(format!("failed while deleting old objects ({} left): {error}", self.segments.len()))
             }
             Step::DropCopies | Step::EmptyCache | Step::RecordDone(_) => Some(error.to_string()),
             Step::NameArchive | Step::ReadHistory | Step::Rest => None,

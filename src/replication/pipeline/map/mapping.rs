@@ -69,8 +69,9 @@ impl Progress {
     pub fn trouble(&self) -> Option<String> {
         let disputed = self.disputed.map(|seq| {
             format!(
-                "this node's key map differs from the head at position {seq}, even after a rebuild. Key proofs resume \
-                 with the next head that matches. Run `scribe monitor --key-map` to check whether the head is wrong"
+                "this node's key map differs from the head (its recorded root hash) at position {seq}, even after a \
+                 rebuild. Key proofs resume with the next head that matches. Run `scribe monitor --key-map` to check \
+                 whether the head is wrong"
             )
         });
         disputed.or_else(|| self.heads_error.clone()).or_else(|| self.map_error.clone())
@@ -98,7 +99,7 @@ impl Mapping {
 
     /// Notes why the ledger's heads cannot be read, or that they can. Whether that is news.
     pub fn set_heads_error(&self, error: Option<&Error>) -> bool {
-        let why = error.map(|error| format!("the heads of the key map cannot be read: {error}"));
+        let why = error.map(|error| format!("cannot read the key map's root hashes from the ledger: {error}"));
         self.progress.send_if_modified(|progress| {
             std::mem::replace(&mut progress.heads_error, why).is_some() != error.is_some()
         })

@@ -163,7 +163,7 @@ impl MapKeys {
         self.verdict = match self.verdict {
             _ if own == head => Verdict::Agreed,
             Verdict::Agreed => {
-                base::warn!(%seq, "the key map differs from a head recorded in the ledger; rebuilding the map");
+                base::warn!(%seq, "the key map differs from its root hash recorded in the ledger; rebuilding the map");
                 self.deps.mapping.withdraw();
                 self.verdict = Verdict::Rebuilding(own);
                 *map = self.open(0)?;
@@ -174,7 +174,8 @@ impl MapKeys {
                 base::error!(
                     %seq,
                     is_repeatable,
-                    "the rebuilt key map differs from a head of the ledger; key proofs are refused until a head matches"
+                    "the rebuilt key map differs from its root hash recorded in the ledger; key proofs are refused \
+                     until a later root hash matches"
                 );
                 if is_repeatable { Verdict::HeadIsFalse } else { Verdict::Undecided }
             }

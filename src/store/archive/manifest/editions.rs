@@ -202,8 +202,9 @@ impl Manifest {
             _ => return Err(error),
         };
         let what = format!(
-            "{name} in {} {state}. It may hold removed records, or records that only epoch {} had. This ledger does not \
-             need it, so delete it (in a versioned bucket, delete each version by its id)",
+            "{name} in {} {state}. The object may still hold removed records, and this ledger does not need it. It \
+             could also be the only copy of records from epoch {} that are not in this ledger. Unless you need those, \
+             delete it (in a versioned bucket, delete each version by its id)",
             self.store.place(),
             epoch.0
         );

@@ -104,7 +104,7 @@ fn what_is_done_next_follows_from_what_is_known() {
 fn a_failed_step_is_named_and_tried_again_later_and_later() {
     let (mut known, mut seen) = (member(true), seen());
     play(&mut known, &seen, "u1");
-    assert!(known.trouble().unwrap().starts_with("rewriting segments (1 left): "));
+    assert!(known.trouble().unwrap().starts_with("failed while rewriting segments (1 left): "));
     for (pause_ms, steps) in [(199, ""), (1, "u1"), (399, ""), (1, "u1")] {
         seen.now += Duration::from_millis(pause_ms);
         assert_eq!(play(&mut known, &seen, "u1"), steps);
