@@ -331,7 +331,7 @@ impl Archive {
     /// Forgets the store, so that the new one is probed: it may be another ledger's.
     fn other_store(&mut self) {
         let archive = self.deps.store.place();
-        base::warn!(archive, "a different archive is now at the configured location");
+        base::warn!(archive, "another store has replaced the archive");
         self.store = None;
         self.read_at = None;
     }
