@@ -76,7 +76,7 @@ type Differences = Vec<(String, Json, Json)>;
 
 fn read(path: &Path) -> Result<Json, String> {
     let name = path.display();
-    let bytes = std::fs::read(path).map_err(|error| format!("reading {name}: {error}"))?;
+    let bytes = std::fs::read(path).map_err(|error| format!("failed to read {name}: {error}"))?;
     let document: Json = serde_json::from_slice(without_mark(&as_utf8(&bytes))).map_err(|error| {
         format!("{name} is not one JSON document ({error}): save a run with --json > FILE")
     })?;

@@ -95,7 +95,7 @@ impl Corpus {
             pushed.is_ok() && self.lines() < count && self.bytes.len() <= BYTES_MAX
         });
         let name = path.display();
-        for warning in warnings.map_err(|error| format!("reading {name}: {error}"))? {
+        for warning in warnings.map_err(|error| format!("failed to read {name}: {error}"))? {
             eprintln!("warning: {name}: {warning} (flags are those of scribe import)");
         }
         pushed.map_err(|why| format!("{name}, event {}: {why}", self.lines() + 1))?;

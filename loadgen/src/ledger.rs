@@ -67,7 +67,7 @@ pub async fn ask(target: &Target, timeout: Duration) -> Result<Ledger, String> {
     let url = target.url();
     let client = client(&url)?.with_timeout(timeout);
     let status = client.get_json("/api/v1/status").await;
-    let status = status.map_err(|error| format!("/api/v1/status of {url}: {error}"))?;
+    let status = status.map_err(|error| format!("failed to read /api/v1/status of {url}: {error}"))?;
     if status.get("role").and_then(Json::as_str) == Some("starting") {
         return Err(format!("{url} is starting: try again when it is ready"));
     }
@@ -104,7 +104,12 @@ async fn ask_with_links(target: &Target, wanted: Option<&str>, timeout: Duration
             Ok(record) => record,
             // It was restored from an epoch before that one; and older builds give no links.
             Err(error) if matches!(error.status(), Some(400 | 404)) => continue,
-            Err(error) => return Err(format!("the link of epoch {epoch} at {}: {error}", ledger.url)),
+            Err(error) => {
+                return Err(format!(
+                    "failed to read the restore record of epoch {epoch} at {}: {error}",
+                    ledger.url
+                ));
+            }
         };
         ledger.links.push(Link::decode(&record.bytes).map_err(|error| error.to_string())?);
     }

@@ -9,6 +9,7 @@ use std::{
 };
 
 use base::wire::text::{MARK, ToUtf8};
+use proof::plural::counted;
 
 use crate::event_file;
 
@@ -73,7 +74,7 @@ impl Chunks {
     /// Opens the file; compression is recognised by its first bytes, whatever the name.
     pub fn open(path: &Path, chunk_records: u64) -> Result<Self, String> {
         let name = path.display().to_string();
-        let plain = input::files::open(path).map_err(|error| format!("opening {name}: {error}"))?;
+        let plain = input::files::open(path).map_err(|error| format!("failed to open {name}: {error}"))?;
         let text = Utf8 { source: plain, text: Some(ToUtf8::default()), converted: Vec::new() };
         let source = Box::new(BufReader::with_capacity(READ_BYTES, text));
         Ok(Self { source, name, chunk_records, number: 0, line: 0 })
@@ -89,8 +90,15 @@ impl Chunks {
     pub fn skip_to(&mut self, line: u64) -> Result<(), String> {
         while self.line + 1 < line {
             let read = self.source.skip_until(b'\n');
-            if read.map_err(|error| format!("reading {}, line {}: {error}", self.name, self.line + 1))? == 0 {
-                return Err(format!("{} has {} lines: there is no line {line}", self.name, self.line));
+            if read
+                .map_err(|error| format!("failed to read {}, line {}: {error}", self.name, self.line + 1))?
+                == 0
+            {
+                return Err(format!(
+                    "{} has {}: there is no line {line}",
+                    self.name,
+                    counted(self.line, "line")
+                ));
             }
             self.line += 1;
         }
@@ -111,7 +119,7 @@ impl Chunks {
             let read = (&mut self.source)
                 .take(LINE_BYTES_MAX + 1)
                 .read_until(b'\n', &mut chunk.bytes)
-                .map_err(|error| format!("reading {}, line {}: {error}", self.name, self.line + 1))?;
+                .map_err(|error| format!("failed to read {}, line {}: {error}", self.name, self.line + 1))?;
             if read == 0 {
                 break;
             }
@@ -236,7 +244,7 @@ mod tests {
         fs::write(&path, [0x1f, 0x8b, 8, 0, 0]).unwrap();
         let error = Chunks::open(&path, 2).err().unwrap();
         assert!(error.contains("torn.gz: the gzip data is cut short"), "{error}");
-        assert!(Chunks::open(&dir.path().join("none"), 2).err().unwrap().contains("opening"));
+        assert!(Chunks::open(&dir.path().join("none"), 2).err().unwrap().contains("failed to open"));
         fs::write(&path, "\n \n").unwrap();
         assert!(Chunks::open(&path, 2).unwrap().next().is_none());
     }

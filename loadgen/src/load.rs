@@ -139,7 +139,7 @@ pub async fn load(plan: LoadPlan) -> Result<Loaded, String> {
 /// Reads the file as the server will. What can be read only once, as a pipe, the server checks alone.
 fn check(plan: &LoadPlan) -> Result<(), String> {
     let file = plan.file.display();
-    let about = std::fs::metadata(&plan.file).map_err(|error| format!("opening {file}: {error}"))?;
+    let about = std::fs::metadata(&plan.file).map_err(|error| format!("failed to open {file}: {error}"))?;
     if !about.is_file() {
         return Ok(());
     }

@@ -51,6 +51,7 @@ use std::{
 };
 
 use clap::Parser;
+use proof::plural::counted;
 use serde_json::{Value as Json, json};
 
 use crate::{
@@ -118,7 +119,7 @@ fn print(text: &str) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     match writeln!(out, "{}", text.trim_end()).and_then(|()| out.flush()) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
-            Err(Failure::Failed(format!("writing the output failed: {error}")))
+            Err(Failure::Failed(format!("failed to write the output: {error}")))
         }
         _ => Ok(()),
     }
@@ -164,7 +165,7 @@ fn print_events(args: &EventsArgs) -> Result<ExitCode, Failure> {
         match out.write_all(&body) {
             Ok(()) => {}
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => break,
-            Err(error) => return Err(Failure::Failed(format!("writing the output failed: {error}"))),
+            Err(error) => return Err(Failure::Failed(format!("failed to write the output: {error}"))),
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -234,7 +235,7 @@ fn warn_of_other_records(plan: &Plan, is_fleet: bool) -> Result<(), Failure> {
     };
     let has = records.map_or_else(
         || "may have other records".to_owned(),
-        |records| format!("already has {} records", report::units::count(records)),
+        |records| format!("already has {}", counted(report::units::count(records), "record")),
     );
     let adds = match (&plan.stream, plan.records.keys.prefix()) {
         (Some(stream), _) if is_fleet => format!("events to the streams {stream} and {stream}-quiet"),
@@ -322,7 +323,7 @@ fn carry_out_alone(task: &Task, observer: &mut dyn Observer) -> Result<(Measured
     }
     if let Some((watch, server)) = storage.filter(|_| failure.is_none()).zip(measured.servers.first_mut()) {
         let finished = block_on(async {
-            let failed = |error| Failure::Failed(format!("catching signals: {error}"));
+            let failed = |error| Failure::Failed(format!("failed to catch signals: {error}"));
             let mut signals = Signals::listen().map_err(failed)?;
             tokio::select! {
                 storage = watch.finish(acknowledged, task.plan.stall) => storage.map_err(Failure::Failed),
@@ -424,7 +425,7 @@ fn show(report: Option<&Path>, as_json: bool, measured: &Measured) -> Result<(),
 fn fill_keys(task: &Task) -> Result<(), Failure> {
     let filling = plan::filling(&task.plan);
     let records = filling.records.keys.space();
-    note(&format!("writing {records} keys first"));
+    note(&format!("writing {} first", counted(records, "key")));
     let outcome = run::run(filling, &mut Silent).map_err(Failure::Failed)?;
     if let Some(signal) = outcome.interrupted {
         return Err(Failure::Interrupted(signal, "the keys were not all written"));
@@ -444,7 +445,7 @@ async fn read_back(
     question: truth::Question,
     check: impl AsyncFnOnce(truth::Question) -> Result<Truth, String>,
 ) -> Result<Truth, Failure> {
-    let failed = |error| Failure::Failed(format!("catching signals: {error}"));
+    let failed = |error| Failure::Failed(format!("failed to catch signals: {error}"));
     let mut signals = Signals::listen().map_err(failed)?;
     let (targets, cluster_id) = (question.targets.clone(), question.spec.cluster_id.clone());
     let timeout = question.patience.timeout;
@@ -472,7 +473,7 @@ fn block_on<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Fail
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .map_err(|error| Failure::Failed(format!("the runtime did not start: {error}")))?;
+        .map_err(|error| Failure::Failed(format!("failed to start the async runtime: {error}")))?;
     runtime.block_on(work)
 }
 
@@ -513,8 +514,11 @@ fn load(args: LoadArgs) -> Result<ExitCode, Failure> {
     print(&format!(
         "records         {} in {seconds:.2} s\nrecords/s       {records_per_sec:.0}\nMB/s            {mb_per_sec:.1}\n\
          latency, ms     p50 {p50:.1}, p99 {p99:.1}, max {max:.1}\n\
-         retries         {}\nreplays         {} of {} chunks\nseqs            {seqs}{order}",
-        loaded.records, loaded.retries, loaded.replays, loaded.chunks
+         retries         {}\nreplays         {} of {}\nseqs            {seqs}{order}",
+        loaded.records,
+        loaded.retries,
+        loaded.replays,
+        counted(loaded.chunks, "chunk")
     ))?;
     Ok(ExitCode::SUCCESS)
 }

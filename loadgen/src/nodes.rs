@@ -92,7 +92,7 @@ fn beside_this() -> Result<PathBuf, String> {
 /// A person who presses Ctrl-C, or a build that is cancelled, leaves no nodes behind. The measuring thread
 /// cannot be asked to stop, so the process ends here.
 fn stop_on_signal(nodes: &Nodes) -> Result<(), String> {
-    let failed = |error| format!("catching signals: {error}");
+    let failed = |error| format!("failed to catch signals: {error}");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;
     let nodes = nodes.clone();
     let mut signals = {
@@ -186,7 +186,7 @@ impl Nodes {
         let dir = Directory::new()
             .map_err(|error| format!("failed to create a directory for the node: {error}"))?;
         let at = dir.0.clone();
-        let failed = |error: io::Error| format!("starting {}: {error}", self.program.display());
+        let failed = |error: io::Error| format!("failed to start {}: {error}", self.program.display());
         let mut arguments: Vec<String> =
             ["--data-dir".to_owned(), dir.0.join("data").display().to_string()].into();
         arguments
@@ -238,7 +238,7 @@ impl Nodes {
     /// # Errors
     /// When it does not stop as it should, or as [`Nodes::start`].
     pub fn restart(&self, node: &mut Node) -> Result<Duration, String> {
-        let failed = |error: io::Error| format!("starting {}: {error}", self.program.display());
+        let failed = |error: io::Error| format!("failed to start {}: {error}", self.program.display());
         let log = node.dir.join("log");
         let began = {
             let mut all = lock(&self.running);

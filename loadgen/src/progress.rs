@@ -9,6 +9,7 @@ use std::{
 };
 
 use base::progress::ProgressLine;
+use proof::plural::counted;
 
 use crate::{
     measured::Tick,
@@ -78,7 +79,7 @@ fn words(tick: &Tick, totals: &Totals) -> String {
         words.push_str("  warming up");
     }
     if totals.records > 0 {
-        words.push_str(&format!("  {} records", units::short(totals.records as f64)));
+        words.push_str(&format!("  {}", counted(units::short(totals.records as f64), "record")));
     }
     words.push_str(&format!("  {} records/s  p99 {}", units::rate(rate), units::micros(tick.p99_us)));
     if totals.failed > 0 {

@@ -14,6 +14,7 @@ use std::{
 use base64::{Engine, engine::general_purpose::STANDARD};
 use client::{ClientError, KeyPath};
 use input::decode::ndjson;
+use proof::plural::counted;
 use proof::types::Op;
 use serde::Deserialize;
 use store::state::batch::Draft;
@@ -75,7 +76,8 @@ impl Verdict {
 
     /// One line, and a line for each of the first differences.
     pub fn text(&self) -> String {
-        let mut out = format!("{} records: {} missing, {} wrong, ", self.records, self.missing, self.wrong);
+        let mut out =
+            format!("{}: {} missing, {} wrong, ", counted(self.records, "record"), self.missing, self.wrong);
         if self.bad_seqs == 0 && self.missing == 0 && self.records > 0 {
             let _ = write!(out, "seqs {}..{}", self.first_seq, self.first_seq + self.records - 1);
         } else {
@@ -213,7 +215,7 @@ async fn total_records(url: &str, expected: u64, patience: Patience) -> Result<O
     let mut total = None;
     for _ in 0..TOTAL_TRIES {
         let metrics =
-            client.get_json("/metrics").await.map_err(|error| format!("reading /metrics: {error}"))?;
+            client.get_json("/metrics").await.map_err(|error| format!("failed to read /metrics: {error}"))?;
         let count = metrics.get("total_records").and_then(serde_json::Value::as_u64);
         total = Some(count.ok_or("/metrics has no total_records")?);
         if total == Some(expected) {

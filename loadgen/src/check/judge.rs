@@ -217,12 +217,15 @@ pub fn answers(measured: &Measured) -> Result<(), String> {
     let failed = measured.failed();
     if failed > 0 {
         let most = measured.most_frequent_failure().unwrap_or_default();
-        return Err(format!("{} requests failed, most with {most:?}", units::count(failed)));
+        return Err(format!(
+            "{} failed, most with {most:?}",
+            proof::plural::counted(units::count(failed), "request")
+        ));
     }
     match &measured.truth {
         Some(Ok(truth)) if !truth.holds() => {
             let (lost, wrong) = (units::count(truth.lost), units::count(truth.wrong));
-            Err(format!("of the acknowledged writes, {lost} records are lost and {wrong} are wrong"))
+            Err(format!("acknowledged records failed verification: {lost} lost, {wrong} wrong"))
         }
         Some(Err(why)) => Err(format!("acknowledged writes were not read back: {why}")),
         _ if measured.records() == 0 => Err("nothing was answered".to_owned()),

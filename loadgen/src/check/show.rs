@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 
+use proof::plural::counted;
 use serde_json::{Map, Value as Json, json};
 
 use super::{
@@ -87,7 +88,7 @@ pub fn lines(checked: &Checked) -> String {
                 Some(aged) => (aged.records(), ", read in every way"),
                 None => (records, if checked.target.writes() { ", all read back" } else { "" }),
             };
-            plain("right", &format!("{} records{kept}", report::units::count(records)));
+            plain("right", &format!("{}{kept}", counted(report::units::count(records), "record")));
         }
         Outcome::Judged(findings) => {
             for (n, finding) in findings.iter().enumerate() {
@@ -199,7 +200,11 @@ impl Summary {
                 parts.push(format!("{count} {name}"));
             }
         }
-        let goals = if goals > 0 { format!("; {goals_reached} of {goals} goals") } else { String::new() };
+        let goals = if goals > 0 {
+            format!("; {goals_reached} of {}", counted(goals, "goal"))
+        } else {
+            String::new()
+        };
         parts.join(", ") + &goals
     }
 }

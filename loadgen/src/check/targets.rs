@@ -160,7 +160,7 @@ const fn yes() -> bool {
 /// When it cannot be read or something in it is not a target; the message names the file and the key.
 pub fn read(path: &Path) -> Result<File, String> {
     let text = std::fs::read_to_string(path)
-        .map_err(|error| format!("reading the targets: --targets {}: {error}", path.display()))?;
+        .map_err(|error| format!("failed to read the targets: --targets {}: {error}", path.display()))?;
     parse_file(&text).map_err(|error| format!("{}: {error}", path.display()))
 }
 

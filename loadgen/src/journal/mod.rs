@@ -69,7 +69,7 @@ pub struct OwnFile {
 impl OwnFile {
     /// Looks at a file.
     pub fn of(path: &Path) -> Result<Self, String> {
-        let failed = |error: std::io::Error| format!("reading {}: {error}", path.display());
+        let failed = |error: std::io::Error| format!("failed to read {}: {error}", path.display());
         let file = File::open(path).map_err(failed)?;
         let bytes = file.metadata().map_err(failed)?.len();
         let mut head = Vec::new();

@@ -42,7 +42,7 @@ impl Journal {
 /// # Errors
 /// When it cannot be read, is no journal, or is damaged other than at its end.
 pub fn open(path: &Path) -> Result<Journal, String> {
-    let bytes = fs::read(path).map_err(|error| format!("reading {}: {error}", path.display()))?;
+    let bytes = fs::read(path).map_err(|error| format!("failed to read {}: {error}", path.display()))?;
     read(&bytes).map_err(|why| format!("{}: {why}", path.display()))
 }
 

@@ -4,6 +4,8 @@
 
 use std::time::Duration;
 
+use proof::plural::counted;
+
 use super::members::NodeLoad;
 use crate::{
     measured::Measured,
@@ -276,8 +278,10 @@ fn disk(node: &NodeLoad, nodes: &[NodeLoad]) -> Option<Limit> {
 fn by_time(offer: &Offer, nodes: &[NodeLoad]) -> Option<Limit> {
     if offer.latency > 1.5 * offer.service && 1.5 * offer.service < offer.p99_max {
         let (connections, service) = (offer.connections, seconds(offer.service));
-        let evidence =
-            format!("requests waited for this program's {connections} connections; an answer took {service}");
+        let evidence = format!(
+            "requests waited for this program's {}; an answer took {service}",
+            counted(connections, "connection")
+        );
         return limit(Part::Generator, evidence, "raise --connections or --batch");
     }
     let loaded = nodes.iter().filter(|node| node.takes_load && node.request_secs > 0.0);

@@ -9,6 +9,7 @@ use std::{path::Path, process::ExitCode, sync::mpsc, thread, time::Duration};
 
 use clap::Args;
 use input::events::StreamName;
+use proof::plural::counted;
 use serde_json::json;
 
 use self::{
@@ -160,8 +161,8 @@ pub fn check(args: &NeedArgs, as_json: bool, page: Option<&Path>) -> Result<Exit
     let task = task(args, need, &stream).map_err(Failure::Usage)?;
     page.map(report::try_page).transpose().map_err(Failure::Usage)?;
     note(&format!(
-        "writing {} events to the stream {stream} at {}, and to no other; they stay until retention removes them",
-        units::count((events_per_sec * need.duration.as_secs_f64()) as u64),
+        "writing {} to the stream {stream} at {}, and to no other; the events stay until retention removes them",
+        counted(units::count((events_per_sec * need.duration.as_secs_f64()) as u64), "event"),
         args.url.join(", ")
     ));
     crate::prepare(&task.plan)?;
@@ -204,9 +205,12 @@ pub fn check(args: &NeedArgs, as_json: bool, page: Option<&Path>) -> Result<Exit
 fn miss(need: Need, measured: &Measured) -> Option<String> {
     let p99 = measured.latency_at(0.99);
     if measured.not_sent > 0 && measured.not_sent == measured.failed() {
-        Some(format!("{} requests were still waiting to be sent at the end", units::count(measured.not_sent)))
+        Some(format!(
+            "the run ended with {} still waiting to be sent",
+            counted(units::count(measured.not_sent), "request")
+        ))
     } else if let Some(why) = measured.most_frequent_failure() {
-        Some(format!("{} failures, the most frequent: {why}", units::count(measured.failed())))
+        Some(format!("{}, the most frequent: {why}", counted(units::count(measured.failed()), "failure")))
     } else if measured.records() == 0 {
         Some("nothing was acknowledged".to_owned())
     } else if p99 > need.p99_max {

@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use proof::plural::counted;
+
 use super::{
     SHOWN,
     plot::Plot,
@@ -65,8 +67,11 @@ fn throughput(measured: &Measured, points: &[Tick]) -> Chart {
     for tick in points {
         let (from, to) = (starts(tick), tick.at.as_secs_f64());
         let rate = units::rate(rate(tick.records, tick.length));
-        let mut text =
-            format!("{}: {rate} records/s, {} requests", span(from, to), units::count(tick.requests));
+        let mut text = format!(
+            "{}: {rate} records/s, {}",
+            span(from, to),
+            counted(units::count(tick.requests), "request")
+        );
         if tick.failed > 0 {
             text.push_str(&format!(", {} failed", units::count(tick.failed)));
             plot.bar("bad", (from, to), (0.0, top * 0.02), &text);

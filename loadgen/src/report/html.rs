@@ -8,6 +8,8 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
+use proof::plural::counted;
+
 use super::{
     compared::Compared,
     escape::escape,
@@ -48,8 +50,8 @@ impl<'a> Page<'a> {
         let word = |name: &str| measured.plan.get(name).map(shown);
         let parts = [
             word("command"),
-            word("connections").map(|connections| format!("{connections} connections")),
-            word("batch").map(|batch| format!("{batch} records a request")),
+            word("connections").map(|connections| counted(connections, "connection")),
+            word("batch").map(|batch| format!("{} a request", counted(batch, "record"))),
             word("rate").map(|rate| format!("{rate} requests/s")),
             word("consistency"),
         ];

@@ -20,6 +20,7 @@ pub mod units;
 use std::path::Path;
 
 use hdrhistogram::Histogram;
+use proof::plural::counted;
 
 use crate::measured::{Measured, Storage};
 
@@ -51,9 +52,9 @@ pub fn why_not_sent(measured: &Measured) -> String {
         return "the generator was the limit, with its threads busy: raise --threads".to_owned();
     }
     format!(
-        "the generator was the limit, with all of its {} connections waiting for responses: raise --connections. If \
+        "the generator was the limit, with its {} waiting for responses: raise --connections. If \
          that does not help, the server cannot sustain this rate",
-        number("connections")
+        counted(number("connections"), "connection")
     )
 }
 
@@ -71,7 +72,7 @@ fn kept(storage: Storage) -> String {
 /// # Errors
 /// When the file cannot be written; the message names it.
 pub fn write_page(path: &Path, page: &str) -> Result<(), String> {
-    std::fs::write(path, page).map_err(|error| format!("writing {}: {error}", path.display()))
+    std::fs::write(path, page).map_err(|error| format!("failed to write {}: {error}", path.display()))
 }
 
 /// Whether a page can be written there, before a run that would have been for nothing.

@@ -4,6 +4,7 @@
 
 use std::fmt::Write;
 
+use proof::plural::counted;
 use serde_json::Value as Json;
 
 use super::{
@@ -160,11 +161,8 @@ fn results(out: &mut String, measured: &Measured) {
         rows.push(("read back".to_owned(), format!("not checked: {why}")));
     }
     if let Some(Ok(truth)) = &measured.truth {
-        let of = units::count(truth.acknowledged);
-        rows.push((
-            "read back".to_owned(),
-            format!("{of} acknowledged records: {} lost, {} wrong", truth.lost, truth.wrong),
-        ));
+        let of = counted(units::count(truth.acknowledged), "acknowledged record");
+        rows.push(("read back".to_owned(), format!("{of}: {} lost, {} wrong", truth.lost, truth.wrong)));
         rows.extend(truth.shown.iter().map(|line| ("difference".to_owned(), line.clone())));
     }
     facts(out, "", &rows);
@@ -207,7 +205,7 @@ fn server_section(out: &mut String, server: &ServerCost, machine: &Machine) {
     known("version", server.version.clone());
     known("profile", server.profile.clone());
     known("process", server.pid.map(|pid| pid.to_string()));
-    known("CPU", server.cpu_cores.map(|cores| format!("{cores:.2} of {} cores", machine.cores)));
+    known("CPU", server.cpu_cores.map(|cores| format!("{cores:.2} of {}", counted(machine.cores, "core"))));
     known("memory at the end", server.rss_bytes.map(units::bytes));
     known("peak memory since startup", server.peak_rss_bytes.map(units::bytes));
     known("written to its log", server.log_bytes.map(units::bytes));

@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeMap, fmt::Write};
 
+use proof::plural::counted;
+
 use super::{SHOWN, percentiles, units};
 use crate::{
     machine::Machine,
@@ -65,7 +67,7 @@ fn throughput(out: &mut Lines, measured: &Measured) {
         ),
     );
     let seconds = measured.elapsed.as_secs_f64();
-    out.row("", &format!("{} records in {}", units::count(records), units::seconds(seconds)));
+    out.row("", &format!("{} in {}", counted(units::count(records), "record"), units::seconds(seconds)));
     if let Some(quiet) = &measured.quiet {
         out.row(
             "",
@@ -87,7 +89,7 @@ fn latencies(out: &mut Lines, measured: &Measured) {
             );
             headed = true;
         }
-        let requests = format!("{} requests", units::count(operations.requests));
+        let requests = counted(units::count(operations.requests), "request");
         out.columns(&format!("  {name}"), percentiles.map(units::micros), &requests);
     }
 }
@@ -107,7 +109,11 @@ fn failures(out: &mut Lines, measured: &Measured) {
     if measured.not_sent > 0 {
         out.row(
             "not sent",
-            &format!("{} requests: {}", units::count(measured.not_sent), super::why_not_sent(measured)),
+            &format!(
+                "{}: {}",
+                counted(units::count(measured.not_sent), "request"),
+                super::why_not_sent(measured)
+            ),
         );
     }
     if measured.nothing_written() {
@@ -120,15 +126,15 @@ fn failures(out: &mut Lines, measured: &Measured) {
         out.row("conditions", &format!("{} not met (412)", units::count(measured.precondition_failed)));
     }
     if measured.absent > 0 {
-        let absent = units::count(measured.absent);
-        out.row("absent", &format!("{absent} reads found no value: --fill writes all keys first"));
+        let absent = counted(units::count(measured.absent), "read");
+        out.row("absent", &format!("{absent} found no value: --fill writes all keys first"));
     }
 }
 
 /// Cores in use, and which part of the machine that is.
 fn share(cores: f64, machine: &Machine) -> String {
     let percent = cores / machine.cores.max(1) as f64 * 100.0;
-    format!("{cores:.2} of {} cores ({percent:.0}%)", machine.cores)
+    format!("{cores:.2} of {} ({percent:.0}%)", counted(machine.cores, "core"))
 }
 
 fn cost(out: &mut Lines, server: &ServerCost, machine: &Machine) {
@@ -170,9 +176,9 @@ fn cost(out: &mut Lines, server: &ServerCost, machine: &Machine) {
         );
     }
     if let Some(syncs) = server.syncs {
-        let each = server
-            .records_per_sync()
-            .map_or_else(String::new, |records| format!(", {} records each", units::rate(records)));
+        let each = server.records_per_sync().map_or_else(String::new, |records| {
+            format!(", {} each", counted(units::rate(records), "record"))
+        });
         out.row("  fsyncs", &format!("{}{each}", units::count(syncs)));
     }
 }
@@ -187,7 +193,7 @@ fn stages(out: &mut Lines, stages: &[StageTimes]) {
         let at = |quantile| stage.quantile_bucket(quantile).map(units::bounded);
         let times = [at(0.5), at(0.9), at(0.99), stage.mean_seconds().map(units::seconds)]
             .map(|time| time.unwrap_or_else(|| "?".to_owned()));
-        out.columns(&format!("    {}", stage.name), times, &format!("{} times", units::count(stage.count)));
+        out.columns(&format!("    {}", stage.name), times, &counted(units::count(stage.count), "time"));
     }
 }
 
@@ -201,7 +207,10 @@ fn told(out: &mut Lines, truth: &Result<Truth, String>) {
         "nothing was acknowledged, so there is nothing to verify".to_owned()
     } else if truth.holds() {
         let how = if truth.counted { "checked by count only" } else { "byte for byte" };
-        format!("all {acknowledged} acknowledged records are there, {how}")
+        match truth.acknowledged {
+            1 => format!("the acknowledged record is there, {how}"),
+            _ => format!("all {acknowledged} acknowledged records are there, {how}"),
+        }
     } else {
         format!(
             "BROKEN: {acknowledged} acknowledged, {} lost, {} wrong",
@@ -212,7 +221,7 @@ fn told(out: &mut Lines, truth: &Result<Truth, String>) {
     out.row("truth", &verdict);
     if truth.unknown > 0 {
         let (unknown, present) = (units::count(truth.unknown), units::count(truth.unknown_present));
-        out.row("", &format!("of {unknown} records with unknown outcome {present} are there"));
+        out.row("", &format!("found {present} of {} with unknown outcome", counted(unknown, "record")));
     }
     for line in &truth.shown {
         out.row("", line);
@@ -263,7 +272,7 @@ truth        all 4,000 acknowledged records are there, byte for byte
         let table = table(&measured, &machine());
         for line in [
             "truth        BROKEN: 10 acknowledged, 1 lost, 2 wrong\n",
-            "of 5 records with unknown outcome 3 are there\n",
+            "found 3 of 5 records with unknown outcome\n",
             "seq 7: missing\n",
         ] {
             assert!(table.contains(line), "{line} in {table}");

@@ -246,7 +246,7 @@ pub fn run(plan: Plan, observer: &mut dyn Observer) -> Result<Outcome, String> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .map_err(|error| format!("the runtime did not start: {error}"))?;
+        .map_err(|error| format!("failed to start the async runtime: {error}"))?;
     let open = if plan.stream.is_some() { Chunks::of_events } else { Chunks::open };
     let pieces = plan.file.as_deref().map(|file| pieces::read(open, file, plan.workload)).transpose()?;
     let (file, mut file_ends) = match pieces {
@@ -286,7 +286,7 @@ pub fn run(plan: Plan, observer: &mut dyn Observer) -> Result<Outcome, String> {
     let signals = {
         let _entered = runtime.enter();
         // From here on there is something to lose.
-        Signals::listen().map_err(|error| format!("catching signals: {error}"))?
+        Signals::listen().map_err(|error| format!("failed to catch signals: {error}"))?
     };
     let threads = plan.threads.clamp(1, plan.connections);
     let (ready, all_ready) = mpsc::channel();

@@ -91,6 +91,8 @@ mod tests {
         std::fs::write(&path, "\n \n").unwrap();
         let workload = Workload::File { records: 2, again: true, records_max: None };
         assert!(read(Chunks::open, &path, workload).unwrap_err().contains("has no records"));
-        assert!(read(Chunks::open, &dir.path().join("none"), workload).unwrap_err().contains("opening"));
+        assert!(
+            read(Chunks::open, &dir.path().join("none"), workload).unwrap_err().contains("failed to open")
+        );
     }
 }

@@ -50,7 +50,7 @@ pub fn run(job: Job) -> Result<(), String> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .map_err(|error| format!("the runtime did not start: {error}"))?;
+        .map_err(|error| format!("failed to start the async runtime: {error}"))?;
     let tasks = LocalSet::new();
     // Connecting needs a desk, and a desk the clock, which starts when all are connected: so the feed is
     // made with what is known now, and told the rest.

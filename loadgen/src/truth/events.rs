@@ -173,7 +173,7 @@ async fn read_page(
     loop {
         match clients[0].read_events(stream, from, PAGE_EVENTS).await {
             Err(error) if error.is_retryable() && begun.elapsed() < stall => clients.rotate_left(1),
-            page => return page.map_err(|error| format!("reading the stream {stream}: {error}")),
+            page => return page.map_err(|error| format!("failed to read the stream {stream}: {error}")),
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }

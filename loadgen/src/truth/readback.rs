@@ -129,7 +129,7 @@ impl Reader {
             let Some(why) = again else { continue };
             self.turn_away(connection);
             if answered_at.elapsed() >= self.patience.stall {
-                return Err(format!("reading back: {why}"));
+                return Err(format!("failed to read back the writes: {why}"));
             }
             tokio::time::sleep(BACKOFF).await;
         }

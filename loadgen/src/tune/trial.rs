@@ -3,6 +3,7 @@
 use std::{thread, time::Duration};
 
 use clap::{Parser, ValueEnum};
+use proof::plural::counted;
 
 use super::gain::spread;
 use crate::{
@@ -210,7 +211,7 @@ fn run(task: &Task, limit: Limit, node: &Node) -> Result<Measured, String> {
     // A slow disk refuses what it cannot take in time. What it took is the figure.
     let is_overloaded = measured.refused.get("503 overloaded") == Some(&measured.failed());
     match measured.most_frequent_failure().filter(|_| !is_overloaded || matches!(limit, Limit::Count(_))) {
-        Some(why) => Err(format!("{} requests failed, most with {why}", measured.failed())),
+        Some(why) => Err(format!("{} failed, most with {why}", counted(measured.failed(), "request"))),
         None => Ok(measured),
     }
 }

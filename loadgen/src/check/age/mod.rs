@@ -59,7 +59,7 @@ impl Aged {
     /// When a request fails, an answer is wrong, or the node does not start again.
     pub fn run(nodes: &Nodes, node: &mut Node, records: u64, quick: bool) -> Result<Self, String> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(|error| format!("starting a runtime: {error}"))?;
+        let runtime = runtime.map_err(|error| format!("failed to start the async runtime: {error}"))?;
         let mut history = History::new(if quick { 20 } else { 500 });
         let rounds = if quick { 2 } else { (records / 10 / history.records_per_round()).max(2) };
         let mut costs_at = |rounds: u64| -> Result<Costs, String> {

@@ -31,7 +31,7 @@ const QUICK_EVENTS: u64 = 5_000;
 /// When a request fails or an answer is wrong.
 pub fn run(urls: &[&str], count: u64, quick: bool) -> Result<Vec<(What, f64)>, String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| format!("starting a runtime: {error}"))?;
+    let runtime = runtime.map_err(|error| format!("failed to start the async runtime: {error}"))?;
     LocalSet::new().block_on(&runtime, measure(urls, if quick { QUICK_EVENTS } else { count }, quick))
 }
 

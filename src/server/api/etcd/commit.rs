@@ -44,7 +44,7 @@ impl Attempts {
             _ => {
                 return Err(Problem::new(
                     Code::Overloaded,
-                    "other writes kept changing the keys; nothing was written",
+                    "the transaction conflicted repeatedly with other writes to its keys; nothing was written",
                 ));
             }
         }

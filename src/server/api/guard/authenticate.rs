@@ -13,7 +13,7 @@ use super::{Guard, Policy, credentials::credentials, hash_cache};
 
 const NOT_KNOWN: &str = "unknown API key: it may have been revoked";
 const NOT_LOADED: &str = "this node cannot check the API key now: the node is starting, has no leader or cannot read the stored keys. Retry \
-     with the same key, here or on another node";
+     with the same key, on this node or another";
 
 const OTHER_LEDGER: &str = "this node has no records, and its archive holds another ledger. Retry with the same API key after the operator has \
      run `scribe restore`";

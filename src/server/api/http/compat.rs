@@ -70,7 +70,7 @@ fn only_key(mut fields: Fields<'_>) -> Result<Vec<u8>, Problem> {
     check_key(&key)?;
     match fields.take_value()? {
         None => Ok(key.into_owned()),
-        Some(_) => Err(Problem::new(Code::Malformed, "only \"key\" is expected here")),
+        Some(_) => Err(Problem::new(Code::Malformed, "only \"key\" is expected in this request")),
     }
 }
 

@@ -143,8 +143,8 @@ fn check_signed(app: &App, parts: &Parts, mut sizes: impl Iterator<Item = Seq>) 
     let signed: Vec<_> = shown.chain(kept).chain(proofs.checkpoint().map(|newest| newest.size)).collect();
     let Some(size) = sizes.find(|size| !signed.contains(size)) else { return Ok(()) };
     let detail = format!(
-        "no signed checkpoint of size {size} found: send it in the Scribe-Checkpoints header. The evidence grant only \
-         allows proofs between checkpoints signed since the ledger's last restore"
+        "no signed checkpoint of size {size} found: send that checkpoint in the Scribe-Checkpoints header. The evidence \
+         grant only allows proofs between checkpoints signed since the ledger's last restore"
     );
     Err(Problem::new(Code::Forbidden, detail))
 }

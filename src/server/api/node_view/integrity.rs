@@ -209,7 +209,7 @@ pub(super) fn stats(node: &NodeInfo) -> Vec<Stat> {
             ),
             (
                 "overdue_seconds",
-                "Time by which the oldest due removal is overdue, in seconds.",
+                "Time by which the oldest pending expiry or erasure is overdue, in seconds.",
                 times.overdue,
             ),
             (

@@ -34,7 +34,8 @@ pub(crate) async fn prove_key(
     if super::retention::expired_before(app, &base::access::Scope::Open, None).await > Seq(0) {
         return Err(Problem::new(
             Code::Conflict,
-            "key proofs are unavailable on this ledger: events have expired, so no monitor can check its key map",
+            "key proofs are unavailable on this ledger: events have expired, so a monitor can no longer verify the key \
+             map (the index for key proofs)",
         ));
     }
     proofs.mapping()?;

@@ -77,7 +77,8 @@ pub(crate) async fn covering(app: &App, proofs: &Proofs, size: Seq) -> Result<Ar
     })
 }
 
-pub(crate) const CONTRADICTION: &str = "the record, the tree and the checkpoint contradict each other";
+pub(crate) const CONTRADICTION: &str =
+    "the stored record, the Merkle tree and the signed checkpoint contradict each other";
 
 /// A record's place under a checkpoint.
 pub(crate) struct Proven {

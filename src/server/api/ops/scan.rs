@@ -58,7 +58,10 @@ pub(crate) async fn read_page(
         }
     }
     if scan.position.is_some_and(|position| position > app.backend.next_seq()) {
-        return Err(Problem::new(Code::Malformed, "the cursor's position is not written yet on this node"));
+        return Err(Problem::new(
+            Code::Malformed,
+            "the cursor's position is not written yet on this node: retry, or use another member",
+        ));
     }
     Ok(fill_page(app, &scope, scan).await?)
 }

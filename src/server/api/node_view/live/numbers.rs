@@ -142,7 +142,12 @@ fn storage(node: &NodeInfo) -> Vec<Stat> {
                 "Segments whose file on this node was found damaged and could not be repaired.",
                 node.unrepaired_segments() as f64,
             ),
-            ("witness_failures_total", "Failed writes of the high-water mark.", node.mark_failures() as f64),
+            (
+                "witness_failures_total",
+                "Failed writes of the file data_dir/proven, which is used to detect lost records at startup. Client \
+                 writes do not depend on that file.",
+                node.mark_failures() as f64,
+            ),
             ("block_cache_bytes", "Size of the block cache, in bytes.", sealed.cache_bytes as f64),
             (
                 "repaired_segments_total",
@@ -167,10 +172,15 @@ fn key_map(node: &NodeInfo) -> Vec<Stat> {
     plain(
         "key_map",
         [
-            ("mapped", "Number of records in the key map.", mapping.mapped().0 as f64),
+            (
+                "mapped",
+                "Number of records in the key map (the index for key proofs).",
+                mapping.mapped().0 as f64,
+            ),
             (
                 "lag_records",
-                "Number of records written after the newest verified key map head; key proofs wait at 256 or more.",
+                "Number of records not yet covered by a verified root hash of the key map; at 256 or more, key proofs \
+                 are delayed.",
                 node.applied().0.saturating_sub(provable) as f64,
             ),
             (
@@ -180,8 +190,8 @@ fn key_map(node: &NodeInfo) -> Vec<Stat> {
             ),
             (
                 "disputes_total",
-                "Number of recorded key map heads that did not match a rebuilt map; above 0, a head is invalid or this \
-                 node is faulty.",
+                "Number of recorded key map root hashes that differ from this node's recomputed ones; above 0, a \
+                 recorded hash is invalid or this node is faulty.",
                 progress.disputes as f64,
             ),
         ],
