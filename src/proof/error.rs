@@ -296,7 +296,7 @@ impl Error {
     pub fn io(doing: impl fmt::Display, error: &std::io::Error) -> Self {
         use std::io::ErrorKind::{QuotaExceeded, StorageFull};
         let is_full = matches!(error.kind(), StorageFull | QuotaExceeded);
-        Self::new(if is_full { Code::DiskFull } else { Code::Io }, format!("{doing}: {error}"))
+        Self::new(if is_full { Code::DiskFull } else { Code::Io }, format!("error {doing}: {error}"))
     }
 
     /// What happened.

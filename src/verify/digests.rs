@@ -254,12 +254,18 @@ impl Ledger {
             .ok_or_else(|| format!("no earlier request for this digest was found at position {size}"))?;
         let (expected, (later_start, since)) = (chain.hash_at(size), chain.later_start);
         if time_ms != mark.time_ms {
-            return Err(format!("its time, {time_ms}, does not match the time when the digest was requested, {}", mark.time_ms));
+            return Err(format!(
+                "its time, {time_ms}, does not match the time when the digest was requested, {}",
+                mark.time_ms
+            ));
         }
         if ![Restored::Unknown, digest.restored_ms.map_or(Restored::Never, Restored::At)]
             .contains(&mark.restored)
         {
-            return Err("the time it reports for the ledger's last restore does not match the ledger's history".to_owned());
+            return Err(
+                "the time it reports for the ledger's last restore does not match the ledger's history"
+                    .to_owned(),
+            );
         }
         // A restore guesses the times of a segment of which all is lost.
         if size < start || self.restored == Restored::Never && self.starts.get(&start) != Some(&start_ms) {

@@ -196,7 +196,7 @@ class Forging(BlockingTransport):
 @pytest.mark.parametrize("digests", [False, True])
 def test_a_forged_mark_is_refused(ledger: Ledger, digests: bool, tmp_path: Path) -> None:
     for seq, request, value, why in [
-        (ledger.audit, ledger.request, b"before", "does not name it"),
+        (ledger.audit, ledger.request, b"before", "does not list the record"),
         (ledger.audit + 1, ledger.password + 1, b"secret", "not an erasure request"),
         (ledger.audit + 1, ledger.request, b"other", "differ"),
     ]:

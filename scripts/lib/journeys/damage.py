@@ -17,7 +17,10 @@ from journeys.report import wait_for
 
 SCRUB: dict[str, object] = {"storage.scrub_secs": 4, "storage.scrub_bucket_secs": 4}
 # What a node logs only of damage.
-SIGNS = re.compile(r".*(?:has found damage|is damaged|missing manifest entry|missing or incomplete|had lost an|lacks an object|begin anew).*")
+SIGNS = re.compile(
+    r".*(?:found damage|damaged|corrupt|missing manifest entry|missing or incomplete|had lost an|lacks an object"
+    r"|restarting stream digests|start a new archive).*"
+)
 # The trailer and the end of the footer, in a segment of any size.
 FOOTER_BYTES = 300
 

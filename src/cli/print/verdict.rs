@@ -327,7 +327,9 @@ fn headline_of_files(report: &Report, terms: &Terms<'_>) -> String {
         if_any(erased, "value is erased", "values are erased"),
         if_any(cold.len() as u64, "segment is only in the archive", "segments are only in the archive"),
         is_unjudged.then(|| "some records were removed and the removals were not checked".to_owned()),
-        excused.problem(terms.accepted).map(|_| "you have not accepted the removals with --accept-removals".to_owned()),
+        excused
+            .problem(terms.accepted)
+            .map(|_| "you have not accepted the removals with --accept-removals".to_owned()),
         terms.doubt.map(|_| "the verdict is inconclusive".to_owned()),
     ];
     match Vec::from_iter(exceptions.into_iter().flatten()).split_last() {

@@ -288,8 +288,9 @@ impl Archive {
             sleep(PAUSE).await;
             return Ok(());
         };
-        let ledger = LedgerId::parse(&Link::decode(&record.value)?.ledger)
-            .ok_or_else(|| Error::new(Code::Corrupt, "the record that starts this epoch has an invalid ledger ID"))?;
+        let ledger = LedgerId::parse(&Link::decode(&record.value)?.ledger).ok_or_else(|| {
+            Error::new(Code::Corrupt, "the record that starts this epoch has an invalid ledger ID")
+        })?;
         self.manifest = Some(Manifest::new(store.clone(), ledger, *epoch));
         Ok(())
     }

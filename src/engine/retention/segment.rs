@@ -39,9 +39,9 @@ impl Rewriter {
     }
 
     pub fn listed(&self, id: SegmentId) -> Result<Arc<ListedSegment>> {
-        self.sealed()
-            .segment(id)
-            .ok_or_else(|| Error::new(Code::Unavailable, format!("segment {id} is not sealed on this member yet")))
+        self.sealed().segment(id).ok_or_else(|| {
+            Error::new(Code::Unavailable, format!("segment {id} is not sealed on this member yet"))
+        })
     }
 
     pub fn archive(&self) -> Result<&ArchivedEditions> {

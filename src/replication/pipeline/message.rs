@@ -223,7 +223,10 @@ fn answer(waiting: Vec<Waiting>, proposed: Instant, result: Result<Outcome>) {
 /// The answer to a request of `op_count` operations that was alone in its entry.
 pub(super) fn sole_answer(outcome: &Outcome, op_count: u32, proposed: Instant) -> Result<Written> {
     let told = outcome.of_requests(std::iter::once((0, op_count))).next();
-    to_answer(told.ok_or_else(|| Error::new(Code::Internal, "internal error: a request has no outcome"))?, proposed)
+    to_answer(
+        told.ok_or_else(|| Error::new(Code::Internal, "internal error: a request has no outcome"))?,
+        proposed,
+    )
 }
 
 /// Answers every request of a batch with the same error.

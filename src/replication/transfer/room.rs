@@ -129,7 +129,10 @@ impl Need {
         let (bytes, free_mib) = (self.bytes.div_ceil(1 << 20), free >> 20);
         let advice = match self.floor <= free {
             true => format!("make room, or {way_out}"),
-            false => format!("make room: even as stubs (metadata only) the segments take {} MiB", self.floor.div_ceil(1 << 20)),
+            false => format!(
+                "make room: even as stubs (metadata only) the segments take {} MiB",
+                self.floor.div_ceil(1 << 20)
+            ),
         };
         let what = format!(
             "the segments need about {bytes} MiB, and the disk has {free_mib} MiB for them: {advice}"

@@ -76,7 +76,9 @@ impl Segment {
         if !removals.is_sound(summary.records() as u32)
             || segment.edition_with(&removals)? != u64::from(segment.edition())
         {
-            return Err(segment.corrupt(0, "the list of removals does not match this version of the segment file"));
+            return Err(
+                segment.corrupt(0, "the list of removals does not match this version of the segment file")
+            );
         }
         let mut walk = Walk {
             removals,

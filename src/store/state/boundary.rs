@@ -61,8 +61,9 @@ impl Boundary {
     /// # Errors
     /// [`Code::Internal`] when memory is short.
     pub fn encode(&self) -> Result<Vec<u8>> {
-        let bytes = rkyv::to_bytes::<rancor::Error>(self)
-            .map_err(|error| Error::new(Code::Internal, format!("failed to encode the cluster state for a segment: {error}")))?;
+        let bytes = rkyv::to_bytes::<rancor::Error>(self).map_err(|error| {
+            Error::new(Code::Internal, format!("failed to encode the cluster state for a segment: {error}"))
+        })?;
         let mut bytes = bytes.to_vec();
         let level = self.settings.map_or(0, |settings| settings.feature_level);
         if level >= ATTESTATION_LEVEL {
@@ -89,7 +90,9 @@ impl Boundary {
     /// # Errors
     /// [`Code::Corrupt`] for anything else.
     pub fn decode(bytes: &[u8]) -> Result<Self> {
-        let corrupt = |what: &str| Error::new(Code::Corrupt, format!("invalid cluster state in a segment's metadata: {what}"));
+        let corrupt = |what: &str| {
+            Error::new(Code::Corrupt, format!("invalid cluster state in a segment's metadata: {what}"))
+        };
         let no_end = || corrupt("malformed trailer");
         let (bytes, forwarded) = match bytes.strip_suffix(&LEVEL_3) {
             Some(level_3) => split_forwarded(level_3).ok_or_else(no_end)?,

@@ -119,7 +119,9 @@ impl HighWaterMark {
             SmallFile::new(&*self.io, &self.data_dir, HIGH_WATER_FILE).replace_lazily(&high_water.encode());
         match &written {
             Ok(()) if self.failures.goes_on.swap(false, Relaxed) => {
-                base::info!("the record count is being saved to the file `proven` again; client writes do not depend on this file");
+                base::info!(
+                    "the record count is being saved to the file `proven` again; client writes do not depend on this file"
+                );
             }
             Ok(()) => {}
             Err(error) => {

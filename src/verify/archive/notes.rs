@@ -175,8 +175,9 @@ pub(super) async fn earlier(manifest: &Manifest, shared: &[(Epoch, Seq)], end: S
 }
 
 fn damaged(name: &str, what: &str) -> Error {
-    let what =
-        format!("{name} is damaged: {what}; if the newest checkpoint is intact, you can delete the damaged file");
+    let what = format!(
+        "{name} is damaged: {what}; if the newest checkpoint is intact, you can delete the damaged file"
+    );
     Error::new(Code::Corrupt, what)
 }
 

@@ -116,7 +116,7 @@ fn a_member_that_asks_nobody_is_named_and_no_key_is_made() {
     let start = |spec: Spec| if spec.id == 3 { spec.start() } else { spec.with(&CLOSED).start() };
     let nodes: Vec<Node> = specs(home.path(), &[]).into_iter().map(start).collect();
     nodes.iter().for_each(Node::wait_ready);
-    assert!(nodes[0].wait_next_line("do not require credentials").contains("[3]"));
+    assert!(nodes[0].wait_next_line("do not require authentication").contains("[3]"));
     let members = &call(&nodes[0], ROOT, "GET", "/cluster/status", "").json()["members"];
     assert_eq!([&members[0]["authentication"], &members[2]["authentication"]], [true, false]);
     for node in &nodes {

@@ -182,7 +182,7 @@ fn whole_files_of_published_manuals_start_a_node_or_say_what_to_write() {
     }
     for (name, says) in [
         ("throughput", "storage.sync_writes is false"),
-        ("production", "accepted"),
+        ("production", "Set it to false, or remove it"),
         // Its paths lead nowhere.
         ("tls", "security.tls."),
     ] {

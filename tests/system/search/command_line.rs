@@ -221,7 +221,7 @@ fn a_time_field_selects_by_the_events_own_time() {
     for command in ["search", "export"] {
         let (found, said) = site.scribe(&[&[command][..], &range].concat(), 0);
         assert_eq!(found, events[0]);
-        assert!(said.contains("warning") && said.ends_with("a time in t: 1\n"), "{said}");
+        assert!(said.contains("warning") && said.ends_with("no time in t: 1\n"), "{said}");
     }
     site.scribe(&["streams", "set", "old", "--time-field", "t"], 0);
     site.says(

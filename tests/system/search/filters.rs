@@ -193,7 +193,8 @@ fn filters_of_cold_segments_are_read_in_the_archive_and_come_back_from_it() {
     }
 
     // As a new member would, before it has fetched any head.
-    fs::remove_dir_all(&dir).unwrap();
+    // The node may write a file into the directory while it is emptied.
+    wait_until("the filters are deleted", || fs::remove_dir_all(&dir).is_ok());
     check_searches_skip(&cold);
     wait_until("the heads are back", has_only_heads);
 

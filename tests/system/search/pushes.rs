@@ -97,7 +97,7 @@ fn a_containers_output_selects_within_the_grants_and_never_widens_a_named_stream
         assert_eq!(page["records"].as_array().unwrap().len(), 1, "{page}");
         let other =
             ask(&node, RED, "query_range", &[("query", "{app=`api`, stream=`access`}")]).is(200).json();
-        assert!(other["warnings"].to_string().contains("is stream_extracted"), "{other}");
+        assert!(other["warnings"].to_string().contains("use stream_extracted"), "{other}");
     };
     check();
     node.call("POST", "/api/v1/seal", &AS_ROOT, b"{}").is(200);

@@ -282,5 +282,5 @@ fn every_reader_follows_the_line_field() {
 
     site.scribe(&["streams", "set", "app", "--line-field", ""], 0);
     site.scribe(&["search", query], 1);
-    site.says(&["streams", "set", "app", "--line-field", "a[*]"], 2, "without arrays");
+    site.says(&["streams", "set", "app", "--line-field", "a[*]"], 2, "without array indexes");
 }

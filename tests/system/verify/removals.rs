@@ -112,7 +112,7 @@ fn every_honest_copy_has_a_signature_over_its_removals() {
         let said = site.run(&format!("verify {what} {trust}"), 0);
         let headline = said.lines().next().unwrap();
         assert!(headline.ends_with("but 4 events have expired and 1 value is erased"), "{said}");
-        says(&said, "keeps app-* for 1 second, with a hold on app-held and no notice");
+        says(&said, "keeps app-* for 1 second, with a legal hold on app-held and no notice");
         says(said.split_once("\nDetails:").unwrap().0, "\n  that the operator's digests are correct");
         assert_eq!(site.json(&format!("verify {what}"), 3)["policies"][0]["rules"][0]["keep_secs"], 1);
     }

@@ -258,7 +258,9 @@ impl<'a> EventsCheck<'a> {
             need(std::mem::take(&mut self.page).finish() == [*expected], || changed(page_events, seq.0))?;
         }
         need(!ends_piece || place == Place::of_link(link), || {
-            format!("the position or time of record {seq} does not match the end of its event group in the proof")
+            format!(
+                "the position or time of record {seq} does not match the end of its event group in the proof"
+            )
         })
     }
 }

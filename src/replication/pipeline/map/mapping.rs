@@ -99,7 +99,8 @@ impl Mapping {
 
     /// Notes why the ledger's heads cannot be read, or that they can. Whether that is news.
     pub fn set_heads_error(&self, error: Option<&Error>) -> bool {
-        let why = error.map(|error| format!("cannot read the key map's root hashes from the ledger: {error}"));
+        let why =
+            error.map(|error| format!("cannot read the key map's root hashes from the ledger: {error}"));
         self.progress.send_if_modified(|progress| {
             std::mem::replace(&mut progress.heads_error, why).is_some() != error.is_some()
         })

@@ -73,7 +73,10 @@ impl Memory {
 
     /// Waits for room for `bytes`. The reader has released its `pins`.
     pub(super) async fn reserve(&self, holder: Holder, pins: &mut PinnedBlocks, bytes: usize) -> Room {
-        debug_assert!(pins.blocks.is_empty(), "a read from the archive needs memory that the same read already holds");
+        debug_assert!(
+            pins.blocks.is_empty(),
+            "a read from the archive needs memory that the same read already holds"
+        );
         self.room(pins, self.0.take(holder, bytes).await)
     }
 

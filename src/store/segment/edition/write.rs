@@ -38,7 +38,13 @@ impl Segment {
         let listed = Removals::encode(&rewrite.streams, &rewrite.values);
         let number = self.edition_with(&Removals::open(&listed).unwrap_or_default())? as u32;
         if number <= self.edition() || self.is_salvaged() {
-            return Err(Error::new(Code::Internal, format!("cannot rewrite {}: the segment is salvaged, or has nothing new to remove", self.path.display())));
+            return Err(Error::new(
+                Code::Internal,
+                format!(
+                    "cannot rewrite {}: the segment is salvaged, or has nothing new to remove",
+                    self.path.display()
+                ),
+            ));
         }
         let layout = self.file_layout(Packing::AsSealed)?;
         let mut file =

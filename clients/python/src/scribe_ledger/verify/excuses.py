@@ -74,7 +74,7 @@ class RemovalCheck:
         if not (asked and isinstance(asked.change, Request) and erasure and _erases(erasure)):
             why = f"request {request} or its erasure is not in the proof"
         elif seq >= request or seq not in asked.change.seqs:
-            why = f"request {request} does not name it"
+            why = f"request {request} does not list the record"
         elif erasure.before.requests[request] != self._states[request].requests[request]:
             why = f"request {request} was carried out with another time or notice"
         elif any(self._is_given(each, erasure) and not self._has(each, erasure) for each in erasure.before.policies):

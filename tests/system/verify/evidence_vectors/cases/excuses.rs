@@ -67,7 +67,7 @@ pub fn honest(vectors: &mut Vectors) {
         .open("and no later", &accepted("K W --within 28h"), "were rewritten");
     vectors
         .of("v2-expired")
-        .holds("without history", &accepted("K"), json!({ "unchecked": [NO_HOLD_LEFT_OUT, SAME_HISTORY] }))
+        .holds("without history", &accepted("K"), json!({ "unchecked": [SAME_HISTORY, NO_HOLD_LEFT_OUT] }))
         .holds("a witness stands in for it", &accepted("K W"), verdict.clone());
 
     let after_digest = kept().edited(|it| it.ledger.round(at(24), Some(at(24))));
@@ -174,7 +174,7 @@ pub fn of_another_history(vectors: &mut Vectors) {
         .holds(
             "the operator signed both",
             &accepted("K"),
-            json!({ "unchecked": [NO_HOLD_LEFT_OUT, SAME_HISTORY] }),
+            json!({ "unchecked": [SAME_HISTORY, NO_HOLD_LEFT_OUT] }),
         )
         .open("a witness cosigns only one", &accepted("K W"), "did not cosign retention record");
     let tied = forked.tied().export();
@@ -234,7 +234,8 @@ pub fn for_something_else(vectors: &mut Vectors) {
 
     let unheld =
         expired(kept().change(at(6), hold()).edited(|it| it.state.policies = kept().state.policies)).tied();
-    let trusted = "the senders, the source of your keys, and the operator not to have changed or dropped records before you got \
+    let trusted = "the senders, the source of your keys, and the operator. The operator is trusted \
+             not to have changed or dropped records before you got \
                    this evidence, and to have left no hold or later policy out of the retention records";
     vectors
         .bundle("v2-hold-left-out", unheld.clone().edited(|it| drop(it.versions.remove(1))).export())

@@ -165,7 +165,8 @@ pub fn who_is_trusted(vectors: &mut Vectors) {
     ] {
         let clock = if bundle == "v1-second" { ", and never to turn the ledger's clock back" } else { "" };
         let trusted = format!(
-            "the senders, the source of your keys,{witnesses} and the operator not to have changed or dropped records \
+            "the senders, the source of your keys,{witnesses} and the operator. The operator is trusted \
+             not to have changed or dropped records \
              {when}{clock}"
         );
         vectors.of(bundle).holds(
