@@ -249,7 +249,7 @@ pub(super) fn read_manifest(
 }
 
 pub(super) fn open<'a>(bundle: &'a dyn Bundle, name: &str) -> Result<Box<dyn BufRead + 'a>> {
-    let file = bundle.open(name).map_err(|error| Error::io(name, &error))?;
+    let file = bundle.open(name).map_err(|error| Error::io(format!("reading {name}"), &error))?;
     file.ok_or_else(|| wrong(name, "missing, or not a regular file"))
 }
 
@@ -260,7 +260,7 @@ pub(super) fn read_small(bundle: &dyn Bundle, name: &str) -> Result<Vec<u8>> {
 pub(super) fn read_whole(bundle: &dyn Bundle, name: &str, bytes_max: usize) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let read = open(bundle, name)?.take(bytes_max as u64 + 1).read_to_end(&mut bytes);
-    if read.map_err(|error| Error::io(name, &error))? > bytes_max {
+    if read.map_err(|error| Error::io(format!("reading {name}"), &error))? > bytes_max {
         return Err(wrong(name, format!("larger than {bytes_max} bytes")));
     }
     Ok(bytes)

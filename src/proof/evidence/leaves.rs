@@ -113,13 +113,13 @@ fn check_leaves(
 }
 
 fn read_leaf(file: &mut impl BufRead) -> Result<Option<Leaf>> {
-    if file.fill_buf().map_err(|error| Error::io(LEAVES_FILE, &error))?.is_empty() {
+    if file.fill_buf().map_err(|error| Error::io(format!("reading {LEAVES_FILE}"), &error))?.is_empty() {
         return Ok(None);
     }
     let mut bytes = [0; LEAF_BYTES];
     file.read_exact(&mut bytes).map_err(|error| match error.kind() {
         ErrorKind::UnexpectedEof => wrong(LEAVES_FILE, "the last leaf is truncated"),
-        _ => Error::io(LEAVES_FILE, &error),
+        _ => Error::io(format!("reading {LEAVES_FILE}"), &error),
     })?;
     Leaf::decode(&bytes).map(Some).map_err(wrong_in(LEAVES_FILE))
 }

@@ -35,7 +35,7 @@ impl<'a> Lines<'a> {
         self.text.clear();
         self.number += 1;
         let read = self.reader.by_ref().take(LINE_BYTES_MAX as u64).read_until(b'\n', &mut self.text);
-        read.map(drop).map_err(|error| Error::io(self.name, &error))
+        read.map(drop).map_err(|error| Error::io(format!("reading {}", self.name), &error))
     }
 
     pub(super) fn wrong(&self, what: &str) -> Error {
