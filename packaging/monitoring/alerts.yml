@@ -10,7 +10,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} takes no writes: {{ $labels.reason }}"
+          summary: "{{ $labels.instance }} is rejecting writes: {{ $labels.reason }}"
           runbook: "no-quorum: start the members that /readyz?verbose names, or see ScribeReplicationStalled. disk-full: make room on the leader's disk. log-failed: replace the disk. other-ledger: see ScribeArchiveHoldsOtherLedger. removed: stop the node for good."
 
       - alert: ScribeStorageStalled
@@ -18,7 +18,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The storage of {{ $labels.instance }} stands still"
+          summary: "Storage on {{ $labels.instance }} is stalled"
           runbook: "/readyz says what hangs. Check the disk (dmesg, iostat) and whether its file system is frozen. The node recovers when the disk answers."
 
       - alert: ScribeReplicationStalled
@@ -26,7 +26,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The members answer the heartbeats of {{ $labels.instance }}, but its entries are not committed"
+          summary: "Replication from {{ $labels.instance }} is stalled: members answer heartbeats, but entries are not being committed"
           runbook: "Large packets between the members are probably dropped: compare the MTU of their interfaces and tunnels (ping -M do -s 1472). Otherwise check the followers' disks. Writes resume by themselves."
 
       - alert: ScribeNoLeader
@@ -35,7 +35,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "No node knows of a leader"
+          summary: "The cluster has no leader"
           runbook: "A majority of the voters has to run and to reach each other's Raft ports: look at /readyz?verbose and at the log of each."
 
       - alert: ScribeCopyDiverged
@@ -51,7 +51,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The key map of {{ $labels.instance }} differed from a head in the ledger, also after a rebuild"
+          summary: "The key map on {{ $labels.instance }} did not match a key map root hash recorded in the ledger, even after a rebuild"
           runbook: "Run `scribe monitor --key-map`. If the head is false, remove keymap/ on the member that wrote it; else check this node's hardware. A restart clears the alert."
 
       - alert: ScribeWitnessDisputes
@@ -59,7 +59,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Witness {{ $labels.witness }} has seen another history of the ledger"
+          summary: "Witness {{ $labels.witness }} has seen a conflicting history of the ledger"
           runbook: "Keep the witness's directory, run `scribe verify`, and find out who has the ledger's signing keys."
 
       - alert: ScribeArchiveDamaged
@@ -68,7 +68,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} has found {{ $value }} objects of the archive missing or damaged"
+          summary: "{{ $labels.instance }} found {{ $value }} missing or damaged archive objects"
           runbook: "`scribe status` names the segments. A member that has a segment's file uploads it again. If none has, bring the object back from a copy of the archive or a backup, and never remove it: docs/recovery.md#a-damaged-object."
 
       - alert: ScribeSegmentDamaged
@@ -86,7 +86,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The archive of {{ $labels.instance }} holds another ledger"
+          summary: "The archive configured on {{ $labels.instance }} belongs to a different ledger"
           runbook: "If the node has lost its volume, run `scribe restore` or add it to its cluster; otherwise configure another archive. Do not empty this one: docs/recovery.md#a-lost-volume."
 
       - alert: ScribeDown
@@ -95,7 +95,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "No node answers"
+          summary: "All nodes are unreachable"
           runbook: "Start the nodes; the last line of each one's log says why it ended. If all are lost, restore the archive: docs/recovery.md."
 
       - alert: ScribeNodeDown
@@ -104,7 +104,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
+          summary: "{{ $labels.instance }} is unreachable"
           runbook: "The last line of its log says why it ended. Exit code 2: mend the configuration; 3: it was removed from its cluster, leave it; anything else: start it again."
 
       - alert: ScribeStartTakesLong
@@ -113,7 +113,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has been starting for a quarter of an hour"
+          summary: "{{ $labels.instance }} is still starting after 15 minutes"
           runbook: "/readyz tells what it waits for: other nodes that found the cluster with it, a leader that lets it in, or its own files."
 
       - alert: ScribeMemberUnhealthy
@@ -122,7 +122,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Member {{ $labels.member }} cannot do its work, say all that answer"
+          summary: "All reachable nodes report member {{ $labels.member }} as unhealthy"
           runbook: "Start it, or see that the others reach its Raft port. If its data is lost, start it with --rejoin and a new id."
 
       - alert: ScribeMemberLags
@@ -139,7 +139,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value | humanize }} changes of the leader within an hour"
+          summary: "The leader changed {{ $value | humanize }} times in the last hour"
           runbook: "A slow disk or network between members: look at the time of syncs and at CPU first, then raise consensus.election_timeout_ms on all members."
 
       - alert: ScribeRestartsOften
@@ -147,7 +147,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} was started {{ $value }} times within an hour"
+          summary: "{{ $labels.instance }} restarted {{ $value }} times in the last hour"
           runbook: "The last line of each life in its log says why it ended; also look whether the system kills it for its memory."
 
       - alert: ScribeDiskFills
@@ -156,7 +156,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The disk of {{ $labels.instance }} is full within a day if it goes on like this"
+          summary: "The disk on {{ $labels.instance }} will be full within a day at the current rate"
           runbook: "Below scribe_disk_free_min_bytes no writes are taken. Give it a larger disk, or let old segments leave for the archive with storage.tiering.local_bytes_max."
 
       - alert: ScribeSyncsSlow
@@ -165,7 +165,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "One of a hundred syncs of {{ $labels.instance }}'s log takes more than {{ $value | humanizeDuration }}"
+          summary: "p99 WAL sync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
           runbook: "Every write waits for the log: look what else uses that disk, and whether it fails. Half a second here costs a leader its place."
 
       - alert: ScribeWritesSlow
@@ -174,7 +174,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "One of a hundred writes at {{ $labels.instance }} takes more than {{ $value | humanizeDuration }}"
+          summary: "p99 write latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
           runbook: "scribe_stage_duration_seconds shows the stage that is slow; tuning.md says what to do about each."
 
       - alert: ScribeWritesWait
@@ -185,7 +185,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Writes at {{ $labels.instance }} wait for its disk or for the other members"
+          summary: "Writes on {{ $labels.instance }} are waiting for the disk or for other members"
           runbook: "`scribe status` shows the stage with the oldest item. seal, prove: the disk or the processors are too slow for this load. batch, replicate: look at the disks and the network of all members."
 
       - alert: ScribeErrors
@@ -194,7 +194,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} answers {{ $value | humanize }} requests a second with {{ $labels.type }}"
+          summary: "{{ $labels.instance }} is failing {{ $value | humanize }} requests per second with {{ $labels.type }}"
           runbook: "overloaded: let clients send larger batches, or add memory to pipeline.ingest_bytes_max. outcome-unknown, timeout: see ScribeSyncsSlow and ScribeNoLeader. Others: the node's log says what failed."
 
       - alert: ScribeEventsRefused
@@ -202,7 +202,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has refused requests with events, which most senders then drop"
+          summary: "{{ $labels.instance }} rejected incoming events; most senders drop rejected events"
           runbook: "Search its log for `events were refused`: the line names the stream, the client and the reason, such as an expired API key or a body that is too large."
 
       - alert: ScribeClockWrong
@@ -213,7 +213,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} off that of the majority or of Prometheus"
+          summary: "The clock on {{ $labels.instance }} differs by {{ $value | humanizeDuration }} from most members or from Prometheus"
           runbook: "Set it right, and see that NTP runs there. No write is lost. A member hands leadership over meanwhile; a single node gives its records wrong times: docs/cluster.md#clock-skew."
 
       - alert: ScribeLedgerTimeWrong
@@ -222,7 +222,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Ledger time and the clock of {{ $labels.instance }} differ by {{ $value | humanizeDuration }}"
+          summary: "The time used for record timestamps differs from the clock on {{ $labels.instance }} by {{ $value | humanizeDuration }}"
           runbook: "New records get ledger time, so that searches by time miss them. `clock.warning` in /api/v1/status says what to do: docs/cluster.md#clock-skew."
 
       - alert: ScribeArchiveBehind
@@ -231,7 +231,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The archive lacks records of the last {{ $value | humanizeDuration }}"
+          summary: "Archiving is {{ $value | humanizeDuration }} behind"
           runbook: "`archive` in /api/v1/status of the leader says what is wrong with the store. Set this bound to twice storage.tiering.max_lag_secs."
 
       - alert: ScribeArchiveFails
@@ -251,7 +251,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Work of {{ $labels.instance }} with the archive has not returned for {{ $value | humanizeDuration }}"
+          summary: "An archive operation on {{ $labels.instance }} has been stuck for {{ $value | humanizeDuration }}"
           runbook: "Check the mount of the archive's directory, or the store and the network to it. Nothing is archived meanwhile; the node goes on by itself when the store answers."
 
       - alert: ScribeEvictionStalled
@@ -260,7 +260,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Files cannot leave {{ $labels.instance }} for the archive, so its disk fills"
+          summary: "{{ $labels.instance }} cannot evict local files to the archive, so its disk is filling up"
           runbook: "`archive.eviction_error` in /api/v1/status says why. All members need storage.tiering.local_bytes_max and the same, reachable archive."
 
       - alert: ScribeWitnessFails
@@ -269,7 +269,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Witness {{ $labels.witness }} does not cosign"
+          summary: "Witness {{ $labels.witness }} is not cosigning checkpoints"
           runbook: "`scribe status` at the leader says why. Writes go on; verifiers that ask for this witness fail."
 
       - alert: ScribeBackupOld
@@ -285,7 +285,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} found damaged files and took them anew from elsewhere"
+          summary: "{{ $labels.instance }} found damaged files and replaced them with intact copies"
           runbook: "Nothing is lost. Look at the disk (smartctl, the kernel's log), and replace it before it damages more."
 
       - alert: ScribeHighWaterMarkFails
@@ -294,7 +294,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} cannot write its high-water mark"
+          summary: "{{ $labels.instance }} cannot update the file `proven`, which is used to detect a truncated log at startup"
           runbook: "Its next start could not notice a truncated log. Its log says why the file `proven` cannot be replaced: make room, or correct the permissions of the data directory."
 
       - alert: ScribeIndexBroken
@@ -303,7 +303,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} reads without its index, which is slow"
+          summary: "Reads on {{ $labels.instance }} are slow because its index is unavailable"
           runbook: "`index` in /api/v1/status says why. Make room on its disk; the index catches up by itself within five minutes."
 
       - alert: ScribeDigestsFail
@@ -312,7 +312,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} cannot write the digests that evidence stands on"
+          summary: "{{ $labels.instance }} cannot write the stream digests needed to export evidence"
           runbook: "Its log says why, at `digest round delayed`. Mostly the archive is away, or the disk is full."
 
       - alert: ScribeDigestsNotWitnessed
@@ -321,7 +321,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has seen no witnessed round of digests for {{ $value | humanizeDuration }}"
+          summary: "{{ $labels.instance }} has seen no new digests cosigned by witnesses for {{ $value | humanizeDuration }}"
           runbook: "Evidence of this time will need a longer `--within`. `scribe status` on the leader shows the witnesses, and its log says why a round waits."
 
       - alert: ScribeScrubOverdue
@@ -347,7 +347,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Records that are due have not been removed for {{ $value | humanizeDuration }}"
+          summary: "Retention is {{ $value | humanizeDuration }} behind in removing records"
           runbook: "`scribe retention show` says what is in the way, such as a full disk, the archive, a clock or a recent restore: docs/retention.md."
 
       - alert: ScribeRetentionPending
@@ -356,7 +356,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Expired or erased records have been waiting {{ $value | humanizeDuration }} to leave all files"
+          summary: "Expired or erased records are still not deleted from all files after {{ $value | humanizeDuration }}"
           runbook: "`scribe retention show` says what the removal waits for, such as a member that is away, the archive or Object Lock: docs/retention.md."
 
       - alert: ScribeKeyMapStuck
@@ -374,7 +374,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} turns clients away: it has too many connections"
+          summary: "{{ $labels.instance }} is rejecting clients: too many connections"
           runbook: "Find the client that does not reuse its connections, or raise limits.max_connections and the process's limit of open files."
 
       - alert: ScribeFewDescriptorsLeft
@@ -383,7 +383,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of the files that it may open"
+          summary: "{{ $labels.instance }} is using {{ $value | humanizePercentage }} of its open file limit"
           runbook: "Clients are turned away next. Raise the process's limit (LimitNOFILE=, ulimit -n), or find the client that does not reuse its connections."
 
       - alert: ScribeCertificateExpires
@@ -421,7 +421,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} cannot use its changed configuration, API keys or TLS files"
+          summary: "{{ $labels.instance }} failed to reload its configuration, API keys or TLS files"
           runbook: "The previous ones stay in force, also keys that you meant to remove, and the next start would fail. Its log says what is wrong: correct that and run `scribe reload`."
 
       - alert: ScribeOpenToStrangers
@@ -430,7 +430,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Whoever reaches {{ $labels.instance }} may read, write and delete everything"
+          summary: "Anyone who can reach {{ $labels.instance }} can read, write and delete all data"
           runbook: "Set security.auth.enabled: docs/security.md. Drop this rule if only those who may can reach the port."
 
       - alert: ScribeMemberWithoutAuthentication
@@ -441,7 +441,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Member {{ $labels.member }} asks for no credentials, which opens the whole ledger"
+          summary: "Member {{ $labels.member }} does not require authentication, which exposes the whole ledger"
           runbook: "The other members do. Set security.auth.enabled on it, and run `scribe reload`."
 
       - alert: ScribeVersionsDiffer
@@ -450,7 +450,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The nodes have run {{ $value }} different versions for a day"
+          summary: "The nodes have been running {{ $value }} different versions for a day"
           runbook: "Finish the upgrade: until all members run the newer version, the ledger does without what is new in it. scribe cluster-status names each member's."
 
       - alert: ScribeTracesDropped
@@ -459,7 +459,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "No trace of {{ $labels.instance }} reaches the collector"
+          summary: "Traces from {{ $labels.instance }} are not reaching the collector"
           runbook: "Its log says why. Check the collector at tracing.endpoint, and tracing.headers. No request waits for it."
 
       - alert: ScribeLogLinesLost
@@ -467,5 +467,5 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} lost {{ $value | humanize }} lines of its log"
+          summary: "{{ $labels.instance }} dropped {{ $value | humanize }} log lines"
           runbook: "Whoever reads its standard error is dead, slow or out of disk: look at journald or the container's log driver."

@@ -150,7 +150,7 @@ async fn follow_keys(keeper: &Keeper, url: &str, mut ledger: PinnedLedger) {
             base::warn!(
                 url,
                 error = error.as_deref(),
-                "cannot get acceptable verifier keys from node; retrying"
+                "failed to fetch or validate the node's verifier keys; retrying"
             );
         }
         logged = error;

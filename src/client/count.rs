@@ -165,7 +165,10 @@ impl Client {
         })?;
         let sample = |(seconds, value): (f64, String)| match value.parse() {
             Ok(value) => Ok((time_of((seconds * 1e3).round()), value)),
-            Err(_) => Err(ClientError::local(BAD_ANSWER, format!("the sample {value:?} is not a number"))),
+            Err(_) => Err(ClientError::local(
+                BAD_ANSWER,
+                format!("invalid response: the sample {value:?} is not a number"),
+            )),
         };
         let series = |raw: RawSeries| {
             let samples = raw.value.into_iter().chain(raw.values).map(sample).collect::<Result<_, _>>()?;

@@ -189,7 +189,10 @@ impl Search {
             false => self.is_in_order(positions, &remaining),
         };
         if positions.len() > limit || !is_in_order {
-            return Err(ClientError::local(BAD_ANSWER, "a page of the search is repeated or out of order"));
+            return Err(ClientError::local(
+                BAD_ANSWER,
+                "invalid response: a page of the search is repeated or out of order",
+            ));
         }
         self.remaining = Some(remaining);
         (self.query.cursor, self.warnings) = (page.cursor, page.warnings);

@@ -182,8 +182,9 @@ enum Event {
 
 /// What an event, or a comment, says.
 fn read_event(event: &[u8]) -> Result<Event, ClientError> {
-    let text = std::str::from_utf8(event)
-        .map_err(|_| ClientError::local(BAD_ANSWER, "an event in the watch stream is not UTF-8"))?;
+    let text = std::str::from_utf8(event).map_err(|_| {
+        ClientError::local(BAD_ANSWER, "invalid response: an event in the watch stream is not UTF-8")
+    })?;
     let (mut name, mut data) = ("", None);
     for line in text.lines() {
         let (field, value) = line.split_once(':').unwrap_or((line, ""));

@@ -100,7 +100,8 @@ impl RecordAnswer {
     /// As [`ConsistencyAnswer::read`].
     pub fn read(document: Json) -> Result<Self, ProofError> {
         let raw: RawRecord = read("a record", document)?;
-        let malformed = |what: String| ProofError::Malformed(format!("the response is not a record: {what}"));
+        let malformed =
+            |what: String| ProofError::Malformed(format!("invalid record in the response: {what}"));
         let op = match raw.op.as_str() {
             "put" => Op::Put,
             "delete" => Op::Delete,
@@ -113,7 +114,10 @@ impl RecordAnswer {
         let key = bytes(raw.key, raw.key_b64)?.ok_or_else(|| malformed("missing key".to_owned()))?;
         let value = bytes(raw.value, raw.value_b64)?;
         if value.is_some() != (op == Op::Put) {
-            return Err(malformed(format!("the value does not match the operation {}", op.name())));
+            return Err(malformed(format!(
+                "a put must have a value and a delete must not, but this {} breaks that rule",
+                op.name()
+            )));
         }
         Ok(Self { seq: Seq(raw.seq), op, timestamp_ms: raw.timestamp_ms, key, value })
     }
@@ -121,7 +125,7 @@ impl RecordAnswer {
 
 fn read<T: for<'a> Deserialize<'a>>(what: &str, document: Json) -> Result<T, ProofError> {
     serde_json::from_value(document)
-        .map_err(|error| ProofError::Malformed(format!("the response is not {what}: {error}")))
+        .map_err(|error| ProofError::Malformed(format!("invalid response: expected {what}: {error}")))
 }
 
 /// A leaf in lower-case hex: as a hash, it has one spelling.

@@ -131,7 +131,9 @@ impl LinkedPiece {
         verify_inclusion(&leaf.hash(), leaf.seq.0, checkpoint.size(), &self.siblings, checkpoint.root())?;
         let digest = Digest::decode(value)?;
         if digest.stream != stream.as_str() || !leaf.commits_to(&digest.key(), Some(value)) {
-            return Err(ProofError::Refused("the digest's proof is for a different record".to_owned()));
+            return Err(ProofError::Refused(
+                "invalid proof: the digest's proof is for a different record".to_owned(),
+            ));
         }
         let follows = |link: &StreamLink, previous| link.previous == link_hash(previous);
         let previous = [self.before.as_ref()].into_iter().chain(self.links.iter().map(Some));

@@ -221,7 +221,7 @@ impl Visit {
         let (size, root) = (self.checkpoint.size(), self.checkpoint.root());
         if (proof.leaf_index, proof.tree_size) != (seq, size) || proof.leaf.seq.0 != seq {
             return wrong(format!(
-                "the inclusion proof is for another leaf, or not for the tree of {size} records"
+                "invalid proof: the inclusion proof is for another leaf, or not for the tree of {size} records"
             ));
         }
         if proof.leaf.hash() != proof.leaf_hash || proof.root_hash != *root {

@@ -63,7 +63,7 @@ impl Search {
         if page.records.iter().any(|row| row.cells.count() != width) {
             return Err(ClientError::local(
                 BAD_ANSWER,
-                "a search result row does not match the requested columns",
+                "invalid response: a search result row does not match the requested columns",
             ));
         }
         let rows = Vec::from_iter(page.records.iter_mut().map(|row| Row {

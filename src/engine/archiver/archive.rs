@@ -332,7 +332,11 @@ impl Archive {
     /// Forgets the store, so that the new one is probed: it may be another ledger's.
     fn other_store(&mut self) {
         let archive = self.deps.store.place();
-        base::warn!(archive, "another store has replaced the archive");
+        base::warn!(
+            archive,
+            "the storage at the archive location has changed (emptied, remounted or replaced); checking it before \
+             archiving resumes"
+        );
         self.store = None;
         self.read_at = None;
     }
@@ -374,11 +378,16 @@ impl Archive {
                 base::info!(
                     archive,
                     segments,
-                    "the archive lacks the first entries of this epoch; copying them again from the previous epoch"
+                    "the archive's manifest has lost the entries for segments archived before the ledger was restored; \
+                     copying the entries again"
                 );
             }
             segments => {
-                base::info!(archive, segments, "the archive continues from the previous epoch");
+                base::info!(
+                    archive,
+                    segments,
+                    "this ledger was restored; reusing the segments archived before the restore"
+                );
             }
         }
         if !has_gap && has_archived && tip.next.0 < archived.end {

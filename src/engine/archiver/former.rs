@@ -348,7 +348,7 @@ impl Former {
         for name in names {
             self.manifest.store().destroy(name).await?;
         }
-        base::info!(archive = self.place.name, segment = %id, "deleted removed records from a former archive");
+        base::info!(archive = self.place.name, segment = %id, "deleted expired or erased records from a previously configured archive location");
         Ok(())
     }
 

@@ -391,7 +391,9 @@ async fn evict(
     if marks::store_id(&**store, ledger).await? != Some(there) {
         return Err(Error::new(
             Code::NotFound,
-            format!("another store has replaced {place} during eviction"),
+            format!(
+                "the storage at {place} changed (emptied, remounted or replaced) while local files were being evicted"
+            ),
         ));
     }
     let evict = || sealed.evict(id, &packed, &entry.object.for_stub());

@@ -204,7 +204,10 @@ pub(super) async fn keep_checkpoint(
 pub(super) async fn is_same(store: &dyn Store, known: Option<StoreId>) -> Result<()> {
     let there = marker(store).await?;
     if known.is_some_and(|known| known != there) {
-        let what = format!("another store has replaced the archive {}", store.place());
+        let what = format!(
+            "the storage at the archive location {} has changed (emptied, remounted or replaced)",
+            store.place()
+        );
         return Err(Error::new(Code::Io, what));
     }
     Ok(())
@@ -231,7 +234,7 @@ fn warn_of(archive: &str, epoch: u32, forks: &[(Epoch, Result<Fork>)]) {
                 archive,
                 epoch,
                 %error,
-                "cannot tell whether epoch {earlier} of the archive holds records that are not in this ledger"
+                "cannot tell whether this restored ledger lacks records that an earlier cluster archived (epoch {earlier})"
             ),
         }
     }

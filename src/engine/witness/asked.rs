@@ -218,7 +218,7 @@ impl Asked {
         let witness = self.key().name();
         let Err(trouble) = outcome else {
             if known.failures_in_turn >= SAID_AFTER_FAILURES {
-                base::info!(witness, "the witness cosigns checkpoints again");
+                base::info!(witness, "the witness has resumed cosigning checkpoints");
             }
             (known.trouble, known.failures_in_turn) = (None, 0);
             return 0;

@@ -121,7 +121,8 @@ impl PinnedLedger {
         let note = Note::parse(&self.client.get_bytes("/checkpoint").await?)?;
         let (from, to) = (keeper.cosigned_size(old)?, note.text().parse::<Checkpoint>()?.size());
         if to <= from {
-            return Err(format!("the new log does not extend the {from} cosigned records").into());
+            return Err(format!("the node's ledger appears to have been restored or replaced, and has no more than the {from} records \
+                 already cosigned; this witness accepts the new keys only if the ledger extends those records").into());
         }
         let proof = self.client.get_json(&format!("/api/v1/proofs/consistency?from={from}&to={to}")).await?;
         Ok(keeper.succeed(old, &note, &named.keys, &ConsistencyAnswer::read(proof)?.hashes)?)

@@ -272,7 +272,7 @@ impl Grounds<'_> {
             gaps.push(format!("the time before {}, when this ledger did not exist", Iso(ms)));
         }
         gaps.extend(
-            times.restored_ms().map(|ms| format!("records lost in the restore at {}, if any", Iso(ms))),
+            times.restored_ms().map(|ms| format!("that no records were lost in the restore at {}", Iso(ms))),
         );
         gaps.extend(times.ahead.iter().map(|ahead| format!("the records' times: {ahead}")));
         let start = found.chained.as_ref().and_then(|chained| chained.start);

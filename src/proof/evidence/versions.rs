@@ -56,7 +56,9 @@ impl Proven {
         let receipt: Receipt = receipt.parse()?;
         let (Verified { leaf, checkpoint }, signers) = Signers::of_receipt(&receipt, keys)?;
         if !leaf.commits_to(RETENTION_KEY, Some(value.as_bytes())) {
-            return Err(corrupt("a retention record has the receipt of another record"));
+            return Err(corrupt(
+                "invalid proof: a retention record does not match its receipt, so one of the two was changed",
+            ));
         }
         Ok(Self {
             version: Version::decode(leaf.seq.0, leaf.timestamp_ms, value.as_bytes())?,

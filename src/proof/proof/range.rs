@@ -43,7 +43,7 @@ impl<'a> RangeCheck<'a> {
     #[doc(hidden)]
     pub fn finish(self, proof: &[Hash]) -> Result<(), ProofError> {
         if frontier_before(self.checkpoint, self.frontier.size(), &self.last, proof)? != self.frontier {
-            return Err(ProofError::refused("the leaves do not lead to the signed root"));
+            return Err(ProofError::refused("invalid proof: the leaves do not lead to the signed root"));
         }
         Ok(())
     }

@@ -127,7 +127,8 @@ impl LogFiles {
         if copied.finish() != last.header.crc && !is_planted(skip_sums) {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                "the last WAL write group changed while it was being copied",
+                "WAL checksum mismatch: the last write was intact at startup, but corrupt when read again; check the \
+                 disk and memory",
             ));
         }
         header.crc = sum.finish();

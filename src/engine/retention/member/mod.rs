@@ -258,7 +258,10 @@ impl Member {
         let (state, done) = (retainer.state().await?, Done { removal, epoch: node.identity.epoch() });
         let is_new = self.done(&state) < Some(removal);
         if is_new && retainer.write_unless_overtaken(&state, Change::Done(done)).await?.is_some() {
-            base::info!(seq = removal, "removed records are now deleted from all members and the archive");
+            base::info!(
+                seq = removal,
+                "expired or erased records are now deleted from all members and the archive"
+            );
         }
         Ok(())
     }

@@ -112,7 +112,9 @@ fn links_of(proof: &StreamProof, last: &OpenedDigest) -> Result<Vec<StreamLink>,
         links.push(link);
         previous = Some(link);
     }
-    need(previous == last.digest.link, || "the proof's hashes do not lead to the last digest".to_owned())?;
+    need(previous == last.digest.link, || {
+        "invalid proof: its hashes do not lead to the last digest".to_owned()
+    })?;
     Ok(links)
 }
 
@@ -139,7 +141,7 @@ impl<'a> EventsCheck<'a> {
             "the event before the range is missing".to_owned()
         })?;
         need(check.piece().1.is_multiple_of(PAGE_EVENTS), || {
-            "the first event does not begin a page".to_owned()
+            "invalid proof: the first event does not begin a page".to_owned()
         })?;
         proof.before.iter().try_for_each(|neighbour| check.add_neighbour(neighbour))?;
         need(check.last.is_none_or(|last| since.is_some_and(|since| !last.reaches(since))), || {

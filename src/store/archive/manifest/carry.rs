@@ -84,7 +84,7 @@ impl Manifest {
                 match self.carry_notes(&earlier, last.end_seq).await {
                     // What is signed there stays there, and the new cluster signs all of it anew.
                     Err(error) if error.code() == Code::Corrupt => {
-                        base::warn!(%error, "skipping a checkpoint from the previous epoch");
+                        base::warn!(%error, "skipping a corrupt checkpoint that was archived before the ledger was restored");
                     }
                     carried => carried?,
                 }

@@ -31,7 +31,7 @@ class LeafRange:
     def finish(self, proof: Sequence[bytes]) -> None:
         """Ends with the inclusion proof of the last leaf."""
         if self._peaks_before_last(proof) != self._peaks:
-            raise VerificationError("the leaves do not lead to the signed root")
+            raise VerificationError("invalid proof: the leaves do not lead to the signed root")
 
     def _peaks_before_last(self, proof: Sequence[bytes]) -> List[bytes]:
         size = self._checkpoint.size

@@ -354,7 +354,7 @@ class _Verdict:
         if proven.ledger_start_ms is not None and any(since < proven.ledger_start_ms for since in self.since_ms):
             yield f"the time before {_time(proven.ledger_start_ms)}, when this ledger did not exist"
         if self._restored_ms() is not None:
-            yield f"records lost in the restore at {_time(self._restored_ms())}, if any"
+            yield f"that no records were lost in the restore at {_time(self._restored_ms())}"
         yield from (f"the records' times: {why}" for why in self._ahead())
         if proven.digests_start and not proven.before:
             yield f"events before position {proven.digests_start[0]}, where the stream's digests begin"

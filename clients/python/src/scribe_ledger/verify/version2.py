@@ -105,7 +105,7 @@ def _open(digest: Digest, keys: Sequence[VerifierKey]) -> Checkpoint:
     with blaming(f"the digest at ledger size {digest.size}"):
         checkpoint, _ = open_receipt(digest.receipt, keys)
         if not digest.receipt.leaf.commits_to(digest.key, digest.value):
-            raise VerificationError("the receipt is for another record")
+            raise VerificationError("invalid proof: the receipt is for another record")
         return checkpoint
 
 

@@ -107,7 +107,9 @@ def _open(value: bytes, receipt: Receipt, keys: Sequence[VerifierKey]) -> _Opene
     leaf = receipt.leaf
     checkpoint, signers = open_receipt(receipt, keys)
     if not leaf.commits_to(RETENTION_KEY, value):
-        raise VerificationError("a retention record has the receipt of another record")
+        raise VerificationError(
+            "invalid proof: a retention record does not match its receipt, so one of the two was changed"
+        )
     return _Opened(Version.parse(leaf.seq, leaf.timestamp_ms, value), checkpoint, signers)
 
 

@@ -70,7 +70,7 @@ impl OpenedDigest {
         let (Verified { leaf, checkpoint }, signers) = Signers::of_receipt(&receipt, keys)?;
         let digest = Digest::decode(value.as_bytes())?;
         if !leaf.commits_to(&digest.key(), Some(value.as_bytes())) {
-            return Err(ProofError::refused("the receipt is for another record"));
+            return Err(ProofError::refused("invalid proof: the receipt is for another record"));
         }
         if digest.stream != stream.as_str() {
             return Err(ProofError::refused(format!("the digest is not for stream {stream}")));
