@@ -270,7 +270,7 @@ impl Span {
         if let Some((last_ms, last)) = self.ends.range(..(ms, 0)).find(|(_, last)| seq <= *last) {
             self.contradiction.get_or_insert_with(|| {
                 format!(
-                    "a digest dates the event at position {last} at {}, but record {seq} has the timestamp {}",
+                    "timestamps out of order: the expired event at position {last} is said to have arrived at {}, but record {seq} has the timestamp {}",
                     Iso(*last_ms),
                     Iso(ms)
                 )

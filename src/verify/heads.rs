@@ -188,9 +188,11 @@ impl HeadCheck {
     pub fn push_segment(&mut self, segment: &Segment, tick: impl Fn()) -> Result<(), Fault> {
         let summary = segment.summary();
         if !segment.all_removed()?.expired.is_empty() {
-            return Err(
-                Error::new(Code::Unavailable, "the key map cannot be checked: events have expired").into()
-            );
+            return Err(Error::new(
+                Code::Unavailable,
+                "the key map cannot be checked: the check needs every record, and some events have expired",
+            )
+            .into());
         }
         let mut outcome = Ok(());
         RecordWalk::new(segment, Caching::Bypass).lend_removed().visit(

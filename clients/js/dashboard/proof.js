@@ -219,7 +219,7 @@ async function standing({ verifier, keys }, { seq, key, value, erased }) {
   try {
     const { leaf, size } = await keys.newest(key, { consistency });
     if (!leaf || leaf.seq < seq) return await verifier.reject(`the key map omits record ${seq}`, { seq, size });
-    if (leaf.seq === seq) return byKeyMap(size, `It is the newest version of its key${value || erased ? '' : ', so the key is absent'}.`);
+    if (leaf.seq === seq) return byKeyMap(size, `It is the newest version of its key${value || erased ? '' : ' and a deletion, so the key is absent'}.`);
     return byKeyMap(size, element('strong', {}, 'It is not the newest version: '), linkOf(leaf), leaf.valueCommit ? ' is.' : ' deletes the key.');
   } catch (error) {
     if (isRefuted(error) || error instanceof UnknownSigner) throw error;

@@ -38,7 +38,7 @@ const NO_WRITES = {
   'log-failed': 'Replace the disk. The node exits by itself; its log says which file has failed.',
   stalled: 'Check the disk of the stalled node (dmesg, iostat). A stalled leader transfers leadership to a healthy member. The node recovers when its disk responds.',
   'other-ledger': 'Restore the archive with scribe restore, add this node to its cluster, or configure another archive.',
-  removed: 'Stop this node permanently: its ID cannot be reused.',
+  removed: 'This node was removed from the cluster. Stop it, and do not reuse its ID.',
   leader: 'Open the leader’s dashboard to see the reason.',
 };
 
@@ -127,7 +127,7 @@ function ofArchive({ state, error, damaged_segments: damaged, busy_ms: busy, una
   } else if (busy > ARCHIVE_BUSY_LONG_MS) {
     slight(`The archive has not answered for ${duration(busy)}`, 'Check the mount of its directory, or the store and the network to it.');
   } else if (oldest !== null && oldest > ARCHIVE_LAG_LONG_MS) {
-    slight(`The archive lacks records of the last ${duration(oldest)}`, 'Check whether the store is slow, and see the leader’s dashboard for details.');
+    slight(`The archive is ${duration(oldest)} behind`, 'Check whether the store is slow, and see the leader’s dashboard for details.');
   }
   if (evictionError) slight('Cannot evict local files to the archive', 'Disk usage will grow until this is fixed. All members need tiering and the same, reachable archive.', evictionError);
 }

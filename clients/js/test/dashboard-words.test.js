@@ -47,7 +47,7 @@ test('an archive that is damaged, hangs, is behind or takes no files is told', (
   const of = (change) => warnings({ ...well, archive: { ...well.archive, ...change } }).map(({ what, isGrave }) => [what, isGrave]);
   assert.deepEqual(of({ state: 'broken', damaged_segments: [3, 7] }), [['The archive has 2 damaged or missing objects', true]]);
   assert.deepEqual(of({ busy_ms: 7_200_000 }), [['The archive has not answered for 2 h', false]]);
-  assert.deepEqual(of({ unarchived_ms: 10_800_000 }), [['The archive lacks records of the last 3 h', false]]);
+  assert.deepEqual(of({ unarchived_ms: 10_800_000 }), [['The archive is 3 h behind', false]]);
   assert.deepEqual(of({ eviction_error: 'member 2 has no mark' }), [['Cannot evict local files to the archive', false]]);
 });
 

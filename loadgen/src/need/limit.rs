@@ -206,7 +206,7 @@ fn by_busy_part(offer: &Offer, nodes: &[NodeLoad]) -> Option<Limit> {
     let old =
         nodes.iter().find(|node| node.cpu_busy.is_none() && node.takes_load && node.cpu_cores >= CPU_FULL)?;
     let evidence = format!(
-        "probably: {} used {:.1} cores, and its version does not report how many it has",
+        "probably: {} used {:.1} cores, which may be all of them (this server version does not report its core count)",
         old.url, old.cpu_cores
     );
     limit(Part::Cpu, evidence, MORE_CORES)

@@ -154,7 +154,7 @@ async fn warn_of_expired_streams(client: &Client, filter: &RecordFilter, range: 
 
 pub(super) fn warn_of_expiry(events: &str, end: u64) {
     bar::say(&format!(
-        "warning: {events} before position {end} have expired under the retention policy, and are left out"
+        "warning: any {events} before position {end} have expired under the retention policy, and are left out"
     ));
 }
 

@@ -35,7 +35,7 @@ pub(in crate::cli) struct ImportArgs {
     /// Store the whole row as the value: a JSON object of all columns.
     #[arg(long, conflicts_with = "value_column", help_heading = "Key-value records")]
     whole_row: bool,
-    /// Import each element of the array in this JSON field as an event, such as value for {"value":[…]}.
+    /// Import each element of the array in this JSON field as an event. For {"items":[…]}, use --envelope items.
     #[arg(long, value_name = "FIELD", requires = "stream", conflicts_with_all = ["csv", "multiline"])]
     #[arg(help_heading = "Events (with --stream)")]
     envelope: Option<String>,

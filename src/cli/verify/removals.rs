@@ -32,7 +32,7 @@ pub(super) fn judge(
         let mut excused =
             first.map_or_else(|| removed.judge(0, now_ms), |it| removed.judge(it.size, it.at_ms.min(now_ms)));
         if let Some(doubt) = &mut excused.doubt {
-            doubt.push_str(". With --witness, only cosigned checkpoints and the witnesses' clocks count");
+            doubt.push_str(". With --witness, that checkpoint must also be cosigned, no earlier than the date of the removal");
         }
         excused
     };

@@ -133,7 +133,7 @@ impl<'a> Signatures<'a> {
             return Some(Unsigned { from, unknown_keys, why });
         }
         if records == 0 {
-            let why = "cannot tell whose ledger this is: it has no sealed record for a pinned key to sign. Run scribe seal first";
+            let why = "cannot tell whose ledger this is: no records are sealed yet, so there is no signature to check. Run scribe seal first";
             return Some(Unsigned { from, unknown_keys, why: why.to_owned() });
         }
         let extent = match from {

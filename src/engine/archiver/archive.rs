@@ -289,7 +289,7 @@ impl Archive {
             return Ok(());
         };
         let ledger = LedgerId::parse(&Link::decode(&record.value)?.ledger).ok_or_else(|| {
-            Error::new(Code::Corrupt, "the record that starts this epoch has an invalid ledger ID")
+            Error::new(Code::Corrupt, "the record written by the last restore is corrupt: invalid ledger ID")
         })?;
         self.manifest = Some(Manifest::new(store.clone(), ledger, *epoch));
         Ok(())

@@ -106,7 +106,7 @@ fn check_leaves(
     if edges.after.is_none() && leaf.seq.0 + 1 < checkpoint.size() {
         return Err(wrong(
             MANIFEST_FILE,
-            format!("the range ends too late: leaves after {} are missing", leaf.seq),
+            format!("the stated range ends too late: the records after position {} are missing", leaf.seq),
         ));
     }
     Ok(Edges { last: Some(leaf), ..edges })

@@ -224,7 +224,9 @@ fn answer(waiting: Vec<Waiting>, proposed: Instant, result: Result<Outcome>) {
 pub(super) fn sole_answer(outcome: &Outcome, op_count: u32, proposed: Instant) -> Result<Written> {
     let told = outcome.of_requests(std::iter::once((0, op_count))).next();
     to_answer(
-        told.ok_or_else(|| Error::new(Code::Internal, "internal error: a request has no outcome"))?,
+        told.ok_or_else(|| {
+            Error::new(Code::Internal, "internal error: the write may or may not have been stored")
+        })?,
         proposed,
     )
 }

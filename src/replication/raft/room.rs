@@ -93,7 +93,10 @@ impl Room {
 /// Fails while this member's log is stalled.
 pub fn check_log(stall: &watch::Receiver<Option<Stall>>) -> io::Result<()> {
     match stall.borrow().as_ref().is_some_and(|stall| stall.is_log) {
-        true => Err(io::Error::new(io::ErrorKind::NotConnected, "this member's log is stalled")),
+        true => Err(io::Error::new(
+            io::ErrorKind::NotConnected,
+            "cannot accept entries from the leader: writes to the local WAL are stalled",
+        )),
         false => Ok(()),
     }
 }

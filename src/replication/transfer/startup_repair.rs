@@ -117,7 +117,7 @@ impl StartupRepair<'_> {
                 let aside = file.with_added_extension("damaged");
                 let moved = io.rename(&file, &aside).and_then(|()| io.sync_dir(self.dir));
                 moved.map_err(|error| Error::io(format!("renaming {}", file.display()), &error))?;
-                base::warn!(%damage, moved_to = %aside.display(), "the leftover local file of an archived segment is unreadable; using the archive's copy instead");
+                base::warn!(%damage, moved_to = %aside.display(), "the leftover local file of an archived segment is unreadable; using the archive's copy, so no action is needed");
             }
         }
         Ok(())

@@ -463,7 +463,7 @@ impl Manifest {
     /// What a node can write again, but not over what is there.
     fn spoiled(&self, name: &Name, what: &str) -> Error {
         let advice = format!(
-            "If the cluster of epoch {} is running, move the file away; {WRITES_AGAIN}. If that cluster is lost, {BRING_BACK}",
+            "If the cluster that wrote the file (epoch {}) is running, move the file away; {WRITES_AGAIN}. If that cluster is lost, {BRING_BACK}",
             self.epoch.0
         );
         self.wrong(name, &format!("is invalid: {what}"), &advice)
@@ -471,7 +471,7 @@ impl Manifest {
 
     fn gone(&self, name: &Name, what: &str) -> Error {
         let advice = format!(
-            "If the cluster of epoch {} is running, {WRITES_AGAIN}. If that cluster is lost, {BRING_BACK}",
+            "If the cluster that wrote the file (epoch {}) is running, {WRITES_AGAIN}. If that cluster is lost, {BRING_BACK}",
             self.epoch.0
         );
         self.wrong(name, &format!("is missing, although {what}"), &advice)
@@ -486,7 +486,7 @@ impl Manifest {
 const WRITES_AGAIN: &str = "the leader rewrites the file at startup or at its next archive audit (storage.tiering.audit_interval_secs)";
 
 /// What an operator can do without the cluster.
-const BRING_BACK: &str = "recover the file from a copy of the archive. Do not delete anything: scribe restore can rebuild a lost entry from \
+const BRING_BACK: &str = "recover the file from a copy of the archive. Without a copy, delete nothing: scribe restore can rebuild a lost entry from \
      its object";
 
 /// The most checkpoints of one size that are read.

@@ -184,7 +184,7 @@ fn damaged(name: &str, what: &str) -> Error {
 /// Whether a checkpoint is what its name says.
 fn check(place: &Place, bytes: &Bytes) -> Result<(), String> {
     if *blake3::hash(bytes).as_bytes() != place.hash {
-        return Err("the content does not match the hash in the file name".to_owned());
+        return Err("the content does not match the hash in its name".to_owned());
     }
     let checkpoint: Result<Checkpoint, _> = note::Note::parse(bytes).and_then(|note| note.text().parse());
     match checkpoint {

@@ -219,7 +219,7 @@ fn a_write_among_expired_events_is_found_and_cannot_be_hidden() {
     later[2] = (later[2].as_u64().unwrap() + 86_400_000).into();
     std::fs::write(&path, later.to_string()).unwrap();
     let said = ask(home, &node.url(), &monitor("m.json"), 3);
-    assert!(said.contains("a digest dates the event"), "{said}");
+    assert!(said.contains("timestamps out of order: the expired event"), "{said}");
     std::fs::write(&path, honest).unwrap();
     let said = ask(home, &node.url(), &monitor("m.json"), 0);
     assert!(hits(&said) == [unseen] && said.contains("except 9 expired"), "{said}");

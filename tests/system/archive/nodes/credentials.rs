@@ -187,7 +187,7 @@ fn the_store_and_sts_are_trusted_by_the_bundle_that_the_environment_names() {
             ("AWS_CA_BUNDLE", bundle),
         ])
     };
-    for (bundle, says) in [("", "UnknownIssuer"), (token.as_str(), "AWS_CA_BUNDLE names")] {
+    for (bundle, says) in [("", "UnknownIssuer"), (token.as_str(), "AWS_CA_BUNDLE is set to")] {
         let node = start(bundle);
         node.wait_says(says);
         node.stop();

@@ -236,7 +236,7 @@ fn every_checkpoint_is_looked_at() {
     for path in archive.checkpoints() {
         let whole = fs::read(&path).unwrap();
         fs::write(&path, "junk").unwrap();
-        refused(&path, "does not match the hash in the file name");
+        refused(&path, "does not match the hash in its name");
         fs::write(&path, whole).unwrap();
     }
     let signed = |signer: &Signer, size: u64, root: Hash| {

@@ -130,5 +130,5 @@ fn a_link_names_the_log_that_signed_what_is_before_it() {
     };
     named("scribe/test/1").unwrap();
     let error = named("example.com/ledger").unwrap_err();
-    assert!(error.message().contains("was signed as scribe/test/1"), "{error}");
+    assert!(error.message().contains("were signed as scribe/test/1"), "{error}");
 }

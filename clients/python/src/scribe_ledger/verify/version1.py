@@ -92,7 +92,7 @@ def _leaves_within(file: BinaryIO, proven: Proven) -> Iterator[Leaf]:
         return
     tree.finish(manifest.last_proof)
     if not proven.after and last.seq + 1 < checkpoint.size:
-        raise VerificationError(f"the range ends too late: leaves after {last.seq} are missing")
+        raise VerificationError(f"the stated range ends too late: the records after position {last.seq} are missing")
     proven.anchors, proven.end_ms = [Anchor(checkpoint, last)], last.timestamp_ms
 
 

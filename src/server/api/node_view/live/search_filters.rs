@@ -11,7 +11,11 @@ pub(super) fn stats(node: &NodeInfo) -> Vec<Stat> {
         "search",
         [
             ("filter_bytes", "Bytes of search filters on this node's disk.", sizes.bytes as f64),
-            ("filters_built_total", "Search filters that this node has built.", sizes.built as f64),
+            (
+                "filters_built_total",
+                "Search filters (per-segment index files) that this node has built.",
+                sizes.built as f64,
+            ),
             (
                 "column_events_total",
                 "Events counted from precomputed columns, without reading the events.",
