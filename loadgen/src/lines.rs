@@ -243,7 +243,7 @@ mod tests {
         let path = dir.path().join("torn.gz");
         fs::write(&path, [0x1f, 0x8b, 8, 0, 0]).unwrap();
         let error = Chunks::open(&path, 2).err().unwrap();
-        assert!(error.contains("torn.gz: the gzip data is cut short"), "{error}");
+        assert!(error.contains("torn.gz: the gzip data is truncated"), "{error}");
         assert!(Chunks::open(&dir.path().join("none"), 2).err().unwrap().contains("failed to open"));
         fs::write(&path, "\n \n").unwrap();
         assert!(Chunks::open(&path, 2).unwrap().next().is_none());

@@ -221,8 +221,8 @@ mod tests {
             ("-1", "expected a position"),
             ("99999999999999999999999", "the position is too large"),
             ("1960-01-01T00:00:00Z", "after 1970"),
-            ("2026-03-01T12:00:00", "Write 2026-03-01T12:00:00Z for UTC"),
-            ("2026-03-01 12:00", "Write 2026-03-01T12:00Z for UTC"),
+            ("2026-03-01T12:00:00", "write 2026-03-01T12:00:00Z for UTC"),
+            ("2026-03-01 12:00", "write 2026-03-01T12:00Z for UTC"),
             ("2026-02-30", "expected a position"),
         ] {
             let error = text.parse::<Moment>().unwrap_err();

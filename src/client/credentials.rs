@@ -47,7 +47,9 @@ mod tests {
             std::fs::write(file.path(), saved_by_windows).unwrap();
             assert_eq!(find_api_key(Some(file.path())).unwrap().as_deref(), Some("key"));
         }
-        for (text, says) in [("", "no key"), ("a b", "no spaces"), ("scribe_short", "missing or mistyped")] {
+        for (text, says) in
+            [("", "the key is empty"), ("a b", "no spaces"), ("scribe_short", "missing or mistyped")]
+        {
             std::fs::write(file.path(), text).unwrap();
             let error = find_api_key(Some(file.path())).unwrap_err();
             assert!(error.slug() == BAD_CALL && error.detail().contains(says), "{text}: {error}");

@@ -70,7 +70,7 @@ mod tests {
         assert_eq!(good[1], WitnessAddress { key: key(2), url: "https://h".into() });
         for (bad, says) in [
             (vec![key(1).to_string()], "entry 1: invalid format"),
-            (vec!["x http://h:1".into()], "entry 1: verifier key"),
+            (vec!["x http://h:1".into()], "entry 1: invalid verifier key"),
             (vec![format!("{} h:1", key(1))], "is not a URL"),
             (vec![format!("{} /w", key(1))], "is not a URL"),
             (vec![format!("{} http://h:1", key(1)), format!("{} http://h:2", key(1))], "given twice"),

@@ -81,7 +81,7 @@ mod tests {
         assert_eq!(
             refusal(&status, &["a", "b", "c", "d"], Form::Text).unwrap(),
             "the holds case-1, case-2 cover a, b: run this once for each other stream, starting with --stream c, \
-             or release case-2 too and wait for the notice"
+             or release case-2 too and wait for the notice period to end"
         );
     }
 }

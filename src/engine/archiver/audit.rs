@@ -184,7 +184,7 @@ mod tests {
             assert!(error.message().contains("is it mounted"), "{error}");
             let there = probe(&*store, LedgerId([2; 16]), &SimRng::new(1)).await.unwrap().store;
             let error = look(StoreId([7; 16])).await.unwrap_err();
-            assert!(error.message().contains("another store"), "{error}");
+            assert!(error.message().contains("emptied, remounted or replaced"), "{error}");
             assert_eq!(look(there).await.unwrap(), [object(0)]);
         });
     }

@@ -266,9 +266,9 @@ fn bytes_that_are_not_text_get_one_warning() {
 #[test]
 fn a_run_of_nuls_before_a_line_is_dropped_with_a_warning() {
     let body = "first\n\0\0\0\0\0second\n\0\0\0\0";
-    check(&Options::default(), body, "!first|!second", Some(&["after event 1 (5)"]));
+    check(&Options::default(), body, "!first|!second", Some(&["(5), first after event 1"]));
     let body = "{\"a\":1}\n\0\0\0\0{}\n";
-    check(&declared(Layout::JsonLines), body, "{\"a\":1}|{}", Some(&["after event 1 (4)"]));
+    check(&declared(Layout::JsonLines), body, "{\"a\":1}|{}", Some(&["(4), first after event 1"]));
     check(&declared(Layout::Lines), body, "{\"a\":1}|!\0\0\0\0{}", None);
 }
 
