@@ -57,7 +57,7 @@ test('removed records show as removed, and only a reader of everything sees the 
   await says(page, '#records-rows', 'passworderased');
   await visit('record?seq=3');
   await says(page, '#record-verdict', 'The node says that the event has expired');
-  for (const [seq, value] of [[kept, 'kept'], [old, `erasedIt names request ${id}`]]) {
+  for (const [seq, value] of [[kept, 'kept'], [old, `erasedThe node refers to request ${id}`]]) {
     await visit(`record?seq=${seq}`);
     await says(page, '#record-value', value);
     await page.getByRole('button', { name: 'Verify' }).click();

@@ -269,7 +269,8 @@ impl<'a> EventsCheck<'a> {
 
 fn changed(events: u64, seq: u64) -> String {
     format!(
-        "among the {events} events up to record {seq}, one was removed, added, changed or attributed to another sender"
+        "among the {} up to record {seq}, one was removed, added, changed or attributed to another sender",
+        crate::plural::counted(events, "event")
     )
 }
 
