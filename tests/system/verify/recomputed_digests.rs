@@ -141,7 +141,12 @@ fn a_false_digest_among_true_ones_is_named() {
         (701, "b", |digest| digest.size -= 1, "no earlier request for this digest"),
         (501, "b", |digest| digest.stream = "b".into(), "no earlier request for this digest"),
         (310, "a", |digest| digest.size = 699, "no earlier request for this digest"),
-        (1_610, "a", |digest| digest.restored_ms = Some(1), "the ledger's last restore"),
+        (
+            1_610,
+            "a",
+            |digest| digest.restored_ms = Some(1),
+            "the time it reports for the ledger's last restore",
+        ),
         (2_210, "a", |digest| (digest.start, digest.start_ms) = (700, time_at(699) + 1), "its chain hash"),
         (
             2_210,
