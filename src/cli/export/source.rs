@@ -139,8 +139,14 @@ async fn fetch_records(
 
 /// Without `--stream`, `end` is the furthest horizon of any stream, so the warning says which streams it is about.
 async fn warn_of_expired_streams(client: &Client, filter: &RecordFilter, range: &Range<u64>, end: u64) {
-    let known = if filter.stream.is_none() { streams::known(client).await } else { None };
-    let Some(mut known) = known else { return warn_of_expiry("events", end) };
+    let Some(mut known) = streams::known(client).await else { return warn_of_expiry("events", end) };
+    if let Some(stream) = &filter.stream {
+        // A wider pattern's horizon also applies to a stream that began later, and lost nothing.
+        if !known.iter().any(|info| info.stream == *stream && info.first_seq.0 >= end) {
+            warn_of_expiry("events", end);
+        }
+        return;
+    }
     known.retain(|info| {
         let prefix = info.stream.prefix();
         info.first_seq.0.max(range.start) < info.expired_before.0.min(range.end)
@@ -154,7 +160,7 @@ async fn warn_of_expired_streams(client: &Client, filter: &RecordFilter, range: 
 
 pub(super) fn warn_of_expiry(events: &str, end: u64) {
     bar::say(&format!(
-        "warning: any {events} before position {end} have expired under the retention policy, and are left out"
+        "warning: {events} before position {end} have expired under the retention policy, and are left out"
     ));
 }
 

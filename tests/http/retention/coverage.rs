@@ -67,7 +67,7 @@ fn expired_events_leave_the_count() {
 }
 
 #[test]
-fn a_hold_warns_of_expired_events_only_if_its_streams_lost_some() {
+fn holds_and_exports_warn_of_expired_events_only_if_their_streams_lost_some() {
     let home = tempfile::tempdir().unwrap();
     let node = start_without_notice(home.path());
     // After this many segments without a stream, the search for it uses the index.
@@ -86,6 +86,11 @@ fn a_hold_warns_of_expired_events_only_if_its_streams_lost_some() {
         let said = exits_with(&run(&node, &format!("retention hold case {streams} --reason test")), 0);
         let has_warned = said.lines().any(|line| line.contains("warning:") && line.contains("expired"));
         assert_eq!(has_warned, warns, "{streams}: {said}");
+    }
+    send(&node, "app-old", "later event");
+    for (stream, warns) in [("app-young", false), ("app-old", true)] {
+        let said = exits_with(&run(&node, &format!("export --stream {stream} -")), 0);
+        assert_eq!(said.contains("have expired"), warns, "{stream}: {said}");
     }
 }
 
