@@ -9,7 +9,7 @@ use proof::{
 use store::{
     archive::{
         Entry, Manifest, ObjectRef, Progress, Staged, Store,
-        fence::Claim,
+        fence::{self, Claim},
         fetched, layout,
         manifest::{DeletionCache, Fork},
         marker::StoreId,
@@ -18,8 +18,16 @@ use store::{
     sealed::{ListedSegment, Segments},
     segment::{BlockCache, Packing, Segment, SegmentSummary},
 };
+use tokio::sync::Mutex;
 
-use super::{executor::ArchiveExecutor, ledger::Ledger, mend::check_mounted, room::Room};
+pub(crate) use super::leftovers::is_rewritten;
+use super::{
+    executor::ArchiveExecutor,
+    ledger::Ledger,
+    leftovers::{Search, folders},
+    mend::check_mounted,
+    room::Room,
+};
 
 /// Every call runs on the archive's executor, and fails as the store does.
 #[derive(Debug)]
@@ -33,6 +41,10 @@ pub struct ArchivedEditions {
     pub(super) cache: Arc<DeletionCache>,
     pub(super) room: Room,
 }
+
+/// What [`ArchivedEditions::find_earlier`] has learned before a failure, so that the next call goes on from there.
+#[derive(Debug, Default)]
+pub(crate) struct KeptSearch(Arc<Mutex<Search>>);
 
 /// Checks every byte of an edition, and that it is one of the `listed` segment. Blocks.
 pub(crate) fn check_copy(copy: &Segment, listed: &Arc<ListedSegment>) -> Result<()> {
@@ -156,6 +168,31 @@ impl ArchivedEditions {
     ) -> Result<()> {
         let (store, claim) = (self.store.clone(), self.claim);
         self.executor.run(async move { running::check_none_runs(&*store, claim, notice, now_ms).await }).await
+    }
+
+    /// The segments of which the archive has an earlier edition or its filter, in any epoch or version. Also deletes what any
+    /// member's interrupted uploads have left.
+    pub(crate) async fn find_earlier(&self, kept: &KeptSearch) -> Result<Vec<SegmentId>> {
+        let (manifest, claim, sealed) = (self.manifest()?, self.claim, self.ledger.state.sealed().clone());
+        let search = kept.0.clone();
+        let find = async move {
+            let store = manifest.store();
+            if fence::holder(&**store).await? != Some(claim) {
+                return Err(Error::new(
+                    Code::Conflict,
+                    format!("{} is not claimed by this cluster", store.place()),
+                ));
+            }
+            // Before the listing, which then has whatever an upload finished meanwhile.
+            for dir in folders(manifest.epoch()) {
+                store.remove_all_unfinished(&dir)?;
+            }
+            let mut search = search.lock().await;
+            let found = search.find_with_versions(&manifest, &sealed).await?;
+            *search = Search::default();
+            Ok(found.into_keys().collect())
+        };
+        self.executor.run(find).await
     }
 
     /// Deletes what the archive has of a segment's editions before `edition`, and all its filters but those with the digest

@@ -185,7 +185,7 @@ impl FormerPlaces {
         }
         let mut leftovers = seen.search.find(&manifest, self.state.sealed()).await?;
         if leftovers.is_empty() && place.bucket().is_some() {
-            leftovers = seen.search.find_versions(&manifest, self.state.sealed()).await?;
+            leftovers = seen.search.find_with_versions(&manifest, self.state.sealed()).await?;
         }
         let unfinished = without_blocking_others(HEAVY_BYTES, || self.unfinished(place, claim.epoch))?;
         let is_clear = leftovers.is_empty() && unfinished.is_empty();

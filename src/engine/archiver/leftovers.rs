@@ -1,16 +1,22 @@
 //! Finds the objects and filters in a store that may hold what retention has removed from this member's segments.
 
-use std::{collections::BTreeMap, pin::pin, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    pin::pin,
+    sync::Arc,
+};
 
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, future::try_join_all, stream};
 use proof::{error::Result, types::SegmentId};
 use store::{
     archive::{Epoch, Manifest, ObjectRef, Store, layout, name::Name},
     sealed::{ListedSegment, Sealed},
 };
 
-/// Headers that are read at once.
+/// Headers that are read at once, and groups that are listed at once.
 const REQUESTS: usize = 16;
+/// The segments of a [`Group`]. Their versions fit on one page of a listing: Google Cloud Storage's later pages cannot be read.
+const GROUP_SEGMENTS: usize = 100;
 
 /// The names by segment.
 pub(crate) type Leftovers = BTreeMap<SegmentId, Vec<Name>>;
@@ -20,12 +26,43 @@ pub(crate) type Leftovers = BTreeMap<SegmentId, Vec<Name>>;
 pub(super) struct Search {
     /// The editions that were read before. A name is the hash of its object, so they stay true.
     editions: BTreeMap<Name, u32>,
-    /// For each segment, the edition before which no version was found.
-    without_versions: BTreeMap<SegmentId, u32>,
+    /// The groups in which no version of an earlier edition was found.
+    clear: BTreeSet<Group>,
+}
+
+/// The segments whose names differ only in the last two digits of their numbers, so that one prefix lists them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Group {
+    number: usize,
+    /// The sum of their editions, which each rewrite raises.
+    editions: u64,
+}
+
+impl Group {
+    async fn list(self, manifest: &Manifest) -> Result<Vec<Name>> {
+        let (start, mut names) = (format!("{:018}", self.number), Vec::new());
+        for dir in folders(manifest.epoch()) {
+            names.extend(manifest.store().list_with_deleted(&dir, &start).await?);
+        }
+        Ok(names)
+    }
+}
+
+/// The groups with a rewritten segment, and the newest. A bucket that keeps versions without listing them may show that only in its
+/// newest objects.
+fn groups_of(sealed: &Sealed) -> Vec<Group> {
+    let mut editions = BTreeMap::<usize, u64>::new();
+    let segments = sealed.segments();
+    for (at, segment) in segments.iter().enumerate() {
+        if is_rewritten(segment) || at + 1 == segments.len() {
+            *editions.entry(at / GROUP_SEGMENTS).or_default() += u64::from(segment.edition());
+        }
+    }
+    editions.into_iter().map(|(number, editions)| Group { number, editions }).collect()
 }
 
 /// A salvaged segment is never rewritten.
-pub(super) fn is_rewritten(segment: &ListedSegment) -> bool {
+pub(crate) fn is_rewritten(segment: &ListedSegment) -> bool {
     segment.edition() > 0 && !segment.flags().is_salvaged
 }
 
@@ -44,24 +81,26 @@ impl Search {
         self.among(names, manifest, sealed).await
     }
 
-    /// As [`Search::find`], also behind a bucket's delete markers. Each segment costs requests, so this ends at the first that has any.
-    pub async fn find_versions(&mut self, manifest: &Manifest, sealed: &Sealed) -> Result<Leftovers> {
-        for segment in sealed.segments().iter() {
-            let (id, edition) = (segment.summary().id(), segment.edition());
-            if !is_rewritten(segment) || self.without_versions.get(&id) == Some(&edition) {
-                continue;
-            }
-            let (start, mut names) = (format!("{:020}-", id.0), Vec::new());
-            for dir in folders(manifest.epoch()) {
-                names.extend(manifest.store().list_with_deleted(&dir, &start).await?);
-            }
-            let found = self.among(names, manifest, sealed).await?;
-            if !found.is_empty() {
-                return Ok(found);
-            }
-            self.without_versions.insert(id, edition);
+    /// As [`Search::find`], also behind a bucket's delete markers.
+    pub async fn find_with_versions(&mut self, manifest: &Manifest, sealed: &Sealed) -> Result<Leftovers> {
+        match manifest.store().place().starts_with("s3://") {
+            true => self.find_in_bucket(manifest, sealed).await,
+            false => self.find(manifest, sealed).await,
         }
-        Ok(Leftovers::new())
+    }
+
+    async fn find_in_bucket(&mut self, manifest: &Manifest, sealed: &Sealed) -> Result<Leftovers> {
+        let (mut groups, mut found) = (groups_of(sealed), Leftovers::new());
+        groups.retain(|group| !self.clear.contains(group));
+        for some in groups.chunks(REQUESTS) {
+            let listings = try_join_all(some.iter().map(|group| group.list(manifest))).await?;
+            for (group, names) in some.iter().zip(listings) {
+                let mut own = self.among(names, manifest, sealed).await?;
+                self.clear.extend(own.is_empty().then_some(*group));
+                found.append(&mut own);
+            }
+        }
+        Ok(found)
     }
 
     async fn among(&mut self, names: Vec<Name>, manifest: &Manifest, sealed: &Sealed) -> Result<Leftovers> {

@@ -9,6 +9,7 @@
 //! Every step compares files with what the records demand, so each can be repeated after a crash. Where anything is in doubt the
 //! data stays, and `status` says why.
 
+mod blocking;
 mod changes;
 mod coverage;
 mod due;
@@ -70,8 +71,8 @@ pub(crate) struct Shared {
     state: Mutex<Arc<Retention>>,
     erasures: Mutex<Arc<erasures::Erasures>>,
     searched: Mutex<pieces::Searched>,
-    /// The time of the first record of an epoch after a restore.
-    epoch_began_ms: OnceLock<TimestampMs>,
+    /// After a restore, the time of the first record that a running node has written.
+    first_start_ms: OnceLock<TimestampMs>,
     /// When the oldest record that is still there was due, or will be.
     due_ms: Mutex<Option<TimestampMs>>,
     tally: Mutex<coverage::Tally>,
@@ -82,13 +83,13 @@ pub(crate) struct Shared {
 
 impl Shared {
     pub(crate) fn new(settings: &ExtraConfig) -> Arc<Self> {
-        let (state, erasures, searched, epoch_began_ms, due_ms, report) = Default::default();
+        let (state, erasures, searched, first_start_ms, due_ms, report) = Default::default();
         Arc::new(Self {
             settings: settings.clone(),
             state,
             erasures,
             searched,
-            epoch_began_ms,
+            first_start_ms,
             due_ms,
             report,
             tally: Mutex::default(),
@@ -182,7 +183,8 @@ impl Retainer {
         Duration::from_secs(self.shared().settings.retention_check_secs)
     }
 
-    /// Runs a read of the disk, and again after a repair or a download.
+    /// Runs a read of the disk, and again after a repair or a download. A loop of reads needs
+    /// [`on_one_thread`](blocking::on_one_thread).
     async fn read<T>(&self, read: impl Fn() -> Result<T>) -> Result<T> {
         retry_after_repair(Some(&self.node.repairs), || {
             std::future::ready(without_blocking_others(HEAVY_BYTES, &read))

@@ -20,7 +20,7 @@ use store::{
 };
 use tokio::time::Instant;
 
-use super::{Retainer, Shared, erasures::Erasures, leader::restore_notice_until_ms};
+use super::{Retainer, Shared, blocking::on_one_thread, erasures::Erasures, leader::restore_notice_until_ms};
 
 /// The pause before a version that could not be read is tried again.
 const RETRY: Duration = Duration::from_secs(5);
@@ -136,7 +136,7 @@ impl Retainer {
 
     /// As [`Retainer::records`], with the finished requests.
     pub(super) async fn history(&self) -> Result<Records> {
-        self.read_erasures(true, Some(Instant::now())).await
+        on_one_thread(self.read_erasures(true, Some(Instant::now()))).await
     }
 
     async fn read_erasures(&self, with_history: bool, tried_before: Option<Instant>) -> Result<Records> {
@@ -178,23 +178,37 @@ impl Retainer {
         Ok(earlier)
     }
 
-    /// The end of the notice after a restore or a recovery, while it runs.
+    /// The end of the notice after a restore or a recovery, while it runs. Until a node has written a record, all of it lies ahead.
     pub(super) fn restore_notice_until_ms(&self, state: &Retention) -> Result<Option<TimestampMs>> {
-        let (ledger, epoch, began) =
-            (&self.node.state, self.node.identity.epoch(), &self.shared().epoch_began_ms);
-        if epoch > 1 && began.get().is_none() {
-            let link = ledger.newest(&Link::key(epoch)).inspect_err(|error| {
-                let _ = ledger.sealed().start_repair(error);
-            })?;
-            let missing = || {
-                Error::new(
-                    Code::Unavailable,
-                    format!("the first record of epoch {epoch} has not reached this node yet"),
-                )
-            };
-            let _ = began.set(link.ok_or_else(missing)?.timestamp_ms);
+        if self.node.identity.epoch() <= 1 {
+            return Ok(None);
         }
-        Ok(self.shared().restore_notice_until_ms(state, self.node.ledger_now_ms()))
+        let (now, shared) = (state.at(self.node.ledger_now_ms()), self.shared());
+        let began_ms = self.first_start_ms()?.unwrap_or(now.time_ms);
+        Ok(restore_notice_until_ms(&now, began_ms, shared.settings.retention_notice_secs))
+    }
+
+    /// When a node first ran in this restored epoch: the time of the first record after the segment that the restore wrote.
+    pub(super) fn first_start_ms(&self) -> Result<Option<TimestampMs>> {
+        let (ledger, epoch, known) =
+            (&self.node.state, self.node.identity.epoch(), &self.shared().first_start_ms);
+        if let Some(time_ms) = known.get() {
+            return Ok(Some(*time_ms));
+        }
+        let link = ledger.newest(&Link::key(epoch)).inspect_err(|error| {
+            let _ = ledger.sealed().start_repair(error);
+        })?;
+        let Some(of_link) = link.and_then(|link| ledger.sealed().segment_of(link.seq)) else {
+            let why = format!("the first record of epoch {epoch} has not reached this node yet");
+            return Err(Error::new(Code::Unavailable, why));
+        };
+        let first = of_link.summary().end_seq;
+        let time_ms = match ledger.sealed().segment_of(first) {
+            // The record itself may have expired, or be only in the archive.
+            Some(listed) => Some(listed.summary().first_timestamp_ms),
+            None => ledger.record(first)?.map(|record| record.timestamp_ms),
+        };
+        Ok(time_ms.map(|time_ms| *known.get_or_init(|| time_ms)))
     }
 
     /// The positions of the versions that requested and erased a stream's events at `positions`.
@@ -264,13 +278,13 @@ impl Retainer {
 }
 
 impl Shared {
-    /// None also until the epoch's first record has been looked up.
+    /// None also until [`Retainer::first_start_ms`] has found a record.
     pub(super) fn restore_notice_until_ms(
         &self,
         state: &Retention,
         now_ms: TimestampMs,
     ) -> Option<TimestampMs> {
-        let began_ms = *self.epoch_began_ms.get()?;
+        let began_ms = *self.first_start_ms.get()?;
         restore_notice_until_ms(&state.at(now_ms), began_ms, self.settings.retention_notice_secs)
     }
 }

@@ -126,7 +126,7 @@ impl Retainer {
             self.shared().due_ms.lock().get_or_insert(now_ms);
             return;
         };
-        // The gauge of the notice needs the epoch's first record.
+        // The gauge of the notice needs the time of the first start.
         drop(self.restore_notice_until_ms(&records.state));
         if let Ok((next, visited)) = self.read(|| Ok(self.next(&records.state.at(now_ms)))).await {
             self.note_due_time(&records, &next, visited.is_ok());

@@ -79,17 +79,17 @@ pub(super) fn next_removal(seen: &Seen<'_>) -> Result<Change, Option<String>> {
     }
 }
 
-/// The end of the notice after the first record of a new epoch, while it runs. The archive may have lacked a hold, which the
+/// The end of the notice after the first start in a new epoch, while it runs. The archive may have lacked a hold, which the
 /// operator has to set again. `own_notice_secs` counts only where there is no policy.
 pub(in crate::retention) fn restore_notice_until_ms(
     state: &Retention,
-    epoch_began_ms: TimestampMs,
+    first_start_ms: TimestampMs,
     own_notice_secs: u64,
 ) -> Option<TimestampMs> {
     let of_policies = state.policies.iter().map(|binding| binding.policy.origin.notice_secs).max();
     let of_requests = state.requests.values().map(|request| request.notice_secs);
     let notice_secs = of_requests.fold(of_policies.unwrap_or(own_notice_secs), u64::max);
-    Some(epoch_began_ms.saturating_add(notice_secs.saturating_mul(1_000))).filter(|end| state.time_ms < *end)
+    Some(first_start_ms.saturating_add(notice_secs.saturating_mul(1_000))).filter(|end| state.time_ms < *end)
 }
 
 #[cfg(test)]

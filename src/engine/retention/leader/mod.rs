@@ -94,6 +94,10 @@ impl Leader {
         }
         let restored_until_ms = retainer.restore_notice_until_ms(state)?;
         let is_restored = restored_until_ms.is_some();
+        // The notice runs from the first record, and no client may write one.
+        if is_restored && retainer.first_start_ms()?.is_none() {
+            return retainer.write(state, Change::Tick).await.map(drop);
+        }
         if let Some(until_ms) = restored_until_ms
             && !std::mem::replace(&mut self.has_warned, true)
         {

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! each segment:  rewrite ─► on the leader, once all members have: delete the old objects
+//! a new epoch:   on the leader, search the archive for what earlier epochs have left ─► those segments, as above
 //! all segments:  drop the copies ─► report ─► on the leader, once all members have: done
 //! ```
 //!
@@ -35,6 +36,8 @@ pub(super) enum Step {
     Rewrite { id: SegmentId, uploads: bool },
     /// Make sure that no earlier epoch needs the old objects.
     CheckEpochs,
+    /// Find the segments of which the archive has old objects, although an earlier epoch recorded their removal as done.
+    SearchArchive,
     /// Delete a segment's objects before this edition.
     Delete { id: SegmentId, edition: u32 },
     /// Drop the last copies of all that is removed up to the goal.
@@ -94,6 +97,8 @@ pub(super) struct Knowledge {
     goal: Option<u64>,
     /// Whether this member looks after the archive.
     leads: bool,
+    /// Whether the archive is still to be searched.
+    must_search: bool,
     segments: BTreeMap<SegmentId, Stage>,
     /// Those of them that were found out of line while no removal was pending.
     found: BTreeSet<SegmentId>,
@@ -114,6 +119,10 @@ pub(super) fn decide(known: &Knowledge, seen: &Seen) -> Step {
     if !seen.is_archive_named && may_try(&Step::NameArchive) {
         return Step::NameArchive;
     }
+    let once_epochs_are_checked = |step: Step| {
+        Some(if Some(seen.now) < known.epochs_checked_until { step } else { Step::CheckEpochs })
+            .filter(may_try)
+    };
     let turn = SegmentId(known.turn);
     let segments = known.segments.range(turn..).chain(known.segments.range(..turn));
     let mut of_segments = segments.filter_map(|(&id, &stage)| {
@@ -128,8 +137,7 @@ pub(super) fn decide(known: &Knowledge, seen: &Seen) -> Step {
         {
             return None;
         }
-        Some(if Some(seen.now) < known.epochs_checked_until { step } else { Step::CheckEpochs })
-            .filter(may_try)
+        once_epochs_are_checked(step)
     });
     if let Some(step) = of_segments.next() {
         return step;
@@ -139,6 +147,7 @@ pub(super) fn decide(known: &Knowledge, seen: &Seen) -> Step {
         |report: &Option<RetentionReport>| known.goal <= report.as_ref().and_then(|it| it.cleared);
     let is_done = known.leads
         && may_clear
+        && !known.must_search
         && (known.segments.is_empty() || skips_deletion)
         && known.goal <= known.cleared
         && seen.others.iter().all(is_cleared);
@@ -146,6 +155,9 @@ pub(super) fn decide(known: &Knowledge, seen: &Seen) -> Step {
         (may_clear && known.cleared < known.goal.min(seen.log_cleared)).then_some(Step::DropCopies),
         known.goal.filter(|_| is_done && seen.done < known.goal).map(Step::RecordDone),
         (known.has_copies && known.cleared < known.goal).then_some(Step::EmptyCache),
+        (known.must_search && !seen.is_newly_restored && may_try(&Step::SearchArchive))
+            .then_some(Step::SearchArchive)
+            .and_then(once_epochs_are_checked),
         seen.lacks_history.then_some(Step::ReadHistory),
     ]
     .into_iter()
@@ -220,17 +232,18 @@ impl Knowledge {
         }
     }
 
-    pub const fn begin_to_lead(&mut self) {
-        self.leads = true;
+    pub const fn begin_to_lead(&mut self, must_search: bool) {
+        (self.leads, self.must_search) = (true, must_search);
     }
 
     /// Leaves the archive to the next leader.
     pub fn cease_to_lead(&mut self) {
-        (self.leads, self.epochs_checked_until) = (false, None);
+        (self.leads, self.must_search, self.epochs_checked_until) = (false, false, None);
         for (id, stage) in self.segments.clone() {
             self.set(id, matches!(stage, Stage::Rewrite { .. }).then_some(Stage::Rewrite { uploads: false }));
         }
-        self.failed.retain(|step, _| !matches!(step, Step::CheckEpochs | Step::RecordDone(_)));
+        self.failed
+            .retain(|step, _| !matches!(step, Step::CheckEpochs | Step::SearchArchive | Step::RecordDone(_)));
     }
 
     /// Notes that a segment is in line. With `uploaded`, the archive has this edition, which is not ahead of this removal.
@@ -249,6 +262,7 @@ impl Knowledge {
                 self.set(id, None);
             }
             Step::CheckEpochs => self.epochs_checked_until = Some(seen.now + EPOCHS_CHECK_LASTS),
+            Step::SearchArchive => self.must_search = false,
             Step::DropCopies => {
                 (self.cleared, self.has_copies) = (self.goal.min(seen.log_cleared), false);
                 self.failed.remove(&Step::EmptyCache);
@@ -279,7 +293,7 @@ impl Knowledge {
         }
         let pause_max = match step {
             Step::NameArchive => Duration::from_secs(1),
-            Step::Delete { .. } | Step::ReadHistory => check_interval,
+            Step::Delete { .. } | Step::SearchArchive | Step::ReadHistory => check_interval,
             _ => check_interval.min(RETRY_MAX),
         };
         let pause = self.failed.get(&step).map_or(RETRY_MIN, |failure| (2 * failure.pause).min(pause_max));
@@ -312,8 +326,11 @@ impl Knowledge {
                 "failed while deleting old objects ({} left): {error}",
                 count(|step| matches!(step, Step::Delete { .. }))
             )),
-            Step::CheckEpochs => {
+            Step::CheckEpochs if !self.segments.is_empty() => {
                 Some(format!("failed while deleting old objects ({} left): {error}", self.segments.len()))
+            }
+            Step::CheckEpochs | Step::SearchArchive => {
+                Some(format!("failed while looking for old objects: {error}"))
             }
             Step::DropCopies | Step::EmptyCache | Step::RecordDone(_) => Some(error.to_string()),
             Step::NameArchive | Step::ReadHistory | Step::Rest => None,
@@ -327,10 +344,12 @@ impl Knowledge {
             stage => stage.is_some(),
         };
         self.found.iter().any(is_stuck)
-            || self
-                .failed
-                .keys()
-                .any(|step| matches!(step, Step::CheckEpochs | Step::Delete { .. } | Step::DropCopies))
+            || self.failed.keys().any(|step| {
+                matches!(
+                    step,
+                    Step::CheckEpochs | Step::SearchArchive | Step::Delete { .. } | Step::DropCopies
+                )
+            })
     }
 
     /// What is left to do.
@@ -340,7 +359,7 @@ impl Knowledge {
         }
         let rewrites = self.segments.values().filter(|stage| matches!(stage, Stage::Rewrite { .. })).count();
         match (rewrites, self.segments.len()) {
-            (_, 0) => None,
+            (_, 0) => self.must_search.then(|| "looking for old objects from before the restore".into()),
             (0, left) => Some(format!("deleting old objects ({left} left)")),
             (left, _) => Some(format!("rewriting segments ({left} left)")),
         }

@@ -16,13 +16,17 @@ use tokio::time::{Instant, sleep};
 use self::decide::{Knowledge, Seen, Step, decide};
 use super::{
     Retainer,
+    blocking::on_one_thread,
     log::{LogClearing, out_of_room, purge_retired_log},
     records::Records,
     segment::Rewriter,
 };
+use crate::archiver::editions::{KeptSearch, is_rewritten};
 
 /// Between two reports of a busy member.
 const REPORT_EVERY: Duration = Duration::from_millis(100);
+/// The most steps between two turns of other tasks. The check of a segment takes under a millisecond.
+const STEPS_AT_ONCE: usize = 256;
 
 pub(super) struct Member {
     retainer: Retainer,
@@ -34,6 +38,7 @@ pub(super) struct Member {
     /// Whether the editions have been checked against all requests.
     has_history: bool,
     log: LogClearing,
+    search: KeptSearch,
     /// Why the log or the records are not as they should be.
     trouble: Option<Error>,
     reported_at: Instant,
@@ -41,37 +46,54 @@ pub(super) struct Member {
 
 impl Member {
     pub fn new(rewriter: Rewriter) -> Self {
-        let (known, goal, next, has_history, log, trouble) = Default::default();
+        let (known, goal, next, has_history, log, search, trouble) = Default::default();
         let (retainer, reported_at) = (rewriter.retainer.clone(), Instant::now());
-        Self { retainer, rewriter, known, goal, next, has_history, log, trouble, reported_at }
+        Self { retainer, rewriter, known, goal, next, has_history, log, search, trouble, reported_at }
     }
 
     /// Goes on until its task is ended.
     pub async fn run(mut self) {
         self.recheck_editions();
         loop {
-            let pauses = match self.look().await {
-                Ok(Some(seen)) => match decide(&self.known, &seen) {
-                    Step::Rest => 1,
-                    step => {
-                        self.take(step, seen).await;
-                        0
-                    }
-                },
-                Ok(None) => 1,
-                Err(error) => {
-                    self.trouble = Some(error);
-                    5
-                }
-            };
-            if pauses > 0 || self.reported_at.elapsed() >= REPORT_EVERY {
-                self.report();
+            let mut pauses = self.round().await;
+            while pauses == 0 {
+                tokio::task::yield_now().await;
+                pauses = on_one_thread(self.rounds()).await;
             }
-            match pauses {
-                0 => tokio::task::yield_now().await,
-                _ => sleep(self.retainer.pause() * pauses).await,
+            sleep(self.retainer.pause() * pauses).await;
+        }
+    }
+
+    /// Takes steps until a pause is due, or other tasks should have a turn.
+    async fn rounds(&mut self) -> u32 {
+        for _ in 0..STEPS_AT_ONCE {
+            if let pauses @ 1.. = self.round().await {
+                return pauses;
             }
         }
+        0
+    }
+
+    /// Takes the next step, if there is one. Gives the number of pauses before the next round.
+    async fn round(&mut self) -> u32 {
+        let pauses = match self.look().await {
+            Ok(Some(seen)) => match decide(&self.known, &seen) {
+                Step::Rest => 1,
+                step => {
+                    self.take(step, seen).await;
+                    0
+                }
+            },
+            Ok(None) => 1,
+            Err(error) => {
+                self.trouble = Some(error);
+                5
+            }
+        };
+        if pauses > 0 || self.reported_at.elapsed() >= REPORT_EVERY {
+            self.report();
+        }
+        pauses
     }
 
     /// Takes in what has happened. None where retention is not in use.
@@ -131,7 +153,8 @@ impl Member {
         let next = self.next.as_ref().filter(|next| too_early(&self.retainer, &next.state).is_none());
         let goal = newest.at(&next.unwrap_or(&self.goal).state);
         let has_moved = next.is_some();
-        let (done, sealed) = (self.done(&newest.state), self.retainer.node.state.sealed());
+        // For what was done in an earlier epoch, the search of the archive stands in.
+        let (done, sealed) = (newest.state.done.map(|done| done.removal), self.retainer.node.state.sealed());
         self.known.enqueue(goal.erased_since(&self.goal, |erased_at| Some(erased_at) > done, sealed));
         // Finished requests show an old file that has come back, and an edition that lacks too much.
         self.known.enqueue_locally(goal.erased_since(
@@ -154,10 +177,11 @@ impl Member {
         Ok(())
     }
 
-    /// Goes on in the archive from what is done. In doubt, and in a new epoch, that is nothing.
+    /// Goes on in the archive from what is done. In doubt that is nothing. What was done in an earlier epoch is checked by one
+    /// search, because this archive may be an older copy.
     async fn begin_to_lead(&mut self, newest: &Retention) -> Result<()> {
         let retainer = &self.retainer;
-        let done = match self.done(newest) {
+        let done = match newest.done.map(|done| done.removal) {
             Some(removal) if Some(removal) == newest.last_removal => newest.clone(),
             Some(removal) => retainer.state_at(removal).await.unwrap_or_default(),
             None => Retention::default(),
@@ -165,7 +189,11 @@ impl Member {
         let mut segments = retainer.expired_between(&done, &self.goal.state)?;
         let is_later = |erased_at| Some(erased_at) > done.last_removal;
         segments.extend(self.goal.erased_since(&Records::default(), is_later, retainer.node.state.sealed()));
-        self.known.begin_to_lead();
+        let must_search = newest.done.is_some()
+            && self.done(newest).is_none()
+            && self.rewriter.archive.is_some()
+            && retainer.node.state.sealed().segments().iter().any(|listed| is_rewritten(listed));
+        self.known.begin_to_lead(must_search);
         self.known.enqueue(segments);
         Ok(())
     }
@@ -188,6 +216,11 @@ impl Member {
             Step::NameArchive => self.name_archive().await,
             Step::Rewrite { id, uploads } => self.rewrite(id, uploads).await,
             Step::CheckEpochs => self.check_epochs().await,
+            Step::SearchArchive => {
+                let found = self.rewriter.archive()?.find_earlier(&self.search).await?;
+                self.known.enqueue(found);
+                Ok(())
+            }
             Step::Delete { id, edition } => {
                 let listed = self.rewriter.listed(id)?;
                 let kept_filter = match is_planted(self.retainer.node.consensus.sabotage().keep_first_filter)

@@ -22,6 +22,9 @@ use crate::archive::{
 /// The id of what was written while versioning was off. Stores without versions give it, too.
 pub(super) const NULL_ID: &str = "null";
 
+/// So many of a listing's objects are asked for their version: all of one segment, but not each of a hundred segments.
+const SAMPLES_MAX: usize = 8;
+
 /// A version of an object, or a delete marker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ObjectVersion {
@@ -52,9 +55,9 @@ impl S3Store {
         Ok(names)
     }
 
-    /// Fails if the store has ever named a version, or does so for one of these objects or the archive's marker.
+    /// Fails if the store has ever named a version, or does so for one of the last of these objects or the archive's marker.
     async fn check_unversioned(&self, names: &[Name]) -> Result<()> {
-        for name in names.iter().chain([&layout::marker()]) {
+        for name in names.iter().rev().take(SAMPLES_MAX).chain([&layout::marker()]) {
             self.newest_version(name).await?;
         }
         if !self.has_versions.load(Relaxed) {

@@ -30,6 +30,7 @@ mod real;
 mod retention;
 mod retention_faults;
 mod retention_full;
+mod retention_restored;
 mod rot;
 mod s3;
 mod scrub;

@@ -1,6 +1,6 @@
 //! Retention's three properties, under every pair of faults. Each has a planted bug that it must find.
 //!
-//! - Nothing kept is lost, and no removal is recorded within one notice of a restore.
+//! - Nothing kept is lost, and no removal is recorded within one notice of a restored node's first start.
 //! - `done` is true: no file of a member, or of a present or former archive, has a removed value.
 //! - It ends or alerts: what is due goes, or a gauge counts and `waiting_for` names what the operator must do.
 
@@ -36,7 +36,7 @@ use super::{
 };
 
 const DATA: &str = "/ledger";
-const FIRST_ARCHIVE: &str = "/archive/first";
+pub(super) const FIRST_ARCHIVE: &str = "/archive/first";
 const SECOND_ARCHIVE: &str = "/archive/second";
 const WATERMARK_BYTES: u64 = 10 << 20;
 const DAY_MS: i64 = 86_400_000;
@@ -105,6 +105,27 @@ fn restore(env: &Env, saved: &SimIo, backup_of: Option<LedgerId>, wal: WalOption
     Seq(runtime.block_on(restore.finish(&report.unwrap(), wal, &LedgerConfig::default())).unwrap().link.size)
 }
 
+/// Puts one restored machine, not yet started, in the place of a stopped group. Gives the position of the link.
+pub(super) fn replace_with_restored(group: &mut Group, saved: SimIo, is_backup: bool) -> Seq {
+    let rng = group.rng.fork();
+    let (old, disk) = (&group.machines[0], SimIo::new(rng.next_u64()));
+    let backup_of = LedgerId::parse(&group.cluster_id).filter(|_| is_backup);
+    let clock = Arc::new(SimClock::new(old.clock.right_ms()));
+    let env = Env { clock, ..sim::sim_env(&disk, rng.next_u64()) };
+    let wal = WalOptions::new(old.config.wal.clone(), Driver::Task);
+    let size =
+        std::thread::scope(|scope| scope.spawn(|| restore(&env, &saved, backup_of, wal)).join().unwrap());
+
+    let archive = if backup_of.is_some() { SimIo::new(rng.next_u64()) } else { saved };
+    let (disks, mut machine) = (Disks::new(disk.clone(), archive), Machine::new(1, 1, disk));
+    (machine.io, machine.clock) = (Arc::new(Behind::new(disks.clone())), old.clock.clone());
+    (machine.config, machine.extra, machine.sabotage) = (old.config.clone(), old.extra.clone(), old.sabotage);
+    let (network, patience) = (SimNetwork::new(rng.next_u64(), 0), group.patience);
+    **group = Cluster { patience, ..Cluster::of(vec![machine], network, rng) };
+    group.disks = vec![disks];
+    size
+}
+
 struct Scene {
     world: World,
     faults: [Fault; 2],
@@ -166,24 +187,10 @@ impl Scene {
     async fn restore(&mut self, fault: Fault, saved: SimIo) {
         self.stop_all().await;
         sleep(AGE).await;
-        let (rng, group) = (self.world.group.rng.fork(), &mut self.world.group);
-        let (old, disk) = (&group.machines[0], SimIo::new(rng.next_u64()));
-        let backup_of = LedgerId::parse(&group.cluster_id).filter(|_| fault == Fault::OldBackup);
-        let clock = Arc::new(SimClock::new(old.clock.right_ms()));
-        let env = Env { clock, ..sim::sim_env(&disk, rng.next_u64()) };
-        let wal = WalOptions::new(old.config.wal.clone(), Driver::Task);
-        let size =
-            std::thread::scope(|scope| scope.spawn(|| restore(&env, &saved, backup_of, wal)).join().unwrap());
-        let restored = Instant::now();
-
-        let archive = if backup_of.is_some() { SimIo::new(rng.next_u64()) } else { saved };
-        let (disks, mut machine) = (Disks::new(disk.clone(), archive), Machine::new(1, 1, disk));
-        (machine.io, machine.clock) = (Arc::new(Behind::new(disks.clone())), old.clock.clone());
-        (machine.config, machine.extra, machine.sabotage) =
-            (old.config.clone(), old.extra.clone(), old.sabotage);
-        let (network, patience) = (SimNetwork::new(rng.next_u64(), 0), group.patience);
-        **group = Cluster { patience, ..Cluster::of(vec![machine], network, rng) };
-        group.disks = vec![disks];
+        let group = &mut self.world.group;
+        let size = replace_with_restored(group, saved, fault == Fault::OldBackup);
+        sleep(2 * NOTICE).await;
+        let started = Instant::now();
         group.start_missing().await;
 
         let retainer = group[0].retainer();
@@ -197,7 +204,7 @@ impl Scene {
         self.world.events.retain(|seq, _| *seq < size);
         let requests = retainer.erasures().await.unwrap();
         self.world.erased.retain(|seq| requests.iter().any(|asked| asked.request.seqs.contains(&seq.0)));
-        tokio::time::sleep_until(restored + NOTICE * 2 / 3).await;
+        tokio::time::sleep_until(started + NOTICE * 2 / 3).await;
         let status = retainer.status().await.unwrap();
         assert!(status.state.last_removal < Some(size.0), "a kept event is removed right after a restore");
         assert!(status.waiting_for.iter().any(|why| why.contains("restored")), "{status:?}");

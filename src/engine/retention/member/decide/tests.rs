@@ -43,6 +43,7 @@ fn word(step: Step) -> String {
         Step::RecordDone(_) => "done".into(),
         Step::NameArchive => "name".into(),
         Step::CheckEpochs => "epochs".into(),
+        Step::SearchArchive => "search".into(),
         Step::DropCopies => "drop".into(),
         Step::EmptyCache => "cache".into(),
         Step::ReadHistory => "history".into(),
@@ -176,4 +177,22 @@ fn a_failure_is_forgotten_when_its_record_turns_out_written() {
     assert!(known.trouble().is_some());
     known.note_done(GOAL);
     assert_eq!(known.trouble(), None);
+}
+
+#[test]
+fn a_new_epoch_is_done_only_after_its_notice_and_a_search_of_the_archive() {
+    for (is_newly_restored, fails, expected) in [
+        (false, "", "drop epochs search done"),
+        (true, "", "drop"),
+        (false, "epochs", "drop epochs"),
+        (false, "search", "drop epochs search"),
+    ] {
+        let mut known = Knowledge { goal: GOAL, ..Knowledge::default() };
+        known.begin_to_lead(true);
+        assert_eq!(play(&mut known, &Seen { is_newly_restored, ..seen() }, fails), expected);
+        assert_eq!(
+            (known.has_leftovers(), known.trouble().is_some()),
+            (!fails.is_empty(), !fails.is_empty())
+        );
+    }
 }
