@@ -20,7 +20,7 @@ from journeys.cluster import ARCHIVE_DIR, Cluster, Member
 from journeys.events import OWN_TIMES, TIME_FIELD, new_id, rfc3339
 from journeys.removals import DONE_SECS, RETENTION, Remains
 from journeys.report import expect, wait_for
-from journeys.web import RECORDS, url
+from journeys.web import url
 
 VERSIONS = "/api/v1/kv/%00scribe%00retention"
 OVERDUE, PENDING = "scribe_retention_overdue_seconds", "scribe_retention_pending_seconds"
@@ -58,7 +58,7 @@ class Promises(Remains):
         self.batches: list[Batch] = []
         # The names of objects that docs/retention.md lists as not removed.
         self.out_of_reach: set[str] = set()
-        # The position and the time of each restored epoch's first record.
+        # The position of each restored epoch's first record, and the time of its first start.
         self._epochs: list[tuple[int, int]] = []
         self._searched: set[Batch] = set()
         self._began = time.monotonic()
@@ -150,15 +150,16 @@ class Promises(Remains):
 
         wait_for(self.run.bounds.heal, "no warning is left of what is not archived", is_silent, self.status)
 
-    def restore(self, source: object, member: Member) -> None:
+    def restore(self, source: object, member: Member, idle_secs: float = 0) -> None:
         """Start a member without data on a restored ledger. It must be the first of `cluster.members`."""
         flags = ["--config", member.config, "--data-dir", member.disk / "data", "--node-id", member.id]
         done = self.cluster.scribe(self.cluster.admin, [member], "--format=json", "restore", "--from", source, *flags)
         expect(done.returncode == 0, f"that {source} is restored", done.stderr)
+        time.sleep(idle_secs)
+        began_ms = int(time.time() * 1000)
         member.start([])
         member.await_ready()
         first = json.loads(done.stdout)["link_seq"]
-        began_ms = member.door().call(f"{RECORDS}/{first}").json()["timestamp_ms"]
         self._epochs = [*(epoch for epoch in self._epochs if epoch[0] < first), (first, began_ms)]
         # An older copy may bring back what was done.
         self._searched.clear()

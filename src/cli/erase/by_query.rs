@@ -204,12 +204,16 @@ async fn doubts_of_range(client: &Client, selection: &Selection) -> Result<Vec<S
     Ok(doubts)
 }
 
-/// Leaves out what open requests name, so that a second run files only what the first did not.
+/// Leaves out what open requests name, so that a second run files only what the first did not. A held request does not count:
+/// it also keeps its events in streams without a hold.
 async fn not_yet_requested(client: &Client, status: &Json, seqs: &[u64]) -> Result<Vec<u64>, Failure> {
     let mut left = BTreeSet::from_iter(seqs.iter().copied());
     for id in status["open_erasures"].as_array().into_iter().flatten().filter_map(Json::as_u64) {
         let path = format!("{PATH}/{id}");
         let request = within_rate_limit(|| client.get_json(&path)).await?;
+        if !matches!(request["state"].as_str(), Some("notice" | "pending" | "done")) {
+            continue;
+        }
         for seq in request["seqs"].as_array().into_iter().flatten().filter_map(Json::as_u64) {
             left.remove(&seq);
         }

@@ -13,7 +13,7 @@ use proof::{
 use store::state::Values;
 use tokio::time::{Instant, sleep};
 
-use super::{Retainer, status::released_holds};
+use super::{Retainer, blocking::on_one_thread, status::released_holds};
 
 /// How long a change waits for members that have just started to name their archives.
 const REPORTS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -45,6 +45,30 @@ fn check_not_held(now: &Retention, streams: &BTreeSet<String>) -> Result<()> {
     }))
 }
 
+/// Whether a policy only adds to the protection of the newest one. A stream that is on hold can get another hold and a longer age,
+/// which count once the first hold is released.
+fn protects(policy: &Policy, state: &Retention) -> bool {
+    let newest = state.policy().map(|binding| binding.policy.clone()).unwrap_or_default();
+    let rules_of = |policy: &Policy| Policy { rules: policy.rules.clone(), ..Policy::default() };
+    policy.keeps_more_than(&newest)
+        || !policy.holds.is_empty()
+            && newest.holds.iter().all(|hold| policy.holds.contains(hold))
+            && rules_of(policy).keeps_as_long_as(&rules_of(&newest))
+}
+
+fn retention_is_off(state: &Retention) -> Error {
+    let caution = match state.seq {
+        None => "",
+        Some(_) => {
+            ". Records that are due are then removed at once, so first check scribe retention show and scribe erase --list"
+        }
+    };
+    conflict(format!(
+        "retention is off, so only holds, longer ages and cancellations are accepted. For other changes, read \
+         docs/retention.md, set ledger.retention = true on all members, and restart them{caution}"
+    ))
+}
+
 impl Retainer {
     /// Who asks for a change, with this member's notice.
     #[must_use]
@@ -56,11 +80,7 @@ impl Retainer {
     pub async fn set_policy(&self, policy: Policy, expected: Option<u64>) -> Result<u64> {
         policy.check()?;
         loop {
-            let state = self
-                .state_to_change(|state| {
-                    state.policy().is_some_and(|now| policy.keeps_more_than(&now.policy))
-                })
-                .await?;
+            let state = self.state_to_change(|state| protects(&policy, state)).await?;
             let current = state.policy().cloned().unwrap_or_default();
             if expected.is_some_and(|expected| expected != current.seq.unwrap_or(0)) {
                 return Err(Error::new(Code::PreconditionFailed, "the policy has changed: read it again"));
@@ -85,10 +105,14 @@ impl Retainer {
             ));
         }
         self.state_to_change(|_| false).await?;
-        let mut streams = BTreeSet::new();
-        for seq in &seqs {
-            streams.insert(self.read(|| self.stream_to_erase_from(Seq(*seq))).await?);
-        }
+        let streams = on_one_thread(async {
+            let mut streams = BTreeSet::new();
+            for seq in &seqs {
+                streams.insert(self.read(|| self.stream_to_erase_from(Seq(*seq))).await?);
+            }
+            Ok::<_, Error>(streams)
+        })
+        .await?;
         self.check_archives_soon().await?;
         let request = Request { seqs, streams, origin };
         loop {
@@ -104,7 +128,7 @@ impl Retainer {
     /// Cancels a request that is not carried out yet. One that is cancelled already stays so.
     pub async fn cancel_erasure(&self, id: u64) -> Result<()> {
         loop {
-            let state = self.state_to_change(|state| state.requests.contains_key(&id)).await?;
+            let state = self.state_to_change(|_| true).await?;
             if self.erasure(id).await?.state == "cancelled"
                 || self.write_unless_overtaken(&state, Change::Cancel(id)).await?.is_some()
             {
@@ -115,19 +139,19 @@ impl Retainer {
 
     /// While retention is off, a change that only `protects` records is still taken, so that a bad one can be undone in peace.
     async fn state_to_change(&self, protects: impl FnOnce(&Retention) -> bool) -> Result<Arc<Retention>> {
-        if !self.shared().settings.retention && !protects(&*self.state().await?) {
-            return Err(conflict(
-                "retention is off: read docs/retention.md, set ledger.retention = true on all members, and restart them",
-            ));
-        }
+        // Before the refusal, because a member that lags would compare the change with an old policy.
         self.reader.barrier(Consistency::Linearizable).await?;
+        let state = self.state().await?;
+        if !self.shared().settings.retention && !protects(&state) {
+            return Err(retention_is_off(&state));
+        }
         if !self.node.state.has_level(LEVEL_RETENTION) {
             let why = format!(
                 "retention needs feature level {LEVEL_RETENTION}: finish the rolling upgrade of all members"
             );
             return Err(Error::new(Code::Unavailable, why));
         }
-        self.state().await
+        Ok(state)
     }
 
     pub(super) async fn write_unless_overtaken(

@@ -1,4 +1,4 @@
-//! Tells an operator where a hold, a longer age or a cancellation protects less than it seems to.
+//! Tells an operator where a hold, a longer age or a cancellation protects less than it seems to, and where a hold keeps more.
 
 use std::collections::BTreeSet;
 
@@ -10,6 +10,9 @@ use store::state::link::Link;
 
 use super::{Retainer, erasures::Erasures, records::Records};
 
+/// So many streams or requests are named in a warning.
+const NAMED_MAX: usize = 8;
+
 impl Retainer {
     /// What to tell whoever has made the change at this position. It never fails, because the change is made.
     pub async fn warnings_after_change(&self, seq: u64) -> Vec<String> {
@@ -18,6 +21,7 @@ impl Retainer {
         if let Ok((Version { before, change: Change::Policy(policy) }, _)) = self.version(seq).await {
             let has_expired = |pattern: &str| self.has_expired_events(&before, pattern);
             warnings.extend(too_late(&before, &policy, &records.erasures, has_expired));
+            warnings.extend(delays(&before, &policy, &records.erasures));
         }
         warnings
     }
@@ -45,6 +49,51 @@ impl Retainer {
     }
 }
 
+fn new_holds<'a>(before: &'a Retention, policy: &'a Policy) -> impl Iterator<Item = &'a Hold> {
+    let is_new = |hold: &&Hold| before.policy().is_none_or(|earlier| !earlier.policy.holds.contains(hold));
+    policy.holds.iter().filter(is_new)
+}
+
+/// The first few items, and how many follow.
+fn list_briefly(items: &[String]) -> String {
+    match items.split_at_checked(NAMED_MAX) {
+        Some((named, rest @ [_, ..])) => format!("{} and {} more", named.join(", "), rest.len()),
+        _ => items.join(", "),
+    }
+}
+
+/// A request is carried out as a whole, so a new hold on one of its streams also keeps its records in the others.
+fn delays(before: &Retention, policy: &Policy, erasures: &Erasures) -> Vec<String> {
+    let is_free = |stream: &&String| policy.hold_on(stream).is_none() && before.hold_on(stream).is_none();
+    let mut warnings = Vec::new();
+    for Hold { name, streams } in new_holds(before, policy) {
+        let (mut ids, mut others) = (Vec::new(), BTreeSet::new());
+        for id in before.requests.keys() {
+            let request = erasures.requests.get(id).and_then(|erasure| erasure.request.as_ref());
+            let Some(asked) = request.map(|request| &request.streams) else { continue };
+            if asked.iter().any(|stream| covers(streams, stream))
+                && asked.iter().any(|stream| is_free(&stream))
+            {
+                ids.push(id.to_string());
+                others.extend(asked.iter().filter(is_free));
+            }
+        }
+        if ids.is_empty() {
+            continue;
+        }
+        let spelled =
+            |stream: &String| if stream.is_empty() { "keyed records".to_owned() } else { stream.clone() };
+        warnings.push(format!(
+            "the hold {name} also delays erasures in {}, because a request is carried out as a whole (see {} {} in \
+             scribe erase --list). To erase the records that are not on hold now, file a separate request for them",
+            list_briefly(&Vec::from_iter(others.into_iter().map(spelled))),
+            if ids.len() == 1 { "request" } else { "requests" },
+            list_briefly(&ids)
+        ));
+    }
+    warnings
+}
+
 /// What the new holds of a policy do not bring back.
 fn too_late(
     before: &Retention,
@@ -52,9 +101,8 @@ fn too_late(
     erasures: &Erasures,
     has_expired: impl Fn(&str) -> bool,
 ) -> Vec<String> {
-    let is_new = |hold: &&Hold| before.policy().is_none_or(|earlier| !earlier.policy.holds.contains(hold));
     let mut warnings = Vec::new();
-    for Hold { name, streams } in policy.holds.iter().filter(is_new) {
+    for Hold { name, streams } in new_holds(before, policy) {
         let narrower = before.expired.0.keys().filter(|pattern| covers(streams, pattern));
         for pattern in BTreeSet::from_iter(narrower.chain([streams])) {
             let horizon = before.expired.of(pattern);

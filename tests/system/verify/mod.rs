@@ -11,6 +11,7 @@ mod evidence_manual;
 mod evidence_vectors;
 mod export;
 mod fake_log;
+mod holds;
 mod key_map;
 mod mock_ledger;
 mod monitor;

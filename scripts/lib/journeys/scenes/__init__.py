@@ -67,6 +67,8 @@ SCENES = {
     "R10": Scene(removal_readers.after_removals, "erase --query, then import, export and a report", is_in_short=True),
     "R11": Scene(removal_readers.customer_verifies, "a customer verifies a stream that expires", is_in_short=True),
     "R12": Scene(columns.in_every_state, "counts from columns, from arrival to expiry and erasure", is_in_short=True),
+    "R13": Scene(removal_faults.hold_on_part, "a hold on part of a request, with retention off", is_in_short=True),
+    "R14": Scene(removal_faults.erasure_after_restore, "a restored ledger lists its old segments in bulk"),
     "S1": Scene(slow.converges, "a follower catches up over a narrow link", has_slow_parts=True),
     "S2": Scene(partial(slow.overload, size=1), "a slow disk works for shippers that still wait", has_slow_parts=True),
     "S3": Scene(partial(slow.overload, size=3), "so do the slow disks of three members", has_slow_parts=True),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import time
 
 from journeys.cluster import ARCHIVE_DIR, Cluster, Member, Run
@@ -26,7 +27,7 @@ def hold_outlives_volume(run: Run) -> None:
     site.cancel(mistake)
     site.await_no_warning()
     cluster.lose_volumes()
-    site.restore(cluster.archive, cluster.members[0])
+    site.restore(cluster.archive, cluster.members[0], idle_secs=NOTICE_SECS)
     site.check_ends()
     site.check_nothing_kept_is_lost()
 
@@ -139,4 +140,53 @@ def start_ahead(run: Run) -> None:
     site.send(LOGS).is_kept = False
     cluster.archive_all()
     site.check_ends_or_alerts("clock|ledger time")
+    site.check_nothing_kept_is_lost()
+
+
+def hold_on_part(run: Run) -> None:
+    site = Promises(cluster := Cluster(run, 1, with_notice(NOTICE_SECS)))
+    node, free, held = cluster.members[0], site.send(KEPT, 1), site.send(HELD, 1)
+
+    def restart(is_on: bool) -> None:
+        node.kill()
+        cluster.settings["ledger.retention"] = is_on
+        node.start([])
+        node.await_ready()
+
+    site.scribe("erase", free.first, held.first, "--reason", "leak")
+    restart(is_on=False)
+    done = cluster.scribe(cluster.admin, [node], "retention", "hold", "case-17", HELD, "--reason", "lawsuit")
+    expect(done.returncode == 0, "that the first hold is accepted while retention is off", done.stderr)
+    run.report.check(f"delays erasures in {KEPT}" in done.stderr, "the hold names what it delays", done.stderr)
+    restart(is_on=True)
+    filed = json.loads(site.scribe("--format=json", "erase", "--query", free.word, "--yes", "--reason", "leak"))
+    expect(len(filed["erasures"]) == 1, "that the event without a hold gets a request of its own", filed)
+    free.erasure, free.is_kept = filed["erasures"][0]["id"], False
+    site.check_ends()
+    site.check_nothing_kept_is_lost()
+
+
+def erasure_after_restore(run: Run) -> None:
+    site = Promises(cluster := Cluster(run, 1, with_notice(1) | COLD))
+    bucket, secret, logs = cluster.bucket, site.send(KEPT, 1), []
+    for _ in range(200):
+        logs.append(site.send(LOGS, 1))
+        cluster.seal()
+    cluster.archive_all()
+    name = site.segment_of(logs[0])["object"]
+    old = bucket.objects[name]
+    site.expire(LOGS)
+    site.check_ends()
+    cluster.archive_all()
+    cluster.lose_volumes()
+    with bucket.lock:
+        bucket.versions[name, old.etag] = old.content
+    # A listing has no name.
+    asked: list[str] = []
+    bucket.refuse = asked.append
+    site.restore(cluster.archive, cluster.members[0])
+    site.erase(secret)
+    site.check_ends()
+    listings = asked.count("")
+    run.report.check(listings <= len(logs), f"at most one listing for each of {len(logs)} old segments", listings)
     site.check_nothing_kept_is_lost()
