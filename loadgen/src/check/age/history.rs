@@ -1,12 +1,13 @@
 //! The writes that age a ledger, in equal rounds, and where each of them is.
 //!
 //! A round puts new keys and overwrites those of the round before, puts a queue's next keys and deletes those of the
-//! round before, and appends events.
+//! round before, and appends the events of one hour.
 
 use std::error::Error;
 
 use client::{BatchBody, Client, Frames};
 use input::events::StreamName;
+use serde_json::json;
 
 use crate::workload::{
     events::{Shape, event},
@@ -16,6 +17,11 @@ use crate::workload::{
 pub const STREAM: &str = "aged";
 pub const LIVE: &str = "live/";
 pub const QUEUE: &str = "queue/";
+
+pub const HOUR_MS: u64 = 3_600_000;
+
+/// The own time at which the first round's hour begins, 2020-01-01.
+const START_MS: u64 = 1_577_836_800_000;
 
 /// What has been written.
 pub struct History {
@@ -56,16 +62,40 @@ impl History {
         6 * self.width
     }
 
+    pub const fn events_per_round(&self) -> u64 {
+        2 * self.width
+    }
+
+    /// The own time at which the hour of the last round ends.
+    pub const fn end_ms(&self) -> u64 {
+        START_MS + self.rounds.len() as u64 * HOUR_MS
+    }
+
+    /// The events of the next round. None is at an end of its hour.
+    fn next_events(&self) -> impl Iterator<Item = String> + use<> {
+        let (start_ms, count) = (self.end_ms(), self.events_per_round());
+        let first = self.rounds.len() as u64 * count;
+        (0..count).map(move |nth| {
+            let at = start_ms + (nth + 1) * HOUR_MS / (count + 1);
+            json!({ "at": at, "line": String::from_utf8_lossy(&value(first + nth, 0)) }).to_string()
+        })
+    }
+
     /// Writes rounds until there are so many.
     pub async fn extend_to(&mut self, client: &Client, rounds: u64) -> Result<(), Box<dyn Error>> {
         let stream: StreamName = STREAM.parse()?;
+        if self.rounds.is_empty() {
+            client
+                .set_stream_settings(STREAM, &serde_json::from_value(json!({ "time_field": "at" }))?)
+                .await?;
+        }
         for round in self.rounds.len() as u64..rounds {
             let numbers = round * self.width..(round + 1) * self.width;
             let mut frames = Frames::new();
             for number in numbers.clone() {
                 frames.put(live_key(number).as_bytes(), &value(number, 0))?;
             }
-            for number in numbers.clone() {
+            for number in numbers {
                 frames.put(queue_key(number).as_bytes(), b"waiting")?;
                 if let Some(earlier) = number.checked_sub(self.width) {
                     frames.put(live_key(earlier).as_bytes(), &value(earlier, 1))?;
@@ -73,8 +103,7 @@ impl History {
                 }
             }
             let keys = client.batch(BatchBody::Frames(frames.into_bytes()), None).await?;
-            let events = numbers.flat_map(|number| [value(number, 0), value(number, 1)]);
-            let events = client.append_events(&stream, events, None).await?;
+            let events = client.append_events(&stream, self.next_events(), None).await?;
             self.rounds.push(Round { keys: keys.first_seq.0, events: events.first_seq.0 });
         }
         Ok(())

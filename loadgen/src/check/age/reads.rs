@@ -6,10 +6,10 @@ use std::{
 };
 
 use base::wire::time::Iso;
-use client::{Client, ReadOptions, ScanQuery};
+use client::{Client, CountQuery, ReadOptions, ScanQuery};
 use proof::types::Seq;
 
-use super::history::{History, LIVE, QUEUE, STREAM, live_key, queue_key, value};
+use super::history::{HOUR_MS, History, LIVE, QUEUE, STREAM, live_key, queue_key, value};
 use crate::workload::random::Random;
 
 const PAGE_KEYS: usize = 10;
@@ -24,11 +24,13 @@ pub enum Read {
     ListBehindDeleted,
     Record,
     ByTime,
+    SearchLastHour,
+    CountLastHour,
     Proof,
 }
 
 impl Read {
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 11] = [
         Self::Get,
         Self::Absent,
         Self::At,
@@ -37,6 +39,8 @@ impl Read {
         Self::ListBehindDeleted,
         Self::Record,
         Self::ByTime,
+        Self::SearchLastHour,
+        Self::CountLastHour,
         Self::Proof,
     ];
 
@@ -50,6 +54,8 @@ impl Read {
             Self::ListBehindDeleted => "list behind deleted keys",
             Self::Record => "record by position",
             Self::ByTime => "read by time",
+            Self::SearchLastHour => "search of the last hour",
+            Self::CountLastHour => "count of the last hour",
             Self::Proof => "inclusion proof",
         }
     }
@@ -114,6 +120,19 @@ impl Read {
                 let page = client.get_json(&path).await?;
                 let first = &page["records"][0];
                 first["timestamp_ms"] == ms && first["seq"].as_u64().is_some_and(|seq| seq <= round.events)
+            }
+            Self::SearchLastHour => {
+                let (since, until) = (Iso(history.end_ms() - HOUR_MS), Iso(history.end_ms()));
+                let range = format!("by=time&since={since}&until={until}&limit={PAGE_KEYS}");
+                let page = client.get_json(&format!("/api/v1/records?stream={STREAM}&{range}")).await?;
+                history.rounds.last().is_some_and(|last| page["records"][0]["seq"] == last.events)
+            }
+            Self::CountLastHour => {
+                let mut query = CountQuery::new(format!("sum(count_over_time({{stream=`{STREAM}`}} [1h]))"));
+                query.by_time = true;
+                let counts = client.count_with(&query, Some(history.end_ms())).await?;
+                let count = counts.series.first().and_then(|series| series.samples.first());
+                count.is_some_and(|(_, count)| *count as u64 == history.events_per_round())
             }
             Self::Proof => {
                 client.get_json(&format!("/api/v1/proofs/inclusion/{seq}")).await?["leaf_index"] == seq
