@@ -13,7 +13,7 @@ use store::{
         Manifest, Store, layout, marks,
         name::Name,
         object::read,
-        store::{Body, Put, is_same},
+        store::{Body, Put, Trouble, is_same},
     },
     sealed::ListedSegment,
     state::State,
@@ -54,22 +54,31 @@ pub(super) async fn fetch(
     Err(Error::new(Code::NotFound, what))
 }
 
-/// Makes sure that the archive has a segment's filter, and reads it back. False if the archive may not have it: the segment has
-/// been rewritten, or the cluster is being upgraded.
+/// What has become of a filter that was to be archived.
+pub(super) enum Upload {
+    /// The archive has this filter. If this one lacks times, the archive may have another.
+    Done,
+    /// The archive may not have it: the segment has been rewritten, or the cluster is being upgraded.
+    NotAllowed,
+    /// The archive keeps another filter of the segment: it writes each object only once.
+    Refused(Error),
+}
+
+/// Makes sure that the archive has a segment's filter, and reads it back.
 pub(super) async fn put(
     state: Arc<State>,
     manifest: Manifest,
     room: Room,
     segment: Arc<ListedSegment>,
     file: Bytes,
-) -> Result<bool> {
+) -> Result<Upload> {
     let (store, id) = (&**manifest.store(), segment.summary().id());
     // The filter of an earlier edition must not arrive in the archive after retention has deleted it there.
     let _alone = state.sealed().lock_file(id).await;
     let is_current = state.sealed().segment(id).is_some_and(|now| now.edition() == segment.edition());
     let head = Head::decode(&file, &segment.filter_digest());
     let Some(head) = head.filter(|head| is_current && may_archive(&state, head.version())) else {
-        return Ok(false);
+        return Ok(Upload::NotAllowed);
     };
     let (name, body) = (name_of(&segment, head.version()), Body::from(file));
     // A directory where nothing is mounted must not be written to.
@@ -77,24 +86,39 @@ pub(super) async fn put(
     marks::store_id(store, manifest.ledger()).await?.ok_or_else(unmounted)?;
     if !room.has_in_archive(body.len()) {
         let no_room = || Error::new(Code::DiskFull, format!("{} has no room for {name}", store.place()));
-        return is_same(store, &name, &body).await.unwrap_or(false).then_some(true).ok_or_else(no_room);
+        return is_same(store, &name, &body)
+            .await
+            .unwrap_or(false)
+            .then_some(Upload::Done)
+            .ok_or_else(no_room);
     }
     if head.has_columns() {
         if is_same(store, &name, &body).await.unwrap_or(false) {
-            return Ok(true);
+            return Ok(Upload::Done);
         }
         if !has_all_events_of(&manifest, &segment).await? {
-            return Ok(false);
+            return Ok(Upload::NotAllowed);
         }
     }
     match store.put_once(&name, body.clone()).await? {
-        Put::AlreadyThereSame => return Ok(true),
+        Put::AlreadyThereSame => return Ok(Upload::Done),
         Put::Created => {}
-        Put::Conflict => store.put_again(&name, body.clone()).await?,
+        Put::Conflict => {
+            // Right after a start, nobody may have read the settings yet.
+            state.stream_settings()?;
+            // The leader may have rebuilt the archive's filter, and does so only once.
+            if state.sealed().search_filters().lacks_times(&segment, &head)? {
+                return Ok(Upload::Done);
+            }
+            match store.put_again(&name, body.clone()).await {
+                Err(error) if error.trouble() == Trouble::Denied => return Ok(Upload::Refused(error.into())),
+                replaced => replaced?,
+            }
+        }
     }
     let differs =
         || Error::new(Code::Corrupt, format!("{name} in {} does not match what was written", store.place()));
-    is_same(store, &name, &body).await?.then_some(true).ok_or_else(differs)
+    is_same(store, &name, &body).await?.then_some(Upload::Done).ok_or_else(differs)
 }
 
 /// Whether the archive still has every event of this edition. Retention waits neither for a member that was removed nor for a

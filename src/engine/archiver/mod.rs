@@ -6,6 +6,7 @@
 //!    ├──► tier (every member): reads an object back ─► a stub replaces the file ─┤ missing or damaged
 //!    ├──► mend (every member): uploads an object again ◄─────────────────────────┘
 //!    ├──► search_filters: the leader uploads them, every member fetches those of its cold segments
+//!    ├──► stale_filters: the leader rebuilds cold filters that lack times, every member fetches their heads
 //!    ├──► editions: replaces and deletes objects, when retention asks
 //!    ├──► former: what earlier archives still hold, when retention asks
 //!    ├──► running (every member): tells a cluster that has taken the archive over that this one still runs
@@ -34,6 +35,7 @@ pub mod reread;
 pub mod room;
 mod running;
 mod search_filters;
+mod stale_filters;
 pub mod tier;
 mod work;
 

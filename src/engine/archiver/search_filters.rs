@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use proof::{
     error::{Code, Error, Result},
     types::SegmentId,
@@ -32,9 +32,10 @@ use tokio::time::{Instant, sleep};
 use super::{
     backoff::Backoff,
     executor::ArchiveExecutor,
-    filter_objects::{self, may_archive, name_of},
+    filter_objects::{self, Upload, may_archive, name_of},
     ledger::Ledger,
     room::Room,
+    stale_filters::StaleFilters,
 };
 
 /// Between two looks at what this member has.
@@ -68,14 +69,30 @@ struct Listing {
     there: BTreeSet<SegmentId>,
     /// Wanted here, and missing or damaged there.
     absent: BTreeSet<SegmentId>,
+    /// Their filters there lack times that the heads here have, because the archive has refused to replace them.
+    outdated: BTreeSet<SegmentId>,
     at: Instant,
     /// After this time the archive is asked again for the absent ones: the leader may not have copied them yet.
     patience: Duration,
 }
 
 impl FilterCopies {
-    /// Goes on until its task is ended.
-    pub(super) async fn run(mut self) {
+    /// Copies filters, and beside that renews the stale ones. Goes on until its task is ended.
+    pub(super) async fn run(self) {
+        let stale = StaleFilters {
+            consensus: self.consensus.clone(),
+            ledger: self.ledger.clone(),
+            store: self.store.clone(),
+            executor: self.executor.clone(),
+            room: self.room.clone(),
+            may_replace: self.archives,
+            retry_max: self.retry_max,
+            audit_every: self.audit_every,
+        };
+        join(Box::pin(self.copy()), Box::pin(stale.run())).await;
+    }
+
+    async fn copy(mut self) {
         let (mut backoff, mut listing) = (Backoff::new(PAUSE, self.retry_max), None);
         let (mut done, mut again_at) = (None, Instant::now());
         loop {
@@ -131,8 +148,9 @@ impl FilterCopies {
         Ok(())
     }
 
-    async fn download_all(&self, wanted: Vec<Arc<ListedSegment>>, listing: &mut Listing) -> Result<()> {
+    async fn download_all(&self, mut wanted: Vec<Arc<ListedSegment>>, listing: &mut Listing) -> Result<()> {
         let sealed = self.ledger.state.sealed();
+        wanted.retain(|segment| !listing.outdated.contains(&segment.summary().id()));
         for segments in wanted.chunks(DOWNLOADS_MAX) {
             let id_of = |segment: &Arc<ListedSegment>| segment.summary().id();
             let (there, absent): (Vec<_>, Vec<_>) =
@@ -152,7 +170,7 @@ impl FilterCopies {
                         listing.there.remove(&id);
                         listing.absent.insert(id);
                     }
-                    downloaded => downloaded?,
+                    downloaded => listing.outdated.extend((!downloaded?).then_some(id)),
                 }
             }
         }
@@ -193,7 +211,7 @@ impl FilterCopies {
         last: &'a mut Option<Listing>,
         wanted: &[Arc<ListedSegment>],
     ) -> Result<&'a mut Listing> {
-        let mut patience = PAUSE;
+        let (mut patience, mut outdated) = (PAUSE, BTreeSet::new());
         if let Some(listing) = last.take() {
             let mut ids = wanted.iter().map(|segment| segment.summary().id());
             if ids.all(|id| listing.there.contains(&id) || listing.absent.contains(&id)) {
@@ -203,9 +221,12 @@ impl FilterCopies {
                 }
                 patience = listing.patience.saturating_mul(2).min(self.audit_every);
             }
+            if listing.at.elapsed() < self.audit_every {
+                outdated = listing.outdated;
+            }
         }
         let there = self.executor.run(list(self.ledger.state.sealed().clone(), self.store.clone())).await?;
-        Ok(last.insert(Listing { there, absent: BTreeSet::new(), at: Instant::now(), patience }))
+        Ok(last.insert(Listing { there, absent: BTreeSet::new(), outdated, at: Instant::now(), patience }))
     }
 }
 
@@ -233,7 +254,7 @@ async fn list(sealed: Arc<Sealed>, store: Arc<dyn Store>) -> Result<BTreeSet<Seg
     Ok(there)
 }
 
-/// As [`filter_objects::put`], for this member's file. Also false if that is gone or damaged.
+/// Uploads this member's file. True if the archive then has a filter of the segment that nothing here can improve on.
 async fn upload(
     state: Arc<State>,
     manifest: Manifest,
@@ -246,23 +267,39 @@ async fn upload(
         return Ok(false);
     }
     let Some(file) = filters.read_whole(&segment) else { return Ok(false) };
-    filter_objects::put(state, manifest, room, segment, file).await
+    let id = segment.summary().id();
+    Ok(match filter_objects::put(state, manifest, room, segment, file).await? {
+        Upload::Done => true,
+        Upload::NotAllowed => false,
+        Upload::Refused(error) => {
+            base::info!(segment = %id, %error, "the archive keeps an earlier search filter; no records are affected");
+            true
+        }
+    })
 }
 
-/// Fetches a cold segment's filter: its head, or all of it if the head is here.
+/// Fetches a cold segment's filter: its head, or all of it if the head is here. False if that head is the better one, and stays.
 async fn download(
     sealed: Arc<Sealed>,
     store: Arc<dyn Store>,
     room: Room,
     segment: Arc<ListedSegment>,
-) -> Result<()> {
+) -> Result<bool> {
     let filters = sealed.search_filters();
     if room.is_short() {
         return Err(Error::new(Code::DiskFull, "the disk has no room for search filters"));
     }
     let bytes_of = if filters.head(&segment).is_some() { Head::file_bytes_of } else { Head::bytes_of };
     let bytes = filter_objects::fetch(&*store, &segment, bytes_of).await?;
-    filters.store(&segment, &bytes, room.short_below_bytes())
+    let lacks_times =
+        |head: Option<Head>| head.is_none_or(|head| filters.lacks_times(&segment, &head) != Ok(false));
+    if let Some(fetched) = Head::decode(&bytes, &segment.filter_digest())
+        && lacks_times(Some(fetched))
+        && !lacks_times(filters.head(&segment))
+    {
+        return Ok(false);
+    }
+    filters.store(&segment, &bytes, room.short_below_bytes()).map(|()| true)
 }
 
 /// Builds the filter of a segment whose file is about to leave, if the stage that builds them has not come to it. A failure

@@ -23,6 +23,8 @@ pub struct BuildFilters {
     free_bytes_min: u64,
     building: Option<(SegmentId, Build)>,
     review_at: Instant,
+    /// Whether the settings have been read since the last review.
+    has_settings: bool,
     /// The failures that have been logged: of a segment, or of the full disk.
     logged: BTreeSet<Option<SegmentId>>,
 }
@@ -40,6 +42,7 @@ impl BuildFilters {
             free_bytes_min,
             building: None,
             review_at: Instant::now(),
+            has_settings: false,
             logged: BTreeSet::new(),
         };
         worker::spawn(stage, notifier, driver, Arc::new(|_| false), tasks)
@@ -66,12 +69,13 @@ impl Worker for BuildFilters {
         } else if let Some((id, check)) = filters.next_due() {
             let Some(segment) = self.state.sealed().segment(id) else { return Ok(Next::Now) };
             // Settings may have come with a start or with fetched segments. Without them, a filter skips less.
-            if segment.stub().is_none() {
+            if filters.can_have(id) && (segment.stub().is_none() || !self.has_settings) {
+                self.has_settings = true;
                 let _ = self.state.stream_settings();
             }
             (id, Build::start(filters, segment, check, self.free_bytes_min))
         } else if now >= self.review_at {
-            self.review_at = now + REVIEW_EVERY;
+            (self.review_at, self.has_settings) = (now + REVIEW_EVERY, false);
             filters.review(self.state.sealed());
             base::memory::release_if_idle();
             return Ok(Next::Now);

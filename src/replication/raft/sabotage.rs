@@ -59,4 +59,6 @@ pub struct Sabotage {
     pub never_retry: Planted,
     /// A search warns of unreadable times in segments only if its answer needs those segments.
     pub forget_sealed_unreadable: Planted,
+    /// A search by time skips a segment by its own times, although some of its events go by their arrival.
+    pub skip_by_own_times_alone: Planted,
 }

@@ -20,6 +20,7 @@ mod outline_v2;
 mod outliner;
 mod pieces;
 mod plan;
+mod segment_times;
 #[cfg(test)]
 mod tests;
 mod word;
@@ -36,6 +37,7 @@ pub use self::{
     outline::{Outline, StreamLabels, Zone},
     outliner::{Outlined, Outliner},
     plan::Plan,
+    segment_times::SegmentTimes,
 };
 
 /// The events of a segment that may match. Both lists are sorted and merged.

@@ -93,6 +93,9 @@ pub struct Sealed {
     segments: ArcSwap<Vec<Arc<ListedSegment>>>,
     /// The place of the first segment of version 2; `usize::MAX` without one.
     first_with_streams: AtomicUsize,
+    /// No segment from this place on is cold, and none from that one on is salvaged. A look for either need not pass them all.
+    cold_end: AtomicUsize,
+    salvaged_end: AtomicUsize,
     /// Memory for the tables of the newest segments.
     tables_bytes_max: u64,
     /// Held by whoever changes the list.
@@ -243,6 +246,23 @@ impl Sealed {
         SegmentId(self.segments.load().len() as u64)
     }
 
+    /// No segment from this one on is cold.
+    #[must_use]
+    pub fn cold_end(&self) -> SegmentId {
+        SegmentId(self.cold_end.load(Ordering::Acquire) as u64)
+    }
+
+    /// Moves the ends behind a segment that is about to be listed.
+    fn note_kind(&self, segment: &ListedSegment) {
+        let end = segment.summary().id().0 as usize + 1;
+        if segment.stub().is_some() {
+            self.cold_end.fetch_max(end, Ordering::AcqRel);
+        }
+        if segment.flags().is_salvaged {
+            self.salvaged_end.fetch_max(end, Ordering::AcqRel);
+        }
+    }
+
     /// Opens the segment that has just been written and adds it.
     ///
     /// # Errors
@@ -259,6 +279,7 @@ impl Sealed {
         if segment.flags().has_streams {
             self.first_with_streams.fetch_min(segments.len(), Ordering::AcqRel);
         }
+        self.note_kind(&segment);
         // From here on readers find its records here.
         self.segments.store(Arc::new(all));
         self.catalog.append(&segment.row);
@@ -293,6 +314,7 @@ impl Sealed {
                 }
                 let before = std::mem::replace(place, self.opener.list_open(segment));
                 self.catalog.append(&place.row);
+                self.note_kind(place);
                 (before.edition() != place.edition()).then(|| Arc::clone(place))
             }
             None => {

@@ -174,7 +174,12 @@ impl ExistingSegments {
             None => (Index::in_memory(options.index), None),
         };
         let first_with_streams = segments.iter().position(|segment| segment.flags().has_streams);
+        let end_of_last = |is_it: fn(&ListedSegment) -> bool| {
+            AtomicUsize::new(segments.iter().rposition(|segment| is_it(segment)).map_or(0, |at| at + 1))
+        };
         let sealed = Sealed {
+            cold_end: end_of_last(|segment| segment.stub().is_some()),
+            salvaged_end: end_of_last(|segment| segment.flags().is_salvaged),
             search_filters: SearchFilters::new(io.clone(), &data_dir, &segments),
             io,
             dir,

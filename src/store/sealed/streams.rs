@@ -1,7 +1,12 @@
 //! The streams of version 2 segments, at a cost by stream or by segment, and never by event: which there are, where their next
 //! events lie, and how many keys they have.
 
-use std::{collections::BTreeMap, iter, ops::Range, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    iter,
+    ops::Range,
+    sync::{Arc, atomic::Ordering},
+};
 
 use bytes::Bytes;
 use proof::{
@@ -284,6 +289,7 @@ impl Sealed {
         let to = self.with_or_without_index(|pinned| pinned.skip_to_stream(stream, from))?;
         // The index does not know whose events a salvaged segment has lost.
         let segments = self.segments();
+        let segments = &segments[..self.salvaged_end.load(Ordering::Acquire).min(segments.len())];
         let passed = segments[segments.partition_point(|segment| segment.summary().end_seq <= from)..].iter();
         let mut passed = passed.take_while(|segment| segment.summary().head.first_seq < to);
         let salvaged = passed.find(|segment| segment.flags().is_salvaged);

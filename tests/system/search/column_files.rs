@@ -176,7 +176,7 @@ fn other_settings_rebuild_the_files_and_cold_ones_keep_only_their_heads() {
     assert_eq!(found["result"], json!([]));
     assert!((1..=3 * SEGMENTS as u64).contains(&(downloads() - before)));
 
-    // Cold filters are not built again. What they lack is scanned.
+    // Cold filters are not built again for columns. What they lack is scanned.
     set(&cold, "audit", &json!({ "time_field": "at", "columns": ["id"] }));
     assert_eq!(count_by(&cold, "id").len(), SEGMENTS * SEGMENT_EVENTS);
     set(&cold, "audit", &json!({ "time_field": "at", "columns": ["verb", "user"] }));
@@ -247,6 +247,12 @@ fn cold_filters_of_versions_1_and_2_still_skip_and_what_they_lack_is_scanned() {
         let (local, archive) = (dir.join("node1/search"), dir.join("archive"));
         let heads = bytes_in(&local)[..3].to_vec();
         let spec = Spec::new(&dir, 1).with(&[("STORAGE_ARCHIVE_DIR", archive.to_str().unwrap())]);
+        // For a time field, a node that archives would build the filters again.
+        let reader = spec.clone().with(&[("STORAGE_TIERING_ENABLE_AUTO_ARCHIVAL", "false")]).start_ready();
+        for stream in ["audit", "pushed"] {
+            reader.call("DELETE", &format!("/api/v1/streams/{stream}"), &[], b"");
+        }
+        reader.stop();
         fs::remove_file(&files(&local)[0].0).unwrap();
         let node = spec.with(&COLD).start_ready();
         wait_until("the missing head is fetched", || bytes_in(&local).starts_with(&heads));
@@ -257,6 +263,19 @@ fn cold_filters_of_versions_1_and_2_still_skip_and_what_they_lack_is_scanned() {
         assert!(found["result"] == json!([]) && lookups(&node, "archive") >= 3, "{release}");
         assert_eq!(forties(&node), "3", "{release}");
     }
+}
+
+#[test]
+fn cold_filters_of_version_2_learn_the_times_of_their_streams() {
+    let home = tempfile::tempdir().unwrap();
+    let dir = unpack_of("5490d89", "retention", home.path());
+    let (local, archive) = (dir.join("node1/search"), dir.join("archive"));
+    let versions = || Vec::from_iter(bytes_in(&local)[..3].iter().map(|file| head_of(file).version()));
+    assert_eq!(versions(), [2; 3]);
+    let spec = Spec::new(&dir, 1).with(&[("STORAGE_ARCHIVE_DIR", archive.to_str().unwrap())]);
+    let node = spec.with(&COLD).start_ready();
+    wait_until("the heads are new", || versions() == [3; 3]);
+    assert_eq!(forties(&node), "3");
 }
 
 #[test]

@@ -3,7 +3,11 @@
 //! Columns only spare reading. Where they are missing, damaged or out of reach, or there is no memory for them, their zones are
 //! scanned. `piece_filter` owns their format and what they mean.
 
-use std::{collections::VecDeque, ops::Range, sync::Arc};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    ops::Range,
+    sync::Arc,
+};
 
 use base::{
     access::ReadKind,
@@ -14,7 +18,7 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use proof::{error::Result, types::Seq};
 use search::piece_filter::{ColumnCount, ColumnStreams, ColumnZone, ZoneCount};
-use store::sealed::ListedSegment;
+use store::sealed::{ListedSegment, search::Stored};
 
 use super::{
     Searcher, Source,
@@ -23,6 +27,7 @@ use super::{
     driver::Shared,
     overlap,
     shared::Unfiltered,
+    stream_name,
 };
 
 /// The most segments whose columns are loaded at once, and the most bytes. Those of a usual segment are a tenth of that.
@@ -31,6 +36,9 @@ const LOADED_BYTES_MAX: usize = 4 << 20;
 
 /// Zones that are counted in one step.
 const STEP_ZONES: usize = 4;
+
+/// The estimated download of an event that is too large for a block of events.
+const LARGE_EVENT_BYTES: u64 = 64 << 10;
 
 /// Events that have to be read.
 pub(super) struct Unread {
@@ -88,13 +96,14 @@ impl ColumnPass {
             Source::Stream(stream) => settings.of(stream.as_str()).is_some_and(|(_, own)| own.has_columns()),
             _ => settings.has_columns(),
         };
-        let mut segments = Vec::new();
-        if let Some((first, last)) = stretches.first().zip(stretches.last())
-            && has_columns
-            && count.is_some()
-        {
-            let (within, _) = searcher.segments_within(&(first.positions.start..last.positions.end));
-            segments = searcher.unexpired(&source, within).await?;
+        let mut segments = Vec::<Arc<ListedSegment>>::new();
+        if has_columns && count.is_some() {
+            for stretch in &stretches {
+                let last = segments.last().map(|listed| listed.summary().id());
+                let within = searcher.segments_within(&stretch.positions).0.into_iter();
+                segments.extend(within.filter(|listed| Some(listed.summary().id()) > last));
+            }
+            segments = searcher.unexpired(&source, segments).await?;
         }
         let plan = Plan {
             searcher: searcher.clone(),
@@ -275,7 +284,42 @@ impl Plan {
                 }),
             }
         }
+        let is_here = matches!(sealed.search_filters().stored(summary.id()), Some(Stored::Whole(_)));
+        if !is_here && listed.stub().is_some() && self.is_scan_smaller(listed, &streams, &parts)? {
+            parts.clear();
+        }
         Ok(parts)
+    }
+
+    /// Whether the blocks of these streams are a smaller download than the columns of a cold segment, which are those of all its
+    /// streams. Blocks.
+    fn is_scan_smaller(
+        &self,
+        listed: &Arc<ListedSegment>,
+        streams: &ColumnStreams,
+        parts: &[Part],
+    ) -> Result<bool> {
+        let (segment, mut wanted, mut large_bytes) = (listed.open()?, Vec::new(), 0);
+        for part in self.source.parts(&segment)?.iter().filter(|part| streams.has(stream_name(&part.prefix)))
+        {
+            wanted.push(part.number);
+            large_bytes += u64::from(part.events - part.keyless) * LARGE_EVENT_BYTES;
+        }
+        let columns_bytes: u64 = parts.iter().map(|part| bytes_of(&part.zones) as u64).sum();
+        let (mut blocks, mut scan_bytes) = (BTreeSet::new(), large_bytes);
+        for zone in parts.iter().flat_map(|part| &part.zones) {
+            let mut left = zone.positions.clone();
+            while !left.is_empty() && scan_bytes < columns_bytes {
+                let positions = overlap(&left, &segment.stripe_around(left.start)?);
+                left.start = positions.end;
+                for runs in segment.blocks_of(&wanted, positions, None)? {
+                    let place =
+                        segment.cold_place(runs.block.block).filter(|_| blocks.insert(runs.block.block));
+                    scan_bytes += place.map_or(0, |place| place.end - place.start);
+                }
+            }
+        }
+        Ok(scan_bytes < columns_bytes)
     }
 
     /// The checked bytes of a part, from this disk or else from the archive.

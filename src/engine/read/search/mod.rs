@@ -24,6 +24,7 @@ mod pool;
 mod sample;
 mod scan;
 mod segment_plan;
+mod segments;
 mod shared;
 mod ties;
 mod times;

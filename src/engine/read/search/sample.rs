@@ -100,7 +100,11 @@ impl Searcher {
 
 fn after_plain_cold_events(sealed: &Sealed, source: &Source) -> Result<Seq> {
     let segments = sealed.segments();
-    let cold = segments.iter().rev().filter(|listed| listed.stub().is_some() && listed.flags().has_streams);
+    let cold = segments
+        .iter()
+        .take(sealed.cold_end().0 as usize)
+        .rev()
+        .filter(|listed| listed.stub().is_some() && listed.flags().has_streams);
     for listed in cold.take(STEP_SEGMENTS) {
         let summary = listed.summary();
         if let Source::Stream(stream) = source

@@ -108,8 +108,8 @@ impl Searcher {
     ) -> Result<Unreadable> {
         let (wants, prefilter) = filter.wants(&self.scope, Order::Ascending);
         let (source, read) = (wants.source.clone(), joined(read));
-        let (mut segments, unsealed) = self.segments_within(positions);
-        segments.retain(|listed| first.is_since(listed.summary().last_timestamp_ms));
+        let (mut segments, unsealed) =
+            self.segments_with_unreadable(&source, clock, positions, first.since_ns);
         if is_planted(self.reader.consensus.sabotage().forget_sealed_unreadable) {
             segments.clear();
         }

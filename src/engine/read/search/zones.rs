@@ -70,7 +70,7 @@ impl Searcher {
         positions: Range<Seq>,
         times: Range<i64>,
     ) -> Result<Vec<Zone>> {
-        let (segments, unsealed) = self.segments_within(&positions);
+        let (segments, unsealed) = self.segments_at_times(source, clock, &positions, &times);
         let segments = self.unexpired(source, segments).await?;
         let unsealed = self.unsealed_zones(source, clock, unsealed).await?.into_iter().rev();
         let mut zones = Vec::from_iter(
@@ -102,17 +102,6 @@ impl Searcher {
         zones.iter_mut().for_each(|zone| zone.positions = overlap(&zone.positions, &positions));
         zones.retain(|zone| !zone.positions.is_empty() && !zone.times.is_empty());
         Ok(zones)
-    }
-
-    /// The segments that have some of these positions, and the positions that are in none.
-    pub(super) fn segments_within(&self, positions: &Range<Seq>) -> (Vec<Arc<ListedSegment>>, Range<Seq>) {
-        let all = self.reader.state.sealed().segments();
-        let unsealed = all.last().map_or(Seq(0), |last| last.summary().end_seq)..self.end;
-        let later = all[all.partition_point(|listed| listed.summary().end_seq <= positions.start)..].iter();
-        (
-            later.take_while(|listed| listed.summary().head.first_seq < positions.end).cloned().collect(),
-            overlap(&unsealed, positions),
-        )
     }
 }
 

@@ -2,13 +2,13 @@
 
 use std::{
     ops::{ControlFlow, Range},
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::Arc,
 };
 
 use base::threads::budget;
 use proof::{error::Result, types::Seq};
 use search::{
-    piece_filter::{Builder, Outlined, Outliner},
+    piece_filter::{Builder, Outlined, Outliner, SegmentTimes},
     query::SettingsTable,
 };
 
@@ -48,6 +48,9 @@ impl Build {
         let (summary, is_cold) = (segment.summary(), segment.stub().is_some());
         let offered = filters.known.lock().offered.remove(&summary.id());
         if !filters.can_have(summary.id()) {
+            if !segment.flags().is_salvaged {
+                filters.times.lock().set(summary.id(), SegmentTimes::NONE);
+            }
             return Ok(None);
         }
         match filters.examine(&segment, check) {
@@ -59,7 +62,7 @@ impl Build {
         }
         if let Some(file) = offered {
             filters.store(&segment, &file, free_bytes_min)?;
-            filters.built.fetch_add(1, Relaxed);
+            filters.note_built();
             if is_cold || !filters.is_outdated(&segment)? {
                 return Ok(None);
             }
@@ -143,7 +146,7 @@ impl Build {
         let replaces = matches!(filters.stored(id), Some(Stored::Whole(_)));
         filters.store(&segment, &self.finish(), free_bytes_min)?;
         filters.known.lock().replaced.extend(replaces.then_some(id));
-        filters.built.fetch_add(1, Relaxed);
+        filters.note_built();
         Ok(None)
     }
 

@@ -58,7 +58,7 @@ impl SearchFilters {
     }
 
     /// Puts a file in the place of a segment's filter. If that fails, the segment has none.
-    pub fn replace(&self, segment: &ListedSegment, file: &[u8], free_bytes_min: u64) {
+    pub fn replace(&self, segment: &Arc<ListedSegment>, file: &[u8], free_bytes_min: u64) {
         match self.store(segment, file, free_bytes_min) {
             // The settings may have changed since the file was built.
             Ok(()) => self.make_due(segment.summary().id(), Check::Head),

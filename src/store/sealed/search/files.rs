@@ -14,7 +14,7 @@ use proof::{
     error::{Code, Error, Result},
     types::SegmentId,
 };
-use search::piece_filter::Head;
+use search::piece_filter::{Head, SegmentTimes};
 
 use super::{SearchFilters, Stored};
 use crate::{
@@ -113,21 +113,35 @@ impl SearchFilters {
     }
 
     /// Finds out what the disk has of a segment's filter, and removes a file that is of no use.
-    pub fn examine(&self, segment: &ListedSegment, check: Check) -> Stored {
+    pub fn examine(&self, segment: &Arc<ListedSegment>, check: Check) -> Stored {
         let (id, _alone) = (segment.summary().id(), self.changing.lock());
-        if self.stored(id) == Some(Stored::NoEvents) || self.is_replaced(segment) {
+        if self.is_replaced(segment) {
+            return Stored::NoEvents;
+        }
+        if self.stored(id) == Some(Stored::NoEvents) {
+            self.times.lock().set(id, SegmentTimes::NONE);
             return Stored::NoEvents;
         }
         let found = self.open(segment).and_then(|opened| match (opened.stored, check) {
-            (Stored::Whole(_), Check::Pages) => opened.read_whole().map(|_| opened.stored),
-            (stored, _) => Ok(stored),
+            (Stored::Whole(_), Check::Pages) => opened.read_whole().map(|_| opened),
+            _ => Ok(opened),
         });
         if let Some(error) = found.as_ref().err().filter(|error| error.kind() == ErrorKind::InvalidData) {
             let path = self.path(id);
             base::warn!(path = %path.display(), %error, "discarding a search filter; no records are affected");
             let _ = self.io.remove(&path);
         }
-        self.set(id, found.unwrap_or(Stored::Missing))
+        let (stored, head) =
+            found.map_or((Stored::Missing, None), |opened| (opened.stored, Some(opened.head)));
+        self.note_file(segment, stored, head.as_ref());
+        stored
+    }
+
+    /// Notes what this disk has of a segment's filter. The caller holds `changing`.
+    fn note_file(&self, segment: &Arc<ListedSegment>, stored: Stored, head: Option<&Head>) {
+        if self.set(segment.summary().id(), stored) != Stored::NoEvents {
+            self.note_times(segment, head);
+        }
     }
 
     /// A segment's whole file, checked; `None` if it is not here, or damaged, which makes it due.
@@ -163,10 +177,11 @@ impl SearchFilters {
     ///
     /// # Errors
     /// [`Code::Corrupt`] if the bytes are neither; [`Code::DiskFull`], [`Code::Io`].
-    pub fn store(&self, segment: &ListedSegment, bytes: &[u8], free_bytes_min: u64) -> Result<()> {
+    pub fn store(&self, segment: &Arc<ListedSegment>, bytes: &[u8], free_bytes_min: u64) -> Result<()> {
         let id = segment.summary().id();
-        let stored = Head::decode(bytes, &segment.filter_digest()).and_then(|head| {
-            stored_of(&head, bytes.len() as u64)
+        let head = Head::decode(bytes, &segment.filter_digest());
+        let stored = head.as_ref().and_then(|head| {
+            stored_of(head, bytes.len() as u64)
                 .filter(|it| matches!(it, Stored::Head(_)) || head.is_whole(bytes))
         });
         let stored = stored.ok_or_else(|| {
@@ -191,7 +206,7 @@ impl SearchFilters {
             let _ = self.io.remove(&unfinished);
             Error::io(format!("writing {}", path.display()), &error)
         })?;
-        self.set(id, stored);
+        self.note_file(segment, stored, head.as_ref());
         Ok(())
     }
 

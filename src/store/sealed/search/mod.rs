@@ -4,7 +4,7 @@
 //!  sealed, or doubted by a lookup ─► due ─► examined ─► Missing ─► built, or fetched ─► Whole ─► cut to its Head
 //! ```
 //!
-//! Nothing of a file stays open or in memory: a lookup opens it, and reads its head and a few pages. The stage
+//! No file stays open, and only its segment's `times` stay in memory: a lookup opens it, and reads its head and a few pages. The stage
 //! `pipeline::search_filters` writes the files, and `archiver::search_filters` moves them to and from the archive.
 
 mod build;
@@ -12,6 +12,7 @@ mod columns;
 mod compare;
 mod files;
 mod lookup;
+mod times;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,9 +26,9 @@ use std::{
 use base::{data_dir::files::SEARCH_DIR, env::Io};
 use parking_lot::Mutex;
 use proof::types::{SegmentId, Seq};
-use search::query::SettingsTable;
+use search::{piece_filter::SegmentTimes, query::SettingsTable};
 
-pub use self::{build::Build, compare::Comparison, files::Check};
+pub use self::{build::Build, compare::Comparison, files::Check, times::KnownTimes};
 use super::{ListedSegment, Sealed, may_have_keyed_events};
 
 /// With this much waiting to be stored, a further file is dropped and built again later.
@@ -62,6 +63,7 @@ pub struct SearchFilters {
     known: Mutex<Known>,
     /// The newest settings of streams that are known, and the position of their record.
     settings: Mutex<(Arc<SettingsTable>, Option<Seq>)>,
+    times: Mutex<KnownTimes>,
     /// Held while a file is examined or changed.
     changing: Mutex<()>,
     wake: OnceLock<Box<dyn Fn() + Send + Sync>>,
@@ -79,6 +81,10 @@ struct Known {
     stored: BTreeMap<SegmentId, Option<Stored>>,
     /// The segments that the stage has to look at.
     due: BTreeMap<SegmentId, Check>,
+    /// All segments before this number are due, too: after the start, and after new settings.
+    due_end: u64,
+    /// The number of segments.
+    segments: u64,
     /// Files from the seal that the stage has not stored yet.
     offered: BTreeMap<SegmentId, Vec<u8>>,
     /// Files that were built anew, and that the archive may have in their earlier form.
@@ -120,6 +126,7 @@ impl SearchFilters {
             dir,
             known,
             settings: Mutex::default(),
+            times: Mutex::default(),
             changing,
             wake,
             built,
@@ -129,17 +136,23 @@ impl SearchFilters {
             scans,
             mismatches: AtomicU64::default(),
         };
-        (0..segments.len()).for_each(|at| filters.note_segment(segments, at));
+        (0..segments.len()).for_each(|at| filters.add_segment(segments, at));
+        filters.make_all_due();
         filters
     }
 
-    /// Makes the segment at this place due, if it can have a filter.
+    /// Takes the new segment at this place, and makes it due.
     pub(super) fn note_segment(&self, segments: &[Arc<ListedSegment>], at: usize) {
-        let (flags, summary) = (segments[at].flags(), segments[at].summary());
+        self.add_segment(segments, at);
+        self.make_due(segments[at].summary().id(), Check::Head);
+    }
+
+    fn add_segment(&self, segments: &[Arc<ListedSegment>], at: usize) {
+        let (flags, summary, mut known) = (segments[at].flags(), segments[at].summary(), self.known.lock());
+        known.segments = at as u64 + 1;
         let may_have_events = flags.has_streams || (summary.keys > 0 && may_have_keyed_events(segments, at));
         if may_have_events && !flags.is_salvaged {
-            self.known.lock().stored.entry(summary.id()).or_default();
-            self.make_due(summary.id(), Check::Head);
+            known.stored.entry(summary.id()).or_default();
         }
     }
 
@@ -158,10 +171,9 @@ impl SearchFilters {
             return;
         }
         *settings = (Arc::new(serde_json::from_slice(value).unwrap_or_default()), Some(seq));
+        *self.times.lock() = KnownTimes::new(Arc::clone(&settings.0));
         drop(settings);
-        let known =
-            self.all().into_iter().filter(|(_, stored)| matches!(stored, Stored::Whole(_) | Stored::Missing));
-        known.for_each(|(id, _)| self.make_due(id, Check::Head));
+        self.make_all_due();
     }
 
     /// The last settings that were noted, and the position of their record.
@@ -180,6 +192,13 @@ impl SearchFilters {
         self.wake.get().inspect(|wake| wake());
     }
 
+    fn make_all_due(&self) {
+        let mut known = self.known.lock();
+        known.due_end = known.segments;
+        drop(known);
+        self.wake.get().inspect(|wake| wake());
+    }
+
     /// From now on `wake` is called whenever a segment becomes due. The first one counts.
     pub fn on_due(&self, wake: impl Fn() + Send + Sync + 'static) {
         let _ = self.wake.set(Box::new(wake));
@@ -187,7 +206,13 @@ impl SearchFilters {
 
     /// Takes the newest segment that is due.
     pub fn next_due(&self) -> Option<(SegmentId, Check)> {
-        self.known.lock().due.pop_last()
+        let Known { due, due_end, .. } = &mut *self.known.lock();
+        if due.last_key_value().is_some_and(|(id, _)| id.0 >= *due_end) {
+            return due.pop_last();
+        }
+        *due_end = due_end.checked_sub(1)?;
+        let id = SegmentId(*due_end);
+        Some((id, due.remove(&id).unwrap_or(Check::Head)))
     }
 
     /// What is known of a segment's filter; `None` if it cannot have one, or has not been examined.
@@ -196,7 +221,9 @@ impl SearchFilters {
         self.known.lock().stored.get(&id).copied().flatten()
     }
 
-    fn can_have(&self, id: SegmentId) -> bool {
+    /// Whether a segment may have events, and is not salvaged.
+    #[must_use]
+    pub fn can_have(&self, id: SegmentId) -> bool {
         self.known.lock().stored.contains_key(&id)
     }
 
@@ -222,7 +249,17 @@ impl SearchFilters {
         self.known.lock().changes
     }
 
+    /// Counts a file that was built.
+    pub fn note_built(&self) {
+        self.built.fetch_add(1, Relaxed);
+    }
+
     fn set(&self, id: SegmentId, stored: Stored) -> Stored {
+        match stored {
+            Stored::NoEvents => self.times.lock().set(id, SegmentTimes::NONE),
+            Stored::Missing => self.times.lock().set(id, SegmentTimes::UNKNOWN),
+            Stored::Head(_) | Stored::Whole(_) => {}
+        }
         let known = &mut *self.known.lock();
         let before = known.stored.insert(id, Some(stored)).flatten();
         known.changes += 1;

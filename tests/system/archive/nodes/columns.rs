@@ -1,5 +1,7 @@
 //! Filters with columns hold values, so they enter the archive only where retention will find them.
 
+mod stale;
+
 use std::{
     path::{Path, PathBuf},
     time::Duration,

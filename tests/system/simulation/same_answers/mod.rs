@@ -1,17 +1,22 @@
 //! An answer and its warnings are the same whether the events are unsealed, sealed or cold, and whether filters exist or not.
 //!
-//! A seed draws the events, the settings of their streams and the questions. `cases.rs` has what the answers must be.
+//! A seed draws the events, the settings of their streams and the questions. `cases.rs` has what the answers must be,
+//! and `costs.rs` what they may cost.
 
 mod cases;
+mod costs;
 mod events;
 mod questions;
 mod site;
+
+use std::time::Duration;
 
 use scribe_ledger::{
     raft::Sabotage,
     sim::{self, SimRng},
 };
 use support::sim::for_all_seeds;
+use tokio::time::sleep;
 
 use self::{
     events::{send_batch, set_streams},
@@ -49,7 +54,7 @@ impl Answers {
                 let [first, answer] = [first, &answer].map(|text| -> String {
                     text.chars().skip(same.saturating_sub(CONTEXT)).take(2 * CONTEXT).collect()
                 });
-                return Err(format!("{question:?}\nunsealed: {first}\n{state}: {answer}"));
+                return Err(format!("{question:?}\nat first: {first}\n{state}: {answer}"));
             }
         }
         Ok(())
@@ -74,6 +79,12 @@ async fn play(seed: u64, sabotage: Sabotage) -> Result<(), String> {
     answers.compare(&site, "cold").await?;
     site = site.restart(Hidden::Filters).await;
     answers.compare(&site, "cold, without filters").await?;
+    // The cold filters lack the times of these settings, until the node has built them again.
+    set_streams(&site, &rng).await;
+    answers = Answers::draw(&site, &rng).await;
+    site = site.restart(Hidden::Nothing).await;
+    sleep(Duration::from_secs(20)).await;
+    answers.compare(&site, "cold, with rebuilt filters").await?;
     site.stop().await;
     Ok(())
 }
@@ -91,4 +102,11 @@ fn a_warning_that_ends_with_the_seal_is_found() {
     let sabotage = Sabotage { forget_sealed_unreadable: true, ..Sabotage::default() };
     let found = (0..20).find_map(|seed| sim::runtime(seed).block_on(play(seed, sabotage)).err());
     assert!(found.as_ref().is_some_and(|difference| difference.contains("readable time")), "{found:?}");
+}
+
+#[test]
+fn a_search_that_skips_by_own_times_alone_is_found() {
+    let sabotage = Sabotage { skip_by_own_times_alone: true, ..Sabotage::default() };
+    let found = (0..20).find_map(|seed| sim::runtime(seed).block_on(play(seed, sabotage)).err());
+    assert!(found.as_ref().is_some_and(|difference| difference.contains("\nsealed")), "{found:?}");
 }

@@ -1,20 +1,25 @@
 //! One simulated node, whose events can be put into each state.
 
 use std::{
+    collections::BTreeSet,
     io,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use scribe_ledger::{
     config::{NodeArgs, Settings},
-    env::{Clock, Env, File, Io, OpenMode},
+    env::{Clock, Env, Io},
     raft::Sabotage,
     sim::{SimIo, sim_env},
 };
 use serde_json::{Value, json};
-use support::{sim::MemberClock, wait::holds_within};
+use support::{
+    sim::MemberClock,
+    wait::holds_within,
+    way::{self, Behind, Way},
+};
 use tokio::time::{Instant, sleep};
 
 use crate::simulation::tenants::{
@@ -58,48 +63,40 @@ fn is_in(path: &Path, dir: &str) -> bool {
     path.iter().any(|part| part == dir)
 }
 
+/// What a node has read since its start.
+#[derive(Debug, Default)]
+struct Reads {
+    count: u64,
+    /// The archive's objects of segments.
+    objects: BTreeSet<PathBuf>,
+}
+
 #[derive(Debug)]
-struct Hiding(SimIo, Hidden);
+struct Hiding(SimIo, Hidden, Arc<Mutex<Reads>>);
 
-impl Io for Hiding {
-    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        match self.1 {
-            Hidden::Filters if is_in(path, "search") => Err(io::ErrorKind::NotFound.into()),
-            Hidden::Archive if is_in(path, "archive") => Err(io::Error::other("the archive is away")),
-            _ => self.0.open(path, mode),
+impl Way for Hiding {
+    fn disk(&self, _: &Path) -> &dyn Io {
+        &self.0
+    }
+
+    fn pass<T>(&self, call: way::Call, path: &Path, make: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        match (call, self.1) {
+            (way::Call::Open(_), Hidden::Filters) if is_in(path, "search") => {
+                Err(io::ErrorKind::NotFound.into())
+            }
+            (way::Call::Open(_), Hidden::Archive) if is_in(path, "archive") => {
+                Err(io::Error::other("the archive is away"))
+            }
+            (way::Call::Read, _) => {
+                let mut reads = self.2.lock().unwrap();
+                reads.count += 1;
+                reads
+                    .objects
+                    .extend((is_in(path, "archive") && is_in(path, "segments")).then(|| path.to_owned()));
+                make()
+            }
+            _ => make(),
         }
-    }
-
-    fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
-        self.0.create_dir_all(dir)
-    }
-
-    fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        self.0.list(dir)
-    }
-
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.0.rename(from, to)
-    }
-
-    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.0.link(from, to)
-    }
-
-    fn remove(&self, path: &Path) -> io::Result<()> {
-        self.0.remove(path)
-    }
-
-    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        self.0.sync_dir(dir)
-    }
-
-    fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
-        self.0.free_bytes(dir)
-    }
-
-    fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync>> {
-        self.0.lock(path)
     }
 }
 
@@ -108,6 +105,7 @@ pub struct Site {
     clock: Arc<MemberClock>,
     sabotage: Sabotage,
     ledger: Ledger,
+    reads: Arc<Mutex<Reads>>,
 }
 
 impl Site {
@@ -120,12 +118,13 @@ impl Site {
         let environment = ENVIRONMENT.into_iter().chain([("SECURITY_AUTH_API_KEYS", keys.as_str())]);
         let environment = environment.map(|(name, value)| (format!("SCRIBE_{name}"), value.to_owned()));
         let settings = Settings::load(&NodeArgs::default(), environment).unwrap();
-        let io = Arc::new(Hiding(disk.clone(), hidden));
+        let reads = Arc::<Mutex<Reads>>::default();
+        let io = Arc::new(Behind::new(Hiding(disk.clone(), hidden, reads.clone())));
         let env = Env { io, clock: clock.clone(), ..sim_env(&disk, clock.now_ms()) };
         let ledger = Ledger::start(env, &settings, sabotage).await;
         // The node takes its feature level, and examines its filters.
         sleep(Duration::from_secs(10)).await;
-        Self { disk, clock, sabotage, ledger }
+        Self { disk, clock, sabotage, ledger, reads }
     }
 
     pub async fn restart(self, hidden: Hidden) -> Self {
@@ -139,6 +138,16 @@ impl Site {
 
     pub fn now_ms(&self) -> u64 {
         self.clock.now_ms()
+    }
+
+    /// The reads of files since the start, those in the archive among them.
+    pub fn reads(&self) -> u64 {
+        self.reads.lock().unwrap().count
+    }
+
+    /// How many of the archive's segments were read since the last call.
+    pub fn take_downloaded(&self) -> usize {
+        std::mem::take(&mut self.reads.lock().unwrap().objects).len()
     }
 
     /// The files outside the archive whose paths have this text.

@@ -1,0 +1,258 @@
+//! Gives the filters of cold segments the times that they lack, as after a new time field. Until then, every search by time
+//! downloads those segments.
+//!
+//! ```text
+//!  stale, newest first ─► the archive's head ─► has the times ─────────────────────────────────► stored here
+//!                                            └► lacks them ─► the leader: object, build, upload ─┘
+//! ```
+//!
+//! The filters themselves keep the place: one that has the times is not stale, whoever has built it. So no restart and no new
+//! leader downloads an object again. Columns alone make no filter stale: they are not worth a download of all history.
+
+use std::{collections::BTreeSet, path::Path, sync::Arc, time::Duration};
+
+use base::threads::behind_others;
+use bytes::Bytes;
+use futures_util::future::join_all;
+use proof::{
+    error::{Code, Error, Result},
+    types::SegmentId,
+};
+use replication::raft::Consensus;
+use search::piece_filter::{Head, VERSION};
+use store::{
+    archive::{Manifest, ObjectRef, Store, fetched, store::is_frozen},
+    sealed::{
+        ListedSegment, Sealed,
+        search::{Build, Stored},
+    },
+    segment::{BlockCache, Segment},
+};
+use tokio::time::{Instant, sleep};
+
+use super::{
+    backoff::Backoff,
+    editions::check_copy,
+    executor::ArchiveExecutor,
+    filter_objects::{self, Upload, may_archive},
+    ledger::Ledger,
+    mend::check_mounted,
+    room::Room,
+};
+
+/// Between two looks while there is nothing to do.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Heads that are fetched at once. Objects are downloaded one at a time.
+const HEADS_MAX: usize = 16;
+
+/// The loop that runs on every member.
+pub(super) struct StaleFilters {
+    pub(super) consensus: Consensus,
+    pub(super) ledger: Ledger,
+    pub(super) store: Arc<dyn Store>,
+    pub(super) executor: Arc<ArchiveExecutor>,
+    pub(super) room: Room,
+    /// Whether this node writes to the archive, and the archive has never refused to replace a filter.
+    pub(super) may_replace: bool,
+    pub(super) retry_max: Duration,
+    /// After this time, the segments whose rebuild has failed are tried again.
+    pub(super) audit_every: Duration,
+}
+
+/// How far the loop has come under the present settings and leader.
+#[derive(Default)]
+struct Sweep {
+    /// The next segments lie before this one. After the oldest, the sweep starts again with the newest.
+    before: Option<SegmentId>,
+    /// Segments whose rebuild has failed for a cause of their own, such as a damaged object.
+    failed: BTreeSet<SegmentId>,
+    /// A filter that is built and not stored yet. A retry needs no second download.
+    built: Option<(Arc<ListedSegment>, Bytes)>,
+}
+
+impl StaleFilters {
+    /// Goes on until its task is ended.
+    pub(super) async fn run(mut self) {
+        let (mut backoff, mut sweep) = (Backoff::new(PAUSE, self.retry_max), Sweep::default());
+        let (mut seen, mut began) = (None, Instant::now());
+        let (mut patience, mut again_at) = (PAUSE, Instant::now());
+        loop {
+            let leader = self.consensus.leader().map(|(id, _)| id);
+            let now = Some((self.sealed().search_filters().settings().1, leader));
+            if now != seen {
+                (seen, sweep, began) = (now, Sweep::default(), Instant::now());
+                (patience, again_at) = (PAUSE, began);
+            } else if began.elapsed() >= self.audit_every {
+                (sweep.failed, began) = (BTreeSet::new(), Instant::now());
+            }
+            let is_waiting = Instant::now() < again_at || self.room.is_short();
+            let segments = if is_waiting { Vec::new() } else { self.next_segments(&sweep) };
+            let Some(oldest) = segments.last().map(|segment| segment.summary().id()) else {
+                sweep.before.take_if(|_| !is_waiting);
+                sleep(PAUSE).await;
+                continue;
+            };
+            match self.renew(segments, &mut sweep).await {
+                Ok(has_advanced) => {
+                    backoff.reset();
+                    sweep.before = Some(oldest);
+                    if has_advanced {
+                        patience = PAUSE;
+                    } else {
+                        // The leader has not come this far, and may never.
+                        again_at = Instant::now() + patience;
+                        patience = patience.saturating_mul(2).min(self.audit_every);
+                    }
+                }
+                Err(error) => {
+                    // The archive stage reports a store that fails.
+                    base::debug!(%error, archive = self.store.place(), "stale search filters cannot be renewed now");
+                    backoff.wait().await;
+                }
+            }
+        }
+    }
+
+    fn sealed(&self) -> &Arc<Sealed> {
+        self.ledger.state.sealed()
+    }
+
+    fn rebuilds(&self) -> bool {
+        self.may_replace && self.consensus.is_leader() && may_archive(&self.ledger.state, VERSION)
+    }
+
+    /// The next cold segments with stale filters, newest first.
+    fn next_segments(&self, sweep: &Sweep) -> Vec<Arc<ListedSegment>> {
+        let (sealed, before) = (self.sealed(), sweep.before.unwrap_or(SegmentId(u64::MAX)));
+        sealed.search_filters().with_times(|times| {
+            let stale = times.stale().range(..before.min(sealed.cold_end())).rev();
+            let segments = stale.filter(|id| !sweep.failed.contains(id)).filter_map(|id| sealed.segment(*id));
+            segments.filter(|segment| segment.stub().is_some()).take(HEADS_MAX).collect()
+        })
+    }
+
+    /// Takes the archive's heads of these segments, and as the leader rebuilds the filters that are still stale. False if a
+    /// member that rebuilds nothing has found no new head.
+    async fn renew(&mut self, mut segments: Vec<Arc<ListedSegment>>, sweep: &mut Sweep) -> Result<bool> {
+        let (sealed, rebuilds) = (self.sealed().clone(), self.rebuilds());
+        let filters = sealed.search_filters();
+        // `search_filters` fetches the missing ones that the archive has.
+        segments
+            .retain(|segment| rebuilds || filters.stored(segment.summary().id()) != Some(Stored::Missing));
+        let fetches = segments.iter().map(|segment| {
+            self.executor.run(take_head(
+                sealed.clone(),
+                self.store.clone(),
+                self.room.clone(),
+                segment.clone(),
+            ))
+        });
+        let taken = join_all(fetches).await.into_iter().collect::<Result<Vec<_>>>()?;
+        let manifest = self.ledger.manifest(&self.store)?.filter(|_| rebuilds);
+        let Some(manifest) = manifest else { return Ok(taken.contains(&true)) };
+        for segment in segments {
+            // New records go first.
+            while self.rebuilds() && self.ledger.state.archived().end < sealed.next_id().0 {
+                sleep(PAUSE).await;
+            }
+            // Retention builds the filter of a new edition under this lock.
+            let id = segment.summary().id();
+            drop(sealed.lock_file(id).await);
+            let is_listed = sealed.segment(id).is_some_and(|now| Arc::ptr_eq(&now, &segment));
+            if !self.rebuilds() || !is_listed || !filters.is_stale(id) {
+                continue;
+            }
+            let settings = filters.settings().1;
+            match self.rebuild(&manifest, segment, &mut sweep.built).await {
+                Err(error) if matches!(error.code(), Code::Corrupt | Code::NotFound) || is_frozen(&error) => {
+                    let manifest = manifest.clone();
+                    self.executor.run(async move { check_mounted(&manifest).await }).await?;
+                    base::warn!(segment = %id, %error, "cannot rebuild a search filter; searches by time download the segment");
+                }
+                rebuilt => rebuilt?,
+            }
+            sweep.built = None;
+            if filters.settings().1 != settings {
+                break;
+            }
+            sweep.failed.extend(filters.is_stale(id).then_some(id));
+        }
+        Ok(true)
+    }
+
+    /// Replaces a segment's filter: first in the archive, where the other members find it, and then here.
+    async fn rebuild(
+        &mut self,
+        manifest: &Manifest,
+        segment: Arc<ListedSegment>,
+        built: &mut Option<(Arc<ListedSegment>, Bytes)>,
+    ) -> Result<()> {
+        let file = match built.take().filter(|(of, _)| Arc::ptr_eq(of, &segment)) {
+            Some((_, file)) => file,
+            None => self.build(segment.clone()).await?,
+        };
+        *built = Some((segment.clone(), file.clone()));
+        let (state, room) = (self.ledger.state.clone(), self.room.clone());
+        let put = filter_objects::put(state, manifest.clone(), room, segment.clone(), file.clone());
+        match self.executor.run(put).await? {
+            Upload::Done => {}
+            Upload::NotAllowed => return Ok(()),
+            Upload::Refused(error) => {
+                self.may_replace = false;
+                base::warn!(
+                    %error,
+                    archive = self.store.place(),
+                    "the archive refuses to replace search filters, so searches by time download the segments that were cold \
+                     before their time field was set. To rebuild those filters, allow overwrites below search/ and restart"
+                );
+                return Ok(());
+            }
+        }
+        let (sealed, free_bytes_min) = (self.sealed().clone(), self.room.short_below_bytes());
+        let store = move || {
+            let (filters, id) = (sealed.search_filters(), segment.summary().id());
+            let is_whole = matches!(filters.stored(id), Some(Stored::Whole(_)));
+            let end = Head::bytes_of(&file).filter(|_| !is_whole).unwrap_or(file.len());
+            filters.store(&segment, &file[..end], free_bytes_min)?;
+            filters.note_built();
+            Ok::<_, Error>(())
+        };
+        behind_others(store).await?
+    }
+
+    /// Only the download runs on the thread that archives.
+    async fn build(&self, segment: Arc<ListedSegment>) -> Result<Bytes> {
+        let (id, store, state) = (segment.summary().id(), self.store.clone(), self.ledger.state.clone());
+        let is_local = || Error::new(Code::Unavailable, format!("segment {id} is not in the cold tier"));
+        let object = ObjectRef::of_stub(id, segment.stub().ok_or_else(is_local)?);
+        let path = Path::new(store.place()).join(object.name().as_str());
+        let file = self.executor.run(async move { fetched::fetch(&*store, &object).await }).await?;
+        let build = move || {
+            let copy = Segment::from_file(file, &path, BlockCache::scratch())?;
+            check_copy(&copy, &segment)?;
+            Build::in_memory(segment, Arc::new(copy), state.stream_settings()?.0)
+        };
+        behind_others(build).await?.map(Bytes::from)
+    }
+}
+
+/// Stores the head of the archive's filter if that has all times. True if it has.
+async fn take_head(
+    sealed: Arc<Sealed>,
+    store: Arc<dyn Store>,
+    room: Room,
+    segment: Arc<ListedSegment>,
+) -> Result<bool> {
+    let bytes = match filter_objects::fetch(&*store, &segment, Head::bytes_of).await {
+        Err(error) if matches!(error.code(), Code::Corrupt | Code::NotFound) || is_frozen(&error) => {
+            return Ok(false);
+        }
+        fetched => fetched?,
+    };
+    let (filters, head) = (sealed.search_filters(), Head::decode(&bytes, &segment.filter_digest()));
+    if head.is_none_or(|head| filters.lacks_times(&segment, &head) != Ok(false)) {
+        return Ok(false);
+    }
+    filters.store(&segment, &bytes, room.short_below_bytes()).map(|()| true)
+}
