@@ -72,6 +72,27 @@ pub enum OpenMode {
     Direct,
 }
 
+/// The inodes of a file system; each file takes one. Both counts are 0 where there is no fixed number, as on btrfs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Inodes {
+    /// Those that an unprivileged process can still take.
+    pub free: u64,
+    /// All of them.
+    pub total: u64,
+}
+
+impl Inodes {
+    /// What errors say of a file system whose inodes [are used up](Self::are_used_up).
+    pub const USED_UP: &str = "the file system has run out of inodes (see df -i)";
+
+    /// Whether new files fail, or are about to. A failed write gives back its temporary files, so a few inodes may be free.
+    #[must_use]
+    pub const fn are_used_up(self) -> bool {
+        self.total > 0 && self.free < 8
+    }
+}
+
 /// A file system, as far as the ledger uses one. All calls block.
 ///
 /// As on any POSIX system, a created, renamed or removed name is durable only after
@@ -112,6 +133,11 @@ pub trait Io: Debug + Send + Sync {
     fn total_bytes(&self, dir: &Path) -> io::Result<u64> {
         let _ = dir;
         Err(io::ErrorKind::Unsupported.into())
+    }
+    /// The inodes of the file system of `dir`; none are counted where it does not tell.
+    fn inodes(&self, dir: &Path) -> Inodes {
+        let _ = dir;
+        Inodes::default()
     }
     /// Where the operating system has this file, for a writer that opens it by itself; `None` when only this
     /// seam has it.

@@ -63,6 +63,7 @@ fn start_beside(key: &Key) -> Start {
     match key.name {
         "cluster.bootstrap_expect" => start().env("SCRIBE_CLUSTER_PEERS", "127.0.0.1:9001"),
         "storage.s3.endpoint" => start().env("SCRIBE_STORAGE_S3_BUCKET", "ledger"),
+        "storage.s3.kms_key_id" => start().env("SCRIBE_STORAGE_S3_SSE", "aws:kms"),
         "storage.s3.access_key_id" => start().env("SCRIBE_STORAGE_S3_SECRET_ACCESS_KEY", "secret"),
         "storage.s3.secret_access_key" => start().env("SCRIBE_STORAGE_S3_ACCESS_KEY_ID", "id"),
         "cluster.old_secrets" | "cluster.encryption" => start().env("SCRIBE_CLUSTER_SECRET", "own"),
@@ -114,6 +115,12 @@ fn optional_features_are_switched_on_by_their_keys() {
     assert_eq!(start().env("SCRIBE_WAL_IO", "uring").config().wal.io, WalIo::Uring);
     assert_eq!(start().args(&["--grpc-port", "9000"]).config().network.grpc_port, 9000);
     start().args(&["--peers", "", "--grpc-port", "0", "--bootstrap"]).config();
+}
+
+#[test]
+fn a_kms_key_is_refused_without_kms_encryption() {
+    let error = start().env("SCRIBE_STORAGE_S3_KMS_KEY_ID", "alias/ledger").load().unwrap_err();
+    assert!(error.contains("needs storage.s3.sse"), "{error}");
 }
 
 #[test]

@@ -301,6 +301,9 @@ fn check_archive(settings: &Settings) -> Result<()> {
             "and storage.s3.secret_access_key must be set together: set both, or neither to use credentials from the environment",
         );
     }
+    if !settings.extra.s3_kms_key_id.is_empty() && settings.extra.s3_sse != super::ServerSideEncryption::Kms {
+        return refuse("storage.s3.kms_key_id", "needs storage.s3.sse = \"aws:kms\": set that too");
+    }
     if s3.bucket.is_empty() {
         // `scribe` finds other ledgers' buckets by the same variable.
         let is_for_others = matches!(settings.origin("storage.s3.endpoint"), Origin::Environment(_));

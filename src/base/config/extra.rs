@@ -14,6 +14,10 @@ use crate::{access::Subjects, memory::Limit};
 pub struct ExtraConfig {
     /// `storage.s3.instance_metadata`: whether EC2's metadata service may be asked for credentials. Default false.
     pub s3_instance_metadata: bool,
+    /// `storage.s3.sse`: the server-side encryption that each upload asks for.
+    pub s3_sse: ServerSideEncryption,
+    /// `storage.s3.kms_key_id`: the key for [`ServerSideEncryption::Kms`]. Default empty: the store chooses one.
+    pub s3_kms_key_id: String,
     /// `security.auth.subjects`: grants of bearer tokens, each `SUBJECT:GRANTS`. Default none.
     pub auth_subjects: Vec<String>,
     /// `storage.compression`: how this node compresses the segments that it seals.
@@ -44,8 +48,8 @@ pub struct ExtraConfig {
     pub set_limits: SetLimits,
 }
 
-/// Which limits of an entry the operator or a profile has set. Those hold even where they equal the default, which grows on a
-/// disk with slow syncs.
+/// Which limits the operator or a profile has set. Those of an entry then hold even where they equal the default, which grows on
+/// a disk with slow syncs.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -54,12 +58,16 @@ pub struct SetLimits {
     pub batch_bytes: bool,
     /// `pipeline.batch_ops_max`
     pub batch_ops: bool,
+    /// `storage.segment_size`, whose default never changes an existing ledger.
+    pub segment_size: bool,
 }
 
 impl Default for ExtraConfig {
     fn default() -> Self {
         Self {
             s3_instance_metadata: false,
+            s3_sse: ServerSideEncryption::default(),
+            s3_kms_key_id: String::new(),
             auth_subjects: Vec::new(),
             compression: Compression::default(),
             wal_compression: WalCompression::default(),
@@ -74,6 +82,19 @@ impl Default for ExtraConfig {
             set_limits: SetLimits::default(),
         }
     }
+}
+
+/// The values of `storage.s3.sse`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ServerSideEncryption {
+    /// Uploads ask for nothing, so the bucket's default applies.
+    #[default]
+    Off,
+    /// `AES256`: with a key that the store manages.
+    Aes256,
+    /// `aws:kms`: with a key in KMS.
+    Kms,
 }
 
 /// The values of `storage.compression`.

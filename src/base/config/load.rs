@@ -80,6 +80,7 @@ impl Settings {
         settings.extra.set_limits = SetLimits {
             batch_bytes: is_set("pipeline.batch_bytes_max"),
             batch_ops: is_set("pipeline.batch_ops_max"),
+            segment_size: is_set("storage.segment_size"),
         };
         check(&settings)?;
         Ok(settings)
@@ -88,8 +89,8 @@ impl Settings {
 
 impl S3Config {
     /// `[storage.s3]` as a node with this file and environment has it, for programs that reach its bucket and are none:
-    /// all other settings are the node's to check. **It cannot return `storage.s3.instance_metadata`**, and logs a warning
-    /// if that is on: use [`Settings::load`] for it.
+    /// all other settings are the node's to check. **It cannot return `storage.s3.instance_metadata`, `sse` and
+    /// `kms_key_id`**, and logs a warning if one is set: use [`Settings::load`] for them.
     ///
     /// # Errors
     /// `InvalidConfig`, as [`Settings::load`].

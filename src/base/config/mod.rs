@@ -35,7 +35,7 @@ mod witnesses;
 pub use self::{
     args::NodeArgs,
     environment::process_environment,
-    extra::{Compression, ExtraConfig, SetLimits, WalCompression},
+    extra::{Compression, ExtraConfig, ServerSideEncryption, SetLimits, WalCompression},
     layers::Settings,
     load::{run_config_command, run_config_command_within},
     reload::Reloaded,
@@ -181,7 +181,8 @@ impl WalConfig {
 /// `[storage]`
 #[derive(Clone, Debug, PartialEq)]
 pub struct StorageConfig {
-    /// Record bytes of a segment; seeds the cluster setting of a new ledger. Default 64 MiB.
+    /// Record bytes of a segment; seeds the cluster setting of a new ledger. An existing ledger adopts a larger size that
+    /// [`Settings::load`] has found set on every member. Default 64 MiB.
     pub segment_size: u64,
     /// Time after which a segment ends although it is not full. Default 1 h.
     pub segment_age_max: Duration,

@@ -38,6 +38,7 @@ impl Settings {
         let mut report = Reloaded { overridden: fresh.overridden.clone(), ..Reloaded::default() };
         let (used, named) = (&self.config.storage.s3, &fresh.config.storage.s3);
         let is_other_store = used.endpoint != named.endpoint || used.bucket != named.bucket;
+        let has_smaller_segments = fresh.config.storage.segment_size < self.config.storage.segment_size;
         for (at, key) in all_keys().enumerate() {
             if self.value_of(key) == fresh.value_of(key) {
                 continue;
@@ -55,6 +56,9 @@ impl Settings {
                 Effect::Live => {
                     next.copy_from(fresh, at, key);
                     report.changed.push(key.name);
+                }
+                Effect::Restart if key.name == "storage.segment_size" && has_smaller_segments => {
+                    report.fixed_by_ledger.push(key.name);
                 }
                 Effect::Restart => report.after_restart.push(key.name),
                 Effect::Ledger => report.fixed_by_ledger.push(key.name),

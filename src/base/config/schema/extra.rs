@@ -121,6 +121,21 @@ pub(super) static EXTRA_KEYS: &[ExtraKey] = &[
         "Allow fetching S3 credentials for the instance's IAM role from the EC2 instance metadata service."
     ),
     key!(
+        Restart,
+        "storage.s3.sse",
+        s3_sse,
+        Kind::OneOf { names: &["off", "AES256", "aws:kms"], planned: &[] },
+        "Server-side encryption that each upload requests, for buckets whose policy demands it: AES256 or aws:kms. off = send no \
+         encryption header, so the bucket's default applies."
+    ),
+    key!(
+        Restart,
+        "storage.s3.kms_key_id",
+        s3_kms_key_id,
+        Kind::Text,
+        "ID, ARN or alias of the KMS key for storage.s3.sse = aws:kms; empty = the store's default key."
+    ),
+    key!(
         Live,
         "security.auth.subjects",
         auth_subjects,

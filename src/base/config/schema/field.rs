@@ -2,7 +2,9 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use crate::config::{Compression, LogFormat, Secret, Secrets, WalCompression, WalIo, kind::Value};
+use crate::config::{
+    Compression, LogFormat, Secret, Secrets, ServerSideEncryption, WalCompression, WalIo, kind::Value,
+};
 
 /// The value in a field of `Config`, in and out.
 pub(super) trait Field {
@@ -182,6 +184,27 @@ impl Field for Compression {
             Self::Fast => "fast",
             Self::Best => "best",
             Self::Off => "off",
+        };
+        Value::Text(name.into())
+    }
+}
+
+impl Field for ServerSideEncryption {
+    fn put(&mut self, value: &Value) {
+        if let Value::Text(name) = value {
+            *self = match &name[..] {
+                "AES256" => Self::Aes256,
+                "aws:kms" => Self::Kms,
+                _ => Self::Off,
+            };
+        }
+    }
+
+    fn get(&self) -> Value {
+        let name = match self {
+            Self::Off => "off",
+            Self::Aes256 => "AES256",
+            Self::Kms => "aws:kms",
         };
         Value::Text(name.into())
     }

@@ -249,10 +249,11 @@ pub static KEYS: &[Key] = &[
          plus 8MiB; 0 = no minimum."
     ),
     key!(
-        Ledger,
+        Restart,
         storage.segment_size,
         size(4 * KIB, GIB),
-        "Target size of a segment, in bytes of records. Applies to the whole cluster."
+        "Target size of a segment, in bytes of records. Applies to the whole cluster. An existing ledger adopts a larger \
+         size once every member has it set and has the memory for it, and never a smaller one."
     ),
     key!(
         Restart,

@@ -17,7 +17,7 @@ use std::{
     },
 };
 
-use super::super::{File, Io, OpenMode, refuses_direct};
+use super::super::{File, Inodes, Io, OpenMode, refuses_direct};
 
 /// The real disk.
 #[derive(Clone, Copy, Debug, Default)]
@@ -121,6 +121,18 @@ fn without_links(error: io::Error) -> io::Error {
     }
 }
 
+/// ENOSPC also stands for a lack of inodes, which free bytes do not show. `path` is what could not be created.
+fn naming_inodes(error: io::Error, path: &Path) -> io::Error {
+    if error.kind() != ErrorKind::StorageFull {
+        return error;
+    }
+    let dir = path.ancestors().find(|dir| dir.is_dir()).unwrap_or(Path::new("."));
+    match RealIo.inodes(dir).are_used_up() {
+        true => io::Error::new(ErrorKind::StorageFull, Inodes::USED_UP),
+        false => error,
+    }
+}
+
 impl Io for RealIo {
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         // A directory whose own name is lost in a crash takes its files with it, so each new one is
@@ -132,7 +144,11 @@ impl Io for RealIo {
             let Some(parent) = at.parent() else { break };
             at = parent;
         }
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(dir)
+            .map_err(|error| naming_inodes(error, dir))?;
         for new in missing.iter().rev() {
             let parent = new.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
             self.sync_dir(parent)?;
@@ -160,11 +176,14 @@ impl Io for RealIo {
     }
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
+        let not_created = |error| naming_inodes(error, path);
         Ok(Arc::new(match mode {
             OpenMode::Read => RealFile { file: read_only(path)?, writes_through: false },
             OpenMode::ReadDirect => RealFile { file: read_direct(path)?, writes_through: false },
-            OpenMode::Buffered => RealFile { file: read_write(path)?, writes_through: false },
-            OpenMode::Direct => open_direct(path)?,
+            OpenMode::Buffered => {
+                RealFile { file: read_write(path).map_err(not_created)?, writes_through: false }
+            }
+            OpenMode::Direct => open_direct(path).map_err(not_created)?,
         }))
     }
 
@@ -173,7 +192,7 @@ impl Io for RealIo {
     }
 
     fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
-        fs::hard_link(from, to).map_err(without_links)
+        fs::hard_link(from, to).map_err(|error| naming_inodes(without_links(error), to))
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
@@ -206,6 +225,11 @@ impl Io for RealIo {
     fn total_bytes(&self, dir: &Path) -> io::Result<u64> {
         let stat = rustix::fs::statvfs(dir)?;
         Ok(stat.f_blocks.saturating_mul(stat.f_frsize))
+    }
+
+    fn inodes(&self, dir: &Path) -> Inodes {
+        let stat = rustix::fs::statvfs(dir);
+        stat.map(|stat| Inodes { free: stat.f_favail, total: stat.f_files }).unwrap_or_default()
     }
 
     fn native_path(&self, path: &Path) -> Option<PathBuf> {
