@@ -43,6 +43,7 @@ use store::{
         fence::{self, Claim},
         layout,
         manifest::{self, Fork},
+        marks,
         name::Name,
         object::read_twice,
     },
@@ -484,7 +485,16 @@ async fn read_marker(store: &dyn Store) -> Result<Marker> {
     let object = match store.get(&name).await {
         Ok(object) => object,
         Err(error) if error.trouble() == Trouble::NotFound => {
-            let what = format!("no archive found in {place}: {name} is missing");
+            let why = marks::why_marker_is_lost(store);
+            let what = match marks::ledger_of_entries(store).await? {
+                Some(ledger) => {
+                    format!(
+                        "{place} holds segments of the ledger {ledger}, but its marker {name} is missing.{why}"
+                    )
+                }
+                None => format!("no archive found in {place}: {name} is missing.{why}"),
+            };
+            let what = what.trim_end_matches('.');
             return Err(Error::new(Code::Malformed, what));
         }
         Err(error) => return Err(error.into()),

@@ -102,6 +102,12 @@ pub enum Habit {
     ListsNothingFirst,
     /// It has moved all objects to where they have to be restored from first.
     HasFrozen,
+    /// It neither replaces nor deletes an object, and says so with this status and code before it looks at conditions.
+    IsWriteOnce(u16, &'static str),
+    /// It refuses deletes as MinIO does under Object Lock.
+    ProtectsAsMinio,
+    /// Its policy denies writes without this server-side encryption, and this KMS key or none.
+    DemandsEncryption(&'static str, Option<&'static str>),
 }
 
 impl Conditions {
@@ -360,6 +366,7 @@ async fn answer(
     (home, alone): (PathBuf, Arc<tokio::sync::RwLock<()>>),
     mut request: Request<Incoming>,
 ) -> Result<Response<Body>, io::Error> {
+    let path = home.join(request.uri().path().trim_start_matches('/'));
     let (fault, happens, refuses, is_frozen) = {
         let mut plan = plan.lock().unwrap();
         plan.requests += 1;
@@ -384,7 +391,7 @@ async fn answer(
         if let Some(fault) = fault {
             *plan.fired.entry(fault).or_default() += 1;
         }
-        let mut refuses = refused_by_habit(&plan, &request);
+        let mut refuses = refused_by_habit(&plan, &request, &path);
         let is_frozen = plan.habits.contains(&Habit::HasFrozen);
         if plan.refuses_quotes
             && let Some(value) = request.headers_mut().get_mut("if-match")
@@ -420,7 +427,6 @@ async fn answer(
         }
         _ => {}
     }
-    let path = home.join(request.uri().path().trim_start_matches('/'));
     if let Some(answer) = plan.lock().unwrap().versions.answer(&request, &path) {
         return Ok(answer);
     }
@@ -495,7 +501,27 @@ async fn answer(
 }
 
 /// What a server with habits answers to a request that it does not do.
-fn refused_by_habit(plan: &Plan, request: &Request<Incoming>) -> Option<Response<Body>> {
+fn refused_by_habit(plan: &Plan, request: &Request<Incoming>, path: &Path) -> Option<Response<Body>> {
+    let header = |name: &str| request.headers().get(name).and_then(|value| value.to_str().ok());
+    let encryption =
+        (header("x-amz-server-side-encryption"), header("x-amz-server-side-encryption-aws-kms-key-id"));
+    for habit in &plan.habits {
+        match (*habit, request.method()) {
+            (Habit::IsWriteOnce(status, code), &Method::PUT | &Method::DELETE) if path.is_file() => {
+                return Some(refused(StatusCode::from_u16(status).unwrap(), code));
+            }
+            (Habit::ProtectsAsMinio, &Method::DELETE) => {
+                let why = "Object is WORM protected and cannot be overwritten";
+                return Some(refused_because(StatusCode::BAD_REQUEST, "InvalidRequest", why));
+            }
+            (Habit::DemandsEncryption(algorithm, key), &Method::PUT)
+                if encryption != (Some(algorithm), key) =>
+            {
+                return Some(refused(StatusCode::FORBIDDEN, "AccessDenied"));
+            }
+            _ => {}
+        }
+    }
     let (has, query) = (|habit| plan.habits.contains(&habit), request.uri().query().unwrap_or_default());
     let is_list = query.contains("list-type=2");
     match *request.method() {
@@ -531,7 +557,11 @@ fn read(path: &Path, headers: &HeaderMap) -> io::Result<Bytes> {
 }
 
 fn refused(status: StatusCode, code: &str) -> Response<Body> {
-    let xml = format!("<?xml version=\"1.0\"?><Error><Code>{code}</Code><Message>spare me</Message></Error>");
+    refused_because(status, code, "spare me")
+}
+
+fn refused_because(status: StatusCode, code: &str, why: &str) -> Response<Body> {
+    let xml = format!("<?xml version=\"1.0\"?><Error><Code>{code}</Code><Message>{why}</Message></Error>");
     Response::builder().status(status).body(whole(xml.into())).unwrap()
 }
 

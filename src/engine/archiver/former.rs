@@ -219,8 +219,13 @@ impl FormerPlaces {
 
     /// A copy of an archive has the same marker as a link to it. Only the link shows what is written now.
     async fn is_same_place(&self, current: &dyn Store, former: &dyn Store) -> Result<bool> {
-        let name = layout::probe(&format!("place-{}.txt", self.identity.node_id));
-        let bytes = Bytes::from(format!("{:016x}\n", self.env.rng.next_u64()));
+        let (node, nonce) = (self.identity.node_id, format!("{:016x}", self.env.rng.next_u64()));
+        // A write-once bucket keeps the file of an earlier start.
+        let name = match current.is_write_once() {
+            true => layout::probe(&format!("place-{node}-{nonce}.txt")),
+            false => layout::probe(&format!("place-{node}.txt")),
+        };
+        let bytes = Bytes::from(nonce + "\n");
         current.put_again(&name, bytes.clone().into()).await?;
         match former.get(&name).await {
             Err(error) if error.trouble() == Trouble::NotFound => Ok(false),

@@ -340,7 +340,7 @@ pub(super) fn bucket(config: &Config, extra: &ExtraConfig) -> Result<Arc<dyn Sto
             "connecting to the archive through the proxy in {name}, unless NO_PROXY lists its host"
         );
     }
-    Ok(Arc::new(S3Store::new(S3Options { tells_silence: true, ..options })?))
+    Ok(Arc::new(S3Store::new(S3Options { tells_silence: true, ..options })?.encrypting(extra)))
 }
 
 #[cfg(not(feature = "s3"))]

@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use proof::error::Result;
 use store::archive::{
-    LedgerId, Marker, Progress, Store, Trouble, layout, manifest::newest_epoch, progress::Owner,
+    LedgerId, Marker, Progress, Store, Trouble, layout, manifest::newest_epoch, marks, progress::Owner,
 };
 
 use super::{backoff::Backoff, executor::ArchiveExecutor};
@@ -48,14 +48,17 @@ impl OwnerCheck {
 }
 
 async fn look(store: Arc<dyn Store>, own: LedgerId) -> Result<Owner> {
-    let marker = match store.get(&layout::marker()).await {
-        Err(error) if error.trouble() == Trouble::NotFound => None,
-        object => Marker::decode(&object?.bytes),
+    let (ledger, has_entries) = match store.get(&layout::marker()).await {
+        // A lifecycle rule may have taken the marker.
+        Err(error) if error.trouble() == Trouble::NotFound => {
+            (marks::ledger_of_entries(&*store).await?, true)
+        }
+        object => (Marker::decode(&object?.bytes).map(|marker| marker.ledger), false),
     };
-    Ok(match marker {
-        Some(Marker { ledger, .. }) if ledger == own => Owner::This,
+    Ok(match ledger {
+        Some(ledger) if ledger == own => Owner::This,
         // An archive without segments has nothing to restore.
-        Some(Marker { ledger, .. }) if newest_epoch(&*store).await?.is_some() => {
+        Some(ledger) if has_entries || newest_epoch(&*store).await?.is_some() => {
             let place = store.place();
             Owner::Other(format!(
                 "the archive {place} holds the ledger {ledger}, but this node has started a different one. If its data \

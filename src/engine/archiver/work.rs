@@ -295,7 +295,13 @@ async fn marker(store: &dyn Store) -> Result<StoreId> {
             let marker = Marker::decode(&object.bytes).ok_or_else(|| gone("is damaged in"))?;
             Ok(marker.store)
         }
-        Err(error) if error.trouble() == Trouble::NotFound => Err(gone("is missing from")),
+        Err(error) if error.trouble() == Trouble::NotFound => {
+            let error = gone("is missing from");
+            Err(Error::new(
+                error.code(),
+                format!("{error}{}", store::archive::marks::why_marker_is_lost(store)),
+            ))
+        }
         Err(error) => Err(error.into()),
     }
 }

@@ -13,14 +13,14 @@
 //!
 //! This module does not own when the fence is checked: at the start of whoever archives, and again before each entry of the
 //! manifest. A store that does not honour `If-Match`, or refuses it, lets two claims of one moment both through, until
-//! they ask again: the later epoch has it then, or the last of two that are equal.
+//! they ask again: the later epoch has it then, or the last of two that are equal. In a write-once bucket the first claim stays.
 
 use bytes::Bytes;
 
 use super::{
     layout::{self, Epoch},
     marker::LedgerId,
-    store::{Object, Result, Store, StoreError, Swap, Trouble},
+    store::{Object, Result, Store, StoreError, Swap, Trouble, is_locked},
 };
 
 /// An epoch, and the cluster whose it is.
@@ -120,8 +120,16 @@ pub async fn claim(store: &dyn Store, own: Claim) -> Result<()> {
             }
         }
         let version = there.as_ref().map(|(_, object)| &object.version);
-        // Whatever comes of it, the next look tells: also where two were let through.
-        let _: Swap = store.compare_and_set(&layout::fence(), version, Bytes::from(own.encode())).await?;
+        let swapped = store.compare_and_set(&layout::fence(), version, Bytes::from(own.encode())).await;
+        match (swapped, there) {
+            (Err(error), Some((holder, _))) if is_locked(&error) => {
+                return if holder == own { Ok(()) } else { Err(locked(store, own, holder)) };
+            }
+            // Whatever comes of it, the next look tells: also where two were let through.
+            (swapped, _) => {
+                let _: Swap = swapped?;
+            }
+        }
     }
     let what = format!(
         "{} in {} keeps being modified by another writer: try again later",
@@ -129,6 +137,17 @@ pub async fn claim(store: &dyn Store, own: Claim) -> Result<()> {
         store.place()
     );
     Err(StoreError::new(Trouble::Away, what))
+}
+
+fn locked(store: &dyn Store, own: Claim, holder: Claim) -> StoreError {
+    let (place, name) = (store.place(), layout::fence());
+    let what = format!(
+        "{place} is write-once, so this restored ledger (epoch {}) cannot replace {name} to take the archive over from epoch \
+         {}. Set storage.s3.prefix to a new prefix. If this node reads evicted records from the archive, first copy all \
+         objects except {name} to that prefix",
+        own.epoch.0, holder.epoch.0
+    );
+    StoreError::new(Trouble::Denied, what)
 }
 
 fn taken(store: &dyn Store, own: Claim, holder: Claim) -> StoreError {

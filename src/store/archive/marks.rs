@@ -9,7 +9,7 @@ use proof::{
 };
 
 use super::{
-    LedgerId, Marker, Store, Trouble, layout,
+    Entry, Epoch, LedgerId, Marker, Store, StoreError, Trouble, layout,
     marker::StoreId,
     store::{Body, Put},
 };
@@ -29,6 +29,35 @@ pub async fn store_id(store: &dyn Store, ledger: LedgerId) -> Result<Option<Stor
         Some(marker) if marker.ledger == ledger => Ok(Some(marker.store)),
         Some(_) => Err(Error::new(Code::Io, format!("{place} is the archive of another ledger"))),
         None => Err(Error::new(Code::Io, format!("the archive's marker in {place} is damaged"))),
+    }
+}
+
+/// Whose archive a store without a marker is, by an entry of the first epoch; none if no such entry can be read.
+///
+/// # Errors
+/// As the store's.
+pub async fn ledger_of_entries(store: &dyn Store) -> Result<Option<LedgerId>, StoreError> {
+    let page = store.list(&layout::entries(Epoch::FIRST), None).await?;
+    // The oldest entries are the next to expire.
+    let Some(name) = page.names.iter().rfind(|name| layout::parse_entry(name).is_some()) else {
+        return Ok(None);
+    };
+    match store.get(name).await {
+        Ok(object) => Ok(Entry::decode(&object.bytes).ok().map(|entry| entry.ledger)),
+        Err(error) if matches!(error.trouble(), Trouble::NotFound | Trouble::Broken) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// The usual reason why a bucket has lost its marker, as sentences to append; nothing for a directory.
+#[must_use]
+pub fn why_marker_is_lost(store: &dyn Store) -> &'static str {
+    match store.place().starts_with("s3://") {
+        true => {
+            " A lifecycle rule that expires objects deletes this file first, and the oldest records next. If the bucket has \
+             such a rule, remove it now, and recover the deleted objects from their earlier versions or from a copy."
+        }
+        false => "",
     }
 }
 

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use super::{
     layout,
     marker::{LedgerId, Marker, StoreId},
+    marks,
     store::{Condition, Put, Result, Store, StoreError, Swap, Trouble},
 };
 
@@ -41,7 +42,7 @@ pub async fn probe(store: &dyn Store, ledger: LedgerId, rng: &dyn Rng) -> Result
     let store_id = mark(store, ledger, rng).await?;
     let (keeps_what_is_there, compares_before_it_sets) =
         (keeps_what_is_there(store).await?, compares_before_it_sets(store, rng).await?);
-    let warnings = warnings(store.place(), keeps_what_is_there, compares_before_it_sets);
+    let warnings = warnings(store, keeps_what_is_there, compares_before_it_sets);
     Ok(Report { store: store_id, keeps_what_is_there, compares_before_it_sets, warnings })
 }
 
@@ -57,13 +58,21 @@ pub async fn try_out(store: &dyn Store, rng: &dyn Rng) -> Result<Vec<String>> {
         Err(error) if error.trouble() == Trouble::NotFound => {
             let (keeps, compares) =
                 (keeps_what_is_there(store).await?, compares_before_it_sets(store, rng).await?);
-            Ok(warnings(store.place(), keeps, compares))
+            Ok(warnings(store, keeps, compares))
         }
         Err(error) => Err(error),
     }
 }
 
-fn warnings(place: &str, keeps_what_is_there: bool, compares_before_it_sets: bool) -> Vec<String> {
+fn warnings(store: &dyn Store, keeps_what_is_there: bool, compares_before_it_sets: bool) -> Vec<String> {
+    let place = store.place();
+    // The lock does what the conditions would, whatever the store makes of those.
+    if store.is_write_once() {
+        return vec![format!(
+            "{place} is write-once. Archiving works, but while an object is locked, retention cannot remove its records \
+             and damage to it cannot be repaired. A restored ledger needs a new prefix"
+        )];
+    }
     let mut warnings = Vec::new();
     if !keeps_what_is_there {
         warnings.push(format!(
@@ -88,6 +97,9 @@ async fn mark(store: &dyn Store, ledger: LedgerId, rng: &dyn Rng) -> Result<Stor
     let there = match store.get(&name).await {
         Ok(object) => object,
         Err(error) if error.trouble() == Trouble::NotFound => {
+            if let Some(other) = marks::ledger_of_entries(store).await?.filter(|other| *other != ledger) {
+                return Err(of_another_ledger(store, other, ledger));
+            }
             let own = Marker { ledger, store: StoreId(random(rng)) };
             store.put_once(&name, Bytes::from(own.encode()).into()).await?;
             // Several nodes may have written a marker at once: all read the winner's.
@@ -98,13 +110,7 @@ async fn mark(store: &dyn Store, ledger: LedgerId, rng: &dyn Rng) -> Result<Stor
     let place = store.place();
     match Marker::decode(&there.bytes) {
         Some(marker) if marker.ledger == ledger => Ok(marker.store),
-        Some(marker) => {
-            let what = format!(
-                "{place} is the archive of the ledger {}, not of {ledger}: use another bucket, prefix or directory",
-                marker.ledger
-            );
-            Err(StoreError::new(Trouble::Denied, what))
-        }
+        Some(marker) => Err(of_another_ledger(store, marker.ledger, ledger)),
         None => {
             let what = format!(
                 "{name} in {place} is not a valid archive marker: repair the file, or use another bucket, prefix or \
@@ -113,6 +119,14 @@ async fn mark(store: &dyn Store, ledger: LedgerId, rng: &dyn Rng) -> Result<Stor
             Err(StoreError::new(Trouble::Broken, what))
         }
     }
+}
+
+fn of_another_ledger(store: &dyn Store, other: LedgerId, own: LedgerId) -> StoreError {
+    let what = format!(
+        "{} is the archive of the ledger {other}, not of {own}: use another bucket, prefix or directory",
+        store.place()
+    );
+    StoreError::new(Trouble::Denied, what)
 }
 
 async fn keeps_what_is_there(store: &dyn Store) -> Result<bool> {

@@ -74,11 +74,13 @@ pub async fn check_none_runs(
             Err(error) => return Err(error.into()),
         };
         let why = match marker {
-            Some((cluster, time_ms))
-                if cluster == own.cluster || time_ms.saturating_add(notice_ms) <= now_ms =>
-            {
-                continue;
-            }
+            Some((cluster, _)) if cluster == own.cluster => continue,
+            Some((cluster, _)) if store.is_write_once() => format!(
+                "the cluster {cluster} of epoch {} may still be running, because it cannot renew {name} in the write-once \
+                 bucket {place}, so old objects are kept. Retire that cluster, and delete the file when its lock has ended",
+                epoch.0
+            ),
+            Some((_, time_ms)) if time_ms.saturating_add(notice_ms) <= now_ms => continue,
             Some((cluster, time_ms)) => format!(
                 "the cluster {cluster} of epoch {} was still running at {}, so old objects are kept until {}. If this \
                  ledger is a test restore, stop it. Otherwise retire that cluster, then either wait or delete {name} in \

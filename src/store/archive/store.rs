@@ -42,6 +42,11 @@ pub trait Store: fmt::Debug + Send + Sync {
         false
     }
 
+    /// Whether the store has refused to replace an object because of a lock. The probe finds that out, if nothing else has.
+    fn is_write_once(&self) -> bool {
+        false
+    }
+
     /// What was said of the last request that was not answered in time, while none has been since: others would wait for
     /// nothing. None where silence is not told.
     fn silence(&self) -> Option<String> {
@@ -321,6 +326,16 @@ pub(super) const FROZEN: &str = "a lifecycle rule has moved the object to Glacie
 #[must_use]
 pub fn is_frozen(error: &Error) -> bool {
     error.message().contains(FROZEN)
+}
+
+/// The advice for an object that a write-once bucket protects.
+pub(super) const LOCKED: &str = "the bucket is write-once: its retention policy or lock rule forbids replacing or deleting the object until \
+     the lock ends";
+
+/// Whether a write or a delete has failed because the bucket is write-once.
+#[must_use]
+pub fn is_locked(error: &impl fmt::Display) -> bool {
+    error.to_string().contains(LOCKED)
 }
 
 /// What is the matter with a store, by what can be done about it.

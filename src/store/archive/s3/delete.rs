@@ -75,15 +75,15 @@ impl S3Store {
             }
             Err(error) => error,
         };
+        let (code, message) =
+            (error.code().unwrap_or_default(), error.message().unwrap_or("no reason given"));
         match error.raw_response().map(|response| response.status().as_u16()) {
             Some(404) => Ok(None),
-            Some(400 | 403) => {
+            Some(400 | 403) if may_be_object_lock(code, message) => {
                 let what = format!(
-                    "{} refuses to delete {name} ({}: {}): the object is under Object Lock, or the credentials lack \
-                     s3:DeleteObjectVersion",
-                    self.place,
-                    error.code().unwrap_or("no code"),
-                    error.message().unwrap_or("no reason given")
+                    "{} refuses to delete {name} ({code}: {message}): the object is under Object Lock, or the credentials \
+                     lack s3:DeleteObjectVersion",
+                    self.place
                 );
                 Err(StoreError::new(Trouble::Denied, what))
             }
@@ -97,4 +97,10 @@ impl S3Store {
             format!("{name} is still in {} after it was deleted{advice}", self.place),
         )
     }
+}
+
+/// AWS and Ceph refuse a locked version as they refuse a missing permission. MinIO uses a code that has many other causes, so
+/// there the message counts.
+fn may_be_object_lock(code: &str, message: &str) -> bool {
+    code == "AccessDenied" || code == "InvalidRequest" && message.contains("WORM")
 }

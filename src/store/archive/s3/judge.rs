@@ -13,11 +13,23 @@ use aws_sdk_s3::{
 };
 
 use super::options::NO_CREDENTIALS;
-use crate::archive::store::{FROZEN, StoreError, Trouble};
+use crate::archive::store::{FROZEN, LOCKED, StoreError, Trouble};
 
-/// Whether a conditional write was refused because its condition does not hold, or another one was under way.
-pub(super) fn is_condition<E>(error: &SdkError<E, HttpResponse>) -> bool {
-    matches!(error.raw_response().map(|response| response.status().as_u16()), Some(409 | 412))
+/// How write-once buckets refuse to replace or delete an object: Google Cloud Storage with 403, under a retention policy or a
+/// hold, and Cloudflare R2 with 409.
+const LOCK_CODES: [&str; 3] =
+    ["RetentionPolicyNotMet", "ObjectUnderActiveHold", "ObjectLockedByBucketPolicy"];
+
+/// Whether a write-once bucket has refused a request.
+pub(super) fn is_lock<E: ProvideErrorMetadata>(error: &SdkError<E, HttpResponse>) -> bool {
+    error.code().is_some_and(|code| LOCK_CODES.contains(&code))
+}
+
+/// Whether a conditional write was refused because its condition does not hold, or another one was under way. A lock counts, too:
+/// a store may check that first, or ignore the condition.
+pub(super) fn is_condition<E: ProvideErrorMetadata>(error: &SdkError<E, HttpResponse>) -> bool {
+    is_lock(error)
+        || matches!(error.raw_response().map(|response| response.status().as_u16()), Some(409 | 412))
 }
 
 /// Whether a write was refused because the store knows no such condition.
@@ -113,6 +125,7 @@ fn verdict(status: u16, code: &str) -> (Trouble, &'static str) {
             (Trouble::Denied, "enable the bucket's KMS key, and allow this access key to use it")
         }
         (_, "InvalidObjectState") => (Trouble::Denied, FROZEN),
+        (_, lock) if LOCK_CODES.contains(&lock) => (Trouble::Denied, LOCKED),
         (_, "RequestTimeTooSkewed") => (
             Trouble::Denied,
             "this machine's clock differs too much from the object store's; correct the clock",
@@ -146,7 +159,14 @@ fn verdict(status: u16, code: &str) -> (Trouble, &'static str) {
         // The answer to HEAD has no body, and the SDK calls it NotFound.
         (404, "NoSuchKey" | "NotFound" | "") => (Trouble::NotFound, "object not found"),
         (416, _) => (Trouble::Broken, "the object is shorter than expected"),
-        (409 | 412, _) => (Trouble::Away, "conflict with a concurrent write; try again"),
+        (412, _)
+        | (409, "ConditionalRequestConflict" | "OperationAborted" | "ConcurrentModification" | "") => {
+            (Trouble::Away, "conflict with a concurrent write; try again")
+        }
+        (409, _) => (
+            Trouble::Denied,
+            "the object store refuses to change the object; check the bucket's lock and retention rules",
+        ),
         (507, _) => (Trouble::Full, "the object store is full; free some space"),
         (501, _) => (
             Trouble::Denied,
@@ -199,6 +219,9 @@ mod tests {
             (429, "", Trouble::Away),
             (507, "", Trouble::Full),
             (409, "ConditionalRequestConflict", Trouble::Away),
+            (409, "ObjectLockedByBucketPolicy", Trouble::Denied),
+            (409, "SomethingNew", Trouble::Denied),
+            (403, "RetentionPolicyNotMet", Trouble::Denied),
             (416, "InvalidRange", Trouble::Broken),
             (400, "InvalidArgument", Trouble::Denied),
             (400, "", Trouble::Denied),

@@ -9,7 +9,12 @@
 //! `write`, names in `list`, what an error means in `judge`. The SDK sends and checks no checksums of its own, which
 //! some servers refuse: what the ledger stores carries its own, and `Content-MD5` goes with every write.
 
-use std::{fmt, future::Future, sync::atomic::AtomicBool, time::Duration};
+use std::{
+    fmt,
+    future::Future,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
 
 use aws_sdk_s3::{
     Client,
@@ -31,7 +36,7 @@ use tokio::{
 use self::{
     client::{client, timeouts},
     judge::{chain, judge, moved_away},
-    write::Unknown,
+    write::{Encryption, Unknown},
 };
 pub use self::{
     options::{BYTES_PER_SEC_MIN, Credentials, S3Options},
@@ -73,6 +78,9 @@ pub struct S3Store {
     answer_time: Mutex<Duration>,
     /// Whether an answer has named a version or a delete marker.
     has_versions: AtomicBool,
+    /// Whether a lock has refused a write.
+    is_write_once: AtomicBool,
+    encryption: Encryption,
 }
 
 impl S3Store {
@@ -97,6 +105,8 @@ impl S3Store {
             silence: Mutex::default(),
             answer_time,
             has_versions: AtomicBool::new(false),
+            is_write_once: AtomicBool::new(false),
+            encryption: Encryption::default(),
         })
     }
 
@@ -293,6 +303,10 @@ impl Store for S3Store {
 
     fn has_refused(&self, condition: Condition) -> bool {
         self.unknown.has(condition)
+    }
+
+    fn is_write_once(&self) -> bool {
+        self.is_write_once.load(Relaxed)
     }
 
     fn silence(&self) -> Option<String> {

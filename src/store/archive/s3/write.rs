@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! put             ─► If-None-Match: * ──┬─► done
-//! compare_and_set ─► If-Match: version ─┼─► 412, 409: read back and compared, as a lost answer and a lost race look alike
+//! compare_and_set ─► If-Match: version ─┼─► 412, 409, a lock: read back and compared, as a lost answer and a lost race look alike
 //!                                       └─► 501: the store knows no such condition. Looked at, then written without it
 //! ```
 //!
@@ -14,14 +14,16 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use aws_sdk_s3::{
     config::http::HttpResponse,
-    error::SdkError,
+    error::{ProvideErrorMetadata, SdkError},
     operation::put_object::{PutObjectError, PutObjectOutput},
+    types::ServerSideEncryption as Algorithm,
 };
+use base::config::{ExtraConfig, ServerSideEncryption};
 use bytes::Bytes;
 
 use super::{
     S3Store, body,
-    judge::{is_condition, is_unknown, judge},
+    judge::{is_condition, is_lock, is_unknown, judge},
 };
 use crate::archive::{
     name::Name,
@@ -52,6 +54,13 @@ impl Unknown {
     }
 }
 
+/// The server-side encryption that writes ask for. Reads need no header for it.
+#[derive(Debug, Default)]
+pub(super) struct Encryption {
+    algorithm: Option<Algorithm>,
+    kms_key_id: Option<String>,
+}
+
 /// The header that a write goes with.
 #[derive(Clone, Copy)]
 enum Under<'a> {
@@ -70,6 +79,18 @@ enum Tried {
 type Sent = Result<PutObjectOutput, SdkError<PutObjectError, HttpResponse>>;
 
 impl S3Store {
+    /// The same store, whose writes ask for the encryption of `storage.s3.sse` and `storage.s3.kms_key_id`.
+    #[must_use]
+    pub fn encrypting(self, extra: &ExtraConfig) -> Self {
+        let algorithm = match extra.s3_sse {
+            ServerSideEncryption::Aes256 => Some(Algorithm::Aes256),
+            ServerSideEncryption::Kms => Some(Algorithm::AwsKms),
+            _ => None,
+        };
+        let kms_key_id = Some(extra.s3_kms_key_id.clone()).filter(|id| !id.is_empty());
+        Self { encryption: Encryption { algorithm, kms_key_id }, ..self }
+    }
+
     /// Sends an object, at most as often as the SDK does.
     async fn send(&self, name: &Name, body: &Body, under: Under<'_>) -> Result<Sent> {
         let bytes = body.len();
@@ -81,8 +102,23 @@ impl S3Store {
             Under::Nothing => request,
         };
         let request = request.content_length(i64::try_from(bytes).unwrap_or(i64::MAX)).content_md5(md5);
+        let request = request
+            .set_server_side_encryption(self.encryption.algorithm.clone())
+            .set_ssekms_key_id(self.encryption.kms_key_id.clone());
         let request = request.body(body::stream(body.clone())).customize();
-        Ok(request.config_override(self.timed_to_send(bytes)).send().await)
+        let sent = request.config_override(self.timed_to_send(bytes)).send().await;
+        self.is_write_once.fetch_or(sent.as_ref().is_err_and(is_lock), Relaxed);
+        Ok(sent)
+    }
+
+    /// Why a write has failed. A policy that demands encryption refuses it just as a missing permission does.
+    fn not_written(&self, doing: &str, error: &SdkError<PutObjectError, HttpResponse>) -> StoreError {
+        let judged = judge(doing, &self.place, error);
+        if error.code() != Some("AccessDenied") {
+            return judged;
+        }
+        let advice = "If the bucket's policy demands encryption, set storage.s3.sse and storage.s3.kms_key_id to match it";
+        StoreError::new(judged.trouble(), format!("{judged}. {advice}"))
     }
 
     /// From now on this process looks before it writes.
@@ -115,7 +151,7 @@ impl S3Store {
                 }
                 Err(error) => error,
             };
-            let judged = judge(&format!("writing {name}"), &self.place, &error);
+            let judged = self.not_written(&format!("writing {name}"), &error);
             if !is_condition(&error) {
                 return Err(judged);
             }
@@ -129,8 +165,12 @@ impl S3Store {
     }
 
     pub(super) async fn overwrite(&self, name: &Name, body: Body) -> Result<()> {
-        let sent = self.send(name, &body, Under::Nothing).await?;
-        sent.map(drop).map_err(|error| judge(&format!("writing {name}"), &self.place, &error))
+        let Err(error) = self.send(name, &body, Under::Nothing).await? else { return Ok(()) };
+        // What is locked may be this very write, whose first answer was lost.
+        if is_lock(&error) && is_same(self, name, &body).await.unwrap_or(false) {
+            return Ok(());
+        }
+        Err(self.not_written(&format!("writing {name}"), &error))
     }
 
     /// Replaces an object. Some servers take an ETag for another one where it stands in quotation marks, as they give it
@@ -166,7 +206,7 @@ impl S3Store {
             self.goes_without(condition);
             return self.look_and_set(name, expected, bytes).await.map(Tried::Is);
         }
-        let judged = judge(&doing, &self.place, &error);
+        let judged = self.not_written(&doing, &error);
         // A store may say of an object that is expected and gone that it is not found.
         if !is_condition(&error) && judged.trouble() != Trouble::NotFound {
             return Err(judged);
@@ -180,6 +220,7 @@ impl S3Store {
             Err(gone) if gone.trouble() == Trouble::NotFound && expected.is_some() => {
                 Ok(Tried::Is(Swap::Changed(None)))
             }
+            Ok(_) if is_lock(&error) => Err(judged),
             // Another write was under way, and has not come to anything, or it cannot compare.
             Ok(_) => Ok(Tried::RefusedAsItIs(judged)),
             Err(gone) if gone.trouble() == Trouble::NotFound => Err(judged),
@@ -204,7 +245,7 @@ impl S3Store {
         }
         match self.send(name, &bytes.clone().into(), Under::Nothing).await? {
             Ok(answer) => Ok(Swap::Done(self.version(name, answer.e_tag())?)),
-            Err(error) => Err(judge(&format!("replacing {name}"), &self.place, &error)),
+            Err(error) => Err(self.not_written(&format!("replacing {name}"), &error)),
         }
     }
 }

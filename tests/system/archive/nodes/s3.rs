@@ -1,5 +1,8 @@
 //! The real program with a bucket: an S3 server in the test's process, with signature checks.
 
+mod policies;
+mod write_once;
+
 use std::{collections::BTreeMap, fs, io, path::Path, process::Output, sync::Arc};
 
 use scribe_ledger::{

@@ -186,6 +186,28 @@ async fn a_404_to_a_delete_and_to_a_read_is_no_proof() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_refused_delete_blames_object_lock_only_where_that_may_be_the_cause() {
+    let (server, leader) = bucket(false, VersionList::NotImplemented).await;
+    let (old, store) = (leader.erase(0, 1).await, leader.manifest.store());
+    for (status, code, says) in [
+        (403, "AccessDenied", "Object Lock"),
+        (400, "ExpiredToken", "expired credentials"),
+        (403, "InvalidAccessKeyId", "expired credentials"),
+        (400, "AuthorizationHeaderMalformed", "wrong region"),
+        (400, "InvalidRequest", "rejected the request"),
+        (403, "RetentionPolicyNotMet", "write-once"),
+        (409, "ObjectLockedByBucketPolicy", "write-once"),
+    ] {
+        server.arm(Method::DELETE, Fault::Error(status, code), u64::MAX);
+        let error = store.destroy(&old).await.unwrap_err().to_string();
+        assert!(error.contains(says) && error.contains("Object Lock") == (says == "Object Lock"), "{error}");
+        server.revive();
+    }
+    server.begins(Habit::ProtectsAsMinio);
+    fails_with(store.destroy(&old).await.map_err(Into::into), "under Object Lock");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn noncurrent_generations_are_named_until_they_are_gone() {
     let (server, leader) = bucket(true, VersionList::Generations).await;
     let old = leader.erase(0, 1).await;
