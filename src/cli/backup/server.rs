@@ -1,7 +1,7 @@
 //! A running node's segments, over HTTP.
 //!
 //! ```text
-//! /api/v1/seal ─► /api/v1/segments ─► each that is missing: …/file, part by part ─► verified, named ─► the last one's …/checkpoint
+//! /api/v1/seal ─► /api/v1/segments, page by page ─► each that is missing: …/file, part by part ─► verified, named ─► the last one's …/checkpoint
 //! ```
 //!
 //! In order, so that a copy is always the beginning of the ledger; a copy that broke off goes on where it was, at any
@@ -34,6 +34,9 @@ use crate::cli::{Failure, bar, lost, patience::within_rate_limit, verify::keys_n
 
 /// Bytes that one request brings.
 const PART_BYTES: u64 = 4 << 20;
+
+/// Rows that one request asks for: the most that servers give, about 4 MB.
+const PAGE_ROWS: usize = 10_000;
 
 /// How often a request is sent before a copy is given up.
 const TRIES: u32 = 6;
@@ -83,11 +86,40 @@ async fn seal(client: &Client, args: &BackupArgs) -> Result<Result<Seq, String>,
     }))
 }
 
+/// The server's segments. The pages are of different moments, but a segment is rewritten only after the record of its removal is
+/// sealed. So the last page, which is the newest, reaches that record for every edition on the pages before it.
 async fn list(client: &Client) -> Result<Vec<Row>, Failure> {
-    let listed = patiently(|| client.get_json("/api/v1/segments")).await?;
-    let rows: Vec<Row> = serde_json::from_value(listed).map_err(|error| {
+    let (mut rows, mut page_rows) = (Vec::new(), 1);
+    loop {
+        let page = match rows_of(client, &format!("?from={}&limit={PAGE_ROWS}", rows.len())).await {
+            // The first releases refuse every parameter.
+            Err(Failure::Call(error)) if error.status() == Some(400) && rows.is_empty() => {
+                return in_order(client, rows_of(client, "").await?);
+            }
+            page => page?,
+        };
+        // Whatever ignores the parameters sends the whole list again.
+        if !rows.is_empty() && page.first().is_some_and(|row| row.id == 0) {
+            return in_order(client, page);
+        }
+        // Waiting for an empty page could take for ever where segments are sealed quickly.
+        let is_last = page.len() < page_rows;
+        page_rows = page.len();
+        rows.extend(page);
+        if is_last || rows.last().is_some_and(|last| last.id != rows.len() as u64 - 1) {
+            return in_order(client, rows);
+        }
+    }
+}
+
+async fn rows_of(client: &Client, query: &str) -> Result<Vec<Row>, Failure> {
+    let path = format!("/api/v1/segments{query}");
+    serde_json::from_value(patiently(|| client.get_json(&path)).await?).map_err(|error| {
         Failure::Failed(format!("invalid segment list from {}: {error}", client.authority()))
-    })?;
+    })
+}
+
+fn in_order(client: &Client, rows: Vec<Row>) -> Result<Vec<Row>, Failure> {
     if rows.iter().zip(0..).any(|(row, id)| row.id != id) {
         return Err(Failure::Failed(format!("{} lists segments out of order", client.authority())));
     }
@@ -124,9 +156,7 @@ pub(super) async fn copy(client: &Client, args: &BackupArgs) -> Result<Copied, F
         let Err(failure) = fetch_all(client, &mut copy, &rows, args).await else { break copy };
         // Retention may have rewritten a segment meanwhile.
         let is_rewritten = |now: &Vec<Row>| rows.iter().zip(now).any(|(old, new)| old.edition < new.edition);
-        let now =
-            client.get_json("/api/v1/segments").await.ok().and_then(|now| serde_json::from_value(now).ok());
-        rows = now.filter(is_rewritten).ok_or(failure)?;
+        rows = list(client).await.ok().filter(is_rewritten).ok_or(failure)?;
     };
     let done = copy.done(client.authority()).map_err(failed)?;
     let covered = match rows.last() {
