@@ -15,6 +15,8 @@ tests:
       - {series: 'scribe_disk_free_bytes{job="scribe-ledger", instance="a"}', values: '90e9-1000000x180'}
       - {series: 'scribe_disk_free_min_bytes{job="scribe-ledger", instance="a"}', values: '1e9x180'}
       - {series: 'scribe_disk_size_bytes{job="scribe-ledger", instance="a"}', values: '100e9x180'}
+      - {series: 'scribe_disk_free_inodes{job="scribe-ledger", instance="a"}', values: '6000000-6x180'}
+      - {series: 'scribe_disk_size_inodes{job="scribe-ledger", instance="a"}', values: '6500000x180'}
       - {series: 'scribe_build_info{job="scribe-ledger", instance="a", version="1.0.0"}', values: '1x180'}
       - {series: 'scribe_node_uptime_seconds{job="scribe-ledger", instance="a"}', values: '0+60x180'}
       - {series: 'scribe_members_healthy{job="scribe-ledger", instance="a", member="2"}', values: '1x180'}
@@ -363,6 +365,20 @@ tests:
         eval_time: 2h
         exp_samples:
           - {labels: 'ALERTS{alertname="ScribeDiskFills", alertstate="firing", instance="a", job="scribe-ledger", severity="warning"}', value: 1}
+
+  - name: a disk that runs out of inodes, and one without a fixed number
+    interval: 1m
+    input_series:
+      - {series: 'scribe_disk_free_inodes{job="scribe-ledger", instance="a"}', values: '10300-6x120'}
+      - {series: 'scribe_disk_size_inodes{job="scribe-ledger", instance="a"}', values: '100000x120'}
+      - {series: 'scribe_disk_free_inodes{job="scribe-ledger", instance="b"}', values: '0x120'}
+      - {series: 'scribe_disk_size_inodes{job="scribe-ledger", instance="b"}', values: '0x120'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeInodesLow", alertstate="firing"}', eval_time: 45m}
+      - expr: 'ALERTS{alertname="ScribeInodesLow", alertstate="firing"}'
+        eval_time: 90m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeInodesLow", alertstate="firing", instance="a", job="scribe-ledger", severity="warning"}', value: 1}
 
   - name: nobody takes backups any more
     interval: 1m

@@ -159,6 +159,15 @@ groups:
           summary: "The disk on {{ $labels.instance }} will be full within a day at the current rate"
           runbook: "Below scribe_disk_free_min_bytes no writes are taken. Give it a larger disk, or let old segments leave for the archive with storage.tiering.local_bytes_max."
 
+      - alert: ScribeInodesLow
+        expr: scribe_disk_free_inodes{job="scribe-ledger"} < 0.1 * scribe_disk_size_inodes
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The disk on {{ $labels.instance }} has used over 90 % of its inodes"
+          runbook: "Without free inodes no segment is sealed and writes stop, however many bytes are free. Grow the file system. To make fewer files, raise storage.segment_size and storage.tiering.max_lag_secs, and archive to a bucket."
+
       - alert: ScribeSyncsSlow
         expr: histogram_quantile(0.99, rate(scribe_wal_sync_duration_seconds_bucket{job="scribe-ledger"}[5m])) > 0.25
         for: 10m

@@ -68,9 +68,9 @@ def scribe(*arguments: object, env: dict[str, str] | None = None) -> str:
     return subprocess.run(command, env=env, stdout=subprocess.PIPE, text=True, check=True).stdout.strip()
 
 
-def mount_disk(path: Path, mebibytes: int) -> None:
+def mount_disk(path: Path, mebibytes: int, inodes: int = 100_000) -> None:
     path.mkdir(parents=True, exist_ok=True)
-    subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={mebibytes}m", "tmpfs", path], check=True)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={mebibytes}m,nr_inodes={inodes}", "tmpfs", path], check=True)
 
 
 def fill_disk(path: Path) -> Path:

@@ -210,6 +210,20 @@ def disk_full(site: Site, watch: Watch) -> None:
     filler.unlink()
 
 
+@causes("ScribeInodesLow")
+def few_inodes(site: Site, watch: Watch) -> None:
+    (node,) = site.plan()
+    mount_disk(node.data, 96, inodes=4000)
+    site.start()
+    watch.quiet()
+    fillers = node.data / "fillers"
+    fillers.mkdir()
+    for number in range(3600):
+        (fillers / str(number)).touch()
+    watch.fires()
+    shutil.rmtree(fillers)
+
+
 @causes("ScribeStorageStalled")
 def disk_hangs(site: Site, watch: Watch) -> None:
     node = site.single()

@@ -11,7 +11,10 @@ use std::{
 use base::{
     config::{Config, WalIo},
     data_dir::files::LOCK_FILE,
-    env::{AlignedBuffer, BLOCK_BYTES, real::is_in_memory},
+    env::{
+        AlignedBuffer, BLOCK_BYTES, Inodes, Io,
+        real::{RealIo, is_in_memory},
+    },
 };
 use store::wal;
 use tokio::time::Instant;
@@ -94,6 +97,10 @@ fn room(config: &Config, dir: &Path) -> (Finding, bool) {
         Ok(stat) => stat,
         Err(error) => return (Finding::bad(WHAT, format!("unknown: {error}"), "check the disk"), false),
     };
+    if RealIo::new().inodes(dir).are_used_up() {
+        let advice = "remove other files from that disk, or grow it";
+        return (Finding::bad(WHAT, Inodes::USED_UP, advice), false);
+    }
     let free = stat.f_bavail.saturating_mul(stat.f_frsize);
     let (stop, start) = (config.wal.disk_free_bytes_min, config.wal.free_bytes_to_start());
     let advice =

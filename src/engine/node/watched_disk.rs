@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use base::env::{File, Io, OpenMode};
+use base::env::{File, Inodes, Io, OpenMode};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -149,6 +149,10 @@ impl Io for WatchedDisk {
 
     fn total_bytes(&self, dir: &Path) -> io::Result<u64> {
         self.io.total_bytes(dir)
+    }
+
+    fn inodes(&self, dir: &Path) -> Inodes {
+        self.io.inodes(dir)
     }
 
     fn native_path(&self, path: &Path) -> Option<PathBuf> {

@@ -14,6 +14,7 @@ use std::{
     time::Duration,
 };
 
+use base::env::Inodes;
 use proof::{
     error::{Code, Error, Result},
     types::Seq,
@@ -144,18 +145,31 @@ impl Backpressure {
             // Stages that are gone wake nobody; whoever waits has a bound of his own.
             let _ = timeout(LOOK_EVERY, sealed.changed()).await;
             if self.disk_is_full.load(Ordering::Relaxed) {
-                let what = "the disk has no room for the open segment: free some space, and it will be written automatically";
+                let what = format!(
+                    "{}: free some space, and the segment will be written automatically",
+                    self.no_room_for("the open segment")
+                );
                 return Err(Error::new(Code::DiskFull, what).retry_after(Duration::from_secs(5)));
             }
         }
     }
 
+    /// Says that the disk is full, and names inodes where those are the cause.
+    fn no_room_for(&self, what: &str) -> String {
+        let sealed = self.state.sealed();
+        match sealed.io().inodes(sealed.dir()).are_used_up() {
+            true => format!("the disk has no room for {what}, because {}", Inodes::USED_UP),
+            false => format!("the disk has no room for {what}"),
+        }
+    }
+
     fn refusal(&self, code: Code) -> Error {
         let (why, retry_secs) = match code {
-            Code::DiskFull => {
-                ("; the disk has no room for them: free some space, and writes resume automatically", 5)
-            }
-            _ => ("", 1),
+            Code::DiskFull => (
+                format!("; {}: free some space, and writes resume automatically", self.no_room_for("them")),
+                5,
+            ),
+            _ => (String::new(), 1),
         };
         let message = format!(
             "{} bytes of records wait for their segments to be written (storage.unsealed_bytes_max); nothing was \

@@ -2,6 +2,7 @@
 
 use std::{fmt, sync::atomic::AtomicU64};
 
+use base::env::Inodes;
 use hdrhistogram::Histogram;
 
 /// Whether the log takes writes.
@@ -28,11 +29,16 @@ pub struct DiskFull {
     pub min: u64,
     /// Bytes of the log's next file, where it was that one that had no room above the watermark; else 0.
     pub next_file: u64,
+    /// Whether the next file could not be made for lack of inodes.
+    pub lacks_inodes: bool,
 }
 
 impl fmt::Display for DiskFull {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { free, min, next_file } = *self;
+        let Self { free, min, next_file, lacks_inodes } = *self;
+        if lacks_inodes {
+            return write!(f, "{free} bytes are free on the node's disk, but {}", Inodes::USED_UP);
+        }
         let needed = min.saturating_add(next_file);
         write!(f, "{free} bytes are free on the node's disk, but writes need {needed}")?;
         match next_file {
@@ -54,6 +60,8 @@ pub struct Disk {
     pub total: u64,
     /// Free bytes below which no writes are taken.
     pub min: u64,
+    /// Its inodes.
+    pub inodes: Inodes,
 }
 
 /// Numbers since the log was opened.
@@ -103,10 +111,11 @@ mod tests {
 
     #[test]
     fn a_full_disk_says_what_is_missing() {
-        let full = DiskFull { free: 10, min: 20, next_file: 0 };
+        let full = DiskFull { free: 10, min: 20, next_file: 0, lacks_inodes: false };
         let needs = "10 bytes are free on the node's disk, but writes need 20 (wal.disk_free_bytes_min)";
         assert_eq!(full.to_string(), needs);
-        let next = DiskFull { free: 58, min: 16, next_file: 64 }.to_string();
+        assert!(DiskFull { lacks_inodes: true, ..full }.to_string().contains("run out of inodes"));
+        let next = DiskFull { free: 58, min: 16, next_file: 64, ..full }.to_string();
         assert!(
             next.contains("58 bytes are free") && next.contains("writes need 80: 16 in reserve"),
             "{next}"

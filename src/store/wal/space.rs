@@ -62,7 +62,8 @@ impl Space {
         self.held_back.fetch_and(held_back, Relaxed);
         let next_file = if full || held_back { self.file_bytes } else { 0 };
         if next_file > 0 || free < min {
-            WalHealth::DiskFull(DiskFull { free, min, next_file })
+            let lacks_inodes = full && self.io.inodes(&self.dir).are_used_up();
+            WalHealth::DiskFull(DiskFull { free, min, next_file, lacks_inodes })
         } else {
             WalHealth::Ok
         }
@@ -78,7 +79,12 @@ impl Space {
     /// What the file system says of itself.
     pub(super) fn disk(&self) -> Option<Disk> {
         let total = self.io.total_bytes(&self.dir).ok()?;
-        Some(Disk { free: self.free_bytes(false)?, total, min: self.free_bytes_min })
+        Some(Disk {
+            free: self.free_bytes(false)?,
+            total,
+            min: self.free_bytes_min,
+            inodes: self.io.inodes(&self.dir),
+        })
     }
 
     /// Free bytes on disk; as of the last second unless `now`, or that figure would refuse writes.

@@ -4,6 +4,7 @@ mod adopt;
 mod embedded;
 mod examples;
 mod help;
+mod inodes;
 mod kill;
 mod process;
 mod watchers;

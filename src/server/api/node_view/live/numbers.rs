@@ -72,6 +72,12 @@ fn disk(node: &NodeInfo) -> Vec<Stat> {
             ("free_bytes", "Free bytes of the data directory's file system.", disk.free as f64),
             ("size_bytes", "Size of the data directory's file system, in bytes.", disk.total as f64),
             ("free_min_bytes", min_help, disk.min as f64),
+            ("free_inodes", "Free inodes of the data directory's file system.", disk.inodes.free as f64),
+            (
+                "size_inodes",
+                "Inodes of the data directory's file system; 0 if it has no fixed number.",
+                disk.inodes.total as f64,
+            ),
         ],
     )
 }
