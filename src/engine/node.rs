@@ -20,6 +20,7 @@ mod reindex;
 mod restore;
 mod retainer;
 mod scrubs;
+mod segment_size;
 mod stalls;
 mod start;
 mod start_note;

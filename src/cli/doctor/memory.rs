@@ -7,7 +7,7 @@ use base::{
     data_dir::files::SEGMENTS_DIR,
     memory::{Budget, Limit},
 };
-use store::segment::{SegmentHead, format::HEADER_BYTES};
+use store::segment::{SegmentHead, format::HEADER_BYTES, parse_name, parse_stub_name};
 
 use super::{Finding, size};
 
@@ -20,7 +20,7 @@ pub(super) fn examine(config: &Config, limit: Limit) -> Finding {
     }
 }
 
-/// `stored` is the segment size that the ledger has, which no configuration changes.
+/// `stored` is the segment size that the ledger has, which grows only within every member's memory.
 fn judge(config: &Config, stored: Option<u64>, there: u64, limit: Limit) -> Finding {
     let segment_bytes = stored.unwrap_or(config.storage.segment_size);
     let needed = config.memory_needed(segment_bytes);
@@ -42,7 +42,7 @@ fn judge(config: &Config, stored: Option<u64>, there: u64, limit: Limit) -> Find
             WHAT,
             format!("{found}. The node may run out of memory"),
             "add memory, or use --profile small-machine. A node keeps up to six segments in memory, and \
-             storage.segment_size can only be set for a new ledger",
+             an existing ledger's storage.segment_size cannot be lowered",
         )
     } else if there < needed + readers {
         Finding::doubtful(WHAT, found, "add memory, or limit concurrent reads with limits.max_connections")
@@ -51,14 +51,16 @@ fn judge(config: &Config, stored: Option<u64>, there: u64, limit: Limit) -> Find
     }
 }
 
-/// Every segment and stub begins with a header that has it.
+/// The size in the header of the newest segment or stub. Older ones may be from before a raise.
 fn ledger_segment_bytes(data_dir: &Path) -> Option<u64> {
-    fs::read_dir(data_dir.join(SEGMENTS_DIR)).ok()?.flatten().find_map(|entry| {
-        let mut header = [0; HEADER_BYTES];
-        fs::File::open(entry.path()).ok()?.read_exact(&mut header).ok()?;
-        // The header is not checked here, and no setting is that large.
-        Some(SegmentHead::decode(&header).ok()?.segment_bytes).filter(|&bytes| bytes <= u32::MAX.into())
-    })
+    let files = fs::read_dir(data_dir.join(SEGMENTS_DIR)).ok()?.flatten().filter_map(|entry| {
+        let name = entry.file_name().into_string().ok()?;
+        Some((parse_name(&name).or_else(|| parse_stub_name(&name))?, entry.path()))
+    });
+    let mut header = [0; HEADER_BYTES];
+    fs::File::open(files.max()?.1).ok()?.read_exact(&mut header).ok()?;
+    // The header is not checked here, and no setting is that large.
+    Some(SegmentHead::decode(&header).ok()?.segment_bytes).filter(|&bytes| bytes <= u32::MAX.into())
 }
 
 fn machine_bytes() -> Option<u64> {
@@ -79,10 +81,11 @@ mod tests {
     fn the_segments_of_an_existing_ledger_count_instead_of_the_setting() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(ledger_segment_bytes(dir.path()), None);
-        let head =
-            SegmentHead { id: SegmentId(0), first_seq: Seq(0), feature_level: 6, segment_bytes: 64 << 20 };
         fs::create_dir(dir.path().join(SEGMENTS_DIR)).unwrap();
-        fs::write(dir.path().join(SEGMENTS_DIR).join(file_name(head.id)), head.encode()).unwrap();
+        for (id, segment_bytes) in [(0, 4 << 20), (1, 64 << 20)] {
+            let head = SegmentHead { id: SegmentId(id), first_seq: Seq(0), feature_level: 6, segment_bytes };
+            fs::write(dir.path().join(SEGMENTS_DIR).join(file_name(head.id)), head.encode()).unwrap();
+        }
 
         let there = 512 << 20;
         let config =

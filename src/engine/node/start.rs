@@ -41,6 +41,7 @@ use replication::{
         enrol::enrol_own_key,
         leases::LeaseKeeper,
         level::raise_feature_level,
+        segment_size::raise_segment_size,
         vitals::{PeerVitals, keep_asking},
     },
     pipeline::{
@@ -85,6 +86,7 @@ use super::{
     ledger_time,
     options::{origin_of, state_options, wanted_settings},
     scrubs::Scrubs,
+    segment_size,
     stalls::watch_storage,
     watched_disk::WatchedDisk,
     witnessed::{self, Witnessed},
@@ -516,13 +518,18 @@ impl Start<'_> {
                 }
                 agreed = self.propose_settings(settings, state, consensus) => agreed?,
             },
-            // The feature level follows the members by itself.
-            Some(in_force) if Settings { feature_level, ..in_force } != settings => base::warn!(
-                ?in_force,
-                configured = ?settings,
-                "the ledger keeps the cluster settings it was founded with; this node's configuration differs"
-            ),
-            Some(_) => {}
+            Some(in_force) => {
+                segment_size::warn_of_difference(self.config, &self.options.extra, in_force.segment_bytes);
+                // The feature level and the segment size follow the members.
+                if (Settings { feature_level, segment_bytes: settings.segment_bytes, ..in_force }) != settings
+                {
+                    base::warn!(
+                        ?in_force,
+                        configured = ?settings,
+                        "the ledger keeps the cluster settings it was founded with; this node's configuration differs"
+                    );
+                }
+            }
         }
         Ok(())
     }
@@ -602,6 +609,7 @@ impl Start<'_> {
             lacks_keys: Arc::default(),
             grpc_port: config.network.grpc_port_advertised(),
             feature_level_max: self.options.feature_level,
+            segment_bytes_offer: segment_size::offer(config, &self.options.extra),
         };
         joined.serving.get_or_init(|| info.clone());
         let free_bytes_min = Room::new(env.io.clone(), config).short_below_bytes();
@@ -685,6 +693,9 @@ impl Start<'_> {
         let network = || info.network.clone();
         let level = self.options.feature_level;
         tasks.push(watch.spawn("feature-level", raise_feature_level(consensus(), state(), network(), level)));
+        tasks.extend(info.segment_bytes_offer.map(|offer| {
+            watch.spawn("segment-size", raise_segment_size(consensus(), state(), network(), level, offer))
+        }));
         let attest = attest_what_is_sealed(consensus(), state(), network(), info.disputes.clone());
         tasks.push(watch.spawn("attest", attest));
         tasks.push(watch.spawn("expire-leases", expire_leases(leases.clone(), info.ingest.clone())));

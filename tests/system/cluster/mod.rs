@@ -28,6 +28,7 @@ mod rejoining;
 mod rolling;
 mod rotten;
 mod sealing;
+mod segment_size;
 mod strangers;
 mod taken_back;
 mod told;
