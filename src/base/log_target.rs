@@ -6,7 +6,8 @@
 const ROOT: &str = "scribe_ledger";
 
 /// Modules that have moved since a release, with the targets that they keep.
-const MOVED: [(&str, &str); 3] = [
+const MOVED: [(&str, &str); 4] = [
+    ("scribe_ledger_engine::archiver::resume", "scribe_ledger::archiver::work"),
     ("scribe_ledger_verify", "scribe_ledger::verify"),
     ("scribe_ledger_engine::retention", "scribe_ledger::node::retention"),
     ("scribe_ledger_engine::node::lease_expiry", "scribe_ledger::node::expiry"),

@@ -36,6 +36,8 @@ pub const LAST_STORE_FILE: &str = "archive.known";
 pub const PLACES_FILE: &str = "archive.places";
 /// The segments whose objects in the archive are damaged.
 pub const DAMAGED_OBJECTS_FILE: &str = "archive.damaged";
+/// The segment at which an unfinished audit of the archive goes on.
+pub const AUDIT_PLACE_FILE: &str = "archive.audit";
 /// How far the scrub of the segments has come, and what it has found.
 pub const SCRUB_LOCAL_FILE: &str = "scrub.local";
 /// The same for the archive.

@@ -7,7 +7,7 @@
 //!                                                    └─► apply, on every member: archived
 //! ```
 //!
-//! Who leads reads the manifest that is in its own store and goes on behind it: what another leader has archived there
+//! Who leads finds the end of the manifest in its own store and goes on behind it: what another leader has archived there
 //! is not uploaded again, and what it had not finished is. A follower probes its store once and otherwise only applies.
 //! Where every node has a directory of its own, each leader completes its own, and `archived` is what some leader has
 //! in its.
@@ -17,17 +17,20 @@
 //! and archives no more. An entry that it writes at that very moment lies in its own epoch, where nobody goes on from it.
 //! A restored ledger's id is in its link, the record that its epoch begins with.
 //!
-//! Whatever fails is tried again, later and later; nothing waits for it. Now and then a leader reads the whole manifest
-//! anew, and looks for every object that it names: others may delete in a bucket. An object that is lost goes
+//! Whatever fails is tried again, later and later; nothing waits for it. Between uploads a leader reads the whole manifest,
+//! now and then anew, and looks for every object that it names: others may delete in a bucket. An object that is lost goes
 //! to `mend`; an entry is put back while its segment's file or object is there, the newest checkpoint always.
 //! Memory is tens of megabytes. This module does not own objects, names and their order in the store ([`store::archive`]),
 //! nor when files leave ([`super::tier`]).
+
+mod auditing;
 
 use std::{mem, path::PathBuf, sync::Arc, time::Duration};
 
 use base::{
     data_dir::files::STAGING_FILE,
     env::{Io, Rng},
+    planted::is_planted,
 };
 use bytes::Bytes;
 use proof::{
@@ -38,7 +41,7 @@ use proof::{
 use replication::{pipeline::gauge::Gauge, raft::Consensus};
 use store::{
     archive::{
-        Epoch, LedgerId, Manifest, Progress, Store, Tip,
+        Epoch, LedgerId, Manifest, ObjectRef, Progress, Store, Tip,
         fence::Claim,
         marker::StoreId,
         probe::try_out,
@@ -47,17 +50,21 @@ use store::{
     segment::{Packing, Segment, remove},
     state::{State, archived::Archived, attestation::ATTESTATION_LEVEL, boundary::Boundary, link::Link},
 };
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout},
+};
 
 use super::{
-    audit::{Audit, find_lost, recheck_leftovers},
+    audit::Audit,
     backoff::Backoff,
     decide::{Seen, Step, decide},
     executor::ArchiveExecutor,
     last_store::LastStore,
     leftovers::is_rewritten,
+    resume::{Followed, Start, read},
     room::Room,
-    work::{Added, Followed, Staging, Target, add, keep_checkpoint, look, probed, read, remember},
+    work::{Added, Staging, Target, add, keep_checkpoint, look, probed, remember},
 };
 
 /// Between two looks.
@@ -131,12 +138,16 @@ pub struct Archive {
     is_remembered: bool,
     /// How far its manifest is known.
     tip: Tip,
-    /// When that was all of it; none before this member leads.
+    /// When that was its end; none before this member leads.
     read_at: Option<Instant>,
     /// Whether it goes on behind an entry that is missing at the tip.
     has_gap: bool,
-    /// What is known of its objects.
+    /// What is known of its entries and objects.
     audit: Audit,
+    /// The audit's place that the data directory has.
+    saved_place: u64,
+    /// Where earlier editions are to be looked for.
+    leftovers: watch::Sender<Option<(Manifest, Option<StoreId>)>>,
     /// Whether the log took the last proposal in time.
     log_moves: bool,
 }
@@ -159,12 +170,20 @@ impl Archive {
             read_at: None,
             has_gap: false,
             audit: Audit::default(),
+            saved_place: 0,
+            leftovers: watch::Sender::new(None),
             log_moves: true,
         }
     }
 
     /// Goes on until its task is ended.
     pub async fn run(mut self) {
+        self.load_audit_place();
+        let leftovers = self.look_for_leftovers();
+        futures_util::future::join(self.archive(), leftovers).await;
+    }
+
+    async fn archive(&mut self) {
         // What a crash has left; before the next segment is packed it is removed otherwise.
         let _ = remove(&*self.deps.io, &self.staging().path);
         let mut backoff = Backoff::new(RETRY_MIN, self.options.retry_max);
@@ -204,6 +223,7 @@ impl Archive {
         let has_level = state.has_level(ATTESTATION_LEVEL);
         let leads = has_level && consensus.is_leader();
         if leads
+            && !self.audit.is_reading()
             && self
                 .read_at
                 .is_some_and(|at| at.elapsed() >= self.options.audit_every || progress.take_audit_request())
@@ -213,7 +233,9 @@ impl Archive {
         }
         if !leads {
             // Also where reading it anew has failed until now.
-            self.audit = Audit::default();
+            self.audit = Audit::at(self.audit.place());
+            self.tip = Tip::default();
+            self.leftovers.send_if_modified(|asked| asked.take().is_some());
             progress.note_wrong(None);
         }
         if !leads && self.read_at.take().is_some() {
@@ -242,7 +264,7 @@ impl Archive {
             sealed,
             ready,
             archived: state.archived(),
-            is_audit_due: self.audit.is_due(),
+            is_audit_due: self.audit.due().is_some(),
             log_moves: self.log_moves,
         })
     }
@@ -254,7 +276,7 @@ impl Archive {
         match step {
             // The loop's own.
             Step::Rest => Ok(()),
-            Step::LookFor => self.look_for().await,
+            Step::Audit => self.audit().await,
             Step::See => {
                 let ArchiveDeps { store, rng, executor, .. } = &self.deps;
                 let (own, rng) = (store.clone(), rng.clone());
@@ -268,7 +290,7 @@ impl Archive {
             Step::Probe => self.probe().await,
             Step::Read => self.read().await,
             Step::Propose(archived) => self.propose(archived).await,
-            Step::Add(id) => self.add(id).await,
+            Step::Add(_) => self.add_next().await,
         }
     }
 
@@ -347,16 +369,23 @@ impl Archive {
             self.tip = Tip::default();
             self.read_at = None;
             self.deps.progress.note_objects(SegmentId(0), []);
-            self.audit = Audit::default();
+            self.audit = Audit::at(self.audit.place());
             self.deps.progress.note_wrong(None);
         }
     }
 
     async fn read(&mut self) -> Result<()> {
-        let (manifest, tip) = (self.manifest()?, self.tip);
+        let (manifest, archived) = (self.manifest()?, self.deps.state.archived());
+        let has_archived = archived.epoch == self.deps.epoch.0;
+        let begins = self.tip.next == SegmentId(0);
+        let start = match begins && !is_planted(self.deps.consensus.sabotage().read_whole_manifest) {
+            true => Start::Newest { archived: if has_archived { archived.end } else { 0 } },
+            false => Start::Behind(self.tip),
+        };
         let segments = self.deps.state.sealed().segments();
-        let reading = read(self.target(), manifest.clone(), tip, segments.clone());
-        let Some(Followed { carried, tip, objects, has_gap }) = self.deps.executor.run(reading).await? else {
+        let reading = read(self.target(), manifest.clone(), start, segments.clone());
+        let Some(Followed { carried, from, tip, objects, has_gap }) = self.deps.executor.run(reading).await?
+        else {
             self.other_store();
             return Ok(());
         };
@@ -370,8 +399,7 @@ impl Archive {
             };
             self.audit.note_checkpoint(wrong, self.deps.store.place());
         }
-        let (archive, archived) = (self.deps.store.place(), self.deps.state.archived());
-        let has_archived = archived.epoch == self.deps.epoch.0;
+        let archive = self.deps.store.place();
         match carried {
             0 => {}
             segments if has_archived => {
@@ -399,40 +427,15 @@ impl Archive {
                 "previously archived segments are missing from the archive; uploading them again"
             );
         }
-        self.deps.progress.note_objects(self.tip.next, objects);
-        self.audit.begin(self.deps.progress.objects(), segments.iter().any(|segment| is_rewritten(segment)));
+        if begins {
+            self.audit.begin(from, segments.iter().any(|segment| is_rewritten(segment)));
+        }
+        self.audit.add_objects(objects.iter().copied());
+        self.deps.progress.note_objects(from, objects);
         self.deps.progress.note_wrong(self.audit.wrong());
         self.tip = tip;
         self.has_gap = has_gap;
         self.read_at = Some(Instant::now());
-        Ok(())
-    }
-
-    /// Looks for some of the objects. What is wrong with them is told, and holds up nothing.
-    async fn look_for(&mut self) -> Result<()> {
-        let ArchiveDeps { store, executor, progress, state, .. } = &self.deps;
-        let (objects, sealed) = (self.audit.next(), state.sealed());
-        let lost = if objects.is_empty() {
-            let rechecked =
-                executor.run(recheck_leftovers(self.manifest()?, self.store, sealed.clone())).await;
-            rechecked.inspect(|()| self.audit.note_leftovers_rechecked()).map(|()| Vec::new())
-        } else {
-            executor.run(find_lost(store.clone(), self.store, objects.clone())).await
-        };
-        for id in lost.iter().flatten().map(|object| object.segment) {
-            progress.suspect(id);
-            // An archive that is used again may name an earlier edition, which only retention can replace.
-            if sealed.segment(id).is_some_and(|segment| is_rewritten(&segment) && segment.stub().is_none()) {
-                sealed.recheck_edition(id);
-            }
-        }
-        if lost.is_err() {
-            self.audit.postpone(objects, self.options.retry_max);
-            // The store may be away, or another one in its place.
-            self.look().await?;
-        }
-        self.audit.note_look(lost.err().filter(|_| self.store.is_some()), self.deps.store.place());
-        self.deps.progress.note_wrong(self.audit.wrong());
         Ok(())
     }
 
@@ -446,40 +449,47 @@ impl Archive {
         Ok(())
     }
 
-    async fn add(&mut self, id: SegmentId) -> Result<()> {
-        let segments = self.deps.state.sealed().segments();
-        let at = |id: u64| usize::try_from(id).ok().and_then(|at| segments.get(at));
-        let Some(segment) = at(id.0).map(|segment| segment.open()).transpose()? else { return Ok(()) };
-        let before = id.0.checked_sub(1).and_then(at).cloned();
+    async fn add_next(&mut self) -> Result<()> {
+        let id = self.tip.next;
+        let Some((tip, object)) = self.add(self.tip).await? else { return Ok(()) };
+        self.deps.progress.note_objects(id, [object]);
+        self.tip = tip;
+        self.log_moves |= id.0.is_multiple_of(PROPOSAL_RETRY_SEGMENTS);
+        if mem::take(&mut self.has_gap) {
+            // What is behind it is read now.
+            self.read_at = None;
+        }
+        Ok(())
+    }
+
+    /// Archives the segment behind `tip`. Gives the tip behind it and its object; nothing where the store is another one now.
+    async fn add(&mut self, tip: Tip) -> Result<Option<(Tip, ObjectRef)>> {
+        let (id, sealed) = (tip.next, self.deps.state.sealed());
+        let Some(segment) = sealed.segment(id).map(|segment| segment.open()).transpose()? else {
+            return Ok(None);
+        };
+        let before = id.0.checked_sub(1).and_then(|before| sealed.segment(SegmentId(before)));
         let bytes = segment.summary().file_bytes;
         let _stay = self.deps.gauge.enter(1, bytes);
-        let retention_waits = self.deps.state.sealed().has_removal_from(segment.summary().head.first_seq);
+        let retention_waits = sealed.has_removal_from(segment.summary().head.first_seq);
         let add = add(
             self.target(),
             self.manifest()?,
-            self.tip,
+            tip,
             segment.clone(),
             before,
             self.checkpoint(&segment)?,
             Staging { retention_waits, ..self.staging() },
         );
-        match self.deps.executor.run(add).await? {
-            Added::Archived { tip, object, is_new } => {
-                if is_new {
-                    self.deps.progress.note_uploaded(&object, bytes);
-                }
-                self.deps.progress.note_objects(id, [object]);
-                self.tip = tip;
-                self.log_moves |= id.0.is_multiple_of(PROPOSAL_RETRY_SEGMENTS);
-                if mem::take(&mut self.has_gap) {
-                    // What is behind it is read now.
-                    self.read_at = None;
-                }
-                base::debug!(%id, object = %object.name(), bytes = object.bytes, "segment archived");
-            }
-            Added::OtherStore => self.other_store(),
+        let Added::Archived { tip, object, is_new } = self.deps.executor.run(add).await? else {
+            self.other_store();
+            return Ok(None);
+        };
+        if is_new {
+            self.deps.progress.note_uploaded(&object, bytes);
         }
-        Ok(())
+        base::debug!(%id, object = %object.name(), bytes = object.bytes, "segment archived");
+        Ok(Some((tip, object)))
     }
 
     fn staging(&self) -> Staging {

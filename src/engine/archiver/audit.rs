@@ -1,52 +1,155 @@
-//! The audit: asks for the size of every object that the manifest names, and for none of their bytes.
+//! The audit: reads every entry of the manifest, and asks for the size of every object, but for none of their bytes.
 //!
-//! An object that is gone or has another size is handed to [`mend`](super::mend). One that has other bytes is found by a read,
-//! an eviction or `scribe verify --archive`. At its end the audit lists the archive, and hands retention the segments of which an
-//! earlier edition is there.
+//! It goes in slices between uploads, and keeps its place: a pass that is begun again goes on from there, and ends with the
+//! segments before that place. A missing entry is written again. An object that is gone or has another size is handed to
+//! [`mend`](super::mend). One that has other bytes is found by a read, an eviction or `scribe verify --archive`. At its end the
+//! audit lists the archive, and hands retention the segments of which an earlier edition is there.
 
-use std::{collections::VecDeque, mem, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    mem,
+    sync::Arc,
+    time::Duration,
+};
 
 use futures_util::{StreamExt, stream};
-use proof::error::{Error, Result};
+use proof::{
+    error::{Code, Error, Result},
+    types::SegmentId,
+};
 use store::{
-    archive::{Manifest, ObjectRef, Store, Trouble, marker::StoreId},
-    sealed::Sealed,
+    archive::{Entry, Manifest, ObjectRef, Store, Trouble, layout, marker::StoreId},
+    sealed::{Sealed, Segments},
 };
 use tokio::time::Instant;
 
 use super::{leftovers::Search, work::is_same};
 
-/// Objects that are looked for at once.
+/// Requests that are under way at once.
 const REQUESTS: usize = 16;
 
-/// The objects still to be checked, and the findings so far.
+/// Entries that are read between two looks at whether a new segment waits.
+const SLICE: usize = 64;
+
+/// What is still to be checked, and the findings so far.
 #[derive(Debug, Default)]
 pub(super) struct Audit {
+    /// The next entry to read, how many are left, and the end at which the pass goes on with entry 0.
+    place: u64,
+    unread: u64,
+    end: u64,
+    /// Entries that are to be written again.
+    missing: BTreeSet<SegmentId>,
+    /// Entries that could not be read or written, with the reason and the time of the next try.
+    bad: BTreeMap<SegmentId, (Error, Instant)>,
     waiting: VecDeque<ObjectRef>,
     /// Whether earlier editions are still to be looked for, after the objects.
     wants_leftovers: bool,
-    /// When the next ones may be looked for; none for at once.
+    /// When the next objects may be looked for; none for at once.
     not_before: Option<Instant>,
     wrong_checkpoint: Option<Error>,
     /// Why objects could not be looked for, until all have been.
     failed: Option<Error>,
 }
 
+/// The next piece of an audit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Piece {
+    /// Write this entry again.
+    Missing(SegmentId),
+    /// Look for the next objects.
+    Objects,
+    /// Read these entries again.
+    Bad(Vec<SegmentId>),
+    /// Read the next entries of the pass.
+    Slice(Vec<SegmentId>),
+    /// Look for earlier editions.
+    Leftovers,
+}
+
 impl Audit {
-    /// Begins anew with these.
-    pub(super) fn begin(&mut self, objects: Vec<ObjectRef>, has_editions: bool) {
-        self.waiting = objects.into();
+    /// No pass, and no findings. The next pass begins at `place`.
+    pub(super) fn at(place: u64) -> Self {
+        Self { place, ..Self::default() }
+    }
+
+    /// Where the pass is; 0 between passes.
+    pub(super) const fn place(&self) -> u64 {
+        self.place
+    }
+
+    /// Begins a pass over the entries before `end`.
+    pub(super) fn begin(&mut self, end: SegmentId, has_editions: bool) {
+        (self.end, self.unread) = (end.0, end.0);
+        self.place = if self.place < end.0 { self.place } else { 0 };
+        self.missing.clear();
+        self.bad.retain(|id, _| *id < end);
+        self.waiting.clear();
         self.wants_leftovers = has_editions;
         self.not_before = None;
     }
 
-    /// Whether some are to be looked for now.
-    pub(super) fn is_due(&self) -> bool {
-        (!self.waiting.is_empty() || self.wants_leftovers)
-            && self.not_before.is_none_or(|at| at <= Instant::now())
+    /// Whether the pass has entries left to read.
+    pub(super) const fn is_reading(&self) -> bool {
+        self.unread > 0
     }
 
-    pub(super) const fn note_leftovers_rechecked(&mut self) {
+    /// What is to be done now, if anything is.
+    pub(super) fn due(&self) -> Option<Piece> {
+        let now = Instant::now();
+        let bad = self.bad.iter().filter(|(_, (_, again))| *again <= now).map(|(id, _)| *id);
+        let bad = Vec::from_iter(bad.take(SLICE));
+        if let Some(id) = self.missing.first() {
+            Some(Piece::Missing(*id))
+        } else if !self.waiting.is_empty() && self.not_before.is_none_or(|at| at <= now) {
+            Some(Piece::Objects)
+        } else if self.is_reading() {
+            let count = self.unread.min(SLICE as u64) as usize;
+            Some(Piece::Slice((self.place..self.end).take(count).map(SegmentId).collect()))
+        } else if !bad.is_empty() {
+            Some(Piece::Bad(bad))
+        } else {
+            (self.wants_leftovers && self.waiting.is_empty()).then_some(Piece::Leftovers)
+        }
+    }
+
+    /// Goes on behind a slice of so many entries.
+    pub(super) const fn pass(&mut self, entries: u64) {
+        self.unread -= entries;
+        self.place = if self.unread == 0 { 0 } else { (self.place + entries) % self.end };
+    }
+
+    /// Records what an entry names, that it is missing, or what is wrong with it. A bad one is read again after `retry`.
+    pub(super) fn note_entry(
+        &mut self,
+        id: SegmentId,
+        found: Result<Option<ObjectRef>>,
+        retry: Duration,
+        archive: &str,
+    ) {
+        self.missing.remove(&id);
+        match found {
+            Ok(Some(object)) => {
+                self.bad.remove(&id);
+                self.waiting.push_back(object);
+            }
+            // Whatever was wrong with it stays so until it is written.
+            Ok(None) => drop(self.missing.insert(id)),
+            Err(error) => {
+                if self.bad.get(&id).is_none_or(|(before, _)| before.message() != error.message()) {
+                    base::error!(archive, %error, "cannot confirm an entry of the archive's manifest; new segments are still archived");
+                }
+                self.bad.insert(id, (error, Instant::now() + retry));
+            }
+        }
+    }
+
+    /// Has these objects looked for, too.
+    pub(super) fn add_objects(&mut self, objects: impl IntoIterator<Item = ObjectRef>) {
+        self.waiting.extend(objects);
+    }
+
+    pub(super) const fn note_leftovers_begun(&mut self) {
         self.wants_leftovers = false;
     }
 
@@ -95,8 +198,56 @@ impl Audit {
 
     /// What an operator has to put right, before what may pass.
     pub(super) fn wrong(&self) -> Option<&Error> {
-        self.wrong_checkpoint.as_ref().or(self.failed.as_ref())
+        let bad = self.bad.values().next().map(|(error, _)| error);
+        bad.or(self.wrong_checkpoint.as_ref()).or(self.failed.as_ref())
     }
+}
+
+/// Whether an entry is that of one of these segments, behind the one before it.
+pub(super) fn is_entry_of(entry: &Entry, segments: &Segments) -> bool {
+    let at = entry.object.segment.0 as usize;
+    segments.get(at).is_some_and(|own| {
+        let follows = match at.checked_sub(1) {
+            Some(before) => segments[before].is_known_as(&entry.digest_before),
+            None => entry.digest_before == [0; 32],
+        };
+        let positions = (own.summary().head.first_seq, own.summary().end_seq);
+        follows && own.is_known_as(&entry.digest) && positions == (entry.first_seq, entry.end_seq)
+    })
+}
+
+/// For each of these entries its object, none where the entry is missing, or what is wrong with it.
+///
+/// # Errors
+/// As [`find_lost`].
+pub(super) async fn read_entries(
+    manifest: Manifest,
+    known: Option<StoreId>,
+    segments: Segments,
+    ids: Vec<SegmentId>,
+) -> Result<Vec<(SegmentId, Result<Option<ObjectRef>>)>> {
+    let (manifest, store) = (&manifest, &**manifest.store());
+    let object = |entry: Entry| {
+        if is_entry_of(&entry, &segments) {
+            return Ok(entry.object);
+        }
+        let (name, place) = (layout::entry(entry.epoch, entry.object.segment), store.place());
+        let what = format!(
+            "{name} in {place} differs from this node's segment: one of the two has diverged. Compare them with scribe \
+             verify"
+        );
+        Err(Error::new(Code::Corrupt, what))
+    };
+    is_same(store, known).await?;
+    let read = |id| async move { (id, manifest.entry(id).await) };
+    let read: Vec<_> = stream::iter(ids).map(read).buffered(REQUESTS).collect().await;
+    if read.iter().any(|(_, entry)| !matches!(entry, Ok(Some(_)))) {
+        is_same(store, known).await?;
+    }
+    Ok(read
+        .into_iter()
+        .map(|(id, entry)| (id, entry.and_then(|entry| entry.map(object).transpose())))
+        .collect())
 }
 
 /// Those of the objects that are gone, or have another size.
@@ -149,7 +300,6 @@ mod tests {
 
     use base::sim::{Failure, Fault, Op, SimIo, SimRng, runtime};
     use bytes::Bytes;
-    use proof::types::SegmentId;
     use store::archive::{DirectoryStore, Epoch, LedgerId, probe::probe};
 
     use super::*;
@@ -161,17 +311,31 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn objects_that_could_not_be_looked_for_are_asked_for_again_later() {
         let mut audit = Audit::default();
-        assert!(!audit.is_due());
-        audit.begin((0..20).map(object).collect(), false);
+        assert_eq!(audit.due(), None);
+        audit.add_objects((0..20).map(object));
         let first = audit.next();
         assert_eq!((first.len(), first[0]), (REQUESTS, object(0)));
         audit.postpone(vec![object(1)], Duration::from_secs(5));
-        assert!(!audit.is_due(), "the store is left alone for a while");
+        assert_eq!(audit.due(), None, "the store is left alone for a while");
         tokio::time::advance(Duration::from_secs(5)).await;
-        assert!(audit.is_due());
+        assert_eq!(audit.due(), Some(Piece::Objects));
         assert_eq!(audit.next(), [16, 17, 18, 19, 1].map(object), "nothing is forgotten");
-        assert!(!audit.is_due(), "until all are looked for anew");
+        assert_eq!(audit.due(), None, "until all are looked for anew");
         assert_eq!(audit.waiting.capacity(), 0, "a finished audit holds no memory");
+    }
+
+    #[test]
+    fn a_pass_that_is_begun_again_goes_on_from_its_place_and_reads_every_entry_once() {
+        for (place, end) in [(0, 200), (70, 200), (199, 200), (300, 200), (5, 0)] {
+            let (mut audit, mut read) = (Audit::at(place), Vec::new());
+            audit.begin(SegmentId(end), false);
+            while let Some(Piece::Slice(ids)) = audit.due() {
+                audit.pass(ids.len() as u64);
+                read.extend(ids.iter().map(|id| id.0));
+            }
+            let first = if place < end { place } else { 0 };
+            assert_eq!((read, audit.place()), ((first..end).chain(0..first).collect(), 0));
+        }
     }
 
     #[test]

@@ -25,7 +25,7 @@ pub(super) struct Seen {
     pub(super) ready: u64,
     /// What the log says.
     pub(super) archived: Archived,
-    /// Whether objects are to be looked for.
+    /// Whether the audit has something to do.
     pub(super) is_audit_due: bool,
     /// Whether the log took the last proposal in time. On a full disk it takes none until files have left.
     pub(super) log_moves: bool,
@@ -44,14 +44,14 @@ pub(super) enum Step {
     Learn,
     /// Find out what the store is.
     Probe,
-    /// Claim the archive, and read what the manifest has.
+    /// Claim the archive, and find the manifest's end.
     Read,
     /// Tell all members.
     Propose(Archived),
     /// Archive this segment.
     Add(SegmentId),
-    /// Look for objects that were archived before.
-    LookFor,
+    /// Check a piece of what was archived before.
+    Audit,
 }
 
 /// What comes next.
@@ -72,7 +72,7 @@ pub(super) fn decide(seen: &Seen) -> Step {
             Step::Propose(said)
         }
         Seen { ready, .. } if tip.next.0 < *ready => Step::Add(tip.next),
-        Seen { is_audit_due: true, .. } => Step::LookFor,
+        Seen { is_audit_due: true, .. } => Step::Audit,
         _ => Step::Rest,
     }
 }
@@ -136,7 +136,7 @@ mod tests {
             (Seen { stays: false, is_probed: false, is_seen: false, ..leader }, Step::See),
             // What is new goes first.
             (Seen { is_audit_due: true, ..leader }, Step::Add(SegmentId(2))),
-            (Seen { is_audit_due: true, tip: tip(4), archived: archived(4), ..leader }, Step::LookFor),
+            (Seen { is_audit_due: true, tip: tip(4), archived: archived(4), ..leader }, Step::Audit),
         ] {
             assert_eq!(decide(&seen), step, "{seen:?}");
         }

@@ -5,6 +5,7 @@
 //!    │                             └────► audit ─────────────────────────────────┐
 //!    ├──► tier (every member): reads an object back ─► a stub replaces the file ─┤ missing or damaged
 //!    ├──► mend (every member): uploads an object again ◄─────────────────────────┘
+//!    ├──► shrink (every member): drops expired idempotency outcomes from stubs
 //!    ├──► search_filters: the leader uploads them, every member fetches those of its cold segments
 //!    ├──► stale_filters: the leader rebuilds cold filters that lack times, every member fetches their heads
 //!    ├──► editions: replaces and deletes objects, when retention asks
@@ -32,9 +33,11 @@ mod open;
 mod owner;
 mod places;
 pub mod reread;
+mod resume;
 pub mod room;
 mod running;
 mod search_filters;
+mod shrink;
 mod stale_filters;
 pub mod tier;
 mod work;

@@ -44,6 +44,7 @@ use super::{
     room::Room,
     running::{Running, renew_every},
     search_filters::FilterCopies,
+    shrink::Shrink,
     tier::{Tier, TierDeps, TierOptions},
 };
 
@@ -87,6 +88,7 @@ pub struct Archiver {
     /// The stage that lets files go, until it runs; none where none go.
     tier: Option<Tier>,
     mend: Option<Mend>,
+    shrink: Option<Shrink>,
     owner: Option<OwnerCheck>,
     running: Option<Running>,
     filters: Option<FilterCopies>,
@@ -103,6 +105,7 @@ impl Archiver {
             editions: None,
             tier: None,
             mend: None,
+            shrink: None,
             owner: None,
             running: None,
             filters: None,
@@ -120,7 +123,8 @@ impl Archiver {
             tasks.spawn("cold-cache", room.clone().guard_against_cache(ledger.state.sealed().clone()))
         });
         let filters = self.filters.take().map(|filters| tasks.spawn("archive-filters", filters.run()));
-        [tier, mend, owner, running, cache, filters].into_iter().flatten().collect()
+        let shrink = self.shrink.take().map(|shrink| tasks.spawn("shrink-stubs", shrink.run()));
+        [tier, mend, shrink, owner, running, cache, filters].into_iter().flatten().collect()
     }
 
     /// The archive that the configuration asks for, in its store, if there is to be one. A store that cannot be used is
@@ -173,6 +177,8 @@ impl Archiver {
             packing: archives.then_some(packing),
             retry_max,
         });
+        let shrink =
+            Some(Shrink { sealed: state.sealed().clone(), executor: executor.clone(), room: room.clone() });
         let audit_every = Duration::from_secs(tiering.audit_interval_secs);
         let filter_bytes_max = Arc::new(AtomicU64::new(if evicts { 0 } else { u64::MAX }));
         let filters = Some(FilterCopies {
@@ -200,7 +206,14 @@ impl Archiver {
             room: room.clone(),
         });
         if !archives {
-            return Ok(Self { reread, executor: Some(executor), mend, filters, ..Self::off(progress) });
+            return Ok(Self {
+                reread,
+                executor: Some(executor),
+                mend,
+                shrink,
+                filters,
+                ..Self::off(progress)
+            });
         }
         let owner = (epoch == Epoch::FIRST).then(|| {
             progress.note_owner(Owner::Pending);
@@ -268,6 +281,7 @@ impl Archiver {
             reread,
             tier,
             mend,
+            shrink,
             editions,
             owner,
             running,

@@ -143,7 +143,7 @@ async fn fetch(manifest: &Manifest, listed: &ListedSegment, progress: &Progress)
     if entry.as_ref().map_or_else(|error| error.code() == Code::Corrupt, Option::is_none) && progress.is_on()
     {
         // Where each member has an archive of its own, a new leader may still be filling it.
-        if entry.is_ok() && listed.stub().is_none() && progress.objects().len() as u64 <= id.0 {
+        if entry.is_ok() && listed.stub().is_none() && progress.manifest_end() <= id {
             return Err(Error::new(Code::NotFound, format!("{} is not written yet", name())));
         }
         check_mounted(manifest).await?;

@@ -38,7 +38,7 @@ use store::{
     archive::{Epoch, Manifest, Progress, Store, fetched, marks},
     sealed::{ListedSegment, Lookup},
     segment::{BlockCache, Segment},
-    state::{State, link::Link},
+    state::{State, idempotency_window::IdempotencyWindow, link::Link},
 };
 use tokio::time::{Instant, sleep};
 
@@ -396,7 +396,8 @@ async fn evict(
             ),
         ));
     }
-    let evict = || sealed.evict(id, &packed, &entry.object.for_stub());
+    let idempotency = IdempotencyWindow::behind(&sealed.segments())?.of(packed.summary())?;
+    let evict = || sealed.evict(id, &packed, &entry.object.for_stub(), idempotency);
     match evict() {
         Err(error) if error.code() == Code::DiskFull && room.release_reserve() => evict(),
         freed => freed,

@@ -2,10 +2,7 @@
 
 use std::{path::PathBuf, sync::Arc};
 
-use base::{
-    env::{Io, Rng},
-    memory,
-};
+use base::env::{Io, Rng};
 use bytes::Bytes;
 use proof::{
     error::{Code, Error, Result},
@@ -16,12 +13,11 @@ use store::{
         Epoch, LedgerId, Manifest, Marker, ObjectRef, Staged, Store, Tip,
         fence::{Claim, claim},
         layout,
-        manifest::{Fork, Gap},
         marker::StoreId,
         probe::{Report, probe},
-        store::{PAGE_NAMES_MAX, Trouble},
+        store::Trouble,
     },
-    sealed::{ListedSegment, Segments},
+    sealed::ListedSegment,
     segment::{Packing, Segment},
 };
 
@@ -49,7 +45,7 @@ pub(super) struct Target {
 
 impl Target {
     /// Claims the archive for this cluster. False, with nothing written, if another store has taken the probed one's place.
-    async fn claim(&self) -> Result<bool> {
+    pub(super) async fn claim(&self) -> Result<bool> {
         let there = marker(&*self.store).await?;
         if self.probed.is_some_and(|probed| probed != there) {
             return Ok(false);
@@ -117,69 +113,6 @@ pub(super) async fn look(store: Arc<dyn Store>, known: Option<StoreId>) -> Resul
     }
 }
 
-/// What a leader has read of the manifest.
-#[derive(Debug)]
-pub(super) struct Followed {
-    /// Entries that it begins with and did not have before: those of the epoch before.
-    pub(super) carried: u64,
-    /// Where its entries end, or a gap is.
-    pub(super) tip: Tip,
-    /// The objects that it names, those before what was known left out.
-    pub(super) objects: Vec<ObjectRef>,
-    /// Whether entries are behind that.
-    pub(super) has_gap: bool,
-}
-
-/// Claims the archive, and reads the manifest behind `tip`; nothing where it is another store than the `known` one. What
-/// it says of segments that are sealed here has to be of the same ones. The manifest of a restored ledger begins with what
-/// the epoch before it has.
-pub(super) async fn read(
-    target: Target,
-    manifest: Manifest,
-    tip: Tip,
-    segments: Segments,
-) -> Result<Option<Followed>> {
-    if !target.claim().await? {
-        return Ok(None);
-    }
-    let here = |id: SegmentId| segments.get(usize::try_from(id.0).ok()?);
-    let own = |id| Some((here(id)?.original_digest().ok()?, here(id)?.summary().end_seq));
-    let edition = |id| {
-        let segment = here(id).filter(|segment| !segment.flags().is_salvaged)?;
-        Some((segment.edition(), segment.stub().map(|stub| ObjectRef::of_stub(id, stub))))
-    };
-    let (carried, forks) = match tip.next {
-        SegmentId(0) => manifest.carry_over_editions(own, edition).await?,
-        _ => (0, Vec::new()),
-    };
-    let (archive, epoch) = (target.store.place(), target.claim.epoch.0);
-    warn_of(archive, epoch, &forks);
-    let mut objects = Vec::new();
-    let (tip, gap) = manifest
-        .follow_to_gap(tip, |entry| {
-            let id = entry.object.segment;
-            match here(id) {
-                Some(segment) if !segment.is_known_as(&entry.digest) => Err(other_ledger(id)),
-                _ => {
-                    objects.push(entry.object);
-                    Ok(())
-                }
-            }
-        })
-        .await?;
-    if objects.len() > PAGE_NAMES_MAX {
-        // The listings of a long manifest are not needed again.
-        memory::release_now();
-    }
-    if let Some(Gap { missing, there }) = &gap {
-        base::warn!(
-            archive,
-            "the archive has lost {missing} but still has {there}; the missing entry will be written again"
-        );
-    }
-    Ok(Some(Followed { carried, tip, objects, has_gap: gap.is_some() }))
-}
-
 /// Puts the checkpoints of the manifest's end where the archive lacks them.
 pub(super) async fn keep_checkpoint(
     manifest: Manifest,
@@ -213,34 +146,7 @@ pub(super) async fn is_same(store: &dyn Store, known: Option<StoreId>) -> Result
     Ok(())
 }
 
-/// Says what lies in earlier epochs and is not in this ledger: a cluster that still wrote while another was restored.
-fn warn_of(archive: &str, epoch: u32, forks: &[(Epoch, Result<Fork>)]) {
-    for (earlier, fork) in forks {
-        let earlier = earlier.0;
-        match fork {
-            Ok(fork) if fork.leaves_records() => {
-                let (from, to) = (fork.shared.0, fork.end.0 - 1);
-                base::warn!(
-                    archive,
-                    epoch,
-                    records = to - from + 1,
-                    "epoch {earlier} of the archive holds records {from} to {to}, which are not in this ledger. This \
-                     ledger was restored before the cluster of epoch {earlier} had archived those records. If you need \
-                     them, stop this cluster and restore again: scribe restore --epoch {earlier}"
-                );
-            }
-            Ok(_) => {}
-            Err(error) => base::warn!(
-                archive,
-                epoch,
-                %error,
-                "cannot tell whether this restored ledger lacks records that an earlier cluster archived (epoch {earlier})"
-            ),
-        }
-    }
-}
-
-fn other_ledger(id: SegmentId) -> Error {
+pub(super) fn other_ledger(id: SegmentId) -> Error {
     let what = format!(
         "segment {id} in the archive differs from this node's: one of the two has diverged. Archiving is blocked; \
          compare them with scribe verify"

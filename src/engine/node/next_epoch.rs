@@ -32,18 +32,19 @@ use proof::{
         key::{Signer, VerifierKey},
         leaf::Leaf,
     },
-    types::{LogId, LogIndex, NodeId, Op, SegmentId, Seq},
+    types::{LogId, LogIndex, NodeId, Op, SegmentId, Seq, TimestampMs},
 };
 use replication::raft::reseed;
 use store::{
     segment::{
-        FinishInfo, RecordRef, Segment, SegmentHead, SegmentWriter, file_name, is_unfinished, parse_name,
-        remove,
+        BlockCache, FinishInfo, RecordRef, Segment, SegmentHead, SegmentWriter, file_name, is_unfinished,
+        parse_name, remove,
     },
     state::{
         archived::Archived,
         boundary::Boundary,
         link::Link,
+        settings::Settings,
         signers::{Enrolment, enrol},
     },
     tree::SealedCheckpoint,
@@ -89,6 +90,29 @@ pub(super) fn remove_behind(io: &dyn Io, segments: &Path, last: SegmentId) -> Re
         }
     }
     io.sync_dir(segments).map_err(|e| failed("syncing", e))
+}
+
+/// `now_ms`, or the later time at which all idempotency outcomes have expired that the segments up to `last` have dropped. The
+/// ledger has been at that time before, so only a clock that is behind is corrected here.
+fn behind_dropped_outcomes(
+    io: &dyn Io,
+    data_dir: &Path,
+    last: SegmentId,
+    now_ms: TimestampMs,
+    settings: &Settings,
+) -> Result<TimestampMs> {
+    for id in (0..=last.0).rev().map(SegmentId) {
+        let segment = Segment::open_ends_in(io, &data_dir.join(SEGMENTS_DIR), id, BlockCache::scratch())?;
+        let end_ms = Boundary::decode(&segment.summary().boundary)?.last_time_ms;
+        let kept_until_ms = end_ms.saturating_add(settings.idempotency_window_ms);
+        if kept_until_ms < now_ms {
+            break;
+        }
+        if segment.has_dropped_idempotency() {
+            return Ok(kept_until_ms.saturating_add(1));
+        }
+    }
+    Ok(now_ms)
 }
 
 /// What is made of a directory whose segments are all in place, and nothing is behind them.
@@ -147,7 +171,8 @@ impl NextEpoch<'_> {
         if frontier.root() != link.root {
             return Err(corrupt("its leaves do not match its root"));
         }
-        let timestamp_ms = env.clock.now_ms().max(boundary.last_time_ms);
+        let now_ms = env.clock.now_ms().max(boundary.last_time_ms);
+        let timestamp_ms = behind_dropped_outcomes(&*env.io, data_dir, summary.id(), now_ms, &settings)?;
         boundary.last_time_ms = timestamp_ms;
         let mut records = vec![(Link::key(link.epoch), link.encode()?)];
         if *revokes_access {

@@ -326,7 +326,9 @@ impl Restore {
     /// Writes the stub of a verified object; how large that is.
     fn put_stub(&self, entry: &Entry, packed: &Segment) -> Result<u64> {
         self.access_records.keep_those_of(&*self.env.io, packed)?;
-        let (incoming, bytes) = Incoming::stub(&self.env.io, &self.segments(), packed, &entry.object)?;
+        let idempotency = self.origin.window.of(packed.summary())?;
+        let (incoming, bytes) =
+            Incoming::stub(&self.env.io, &self.segments(), packed, &entry.object, idempotency)?;
         incoming.install().map(|()| bytes)
     }
 

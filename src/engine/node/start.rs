@@ -322,6 +322,9 @@ impl Start<'_> {
         if is_planted(options.sabotage.forget_answers) {
             state.forget_answers();
         }
+        if is_planted(options.sabotage.ignore_dropped_answers) {
+            state.ignore_dropped_answers();
+        }
         state.forget_forwarded(options.sabotage.forget_forwarded);
         let wal = log.begin()?;
         let mark = HighWaterMark::new(Arc::new(self.disk.clone()), data_dir.clone(), wal.clone());

@@ -16,7 +16,8 @@ use replication::transfer::install::Incoming;
 use store::{
     archive::{ObjectRef, fetched, writer::Writer},
     sealed::{ListedSegment, Sealed, search::Build},
-    segment::{BlockCache, Segment, ToRemove},
+    segment::{BlockCache, Idempotency, Segment, ToRemove},
+    state::idempotency_window::IdempotencyWindow,
 };
 
 use super::{Retainer, records::Records};
@@ -96,11 +97,13 @@ impl Rewriter {
         let (id, positions) = (own.summary().id(), own.summary().head.first_seq..own.summary().end_seq);
         // Before the lock, because a read may wait for a repair.
         let pins = self.retainer.read(|| self.retainer.reader.pins(&positions)).await?;
+        let window = self.retainer.read(|| IdempotencyWindow::behind(&self.sealed().segments())).await?;
+        let idempotency = window.of(own.summary())?;
         let _alone = self.sealed().lock_file(id).await;
         let listed = self.listed(id)?;
         match listed.stub() {
-            None => self.rewrite_file(listed, demand, pins).await,
-            Some(_) => self.rewrite_stub(listed, demand, uploads.then_some(pins)).await,
+            None => self.rewrite_file(listed, demand, pins, idempotency).await,
+            Some(_) => self.rewrite_stub(listed, demand, uploads.then_some(pins), idempotency).await,
         }
     }
 
@@ -109,13 +112,14 @@ impl Rewriter {
         listed: Arc<ListedSegment>,
         demand: ToRemove,
         pins: BTreeSet<u64>,
+        idempotency: Idempotency,
     ) -> Result<()> {
         let (sealed, id) = (self.sealed(), listed.summary().id());
         let incoming = Incoming::create(sealed.io(), sealed.dir(), id)?;
         let (target, source, old) = (incoming.clone(), sealed.clone(), listed.clone());
         let written = behind_others(move || {
             let mut out = Writer::new(target.file.clone());
-            source.reopen(&old)?.write_edition(&demand, &pins, &mut out)?;
+            source.reopen(&old)?.write_edition(&demand, &pins, idempotency, &mut out)?;
             out.finish().map_err(|error| Error::io(format!("writing {}", target.path.display()), &error))?;
             check_copy(&target.open()?, &old)
         });
@@ -131,6 +135,7 @@ impl Rewriter {
         listed: Arc<ListedSegment>,
         demand: ToRemove,
         pins: Option<BTreeSet<u64>>,
+        idempotency: Idempotency,
     ) -> Result<()> {
         let (archive, sealed, id) = (self.archive()?, self.sealed().clone(), listed.summary().id());
         let not_yet = || {
@@ -152,14 +157,17 @@ impl Rewriter {
         {
             let old = listed.clone();
             let written = behind_others(move || {
-                let file = fetched::spool(|mut out| copy.write_edition(&demand, &pins, &mut out))?;
+                let file =
+                    fetched::spool(|mut out| copy.write_edition(&demand, &pins, idempotency, &mut out))?;
                 let edition = Segment::from_file(file, copy.path(), BlockCache::scratch())?;
                 check_copy(&edition, &old).map(|()| Arc::new(edition))
             });
             (object, copy) = archive.replace(entry, written.await??).await?;
         }
-        let (incoming, _) =
-            self.retainer.read(|| Incoming::stub(sealed.io(), sealed.dir(), &copy, &object)).await?;
+        let (incoming, _) = self
+            .retainer
+            .read(|| Incoming::stub(sealed.io(), sealed.dir(), &copy, &object, idempotency))
+            .await?;
         sealed.expect_edition(&listed)?;
         incoming.install()?;
         sealed.replace_stub(id)?;

@@ -141,6 +141,10 @@ impl Replica for Apply {
         self.state.is_full(self.unsealed_bytes_max)
     }
 
+    fn needs_segments(&self) -> bool {
+        self.state.lacks_answers()
+    }
+
     fn is_half_full(&self) -> bool {
         self.state.unsealed_bytes() > self.unsealed_bytes_max / 2 && self.state.oldest_closed().is_some()
     }

@@ -49,6 +49,8 @@ pub struct Gates {
     pub ties: Arc<TieBreak>,
     pub stall: watch::Receiver<Option<Stall>>,
     pub succession: Arc<Succession>,
+    /// See [`Replica::needs_segments`].
+    pub needs_segments: bool,
 }
 
 /// Leases that this member has granted and openraft does not know of: until they are over it votes for nobody, since its
@@ -92,7 +94,13 @@ fn handler(deps: Arc<Deps>, lane: Lane) -> PeerHandler {
     Arc::new(move |from, request| {
         let deps = deps.clone();
         Box::pin(async move {
-            let Deps { raft, reads, behind, gates: Gates { leases, ties, stall, succession }, .. } = &*deps;
+            let Deps {
+                raft,
+                reads,
+                behind,
+                gates: Gates { leases, ties, stall, succession, needs_segments },
+                ..
+            } = &*deps;
             // Requests would pile up in memory for as long as the disk hangs. The leader's window bounds the appends that wait.
             if lane == Lane::Urgent {
                 check_log(stall)?;
@@ -120,13 +128,18 @@ fn handler(deps: Arc<Deps>, lane: Lane) -> PeerHandler {
                 }
                 Request::Vote(ask) => Reply::Vote(raft.vote(ask).await.map_err(|e| failed(&e))?),
                 Request::PreVote(ask) => Reply::Vote(raft.pre_vote(ask).await.map_err(|e| failed(&e))?),
-                Request::Append(append) => {
+                Request::Append(mut append) => {
+                    // What this member does not know to be committed, it does not apply.
+                    append.leader_commit = append.leader_commit.filter(|_| !needs_segments);
                     succession.note_leader(from, append.vote.leader_id.term);
                     // What says nothing new on the lane of entries is about those before it, which may still wait.
                     if lane == Lane::Append {
                         deps.room.wait_for(&append, raft, &*deps.replica, stall).await?;
                     }
                     Reply::Append(deps.append(from, append).await?)
+                }
+                Request::TransferLeader(ask) if *needs_segments && ask.to_node_id() == raft.node_id() => {
+                    Reply::TransferLeader(Err("this member is fetching segments".into()))
                 }
                 Request::TransferLeader(ask) => {
                     let taken = raft.handle_transfer_leader(ask).await.map_err(|e| failed(&e))?;

@@ -11,9 +11,10 @@
 //! Nothing of a segment passes here, and nothing is installed while openraft runs: segments come another way
 //! (`cluster`), and the log is set to go on behind them when the node starts again. It owns neither.
 
-use std::{io, sync::Arc};
+use std::{io, sync::Arc, time::Duration};
 
 use openraft::{
+    ServerState,
     async_runtime::watch::WatchReceiver,
     errors::{RPCError, StreamingError, Unreachable},
     raft::SnapshotResponse,
@@ -21,7 +22,7 @@ use openraft::{
 use parking_lot::Mutex;
 use proof::types::{LogId, NodeId};
 use store::wal::Wal;
-use tokio::sync::watch;
+use tokio::{sync::watch, time::sleep};
 
 use super::{Boundaries, Boundary, TypeConfig, Vote, network::Metrics};
 
@@ -61,8 +62,12 @@ pub struct Ahead {
 /// The newest leader that has said so; each time it is told anew.
 pub type TooFarAhead = watch::Receiver<Option<Ahead>>;
 
+/// How often a member that needs segments asks for them, and how often it asks the same member while nobody leads.
+const ASK_EVERY: Duration = Duration::from_millis(500);
+const ASKS_PER_MEMBER: usize = 10;
+
 /// The side of the member that is behind.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Behind {
     wal: Wal,
     ahead: watch::Sender<Option<Ahead>>,
@@ -87,6 +92,35 @@ impl Behind {
         }
         self.ahead.send_replace(Some(Ahead { leader: vote.leader_id.voted_for, address, boundary }));
         CatchUpAnswer::Working
+    }
+
+    /// Has the segments behind `newest` fetched although the leader could send its log: from the leader, or from each member in
+    /// turn. Goes on until consensus stops.
+    pub async fn ask_for_segments(self, metrics: Metrics, me: NodeId, newest: LogId) {
+        base::info!(
+            "fetching more segments before applying the log: the newest local segments have dropped idempotency keys"
+        );
+        for turn in 0.. {
+            let ahead = {
+                let metrics = metrics.borrow_watched();
+                if metrics.state == ServerState::Shutdown || metrics.running_state.is_err() {
+                    return;
+                }
+                let is_asked =
+                    |id: NodeId| id != me && metrics.current_leader.is_none_or(|leader| leader == id);
+                let members = metrics.membership_config.membership().nodes();
+                let asked = Vec::from_iter(members.filter(|(id, _)| is_asked(**id)));
+                asked.get(turn / ASKS_PER_MEMBER % asked.len().max(1)).map(|(id, member)| Ahead {
+                    leader: **id,
+                    address: member.raft_addr.clone(),
+                    boundary: newest,
+                })
+            };
+            if ahead.is_some() {
+                self.ahead.send_replace(ahead);
+            }
+            sleep(ASK_EVERY).await;
+        }
     }
 }
 

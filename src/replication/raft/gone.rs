@@ -66,7 +66,7 @@ impl Consensus {
     fn turn(&self) -> Option<(NodeId, u32, u32)> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
-        let leader = metrics.current_leader.filter(|leader| *leader != self.me)?;
+        let leader = metrics.current_leader.filter(|leader| *leader != self.me && !self.needs_segments)?;
         let voters = || metrics.membership_config.voter_ids();
         let before = voters().filter(|id| *id != leader && *id < self.me).count() as u32;
         voters().any(|id| id == self.me).then_some((leader, before, voters().count() as u32))

@@ -51,6 +51,8 @@ pub struct LogStore {
     entry_bytes: Arc<EntryBytes>,
     sabotage: Sabotage,
     timeline: Timeline,
+    /// Whether a start applies what the log knows to be committed.
+    replays: bool,
 }
 
 impl LogStore {
@@ -63,7 +65,14 @@ impl LogStore {
             entry_bytes: Arc::default(),
             sabotage,
             timeline: Timeline::default(),
+            replays: true,
         }
+    }
+
+    /// The same, for a member that must apply nothing.
+    #[must_use]
+    pub fn without_replay(self) -> Self {
+        Self { replays: false, ..self }
     }
 
     /// The same, noting its work for traces.
@@ -188,7 +197,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     /// A crash may lose entries that were committed and not yet on this disk: they come again from other members.
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         let WalState { committed, last, .. } = self.wal.state();
-        Ok(committed.min(last).map(codec::to_raft_id))
+        Ok(committed.min(last).filter(|_| self.replays).map(codec::to_raft_id))
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>

@@ -147,6 +147,8 @@ pub struct Consensus {
     /// A leader that no quorum has answered for so long is on its own; before that no other is elected.
     silence_max: Duration,
     too_far_ahead: TooFarAhead,
+    /// See [`Replica::needs_segments`]. Such a member keeps its log and votes, but neither applies nor leads.
+    needs_segments: bool,
     clocks: Arc<Clocks>,
     round_trips: Arc<RoundTrips>,
     commit_times: Arc<CommitTimes>,
@@ -188,10 +190,16 @@ impl Consensus {
     ) -> Result<Self> {
         let clocks = Arc::new(Clocks::new(env.clock.clone(), config.limits.clock_skew_max_ms));
         let (me, keep, config) = (config.node.id, Keep::from(&config.wal), &config.consensus);
-        let log = LogStore::new(wal.clone(), me, sabotage).with_timeline(replica.timeline());
+        let mut log = LogStore::new(wal.clone(), me, sabotage).with_timeline(replica.timeline());
         let offer = Offer::new(boundaries.clone(), wal.clone());
         let mut state_machine = StateMachine::from_boundary(replica.clone(), boundaries.clone(), offer)?;
-        replay(&wal, &log, &mut state_machine, sabotage)?;
+        // A lone voter has nobody to fetch from: apply stops it if an entry needs what is missing.
+        let needs_segments = replica.needs_segments() && !state_machine.membership().voter_ids().eq([me]);
+        if needs_segments {
+            log = log.without_replay();
+        } else {
+            replay(&wal, &log, &mut state_machine, sabotage)?;
+        }
         log.note_voters(state_machine.membership().voter_ids());
         let removed = state_machine.removed();
 
@@ -219,7 +227,7 @@ impl Consensus {
             // A former leader would stand for election at its start, whatever lease it may have granted since.
             enable_leader_restore: Some(false),
             // Not before the lease that it may have granted is over, see below.
-            enable_elect: !waits_for_lease,
+            enable_elect: !waits_for_lease && !needs_segments,
             ..Config::default()
         };
         let config = Arc::new(config.validate().map_err(|e| Error::new(Code::InvalidConfig, e.to_string()))?);
@@ -247,22 +255,28 @@ impl Consensus {
         // Set once, here.
         let _ = metrics.set(raft.metrics());
         let (behind, too_far_ahead) = Behind::new(wal.clone());
+        let newest = boundaries.borrow().as_ref().map(|newest| newest.log);
+        if let Some(newest) = newest.filter(|_| needs_segments) {
+            env.tasks
+                .let_run("ask-for-segments", behind.clone().ask_for_segments(raft.metrics(), me, newest));
+        }
         let reads = ReadIndex::new(raft.clone(), env, acks.clone(), patience, sabotage);
         let lease_end = waits_for_lease.then(|| Instant::now() + longest_lease);
         let leases = Leases { longest: longest_lease, end: Mutex::new(lease_end) };
         let succession = Arc::<Succession>::default();
-        let gates = Gates { leases, ties, stall: stall.subscribe(), succession: succession.clone() };
+        let gates =
+            Gates { leases, ties, stall: stall.subscribe(), succession: succession.clone(), needs_segments };
         answers::serve(env.network.clone(), &raft, &reads, behind, replica, acks.clone(), gates);
         let role_changes = roles::watch(&raft, &env.tasks);
         env.tasks.let_run("heartbeat", send_heartbeats(raft.clone(), role_changes.clone(), heartbeat_every));
         let commit_times = Arc::<CommitTimes>::default();
         env.tasks.let_run("lag", sample_commits(raft.metrics(), commit_times.clone()));
-        if let Some(end) = lease_end {
+        if let Some(end) = lease_end.filter(|_| !needs_segments) {
             env.tasks.let_run("stand-for-election", stand_for_election_from(raft.clone(), end));
         }
         if raft.is_initialized().await.map_err(|e| stopped(&e))? {
             // Nobody else can win, so there is no reason to wait for a timeout.
-            if sole_voter.load(Ordering::Acquire) {
+            if sole_voter.load(Ordering::Acquire) && !needs_segments {
                 raft.trigger().elect(false).await.map_err(|e| stopped(&e))?;
             }
         } else if !founders.is_empty() {
@@ -280,6 +294,7 @@ impl Consensus {
             removed,
             patience,
             too_far_ahead,
+            needs_segments,
             clocks,
             round_trips,
             commit_times,

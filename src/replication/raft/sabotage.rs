@@ -43,6 +43,10 @@ pub struct Sabotage {
     pub trust_own_clock: Planted,
     /// A start remembers no answers by idempotency key.
     pub forget_answers: Planted,
+    /// A start takes idempotency outcomes that were dropped for none.
+    pub ignore_dropped_answers: Planted,
+    /// A leader reads the whole manifest before it archives anything.
+    pub read_whole_manifest: Planted,
     /// Fetched segments are put in place as they came.
     pub skip_verification: Planted,
     /// Retention is refused on a full disk as clients are.

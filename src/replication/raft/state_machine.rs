@@ -42,6 +42,9 @@ pub trait Replica: Send + Sync + 'static {
     /// Whether it holds half of that, and some of it can be written.
     fn is_half_full(&self) -> bool;
 
+    /// Whether it lacks state that only later segments can replace, so that it must apply nothing.
+    fn needs_segments(&self) -> bool;
+
     /// Where the log notes its syncs, beside what the replica notes of the same entries.
     fn timeline(&self) -> Timeline {
         Timeline::default()

@@ -12,8 +12,8 @@
 //! not at all.
 //!
 //! Nothing is downloaded unless the disk has room for all that is listed. With [`Tiering`], segments above the node's
-//! bound arrive as stubs: the object is downloaded from the node's own archive and verified in full, and only its stub is
-//! written. Where an object is damaged and the leader has no file either, the leader's stub is taken.
+//! bound arrive as stubs. The leader's stub is taken if it matches the entry in this node's own archive; nobody reads the object
+//! then, until the scrub of the archive does. Otherwise the object is downloaded and verified in full, and its stub is written.
 
 use std::{path::Path, sync::Arc, time::Duration};
 
@@ -26,12 +26,12 @@ use base::{
 use parking_lot::Mutex;
 use proof::{
     error::{Code, Error, Result},
-    types::{NodeId, SegmentId},
+    types::{ACCESS_KEY_PREFIX, NodeId, SegmentId},
 };
 use store::{
-    archive::{ObjectRef, damaged::DamagedObjects, object::unpack},
+    archive::{Entry, ObjectRef, damaged::DamagedObjects, object::unpack},
     sealed::Sealed,
-    segment::{Segment, SegmentSummary, file_name},
+    segment::{Idempotency, Segment, SegmentSummary, file_name},
     state::{boundary, link::Link},
 };
 use verify::Chain;
@@ -313,7 +313,13 @@ impl Fetcher {
         let (mut damage, wants_stub) = (None, stub_from.is_some());
         if let Some(from) = *archive {
             let fetched = match stub_from {
-                Some(ahead) => self.fetch_stub(from, ahead, listed, chain).await,
+                Some(ahead) => match self.fetch_cold_stub(leader, from, ahead, listed, chain).await? {
+                    Some(verified) => {
+                        self.progress.add(listed.file_bytes);
+                        return Ok((verified, format!("member {}", leader.leader)));
+                    }
+                    None => self.fetch_stub(from, ahead, listed, chain).await,
+                },
                 None => self.fetch_from(Origin::Archive(from), listed, chain).await,
             };
             match fetched {
@@ -340,9 +346,13 @@ impl Fetcher {
                 }
             }
         }
-        let verified = match (self.fetch_from(Origin::Leader(leader), listed, chain).await, &damage) {
-            (Err(error), Some(_)) if matches!(error.code(), Code::Unavailable | Code::DiskFull) => {
-                self.fetch_leaders_stub(leader, listed, chain).await.map_err(|_| error)?
+        let damaged_in = archive.filter(|_| damage.is_some());
+        let verified = match (self.fetch_from(Origin::Leader(leader), listed, chain).await, damaged_in) {
+            // The object is damaged, and the leader has no file either.
+            (Err(error), Some(archive)) if matches!(error.code(), Code::Unavailable | Code::DiskFull) => {
+                let entry = archive.entries(SegmentId(chain.segments), &[listed]).await?.remove(0)?;
+                let stub = self.fetch_leaders_stub(leader, archive, &entry, listed, chain).await;
+                stub.map(|(incoming, stub)| Verified::of(incoming, &stub)).map_err(|_| error)?
             }
             (verified, _) => verified?,
         };
@@ -352,21 +362,61 @@ impl Fetcher {
         Ok((verified, format!("member {}", leader.leader)))
     }
 
-    /// Takes the leader's stub of the segment behind `chain`, and its copies of the API keys in it.
-    async fn fetch_leaders_stub(&self, leader: &Ahead, listed: Listed, chain: &Chain) -> Result<Verified> {
-        let (id, peer) = (SegmentId(chain.segments), self.peer(leader));
-        let incoming = Incoming::create_stub(self.sealed.io(), self.sealed.dir(), id)?;
+    /// The leader's stub of a segment that may be a stub here, too. None where the object has to tell more, or say what is wrong.
+    async fn fetch_cold_stub(
+        &self,
+        leader: &Ahead,
+        archive: &FromArchive,
+        ahead: &mut ObjectsAhead<'_>,
+        listed: Listed,
+        chain: &Chain,
+    ) -> Result<Option<Verified>> {
+        let fetched = async {
+            let entry = ahead.entry(archive, SegmentId(chain.segments)).await?;
+            let (incoming, stub) = self.fetch_leaders_stub(leader, archive, &entry, listed, chain).await?;
+            let refusal = match self.needs_file(archive, &stub) {
+                Ok(false) => return Ok(Verified::of(incoming, &stub)),
+                Ok(true) => Error::new(Code::Conflict, "this member keeps the segment's file"),
+                Err(error) => error,
+            };
+            incoming.discard_on_error(Err(refusal))
+        };
+        match fetched.await {
+            Err(error) if error.code() == Code::DiskFull => Err(error),
+            Err(error) => {
+                base::debug!(%error, segment = chain.segments, "not taking the leader's stub");
+                Ok(None)
+            }
+            verified => verified.map(Some),
+        }
+    }
+
+    /// Takes the leader's stub of the segment behind `chain` if it matches `entry`, and the leader's copies of the API keys in it.
+    async fn fetch_leaders_stub(
+        &self,
+        leader: &Ahead,
+        archive: &FromArchive,
+        entry: &Entry,
+        listed: Listed,
+        chain: &Chain,
+    ) -> Result<(Incoming, Segment)> {
+        let (id, peer, io, dir) =
+            (SegmentId(chain.segments), self.peer(leader), self.sealed.io(), self.sealed.dir());
+        let incoming = Incoming::create_stub(io, dir, id)?;
         let fetched = async {
             download_stub(peer, id, &*incoming.file, listed.file_bytes.saturating_mul(2)).await?;
-            let lines = ask_for_bytes(peer, Question::AccessRecords(id)).await?;
-            without_blocking_others(HEAVY_BYTES, || {
-                let stub = incoming.verify_stub()?;
-                check_continues(stub.summary(), listed, chain.clone(), &incoming.path)?;
-                self.sealed.keep_access_lines(&stub, &lines).map(|()| stub)
-            })
+            let stub = without_blocking_others(HEAVY_BYTES, || incoming.verify_stub())?;
+            check_continues(stub.summary(), listed, chain.clone(), &incoming.path)?;
+            archive.check_stub(&stub, entry).await?;
+            check_space(&**io, dir, id, stub.local_bytes(), self.options.free_bytes_min)?;
+            if has_key_under(&stub, ACCESS_KEY_PREFIX)? {
+                let lines = ask_for_bytes(peer, Question::AccessRecords(id)).await?;
+                without_blocking_others(HEAVY_BYTES, || self.sealed.keep_access_lines(&stub, &lines))?;
+            }
+            Ok(stub)
         };
         let stub = incoming.discard_on_error(fetched.await)?;
-        Ok(Verified::of(incoming, &stub))
+        Ok((incoming, stub))
     }
 
     async fn fetch_from(&self, origin: Origin<'_>, listed: Listed, chain: &Chain) -> Result<Verified> {
@@ -407,23 +457,26 @@ impl Fetcher {
         chain: &Chain,
     ) -> Result<Verified> {
         let (packed, object) = ahead.take(archive, SegmentId(chain.segments)).await?;
-        let (chain, link) = (chain.clone(), Link::key(archive.epoch().0));
+        let chain = chain.clone();
         // The thread only reads: it goes on when this is dropped, and must not write beside the next attempt.
         let verified = behind_others(move || {
             check_continues(packed.summary(), listed, chain, packed.path())?;
-            packed.verify(|_| ())?;
-            Ok((has_key_under(&packed, &link)?, packed))
+            packed.verify(|_| ()).map(|()| packed)
         });
-        let (has_link, packed) = verified.await.flatten()?;
-        // The link says whose archive it is, so it is read before the archive can be.
-        let stays = has_link
-            || packed.is_salvaged()
-            || packed.summary().records() == 0
-            || !self.is_old(packed.summary());
-        without_blocking_others(HEAVY_BYTES, || match stays {
+        let packed = verified.await.flatten()?;
+        without_blocking_others(HEAVY_BYTES, || match self.needs_file(archive, &packed)? {
             true => self.write_file(&packed, listed),
             false => self.write_stub(&packed, &object),
         })
+    }
+
+    /// Whether tiered storage would keep this segment's file.
+    fn needs_file(&self, archive: &FromArchive, segment: &Segment) -> Result<bool> {
+        // The link says whose archive it is, so it is read before the archive can be.
+        Ok(has_key_under(segment, &Link::key(archive.epoch().0))?
+            || segment.is_salvaged()
+            || segment.summary().records() == 0
+            || !self.is_old(segment.summary()))
     }
 
     fn is_old(&self, summary: &SegmentSummary) -> bool {
@@ -444,7 +497,8 @@ impl Fetcher {
             self.options.free_bytes_min,
         )?;
         self.sealed.keep_access_records_of(packed)?;
-        let (incoming, bytes) = Incoming::stub(io, dir, packed, object)?;
+        // Only the newest segment tells whether the outcomes have expired; they are dropped after the restart.
+        let (incoming, bytes) = Incoming::stub(io, dir, packed, object, Idempotency::Keep)?;
         Ok(Verified { incoming, summary, bytes, is_salvaged: false })
     }
 

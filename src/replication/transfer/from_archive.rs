@@ -20,7 +20,7 @@ use store::{
     archive::{
         Cold, Entry, Epoch, LedgerId, Manifest, Marker, ObjectRef, Store, Trouble,
         fence::{self, Claim},
-        fetched, layout, marks,
+        fetched, layout, marks, object,
     },
     segment::{BlockCache, Segment},
 };
@@ -80,6 +80,37 @@ impl FromArchive {
             Ok((Segment::from_file(file, &path, BlockCache::scratch())?, object))
         })
         .await
+    }
+
+    /// The entries of the `listed` segments, which begin at `first`.
+    pub(super) async fn entries(&self, first: SegmentId, listed: &[Listed]) -> Result<Vec<Result<Entry>>> {
+        self.patiently(async {
+            let manifest = self.manifest(first).await?;
+            let read =
+                |(id, listed): (u64, &Listed)| self.entry_in(&manifest, SegmentId(id), Some(listed.digest));
+            Ok(join_all((first.0..).zip(listed).map(read)).await)
+        })
+        .await
+    }
+
+    /// Checks that another member's stub is that of the object which `entry` names.
+    ///
+    /// # Errors
+    /// [`Code::Conflict`] if it is not; others as the store's.
+    pub(super) async fn check_stub(&self, stub: &Segment, entry: &Entry) -> Result<()> {
+        let summary = stub.summary();
+        let mut matches = stub.stub() == Some(&entry.object.for_stub())
+            && (summary.digest, summary.end_seq, summary.root_after)
+                == (entry.digest, entry.end_seq, entry.root_after);
+        // An edition only claims its digest, so the object has to confirm the rest.
+        if matches && stub.edition() > 0 {
+            let (name, trailer) = (entry.object.name(), stub.object_trailer()?);
+            let end = entry.object.bytes.saturating_sub(trailer.len() as u64)..entry.object.bytes;
+            matches = self.patiently(object::read(&*self.store, &name, end)).await? == trailer[..];
+        }
+        let (id, place) = (summary.id(), self.place());
+        let what = || format!("the leader's stub of segment {id} does not match the entry in {place}");
+        matches.then_some(()).ok_or_else(|| Error::new(Code::Conflict, what()))
     }
 
     /// The entry of the newest of the `listed` segments, which begin at `first`, that the archive has.
@@ -149,31 +180,42 @@ impl FromArchive {
     }
 
     async fn entry(&self, id: SegmentId, wanted: Wanted<'_>) -> Result<Entry> {
-        let absent = |what: &str| {
-            Err(Error::new(Code::NotFound, format!("{what} segment {id} in {}", self.store.place())))
+        let manifest = self.manifest(id).await?;
+        let cluster = match wanted {
+            Wanted::Digest(digest) => return self.entry_in(&manifest, id, Some(*digest)).await,
+            Wanted::OfCluster(cluster) => cluster,
         };
+        let is_founders = self.epoch == Epoch::FIRST && manifest.ledger() == cluster;
+        if !is_founders && fence::holder(&*self.store).await? != Some(Claim { epoch: self.epoch, cluster }) {
+            return Err(self.absent(Code::NotFound, "another cluster has archived", id));
+        }
+        self.entry_in(&manifest, id, None).await
+    }
+
+    /// The manifest in which segment `id` is looked for.
+    async fn manifest(&self, id: SegmentId) -> Result<Manifest> {
         let marker = match self.store.get(&layout::marker()).await {
             Ok(object) => Marker::decode(&object.bytes),
             Err(error) if error.trouble() == Trouble::NotFound => None,
             Err(error) => return Err(error.into()),
         };
-        let Some(marker) = marker else { return absent("there is no archive with") };
-        if let Wanted::OfCluster(cluster) = wanted {
-            let is_founders = self.epoch == Epoch::FIRST && marker.ledger == cluster;
-            let own = Claim { epoch: self.epoch, cluster };
-            if !is_founders && fence::holder(&*self.store).await? != Some(own) {
-                return absent("another cluster has archived");
+        let marker = marker.ok_or_else(|| self.absent(Code::NotFound, "there is no archive with", id))?;
+        Ok(Manifest::new(self.store.clone(), marker.ledger, self.epoch))
+    }
+
+    async fn entry_in(&self, manifest: &Manifest, id: SegmentId, digest: Option<[u8; 32]>) -> Result<Entry> {
+        match manifest.entry(id).await? {
+            // It may have the later ones all the same: a salvaged segment's original stays in the archive.
+            Some(entry) if digest.is_some_and(|digest| digest != entry.digest) => {
+                Err(self.absent(Code::Conflict, "there is a different", id))
             }
+            Some(entry) => Ok(entry),
+            None => Err(self.absent(Code::NotFound, "there is no", id)),
         }
-        let manifest = Manifest::new(self.store.clone(), marker.ledger, self.epoch);
-        match (manifest.entry(id).await?, wanted) {
-            (Some(entry), Wanted::Digest(digest)) if entry.digest != *digest => {
-                // It may have the later ones all the same: a salvaged segment's original stays in the archive.
-                absent("there is a different").map_err(|error| Error::new(Code::Conflict, error.message()))
-            }
-            (Some(entry), _) => Ok(entry),
-            (None, _) => absent("there is no"),
-        }
+    }
+
+    fn absent(&self, code: Code, what: &str, id: SegmentId) -> Error {
+        Error::new(code, format!("{what} segment {id} in {}", self.store.place()))
     }
 }
 

@@ -46,7 +46,8 @@ pub(super) async fn look_up(member: Peer<'_>, id: SegmentId) -> Result<Listed> {
         .ok_or_else(|| Error::new(Code::NotFound, "the member has not sealed the segment yet"))
 }
 
-/// Writes a member's stub of segment `id` into `file`, up to `bytes_max`.
+/// Writes a member's stub of segment `id` into `file`, up to `bytes_max`. A member that has the segment's file refuses, so
+/// the first part is asked for only once.
 ///
 /// # Errors
 /// As [`Download::write_to`].
@@ -58,7 +59,11 @@ pub(super) async fn download_stub(
 ) -> Result<()> {
     let mut offset = 0;
     while offset <= bytes_max {
-        let part = ask_for_bytes(member, Question::Stub(id, offset)).await?;
+        let question = Question::Stub(id, offset);
+        let part = match offset {
+            0 => question.bytes_of(&member.ask(&question, ANSWER_TIME_MAX * TRIES).await?)?,
+            _ => ask_for_bytes(member, question).await?,
+        };
         if part.is_empty() {
             break;
         }

@@ -22,7 +22,8 @@ use proof::{
 use store::{
     archive::{ObjectRef, writer::Writer},
     segment::{
-        BlockCache, Segment, SegmentSummary, file_name, partial_name, partial_stub_name, remove, stub_name,
+        BlockCache, Idempotency, Segment, SegmentSummary, file_name, partial_name, partial_stub_name, remove,
+        stub_name,
     },
 };
 
@@ -100,15 +101,21 @@ impl Incoming {
 
     /// The stub of `packed`, which the caller has fetched as `object` and verified: written, synced and verified, so
     /// that it only lacks its name. Gives its size, too.
-    pub fn stub(io: &Arc<dyn Io>, dir: &Path, packed: &Segment, object: &ObjectRef) -> Result<(Self, u64)> {
+    pub fn stub(
+        io: &Arc<dyn Io>,
+        dir: &Path,
+        packed: &Segment,
+        object: &ObjectRef,
+        idempotency: Idempotency,
+    ) -> Result<(Self, u64)> {
         let incoming = Self::create_stub(io, dir, packed.summary().id())?;
-        let bytes = incoming.discard_on_error(incoming.fill_with_stub(packed, object))?;
+        let bytes = incoming.discard_on_error(incoming.fill_with_stub(packed, object, idempotency))?;
         Ok((incoming, bytes))
     }
 
-    fn fill_with_stub(&self, packed: &Segment, object: &ObjectRef) -> Result<u64> {
+    fn fill_with_stub(&self, packed: &Segment, object: &ObjectRef, idempotency: Idempotency) -> Result<u64> {
         let mut out = Writer::new(self.file.clone());
-        packed.write_stub_of_object(&object.for_stub(), &mut out)?;
+        packed.write_stub_of_object(&object.for_stub(), idempotency, &mut out)?;
         out.finish().map_err(|e| failed("writing", &self.path, &e))?;
         let stub = self.verify_stub()?;
         if stub.summary() != packed.summary() {

@@ -97,6 +97,16 @@ pub struct Gap {
 }
 
 impl Tip {
+    /// Where a manifest ends whose last entry this is.
+    #[must_use]
+    pub const fn behind(entry: &Entry) -> Self {
+        Self {
+            next: SegmentId(entry.object.segment.0.saturating_add(1)),
+            end_seq: entry.end_seq,
+            digest: entry.digest,
+        }
+    }
+
     /// Goes on behind an entry.
     ///
     /// # Errors
@@ -108,11 +118,7 @@ impl Tip {
         if entry.first_seq != self.end_seq || entry.digest_before != self.digest {
             return Err("the entry does not continue the previous entry");
         }
-        *self = Self {
-            next: SegmentId(self.next.0.saturating_add(1)),
-            end_seq: entry.end_seq,
-            digest: entry.digest,
-        };
+        *self = Self::behind(entry);
         Ok(())
     }
 }

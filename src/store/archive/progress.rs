@@ -1,7 +1,7 @@
 //! What a node knows of its archive, for whoever asks the node: how it fares, which objects it has, what it cost.
 //!
 //! The archive stage writes it, status, metrics and the list of segments read it. Objects are known from the store's
-//! manifest, which a leader reads before it goes on with it: 64 bytes of memory each, nothing on disk. So a member that
+//! manifest, which a leader's audit reads: 64 bytes of memory each, nothing on disk. So a member that
 //! has not led since its start knows that a segment is archived and not under which name: that is not worth a request
 //! for each segment on every member, nor a copy on each disk that could contradict the manifest.
 
@@ -112,7 +112,8 @@ pub enum Owner {
 pub struct Progress {
     place: String,
     now: Mutex<Now>,
-    objects: Mutex<Vec<ObjectRef>>,
+    /// A place for each segment up to the manifest's end.
+    objects: Mutex<Vec<Option<ObjectRef>>>,
     damaged: DamagedObjects,
     owner: watch::Sender<Owner>,
     wants_audit: AtomicBool,
@@ -322,24 +323,30 @@ impl Progress {
         self.stored_bytes.fetch_add(object.bytes, Relaxed);
     }
 
-    /// The objects from this segment on, by the manifest; later ones are forgotten.
+    /// The objects from this segment to the manifest's end. Earlier ones may still be unknown.
     pub fn note_objects(&self, from: SegmentId, objects: impl IntoIterator<Item = ObjectRef>) {
         let mut known = self.objects.lock();
-        known.truncate(usize::try_from(from.0).unwrap_or(usize::MAX));
-        known.extend(objects);
+        known.resize(from.0 as usize, None);
+        known.extend(objects.into_iter().map(Some));
     }
 
-    /// Notes that the manifest names another object for a segment.
+    /// Notes which object the manifest names for a segment before its end.
     pub fn replace_object(&self, object: ObjectRef) {
         if let Some(known) = self.objects.lock().get_mut(object.segment.0 as usize) {
-            *known = object;
+            *known = Some(object);
         }
     }
 
-    /// The objects of all segments, by number, as far as this node has read the manifest.
+    /// A segment's object, if this node has read its entry.
     #[must_use]
-    pub fn objects(&self) -> Vec<ObjectRef> {
-        self.objects.lock().clone()
+    pub fn object(&self, id: SegmentId) -> Option<ObjectRef> {
+        *self.objects.lock().get(usize::try_from(id.0).ok()?)?
+    }
+
+    /// One past the manifest's last segment, as far as this node knows.
+    #[must_use]
+    pub fn manifest_end(&self) -> SegmentId {
+        SegmentId(self.objects.lock().len() as u64)
     }
 
     /// What this node has uploaded since its start.
@@ -397,10 +404,11 @@ mod tests {
         let progress = Progress::of("/archive", DamagedObjects::default());
         let object =
             |n| ObjectRef { epoch: Epoch::FIRST, segment: SegmentId(n), bytes: n, hash: [n as u8; 32] };
-        progress.note_objects(SegmentId(0), [object(0), object(1)]);
+        let known = || Vec::from_iter((0..progress.manifest_end().0).map(|n| progress.object(SegmentId(n))));
         progress.note_objects(SegmentId(2), [object(2)]);
-        assert_eq!(progress.objects(), [object(0), object(1), object(2)]);
+        progress.replace_object(object(0));
+        assert_eq!(known(), [Some(object(0)), None, Some(object(2))]);
         progress.note_objects(SegmentId(1), []);
-        assert_eq!(progress.objects(), [object(0)]);
+        assert_eq!(known(), [Some(object(0))]);
     }
 }

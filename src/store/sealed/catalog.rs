@@ -5,7 +5,8 @@
 //! row    length u32 | an rkyv archive of `Stored` | XXH3-64 of the archive
 //! ```
 //!
-//! In the row of an edition, the length has its top bit set, and the archive begins with the edition as a `u32`.
+//! In the row of an edition, the length has its top bit set, and the archive begins with the edition as a `u32`. The next bit
+//! is set where a stub or an edition has dropped its idempotency outcomes.
 //!
 //! Rows are appended without a sync, and the last one of a segment counts. The file is derived and in no backup: a start reads
 //! the footer of every segment whose row is missing or stale, and then writes the file anew. So no failure in here is an error.
@@ -36,6 +37,7 @@ const HEAD_WITH_CANCELLED: &[u8; 12] = b"SCRIBCAT\x01\0\0\x01";
 const PIECE_BYTES: usize = 256 << 10;
 
 const HAS_EDITION: u32 = 1 << 31;
+const HAS_DROPPED_IDEMPOTENCY: u32 = 1 << 30;
 /// The edition in a row that only cancels the earlier ones of its segment.
 pub(super) const UNKNOWN_EDITION: u32 = u32::MAX;
 
@@ -114,7 +116,14 @@ impl From<Stored> for Row {
             boundary: Vec::new(),
             digest: stored.digest,
         };
-        let flags = Flags { has_streams, has_leases, has_idempotency, has_client_keys, is_salvaged: false };
+        let flags = Flags {
+            has_streams,
+            has_leases,
+            has_idempotency,
+            has_dropped_idempotency: false,
+            has_client_keys,
+            is_salvaged: false,
+        };
         let stub = stored.object.map(|(epoch, bytes, hash)| StubObject { epoch, bytes, hash });
         Self { summary, stored_bytes, local_bytes, keyless, flags, stub, edition: 0 }
     }
@@ -128,6 +137,7 @@ fn encode(row: &Row, out: &mut Vec<u8>) -> io::Result<()> {
     let archive = rkyv::to_bytes::<rancor::Error>(&Stored::from(row)).map_err(io::Error::other)?;
     let (flag, edition) =
         if row.edition > 0 { (HAS_EDITION, &row.edition.to_le_bytes()[..]) } else { (0, &[][..]) };
+    let flag = flag | if row.flags.has_dropped_idempotency { HAS_DROPPED_IDEMPOTENCY } else { 0 };
     let archive = [edition, &archive].concat();
     out.extend((archive.len() as u32 | flag).to_le_bytes());
     out.extend_from_slice(&archive);
@@ -139,13 +149,16 @@ fn encode(row: &Row, out: &mut Vec<u8>) -> io::Result<()> {
 fn decode(bytes: &mut &[u8]) -> Option<Row> {
     let (length, rest) = bytes.split_first_chunk()?;
     let length = u32::from_le_bytes(*length);
-    let (archive, rest) = rest.split_at_checked((length & !HAS_EDITION) as usize)?;
+    let (archive, rest) =
+        rest.split_at_checked((length & !(HAS_EDITION | HAS_DROPPED_IDEMPOTENCY)) as usize)?;
     let (checksum, rest) = rest.split_first_chunk()?;
     let archive = Some(archive).filter(|archive| xxh3_64(archive) == u64::from_le_bytes(*checksum))?;
     let stored = rkyv::from_bytes::<Stored, rancor::Error>(archive).ok()?;
     let edition = if length & HAS_EDITION == 0 { 0 } else { u32::from_le_bytes(*archive.first_chunk()?) };
     *bytes = rest;
-    Some(Row { edition, ..stored.into() })
+    let mut row = Row { edition, ..stored.into() };
+    row.flags.has_dropped_idempotency = length & HAS_DROPPED_IDEMPOTENCY != 0;
+    Some(row)
 }
 
 /// The catalog of one directory of segments.
@@ -252,7 +265,7 @@ mod tests {
     use super::*;
 
     fn row(n: u64) -> Row {
-        Row::from(Stored {
+        let mut row = Row::from(Stored {
             id: n,
             positions: [n + 1, n + 2],
             feature_level: 7,
@@ -271,7 +284,9 @@ mod tests {
             digest: [2; 32],
             high_subtrees: vec![[3; 32]; n as usize % 4],
             object: (n % 3 == 1).then_some((1, n, [4; 32])),
-        })
+        });
+        row.flags.has_dropped_idempotency = n % 5 == 1;
+        row
     }
 
     proptest! {

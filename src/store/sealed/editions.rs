@@ -18,7 +18,7 @@ use crate::segment::{Segment, file_name, remove, stub_name};
 #[derive(Debug, Default)]
 pub(super) struct Editions {
     locks: BTreeMap<SegmentId, Weak<Mutex<()>>>,
-    /// The segments whose file is about to change its edition, or has done so since the start.
+    /// The segments whose file or stub is about to be written anew, or has been since the start.
     rewritten: BTreeSet<SegmentId>,
     /// Those that retention has not looked at since.
     unchecked: BTreeSet<SegmentId>,
@@ -47,11 +47,15 @@ impl Sealed {
     /// # Errors
     /// [`Code::Io`](proof::error::Code::Io).
     pub fn expect_edition(&self, listed: &ListedSegment) -> Result<()> {
-        self.editions.lock().rewritten.insert(listed.summary().id());
+        self.expect_rewrite(listed.summary().id());
         self.catalog.forget(&listed.row).map_err(|error| Error::io("writing the catalog of segments", &error))
     }
 
-    /// Whether a read of this segment may have failed only because its file was replaced by another edition.
+    pub(super) fn expect_rewrite(&self, id: SegmentId) {
+        self.editions.lock().rewritten.insert(id);
+    }
+
+    /// Whether a read of this segment may have failed only because another file has taken its name.
     #[must_use]
     pub fn is_rewritten(&self, id: SegmentId) -> bool {
         self.editions.lock().rewritten.contains(&id)

@@ -30,8 +30,10 @@ pub struct Flags {
     pub has_streams: bool,
     /// Whether it has a block of leases.
     pub has_leases: bool,
-    /// Whether it carries idempotency outcomes.
+    /// Whether it was sealed with idempotency outcomes.
     pub has_idempotency: bool,
+    /// Whether its stub or edition has dropped them.
+    pub has_dropped_idempotency: bool,
     /// Whether its key table may have other keys than the ledger's own.
     pub has_client_keys: bool,
     /// Whether it is what was left of a damaged segment.
@@ -72,6 +74,7 @@ impl Row {
                 has_streams: segment.has_streams(),
                 has_leases: segment.has_leases(),
                 has_idempotency: segment.has_idempotency(),
+                has_dropped_idempotency: segment.has_dropped_idempotency(),
                 has_client_keys,
                 is_salvaged: segment.is_salvaged(),
             },

@@ -102,6 +102,11 @@ impl Kind {
         matches!(self, Self::Records | Self::Value | Self::Events | Self::Senders | Self::Pieces | Self::Gaps)
     }
 
+    /// Whether a stub leaves such blocks to the archive. One of version 3 `lacks_idempotency`, too.
+    pub(super) const fn is_cold(self, lacks_idempotency: bool) -> bool {
+        self.is_payload() || lacks_idempotency && matches!(self, Self::Idempotency)
+    }
+
     /// Whether an empty block of this kind stands for a lost one in a salvaged segment.
     pub(super) const fn may_be_lost(self) -> bool {
         self.is_payload() || matches!(self, Self::Notes)

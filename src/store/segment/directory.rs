@@ -21,6 +21,7 @@ use super::{
     contents::{BlockSum, Kind, Place},
     edition::Edition,
     format::{HEADER_BYTES, align},
+    idempotency::DROPPED_IDEMPOTENCY,
     reader::{Parts, Source},
 };
 
@@ -72,6 +73,8 @@ pub(super) struct Directory {
     places_at: u64,
     own_places_at: Option<u64>,
     is_stub: bool,
+    /// Whether it is a stub of version 3.
+    lacks_idempotency: bool,
     /// How many blocks there are.
     pub(super) blocks: u32,
     pub(super) key_blocks: u32,
@@ -97,6 +100,7 @@ pub(super) struct Directory {
     /// Whether no block is compressed or left out.
     pub(super) is_plain: bool,
     pub(super) has_idempotency: bool,
+    pub(super) has_dropped_idempotency: bool,
 }
 
 impl Directory {
@@ -112,7 +116,7 @@ impl Directory {
             let checksum = xxh3_64(&rows[begin..]);
             pages.push(Page { checksum, kept_end, firsts: [0; _], key_blocks_before: key_blocks });
             key_blocks += blocks.iter().filter(|block| block.kind == Kind::Keys).count() as u32;
-            if let Some(kept) = blocks.iter().rfind(|block| !block.kind.is_payload()) {
+            if let Some(kept) = blocks.iter().rfind(|block| !block.kind.is_cold(parts.lacks_idempotency)) {
                 kept_end = kept.offset + u64::from(kept.stored_bytes);
             }
         }
@@ -127,7 +131,7 @@ impl Directory {
         }
         let (contents_at, contents_bytes) = parts.contents_at;
         let places_at = contents_at + u64::from(contents_bytes) + index.arrays.places_at;
-        let filter_block = *index.block(index.filter);
+        let (filter_block, idempotency) = (*index.block(index.filter), index.block(index.idempotency));
         let key_index_bytes = u64::from(index.block(index.key_index).bytes);
         let directory = Self {
             pages: pages.into(),
@@ -141,6 +145,7 @@ impl Directory {
             places_at,
             own_places_at: parts.has_own_places.then_some(places_at + index.arrays.places_bytes),
             is_stub: parts.stub.is_some(),
+            lacks_idempotency: parts.lacks_idempotency,
             blocks: index.blocks.len() as u32,
             key_blocks,
             leases: index.leases,
@@ -150,10 +155,17 @@ impl Directory {
             subtrees: index.subtrees,
             filter_block,
             tables_bytes: rows.len() as u64 + key_index_bytes + u64::from(filter_block.bytes),
-            has_idempotency: index.block(index.idempotency).bytes > 0,
+            has_idempotency: idempotency.bytes > 0,
+            has_dropped_idempotency: parts.lacks_idempotency
+                || index.edition.is_some() && idempotency.is(DROPPED_IDEMPOTENCY),
             is_plain: index.blocks.iter().all(|block| block.codec == Codec::None),
         };
         (directory, rows.into())
+    }
+
+    /// Whether blocks of this kind are only in the archive.
+    pub(super) const fn is_cold(&self, kind: Kind) -> bool {
+        self.is_stub && kind.is_cold(self.lacks_idempotency)
     }
 
     /// How many pages there are.
@@ -237,7 +249,7 @@ impl Directory {
         for (at, sum) in sums.as_chunks::<SUM_BYTES>().0.iter().enumerate() {
             let sum = rkyv::from_bytes::<BlockSum, rancor::Error>(sum).ok()?;
             let mut block = join(&sum, &place(places, at)?).ok()?;
-            if self.is_stub && !block.kind.is_payload() {
+            if self.is_stub && !self.is_cold(block.kind) {
                 (block.offset, block.stored_bytes, block.codec) = (align(kept_end), block.bytes, Codec::None);
                 if let Some(own) = own {
                     let own = place(own, at)?;

@@ -46,6 +46,7 @@ mod events;
 pub mod filter;
 pub mod format;
 pub(crate) mod frame;
+mod idempotency;
 mod key_block;
 mod key_hashes;
 mod key_table;
@@ -84,6 +85,7 @@ pub use events::{
 };
 pub use filter::KeyHash;
 pub use format::SegmentHead;
+pub use idempotency::Idempotency;
 pub use names::{
     file_name, is_unfinished, parse_name, parse_stub_name, partial_name, partial_stub_name, remove,
     remove_unfinished, stub_name, unfinished,

@@ -93,6 +93,8 @@ pub(super) struct Parts {
     pub(super) stub: Option<StubObject>,
     /// Whether it is a stub that has the places of its own blocks behind those of the object.
     pub(super) has_own_places: bool,
+    /// Whether it is a stub that leaves the idempotency outcomes to its object.
+    pub(super) lacks_idempotency: bool,
 }
 
 impl Segment {
@@ -158,6 +160,7 @@ impl Segment {
             contents_at: (trailer.contents_offset, trailer.contents_bytes),
             stub: None,
             has_own_places: false,
+            lacks_idempotency: false,
         })
     }
 
@@ -391,20 +394,6 @@ impl Segment {
         self.directory.leases.is_some()
     }
 
-    /// Whether the segment carries idempotency outcomes.
-    #[must_use]
-    pub const fn has_idempotency(&self) -> bool {
-        self.directory.has_idempotency
-    }
-
-    /// The idempotency outcomes, as the caller gave them. Not kept.
-    ///
-    /// # Errors
-    /// [`Code::Io`], [`Code::Corrupt`].
-    pub fn idempotency(&self) -> Result<Bytes> {
-        self.load(self.directory.idempotency)
-    }
-
     /// The number of a position within the segment.
     pub(super) fn number_of(&self, seq: Seq) -> Result<u32> {
         let here = self.summary.head.first_seq <= seq && seq < self.summary.end_seq;
@@ -483,7 +472,7 @@ impl Segment {
     pub(super) fn load_at(&self, source: Source<'_>, number: u32, at: &Block) -> Result<Bytes> {
         let block = match at.codec {
             _ if self.is_lost(at) => return Err(self.lost_block(number)),
-            _ if at.kind.is_payload() && self.stub.is_some() => self.load_cold(number, at)?,
+            _ if self.directory.is_cold(at.kind) => self.load_cold(number, at)?,
             Codec::Derived => self.load_derived(number)?,
             _ => source.load(at)?,
         };

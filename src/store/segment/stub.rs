@@ -17,6 +17,7 @@
 //!
 //! In version 1 the blocks that stay are uncompressed. Version 2 is written where some are compressed, or a stub could be
 //! larger than its file: behind the object's places it has as many again, which say how blocks are stored here.
+//! Version 3 is version 2 without the block of [idempotency outcomes](super::idempotency).
 
 use std::{io::Write, ops::Range, path::Path, sync::Arc};
 
@@ -29,11 +30,11 @@ use proof::{
 use rkyv::rancor;
 
 use super::{
-    BlockCache, Packing, Segment, SegmentHead,
+    BlockCache, Idempotency, Packing, Segment, SegmentHead,
     block_index::{Block, BlockIndex},
     codec::Codec,
     contents::{Place, Places},
-    format::{HEADER_BYTES, Trailer, align, digest},
+    format::{HEADER_BYTES, TRAILER_BYTES, Trailer, align, digest},
     reader::{Parts, Source},
 };
 
@@ -55,18 +56,21 @@ pub struct StubObject {
     pub hash: [u8; 32],
 }
 
-/// What a stub is written from.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Original {
-    File,
-    Object,
+/// What a stub says of its object.
+struct InObject {
+    object: StubObject,
+    /// The places of the object's blocks, encoded.
+    places: Vec<u8>,
+    contents_at: u64,
 }
 
 /// The tail of a stub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Tail {
-    /// Version 2: there are places of the blocks that stay.
+    /// From version 2 on: there are places of the blocks that stay.
     has_own_places: bool,
+    /// Version 3.
+    lacks_idempotency: bool,
     object: StubObject,
     contents_offset: u64,
     contents_bytes: u32,
@@ -82,7 +86,7 @@ impl Tail {
         let mut out = [0; TAIL_BYTES];
         let mut put = |at: usize, bytes: &[u8]| out[at..at + bytes.len()].copy_from_slice(bytes);
         put(0, &MAGIC);
-        put(8, &[1 + u8::from(self.has_own_places)]);
+        put(8, &[1 + u8::from(self.has_own_places) + u8::from(self.lacks_idempotency)]);
         put(12, &self.object.epoch.to_le_bytes());
         put(16, &self.contents_offset.to_le_bytes());
         put(24, &self.contents_bytes.to_le_bytes());
@@ -106,7 +110,7 @@ impl Tail {
         if *blake3::hash(&bytes[..CHECKED_BYTES]).as_bytes() != bytes[CHECKED_BYTES..] {
             return Err("the stub trailer does not match its checksum");
         }
-        if !matches!(bytes[8..10], [1 | 2, 0]) {
+        if !matches!(bytes[8..10], [1..=3, 0]) {
             return Err("unsupported stub format version");
         }
         if bytes[10..12] != [0; 2] || bytes[56..64] != [0; 8] {
@@ -115,7 +119,8 @@ impl Tail {
         let long = |at| u64::from_le_bytes(part(bytes, at));
         let word = |at| u32::from_le_bytes(part(bytes, at));
         let tail = Self {
-            has_own_places: bytes[8] == 2,
+            has_own_places: bytes[8] >= 2,
+            lacks_idempotency: bytes[8] == 3,
             object: StubObject { epoch: word(12), bytes: long(40), hash: part(bytes, 128) },
             contents_offset: long(16),
             contents_bytes: word(24),
@@ -147,11 +152,17 @@ fn encode_places(blocks: Vec<Place>) -> Result<Vec<u8>> {
 }
 
 /// Points the blocks that stay at the stub, by its `own` places if it has any. Gives where the last one ends.
-fn place_here(blocks: &mut [Block], own: Option<&[u8]>) -> Result<u64, &'static str> {
+fn place_here(
+    blocks: &mut [Block],
+    own: Option<&[u8]>,
+    lacks_idempotency: bool,
+) -> Result<u64, &'static str> {
     const WRONG: &str = "invalid block offsets in the stub";
     let own = own.map(rkyv::from_bytes::<Places, rancor::Error>).transpose().map_err(|_| WRONG)?;
     let mut end = HEADER_BYTES as u64;
-    for (number, block) in blocks.iter_mut().enumerate().filter(|(_, block)| !block.kind.is_payload()) {
+    for (number, block) in
+        blocks.iter_mut().enumerate().filter(|(_, block)| !block.kind.is_cold(lacks_idempotency))
+    {
         (block.offset, block.stored_bytes, block.codec) = (align(end), block.bytes, Codec::None);
         if let Some(own) = &own {
             let place = own.blocks.get(number).filter(|place| place.offset == block.offset).ok_or(WRONG)?;
@@ -172,42 +183,98 @@ impl Segment {
     /// # Errors
     /// [`Code::Internal`] when the copy is of another segment; [`Code::Io`], [`Code::Corrupt`] of this segment's
     /// file; [`Code::Io`] of `out`.
-    pub fn write_stub(&self, packed: &Self, object: &StubObject, out: &mut impl Write) -> Result<()> {
-        // Members that knew other pins have other gap hashes in the same edition.
+    pub fn write_stub(
+        &self,
+        packed: &Self,
+        object: &StubObject,
+        idempotency: Idempotency,
+        out: &mut impl Write,
+    ) -> Result<()> {
+        // Members that knew other pins, or rewrote it at another time, have other bytes in the same edition.
         if self.checksum != packed.checksum
             && (self.summary().digest, self.edition()) == (packed.summary().digest, packed.edition())
         {
-            return packed.write_stub_of_object(object, out);
+            return packed.write_stub_of_object(object, idempotency, out);
         }
-        self.write_stub_from(Original::File, packed, object, out)
+        self.write_stub_with(self.in_copy(packed, object)?, false, idempotency, out)
     }
 
     /// As [`Segment::write_stub`], of a packed segment alone, for a node that never had the file.
     ///
     /// # Errors
     /// As [`Segment::write_stub`].
-    pub fn write_stub_of_object(&self, object: &StubObject, out: &mut impl Write) -> Result<()> {
-        self.write_stub_from(Original::Object, self, object, out)
-    }
-
-    fn write_stub_from(
+    pub fn write_stub_of_object(
         &self,
-        from: Original,
-        packed: &Self,
         object: &StubObject,
+        idempotency: Idempotency,
         out: &mut impl Write,
     ) -> Result<()> {
         // A node stores such a segment uncompressed, whatever its object does.
-        let is_plain = from == Original::Object && !self.summary().head.may_be_compressed();
-        let mut file_bytes = if is_plain { self.summary().file_bytes } else { self.stored_bytes() };
-        let failed =
-            |error: std::io::Error| Error::io(format!("writing the stub of {}", self.path.display()), &error);
+        let is_plain = !self.summary().head.may_be_compressed();
+        self.write_stub_with(self.in_copy(self, object)?, is_plain, idempotency, out)
+    }
+
+    /// Writes this stub again, without its idempotency outcomes. Needs nothing of the archive.
+    ///
+    /// # Errors
+    /// [`Code::Io`], [`Code::Corrupt`] of this stub; [`Code::Io`] of `out`.
+    pub fn write_stub_without_idempotency(&self, out: &mut impl Write) -> Result<()> {
+        self.write_stub_with(self.in_object()?, false, Idempotency::Drop, out)
+    }
+
+    /// What a stub of this segment would say of `packed`.
+    fn in_copy(&self, packed: &Self, object: &StubObject) -> Result<InObject> {
         if packed.checksum != self.checksum || packed.stub.is_some() {
             return Err(Error::new(
                 Code::Internal,
                 "cannot write a stub: the packed copy does not match the segment",
             ));
         }
+        let places = encode_places(packed.entries()?.iter().map(Block::place).collect())?;
+        Ok(InObject { object: *object, places, contents_at: packed.contents_offset() })
+    }
+
+    /// What this stub says of its object.
+    fn in_object(&self) -> Result<InObject> {
+        let (stub, tail_at) = (self.source(), self.local_bytes() - TAIL_BYTES as u64);
+        let tail = Tail::decode(&stub.array(tail_at)?, self.local_bytes())
+            .map_err(|what| stub.corrupt(tail_at, what))?;
+        let places_at = tail.contents_offset + u64::from(tail.contents_bytes);
+        let mut places = stub.read(places_at, tail.places_bytes as usize)?;
+        if *blake3::hash(&places).as_bytes() != tail.places_hash {
+            return Err(stub.corrupt(places_at, "the block offsets do not match their hash"));
+        }
+        places.truncate(places.len() / (1 + usize::from(tail.has_own_places)));
+        Ok(InObject { object: tail.object, places, contents_at: tail.object_contents_at })
+    }
+
+    /// The last bytes of this stub's object. They have the hash of all that the stub says, also of an edition.
+    ///
+    /// # Errors
+    /// [`Code::Io`], [`Code::Corrupt`].
+    pub fn object_trailer(&self) -> Result<[u8; TRAILER_BYTES]> {
+        let InObject { places, contents_at, .. } = self.in_object()?;
+        let trailer = Trailer {
+            contents_offset: contents_at,
+            contents_bytes: self.contents()?.len() as u32,
+            places_bytes: places.len() as u32,
+            digest: self.checksum,
+            places_hash: *blake3::hash(&places).as_bytes(),
+        };
+        Ok(trailer.encode())
+    }
+
+    fn write_stub_with(
+        &self,
+        InObject { object, mut places, contents_at }: InObject,
+        is_plain: bool,
+        idempotency: Idempotency,
+        out: &mut impl Write,
+    ) -> Result<()> {
+        let lacks_idempotency = idempotency == Idempotency::Drop && self.has_idempotency();
+        let mut file_bytes = if is_plain { self.summary().file_bytes } else { self.stored_bytes() };
+        let failed =
+            |error: std::io::Error| Error::io(format!("writing the stub of {}", self.path.display()), &error);
         let mut end = HEADER_BYTES as u64;
         out.write_all(&self.header()).map_err(failed)?;
         let pad = |end: u64, out: &mut dyn Write| out.write_all(&[0; 16][..(align(end) - end) as usize]);
@@ -215,7 +282,7 @@ impl Segment {
         let mut own = Vec::with_capacity(blocks.len());
         for (number, block) in (0..).zip(&blocks) {
             let mut place = Place { offset: 0, stored_bytes: 0, codec: Codec::None as u8 };
-            if !block.kind.is_payload() {
+            if !block.kind.is_cold(lacks_idempotency) {
                 let (codec, stored) =
                     if is_plain { (Codec::None, self.load(number)?) } else { self.to_keep(number)? };
                 if block.codec == Codec::Derived && !is_plain {
@@ -227,8 +294,7 @@ impl Segment {
             }
             own.push(place);
         }
-        let has_own_places = own.iter().any(|place| place.codec != Codec::None as u8);
-        let mut places = encode_places(packed.entries()?.iter().map(Block::place).collect())?;
+        let has_own_places = lacks_idempotency || own.iter().any(|place| place.codec != Codec::None as u8);
         if has_own_places {
             places.extend(encode_places(own)?);
         }
@@ -236,12 +302,13 @@ impl Segment {
         let contents = self.contents()?;
         let tail = Tail {
             has_own_places,
-            object: *object,
+            lacks_idempotency,
+            object,
             contents_offset: align(end),
             contents_bytes: contents.len() as u32,
             places_bytes: places.len() as u32,
             file_bytes,
-            object_contents_at: packed.contents_offset(),
+            object_contents_at: contents_at,
             digest: self.checksum,
             places_hash: *blake3::hash(&places).as_bytes(),
         };
@@ -300,7 +367,8 @@ impl Segment {
         let damaged = |what| source.corrupt(places_at, what);
         let mut block_index =
             BlockIndex::decode(&header, &contents, places, tail.object_contents_at).map_err(damaged)?;
-        let end = place_here(&mut block_index.blocks, tail.has_own_places.then_some(own)).map_err(damaged)?;
+        let own = tail.has_own_places.then_some(own);
+        let end = place_here(&mut block_index.blocks, own, tail.lacks_idempotency).map_err(damaged)?;
         if align(end) != tail.contents_offset {
             return Err(
                 source.corrupt(tail.contents_offset, "the table of contents does not follow the last block")
@@ -315,6 +383,7 @@ impl Segment {
             contents_at: (tail.contents_offset, tail.contents_bytes),
             stub: Some(tail.object),
             has_own_places: tail.has_own_places,
+            lacks_idempotency: tail.lacks_idempotency,
         })
     }
 
@@ -324,15 +393,10 @@ impl Segment {
     /// # Errors
     /// [`Code::Io`] of any of the three files; [`Code::Corrupt`] of the stub.
     pub fn patch_object(&self, damaged: &dyn File, out: &mut dyn Write) -> Result<()> {
-        let (stub, failed) = (self.source(), |error| self.not_copied(&error));
-        let tail_at = self.local_bytes() - TAIL_BYTES as u64;
-        let tail = Tail::decode(&stub.array(tail_at)?, self.local_bytes())
-            .map_err(|what| stub.corrupt(tail_at, what))?;
-        let places_bytes = tail.places_bytes / (1 + u32::from(tail.has_own_places));
-        let places_at = tail.contents_offset + u64::from(tail.contents_bytes);
-        let (contents, places) = (self.contents()?, stub.read(places_at, places_bytes as usize)?);
-        let in_object = BlockIndex::decode(&self.header(), &contents, &places, tail.object_contents_at)
-            .map_err(|what| stub.corrupt(places_at, what))?;
+        let failed = |error| self.not_copied(&error);
+        let (contents, InObject { places, contents_at, .. }) = (self.contents()?, self.in_object()?);
+        let in_object = BlockIndex::decode(&self.header(), &contents, &places, contents_at)
+            .map_err(|what| self.corrupt(self.contents_offset(), what))?;
         let mut end = 0;
         let mut put = |offset: u64, bytes: &[u8]| {
             out.write_all(&vec![0; offset.saturating_sub(end) as usize])?;
@@ -341,7 +405,7 @@ impl Segment {
         };
         put(0, &self.header()).map_err(failed)?;
         for (there, here) in in_object.blocks.iter().zip(self.entries()?) {
-            let is_here = !here.kind.is_payload()
+            let is_here = !self.directory.is_cold(here.kind)
                 && (here.codec, here.stored_bytes) == (there.codec, there.stored_bytes);
             let mut stored = vec![0; there.stored_bytes as usize];
             let read = if is_here {
@@ -351,14 +415,7 @@ impl Segment {
             };
             read.and_then(|()| put(there.offset, &stored)).map_err(failed)?;
         }
-        let trailer = Trailer {
-            contents_offset: tail.object_contents_at,
-            contents_bytes: tail.contents_bytes,
-            places_bytes,
-            digest: tail.digest,
-            places_hash: *blake3::hash(&places).as_bytes(),
-        };
-        put(tail.object_contents_at, &[&contents[..], &places, &trailer.encode()].concat()).map_err(failed)
+        put(contents_at, &[&contents[..], &places, &self.object_trailer()?].concat()).map_err(failed)
     }
 
     /// Where its records are, if they are not here.
@@ -372,8 +429,7 @@ impl Segment {
     #[must_use]
     pub fn cold_place(&self, block: u32) -> Option<Range<u64>> {
         let at = self.entry(block).ok()?;
-        let is_cold = self.stub.is_some() && at.kind.is_payload();
-        is_cold.then(|| at.offset..at.offset + u64::from(at.stored_bytes))
+        self.directory.is_cold(at.kind).then(|| at.offset..at.offset + u64::from(at.stored_bytes))
     }
 
     /// The cold block whose stored bytes these are, decompressed and checked.

@@ -147,7 +147,9 @@ impl Segment {
         let mut tree = Growth::from_frontier(&frontier);
         let (mut subtrees, mut high_subtrees) = (Vec::new(), Vec::new());
         let mut end = HEADER_BYTES as u64;
-        for (number, at) in (0..).zip(&segment.entries()?).filter(|(_, at)| !at.kind.is_payload()) {
+        for (number, at) in
+            (0..).zip(&segment.entries()?).filter(|(_, at)| !segment.directory.is_cold(at.kind))
+        {
             segment.check_zeros(end, at.offset)?;
             end = at.offset + u64::from(at.stored_bytes);
             let block = segment.load(number)?;

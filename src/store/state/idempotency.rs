@@ -55,18 +55,36 @@ pub struct Table {
     answers: HashMap<KeyHash, Remembered>,
     by_age: VecDeque<(TimestampMs, KeyHash)>,
     shares: Shares,
+    /// The table lacks answers that were given up to this time, and that have not expired.
+    missing_up_to: Option<TimestampMs>,
 }
 
 impl Table {
     /// Forgets what is older than the window. Never early: an answer given at `t` is kept through
     /// `t + window`.
     pub fn expire(&mut self, now: TimestampMs, settings: &Settings) {
+        self.missing_up_to.take_if(|time| time.saturating_add(settings.idempotency_window_ms) < now);
         while let Some((time, key)) = self.by_age.front()
             && time.saturating_add(settings.idempotency_window_ms) < now
         {
             self.shares.release(self.answers.remove(key).and_then(|expired| expired.owner));
             self.by_age.pop_front();
         }
+    }
+
+    /// Notes that a segment which ended at this time has dropped its answers.
+    pub fn note_missing_up_to(&mut self, time: TimestampMs) {
+        self.missing_up_to = Some(time);
+    }
+
+    /// Whether the table lacks answers that other members have. It can decide nothing then.
+    pub const fn is_incomplete(&self) -> bool {
+        self.missing_up_to.is_some()
+    }
+
+    /// The planted bug of a start that takes dropped answers for none.
+    pub const fn assume_complete(&mut self) {
+        self.missing_up_to = None;
     }
 
     /// Whether a request was seen.

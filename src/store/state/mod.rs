@@ -29,6 +29,7 @@ pub mod entry;
 pub mod forwarded;
 mod hidden;
 mod idempotency;
+pub mod idempotency_window;
 mod keys;
 pub mod leases;
 mod lineage;
@@ -68,7 +69,7 @@ use base::planted::{Planted, is_planted};
 use parking_lot::Mutex;
 pub use proof::proof::link;
 use proof::{
-    error::Result,
+    error::{Code, Error, Result},
     types::{LogId, SegmentId, Seq, TimestampMs},
 };
 
@@ -84,6 +85,7 @@ use self::{
     forwarded::{Forwarded, Mark},
     hidden::Hidden,
     idempotency::{Lookup, Table},
+    idempotency_window::remembered,
     leases::Leases,
     memtable::{Memtable, Source},
     outcome::{Outcome, Skipped, Why},
@@ -168,13 +170,15 @@ impl State {
     /// The state at the end of the newest sealed segment; without segments, before the first entry.
     ///
     /// # Errors
-    /// [`Code::Corrupt`](proof::error::Code::Corrupt) when a segment does not say what the state was.
+    /// [`Code::Corrupt`] when a segment does not say what the state was.
     pub fn open(sealed: Arc<Sealed>, options: StateOptions) -> Result<Self> {
         let first_seq = sealed.end_seq();
         let mut writer = Writer { filling: Filling::new(sealed.next_id()), ..Writer::default() };
         if let Some(newest) = sealed.segments().last() {
+            let boundary = Boundary::decode(&newest.open()?.summary().boundary)?;
+            writer.idempotency = remembered(&sealed.segments(), &boundary)?;
             let Boundary { last_time_ms, settings, attested_end, archived, signers, forwarded, .. } =
-                Boundary::decode(&newest.open()?.summary().boundary)?;
+                boundary;
             (writer.settings, writer.last_time_ms) = (settings, last_time_ms);
             writer.attested = Attested::before(SegmentId(attested_end));
             writer.archived = archived;
@@ -182,8 +186,6 @@ impl State {
             writer.forwarded = forwarded;
             writer.leases = Leases::open(&sealed.segments())?;
             writer.term = newest.summary().last_log.term;
-            let settings = settings.unwrap_or(Settings::BUILT_IN);
-            writer.idempotency = remembered(&sealed, last_time_ms, &settings)?;
         }
         let open = Arc::new(Memtable::new(first_seq, options.hash_seed));
         sealed.lend_to_hot_records(options.recent_bytes_max.cast_signed());
@@ -211,11 +213,20 @@ impl State {
     pub fn check_blocks(segments: &[Arc<ListedSegment>]) -> Result<()> {
         let Some(newest) = segments.last() else { return Ok(()) };
         Leases::open(segments)?;
-        let Boundary { last_time_ms, settings, .. } = Boundary::decode(&newest.open()?.summary().boundary)?;
-        for segment in with_remembered(segments, last_time_ms, &settings.unwrap_or(Settings::BUILT_IN))? {
-            segment.open()?.idempotency()?;
-        }
-        Ok(())
+        remembered(segments, &Boundary::decode(&newest.open()?.summary().boundary)?).map(drop)
+    }
+
+    /// Whether outcomes inside the [idempotency window](idempotency_window) were dropped, so that only later segments can bring
+    /// this state up to date.
+    #[must_use]
+    pub fn lacks_answers(&self) -> bool {
+        self.writer.lock().idempotency.is_incomplete()
+    }
+
+    /// The planted bug of a start that takes dropped outcomes for none.
+    #[doc(hidden)]
+    pub fn ignore_dropped_answers(&self) {
+        self.writer.lock().idempotency.assume_complete();
     }
 
     /// The planted bug of a start that remembers no answers.
@@ -259,7 +270,7 @@ impl State {
     /// and in [`State::check_sealed`] the others.
     ///
     /// # Errors
-    /// [`Code::Corrupt`](proof::error::Code::Corrupt) when this member's copy has diverged.
+    /// [`Code::Corrupt`] when this member's copy has diverged.
     pub fn apply_attestation(&self, attestation: &Attestation) -> Result<()> {
         let mut writer = self.writer.lock();
         let attested = writer.attested.take(attestation);
@@ -376,6 +387,14 @@ impl State {
         *last_time_ms = batch.timestamp_ms().max(*last_time_ms);
         let now = *last_time_ms;
         idempotency.expire(now, &settings);
+        if idempotency.is_incomplete() && batch.groups_with_owners().next().is_some() {
+            return Err(Error::new(
+                Code::Corrupt,
+                "cannot tell whether a write is a retry: this node's segments have dropped idempotency keys, and the \
+                 later segments that allowed it are missing. Copy the missing segments from another member, a backup or \
+                 the archive, or replace this member",
+            ));
+        }
         self.has_few_answers.store(idempotency.has_few(&settings), Ordering::Relaxed);
 
         let view = self.view.load();
@@ -440,7 +459,7 @@ impl State {
     /// Whether it was.
     ///
     /// # Errors
-    /// [`Code::Internal`](proof::error::Code::Internal) when memory is short.
+    /// [`Code::Internal`] when memory is short.
     pub fn end_entry(
         &self,
         log: LogId,
@@ -643,40 +662,6 @@ impl State {
         writer.idempotency.digest(&mut hasher);
         Ok(*hasher.finalize().as_bytes())
     }
-}
-
-/// The answers that are still remembered at the end of the newest segment.
-fn remembered(sealed: &Sealed, now: TimestampMs, settings: &Settings) -> Result<Table> {
-    let mut table = Table::default();
-    for segment in with_remembered(&sealed.segments(), now, settings)?.into_iter().rev() {
-        table.restore(&segment.open()?.idempotency()?, settings)?;
-    }
-    table.expire(now, settings);
-    Ok(table)
-}
-
-/// The segments with answers inside the idempotency window, newest first.
-fn with_remembered<'a>(
-    segments: &'a [Arc<ListedSegment>],
-    now: TimestampMs,
-    settings: &Settings,
-) -> Result<Vec<&'a Arc<ListedSegment>>> {
-    let oldest = now.saturating_sub(settings.idempotency_window_ms);
-    let mut young = Vec::new();
-    for listed in segments.iter().rev() {
-        if listed.flags().has_idempotency {
-            let segment = listed.open()?;
-            // A segment's answers are no younger than its end.
-            if Boundary::decode(&segment.summary().boundary)?.last_time_ms < oldest {
-                break;
-            }
-            young.push(listed);
-        }
-        if listed.summary().records() > 0 && listed.summary().first_timestamp_ms < oldest {
-            break;
-        }
-    }
-    Ok(young)
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use scribe_ledger::{
         leaf::Leaf,
         stream::{Digest, Pages, StreamLink, link_hash, root_of},
     },
-    segment::{BlockCache, Segment, StubObject, stub_name},
+    segment::{BlockCache, Idempotency, Segment, StubObject, stub_name},
     types::{ASKED_KEY, Op, ROUND_KEY, SegmentId, Seq},
 };
 use serde_json::{Value as Json, json};
@@ -119,7 +119,7 @@ fn make_cold(built: Built, id: u64) -> Built {
     let segment = Segment::open(&RealIo::new(), &built.segment(id), BlockCache::scratch()).unwrap();
     let (object, mut stub) =
         (StubObject { epoch: 1, bytes: segment.stored_bytes(), hash: [0; 32] }, Vec::new());
-    segment.write_stub(&segment, &object, &mut stub).unwrap();
+    segment.write_stub(&segment, &object, Idempotency::Keep, &mut stub).unwrap();
     fs::write(built.path().join(stub_name(SegmentId(id))), stub).unwrap();
     fs::remove_file(built.segment(id)).unwrap();
     built

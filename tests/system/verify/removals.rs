@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fs};
 use scribe_ledger::{
     env::real::RealIo,
     proof::{key::Signer, note::Note},
-    segment::{BlockCache, Segment, ToRemove},
+    segment::{BlockCache, Idempotency, Segment, ToRemove},
 };
 use serde_json::{Value, json};
 use support::wait::wait_until;
@@ -159,7 +159,7 @@ fn a_true_expiry_covers_no_later_event() {
         .unwrap();
     let (mut forged, logs) =
         (Vec::new(), ToRemove { expired: ["logs".parse().unwrap()].into(), ..ToRemove::default() });
-    segment.write_edition(&logs, &BTreeSet::new(), &mut forged).unwrap();
+    segment.write_edition(&logs, &BTreeSet::new(), Idempotency::Keep, &mut forged).unwrap();
     fs::write(segment.path(), forged).unwrap();
     says(&site.run(&format!("verify backup {ACCEPT}"), 1), "no retention policy covers their removal");
     says(

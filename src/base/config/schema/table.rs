@@ -339,7 +339,7 @@ pub static KEYS: &[Key] = &[
         storage.tiering.audit_interval_secs,
         int(1, INT_MAX),
         "Interval in seconds at which the leader checks the archive against its manifest and uploads missing objects \
-         again. Each check costs one request per segment."
+         again. Each check costs two requests per segment."
     ),
     key!(
         Restart,

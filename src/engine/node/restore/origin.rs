@@ -12,7 +12,7 @@ use proof::{
 };
 use store::{
     archive::{Epoch, LedgerId},
-    state::boundary::Boundary,
+    state::{boundary::Boundary, idempotency_window::IdempotencyWindow},
 };
 use verify::{Archived, Plan};
 
@@ -35,6 +35,8 @@ pub struct Origin {
     pub(super) digest: [u8; 32],
     /// The log that signed the last segment, if later segments are left out. That log may be of an earlier epoch.
     pub(super) signed_as: Option<String>,
+    /// Which stubs need no idempotency outcomes.
+    pub(super) window: IdempotencyWindow,
 }
 
 impl Origin {
@@ -56,6 +58,7 @@ impl Origin {
             last: last.object.segment,
             digest: last.digest,
             signed_as: None,
+            window: IdempotencyWindow::at(archived.boundary()).unwrap_or_default(),
         })
     }
 
@@ -63,7 +66,9 @@ impl Origin {
     /// then not resumed, since its directory may hold unsigned records.
     #[must_use]
     pub fn truncated(self, signed_as: Option<String>) -> Self {
-        Self { from: format!("{} up to segment {}", self.from, self.last), signed_as, ..self }
+        let from = format!("{} up to segment {}", self.from, self.last);
+        // The window was that of a segment which is left out.
+        Self { from, signed_as, window: IdempotencyWindow::default(), ..self }
     }
 
     /// A copy of a ledger's segments, which all have to be there. `cluster` is whose it is, where somebody knows.
@@ -112,6 +117,7 @@ impl Origin {
             last: SegmentId(last),
             digest,
             signed_as: None,
+            window: IdempotencyWindow::default(),
         })
     }
 }

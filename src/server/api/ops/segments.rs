@@ -42,11 +42,10 @@ impl Row {
         segment: &ListedSegment,
         attested_end: SegmentId,
         archived_end: SegmentId,
-        objects: &[ObjectRef],
+        object: Option<ObjectRef>,
     ) -> Self {
         let summary = segment.summary();
         let is_archived = summary.id() < archived_end;
-        let object = usize::try_from(summary.id().0).ok().and_then(|at| objects.get(at)).copied();
         let stub = segment.stub().map(|StubObject { epoch, bytes, hash }| ObjectRef {
             epoch: Epoch(*epoch),
             segment: summary.id(),
@@ -78,8 +77,9 @@ impl Row {
 pub(crate) fn rows(proofs: &Proofs, from: u64, limit: usize) -> Vec<Row> {
     let attested_end = proofs.attested_end();
     // In this order: what is archived by now is among the segments.
-    let (archived_end, objects) = (proofs.archived_end(), proofs.archive().objects());
-    let row = |segment| Row::new(segment, attested_end, archived_end, &objects);
+    let archived_end = proofs.archived_end();
+    let object = |segment: &ListedSegment| proofs.archive().object(segment.summary().id());
+    let row = |segment| Row::new(segment, attested_end, archived_end, object(segment));
     let from = usize::try_from(from).unwrap_or(usize::MAX);
     proofs.segments().iter().skip(from).take(limit).map(|segment| row(segment)).collect()
 }

@@ -3,23 +3,27 @@
 //! ```text
 //! epoch 1   0 ─── 1 ─── 2 ─── 3 ─── …        what the old cluster added after the restore is not gone on from
 //!           ▲     ▲     ▲
-//! epoch 2   0 ◄── 1 ◄── 2     link ─── …     the same objects; the last entry is written first
+//! epoch 2   0 ◄── 1 ◄── 2     link ─── …     the same objects; entry 0 is written last
 //! ```
 //!
 //! Every manifest begins with the first segment, so that each tells the whole ledger, and is checked from one end to
 //! the other by whoever knows nothing of epochs. Entries cost a quarter of a kilobyte for each segment; no object is
 //! copied. An epoch is there for those who restore as soon as its entry 0 is: so that one is the last to be written, and
-//! until then the archive's newest epoch is the one before, whole.
+//! until then the archive's newest epoch is the one before, whole. The others are written in order, several at once, and an
+//! attempt that was interrupted goes on behind those that are there.
 //!
 //! This module does not own the objects' contents: they were verified by the restore that made this node.
 
+use std::pin::pin;
+
 use bytes::Bytes;
+use futures_util::{StreamExt, stream};
 use proof::{
     error::{Code, Error, Result},
     types::{SegmentId, Seq},
 };
 
-use super::{Fork, Manifest, Own, Tip, checkpoint_size};
+use super::{ENTRIES, Fork, Manifest, Own, Tip, checkpoint_size};
 use crate::archive::{
     ObjectRef,
     entry::Entry,
@@ -79,59 +83,107 @@ impl Manifest {
         good.sort_by_key(|fork| std::cmp::Reverse(fork.segments));
         for Fork { epoch, segments, .. } in good {
             let earlier = Self { epoch: *epoch, ..self.deriving() };
-            let entries = earlier.shared(*segments, &edition).await?;
-            if let Some(last) = entries.last() {
-                match self.carry_notes(&earlier, last.end_seq).await {
-                    // What is signed there stays there, and the new cluster signs all of it anew.
-                    Err(error) if error.code() == Code::Corrupt => {
-                        base::warn!(%error, "skipping a corrupt checkpoint that was archived before the ledger was restored");
-                    }
-                    carried => carried?,
+            let Some(first) = earlier.shared(SegmentId(0), *segments, &edition).await? else { continue };
+            let tip = self.carry_behind(&first, &earlier, *segments, &edition).await?;
+            match self.carry_notes(&earlier, tip.end_seq).await {
+                // What is signed there stays there, and the new cluster signs all of it anew.
+                Err(error) if error.code() == Code::Corrupt => {
+                    base::warn!(%error, "skipping a corrupt checkpoint that was archived before the ledger was restored");
                 }
-                self.put_entries(&entries).await?;
-                return Ok((entries.len() as u64, forks));
+                carried => carried?,
             }
+            self.put_entry(first).await?;
+            // From here on the epoch has begun, with all that it goes on from.
+            return Ok((tip.next.0, forks));
         }
         Ok((0, forks))
     }
 
-    /// The entries of its first `segments` segments, up to the first whose object is not there and can be made again.
-    async fn shared(
+    /// Copies the entries behind the `first`, up to the first one that cannot be shared. Gives where they end.
+    async fn carry_behind(
         &self,
+        first: &Entry,
+        earlier: &Self,
         segments: u64,
         edition: &impl Fn(SegmentId) -> Option<(u32, Option<ObjectRef>)>,
-    ) -> Result<Vec<Entry>> {
-        let mut shared = Vec::new();
-        let follow = self.follow(Tip::default(), |entry| {
-            if entry.object.segment.0 < segments {
-                shared.push(entry.clone());
+    ) -> Result<Tip> {
+        let wrong = |id, what| earlier.damaged(&layout::entry(earlier.epoch, id), what);
+        let mut tip = Tip::default();
+        tip.follow(first).map_err(|what| wrong(SegmentId(0), what))?;
+        if let done @ 1.. = self.carried_before(segments).await? {
+            tip = Tip::behind(&earlier.there(SegmentId(done)).await?);
+        }
+        loop {
+            let ids = (tip.next.0..segments).take(ENTRIES).map(SegmentId);
+            let mut read =
+                pin!(stream::iter(ids).map(|id| earlier.shared(id, segments, edition)).buffered(ENTRIES));
+            let mut entries = Vec::new();
+            while let Some(entry) = read.next().await.transpose()?.flatten() {
+                tip.follow(&entry).map_err(|what| wrong(entry.object.segment, what))?;
+                entries.push(entry);
             }
-            Ok(())
-        });
-        follow.await?;
-        for at in 0..shared.len() {
-            let object = &shared[at].object;
-            let is_there = match self.store.head(&object.name()).await {
-                Ok(bytes) => bytes == object.bytes,
-                Err(error) if error.trouble() == Trouble::NotFound => false,
-                Err(error) => return Err(error.into()),
-            };
-            let Some((edition, of_stub)) = edition(object.segment) else { continue };
-            if let Some(own) = of_stub {
-                if own != *object && self.edition_of(&object.name()).await? > Some(edition) {
-                    shared[at].object = own;
-                }
-            } else if !is_there || self.edition_of(&object.name()).await? > Some(edition) {
-                base::warn!(
-                    object = %object.name(),
-                    archive = self.store.place(),
-                    "archive object is missing or incomplete; archiving its segment and all later ones again"
-                );
-                shared.truncate(at);
-                break;
+            let is_last = entries.len() < ENTRIES;
+            let mut put = pin!(stream::iter(entries).map(|entry| self.put_entry(entry)).buffered(ENTRIES));
+            while put.next().await.transpose()?.is_some() {}
+            if is_last {
+                return Ok(tip);
             }
         }
-        Ok(shared)
+    }
+
+    /// How many entries behind entry 0 and below `segments` an earlier attempt has copied, without a gap.
+    async fn carried_before(&self, segments: u64) -> Result<u64> {
+        let (dir, mut after, mut done) = (layout::entries(self.epoch), None::<String>, 0);
+        loop {
+            let page = self.store.list_many(&dir, after.as_deref()).await?;
+            for id in page.names.iter().filter_map(layout::parse_entry) {
+                if id.0 > done + 1 || id.0 >= segments {
+                    return Ok(done);
+                }
+                done = id.0;
+            }
+            match page.next {
+                Some(next) => after = Some(next),
+                None => return Ok(done),
+            }
+        }
+    }
+
+    /// The entry for a later epoch of one of the first `segments` segments. None where the object is not there, or is of a later
+    /// edition, and can be made again.
+    async fn shared(
+        &self,
+        id: SegmentId,
+        segments: u64,
+        edition: &impl Fn(SegmentId) -> Option<(u32, Option<ObjectRef>)>,
+    ) -> Result<Option<Entry>> {
+        if id.0 >= segments {
+            return Ok(None);
+        }
+        let entry = self.there(id).await?;
+        let name = entry.object.name();
+        let edition = match edition(id) {
+            None => return Ok(Some(entry)),
+            Some((edition, Some(own))) => {
+                let is_later = own != entry.object && self.edition_of(&name).await? > Some(edition);
+                return Ok(Some(if is_later { Entry { object: own, ..entry } } else { entry }));
+            }
+            Some((edition, None)) => edition,
+        };
+        let is_there = match self.store.head(&name).await {
+            Ok(bytes) => bytes == entry.object.bytes,
+            Err(error) if error.trouble() == Trouble::NotFound => false,
+            Err(error) => return Err(error.into()),
+        };
+        if is_there && self.edition_of(&name).await? <= Some(edition) {
+            return Ok(Some(entry));
+        }
+        base::warn!(
+            object = %name,
+            archive = self.store.place(),
+            "archive object is missing or incomplete; archiving its segment and all later ones again"
+        );
+        Ok(None)
     }
 
     async fn carry_notes(&self, earlier: &Self, end: Seq) -> Result<()> {
@@ -150,23 +202,18 @@ impl Manifest {
         Ok(())
     }
 
-    /// Puts the entries of an earlier epoch into this one, from the last to the first.
-    async fn put_entries(&self, entries: &[Entry]) -> Result<()> {
-        for entry in entries.iter().rev() {
-            let name = layout::entry(self.epoch, entry.object.segment);
-            let entry = Entry { epoch: self.epoch, ..entry.clone() };
-            let put = self.store.put_once(&name, Bytes::copy_from_slice(&entry.encode()).into()).await?;
-            if put == Put::Conflict {
-                // The entry was lost and entered again before, by an object of this epoch.
-                let there = self.entry(entry.object.segment).await?;
-                if there.is_none_or(|there| there.digest != entry.digest) {
-                    return Err(
-                        self.damaged(&name, "the entry does not match the segment that this node sealed")
-                    );
-                }
+    /// Puts an entry of an earlier epoch into this one.
+    async fn put_entry(&self, entry: Entry) -> Result<()> {
+        let name = layout::entry(self.epoch, entry.object.segment);
+        let entry = Entry { epoch: self.epoch, ..entry };
+        let put = self.store.put_once(&name, Bytes::copy_from_slice(&entry.encode()).into()).await?;
+        if put == Put::Conflict {
+            // The entry was lost and entered again before, by an object of this epoch.
+            let there = self.entry(entry.object.segment).await?;
+            if there.is_none_or(|there| there.digest != entry.digest) {
+                return Err(self.damaged(&name, "the entry does not match the segment that this node sealed"));
             }
         }
-        // From here on the epoch has begun, with all that it goes on from.
         Ok(())
     }
 }

@@ -91,20 +91,39 @@ impl Manifest {
         Ok(Some(Fork { epoch: self.epoch, segments: same, shared, end }))
     }
 
-    /// The segment of the last entry, by names alone.
-    async fn newest(&self) -> Result<Option<SegmentId>> {
-        let (dir, mut newest, mut after) = (layout::entries(self.epoch), None, None::<String>);
+    /// The segment of the last entry, by names alone. A bucket is bisected, so a long manifest takes a few dozen listings.
+    #[doc(hidden)]
+    pub async fn newest(&self) -> Result<Option<SegmentId>> {
+        // The last entry is `newest` or behind it, and not behind `end`.
+        let (mut newest, mut end, mut after) = (None, None, None);
+        loop {
+            match self.last_of_page(after).await? {
+                Some((last, true)) => newest = Some(last),
+                Some((last, false)) => return Ok(Some(SegmentId(last))),
+                None => end = after,
+            }
+            after = match (newest, end) {
+                (Some(newest), None) => Some(newest.saturating_mul(2)),
+                (Some(newest), Some(end)) if newest < end => Some(newest.midpoint(end)),
+                _ => return Ok(newest.map(SegmentId)),
+            };
+        }
+    }
+
+    /// The last segment of the first page with entries behind that of `after`, and whether another page follows.
+    async fn last_of_page(&self, after: Option<u64>) -> Result<Option<(u64, bool)>> {
+        let (dir, mut after) =
+            (layout::entries(self.epoch), after.map(|id| layout::entry_last(SegmentId(id))));
         loop {
             let page = self.store.list_many(&dir, after.as_deref()).await?;
-            newest = page.names.iter().rev().find_map(layout::parse_entry).or(newest);
-            match page.next {
-                Some(next) => after = Some(next),
-                None => return Ok(newest),
+            match page.names.iter().rev().find_map(layout::parse_entry) {
+                None if page.next > after => after = page.next,
+                last => return Ok(last.map(|last| (last.0, page.next.is_some()))),
             }
         }
     }
 
-    async fn there(&self, id: SegmentId) -> Result<Entry> {
+    pub(super) async fn there(&self, id: SegmentId) -> Result<Entry> {
         let missing = || self.gone(&layout::entry(self.epoch, id), "later entries exist");
         self.known_entry(id).await?.ok_or_else(missing)
     }

@@ -6,6 +6,8 @@
 //!   a crash before: the file counts, .tmp goes   └─ here: the file counts, the stub goes  └─ the stub counts
 //! ```
 
+use std::path::Path;
+
 use base::env::OpenMode;
 use proof::{
     error::{Code, Error, Result},
@@ -15,7 +17,7 @@ use proof::{
 use crate::{
     archive::writer::Writer,
     sealed::Sealed,
-    segment::{Segment, StubObject, file_name, remove, stub_name, unfinished},
+    segment::{Idempotency, Segment, SegmentSummary, StubObject, file_name, remove, stub_name, unfinished},
 };
 
 impl Sealed {
@@ -25,44 +27,24 @@ impl Sealed {
     /// # Errors
     /// [`Code::NotFound`] when there is no such segment with a file; [`Code::Io`], [`Code::DiskFull`],
     /// [`Code::Corrupt`] of either. The segment can be read as before then.
-    pub fn evict(&self, id: SegmentId, packed: &Segment, object: &StubObject) -> Result<u64> {
+    pub fn evict(
+        &self,
+        id: SegmentId,
+        packed: &Segment,
+        object: &StubObject,
+        idempotency: Idempotency,
+    ) -> Result<u64> {
         let no_file = || Error::new(Code::NotFound, format!("segment {id} has no local file to evict"));
         let segment =
             self.segment(id).filter(|segment| segment.stub().is_none()).ok_or_else(no_file)?.open()?;
         self.keep_access_records_of(&segment)?;
         let path = self.dir.join(stub_name(id));
-        let being_written = unfinished(&path);
-        let doing = |what: &str| format!("{what} {}", being_written.display());
-        // An older one may have pages that a failed sync lost and that look clean: never write over it.
-        remove(&*self.io, &being_written)?;
-        let written = || {
-            let file = self.io.open(&being_written, OpenMode::Buffered);
-            let file = file.map_err(|error| Error::io(doing("creating"), &error))?;
-            let mut out = Writer::new(file.clone());
-            segment.write_stub(packed, object, &mut out)?;
-            out.finish().map_err(|error| Error::io(doing("writing"), &error))?;
-            file.sync().map_err(|error| Error::io(doing("syncing"), &error))?;
-            let file = self.io.open(&being_written, OpenMode::Read);
-            let file = file.map_err(|error| Error::io(doing("opening"), &error))?;
-            let stub = Segment::from_stub(file, &path, self.cache.clone())?;
-            if stub.summary() != packed.summary() {
-                return Err(Error::new(Code::Corrupt, doing("found the wrong segment in")));
-            }
-            stub.verify(|_| ())?;
-            Ok(stub)
-        };
-        let stub = match written() {
-            Ok(stub) => stub,
-            Err(error) => {
-                // What is left of it is removed by the next try or the next start.
-                let _ = remove(&*self.io, &being_written);
-                return Err(error);
-            }
-        };
+        let stub = self.write_stub(&path, packed.summary(), |out| {
+            segment.write_stub(packed, object, idempotency, out)
+        })?;
         let freed = segment.local_bytes().saturating_sub(stub.local_bytes());
-        let named = |error| Error::io(format!("renaming a temporary file to {}", path.display()), &error);
-        self.io.rename(&being_written, &path).map_err(named)?;
-        self.io.sync_dir(&self.dir).map_err(named)?;
+        self.io.rename(&unfinished(&path), &path).map_err(|error| not_named(&path, &error))?;
+        self.io.sync_dir(&self.dir).map_err(|error| not_named(&path, &error))?;
         self.swap(stub, &path)?;
         // From here on readers need the archive; a start does once the file's name is gone, too. Those who are at the
         // file finish with it, unless `OpenFiles` has closed it: they then read again, or go on in the stub.
@@ -73,4 +55,57 @@ impl Sealed {
             .map_err(|error| Error::io(format!("removing {}", file.display()), &error))?;
         Ok(freed)
     }
+
+    /// Replaces a segment's stub by one without idempotency outcomes. How many bytes of the disk that has freed; none where the
+    /// segment has a file. Blocks.
+    ///
+    /// # Errors
+    /// [`Code::Io`], [`Code::DiskFull`], [`Code::Corrupt`]. The segment can be read as before then.
+    pub fn drop_idempotency_of_stub(&self, id: SegmentId) -> Result<u64> {
+        let Some(listed) = self.segment(id).filter(|segment| segment.stub().is_some()) else { return Ok(0) };
+        let (old, path) = (listed.open()?, self.dir.join(stub_name(id)));
+        let stub = self.write_stub(&path, old.summary(), |out| old.write_stub_without_idempotency(out))?;
+        let freed = old.local_bytes().saturating_sub(stub.local_bytes());
+        self.expect_rewrite(id);
+        self.io.rename(&unfinished(&path), &path).map_err(|error| not_named(&path, &error))?;
+        // Before the sync, since the old stub cannot be opened again by its name. A crash leaves either, and both are right.
+        self.swap(stub, &path)?;
+        self.io.sync_dir(&self.dir).map_err(|error| not_named(&path, &error))?;
+        Ok(freed)
+    }
+
+    /// Has the stub for `path` written under its unfinished name, and syncs, opens and verifies it.
+    fn write_stub(
+        &self,
+        path: &Path,
+        summary: &SegmentSummary,
+        write: impl FnOnce(&mut Writer) -> Result<()>,
+    ) -> Result<Segment> {
+        let being_written = unfinished(path);
+        let doing = |what: &str| format!("{what} {}", being_written.display());
+        // An older one may have pages that a failed sync lost and that look clean: never write over it.
+        remove(&*self.io, &being_written)?;
+        let written = || {
+            let file = self.io.open(&being_written, OpenMode::Buffered);
+            let file = file.map_err(|error| Error::io(doing("creating"), &error))?;
+            let mut out = Writer::new(file.clone());
+            write(&mut out)?;
+            out.finish().map_err(|error| Error::io(doing("writing"), &error))?;
+            file.sync().map_err(|error| Error::io(doing("syncing"), &error))?;
+            let file = self.io.open(&being_written, OpenMode::Read);
+            let file = file.map_err(|error| Error::io(doing("opening"), &error))?;
+            let stub = Segment::from_stub(file, path, self.cache.clone())?;
+            if stub.summary() != summary {
+                return Err(Error::new(Code::Corrupt, doing("found the wrong segment in")));
+            }
+            stub.verify(|_| ())?;
+            Ok(stub)
+        };
+        // What is left of it is removed by the next try or the next start.
+        written().inspect_err(|_| drop(remove(&*self.io, &being_written)))
+    }
+}
+
+fn not_named(path: &Path, error: &std::io::Error) -> Error {
+    Error::io(format!("renaming a temporary file to {}", path.display()), error)
 }

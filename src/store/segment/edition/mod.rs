@@ -6,7 +6,7 @@
 //!
 //! A removed record has an empty value in its block. `removals` lists those records, so a stub knows them without the archive.
 //! An erased value leaves its hash, and so its leaf. Expired events leave only the few hashes of `gaps`. Keys, times, runs and the
-//! tree do not change.
+//! tree do not change. [Idempotency outcomes](super::idempotency) that have expired leave, too.
 //!
 //! An edition is known by the original's digest, which its bytes no longer prove: [`Segment::verify`] ties it to its root.
 //! This module does not own whether a removal was lawful.

@@ -11,13 +11,13 @@ use proof::{
 
 use super::ToRemove;
 use crate::segment::{
-    Packing, Segment, StubObject,
+    Idempotency, Packing, Segment, StubObject,
     events::tests::{FIRST, draw, leaf_of, open, sender_of, stream_of, write},
 };
 
 fn rewritten(file: &[u8], records: &ToRemove, pins: &BTreeSet<u64>) -> Vec<u8> {
     let mut out = Vec::new();
-    open(file).unwrap().write_edition(records, pins, &mut out).unwrap();
+    open(file).unwrap().write_edition(records, pins, Idempotency::Keep, &mut out).unwrap();
     open(&out).unwrap().verify(|_| ()).unwrap();
     out
 }
@@ -69,8 +69,13 @@ fn an_edition_keeps_all_other_records_and_their_roots_whatever_the_order_of_remo
         }
 
         let object = packed(|out| open(&file).unwrap().pack_object(None, Packing::AsSealed, out));
-        let stub =
-            packed(|out| object.write_stub_of_object(&StubObject { epoch: 1, bytes: 1, hash: [0; 32] }, out));
+        let stub = packed(|out| {
+            object.write_stub_of_object(
+                &StubObject { epoch: 1, bytes: 1, hash: [0; 32] },
+                Idempotency::Keep,
+                out,
+            )
+        });
         let salvaged = packed(|out| object.salvage(None, out).map(drop));
         stub.verify(|_| ()).unwrap();
         assert_eq!(stub.summary().digest, open(&original).unwrap().summary().digest);

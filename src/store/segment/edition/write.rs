@@ -15,10 +15,11 @@ use proof::{
 
 use super::{Removals, ToRemove, removals::RemovedValue};
 use crate::segment::{
-    Caching, EventBlock, KeptBlocks, Packing, Segment,
+    Caching, EventBlock, Idempotency, KeptBlocks, Packing, Segment,
     block_index::Block,
     contents::Kind,
     events::{Run, SendersBuilder},
+    idempotency::DROPPED_IDEMPOTENCY,
     output::Output,
     record_block::{RecordBlock, RecordBlockView, Row, ValuePlace},
     writer::archive,
@@ -32,9 +33,11 @@ impl Segment {
         &self,
         records: &ToRemove,
         pins: &BTreeSet<u64>,
+        idempotency: Idempotency,
         out: &mut impl Write,
     ) -> Result<()> {
         let rewrite = Rewrite::plan(self, records)?;
+        let drops_idempotency = idempotency == Idempotency::Drop && self.has_idempotency();
         let listed = Removals::encode(&rewrite.streams, &rewrite.values);
         let number = self.edition_with(&Removals::open(&listed).unwrap_or_default())? as u32;
         if number <= self.edition() || self.is_salvaged() {
@@ -55,6 +58,9 @@ impl Segment {
             budget::pause();
             match rewrite.changed(number, at)? {
                 Some(block) => file.block(at.kind, at.first, &block)?,
+                None if at.kind == Kind::Idempotency && drops_idempotency => {
+                    file.block(at.kind, at.first, DROPPED_IDEMPOTENCY)?
+                }
                 None => {
                     let (codec, stored) = self.stored_block(self.source(), number, at, layout)?;
                     file.copy(at, codec, &stored)?;

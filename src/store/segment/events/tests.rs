@@ -65,17 +65,17 @@ pub fn draw(seed: u64, count: u64, streams: u64, value_bytes: u64) -> Vec<Record
 }
 
 pub fn write(records: &[Record], packing: Packing) -> Vec<u8> {
-    write_with(records, packing, false)
+    write_with(records, packing, false, &[])
 }
 
 #[test]
 fn runs_of_events_give_the_file_that_single_records_give() {
     // Two stripes.
     let records = draw(3, 3_000, 3, 4_000);
-    assert!(write_with(&records, Packing::None, true) == write(&records, Packing::None));
+    assert!(write_with(&records, Packing::None, true, &[]) == write(&records, Packing::None));
 }
 
-fn write_with(records: &[Record], packing: Packing, in_runs: bool) -> Vec<u8> {
+pub fn write_with(records: &[Record], packing: Packing, in_runs: bool, idempotency: &[u8]) -> Vec<u8> {
     let (io, path) = (SimIo::new(1), Path::new("/d/segment"));
     io.create_dir_all(Path::new("/d")).unwrap();
     let head =
@@ -126,7 +126,7 @@ fn write_with(records: &[Record], packing: Packing, in_runs: bool) -> Vec<u8> {
         root_after: tree.root().0,
         subtrees: &closed[0],
         high_subtrees: &closed[1],
-        idempotency: &[],
+        idempotency,
         boundary: b"boundary",
     };
     let (summary, filter) = writer.finish_with_filter(info).unwrap();
@@ -166,7 +166,7 @@ fn archive(segment: &Segment) -> (Vec<u8>, Vec<u8>) {
     let (mut object, mut stub) = (Vec::new(), Vec::new());
     segment.pack_object(None, Packing::AsSealed, &mut object).unwrap();
     let name = StubObject { epoch: 1, bytes: object.len() as u64, hash: [0; 32] };
-    segment.write_stub(&open(&object).unwrap(), &name, &mut stub).unwrap();
+    segment.write_stub(&open(&object).unwrap(), &name, Idempotency::Keep, &mut stub).unwrap();
     (object, stub)
 }
 

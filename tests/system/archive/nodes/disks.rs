@@ -1,14 +1,16 @@
 //! The disks of a member: its own, and another one where the archive is.
 
 use std::{
+    collections::BTreeSet,
     io,
-    path::Path,
+    path::{Path, PathBuf},
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
 };
 
+use parking_lot::Mutex;
 use scribe_ledger::{
     env::{Io, OpenMode},
     sim::SimIo,
@@ -24,6 +26,43 @@ pub struct Route {
     pub is_cut: AtomicBool,
     /// The member's power goes when it has changed the archive so often from now on; 0 = never.
     pub dies_after: AtomicU64,
+    /// The route is cut when so many more entries have been read; 0 = never.
+    pub is_cut_after_entries: AtomicU64,
+    pub asked: Mutex<Asked>,
+}
+
+/// What a member has asked of the archive.
+#[derive(Clone, Debug, Default)]
+pub struct Asked {
+    /// Files that were opened to be read, and listings.
+    pub requests: u64,
+    pub entries_read: u64,
+    /// How many entries had been read when the first one was written.
+    pub entries_read_before_write: Option<u64>,
+    /// The objects of which bytes were read.
+    pub objects_read: BTreeSet<PathBuf>,
+}
+
+impl Route {
+    fn count(&self, call: Call, path: &Path) {
+        let (asked, kind) = (&mut *self.asked.lock(), path.extension().and_then(|kind| kind.to_str()));
+        asked.requests += u64::from(matches!(call, Call::Open(OpenMode::Read) | Call::List));
+        match (call, kind) {
+            (Call::Open(OpenMode::Read), Some("entry")) => {
+                asked.entries_read += 1;
+                if self.is_cut_after_entries.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1))
+                    == Ok(1)
+                {
+                    self.is_cut.store(true, Relaxed);
+                }
+            }
+            (Call::Link | Call::Rename, Some("entry")) => {
+                asked.entries_read_before_write.get_or_insert(asked.entries_read);
+            }
+            (Call::Read, Some("seg")) => drop(asked.objects_read.insert(path.to_owned())),
+            _ => {}
+        }
+    }
 }
 
 /// Paths below [`ARCHIVE`] are on a disk that may be everybody's, all others on the member's own.
@@ -56,6 +95,7 @@ impl Way for Disks {
         if self.own.is_down() || self.route.is_cut.load(Relaxed) {
             return Err(io::Error::new(io::ErrorKind::TimedOut, "the archive is not reached"));
         }
+        self.route.count(call, path);
         make()
     }
 }

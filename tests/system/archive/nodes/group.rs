@@ -10,16 +10,19 @@ use std::{
 };
 
 use scribe_ledger::{
-    archive::Entry,
-    config::Config,
-    env::{Io, Rng},
-    node::{Bootstrap, Node, claim},
-    sim::{self, Failure, Fault, Op, SimIo},
+    archive::{DirectoryStore, Entry},
+    config::{Config, LedgerConfig},
+    env::{Env, Io, Rng},
+    node::{Bootstrap, Node, Origin, Restore, claim},
+    raft::Change,
+    sim::{self, Failure, Fault, Op, SimClock, SimIo, SimNetwork},
     state::settings::FEATURE_LEVEL,
     types::Seq,
+    verify::{Archived, Progress},
+    wal::{Driver, WalOptions},
 };
 use support::{
-    sim::{Cluster, for_each_seed},
+    sim::{Cluster, Machine, address, for_each_seed},
     way::Behind,
 };
 use tokio::time::{Instant, sleep};
@@ -117,6 +120,64 @@ impl Group {
             }
         });
         Self { cluster: cluster.start().await, disks, cluster_id, seen: BTreeMap::new() }
+    }
+
+    /// A machine like the first one, on this disk and with its archive.
+    fn another(&self, id: u64, disk: SimIo) -> (Machine, Disks) {
+        let (first, disks) = (&self.machines[0], Disks::new(disk.clone(), self.disks[0].archive.clone()));
+        let mut machine = Machine::new(id, 1, disk);
+        (machine.io, machine.clock) = (Arc::new(Behind::new(disks.clone())), first.clock.clone());
+        (machine.config, machine.extra) = (first.config.clone(), first.extra.clone());
+        (machine.config.node.id, machine.sabotage) = (id, first.sabotage);
+        (machine, disks)
+    }
+
+    /// Adds a learner with an empty disk. [`Cluster::tend`] starts it.
+    pub async fn add_member(&mut self) -> usize {
+        let (at, id) = (self.machines.len(), self.machines.len() as u64 + 1);
+        let give_up = Instant::now() + PATIENCE;
+        loop {
+            self.tend_until_settled().await;
+            let consensus = self[self.leader().unwrap()].info().consensus().clone();
+            if consensus.member(id).is_some() || consensus.change(Change::Add(id, address(id))).await.is_ok()
+            {
+                break;
+            }
+            assert!(Instant::now() < give_up, "member {id} is not added");
+        }
+        let (mut machine, disks) = self.another(id, SimIo::new(self.rng.next_u64()));
+        machine.bootstrap = Bootstrap::Join { cluster_id: self.cluster_id.clone(), incarnation: None };
+        self.disks.push(disks);
+        self.machines.push(machine);
+        self.nodes.push(None);
+        self.restarts.push(0);
+        at
+    }
+
+    /// Loses all members, and restores one from the shared archive as `scribe restore` does. [`Cluster::tend`] starts it.
+    pub async fn restore(&mut self) {
+        for at in 0..self.nodes.len() {
+            self.stop(at).await.unwrap();
+        }
+        let (rng, first) = (self.rng.fork(), &self.machines[0]);
+        let (disk, archive) = (SimIo::new(rng.next_u64()), self.disks[0].archive.clone());
+        let clock = Arc::new(SimClock::new(first.clock.right_ms()));
+        let (env, config) = (Env { clock, ..sim::sim_env(&disk, rng.next_u64()) }, &first.config);
+        let restore = || {
+            let (runtime, store) =
+                (sim::runtime(0), DirectoryStore::new(Arc::new(archive), Path::new(ARCHIVE), 99));
+            let archived = runtime.block_on(Archived::open(Arc::new(store)))?;
+            let restore = Restore::begin(&env, &config.node.data_dir, 1, Origin::of_archive(&archived)?)?;
+            restore.within(archived.entries(), Default::default(), config.storage.tiering.local_bytes_max);
+            let report = archived.verify(runtime.handle(), &[], 1, &Progress::default(), &restore)?;
+            let wal = WalOptions::new(config.wal.clone(), Driver::Task);
+            runtime.block_on(restore.finish(&report, wal, &LedgerConfig::default()))
+        };
+        let restored = std::thread::scope(|scope| scope.spawn(restore).join().unwrap()).unwrap();
+        let ((machine, disks), network) = (self.another(1, disk), SimNetwork::new(rng.next_u64(), 0));
+        self.cluster = Cluster { patience: PATIENCE, ..Cluster::of(vec![machine], network, rng) };
+        (self.disks, self.cluster_id) = (vec![disks], restored.identity.cluster_id);
+        self.seen.clear();
     }
 
     /// What is in the archive that this member has: a ledger, whose segments are those of every member, and no member

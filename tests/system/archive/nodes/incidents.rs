@@ -76,8 +76,8 @@ fn damage(group: &Group, at: usize) {
     let Some(node) = &group.nodes[at] else { return };
     let segments = node.proofs().segments();
     let id: SegmentId = segments.iter().find(|segment| segment.stub().is_none()).unwrap().summary().id();
-    let objects: Vec<ObjectRef> = group.running().flat_map(|node| node.info().archive().objects()).collect();
-    match objects.iter().find(|object| object.segment == id) {
+    let object: Option<ObjectRef> = group.running().find_map(|node| node.info().archive().object(id));
+    match object {
         Some(object) if group.rng.one_in(2) => {
             flip(&group.disks[0].archive, &Path::new(ARCHIVE).join(object.name().as_str()));
         }

@@ -1,6 +1,7 @@
 //! The archive stage in running nodes: what is sealed comes to be in the archive, whole, in order and once, whatever
 //! happens to nodes, leaders and the store; and a node does its work whatever the store does.
 
+mod aged;
 mod asked;
 mod bucket;
 mod circle;
@@ -31,6 +32,7 @@ mod retention;
 mod retention_faults;
 mod retention_full;
 mod retention_restored;
+mod retries;
 mod rot;
 mod s3;
 mod scrub;

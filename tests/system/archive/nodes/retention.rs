@@ -20,7 +20,7 @@ use scribe_ledger::{
     read::retry_after_repair,
     retention::{Hold, Policy, Rule},
     sealed::ListedSegment,
-    segment::{BlockCache, Segment, ToRemove, file_name},
+    segment::{BlockCache, Idempotency, Segment, ToRemove, file_name},
     sim::{self, SimIo},
     state::batch::{Draft, EventDraft},
     types::{SegmentId, Seq},
@@ -354,7 +354,7 @@ fn an_edition_that_no_record_covers_fails_verification_and_is_repaired() {
             records.expired.extend((!erases).then(|| "audit".parse().unwrap()));
             Segment::open(disk, &path, BlockCache::scratch())
                 .unwrap()
-                .write_edition(&records, &BTreeSet::new(), &mut forged)
+                .write_edition(&records, &BTreeSet::new(), Idempotency::Keep, &mut forged)
                 .unwrap();
             let file = disk.open(&path, scribe_ledger::env::OpenMode::Buffered).unwrap();
             file.set_len(0).and_then(|()| file.write_at(&forged, 0)).and_then(|()| file.sync()).unwrap();

@@ -1,18 +1,31 @@
 //! The manifest of a restored ledger: it begins with what the epoch before has, all at once for whoever looks.
 
-use std::{path::Path, sync::Arc};
+use std::{
+    path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use scribe_ledger::{
     archive::{
-        DirectoryStore, Entry, Epoch, LedgerId, Manifest, Store, Tip, fence, layout, manifest::Own,
-        name::Name, probe::probe,
+        DirectoryStore, Entry, Epoch, LedgerId, Manifest, Store, Tip, fence, layout,
+        manifest::Own,
+        name::Name,
+        probe::probe,
+        store::{self, Body, Object, Page, Put, StoreError, Swap, Trouble, Version},
     },
-    env::Io,
+    env::{Io, Rng},
     error::{Code, Result},
     sim::{Failure, Fault, Op, SimIo, SimRng, runtime},
     types::SegmentId,
     verify::Archived,
 };
+use tokio::time::{Instant, sleep};
 
 use super::{
     ledger::{LEDGER, Ledger, ledger},
@@ -160,5 +173,118 @@ fn a_store_without_earlier_epochs_has_nothing_to_carry() {
         probe(&*store, LEDGER, &SimRng::new(1)).await.unwrap();
         assert_eq!(begin(store.clone(), Epoch(u32::MAX), &ours).await.unwrap(), 0);
         assert!(store.list(&layout::entries(Epoch(u32::MAX)), None).await.unwrap().names.is_empty());
+    });
+}
+
+const ROUND_TRIP: Duration = Duration::from_millis(30);
+
+/// A bucket that is far away, lists in short pages, and answers only so many more requests.
+#[derive(Debug)]
+struct Distant {
+    store: Arc<dyn Store>,
+    answers_left: AtomicU64,
+}
+
+impl Distant {
+    fn ask<'a, T: 'a>(&'a self, request: BoxFuture<'a, store::Result<T>>) -> BoxFuture<'a, store::Result<T>> {
+        Box::pin(async move {
+            sleep(ROUND_TRIP).await;
+            let answers = self.answers_left.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
+            answers.map_err(|_| StoreError::new(Trouble::Away, "no answer"))?;
+            request.await
+        })
+    }
+
+    /// How many requests some work makes.
+    async fn requests<T>(&self, work: impl Future<Output = T>) -> (T, u64) {
+        self.answers_left.store(u64::MAX, Relaxed);
+        (work.await, u64::MAX - self.answers_left.load(Relaxed))
+    }
+}
+
+impl Store for Distant {
+    fn place(&self) -> &str {
+        self.store.place()
+    }
+
+    fn put_once<'a>(&'a self, name: &'a Name, body: Body) -> BoxFuture<'a, store::Result<Put>> {
+        self.ask(self.store.put_once(name, body))
+    }
+
+    fn put_again<'a>(&'a self, name: &'a Name, body: Body) -> BoxFuture<'a, store::Result<()>> {
+        self.ask(self.store.put_again(name, body))
+    }
+
+    fn get<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, store::Result<Object>> {
+        self.ask(self.store.get(name))
+    }
+
+    fn get_range<'a>(&'a self, name: &'a Name, at: u64, bytes: u32) -> BoxFuture<'a, store::Result<Bytes>> {
+        self.ask(self.store.get_range(name, at, bytes))
+    }
+
+    fn head<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, store::Result<u64>> {
+        self.ask(self.store.head(name))
+    }
+
+    fn list<'a>(&'a self, dir: &'a str, after: Option<&'a str>) -> BoxFuture<'a, store::Result<Page>> {
+        Box::pin(async move {
+            let mut page = self.ask(self.store.list(dir, after)).await?;
+            if page.names.len() > 10 {
+                page.names.truncate(10);
+                page.next = page.names.last().map(|name| name.last().to_owned());
+            }
+            Ok(page)
+        })
+    }
+
+    fn compare_and_set<'a>(
+        &'a self,
+        name: &'a Name,
+        expected: Option<&'a Version>,
+        bytes: Bytes,
+    ) -> BoxFuture<'a, store::Result<Swap>> {
+        self.ask(self.store.compare_and_set(name, expected, bytes))
+    }
+}
+
+/// One request at a time took 3.4 round trips for each segment, and began again after an error.
+#[test]
+fn entries_are_carried_in_less_than_a_round_trip_each_and_an_outage_repeats_few() {
+    runtime(1).block_on(async {
+        let (ours, store) = (ledger(&[1; 200]), simulated_directory(&SimIo::new(1)));
+        archive(store.clone(), &ours).await;
+        let (distant, began) = (Arc::new(Distant { store, answers_left: 0.into() }), Instant::now());
+        let (carried, whole) = distant.requests(begin(distant.clone(), SECOND, &ours)).await;
+        assert!(carried == Ok(200) && began.elapsed() < 100 * ROUND_TRIP, "{:?}", began.elapsed());
+
+        distant.answers_left.store(whole * 3 / 4, Relaxed);
+        assert_eq!(begin(distant.clone(), Epoch(3), &ours).await.unwrap_err().code(), Code::Unavailable);
+        let (carried, rest) = distant.requests(begin(distant.clone(), Epoch(3), &ours)).await;
+        assert!(carried == Ok(200) && rest < whole / 2, "{rest} of {whole} requests");
+        assert_eq!(entries(distant.store.clone(), Epoch(3)).await.len(), 200);
+    });
+}
+
+#[test]
+fn the_newest_entry_is_found_by_a_few_listings_wherever_the_gaps_are() {
+    runtime(1).block_on(async {
+        let rng = SimRng::new(1);
+        for round in 0..40 {
+            let distant =
+                Arc::new(Distant { store: simulated_directory(&SimIo::new(1)), answers_left: 0.into() });
+            let end = if round < 25 { round } else { rng.below(900) };
+            let ids =
+                Vec::from_iter((0..end).filter(|id| round % 2 == 0 || id / 50 % 3 != 1 && !rng.one_in(3)));
+            let names = ids.iter().map(|id| layout::entry(SECOND, SegmentId(*id)));
+            for name in names.chain([Name::parse(&format!("{}/notes.txt", layout::entries(SECOND))).unwrap()])
+            {
+                distant.store.put_once(&name, Bytes::from_static(b"entry").into()).await.unwrap();
+            }
+            let (newest, listings) =
+                distant.requests(Manifest::new(distant.clone(), LEDGER, SECOND).newest()).await;
+            assert_eq!(newest, Ok(ids.last().copied().map(SegmentId)));
+            assert!(listings <= 20, "{listings} listings for {end} entries");
+        }
     });
 }

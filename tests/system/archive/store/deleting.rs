@@ -25,7 +25,7 @@ use scribe_ledger::{
     },
     env::{File, Io, OpenMode},
     error::Code,
-    segment::{BlockCache, Packing, Segment, ToRemove},
+    segment::{BlockCache, Idempotency, Packing, Segment, ToRemove},
     sim::{self, SimIo},
     types::{SegmentId, Seq},
 };
@@ -81,8 +81,10 @@ impl Leader {
         let (old, segment) = (self.entry(id).await, &self.ledger.segments[id as usize]);
         let mut records = ToRemove::default();
         records.erased.extend((0..count).map(|at| (Seq(old.first_seq.0 + at), 99)));
-        let file =
-            fetched::spool(|mut out| segment.write_edition(&records, &BTreeSet::new(), &mut out)).unwrap();
+        let file = fetched::spool(|mut out| {
+            segment.write_edition(&records, &BTreeSet::new(), Idempotency::Keep, &mut out)
+        })
+        .unwrap();
         let edition = Segment::from_file(file, segment.path(), BlockCache::scratch()).unwrap();
         let staged = Staged::without_file(Arc::new(edition), Packing::None, self.claim.epoch).unwrap();
         self.manifest.replace_object(self.claim, &old, &staged).await.unwrap();

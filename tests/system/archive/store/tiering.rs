@@ -16,7 +16,7 @@ use scribe_ledger::{
         Sealed, SealedOptions,
         cold::{cache::ColdCacheOptions, fetch::RemoteBlocks},
     },
-    segment::{BlockCache, Packing, Segment, StubObject, file_name, stub_name},
+    segment::{BlockCache, Idempotency, Packing, Segment, StubObject, file_name, stub_name},
     sim::{self, Failure, Fault, Op, SimIo},
     types::{Record, SegmentId, Seq},
 };
@@ -81,7 +81,12 @@ impl Archived {
     }
 
     async fn evict(&self, sealed: &Sealed, id: u64) -> Result<u64> {
-        sealed.evict(SegmentId(id), &self.packed(id).await?, &stub_object(&self.objects[id as usize]))
+        sealed.evict(
+            SegmentId(id),
+            &self.packed(id).await?,
+            &stub_object(&self.objects[id as usize]),
+            Idempotency::Keep,
+        )
     }
 
     fn record(&self, seq: u64) -> Record {
@@ -138,7 +143,9 @@ fn the_index_is_fed_from_segments_whose_files_leave_meanwhile() {
         }
         // It is told when a run has chosen its segments.
         let told = |_| {
-            leaving.drain(..).for_each(|(id, packed, object)| _ = sealed.evict(id, &packed, &object).unwrap())
+            leaving.drain(..).for_each(|(id, packed, object)| {
+                _ = sealed.evict(id, &packed, &object, Idempotency::Keep).unwrap()
+            })
         };
         sealed.reindex(told).unwrap();
         assert_eq!((sealed.unindexed(), sealed.index_trouble()), (0, None));

@@ -2,7 +2,7 @@
 
 use scribe_ledger::{
     proof,
-    segment::{StubObject, format::LEVEL_COMPRESSED},
+    segment::{Idempotency, StubObject, format::LEVEL_COMPRESSED},
 };
 
 use super::*;
@@ -29,7 +29,7 @@ fn copy_of(file: &[u8], packing: Packing) -> Vec<u8> {
 fn stub_of(file: &[u8]) -> Vec<u8> {
     let object = open_bytes(object_of(file, Packing::AsSealed)).unwrap();
     let (name, mut stub) = (StubObject { epoch: 1, bytes: 2, hash: [3; 32] }, Vec::new());
-    open_bytes(file.to_vec()).unwrap().write_stub(&object, &name, &mut stub).unwrap();
+    open_bytes(file.to_vec()).unwrap().write_stub(&object, &name, Idempotency::Keep, &mut stub).unwrap();
     stub
 }
 
