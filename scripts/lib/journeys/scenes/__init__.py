@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from journeys.cluster import Run
 from journeys.scenes import (
+    age,
     archive,
     bulk,
     columns,
@@ -80,5 +81,6 @@ SCENES = {
     "floods": Scene(partial(floods.each_route, processors=2), "one key floods, another is served", is_in_short=True),
     "floods-8": Scene(partial(floods.each_route, processors=8), "the same on a host with 8 processors"),
     "floods-128": Scene(partial(floods.each_route, processors=128), "the same with 128", is_in_short=True),
+    "retry-keys": Scene(age.retry_keys, "stubs drop old retry keys, and a new member takes the leader's stubs"),
     "costs": Scene(archive.costs, "the requests to the bucket for an id, a histogram and a new member"),
 }
