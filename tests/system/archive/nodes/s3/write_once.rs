@@ -104,7 +104,7 @@ fn a_write_once_bucket_takes_an_archive_and_a_restored_ledger_a_new_prefix() {
 async fn a_repeated_write_succeeds_and_another_one_names_the_lock() {
     for provider in [BUCKET_LOCK, R2] {
         let server = locked(provider).await;
-        let (store, name) = (server.store(), layout::probe("object"));
+        let (store, name) = (server.store(), layout::probe("a.txt"));
         let body = |text: &'static str| Body::from(Bytes::from(text));
         for (text, put) in [("one", Put::Created), ("one", Put::AlreadyThereSame), ("two", Put::Conflict)] {
             assert_eq!(store.put_once(&name, body(text)).await.unwrap(), put);
