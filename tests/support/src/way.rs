@@ -59,6 +59,11 @@ pub trait Way: fmt::Debug + Send + Sync + 'static {
         make()
     }
 
+    /// Hears of each read that has succeeded, with its size.
+    fn note_read(&self, path: &Path, bytes: usize) {
+        let _ = (path, bytes);
+    }
+
     /// Whether a sync is said to be done, and is not.
     fn leaves_out(&self, sync: Call) -> bool {
         let _ = sync;
@@ -139,7 +144,9 @@ struct Opened<W> {
 
 impl<W: Way> File for Opened<W> {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        self.way.pass(Call::Read, &self.path, || self.file.read_at(buffer, offset))
+        self.way.pass(Call::Read, &self.path, || self.file.read_at(buffer, offset))?;
+        self.way.note_read(&self.path, buffer.len());
+        Ok(())
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {

@@ -32,10 +32,13 @@ use crate::archive::nodes::{
 
 const SEGMENTS: usize = 30;
 
+/// The upload of a filter reads this much of the segment's object, to learn its edition.
+const HEADER_BYTES: usize = 64;
+
 /// What all members do to the archive, and what it refuses.
 #[derive(Debug, Default)]
 struct Traffic {
-    /// The segments whose objects were read, in that order.
+    /// The segments whose objects were downloaded, in that order.
     downloads: Mutex<Vec<usize>>,
     /// After so many downloads, the archive's filters are out of reach; 0 = never.
     outage_after: AtomicUsize,
@@ -65,11 +68,16 @@ impl Way for Watched {
             }
         } else if is_in("segments") && call.changes() && traffic.takes_no_segments.load(Relaxed) {
             return Err(io::ErrorKind::TimedOut.into());
-        } else if is_in("segments") && call == Call::Read {
-            let number = path.file_name().and_then(|name| name.to_str()?.get(..20)?.parse().ok());
-            traffic.downloads.lock().unwrap().extend(number.filter(|number: &usize| *number < SEGMENTS));
         }
         disks.pass(call, path, make)
+    }
+
+    fn note_read(&self, path: &Path, bytes: usize) {
+        if path.starts_with(ARCHIVE) && path.extension().is_some_and(|it| it == "seg") && bytes > HEADER_BYTES
+        {
+            let number = path.file_name().and_then(|name| name.to_str()?.get(..20)?.parse().ok());
+            self.1.downloads.lock().unwrap().extend(number.filter(|number: &usize| *number < SEGMENTS));
+        }
     }
 }
 
@@ -142,6 +150,7 @@ async fn cold_group(members: u64) -> (Group, Arc<Traffic>) {
     for at in 0..group.machines.len() {
         let way = Watched(group.disks[at].clone(), traffic.clone());
         group.machines[at].io = Arc::new(Behind::new(way));
+        group.machines[at].extra.scrub_secs = 0;
     }
     restart_all(&mut group).await;
     sleep(Duration::from_secs(10)).await;
@@ -199,9 +208,9 @@ fn an_archive_that_replaces_nothing_costs_one_download() {
         let before = traffic.filter_calls.load(Relaxed);
         sleep(Duration::from_mins(5)).await;
         assert_eq!(*traffic.downloads.lock().unwrap(), [SEGMENTS - 1]);
-        // One more look at 16 heads: two requests of three calls for each.
+        // The pause doubles: at most two more looks at 16 heads, with two requests of three calls for each.
         let calls = traffic.filter_calls.load(Relaxed) - before;
-        assert!(calls <= 16 * 2 * 3, "{calls}");
+        assert!(calls <= 2 * 16 * 2 * 3, "{calls}");
     });
 }
 
