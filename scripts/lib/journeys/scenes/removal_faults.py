@@ -186,6 +186,8 @@ def erasure_after_restore(run: Run) -> None:
     bucket.refuse = asked.append
     site.restore(cluster.archive, cluster.members[0])
     site.erase(secret)
+    # Until the erasure, the state is the earlier epoch's, which cannot know of the hidden version.
+    site.wait("the erasure is done", site.is_done)
     site.check_ends()
     listings = asked.count("")
     run.report.check(listings <= len(logs), f"at most one listing for each of {len(logs)} old segments", listings)
