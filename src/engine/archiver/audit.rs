@@ -144,6 +144,11 @@ impl Audit {
         }
     }
 
+    /// Whether something was found wrong with this entry before.
+    pub(super) fn is_bad(&self, id: SegmentId) -> bool {
+        self.bad.contains_key(&id)
+    }
+
     /// Has these objects looked for, too.
     pub(super) fn add_objects(&mut self, objects: impl IntoIterator<Item = ObjectRef>) {
         self.waiting.extend(objects);

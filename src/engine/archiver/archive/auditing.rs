@@ -50,6 +50,10 @@ impl Archive {
         let count = entries.len() as u64;
         for (id, found) in entries {
             found.iter().flatten().for_each(|object| self.deps.progress.replace_object(*object));
+            if found == Ok(None) && !self.audit.is_bad(id) {
+                let (archive, name) = (self.deps.store.place(), layout::entry(self.deps.epoch, id));
+                base::warn!(archive, "the archive has lost {name}; the missing entry will be written again");
+            }
             self.audit.note_entry(id, found, self.options.retry_max, self.deps.store.place());
         }
         Ok(count)
@@ -60,8 +64,6 @@ impl Archive {
         let written = match self.add(tip).await {
             Ok(None) => return Ok(()),
             Ok(Some((_, object))) => {
-                let (archive, name) = (self.deps.store.place(), layout::entry(self.deps.epoch, id));
-                base::warn!(archive, "the archive had lost {name}; wrote the missing entry again");
                 self.deps.progress.replace_object(object);
                 Ok(Some(object))
             }

@@ -27,6 +27,13 @@ const ENTRIES_AGAIN_MAX: u64 = 100;
 /// The audit's place is saved less often than that.
 const ENTRIES_AGAIN_AFTER_RESTART_MAX: u64 = 256 + ENTRIES_AGAIN_MAX;
 
+/// `requests_max` is for the old segments; a few more are for any ledger.
+fn check_requests(what: &str, asked: &Asked, requests_max: u64) {
+    let requests: u64 = asked.requests.values().sum();
+    eprintln!("{what}: {requests} requests");
+    assert!(requests <= requests_max + 100, "{what} takes {requests} requests: {:?}", asked.requests);
+}
+
 struct Aged {
     group: Group,
     segments: u64,
@@ -41,7 +48,10 @@ impl Aged {
         })
         .await;
         group.network.lose_one_in(0);
-        group.machines[0].sabotage = sabotage;
+        // The scrub reads all history on purpose.
+        (group.machines[0].sabotage, group.machines[0].extra.scrub_secs) = (sabotage, 0);
+        group.power_cut(0).await;
+        group.tend_until_settled().await;
         let mut aged = Self { group, segments };
         for _ in 0..segments {
             aged.fill_segment().await;
@@ -68,6 +78,20 @@ impl Aged {
             sizes.cold_segments + 3 >= sizes.segments
         };
         self.group.tend_until("the files have left", |cluster| cluster.running().all(is_cold)).await;
+        self.wait_quiet().await;
+    }
+
+    /// Waits until the members only look whether the archive is still there.
+    async fn wait_quiet(&self) {
+        let routes = || self.group.disks.iter().map(|disks| disks.route.asked.lock().clone());
+        let requests = || routes().flat_map(|asked| asked.requests.into_values()).sum::<u64>();
+        loop {
+            let before = requests();
+            sleep(Duration::from_secs(6)).await;
+            if requests() < before + 20 {
+                return;
+            }
+        }
     }
 
     /// What a member has asked since the last call.
@@ -88,16 +112,13 @@ impl Aged {
         sleep(Duration::from_secs(10)).await;
     }
 
-    /// Waits until all is archived, and the leader has stopped reading entries.
+    /// Waits until all is archived, and the leader has read all entries.
     async fn finish_audit(&mut self) -> Asked {
         self.group.settle().await;
-        loop {
-            let before = self.group.disks[0].route.asked.lock().entries_read;
-            sleep(Duration::from_secs(10)).await;
-            if self.group.disks[0].route.asked.lock().entries_read == before {
-                break;
-            }
-        }
+        self.group
+            .wait_until("the archive is sound", |cluster| cluster[0].info().archive_condition().0 == "ok")
+            .await;
+        self.wait_quiet().await;
         let info = self.group[0].info();
         assert_eq!(info.archive_condition(), ("ok", None));
         assert!(
@@ -120,7 +141,7 @@ impl Aged {
             "a new segment waited for {before} entries after a restart"
         );
         // An entry, its object's size, and the marker for each few of them.
-        assert!(asked.requests <= self.segments * 5 / 2 + 100, "{} requests after a restart", asked.requests);
+        check_requests("a restart", &asked, self.segments * 5 / 2);
         assert!(asked.objects_read.len() <= 3, "{:?}", asked.objects_read);
     }
 
@@ -155,15 +176,16 @@ impl Aged {
         let asked = self.asked(new);
         assert!(asked.objects_read.len() <= 10, "a new member read {} objects", asked.objects_read.len());
         // An entry and the head of a search filter for each segment.
-        assert!(asked.requests <= self.segments * 4 + 100, "{} requests of a new member", asked.requests);
+        check_requests("a new member", &asked, self.segments * 4);
     }
 
     async fn restore(&mut self) {
         self.group.restore().await;
         let asked = self.finish_audit().await;
-        // Each entry is read to be carried over, and once more by the audit.
+        // Each entry is read, written if a look does not find it, and read once more by the audit.
         let entries = asked.entries_read;
-        assert!(entries <= self.segments * 2 + 100, "{entries} entries are read after a restore");
+        assert!(entries <= self.segments * 3 + 100, "{entries} entries are read after a restore");
+        check_requests("a restored ledger", &asked, self.segments * 7);
         assert!(
             asked.objects_read.len() <= 10,
             "{} objects are read after a restore",

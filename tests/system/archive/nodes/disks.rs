@@ -1,7 +1,7 @@
 //! The disks of a member: its own, and another one where the archive is.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     io,
     path::{Path, PathBuf},
     sync::{
@@ -34,8 +34,8 @@ pub struct Route {
 /// What a member has asked of the archive.
 #[derive(Clone, Debug, Default)]
 pub struct Asked {
-    /// Files that were opened to be read, and listings.
-    pub requests: u64,
+    /// Files that were opened to be read, and listings, by their folder.
+    pub requests: BTreeMap<PathBuf, u64>,
     pub entries_read: u64,
     /// How many entries had been read when the first one was written.
     pub entries_read_before_write: Option<u64>,
@@ -46,7 +46,9 @@ pub struct Asked {
 impl Route {
     fn count(&self, call: Call, path: &Path) {
         let (asked, kind) = (&mut *self.asked.lock(), path.extension().and_then(|kind| kind.to_str()));
-        asked.requests += u64::from(matches!(call, Call::Open(OpenMode::Read) | Call::List));
+        if matches!(call, Call::Open(OpenMode::Read) | Call::List) {
+            *asked.requests.entry(path.parent().unwrap().to_owned()).or_default() += 1;
+        }
         match (call, kind) {
             (Call::Open(OpenMode::Read), Some("entry")) => {
                 asked.entries_read += 1;

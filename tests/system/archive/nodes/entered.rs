@@ -169,6 +169,7 @@ fn objects_whose_entries_were_lost_are_entered_again() {
     let status = wait_archived(&node, 2_900);
     node.wait_says("the missing entry will be written again");
     node.wait_says("previously archived segments are missing from the archive");
+    support::wait::wait_until("the hole is filled", || entries[1].exists());
     assert_eq!(status["archive"]["state"], "ok", "{status}");
     for (entry, before) in entries.iter().zip(before) {
         assert!(fs::read(entry).unwrap() == before, "{} is another", entry.display());

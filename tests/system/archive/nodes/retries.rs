@@ -6,6 +6,7 @@
 use std::{collections::BTreeSet, panic::catch_unwind, path::Path, sync::Arc, time::Duration};
 
 use scribe_ledger::{
+    archive::ObjectRef,
     config::Config,
     env::{Io, OpenMode, Rng, read_small},
     node::Node,
@@ -15,7 +16,7 @@ use scribe_ledger::{
     sim,
     state::{batch::EventDraft, idempotency_window::LEVEL_DROPPED_IDEMPOTENCY, settings::FEATURE_LEVEL},
     transfer::log_reset::LogReset,
-    types::Seq,
+    types::{SegmentId, Seq},
 };
 use support::sim::for_each_seed;
 use tokio::time::{Instant, sleep, timeout};
@@ -225,10 +226,10 @@ fn stubs_of_an_older_level_lose_their_keys_after_the_upgrade_and_objects_at_expi
         world.set_policy(false).await;
         world.finish().await;
         let (stub, object) = bytes_a_key(&world.group);
-        eprintln!("after expiry: {stub} bytes a key in the stub, {object} in the object");
-        let named =
-            world.group[0].info().archive().object(world.group[0].proofs().segments()[0].summary().id());
-        let path = Path::new(ARCHIVE).join(named.unwrap().name().as_str());
+        // What is left are the events' times, and a footer.
+        assert!(stub < 2.0 && object < 2.0, "{stub} bytes an event in the stub, {object} in the object");
+        let named = ObjectRef::of_stub(SegmentId(0), world.group[0].proofs().segments()[0].stub().unwrap());
+        let path = Path::new(ARCHIVE).join(named.name().as_str());
         let edition = Segment::open(&world.group.disks[0].archive, &path, BlockCache::scratch()).unwrap();
         assert!(edition.has_dropped_idempotency() && edition.idempotency().unwrap().len() == 1);
     });
