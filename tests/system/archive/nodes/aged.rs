@@ -131,7 +131,7 @@ impl Aged {
     async fn restart(&mut self) {
         self.cut(true);
         self.fill_segment().await;
-        self.group.power_cut(0).await;
+        self.group.stop(0).await.unwrap();
         self.asked(0);
         self.cut(false);
         let asked = self.finish_audit().await;
@@ -175,17 +175,17 @@ impl Aged {
         assert_eq!(self.group[new].info().tree_head(), self.group[0].info().tree_head());
         let asked = self.asked(new);
         assert!(asked.objects_read.len() <= 10, "a new member read {} objects", asked.objects_read.len());
-        // An entry and the head of a search filter for each segment.
+        // An entry for each segment, and two requests for the head of its search filter.
         check_requests("a new member", &asked, self.segments * 4);
     }
 
     async fn restore(&mut self) {
         self.group.restore().await;
         let asked = self.finish_audit().await;
-        // Each entry is read, written if a look does not find it, and read once more by the audit.
+        // Each entry is read to be carried over, and once more by the audit.
         let entries = asked.entries_read;
-        assert!(entries <= self.segments * 3 + 100, "{entries} entries are read after a restore");
-        check_requests("a restored ledger", &asked, self.segments * 7);
+        assert!(entries <= self.segments * 2 + 100, "{entries} entries are read after a restore");
+        check_requests("a restored ledger", &asked, self.segments * 6);
         assert!(
             asked.objects_read.len() <= 10,
             "{} objects are read after a restore",
@@ -226,7 +226,7 @@ fn a_damaged_old_entry_is_reported_and_holds_up_no_new_segment() {
         let mut aged = Aged::start(100, Sabotage::default()).await;
         let entry = Path::new(ARCHIVE).join(layout::entry(Epoch::FIRST, SegmentId(7)).as_str());
         aged.group.disks[0].archive.flip_bit(&entry, 30, 1).unwrap();
-        aged.group.power_cut(0).await;
+        aged.group.stop(0).await.unwrap();
         aged.group
             .tend_until("the audit finds it", |cluster| cluster[0].info().archive_condition().0 == "broken")
             .await;

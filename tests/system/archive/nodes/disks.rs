@@ -34,7 +34,7 @@ pub struct Route {
 /// What a member has asked of the archive.
 #[derive(Clone, Debug, Default)]
 pub struct Asked {
-    /// Files that were opened to be read, and listings, by their folder.
+    /// Reads, looks at sizes and listings, by their folder.
     pub requests: BTreeMap<PathBuf, u64>,
     pub entries_read: u64,
     /// How many entries had been read when the first one was written.
@@ -46,11 +46,13 @@ pub struct Asked {
 impl Route {
     fn count(&self, call: Call, path: &Path) {
         let (asked, kind) = (&mut *self.asked.lock(), path.extension().and_then(|kind| kind.to_str()));
-        if matches!(call, Call::Open(OpenMode::Read) | Call::List) {
+        // A small object is opened twice, and read once.
+        let is_large = kind.is_some_and(|kind| kind == "seg" || kind.starts_with('v'));
+        if call == Call::List || call == if is_large { Call::Open(OpenMode::Read) } else { Call::Read } {
             *asked.requests.entry(path.parent().unwrap().to_owned()).or_default() += 1;
         }
         match (call, kind) {
-            (Call::Open(OpenMode::Read), Some("entry")) => {
+            (Call::Read, Some("entry")) => {
                 asked.entries_read += 1;
                 if self.is_cut_after_entries.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1))
                     == Ok(1)

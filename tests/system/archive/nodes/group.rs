@@ -10,16 +10,14 @@ use std::{
 };
 
 use scribe_ledger::{
-    archive::{DirectoryStore, Entry},
-    config::{Config, LedgerConfig},
-    env::{Env, Io, Rng},
-    node::{Bootstrap, Node, Origin, Restore, claim},
+    archive::Entry,
+    config::Config,
+    env::{Io, Rng},
+    node::{Bootstrap, Node, claim},
     raft::Change,
-    sim::{self, Failure, Fault, Op, SimClock, SimIo, SimNetwork},
+    sim::{self, Failure, Fault, Op, SimIo},
     state::settings::FEATURE_LEVEL,
     types::Seq,
-    verify::{Archived, Progress},
-    wal::{Driver, WalOptions},
 };
 use support::{
     sim::{Cluster, Machine, address, for_each_seed},
@@ -30,6 +28,7 @@ use tokio::time::{Instant, sleep};
 use super::{
     bucket,
     disks::{ARCHIVE, Disks, ReadOnly},
+    restore::{Source, replace_with_restored},
 };
 
 /// Simulated time within which what can work again has to.
@@ -122,9 +121,9 @@ impl Group {
         Self { cluster: cluster.start().await, disks, cluster_id, seen: BTreeMap::new() }
     }
 
-    /// A machine like the first one, on this disk and with its archive.
-    fn another(&self, id: u64, disk: SimIo) -> (Machine, Disks) {
-        let (first, disks) = (&self.machines[0], Disks::new(disk.clone(), self.disks[0].archive.clone()));
+    /// A machine with the first one's settings and clock.
+    pub fn machine_like_first(&self, id: u64, disk: SimIo, archive: SimIo) -> (Machine, Disks) {
+        let (first, disks) = (&self.machines[0], Disks::new(disk.clone(), archive));
         let mut machine = Machine::new(id, 1, disk);
         (machine.io, machine.clock) = (Arc::new(Behind::new(disks.clone())), first.clock.clone());
         (machine.config, machine.extra) = (first.config.clone(), first.extra.clone());
@@ -145,7 +144,8 @@ impl Group {
             }
             assert!(Instant::now() < give_up, "member {id} is not added");
         }
-        let (mut machine, disks) = self.another(id, SimIo::new(self.rng.next_u64()));
+        let (mut machine, disks) =
+            self.machine_like_first(id, SimIo::new(self.rng.next_u64()), self.disks[0].archive.clone());
         machine.bootstrap = Bootstrap::Join { cluster_id: self.cluster_id.clone(), incarnation: None };
         self.disks.push(disks);
         self.machines.push(machine);
@@ -159,24 +159,10 @@ impl Group {
         for at in 0..self.nodes.len() {
             self.stop(at).await.unwrap();
         }
-        let (rng, first) = (self.rng.fork(), &self.machines[0]);
-        let (disk, archive) = (SimIo::new(rng.next_u64()), self.disks[0].archive.clone());
-        let clock = Arc::new(SimClock::new(first.clock.right_ms()));
-        let (env, config) = (Env { clock, ..sim::sim_env(&disk, rng.next_u64()) }, &first.config);
-        let restore = || {
-            let (runtime, store) =
-                (sim::runtime(0), DirectoryStore::new(Arc::new(archive), Path::new(ARCHIVE), 99));
-            let archived = runtime.block_on(Archived::open(Arc::new(store)))?;
-            let restore = Restore::begin(&env, &config.node.data_dir, 1, Origin::of_archive(&archived)?)?;
-            restore.within(archived.entries(), Default::default(), config.storage.tiering.local_bytes_max);
-            let report = archived.verify(runtime.handle(), &[], 1, &Progress::default(), &restore)?;
-            let wal = WalOptions::new(config.wal.clone(), Driver::Task);
-            runtime.block_on(restore.finish(&report, wal, &LedgerConfig::default()))
-        };
-        let restored = std::thread::scope(|scope| scope.spawn(restore).join().unwrap()).unwrap();
-        let ((machine, disks), network) = (self.another(1, disk), SimNetwork::new(rng.next_u64(), 0));
-        self.cluster = Cluster { patience: PATIENCE, ..Cluster::of(vec![machine], network, rng) };
-        (self.disks, self.cluster_id) = (vec![disks], restored.identity.cluster_id);
+        let local_bytes_max = self.machines[0].config.storage.tiering.local_bytes_max;
+        let (archive, source) =
+            (self.disks[0].archive.clone(), Source { dir: ARCHIVE, is_backup: false, local_bytes_max });
+        self.cluster_id = replace_with_restored(self, archive, source).identity.cluster_id;
         self.seen.clear();
     }
 

@@ -28,6 +28,7 @@ mod incidents;
 mod leaving;
 mod outgrown;
 mod real;
+mod restore;
 mod retention;
 mod retention_faults;
 mod retention_full;

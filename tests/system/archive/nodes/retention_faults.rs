@@ -8,30 +8,22 @@ use std::{
     collections::BTreeMap,
     panic::catch_unwind,
     path::{Path, PathBuf},
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::atomic::Ordering::Relaxed,
     time::Duration,
 };
 
 use scribe_ledger::{
-    archive::{DirectoryStore, LedgerId, Store},
-    config::LedgerConfig,
-    env::{Env, Io, OpenMode, Rng, read_small},
-    node::{Origin, Restore},
+    env::{Io, OpenMode, Rng, read_small},
     raft::Sabotage,
-    sim::{self, SimClock, SimIo, SimNetwork},
+    sim::{self, SimIo},
     types::Seq,
-    verify::{Archived, Plan, Progress},
-    wal::{Driver, WalOptions},
 };
-use support::{
-    sim::{Cluster, Machine, for_each_seed},
-    way::Behind,
-};
+use support::sim::for_each_seed;
 use tokio::time::{Instant, sleep};
 
 use super::{
-    disks::Disks,
     group::Group,
+    restore::{Source, replace_with_restored},
     retention::{AGE, NOTICE, STREAMS, World, values_in},
 };
 
@@ -82,48 +74,6 @@ fn copy(from: &SimIo, dir: &Path, to: &SimIo, to_dir: &Path) {
         file.write_at(&read_small(from, &path, u64::MAX).unwrap(), 0).and_then(|()| file.sync()).unwrap();
         target.ancestors().skip(1).for_each(|dir| drop(to.sync_dir(dir)));
     }
-}
-
-/// What `scribe restore` does with an archive, or with the backup of a cluster. Gives the position of the link.
-fn restore(env: &Env, saved: &SimIo, backup_of: Option<LedgerId>, wal: WalOptions) -> Seq {
-    let (runtime, progress, dir) = (sim::runtime(0), Progress::default(), Path::new(FIRST_ARCHIVE));
-    let (restore, report) = if backup_of.is_some() {
-        let backup = Plan::open(Arc::new(saved.clone()), dir).unwrap();
-        let restore =
-            Restore::begin(env, Path::new(DATA), 1, Origin::of_copy(&backup, backup_of).unwrap()).unwrap();
-        restore.copy(&backup).unwrap();
-        let report = Plan::open(env.io.clone(), &restore.segments()).unwrap().verify(&[], 1, &progress);
-        (restore, report)
-    } else {
-        let store: Arc<dyn Store> = Arc::new(DirectoryStore::new(Arc::new(saved.clone()), dir, 99));
-        let archived = runtime.block_on(Archived::open(store)).unwrap();
-        let restore =
-            Restore::begin(env, Path::new(DATA), 1, Origin::of_archive(&archived).unwrap()).unwrap();
-        let report = archived.verify(runtime.handle(), &[], 1, &progress, &restore);
-        (restore, report)
-    };
-    Seq(runtime.block_on(restore.finish(&report.unwrap(), wal, &LedgerConfig::default())).unwrap().link.size)
-}
-
-/// Puts one restored machine, not yet started, in the place of a stopped group. Gives the position of the link.
-pub(super) fn replace_with_restored(group: &mut Group, saved: SimIo, is_backup: bool) -> Seq {
-    let rng = group.rng.fork();
-    let (old, disk) = (&group.machines[0], SimIo::new(rng.next_u64()));
-    let backup_of = LedgerId::parse(&group.cluster_id).filter(|_| is_backup);
-    let clock = Arc::new(SimClock::new(old.clock.right_ms()));
-    let env = Env { clock, ..sim::sim_env(&disk, rng.next_u64()) };
-    let wal = WalOptions::new(old.config.wal.clone(), Driver::Task);
-    let size =
-        std::thread::scope(|scope| scope.spawn(|| restore(&env, &saved, backup_of, wal)).join().unwrap());
-
-    let archive = if backup_of.is_some() { SimIo::new(rng.next_u64()) } else { saved };
-    let (disks, mut machine) = (Disks::new(disk.clone(), archive), Machine::new(1, 1, disk));
-    (machine.io, machine.clock) = (Arc::new(Behind::new(disks.clone())), old.clock.clone());
-    (machine.config, machine.extra, machine.sabotage) = (old.config.clone(), old.extra.clone(), old.sabotage);
-    let (network, patience) = (SimNetwork::new(rng.next_u64(), 0), group.patience);
-    **group = Cluster { patience, ..Cluster::of(vec![machine], network, rng) };
-    group.disks = vec![disks];
-    size
 }
 
 struct Scene {
@@ -188,7 +138,13 @@ impl Scene {
         self.stop_all().await;
         sleep(AGE).await;
         let group = &mut self.world.group;
-        let size = replace_with_restored(group, saved, fault == Fault::OldBackup);
+        let size = Seq(replace_with_restored(
+            group,
+            saved,
+            Source { dir: FIRST_ARCHIVE, is_backup: fault == Fault::OldBackup, local_bytes_max: 0 },
+        )
+        .link
+        .size);
         sleep(2 * NOTICE).await;
         let started = Instant::now();
         group.start_missing().await;

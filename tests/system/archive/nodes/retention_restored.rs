@@ -27,8 +27,9 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::{
     disks::{ARCHIVE, Disks},
     group::Group,
+    restore::{Source, replace_with_restored},
     retention::{AGE, World},
-    retention_faults::{FIRST_ARCHIVE, replace_with_restored},
+    retention_faults::FIRST_ARCHIVE,
     s3::{PREFIX, place, runtime, scribe, spec, told},
 };
 use crate::s3_server::{Server, VersionList};
@@ -76,7 +77,11 @@ async fn restore(world: &mut World) {
     world.group.settle().await;
     world.group.power_cut(0).await;
     let archive = world.group.disks[0].archive.clone();
-    replace_with_restored(&mut world.group, archive, false);
+    replace_with_restored(
+        &mut world.group,
+        archive,
+        Source { dir: FIRST_ARCHIVE, is_backup: false, local_bytes_max: 0 },
+    );
 }
 
 async fn request_erasure(world: &World, seq: Seq) -> u64 {
