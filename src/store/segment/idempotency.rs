@@ -114,9 +114,10 @@ mod tests {
             open(&edition).inspect(|edition| edition.verify(|_| ()).unwrap()).unwrap()
         };
         let (file, _) = sealed(5, 400, 5_700, Packing::Fast);
-        assert!(!rewrite(&file, "s0", Idempotency::Keep).has_dropped_idempotency());
+        let kept = rewrite(&file, "s0", Idempotency::Keep);
+        assert!(!kept.has_dropped_idempotency());
         let edition = rewrite(&file, "s0", Idempotency::Drop);
-        assert!(edition.has_dropped_idempotency() && edition.local_bytes() + 5_000 < file.local_bytes());
+        assert!(edition.has_dropped_idempotency() && edition.local_bytes() + 5_000 < kept.local_bytes());
         assert!(
             rewrite(&edition, "s1", Idempotency::Keep).has_dropped_idempotency(),
             "they do not come back"

@@ -174,7 +174,8 @@ impl Aged {
         self.wait_cold().await;
         assert_eq!(self.group[new].info().tree_head(), self.group[0].info().tree_head());
         let asked = self.asked(new);
-        assert!(asked.objects_read.len() <= 10, "a new member read {} objects", asked.objects_read.len());
+        // The footers of 16 objects tell how much disk the stubs need.
+        assert!(asked.objects_read.len() <= 16 + 4, "a new member read {} objects", asked.objects_read.len());
         // An entry for each segment, and two requests for the head of its search filter.
         check_requests("a new member", &asked, self.segments * 4);
     }
