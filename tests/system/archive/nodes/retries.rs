@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, panic::catch_unwind, path::Path, sync::Arc, tim
 use scribe_ledger::{
     archive::ObjectRef,
     config::Config,
-    env::{Io, OpenMode, Rng, read_small},
+    env::{Io, OpenMode, read_small},
     node::Node,
     pipeline::message::Written,
     raft::Sabotage,

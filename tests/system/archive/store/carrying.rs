@@ -19,7 +19,7 @@ use scribe_ledger::{
         probe::probe,
         store::{self, Body, Object, Page, Put, StoreError, Swap, Trouble, Version},
     },
-    env::{Io, Rng},
+    env::Io,
     error::{Code, Result},
     sim::{Failure, Fault, Op, SimIo, SimRng, runtime},
     types::SegmentId,
