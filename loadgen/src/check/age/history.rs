@@ -23,6 +23,9 @@ pub const HOUR_MS: u64 = 3_600_000;
 /// The own time at which the first round's hour begins, 2020-01-01.
 const START_MS: u64 = 1_577_836_800_000;
 
+/// An event without its line.
+const EVENT_FRAME_BYTES: usize = r#"{"at":1577836800000,"line":""}"#.len();
+
 /// What has been written.
 pub struct History {
     /// New keys in a round.
@@ -77,7 +80,10 @@ impl History {
         let first = self.rounds.len() as u64 * count;
         (0..count).map(move |nth| {
             let at = start_ms + (nth + 1) * HOUR_MS / (count + 1);
-            json!({ "at": at, "line": String::from_utf8_lossy(&value(first + nth, 0)) }).to_string()
+            // As long as a key's value: the bounds are for the number of segments that this size gives.
+            let line = value(first + nth, 0);
+            let line = String::from_utf8_lossy(&line[..line.len().saturating_sub(EVENT_FRAME_BYTES)]);
+            json!({ "at": at, "line": line }).to_string()
         })
     }
 
