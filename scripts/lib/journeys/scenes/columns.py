@@ -39,10 +39,12 @@ class Site(Promises):
     def send_rows(self, stream: str, count: int) -> Batch:
         word = new_id(self.draw)
         drawn = [(self.draw.choice(SHADES), self.draw.choice(OWN_TIMES)) for _ in range(count)]
-        values = [
-            json.dumps({TIME_FIELD: rfc3339(own_time * 1000), "word": word, "user": user, "noise": f"by={user}"})
+        events = [
+            {TIME_FIELD: rfc3339(own_time * 1000), "word": word, "user": user, "noise": f"by={user}"}
             for user, own_time in drawn
         ]
+        # A cold stream is scanned when its blocks are smaller than the segment's columns. An array adds no column.
+        values = [json.dumps({**event, "traces": [self.draw.randbytes(150).hex()]}) for event in events]
         stored = self.cluster.leader().door().call(f"/api/v1/events/{stream}", "\n".join(values).encode()).json()
         self.batches.append(batch := Batch(stream, word, stored["first_seq"], values))
         self.rows += [Row(batch, user, own_time) for user, own_time in drawn]
