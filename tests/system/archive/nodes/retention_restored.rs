@@ -172,8 +172,12 @@ fn the_first_erasure_reads_at_most_one_header_of_each_expired_segment_and_finds_
             let reads =
                 requests.iter().filter(|(_, path)| number_of(path).is_some_and(|it| numbers.contains(&it)));
             let (reads, count) = (reads.count(), numbers.len());
-            println!("{count} expired segments, cold: {is_cold}: {reads} reads of them, {listings} listings");
-            assert!(count > 190 && reads <= if is_cold { 0 } else { count } && listings < count / 2);
+            let seen =
+                format!("{count} expired segments, cold: {is_cold}: {reads} reads, {listings} listings");
+            assert!(
+                count > 190 && reads <= if is_cold { 0 } else { count } && listings < count / 2,
+                "{seen}"
+            );
         });
     }
 }
