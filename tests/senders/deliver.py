@@ -25,6 +25,8 @@ SECONDS_BETWEEN_EVENTS = 0.02
 EVENTS_PER_PHASE = 60
 # Short enough to tell a sender's time from the arrival of its batch.
 BAR_MS = 20
+# Reaches back beyond the times within the lines.
+ALL_TIME = "10000d"
 
 
 def send(sender: Sender, count: int = EVENTS_PER_PHASE) -> None:
@@ -84,7 +86,7 @@ def check_export(sender: Sender) -> list[tuple[int, str, str]]:
         "FROM (SELECT seq, json_extract_string(value, ?) AS text, json_extract_string(value, ?) AS own_time "
         "FROM read_parquet(?))",
         sender.message_path,
-        f"$.{sender.search_commands()[0][-1]}",
+        f"$.{sender.setting('--time-field')}",
         export,
     )
     missing = sorted(set(sender.sent) - {message for _, message, _ in found})
@@ -122,6 +124,29 @@ def check_search(sender: Sender, records: list[tuple[int, str, str]]) -> int:
     return len(found)
 
 
+def check_columns(sender: Sender) -> None:
+    """Each of the recipe's columns has values, and a count by the column reads no sealed event."""
+    for column in set(sender.setting("--columns").split(",")) - {"__line__"}:
+        field = column.replace(".", "_")
+        count = f'sum by ({field}) (count_over_time({{stream="{sender.name}"}} | json [{ALL_TIME}]))'
+        answer = sender.cluster.read(f"/api/loki/api/v1/query?{urlencode({'query': count})}")["data"]
+        assert any(series["metric"] for series in answer["result"]), f"{sender.name}: no event has {column}"
+        read = answer["stats"]["summary"]["totalLinesProcessed"]
+        assert read == 0, f"{sender.name}: {count} reads {read} events"
+
+
+def seal(cluster: SecureCluster) -> None:
+    """Waits until the node that is asked has all events in sealed segments with filters."""
+
+    def is_done() -> bool:
+        records = cluster.read("/api/v1/status")["records"]
+        return records["sealed"] >= applied and not cluster.read("/metrics")["search"]["unfiltered_segments"]
+
+    applied = cluster.read("/api/v1/status")["records"]["applied"]
+    cluster.scribe("seal")
+    wait_for(is_done)
+
+
 def check_evidence(sender: Sender, count: int) -> None:
     cluster, evidence = sender.cluster, sender.home / "evidence"
     cluster.scribe("export", "--records", "--stream", sender.name, "--evidence", evidence)
@@ -142,6 +167,10 @@ def run(home: Path, names: list[str]) -> None:
                 f"{sender.name:22} all {len(sender.sent)} events found in {len(records)} records; evidence verified; "
                 f"{check_search(sender, records)} found by a field and counted by own time"
             )
+        seal(cluster)
+        for sender in senders:
+            check_columns(sender)
+        print("every column has values, and is counted without reading events")
 
 
 def main() -> None:

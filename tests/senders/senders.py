@@ -81,6 +81,11 @@ class Sender(ABC):
         text = RECIPES[f"{SEARCHES.get(self.name, self.name)}.search"].replace("audit", self.name)
         return [shlex.split(line)[1:] for line in text.splitlines()]
 
+    def setting(self, flag: str) -> str:
+        """The value of a flag of the recipe's `scribe streams set`."""
+        arguments = self.search_commands()[0]
+        return arguments[arguments.index(flag) + 1]
+
     def recipe(self, file: str) -> str:
         """A recipe with addresses, stream, key and paths filled in, and no other change."""
         text = RECIPES[file]
