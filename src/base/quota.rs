@@ -15,8 +15,12 @@ use tokio::sync::oneshot;
 /// Something of which a node has a limited amount.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resource {
-    /// Bytes of a share of the memory budget, other than the next.
+    /// Bytes of a share of the memory budget, other than the next three.
     Memory,
+    /// Bytes of the shares that searches, downloads and backups work in.
+    ReadMemory,
+    /// Bytes of the share `exports`, which whole answers hold until their clients have read them.
+    AnswerMemory,
     /// Bytes of the shares `records` and `large_values`, of which one request may need all, in several pieces.
     RecordMemory,
     /// Bytes of open HTTP/2 streams.
@@ -39,6 +43,8 @@ pub enum Resource {
     ReadThreads,
     /// Pages of many records, and proofs of streams, that are read at a time.
     LongPages,
+    /// Downloads of searches that hold many hits at a time.
+    LargeBatches,
     /// Large JSON bodies that are decoded at a time.
     HeavyBodies,
     /// Searches that plan or scan.
@@ -73,6 +79,8 @@ impl Resource {
     pub const fn part(self) -> Part {
         let (each, alone, all) = match self {
             Self::Memory => (50, 75, 100),
+            Self::ReadMemory => (50, 75, 100),
+            Self::AnswerMemory => (50, 75, 125),
             Self::RecordMemory => (100, 100, 145),
             Self::StreamMemory => (50, 50, 100),
             Self::WriteBytes => (75, 90, 100),
@@ -83,15 +91,22 @@ impl Resource {
             Self::WideConnections => (50, 50, 100),
             Self::ReadThreads => (75, 75, 100),
             Self::LongPages => (50, 50, 100),
+            Self::LargeBatches => (50, 50, 100),
             Self::HeavyBodies => (100, 100, 200),
-            Self::RunningSearches => (50, 50, 100),
-            Self::AdmittedSearches => (25, 25, 100),
+            Self::RunningSearches => (50, 50, 125),
+            Self::AdmittedSearches => (25, 25, 125),
             Self::AuditQueue => (25, 25, 100),
             Self::AuditNames => (25, 25, 100),
             Self::Downloads => (50, 50, 100),
             Self::PinnedBlocks => (50, 75, 100),
         };
         Part { each, alone, all }
+    }
+
+    /// Whether a key that holds some takes more only while it holds less than is free. Without this rule, two keys with their
+    /// parts leave a third one nothing. The rule applies once all holders together have more than one part.
+    const fn keeps_room(self) -> bool {
+        matches!(self, Self::ReadMemory | Self::AnswerMemory | Self::RecordMemory | Self::RunningSearches)
     }
 
     /// What a holder may have of this resource, if it has `size`.
@@ -147,6 +162,7 @@ struct Shared {
     each: usize,
     alone: usize,
     all: usize,
+    keeps_room: bool,
     state: Mutex<State>,
 }
 
@@ -173,7 +189,8 @@ impl Quota {
     pub fn new(resource: Resource, size: usize) -> Self {
         let Part { each, alone, all } = resource.part();
         let [each, alone, all] = [each, alone, all].map(|percent| percent_of(size, percent));
-        Self(Arc::new(Shared { size, each, alone, all, state: Mutex::default() }))
+        let keeps_room = resource.keeps_room();
+        Self(Arc::new(Shared { size, each, alone, all, keeps_room, state: Mutex::default() }))
     }
 
     /// The size that it was made with.
@@ -239,6 +256,12 @@ impl Shared {
         more <= self.all - used && (held == own || held + more <= part)
     }
 
+    /// As [`Shared::fits`], under the rule of [`Resource::keeps_room`].
+    fn allows(&self, used: usize, holder: Holder, (held, own): (usize, usize), more: usize) -> bool {
+        let is_bound = self.keeps_room && holder.is_limited() && held > own && used + more > self.each;
+        self.fits(used, holder, (held, own), more) && (!is_bound || held < self.all - used)
+    }
+
     /// Whether a holder that has `held` must leave the room that frees up to one of the first `turns`. Else a stream of small
     /// claims would keep a large one out for ever.
     fn must_yield(&self, state: &State, turns: usize, holder: Holder, held: usize) -> bool {
@@ -283,7 +306,7 @@ impl Shared {
             && let Some(Account { held, waiting }) = state.accounts.get(&holder)
             && let Some((amount, _)) = waiting.values().next()
         {
-            if !self.fits(state.used, holder, (*held, 0), *amount)
+            if !self.allows(state.used, holder, (*held, 0), *amount)
                 || self.must_yield(state, at, holder, *held)
             {
                 at += 1;
@@ -363,8 +386,11 @@ impl Claim {
         let state = &mut *self.quota.0.state.lock();
         let account = state.accounts.get(&self.holder);
         let (held, has_queue) = account.map_or((0, false), |own| (own.held, !own.waiting.is_empty()));
-        if (self.amount == 0 && (has_queue || self.quota.0.must_yield(state, usize::MAX, self.holder, held)))
-            || !self.quota.0.fits(state.used, self.holder, (held, self.amount), more)
+        // A further claim counts with its own size, or a holder with little could take a waiter's room again and again.
+        let weight = if held > 0 { held + more } else { 0 };
+        if (self.amount == 0
+            && (has_queue || self.quota.0.must_yield(state, usize::MAX, self.holder, weight)))
+            || !self.quota.0.allows(state.used, self.holder, (held, self.amount), more)
         {
             return false;
         }
@@ -465,6 +491,30 @@ mod tests {
         drop(held);
         assert_eq!(large.now_or_never().unwrap().amount(), 75);
         assert!(is_unused(&quota));
+    }
+
+    #[test]
+    fn claims_that_never_wait_leave_a_waiter_its_room() {
+        let (quota, [a, b, c]) = (Quota::new(Resource::ReadMemory, 100), holders());
+        let (held, _little) = (quota.try_take(a, 50), quota.try_take(c, 5));
+        let mut waiter = Box::pin(quota.take(b, 50));
+        assert!((&mut waiter).now_or_never().is_none());
+        assert!(quota.try_take(b, 1).is_none() && quota.try_take(c, 30).is_none());
+        drop(held);
+        assert!(waiter.now_or_never().is_some());
+    }
+
+    /// Two keys took half each, and every other key was refused.
+    #[test]
+    fn keys_that_take_all_they_get_leave_room_for_the_next() {
+        use Resource::{AnswerMemory, ReadMemory, RecordMemory, RunningSearches};
+        for resource in [ReadMemory, AnswerMemory, RecordMemory, RunningSearches] {
+            let quota = Quota::new(resource, 100);
+            let held =
+                holders().map(|holder| Vec::from_iter(std::iter::from_fn(|| quota.try_take(holder, 1))));
+            assert_eq!(held[0].len(), resource.part().each, "{resource:?}");
+            assert!(held[2].len() >= 10 && quota.try_take(Holder::UNLIMITED, 10).is_some(), "{resource:?}");
+        }
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! The node's memory budget for requests. Writes on their way to the log have their own, in `pipeline::ingest`.
 //!
 //! A request reserves in the order of [`Share`], and gives up what it has of a share before it waits for more of it, so
-//! waiting requests do not block each other. A reservation travels with its bytes ([`attach`]) until the socket has them.
+//! waiting requests do not block each other. A search may hold `Records` from its earlier steps, and the deadline of that share
+//! breaks the circle. A reservation travels with its bytes ([`attach`]) until the socket has them.
 //! Under a memory limit every share is smaller ([`Limit`]). Each share and each kind of turn is a [`Quota`], so nothing is
 //! taken without saying for whom.
 
@@ -41,7 +42,7 @@ use crate::{
 pub const FREE_BYTES: usize = 16 << 10;
 /// Up to this size a reservation may use [`Share::Small`].
 const SMALL_BYTES_MAX: usize = 128 << 10;
-/// How long a request waits for a reservation.
+/// How long a request waits for a reservation, where its share has a deadline.
 const WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// A part of the budget.
@@ -57,8 +58,14 @@ pub enum Share {
     Queries,
     /// The watchers of etcd's watch streams.
     Watchers,
-    /// Buffers and compressors of NDJSON exports and segment downloads.
+    /// Buffers and compressors of NDJSON exports.
+    Downloads,
+    /// Buffers of segment files.
+    Backups,
+    /// Answers that are built whole: those of Loki's routes, lists and proofs.
     Exports,
+    /// Samples of fields, which are held while their events are searched for.
+    Samples,
     /// Searches while they scan: their hits and counts so far.
     Searches,
     /// The fields and the decoded text of large events, while a query looks at them.
@@ -75,22 +82,33 @@ pub enum Share {
     Small,
 }
 
-/// Name, full size and least size of each [`Share`]. The largest etcd range, and the value that makes it too large, fit into
-/// the full `records`; two pages fit into the least.
-const SHARES: [(&str, usize, usize); 13] = [
-    ("decoders", 128 << 20, 16 << 20),
-    ("batches", 256 << 20, 16 << 20),
-    ("tails", 128 << 20, 8 << 20),
-    ("queries", 64 << 20, 8 << 20),
-    ("watchers", 32 << 20, 8 << 20),
-    ("exports", 64 << 20, 16 << 20),
-    ("searches", 128 << 20, 24 << 20),
-    ("fields", 128 << 20, 16 << 20),
-    ("records", 200 << 20, 20 << 20),
-    ("large_values", 0, 0),
-    ("watch_events", 32 << 20, 4 << 20),
-    ("messages", 128 << 20, 8 << 20),
-    ("small", 32 << 20, 4 << 20),
+impl Share {
+    /// Whether a reservation waits as long as it takes. Only searches at work hold these shares, and never while a client
+    /// reads, so every wait ends. The queue of searches bounds how many wait.
+    const fn has_no_deadline(self) -> bool {
+        matches!(self, Self::Samples | Self::Searches | Self::Fields)
+    }
+}
+
+/// Name, full size, least size and division of each [`Share`]. The largest etcd range, and the value that makes it too large,
+/// fit into the full `records`; two pages fit into the least.
+const SHARES: [(&str, usize, usize, Resource); 16] = [
+    ("decoders", 128 << 20, 16 << 20, Resource::Memory),
+    ("batches", 256 << 20, 16 << 20, Resource::Memory),
+    ("tails", 128 << 20, 8 << 20, Resource::Memory),
+    ("queries", 64 << 20, 8 << 20, Resource::ReadMemory),
+    ("watchers", 32 << 20, 8 << 20, Resource::Memory),
+    ("downloads", 64 << 20, 16 << 20, Resource::ReadMemory),
+    ("backups", 32 << 20, 8 << 20, Resource::ReadMemory),
+    ("exports", 64 << 20, 16 << 20, Resource::AnswerMemory),
+    ("samples", 32 << 20, 8 << 20, Resource::ReadMemory),
+    ("searches", 128 << 20, 24 << 20, Resource::ReadMemory),
+    ("fields", 128 << 20, 16 << 20, Resource::ReadMemory),
+    ("records", 200 << 20, 20 << 20, Resource::RecordMemory),
+    ("large_values", 0, 0, Resource::RecordMemory),
+    ("watch_events", 32 << 20, 4 << 20, Resource::Memory),
+    ("messages", 128 << 20, 8 << 20, Resource::Memory),
+    ("small", 32 << 20, 4 << 20, Resource::ReadMemory),
 ];
 
 /// Most of a page that lies before its last value.
@@ -114,7 +132,9 @@ pub struct Budget {
     pub long_page_turns: Quota,
     /// Large JSON bodies that are taken apart at a time. Meanwhile their strings may be held twice more than is reserved.
     pub heavy_body_turns: Quota,
-    /// Searches of limited holders that run. Each has a plan and a block that are not reserved.
+    /// Downloads of searches that hold as many hits as a search gives at a time. The others hold few.
+    pub large_batch_turns: Quota,
+    /// Searches that run. Each has a plan and a block that are not reserved.
     pub running_searches: Quota,
     /// Those, and the ones that wait to run.
     pub admitted_searches: Quota,
@@ -143,21 +163,19 @@ impl Budget {
     /// The budget of a process with this memory limit.
     #[must_use]
     pub fn within(limit: Limit) -> Self {
-        let mut sizes = SHARES.map(|(_, full, least)| limit.scale(full, least));
+        let mut sizes = SHARES.map(|(_, full, least, _)| limit.scale(full, least));
         if sizes[Share::Records as usize] < RECORDS_WITH_VALUES_BYTES {
             sizes[Share::LargeValues as usize] = LARGE_VALUES_BYTES;
         }
-        let is_of_records =
-            |index| [Share::Records, Share::LargeValues].iter().any(|share| *share as usize == index);
-        let resource = |index| if is_of_records(index) { Resource::RecordMemory } else { Resource::Memory };
         Self {
-            shares: std::array::from_fn(|index| Quota::new(resource(index), sizes[index])),
+            shares: std::array::from_fn(|index| Quota::new(SHARES[index].3, sizes[index])),
             refusals: Default::default(),
             connections: connections::Totals::within(limit),
             values: Default::default(),
             read_turns: Quota::new(Resource::ReadThreads, limit.scale(32, 4)),
             long_page_turns: Quota::new(Resource::LongPages, limit.scale(8, 2)),
             heavy_body_turns: Quota::new(Resource::HeavyBodies, 1),
+            large_batch_turns: Quota::new(Resource::LargeBatches, limit.scale(16, 2)),
             running_searches: Quota::new(Resource::RunningSearches, limit.scale(256, 32)),
             admitted_searches: Quota::new(Resource::AdmittedSearches, limit.scale(8_192, 1_024)),
         }
@@ -271,12 +289,18 @@ impl Reservation {
     /// Gives up what is reserved and queues for `bytes`. The caller drops what it has read first, and reads again afterwards.
     ///
     /// # Errors
-    /// [`Code::Overloaded`] after a few seconds.
+    /// [`Code::Overloaded`] after a few seconds. The shares of searches have no deadline, so a search must hold no other
+    /// reservation of the same share while it waits.
     pub async fn wait_for(&mut self, bytes: usize) -> Result<()> {
         self.release();
         let quota = &self.budget.shares[self.share as usize];
+        let (holder, has_no_deadline) = (self.holder, self.share.has_no_deadline());
+        let granted = async move {
+            let claim = quota.take(holder, bytes);
+            if has_no_deadline { Ok(claim.await) } else { timeout(WAIT_MAX, claim).await }
+        };
         // Boxed, so that the futures of requests that never wait stay small.
-        let granted = Box::pin(waiting("memory", timeout(WAIT_MAX, quota.take(self.holder, bytes)))).await;
+        let granted = Box::pin(waiting("memory", granted)).await;
         self.claim = Some(granted.map_err(|_| self.refuse())?);
         Ok(())
     }
@@ -329,7 +353,7 @@ mod tests {
     #[test]
     fn every_share_follows_the_limit_and_a_page_with_the_largest_value_still_fits() {
         let size = |budget: &Budget| budget.usage().map(|usage| usage.bytes_max >> 20).sum::<usize>();
-        assert_eq!(size(&Budget::within(Limit(512 << 20))), 260);
+        assert_eq!(size(&Budget::within(Limit(512 << 20))), 296);
         assert_eq!(size(&Budget::within(Limit(4 << 30))), size(&Budget::default()));
         for mib in (256..5_000).step_by(128) {
             let budget = Arc::new(Budget::within(Limit(mib << 20)));
@@ -344,8 +368,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_key_gets_all_of_no_share_however_it_asks() {
         use Share::{
-            Batches, Decoders, Exports, Fields, LargeValues, Messages, Queries, Records, Searches, Tails,
-            WatchEvents, Watchers,
+            Backups, Batches, Decoders, Downloads, Exports, Fields, LargeValues, Messages, Queries, Records,
+            Samples, Searches, Tails, WatchEvents, Watchers,
         };
         let (key, other) = (Holder::named("key"), Holder::named("other"));
         let shares = [
@@ -354,7 +378,10 @@ mod tests {
             Tails,
             Queries,
             Watchers,
+            Downloads,
+            Backups,
             Exports,
+            Samples,
             Searches,
             Fields,
             Records,
@@ -366,12 +393,28 @@ mod tests {
             shares.into_iter().flat_map(|share| [20 << 10, 1 << 20, usize::MAX].map(|bytes| (share, bytes)))
         {
             let (budget, mut held) = (Arc::new(Budget::within(Limit(512 << 20))), Vec::new());
-            while let Ok(more) = budget.reserve(key, share, bytes).await {
+            while let Ok(Ok(more)) = timeout(2 * WAIT_MAX, budget.reserve(key, share, bytes)).await {
                 held.push(more);
             }
             assert!(!held.is_empty(), "{share:?}");
             assert!(budget.usage().all(|usage| usage.bytes <= usage.bytes_max / 4 * 3), "{share:?}");
             assert!(budget.reservation(other, share).try_cover(budget.size(share) / 4), "{share:?}");
+        }
+    }
+
+    /// A search that had passed its queue was refused after three seconds.
+    #[tokio::test(start_paused = true)]
+    async fn a_search_waits_for_its_memory_as_long_as_it_takes() {
+        let (budget, key) = (Arc::new(Budget::default()), Holder::named("key"));
+        for share in [Share::Samples, Share::Searches, Share::Fields] {
+            let all = budget.reserve(key, share, usize::MAX).await.unwrap();
+            let mut waiter = Box::pin(budget.reserve(key, share, 1 << 20));
+            assert!(timeout(1_000 * WAIT_MAX, &mut waiter).await.is_err(), "{share:?}");
+            drop(all);
+            assert!(
+                !budget.reservation(key, share).try_cover(usize::MAX) && waiter.await.is_ok(),
+                "{share:?}"
+            );
         }
     }
 

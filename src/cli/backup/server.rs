@@ -198,9 +198,7 @@ async fn fetch(client: &Client, copy: &mut Backup, row: &Row, skips_damage: bool
             let end = row.bytes.min(at + PART_BYTES);
             let part =
                 patiently(|| client.get_part(&path, at..end)).await.map_err(|failure| match failure {
-                    Failure::Call(error)
-                        if error.status().is_some_and(|status| status >= 500) && !skips_damage =>
-                    {
+                    Failure::Call(error) if may_be_damage(&error) && !skips_damage => {
                         Failure::Call(error.with_advice(&format!(
                             "if this is damage that cannot be repaired: {}",
                             lost::ADVICE
@@ -235,6 +233,11 @@ async fn fetch(client: &Client, copy: &mut Backup, row: &Row, skips_damage: bool
             }
         }
     }
+}
+
+/// Whether a node's refusal can mean a damaged segment. Overload cannot, nor can what a proxy says.
+fn may_be_damage(error: &ClientError) -> bool {
+    [Code::Corrupt, Code::Io, Code::Unavailable].iter().any(|code| code.slug() == error.slug())
 }
 
 /// Gets a checkpoint of all that is copied, and puts it beside it if it holds.
@@ -303,4 +306,18 @@ where
         Failure::Call(error) => Failure::Call(error.with_advice(advice)),
         other => other,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A backup that slow downloads had kept out was told to add `--skip-damaged`.
+    #[test]
+    fn overload_is_never_called_damage() {
+        let is_damage =
+            |status, body: &str| may_be_damage(&ClientError::from_answer(status, None, body.as_bytes()));
+        assert!(is_damage(500, r#"{"type":"corrupt"}"#));
+        assert!(!is_damage(503, r#"{"type":"overloaded"}"#) && !is_damage(502, "Bad Gateway"));
+    }
 }

@@ -106,6 +106,35 @@ fn a_key_gets_half_of_the_connections_and_a_shared_one_counts_for_its_last_key()
     });
 }
 
+/// Connections that never sent a byte kept out writers and probes for ten minutes.
+#[test]
+fn a_full_node_closes_the_oldest_connection_without_an_admitted_request() {
+    let (_home, node) = start(&[("LIMITS_MAX_CONNECTIONS", "8"), ("NETWORK_MONITOR_ADDR", "127.0.0.1:0")]);
+    let connect = || Client::connect(node.spec.http);
+    let mut upload = announce(&node, "PUT /a/k", 1).unwrap();
+    let mut stranger = connect();
+    stranger.get("/livez").is(200);
+    me(&mut stranger, "a-key-that-nobody-has").is(401);
+    let mut silent = Vec::from_iter((0..20).map(|_| connect()));
+    call(&node, OTHER, "PUT", "/b/k", "v").is(201);
+    assert!(stranger.is_closed_within(Duration::from_mins(1)));
+    assert!(silent[0].is_closed_within(Duration::from_mins(1)));
+    upload.send(b"v").unwrap();
+    upload.stream.read_line(&mut String::new()).unwrap();
+    upload.answer(false).unwrap().is(201);
+
+    let mut admitted = Vec::new();
+    wait_until("admitted connections fill the node", || {
+        let mut client = connect();
+        let _ =
+            client.send(format!("GET /api/v1/access/me HTTP/1.1\r\nX-API-Key: {ROOT}\r\n\r\n").as_bytes());
+        let is_refused = client.answer(false).is_ok_and(|answer| answer.status == 503);
+        admitted.push(client);
+        is_refused
+    });
+    Client::connect(node.ready_field("monitor_addr").parse().unwrap()).get("/livez").is(200);
+}
+
 #[test]
 fn connections_without_large_buffers_carry_large_requests_and_answers_whole() {
     // A key has large buffers on 20 connections under this limit.

@@ -185,10 +185,10 @@ fn clients_leave_the_log_its_descriptors() {
     let home = tempfile::tempdir().unwrap();
     let node = Spec { ulimit: Some("-n 256".into()), ..spec(home.path()) }.start_ready();
     let mut client = node.client();
+    client.put("/first", "v").is(201);
     let crowd: Vec<_> = (0..300).map(|_| std::net::TcpStream::connect(node.addr()).unwrap()).collect();
-    // The last of them is told that there are too many, or nothing.
-    let mut last = node.client();
-    assert!(last.answer(false).is_ok_and(|answer| answer.status == 503) || last.is_closed_within(PATIENCE));
+    // The silent ones make way for a new client.
+    node.client().put("/last", "v").is(201);
     for n in 0..60 {
         // Each log file holds ten.
         client.put(&format!("/key-{n}"), vec![7; 100_000]).is(201);

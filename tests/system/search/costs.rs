@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use support::{client::Client, process::Node, wait::wait_until};
 
 use crate::search::{
-    loki::{BLUE, RED, ask, data, entries, metric, path, refusal, send, start},
+    loki::{BLUE, RED, ROOT, ask, data, entries, metric, path, refusal, send, start},
     tail::Tail,
 };
 
@@ -101,6 +101,49 @@ fn a_flood_of_counts_is_planned_only_once_it_is_admitted() {
         outcomes.len() == 2
     });
     blue_is_served(&node);
+}
+
+/// A third of the panels got 503: counts after three seconds without memory, and large answers at once.
+#[test]
+fn every_panel_of_a_dashboard_is_answered() {
+    let (node, _home) = start(&[("NODE_MEMORY_LIMIT", "512MiB")]);
+    send(&node, "red", format!("{}\n", "r".repeat(1_500)).repeat(1_000));
+    let count = ("query", "sum(count_over_time({stream=`red`} |= `r` [1s]))");
+    let panels = [
+        path("query_range", &[count, ("since", "10000s"), ("step", "1s")]),
+        path("query_range", &[("query", "{stream=`red`}"), ("limit", "1000")]),
+        path("detected_fields", &[("query", "{stream=`red`}")]),
+    ];
+    for key in [RED, ROOT] {
+        let mut clients: Vec<_> = (0..30).map(|_| Client::connect(node.spec.http)).collect();
+        node.pause();
+        clients.iter_mut().zip(panels.iter().cycle()).for_each(|(client, panel)| request(client, key, panel));
+        node.go_on();
+        wait_until("all panels are answered", || {
+            for mut client in clients.extract_if(.., |client| has_answer(client)) {
+                client.answer(false).unwrap().is(200);
+            }
+            clients.is_empty()
+        });
+    }
+}
+
+/// Downloads shared their memory with the answers of searches and with backups, and two callers could take all of it.
+#[test]
+fn slow_downloads_keep_out_only_further_downloads_of_their_key() {
+    let (node, _home) = start(&[("NODE_MEMORY_LIMIT", "512MiB"), ("LIMITS_READ_TIMEOUT", "10m")]);
+    // More than the buffers of a socket hold.
+    (0..4).for_each(|_| send(&node, "red", format!("{}\n", "\u{1}".repeat(1_000)).repeat(2_000)));
+    let download = |_| {
+        let mut client = Client::connect(node.spec.http);
+        request(&mut client, RED, "/api/v1/records?stream=red&format=ndjson");
+        (client.answer(true).unwrap().status, client)
+    };
+    let slow = Vec::from_iter((0..12).map(download));
+    assert_eq!((slow[0].0, slow[11].0), (200, 503));
+    blue_is_served(&node);
+    let found = data(ask(&node, RED, "query_range", &[("query", "{stream=`red`}"), ("limit", "500")]));
+    assert_eq!(entries(&found["result"]).len(), 500);
 }
 
 /// Two of the largest answers took all of `exports` for as long as their client read them.

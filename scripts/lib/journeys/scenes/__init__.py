@@ -15,6 +15,7 @@ from journeys.scenes import (
     cut_off,
     fleet,
     floods,
+    honest,
     losses,
     queries,
     removal_faults,
@@ -81,6 +82,7 @@ SCENES = {
     "floods": Scene(partial(floods.each_route, processors=2), "one key floods, another is served", is_in_short=True),
     "floods-8": Scene(partial(floods.each_route, processors=8), "the same on a host with 8 processors"),
     "floods-128": Scene(partial(floods.each_route, processors=128), "the same with 128", is_in_short=True),
+    "honest": Scene(honest.is_served, "a dashboard, a third key and a backup are never refused", is_in_short=True),
     "retry-keys": Scene(age.retry_keys, "stubs drop old retry keys, and a new member takes the leader's stubs"),
     "costs": Scene(archive.costs, "the requests to the bucket for an id, a histogram and a new member"),
 }

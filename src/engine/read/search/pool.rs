@@ -23,6 +23,11 @@ const CALLER_THREADS_MIN: usize = 2;
 
 type Job = Box<dyn FnOnce() + Send>;
 
+/// How many threads one caller may use at a time.
+pub(super) fn threads() -> usize {
+    (processors() / 2).max(CALLER_THREADS_MIN)
+}
+
 /// Whose work it is.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Owner {
@@ -54,7 +59,7 @@ impl Pool {
         if let Some(pool) = slot.get() {
             return Ok(pool);
         }
-        let of_caller = (processors() / 2).max(CALLER_THREADS_MIN);
+        let of_caller = threads();
         let (name, threads, started_max) =
             if is_for_digests { ("digests", 1, 1) } else { ("search", of_caller + 1, of_caller) };
         let threads = ThreadPoolBuilder::new()

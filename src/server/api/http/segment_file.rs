@@ -80,7 +80,7 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(mut scope): Scoped, parts: 
     let piece_bytes = if segment.stub().is_some() { COLD_PIECE_BYTES } else { PIECE_BYTES };
     let holder = scope.holder();
     let buffers =
-        app.memory().reserve(holder, Share::Exports, (end - at).min(2 * piece_bytes) as usize).await?;
+        app.memory().reserve(holder, Share::Backups, (end - at).min(2 * piece_bytes) as usize).await?;
     let body = match segment.is_plain() {
         false => {
             let rest = DecodedRest { app: app.clone(), holder, id, at, end, piece_bytes, skips_damage };

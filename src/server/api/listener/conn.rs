@@ -52,7 +52,7 @@ use crate::api::{
     grpc::{Dialect, status::Failure},
     request::body::{Incoming, RequestBody},
     response::problem::Problem,
-    router::{call, carrier::Carrier, route},
+    router::{call, carrier::Carrier, newcomers::Newcomer, route},
     timing::watchdog::{Answering, Signs, TICKS, Verdict, Watchdog},
 };
 
@@ -76,9 +76,10 @@ pub(crate) enum Stop {
     Cut,
 }
 
-/// What the connections share.
+/// What the requests of a connection share.
 pub(crate) struct Shared {
     pub server: Arc<Handover>,
+    pub newcomer: Newcomer,
 }
 
 impl Shared {
@@ -155,7 +156,7 @@ pub(super) async fn answer(
     if admitted.is_ok() && shared.server.app.backend.is_stand_in() {
         Box::pin(shared.server.hold(&mut request, signs)).await;
     }
-    let carrier = Carrier { slot, stream };
+    let carrier = Carrier { slot, stream, newcomer: Some(&shared.newcomer) };
     let mut response = match (admitted, Dialect::of(&request)) {
         (Ok(()), None) => shared.server.answer(peer, carrier, request).await,
         (Ok(()), Some(dialect)) => {

@@ -7,7 +7,10 @@ use std::{
     io,
     os::fd::AsRawFd,
     pin::pin,
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::{
+        Arc, Once,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -19,7 +22,7 @@ use futures_util::future::BoxFuture;
 use proof::error::Code;
 use tokio::{
     net::TcpStream,
-    sync::watch,
+    sync::{Semaphore, watch},
     time::{sleep, timeout},
 };
 
@@ -30,7 +33,12 @@ use super::{
     opening::{Protocol, protocol_of},
 };
 use crate::{
-    api::{app::App, response::problem::Problem},
+    api::{
+        app::App,
+        extensions::Port,
+        response::problem::Problem,
+        router::newcomers::{Newcomers, TOO_MANY_CONNECTIONS},
+    },
     metrics::Metrics,
 };
 
@@ -38,6 +46,8 @@ use crate::{
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Connections over the limit that are told so at one time; more are just closed.
 const REFUSALS_MAX: usize = 256;
+/// Connections of the monitor port. They do not count towards `limits.max_connections`.
+const MONITOR_CONNECTIONS_MAX: usize = 256;
 
 const OUT_OF_DESCRIPTORS: &str =
     "too many open files: raise the server's limit (ulimit -n, or LimitNOFILE= in systemd)";
@@ -60,19 +70,113 @@ fn descriptors_left(stream: &TcpStream, max: u64) -> Descriptors {
     }
 }
 
-/// One open connection in the count.
-struct Counted(Arc<Metrics>);
+/// The same connection under the lowest descriptor that is free.
+fn with_lowest_descriptor(stream: TcpStream) -> io::Result<TcpStream> {
+    TcpStream::from_std(stream.into_std()?.try_clone()?)
+}
+
+/// The connections that share a limit.
+#[derive(Default)]
+struct Group {
+    open: Arc<AtomicUsize>,
+    newcomers: Arc<Newcomers>,
+}
+
+/// One open connection in the counts of the node and of its group.
+struct Counted(Arc<Metrics>, Arc<AtomicUsize>);
 
 impl Counted {
-    fn new(metrics: &Arc<Metrics>) -> Self {
+    fn new(metrics: &Arc<Metrics>, group: &Group) -> Self {
         metrics.connections.open.fetch_add(1, Relaxed);
-        Self(Arc::clone(metrics))
+        group.open.fetch_add(1, Relaxed);
+        Self(Arc::clone(metrics), Arc::clone(&group.open))
     }
 }
 
 impl Drop for Counted {
     fn drop(&mut self) {
         self.0.connections.open.fetch_sub(1, Relaxed);
+        self.1.fetch_sub(1, Relaxed);
+    }
+}
+
+/// Decides which connections are served.
+struct Intake {
+    server: Arc<Handover>,
+    /// The one that answered first. Its limits, guard and metrics outlast a handover.
+    app: Arc<App>,
+    stopping: watch::Receiver<Stop>,
+    clients: Group,
+    monitors: Group,
+    refusals: Arc<Semaphore>,
+    descriptors_max: u64,
+    descriptors_warning: Once,
+}
+
+impl Intake {
+    async fn take_in(&self, mut accepted: Accepted) {
+        let App { metrics, guard, .. } = &*self.app;
+        metrics.connections.accepted.fetch_add(1, Relaxed);
+        // Answers are small and are waited for.
+        let _ = accepted.socket.set_nodelay(true);
+        let permit = match guard.connect(accepted.peer.ip()) {
+            Ok(permit) => permit,
+            Err(error) => return self.refuse(accepted.socket, error.into()),
+        };
+        let group = if accepted.port == Port::Monitor { &self.monitors } else { &self.clients };
+        if let Some(why) = self.lack(&accepted, group) {
+            if !group.newcomers.close_oldest().await {
+                return self.refuse(accepted.socket, Problem::new(Code::Overloaded, why));
+            }
+            metrics.connections.refused.fetch_add(1, Relaxed);
+            if self.descriptors_left(&accepted.socket) != Descriptors::Enough {
+                let Ok(socket) = with_lowest_descriptor(accepted.socket) else { return };
+                accepted.socket = socket;
+            }
+        }
+        let (counted, (newcomer, mut closing)) = (Counted::new(metrics, group), group.newcomers.add());
+        let (shared, stopping) =
+            (Arc::new(Shared { server: Arc::clone(&self.server), newcomer }), self.stopping.clone());
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                Ok(()) = closing.changed() => {}
+                () = conn::run(shared, accepted, stopping) => {}
+            }
+            drop((counted, permit));
+            drop(closing);
+        });
+    }
+
+    fn descriptors_left(&self, stream: &TcpStream) -> Descriptors {
+        descriptors_left(stream, self.descriptors_max)
+    }
+
+    /// Why there is no room for one more connection. Probes may use some of the descriptors that are kept from clients.
+    fn lack(&self, accepted: &Accepted, group: &Group) -> Option<&'static str> {
+        let is_monitor = accepted.port == Port::Monitor;
+        let open_max = if is_monitor { MONITOR_CONNECTIONS_MAX } else { self.app.limits.max_connections() };
+        match self.descriptors_left(&accepted.socket) {
+            _ if group.open.load(Relaxed) >= open_max => Some(TOO_MANY_CONNECTIONS),
+            Descriptors::Enough => None,
+            Descriptors::Few if is_monitor => None,
+            Descriptors::Few | Descriptors::Short => {
+                self.descriptors_warning.call_once(|| {
+                    base::warn!(
+                        "{OUT_OF_DESCRIPTORS}; rejecting new connections until files or connections close"
+                    );
+                });
+                Some(OUT_OF_DESCRIPTORS)
+            }
+        }
+    }
+
+    fn refuse(&self, stream: TcpStream, problem: Problem) {
+        self.app.metrics.connections.refused.fetch_add(1, Relaxed);
+        // To say why takes a while, and a descriptor for as long.
+        if self.descriptors_left(&stream) != Descriptors::Short {
+            turn_away(stream, self.app.tls.server().is_some(), problem, &self.refusals);
+        }
     }
 }
 
@@ -95,52 +199,17 @@ pub(crate) async fn serve_with_handover(
 ) -> bool {
     let app = Arc::clone(&server.app);
     let limits = app.limits.clone();
-    let has_tls = app.tls.server().is_some();
     let metrics = Arc::clone(&app.metrics);
-    let guard = app.guard.clone();
-    let shared = Arc::new(Shared { server });
     let (stopper, stopping) = watch::channel(Stop::Run);
-    let refusals = Arc::new(tokio::sync::Semaphore::new(REFUSALS_MAX));
-    let descriptors_max = descriptors_max();
-    let short_of_descriptors = std::sync::Once::new();
-    let take_in = |accepted: Accepted| {
-        metrics.connections.accepted.fetch_add(1, Relaxed);
-        // Answers are small and are waited for.
-        let _ = accepted.socket.set_nodelay(true);
-        let descriptors = descriptors_left(&accepted.socket, descriptors_max);
-        let is_full = metrics.connections.open.load(Relaxed) >= limits.max_connections();
-        if is_full || descriptors != Descriptors::Enough {
-            metrics.connections.refused.fetch_add(1, Relaxed);
-            let why = match is_full {
-                true => "too many connections are open",
-                false => {
-                    short_of_descriptors.call_once(|| {
-                        base::warn!(
-                            "{OUT_OF_DESCRIPTORS}; rejecting new connections until files or connections close"
-                        );
-                    });
-                    OUT_OF_DESCRIPTORS
-                }
-            };
-            // To say why takes a while, and a descriptor for as long.
-            if descriptors != Descriptors::Short {
-                turn_away(accepted.socket, has_tls, Problem::new(Code::Overloaded, why), &refusals);
-            }
-            return;
-        }
-        let permit = match guard.connect(accepted.peer.ip()) {
-            Ok(permit) => permit,
-            Err(error) => {
-                metrics.connections.refused.fetch_add(1, Relaxed);
-                return turn_away(accepted.socket, has_tls, error.into(), &refusals);
-            }
-        };
-        let counted = Counted::new(&metrics);
-        let (shared, stopping) = (Arc::clone(&shared), stopping.clone());
-        tokio::spawn(async move {
-            conn::run(shared, accepted, stopping).await;
-            drop((counted, permit));
-        });
+    let intake = Intake {
+        server,
+        app,
+        stopping,
+        clients: Group::default(),
+        monitors: Group::default(),
+        refusals: Arc::new(Semaphore::new(REFUSALS_MAX)),
+        descriptors_max: descriptors_max(),
+        descriptors_warning: Once::new(),
     };
     let mut stop = pin!(stop);
     loop {
@@ -155,14 +224,14 @@ pub(crate) async fn serve_with_handover(
                 }
             },
         };
-        take_in(accepted);
+        intake.take_in(accepted).await;
     }
     // Who is connected, as far as the system is concerned, may be sending a request already. From here on new
     // connections are refused by the system, unless there is another handle of the socket.
     for accepted in listeners.waiting() {
-        take_in(accepted);
+        intake.take_in(accepted).await;
     }
-    drop(stopping);
+    drop(intake);
     let _ = stopper.send(Stop::Drain);
     // Each connection holds a receiver; none is left when all are done.
     let finished = timeout(limits.shutdown_timeout(), stopper.closed()).await.is_ok();
@@ -187,7 +256,7 @@ async fn after_failed_accept(error: &io::Error) {
     }
 }
 
-fn turn_away(stream: TcpStream, has_tls: bool, problem: Problem, refusals: &Arc<tokio::sync::Semaphore>) {
+fn turn_away(stream: TcpStream, has_tls: bool, problem: Problem, refusals: &Arc<Semaphore>) {
     let Ok(permit) = Arc::clone(refusals).try_acquire_owned() else { return };
     tokio::spawn(async move {
         // A TLS client is just closed: telling it would cost an overloaded node a handshake.

@@ -6,6 +6,7 @@
 //!
 //! This module does not own the language (`query`), the scan (`read::search`) or WebSocket frames (`listener`).
 
+pub(crate) mod again;
 mod answer;
 mod entries;
 pub(crate) mod fields;

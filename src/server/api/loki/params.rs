@@ -26,6 +26,7 @@ const LIMIT_MAX: u64 = 10_000;
 const SINCE_DEFAULT_NS: i64 = 3_600 * SECOND_NS;
 
 /// Names and values, decoded. Of a repeated name the first counts, and an empty value is none.
+#[derive(Clone)]
 pub struct Params {
     pairs: Vec<(String, String)>,
     /// Whether the client asks for `categorize-labels`.

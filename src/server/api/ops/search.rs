@@ -18,40 +18,59 @@ use proof::{
     stream_name::StreamName,
 };
 use search::query::{LogQuery, Parsed, Selector};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-use crate::api::app::App;
+use crate::api::app::{App, Reply};
 
 /// A query up to this size is parsed in place, unless it has a regular expression.
 const INLINE_BYTES_MAX: usize = 512;
 /// How often a running search checks that its key is still valid.
 const RENEW_INTERVAL: Duration = Duration::from_millis(500);
-/// How long a search waits for its key's earlier ones.
-const WAIT_MAX: Duration = Duration::from_secs(10);
+const QUEUE_IS_FULL: &str = "too many searches are waiting: retry, or send fewer at a time";
+
+tokio::task_local! {
+    /// Set during the second run of [`or_alone`].
+    static RUNS_ALONE: ();
+}
 
 /// A search that may run. Parsing and opening need one, so nothing costly comes before it. Drop it before waiting for a client.
 pub struct Admission {
     app: Arc<App>,
     scope: Scope,
-    /// A place among the admitted searches and among the running ones; none for an unlimited holder.
-    _claims: Option<[Claim; 2]>,
+    /// A place among the admitted searches and among the running ones.
+    _claims: [Claim; 2],
 }
 
-/// Waits until one more search of the caller may run.
+/// Waits until one more search of the caller may run, as long as that takes. Dropping the future leaves the queue.
 ///
 /// # Errors
-/// [`Code::Overloaded`], at once if too many wait already; as [`while_admitted`].
+/// [`Code::Overloaded`] at once, if the queue is full; as [`while_admitted`].
 pub async fn admit(app: &Arc<App>, scope: &Scope) -> Result<Admission> {
-    let (budget, holder, mut claims) = (app.memory(), scope.holder(), None);
-    if holder.is_limited() {
-        let refusal =
-            || Error::new(Code::Overloaded, "too many searches are running: retry, or send fewer at a time");
-        let admitted = budget.admitted_searches.try_take(holder, 1).ok_or_else(refusal)?;
-        let running =
-            async { timeout(WAIT_MAX, budget.running_searches.take(holder, 1)).await.map_err(|_| refusal()) };
-        claims = Some([admitted, waiting("searches", while_admitted(app, scope.clone(), running)).await?]);
+    let (budget, holder, is_alone) = (app.memory(), scope.holder(), RUNS_ALONE.try_with(|()| ()).is_ok());
+    let admitted = budget.admitted_searches.try_take(holder, 1);
+    let admitted = admitted.ok_or_else(|| Error::new(Code::Overloaded, QUEUE_IS_FULL))?;
+    let turn = async {
+        let running = budget.running_searches.take(holder, if is_alone { usize::MAX } else { 1 }).await;
+        if is_alone {
+            // The earlier answers get a few seconds to be sent. If their clients are slower, this one may still fit.
+            drop(budget.reserve(holder, Share::Exports, budget.size(Share::Exports) / 2).await);
+        }
+        Ok(running)
+    };
+    let running = waiting("searches", while_admitted(app, scope.clone(), turn)).await?;
+    Ok(Admission { app: Arc::clone(app), scope: scope.clone(), _claims: [admitted, running] })
+}
+
+/// Runs a search that begins with [`admit`]. If it finds no memory, runs it again while no other search of its holder runs.
+///
+/// # Errors
+/// The search's own.
+pub async fn or_alone<F: Future<Output = Reply>>(search: impl Fn() -> F) -> Reply {
+    match Box::pin(search()).await {
+        Err(problem) if problem.slug() == Code::Overloaded.slug() && problem.detail() != QUEUE_IS_FULL => {}
+        reply => return reply,
     }
-    Ok(Admission { app: Arc::clone(app), scope: scope.clone(), _claims: claims })
+    RUNS_ALONE.scope((), Box::pin(search())).await
 }
 
 /// Runs more of a tail or an export that has given its [`Admission`] up. Waits for a turn as long as it takes.
@@ -61,11 +80,7 @@ pub async fn admit(app: &Arc<App>, scope: &Scope) -> Result<Admission> {
 pub async fn resume<T>(app: &App, scope: Scope, search: impl Future<Output = Result<T>>) -> Result<T> {
     let holder = scope.holder();
     let in_turn = async {
-        let _turn = if holder.is_limited() {
-            Some(app.memory().running_searches.take(holder, 1).await)
-        } else {
-            None
-        };
+        let _turn = app.memory().running_searches.take(holder, 1).await;
         search.await
     };
     while_admitted(app, scope, in_turn).await

@@ -26,7 +26,7 @@ use hyper_util::service::TowerToHyperService;
 use proof::error::Code;
 use tokio::time::{Instant, timeout};
 
-use super::{carrier::Carrier, lost, route};
+use super::{carrier::Carrier, lost, newcomers::TOO_MANY_CONNECTIONS, route};
 use crate::api::{
     app::App,
     events::{
@@ -170,7 +170,8 @@ impl Server {
         }
         // The rare steps are boxed: requests that are let through do not carry them.
         let (method, path) = (request.method(), request.uri().path());
-        if !route::is_probe(method, path) && !ui::is_file(method, path) {
+        let is_guarded = !route::is_probe(method, path) && !ui::is_file(method, path);
+        if is_guarded {
             if matches!(caller.scope, Scope::Unverified(_)) {
                 Box::pin(self.app.guard.verify(&mut caller.scope, request.headers())).await;
             }
@@ -198,6 +199,11 @@ impl Server {
                 return Box::pin(body.refuse(problem)).await.into_response();
             }
         }
+        if is_admitted(&caller.scope, is_guarded, route)
+            && carrier.newcomer.is_some_and(|newcomer| !newcomer.admit())
+        {
+            return Problem::new(Code::Overloaded, TOO_MANY_CONNECTIONS).closing().into_response();
+        }
         if let (Scope::Open | Scope::Of(_), Some(account)) =
             (&caller.scope, request.extensions().get::<Arc<Account>>())
         {
@@ -224,6 +230,12 @@ impl Server {
             if lacks_api { loki::lacking_api(problem) } else { problem }.into_response()
         })
     }
+}
+
+/// Whether a request earns its connection a lasting place: by a key, or because the node is open to the public. A probe does not.
+fn is_admitted(scope: &Scope, is_guarded: bool, route: &str) -> bool {
+    let public_need = || if route.contains("/metrics") { Need::Metrics } else { Need::Proofs };
+    matches!(scope, Scope::Open | Scope::Of(_)) || (is_guarded && scope.admit(public_need()).is_ok())
 }
 
 /// A method's name in the metrics; a client may make up any.

@@ -58,7 +58,7 @@ impl InProcess {
     pub fn answer(&self, request: Request<Full<Bytes>>) -> BoxFuture<'_, Response<Body>> {
         Box::pin(async move {
             let slot = Slot::open(self.server.app.memory(), self.server.app.guard.asks());
-            let carrier = Carrier { slot: &slot, stream: None };
+            let carrier = Carrier { slot: &slot, stream: None, newcomer: None };
             match Dialect::of(&request) {
                 Some(dialect) => {
                     call::answer(&self.server, &Arc::default(), CLIENT, carrier, dialect, request).await

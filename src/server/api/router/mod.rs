@@ -7,5 +7,6 @@ mod guarded;
 pub mod in_process;
 mod lost;
 pub mod methods;
+pub mod newcomers;
 pub mod route;
 mod row;

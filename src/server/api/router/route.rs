@@ -98,8 +98,8 @@ pub(crate) fn table() -> Vec<Row> {
         row("/api/v1/records").get(Read, records::get),
         row("/api/v1/records/{seq}").get(Read, kv::record),
         row("/api/v1/watch").get(Read, watch::get),
-        loki_row("/api/loki/api/v1/query_range", loki::query::range),
-        loki_row("/api/loki/api/v1/query", loki::query::instant),
+        loki_row("/api/loki/api/v1/query_range", loki::again::range),
+        loki_row("/api/loki/api/v1/query", loki::again::instant),
         loki_row("/api/loki/api/v1/index/stats", loki::query::stats),
         loki_row("/api/loki/api/v1/labels", loki::lists::labels),
         loki_row("/api/loki/api/v1/label/{name}/values", loki::lists::values),
@@ -369,7 +369,8 @@ mod tests {
             for method in ["GET", "HEAD", "PUT", "POST", "DELETE", "PATCH", "OPTIONS", "TRACE", "PURGE"] {
                 let request = Request::builder().method(method).uri(&path).body(Body::empty()).unwrap();
                 let slot = base::memory::Slot::open(server.app.memory(), false);
-                let carrier = crate::api::router::carrier::Carrier { slot: &slot, stream: None };
+                let carrier =
+                    crate::api::router::carrier::Carrier { slot: &slot, stream: None, newcomer: None };
                 let response = server.answer([127, 0, 0, 1].into(), carrier, request).await;
                 let refused = response.status() == StatusCode::METHOD_NOT_ALLOWED;
                 assert_eq!(refused, !served.contains(method), "{method} {path}: {}", response.status());

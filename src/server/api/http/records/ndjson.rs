@@ -14,12 +14,12 @@ use std::{
 use axum::{body::Body, response::Response};
 use base::{
     memory::{Budget, Reservation, Share},
-    quota::Holder,
+    quota::{Claim, Holder},
     sender::{Sender, SenderRuns},
     wire::{NDJSON, SCRIBE_WITHOUT_TIME, json::write_string},
 };
 use bytes::Bytes;
-use engine::read::{LentRecord, Record, detached};
+use engine::read::{LentRecord, Record, detached, search::Hit};
 use http_body_util::StreamBody;
 use hyper::{
     HeaderMap,
@@ -52,6 +52,10 @@ use crate::api::{
 const TURN_BYTES: usize = 256 << 10;
 /// A longer value is written in pieces.
 const INLINE_BYTES_MAX: usize = 16 << 10;
+/// A search without a turn for large batches holds about so many bytes of hits while its client reads.
+const SMALL_BATCH_BYTES: usize = 512 << 10;
+/// The hits of its first batch, whose sizes are not known.
+const FIRST_BATCH_HITS: u64 = 16;
 
 /// Where the records of an answer come from.
 pub enum Source {
@@ -79,10 +83,11 @@ impl Source {
 /// Streams at most `limit` records.
 pub async fn reply(app: &App, holder: Holder, source: Source, limit: u64, request: &HeaderMap) -> Reply {
     // The connection may hold the rest of one chunk and the next, while a third is made.
-    let buffers = app
-        .memory()
-        .reserve(holder, Share::Exports, 3 * TURN_BYTES + Compressor::memory_bytes(request))
-        .await?;
+    let mut buffers = app.memory().reservation(holder, Share::Downloads);
+    // Other downloads may last for hours, so a wait would not help.
+    if !buffers.try_cover(3 * TURN_BYTES + Compressor::memory_bytes(request)) {
+        return Err(buffers.refuse().into());
+    }
     let compressor =
         Compressor::accepted_by(request).map_err(|error| Error::io("starting compression", &error))?;
     let (coding, has_trailers) = (compressor.name(), source.trailers().is_some());
@@ -95,6 +100,8 @@ pub async fn reply(app: &App, holder: Holder, source: Source, limit: u64, reques
         compressor: Some(compressor),
         budget: Arc::clone(app.memory()),
         holder,
+        large_batches: None,
+        small_batch_hits: FIRST_BATCH_HITS,
         _buffers: buffers,
     };
     // A failure of the first read still gets a status.
@@ -133,6 +140,9 @@ struct Transfer {
     compressor: Option<Compressor>,
     budget: Arc<Budget>,
     holder: Holder,
+    /// Few downloads have this turn, or slow clients would hold all the memory for records.
+    large_batches: Option<Claim>,
+    small_batch_hits: u64,
     _buffers: Reservation,
 }
 
@@ -157,7 +167,19 @@ impl Transfer {
                 (turn.kept, turn.senders)
             }
             Source::Search(search) => {
-                let hits = search.read(usize::try_from(self.limit).unwrap_or(usize::MAX)).await?;
+                if self.large_batches.is_none() {
+                    self.large_batches = self.budget.large_batch_turns.try_take(self.holder, 1);
+                }
+                let limit = if self.large_batches.is_some() {
+                    self.limit
+                } else {
+                    self.limit.min(self.small_batch_hits)
+                };
+                let hits = search.read(usize::try_from(limit).unwrap_or(usize::MAX)).await?;
+                let bytes = |hit: &Hit| size_of_val(hit) + hit.record.key.len() + hit.record.value.len();
+                if let Some(mean_bytes) = hits.iter().map(bytes).sum::<usize>().checked_div(hits.len()) {
+                    self.small_batch_hits = (SMALL_BATCH_BYTES / mean_bytes).max(1) as u64;
+                }
                 self.limit -= hits.len() as u64;
                 times = search.times(&hits);
                 split(hits)
