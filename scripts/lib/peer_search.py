@@ -166,15 +166,17 @@ class ClickHouse:
 Ask = Callable[[str, str], tuple[list[str], float]]
 
 
-def measure(systems: dict[str, Ask], events: Events, rounds: int, chance: random.Random) -> dict[str, Any]:
+def measure(
+    systems: dict[str, Ask], repeats: dict[str, int], queries_of: Callable[[str], dict[str, str]], rounds: int
+) -> dict[str, Any]:
     """For each question and system, the mean CPU time of every round. The systems take turns at being first."""
-    results: dict[str, dict[str, list[float]]] = {name: {} for name in QUESTIONS}
+    results: dict[str, dict[str, list[float]]] = {name: {} for name in repeats}
     # Round 0 warms all up, and does not count.
     for number in range(rounds + 1):
-        for name, (_, _, repeats) in QUESTIONS.items():
+        for name, times in repeats.items():
             figures: dict[str, list[float]] = {}
-            for _ in range(repeats):
-                queries, answers = question(name, events, chance), {}
+            for _ in range(times):
+                queries, answers = queries_of(name), {}
                 for system in list(queries)[:: -1 if number % 2 else 1]:
                     answers[system], seconds = systems[system](name, queries[system])
                     figures.setdefault(system, []).append(seconds * 1000)
@@ -209,6 +211,8 @@ def compare(programs: Path, file: Path, megabytes: int, rounds: int, data: Path)
             os.sync()
             node.wait_for_filters()
             ours = partial(ask_ledger, node, programs / "scribe", events)
+            systems: dict[str, Ask] = {OURS: ours, CLICKHOUSE: peer.ask, WITH_COLUMNS: peer.ask}
+            repeats = {name: times for name, (_, _, times) in QUESTIONS.items()}
             return {
                 "file": file.name,
                 "events": events.count,
@@ -218,7 +222,7 @@ def compare(programs: Path, file: Path, megabytes: int, rounds: int, data: Path)
                 "column_bytes": peer.part_bytes("fields", "bytes_on_disk"),
                 "rounds": rounds,
                 "chdb": importlib.metadata.version("chdb"),
-                "cpu_ms": measure({OURS: ours, CLICKHOUSE: peer.ask, WITH_COLUMNS: peer.ask}, events, rounds, chance),
+                "cpu_ms": measure(systems, repeats, partial(question, events=events, chance=chance), rounds),
             }
 
 
