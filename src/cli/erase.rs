@@ -5,9 +5,10 @@ mod held;
 
 use std::io::Write;
 
+use base::env::real::real_env;
 use clap::{ArgGroup, Args};
 use client::Client;
-use proof::plural::counted;
+use proof::{plural::counted, time::parse_time};
 use serde_json::{Value as Json, json};
 
 use super::{
@@ -18,6 +19,9 @@ use super::{
 };
 
 const PATH: &str = "/api/v1/erasures";
+
+/// A request that still waits this long after its notice period is late, as when retention is off.
+const LATE_MS: u64 = 60_000;
 
 const EXAMPLES: &str = r#"Examples:
   scribe erase 4711 4712 --reason 'ticket 17'
@@ -82,7 +86,26 @@ pub(super) async fn run<W: Write>(
 
 fn describe(request: &Json) -> String {
     let [id, records, state] = ["id", "records", "state"].map(|field| text(&request[field]));
-    let until =
-        if state == "notice" { format!(" until {}", text(&request["notice_until"])) } else { String::new() };
+    let until = match request["notice_until"].as_str().filter(|_| state == "notice") {
+        Some(end) if parse_time(end).is_some_and(|end| end + LATE_MS < real_env().clock.now_ms()) => {
+            format!(" ended {end}, but nothing is erased yet (see `scribe retention status`)")
+        }
+        Some(end) => format!(" until {end}"),
+        None => String::new(),
+    };
     format!("request {id}: {state}{until}; {}; {}\n", counted(records, "record"), origin(request))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_notice_period_that_is_over_is_not_shown_as_running() {
+        let line = |end| describe(&json!({"id": 1, "records": 2, "state": "notice", "notice_until": end}));
+        assert!(
+            line("2020-01-01T00:00:00.000Z").contains("notice ended 2020-01-01T00:00:00.000Z, but nothing")
+        );
+        assert!(line("2200-01-01T00:00:00.000Z").contains("notice until 2200"));
+    }
 }

@@ -485,8 +485,9 @@ async fn read_marker(store: &dyn Store) -> Result<Marker> {
     let object = match store.get(&name).await {
         Ok(object) => object,
         Err(error) if error.trouble() == Trouble::NotFound => {
-            let why = marks::why_marker_is_lost(store);
-            let what = match marks::ledger_of_entries(store).await? {
+            let ledger = marks::ledger_of_entries(store).await?;
+            let why = marks::why_marker_is_lost(store, ledger.is_some());
+            let what = match ledger {
                 Some(ledger) => {
                     format!(
                         "{place} holds segments of the ledger {ledger}, but its marker {name} is missing.{why}"

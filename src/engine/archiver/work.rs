@@ -205,7 +205,7 @@ async fn marker(store: &dyn Store) -> Result<StoreId> {
             let error = gone("is missing from");
             Err(Error::new(
                 error.code(),
-                format!("{error}{}", store::archive::marks::why_marker_is_lost(store)),
+                format!("{error}{}", store::archive::marks::why_marker_is_lost(store, true)),
             ))
         }
         Err(error) => Err(error.into()),

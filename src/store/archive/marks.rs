@@ -49,13 +49,17 @@ pub async fn ledger_of_entries(store: &dyn Store) -> Result<Option<LedgerId>, St
     }
 }
 
-/// The usual reason why a bucket has lost its marker, as sentences to append; nothing for a directory.
+/// What to do about an archive that has lost its marker, as sentences to append. A directory that is not known to have
+/// been one is more likely the wrong path.
 #[must_use]
-pub fn why_marker_is_lost(store: &dyn Store) -> &'static str {
+pub fn why_marker_is_lost(store: &dyn Store, was_archive: bool) -> &'static str {
     match store.place().starts_with("s3://") {
         true => {
             " A lifecycle rule that expires objects deletes this file first, and the oldest records next. If the bucket has \
              such a rule, remove it now, and recover the deleted objects from their earlier versions or from a copy."
+        }
+        false if was_archive => {
+            " If only this file was deleted, write it again as \"Expired objects\" in docs/archive.md says."
         }
         false => "",
     }
