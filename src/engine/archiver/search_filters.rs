@@ -320,24 +320,35 @@ pub(super) fn build_before_eviction(state: &State, room: &Room, segment: &Arc<Li
     }
 }
 
-/// Leaves only the head of the oldest whole filter of a cold segment here, once the archive has the file. False if there is none.
-/// Fails if the archive takes none of them.
-pub(super) async fn evict_pages(state: Arc<State>, manifest: Manifest, room: Room) -> Result<bool> {
-    let (sealed, mut after, mut stays) = (state.sealed(), None, None);
+/// Leaves only the heads of the oldest whole filters of cold segments here, once the archive has the files, until all filters fit
+/// into `bytes_max`. False if there is none. Fails if the archive takes none of them.
+///
+/// It ends after a moment, so that no segment waits. The caller goes through all segments before each call, so one filter at a
+/// time would make a backlog quadratic.
+pub(super) async fn evict_pages(
+    state: Arc<State>,
+    manifest: Manifest,
+    room: Room,
+    bytes_max: u64,
+) -> Result<bool> {
+    let (sealed, began) = (state.sealed(), Instant::now());
+    let (filters, mut next, mut stays, mut has_cut) = (sealed.search_filters(), SegmentId(0), None, false);
     let cold = |id| sealed.segment(id).filter(|segment| segment.stub().is_some());
-    while let Some(segment) =
-        sealed.search_filters().oldest_whole(|id| Some(id) > after && cold(id).is_some()).and_then(cold)
+    while (!has_cut || filters.bytes() > bytes_max && began.elapsed() < PAUSE)
+        && let Some(segment) = filters.oldest_whole(next, |id| cold(id).is_some()).and_then(cold)
     {
         let id = segment.summary().id();
         let is_there = upload(state.clone(), manifest.clone(), room.clone(), segment.clone()).await?;
         let _alone = sealed.lock_file(id).await;
         if cold(id).is_some_and(|now| now.edition() == segment.edition()) {
             if is_there {
-                return sealed.search_filters().keep_only_head(&segment).map(|()| true);
+                filters.keep_only_head(&segment)?;
+                has_cut = true;
+            } else {
+                stays = Some(id);
             }
-            stays = Some(id);
         }
-        after = Some(id);
+        next = SegmentId(id.0 + 1);
     }
     let why = |id| {
         format!(
@@ -345,5 +356,5 @@ pub(super) async fn evict_pages(state: Arc<State>, manifest: Manifest, room: Roo
              segment's object is missing or being rewritten"
         )
     };
-    stays.map_or(Ok(false), |id| Err(Error::new(Code::Unavailable, why(id))))
+    stays.filter(|_| !has_cut).map_or(Ok(has_cut), |id| Err(Error::new(Code::Unavailable, why(id))))
 }

@@ -152,7 +152,8 @@ fn staying_bytes(rows: &[Row], now_ms: TimestampMs, options: &TierOptions) -> u6
 enum Due {
     Nothing,
     Segment(SegmentId),
-    FilterPages,
+    /// Until the filters take no more than this.
+    FilterPages(u64),
 }
 
 impl Tier {
@@ -223,20 +224,23 @@ impl Tier {
         }
         match due {
             Due::Segment(id) if self.is_marked => self.evict(manifest, id).await.map(|()| true),
-            Due::FilterPages if self.is_marked => Ok(self.evict_filter_pages(manifest).await),
+            Due::FilterPages(bytes_max) if self.is_marked => {
+                Ok(self.evict_filter_pages(manifest, bytes_max).await)
+            }
             _ => Ok(false),
         }
     }
 
-    /// Cuts the oldest filter of a cold segment to its head. True if it did. Failures have a pause of their own, so that they
+    /// Cuts the oldest filters of cold segments to their heads. True if it did. Failures have a pause of their own, so that they
     /// delay no segment.
-    async fn evict_filter_pages(&mut self, manifest: Manifest) -> bool {
+    async fn evict_filter_pages(&mut self, manifest: Manifest, bytes_max: u64) -> bool {
         if self.filters_failed_at.is_some_and(|at| at.elapsed() < FILTERS_RETRY) {
             return false;
         }
         let TierDeps { ledger, store, executor, room, .. } = &self.deps;
-        let evicted =
-            executor.run(search_filters::evict_pages(ledger.state.clone(), manifest, room.clone())).await;
+        let evicted = executor
+            .run(search_filters::evict_pages(ledger.state.clone(), manifest, room.clone(), bytes_max))
+            .await;
         if let (Err(error), None) = (&evicted, self.filters_failed_at) {
             let archive = store.place();
             base::warn!(%error, archive, "cannot evict search filters, although local files exceed storage.tiering.local_bytes_max");
@@ -297,11 +301,12 @@ impl Tier {
         // The margin keeps a filter from coming back only to be cut again.
         let taken = staying_bytes(&rows, now_ms, &options) + self.options.local_bytes_max / 16;
         self.deps.filter_bytes_max.store(options.local_bytes_max.saturating_sub(taken), Relaxed);
-        options.local_bytes_max =
-            options.local_bytes_max.saturating_sub(state.sealed().search_filters().bytes());
+        let filter_bytes = state.sealed().search_filters().bytes();
+        let with_filters = if is_short { 0 } else { options.local_bytes_max };
+        options.local_bytes_max = with_filters.saturating_sub(filter_bytes);
         let mut archived = SegmentId(state.archived().end);
         if is_short {
-            (archived, options.age_min, options.local_bytes_max) = (SegmentId(u64::MAX), Duration::ZERO, 0);
+            (archived, options.age_min) = (SegmentId(u64::MAX), Duration::ZERO);
         }
         while let Some(id) = decide(&rows, archived, now_ms, &options) {
             // The epoch's link stays. Only the segment that is due is asked for it: an old filter has to be read.
@@ -310,7 +315,10 @@ impl Tier {
             }
             rows.iter_mut().filter(|row| row.id == id).for_each(|row| row.may_go = false);
         }
-        if must_filters_leave(&rows, now_ms, &options) { Due::FilterPages } else { Due::Nothing }
+        if !must_filters_leave(&rows, now_ms, &options) {
+            return Due::Nothing;
+        }
+        Due::FilterPages(with_filters.saturating_sub(staying_bytes(&rows, now_ms, &options)))
     }
 
     async fn evict(&mut self, manifest: Manifest, id: SegmentId) -> Result<()> {

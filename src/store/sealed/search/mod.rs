@@ -233,12 +233,12 @@ impl SearchFilters {
         self.known.lock().stored.iter().filter_map(|(id, stored)| Some((*id, (*stored)?))).collect()
     }
 
-    /// The oldest segment whose whole file is here and that `is_wanted`.
-    pub fn oldest_whole(&self, is_wanted: impl Fn(SegmentId) -> bool) -> Option<SegmentId> {
+    /// The oldest segment from `first` on whose whole file is here and that `is_wanted`.
+    pub fn oldest_whole(&self, first: SegmentId, is_wanted: impl Fn(SegmentId) -> bool) -> Option<SegmentId> {
         let known = self.known.lock();
         known
             .stored
-            .iter()
+            .range(first..)
             .find(|(id, it)| matches!(it, Some(Stored::Whole(_))) && is_wanted(**id))
             .map(|(id, _)| *id)
     }
