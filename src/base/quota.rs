@@ -49,6 +49,8 @@ pub enum Resource {
     HeavyBodies,
     /// Searches that plan or scan.
     RunningSearches,
+    /// Lanes, in which long searches read ahead.
+    SearchLanes,
     /// Searches that run or wait to run.
     AdmittedSearches,
     /// Events that wait for the audit log.
@@ -94,6 +96,7 @@ impl Resource {
             Self::LargeBatches => (50, 50, 100),
             Self::HeavyBodies => (100, 100, 200),
             Self::RunningSearches => (50, 50, 125),
+            Self::SearchLanes => (50, 50, 100),
             Self::AdmittedSearches => (25, 25, 125),
             Self::AuditQueue => (25, 25, 100),
             Self::AuditNames => (25, 25, 100),

@@ -52,6 +52,7 @@ pub(super) struct Caches {
     pub streams: parking_lot::Mutex<super::streams::KnownStreams>,
     pub first_segment: super::digests::FirstSegment,
     pub unsealed_zones: parking_lot::Mutex<super::search::UnsealedZones>,
+    pub lane_turns: super::search::LaneTurns,
 }
 
 impl Default for Caches {
@@ -62,6 +63,7 @@ impl Default for Caches {
             first_segment: Default::default(),
             streams: Default::default(),
             unsealed_zones: Default::default(),
+            lane_turns: Default::default(),
         }
     }
 }

@@ -65,4 +65,10 @@ pub struct Sabotage {
     pub forget_sealed_unreadable: Planted,
     /// A search by time skips a segment by its own times, although some of its events go by their arrival.
     pub skip_by_own_times_alone: Planted,
+    /// A count takes a zone's times for those of all its events, although the query's range has cut them.
+    pub trust_cut_zones: Planted,
+    /// A lane of a search that ends early is taken to have read its whole piece.
+    pub skip_rest_of_lane: Planted,
+    /// No bug: every search uses lanes at once, with small pieces, so that a small ledger tries them.
+    pub tiny_lanes: Planted,
 }

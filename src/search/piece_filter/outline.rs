@@ -113,20 +113,33 @@ pub struct Zone {
     pub positions: Range<Seq>,
     /// The times, in nanoseconds since 1970.
     pub times: Range<i64>,
+    /// Whether every event of the wanted streams there has a readable time within `times`. Otherwise that holds only for
+    /// those with a wanted time.
+    pub is_certain: bool,
 }
 
 impl Zone {
-    /// The zone with the times that both `all` and `wanted` have, if there are any.
+    /// The zone with the times that both `all` and `wanted` have, if there are any. It is certain if `all` lie inside
+    /// `wanted` without touching its ends.
     pub fn within(
         positions: Range<Seq>,
         all: impl IntoIterator<Item = Range<i64>>,
         wanted: &Range<i64>,
     ) -> Option<Self> {
+        let mut is_certain = true;
         let shared = all
             .into_iter()
+            .inspect(|times| is_certain &= wanted.start < times.start && times.end < wanted.end)
             .map(|times| times.start.max(wanted.start)..times.end.min(wanted.end))
             .filter(|times| !times.is_empty());
-        Some(Self { positions, times: shared.reduce(|a, b| a.start.min(b.start)..a.end.max(b.end))? })
+        let times = shared.reduce(|a, b| a.start.min(b.start)..a.end.max(b.end))?;
+        Some(Self { positions, times, is_certain })
+    }
+
+    /// The same zone, which is not certain if it `has_unknown` times.
+    #[must_use]
+    pub fn doubted_if(self, has_unknown: bool) -> Self {
+        Self { is_certain: self.is_certain && !has_unknown, ..self }
     }
 
     /// The nanoseconds from the start of one millisecond to the end of another.
@@ -198,9 +211,10 @@ impl Outline {
         let zone = |zone: &StoredZone| {
             let times = || zone.times.iter().filter(|times| rules.contains(&Some(times.rule.into())));
             let own = times().filter_map(|times| times.own_ns.clone());
-            let arrival = (rules.contains(&None) || times().any(|times| times.has_unreadable))
-                .then(|| zone.arrival_ns.clone());
+            let has_unreadable = times().any(|times| times.has_unreadable);
+            let arrival = (rules.contains(&None) || has_unreadable).then(|| zone.arrival_ns.clone());
             Zone::within(Seq(zone.positions.start)..Seq(zone.positions.end), own.chain(arrival), wanted)
+                .map(|zone| zone.doubted_if(has_unreadable))
         };
         (!self.zones.is_empty()).then(|| self.zones.iter().filter_map(zone).collect())
     }

@@ -9,7 +9,10 @@ use hashbrown::HashMap;
 use proof::error::Result;
 
 use super::{
-    cells::Judge,
+    cells::{
+        Judge,
+        advice::{self, ColumnAdvisor},
+    },
     fields::Fields,
     matcher::{Event, Matcher},
     metric::{Function, Grouping, LogRange, MetricQuery, Operation, Reducer, Source},
@@ -96,6 +99,13 @@ pub struct Counter {
     budget: Budget,
 }
 
+/// What a [fork](Counter::fork) has counted.
+#[derive(Debug, Default)]
+pub struct Counts {
+    series: HashMap<Vec<u8>, usize>,
+    cells: HashMap<(usize, usize), (u64, u64)>,
+}
+
 impl Counter {
     /// A counter for one of the [parts](MetricQuery::parts) of a query, that takes about `memory_max` bytes at most, its result included.
     ///
@@ -146,6 +156,86 @@ impl Counter {
             cells: HashMap::new(),
             budget: Budget::new(memory_max),
         })
+    }
+
+    /// Whether the query unwraps a field. Its sums of floats depend on the order of the events.
+    #[must_use]
+    pub const fn unwraps(&self) -> bool {
+        matches!(&self.source, Source::Events(range) if range.unwrap.is_some())
+    }
+
+    /// An empty counter for other events of the same query, which is only good for its [`Counts`]. None if it [unwraps](Self::unwraps).
+    #[must_use]
+    pub fn fork(&self, memory_max: usize) -> Option<Self> {
+        let (times, windows, key, series, cells, values, places) = Default::default();
+        let mut budget = Budget::new(memory_max);
+        budget.spend(self.edges.len() * size_of::<i64>() + self.is_wanted.len()).ok()?;
+        (!self.unwraps()).then(|| Self {
+            source: self.source.clone(),
+            matcher: self.matcher.clone(),
+            grouping: self.grouping.clone(),
+            named: self.named.clone(),
+            operations: self.operations.clone(),
+            edges: self.edges.clone(),
+            is_wanted: self.is_wanted.clone(),
+            last_interval: 0,
+            times,
+            windows,
+            key,
+            series,
+            cells,
+            values,
+            places,
+            budget,
+        })
+    }
+
+    /// The counts of a fork.
+    #[must_use]
+    pub fn into_counts(self) -> Counts {
+        Counts { series: self.series, cells: self.cells }
+    }
+
+    /// Adds the counts of a fork. False, with nothing added, where its events would take this counter past a limit.
+    #[must_use]
+    pub fn merge(&mut self, counts: &Counts) -> bool {
+        let (mut numbers, mut new_keys) = (vec![0; counts.series.len()], Vec::new());
+        for (key, series) in &counts.series {
+            numbers[*series] = self.series.get(key).copied().unwrap_or_else(|| {
+                new_keys.push(key);
+                self.series.len() + new_keys.len() - 1
+            });
+        }
+        let cells =
+            || counts.cells.iter().map(|((interval, series), cell)| ((*interval, numbers[*series]), cell));
+        let bytes = new_keys.iter().map(|key| SERIES_BYTES + key.len()).sum::<usize>()
+            + CELL_BYTES * cells().filter(|(at, _)| !self.cells.contains_key(at)).count();
+        let has_too_many = self.series.len() + new_keys.len() > SERIES_MAX && self.operations.is_empty();
+        if has_too_many || !self.budget.has_room(bytes) {
+            return false;
+        }
+        for key in new_keys {
+            self.series.insert(key.clone(), self.series.len());
+        }
+        for (at, (events, bytes)) in cells() {
+            let cell = self.cells.entry(at).or_default();
+            *cell = (cell.0 + events, cell.1 + bytes);
+        }
+        self.budget.spend(bytes).is_ok()
+    }
+
+    /// Whether all events with times in this range, which is not empty, count alike at any of those times.
+    #[must_use]
+    pub fn is_one_interval(&self, times: &Range<i64>) -> bool {
+        let gap = |ns: i64| self.edges.partition_point(|edge| *edge <= ns);
+        gap(times.start) == gap(times.end - 1)
+            && !matches!(&self.source, Source::Events(range) if matches!(range.function, Function::First | Function::Last))
+    }
+
+    /// What tells whether columns would serve this count. None if they cannot, or if it has too many series by now.
+    #[must_use]
+    pub fn column_advisor(&self) -> Option<ColumnAdvisor> {
+        self.judge().filter(|_| self.series.len() <= advice::SERIES_MAX).map(ColumnAdvisor)
     }
 
     /// Ascending times in nanoseconds. Events of interval `i`, `[edges[i], edges[i + 1])`, are in the same samples.

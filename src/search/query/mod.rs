@@ -49,9 +49,10 @@ use proof::error::{Code, Error, Result};
 pub(crate) use self::escapes::{find_pair, has_needless_escape, is_inner_escape};
 pub use self::{
     advice::Advisor,
+    cells::advice::ColumnAdvisor,
     clock::{Clock, Unreadable},
     columns::{Cells, Columns},
-    counter::{Counter, STEPS_MAX, Steps},
+    counter::{Counter, Counts, STEPS_MAX, Steps},
     escapes::unescape_line,
     fields::{Origin, Path as FieldPath},
     label_set::LabelSet,

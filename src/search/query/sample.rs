@@ -79,6 +79,10 @@ pub struct FieldSample {
     /// Names that `| json` lacks: with their path if they are in an array, or with the field whose string has them.
     pub(super) in_arrays: BTreeMap<String, String>,
     pub(super) in_strings: BTreeMap<String, String>,
+    /// The path of each name that `| json` makes of nested keys.
+    pub(super) paths: BTreeMap<String, String>,
+    /// The streams of the events.
+    pub(super) streams: BTreeSet<String>,
     /// The query, `| json` and `| logfmt`.
     matchers: [Matcher; 3],
     values_bytes: usize,
@@ -93,7 +97,7 @@ impl FieldSample {
     #[must_use]
     pub fn new(query: &LogQuery) -> Self {
         let parser = |format| query.on_same_lines(vec![Stage::Extract(format)]).matcher();
-        let (fields, in_arrays, in_strings) = Default::default();
+        let (fields, in_arrays, in_strings, paths, streams) = Default::default();
         Self {
             fields,
             events: 0,
@@ -104,6 +108,8 @@ impl FieldSample {
             settings: query.settings.clone(),
             in_arrays,
             in_strings,
+            paths,
+            streams,
             matchers: [query.matcher(), parser(Format::Json), parser(Format::Logfmt)],
             values_bytes: 0,
             events_bytes: 0,
@@ -144,6 +150,9 @@ impl FieldSample {
         let [query, json, logfmt] = &mut self.matchers;
         let (Ok(result), Ok(of_json)) = (query.labels(event), json.labels_by_origin(event)) else { return };
         self.events += 1;
+        if self.streams.len() < FIELDS_MAX && !self.streams.contains(event.stream) {
+            self.streams.insert(event.stream.to_owned());
+        }
         self.events_bytes += event.line.len();
         self.has_pushed |= Pushed::of(event.line).is_some();
         let line = json.line(event);
@@ -208,6 +217,13 @@ impl FieldSample {
             }
             _ if path.starts_with('.') && path.contains('[') => {
                 drop(self.in_arrays.insert(name[1..].to_owned(), path[1..].to_owned()))
+            }
+            _ if path.rfind('.') > Some(0)
+                && !name.is_empty()
+                && !path.contains('[')
+                && self.paths.len() < FIELDS_MAX =>
+            {
+                self.paths.entry(name[1..].to_owned()).or_insert_with(|| path[1..].to_owned());
             }
             _ => {}
         }

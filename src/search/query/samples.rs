@@ -55,6 +55,10 @@ impl Budget {
         self.spent
     }
 
+    pub const fn has_room(&self, bytes: usize) -> bool {
+        self.spent.saturating_add(bytes) <= self.bytes_max
+    }
+
     #[inline]
     pub fn spend(&mut self, bytes: usize) -> Result<()> {
         self.spent = self.spent.saturating_add(bytes);

@@ -21,6 +21,7 @@ use super::{
     driver::Shared,
     filter::HitMaker,
     hits::HITS_BYTES_MAX,
+    lanes::{LaneSink, work_for_matches},
     scan::{Candidate, Scan, Sink},
     ties::{Numbers, Ties, floor_ms},
     unreadable::FirstUnreadable,
@@ -45,7 +46,7 @@ impl Order {
     }
 
     /// The best and the worst rank that a zone can have.
-    fn ranks(self, Zone { positions, times }: &Zone) -> (Rank, Rank) {
+    fn ranks(self, Zone { positions, times, .. }: &Zone) -> (Rank, Rank) {
         let [a, b] = [(times.start, positions.start), (times.end - 1, Seq(positions.end.0 - 1))]
             .map(|end| self.rank(end));
         (a.min(b), a.max(b))
@@ -147,6 +148,14 @@ impl Sink for Ranking {
 
     fn columns(&mut self) -> Option<&mut Columns> {
         self.maker.columns()
+    }
+
+    fn expected_work(&self, work: u64) -> u64 {
+        work_for_matches(self.limit.saturating_sub(self.hits.len()), self.maker.matched, work)
+    }
+
+    fn lane(&self, _memory_max: usize) -> Option<LaneSink> {
+        Some(LaneSink::matches(&self.maker.matcher, self.limit.saturating_sub(self.hits.len())))
     }
 }
 

@@ -2,15 +2,18 @@
 
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
-use base::memory::{Reservation, Share};
+use base::{
+    memory::{Reservation, Share},
+    planted::is_planted,
+};
 use parking_lot::Mutex;
 use proof::{
     error::{Code, Error, Result},
     types::Seq,
 };
 use search::{
-    piece_filter::{ColumnCount, Plan},
-    query::{Clock, Counter, LabelSet, Matcher, MetricQuery, Selector, Series, Steps},
+    piece_filter::{ColumnCount, Plan, Zone},
+    query::{Clock, ColumnAdvisor, Counter, Counts, LabelSet, Matcher, MetricQuery, Selector, Series, Steps},
 };
 
 use super::{
@@ -19,6 +22,7 @@ use super::{
     count_plan::Stretch,
     driver::{Fetched, Shared},
     filter::{Filter, Skips},
+    lanes::LaneSink,
     plan::{Planner, Wants},
     scan::{Candidate, Scan, Sink},
     unreadable::FirstUnreadable,
@@ -30,6 +34,9 @@ pub(super) const SCAN_BYTES: usize = 1 << 20;
 
 /// What a plan takes for each step: its window, and their edges as times and as positions.
 const STEP_BYTES: usize = 256;
+
+/// A count that has read this much is told which columns it lacks.
+const SLOW_BYTES: u64 = 64 << 20;
 
 /// The reservation for a result of this size. Only the first one waits for room, so a usual result must not outgrow it.
 pub(super) fn reserved_bytes(result_bytes: usize) -> usize {
@@ -60,6 +67,8 @@ pub struct Counted {
     pub stats: Stats,
     /// See [`Clock::warning`].
     pub warning: Option<String>,
+    /// For [`Searcher::column_advice`]: one for each part of the query that was slow, and that columns might serve.
+    pub slow_parts: Vec<ColumnAdvisor>,
 }
 
 /// A sink whose memory grows with its result.
@@ -73,16 +82,42 @@ pub(super) struct Samples {
     /// The time of all events of the stretch, if they need not be read.
     time_ns: Option<i64>,
     clock: Option<Clock>,
+    /// Positions whose events need not be asked for their own times, in ascending order, each with a time that they count at.
+    known_times: Arc<[(Range<Seq>, i64)]>,
+    /// The one of those that the last event was in or before.
+    last_known: usize,
     unreadable: FirstUnreadable,
     /// The results of the earlier parts of the query.
     held_bytes: usize,
 }
 
+/// What a lane has counted.
+#[derive(Debug)]
+pub(super) struct LaneCounts(Counts, FirstUnreadable);
+
+impl Samples {
+    /// Ends a lane.
+    pub fn take_counts(&mut self) -> LaneCounts {
+        LaneCounts(self.counter.take().map(Counter::into_counts).unwrap_or_default(), self.unreadable.clone())
+    }
+
+    fn known_time(&mut self, seq: Seq) -> Option<i64> {
+        let all = &self.known_times;
+        if !all.get(self.last_known).is_some_and(|(positions, _)| positions.contains(&seq)) {
+            self.last_known = all.partition_point(|(positions, _)| positions.end <= seq);
+        }
+        all.get(self.last_known).filter(|(positions, _)| positions.start <= seq).map(|(_, time_ns)| *time_ns)
+    }
+}
+
 impl Sink for Samples {
     fn take(&mut self, candidate: &Candidate<'_>) -> Result<()> {
+        let known_ns = self.known_time(Seq(candidate.event.seq));
         let (Some(counter), event) = (&mut self.counter, &candidate.event) else { return Ok(()) };
         let arrival_ns = self.time_ns.unwrap_or(candidate.time_ns);
-        let Some(clock) = &mut self.clock else { return counter.add(arrival_ns, event) };
+        let (Some(clock), None) = (&mut self.clock, known_ns) else {
+            return counter.add(known_ns.unwrap_or(arrival_ns), event);
+        };
         let time = clock.time_ns(event, arrival_ns);
         if time.is_err()
             && let Some(matcher) = counter.matcher()
@@ -100,6 +135,26 @@ impl Sink for Samples {
         self.counter
             .as_mut()
             .map_or(Ok(()), |counter| counter.add_count(self.time_ns.unwrap_or_default(), stream, events))
+    }
+
+    fn expected_work(&self, _work: u64) -> u64 {
+        if self.counter.as_ref().is_none_or(Counter::unwraps) { 0 } else { u64::MAX }
+    }
+
+    fn lane(&self, memory_max: usize) -> Option<LaneSink> {
+        Some(LaneSink::Counts(Box::new(Self {
+            counter: Some(self.counter.as_ref()?.fork(memory_max)?),
+            clock: self.clock.clone(),
+            known_times: Arc::clone(&self.known_times),
+            unreadable: self.unreadable.clone(),
+            held_bytes: 0,
+            ..*self
+        })))
+    }
+
+    fn merge(&mut self, LaneCounts(counts, unreadable): &LaneCounts) -> bool {
+        self.unreadable.merge(unreadable);
+        self.counter.as_mut().is_some_and(|counter| counter.merge(counts))
     }
 }
 
@@ -196,12 +251,12 @@ impl Searcher {
     ) -> Result<Counted> {
         let (mut counted, mut parts, mut held_bytes) = (Counted::default(), Vec::new(), 0);
         for part in query.parts() {
-            let Counted { series, stats, warning } =
+            let Counted { series, stats, warning, slow_parts } =
                 self.count_part(part, steps, clock, held_bytes, memory).await?;
             held_bytes += series.iter().map(Series::memory_bytes).sum::<usize>();
             memory.cover(held_bytes).await?;
-            counted.stats.bytes += stats.bytes;
-            counted.stats.lines += stats.lines;
+            counted.stats.add(stats);
+            counted.slow_parts.extend(slow_parts);
             counted.warning = counted.warning.or(warning);
             parts.push(series);
         }
@@ -241,9 +296,15 @@ impl Searcher {
         };
         let source = Source::of(log.selector(), &self.scope);
         let unreadable = FirstUnreadable::since(counter.edges().first().copied().unwrap_or(i64::MAX));
+        let mut known_times = Vec::new();
         let stretches = match (clock, counter.edges()) {
             (Some(clock), [first, .., last]) => {
                 let zones = self.zones(&source, clock, Seq(0)..self.end, *first..*last).await?;
+                let trusts_all = is_planted(self.reader.consensus.sabotage().trust_cut_zones);
+                let is_known =
+                    |zone: &&Zone| (zone.is_certain || trusts_all) && counter.is_one_interval(&zone.times);
+                let known = zones.iter().rev().filter(is_known);
+                known_times.extend(known.map(|zone| (zone.positions.clone(), zone.times.start)));
                 let ranges = joined(zones.into_iter().map(|zone| zone.positions).collect());
                 ranges.into_iter().map(|positions| Stretch { positions, time_ns: None }).collect()
             }
@@ -255,8 +316,15 @@ impl Searcher {
         let may_use_columns = by_columns.is_some();
         let mut pass = ColumnPass::new(self, source.clone(), stretches, by_columns, reads_labelled).await?;
         let wants = Wants { senders, reads_labelled, labels, ..Wants::of(source) };
-        let sink =
-            Samples { counter: Some(counter), time_ns: None, clock: clock.cloned(), unreadable, held_bytes };
+        let sink = Samples {
+            counter: Some(counter),
+            time_ns: None,
+            clock: clock.cloned(),
+            known_times: known_times.into(),
+            last_known: 0,
+            unreadable,
+            held_bytes,
+        };
         let scan = Arc::new(Mutex::new(Scan::new(self, wants, prefilter, sink)));
         let mut read = Vec::new();
         while let Some(unread) = pass.advance(&scan, memory).await? {
@@ -288,11 +356,18 @@ impl Searcher {
         }
         let counter = counter
             .ok_or_else(|| Error::new(Code::Internal, "internal error: the result of a count is missing"))?;
-        let ((lines, bytes), series) = self.caller.run(|| (counter.totals(), counter.finish())).await?;
+        let reads_all = self.scope.reads_all();
+        let finish = move || {
+            let totals @ (_, own_bytes) = counter.totals();
+            // How much was read depends on the events of all streams.
+            let is_slow = if reads_all { stats.bytes } else { own_bytes } >= SLOW_BYTES;
+            (totals, is_slow.then(|| counter.column_advisor()).flatten(), counter.finish())
+        };
+        let ((lines, bytes), advisor, series) = self.caller.run(finish).await?;
         // Columns have no sizes, and other streams can decide which zones have columns.
         let bytes = if may_use_columns { 0 } else { bytes };
-        let stats = if self.scope.reads_all() { stats } else { Stats { bytes, lines } };
-        Ok(Counted { series: series?, stats, warning })
+        let stats = if reads_all { stats } else { Stats { bytes, lines } };
+        Ok(Counted { series: series?, stats, warning, slow_parts: Vec::from_iter(advisor) })
     }
 
     /// Counts the events of some streams without reading those that are sealed.
@@ -316,6 +391,7 @@ impl Searcher {
         Ok(estimate)
     }
 
+    /// Has a scan read these positions.
     pub(super) async fn tally<S: Tally>(
         &self,
         scan: &Shared<S>,
@@ -324,15 +400,25 @@ impl Searcher {
     ) -> Result<()> {
         let (mut is_done, mut fetched) = (positions.is_empty(), Fetched::default());
         scan.lock().start(positions);
-        while !is_done {
-            match self.step(scan).await {
-                Ok(done) => is_done = done,
-                Err(error) => self.recover(scan, &mut fetched, error).await?,
+        let read = async {
+            while !is_done {
+                match self.step(scan, &mut fetched).await {
+                    Ok(done) => is_done = done,
+                    Err(error) => self.recover(scan, &mut fetched, error).await?,
+                }
+                let (bytes, has_lane_windows) = {
+                    let scan = scan.lock();
+                    (scan.sink.memory_bytes(), scan.has_lane_windows())
+                };
+                // The memory of lanes has room for what the sink takes from them, and is free again soon.
+                if !has_lane_windows {
+                    memory.cover(reserved_bytes(bytes)).await?;
+                }
             }
-            let bytes = scan.lock().sink.memory_bytes();
-            memory.cover(reserved_bytes(bytes)).await?;
-        }
-        Ok(())
+            Ok(())
+        };
+        // After an error the caller may wait for memory, so the windows of lanes have to go.
+        read.await.inspect_err(|_| scan.lock().forget_lanes())
     }
 }
 

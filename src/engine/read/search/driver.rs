@@ -29,9 +29,21 @@ pub(super) struct Fetched {
     retries: Retries,
     /// How far the scan had come at its last failure; none before the first.
     failed_at: Option<u64>,
+    /// What the search has read beside this scan.
+    other_bytes: u64,
 }
 
 impl Fetched {
+    /// For a lane of a search that has read this much.
+    pub(super) fn after(other_bytes: u64) -> Self {
+        Self { other_bytes, ..Self::default() }
+    }
+
+    /// Lets go of the blocks.
+    fn clear(&mut self) {
+        (self.failed_at, self.pins) = (None, PinnedBlocks::default());
+    }
+
     pub(super) const fn is_empty(&self) -> bool {
         self.failed_at.is_none()
     }
@@ -60,20 +72,28 @@ impl Searcher {
         .await
     }
 
-    /// Runs one step. Says whether the scan is done, or its sink is full.
-    pub(super) async fn step<S: Sink>(&self, scan: &Shared<S>) -> Result<bool> {
-        self.step_any(&(Arc::clone(scan) as Shared<dyn Sink>)).await
+    /// Runs one step, or one round of lanes. Says whether the scan is done, or its sink is full.
+    pub(super) async fn step<S: Sink>(&self, scan: &Shared<S>, fetched: &mut Fetched) -> Result<bool> {
+        let scan = Arc::clone(scan) as Shared<dyn Sink>;
+        let progress = self.step_alone(&scan).await?;
+        if matches!(progress, Progress::WantsLanes) {
+            // The lanes may have to wait for this memory.
+            fetched.clear();
+            // Boxed, so that the future of a short search stays small.
+            Box::pin(self.run_round(&scan)).await;
+        }
+        Ok(matches!(progress, Progress::Done))
     }
 
-    async fn step_any(&self, scan: &Shared<dyn Sink>) -> Result<bool> {
+    /// Runs one step, and gets the filters or the memory that it needs.
+    pub(super) async fn step_alone(&self, scan: &Shared<dyn Sink>) -> Result<Progress> {
         loop {
             let shared = Arc::clone(scan);
             match self.metered(move |meter| shared.lock().step(meter)).await? {
-                Progress::Done => return Ok(true),
-                Progress::Paused => return Ok(false),
+                progress @ (Progress::Done | Progress::Paused | Progress::WantsLanes) => return Ok(progress),
                 Progress::NeedsFilters(segments) => {
                     self.fetch_filters(scan, segments).await;
-                    return Ok(false);
+                    return Ok(Progress::Paused);
                 }
                 // The next step gives this memory back.
                 Progress::NeedsMemory(bytes) => {
@@ -107,7 +127,7 @@ impl Searcher {
         if fetched.failed_at != Some(work_bytes) {
             (fetched.failed_at, fetched.pins) = (Some(work_bytes), PinnedBlocks::default());
             fetched.retries.restart();
-            fetched.pins.bypasses_cache = read_bytes > CACHED_BYTES_MAX;
+            fetched.pins.bypasses_cache = fetched.other_bytes + read_bytes > CACHED_BYTES_MAX;
         }
         fetched.retries.recover(&self.repairs, &mut fetched.pins, error).await
     }

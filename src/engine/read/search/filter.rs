@@ -20,7 +20,7 @@ use search::{
     },
 };
 
-use super::{Order, Source, plan::Wants, scan::Candidate, stream_name};
+use super::{Order, Source, Stats, plan::Wants, scan::Candidate, stream_name};
 
 /// What a record has to be like.
 #[derive(Clone, Debug)]
@@ -179,11 +179,14 @@ pub(super) struct HitMaker {
     last_sender: Bytes,
     /// The events that match, but lack the time field.
     pub without_time: Vec<(Seq, Unreadable)>,
+    /// The events that the matcher has passed.
+    pub matched: Stats,
 }
 
 impl HitMaker {
     pub fn new(filter: Filter) -> Self {
-        Self { matcher: filter.query.matcher(), filter, last_sender: Bytes::new(), without_time: Vec::new() }
+        let (last_sender, without_time, matched) = Default::default();
+        Self { matcher: filter.query.matcher(), filter, last_sender, without_time, matched }
     }
 
     pub fn columns(&mut self) -> Option<&mut Columns> {
@@ -199,6 +202,7 @@ impl HitMaker {
         {
             return Ok(None);
         }
+        self.matched.add(Stats { bytes: event.line.len() as u64, lines: 1 });
         let seq = Seq(event.seq);
         let key = match record {
             Some(record) => record.key.clone(),

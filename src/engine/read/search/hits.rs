@@ -18,6 +18,7 @@ use super::{
     by_time::{ByTime, Page},
     driver::{Fetched, Shared},
     filter::HitMaker,
+    lanes::{LaneSink, work_for_matches},
     overlap,
     scan::{Candidate, Scan, Sink},
 };
@@ -83,6 +84,14 @@ impl Sink for Collector {
 
     fn columns(&mut self) -> Option<&mut Columns> {
         self.maker.columns()
+    }
+
+    fn expected_work(&self, work: u64) -> u64 {
+        work_for_matches(self.limit.saturating_sub(self.hits.len()), self.maker.matched, work)
+    }
+
+    fn lane(&self, _memory_max: usize) -> Option<LaneSink> {
+        Some(LaneSink::matches(&self.maker.matcher, self.limit.saturating_sub(self.hits.len())))
     }
 
     /// Cells can be far larger than the block that they are cut from.
@@ -228,9 +237,6 @@ impl Hits {
             return Ok(hits);
         }
 
-        // A search with few hits reserves only those, so any number of searches can wait for the archive.
-        let mut memory =
-            searcher.caller.reserve(Share::Searches, if self.had_many { HITS_BYTES_MAX } else { 0 }).await?;
         {
             let mut scan = scan.lock();
             if !std::mem::replace(&mut self.is_in_step, false) {
@@ -238,12 +244,16 @@ impl Hits {
             }
             (scan.sink.limit, scan.sink.without_time) = (limit, 0);
         }
+        // A search with few hits reserves only those, so any number of searches can wait for the archive.
+        let mut memory =
+            searcher.caller.reserve(Share::Searches, if self.had_many { HITS_BYTES_MAX } else { 0 }).await?;
         let (mut began, mut fetched) = (Instant::now(), Fetched::default());
         loop {
-            let stepped = searcher.step(scan).await;
+            let stepped = searcher.step(scan, &mut fetched).await;
             let (is_between_windows, has_hits, bytes) = {
-                let sink = &scan.lock().sink;
-                (sink.hits.len() == sink.closed, sink.closed > 0, sink.bytes)
+                let scan = scan.lock();
+                let sink = &scan.sink;
+                (sink.hits.len() == sink.closed && !scan.has_lane_windows(), sink.closed > 0, sink.bytes)
             };
             self.had_many = bytes > MANY_HITS_BYTES;
             if !memory.try_cover(bytes.min(HITS_BYTES_MAX)) {
@@ -270,12 +280,13 @@ impl Hits {
         let (mut hits, left, without_time) = {
             let mut scan = scan.lock();
             let left = match scan.sink.hits.last().map(|last| last.record.seq) {
-                // The plan may be further on, past segments whose filters lack a word in all streams.
-                Some(last) if scan.sink.is_full() && !searcher.scope.reads_all() => {
-                    scan.sink.order.after(&self.left, &(last..last.plus(1)))
-                }
+                // The plan may be further on, past segments whose filters lack a word in all streams. That
+                // would tell a tenant of other streams.
+                Some(last) if scan.sink.is_full() => scan.sink.order.after(&self.left, &(last..last.plus(1))),
                 _ => scan.left(),
             };
+            // The caller may wait for its client, and lanes end with the page.
+            scan.forget_lanes();
             (scan.sink.closed, scan.sink.bytes) = (0, 0);
             (take(&mut scan.sink.hits), left, scan.sink.without_time)
         };

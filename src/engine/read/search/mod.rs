@@ -6,8 +6,8 @@
 //!  driver: low-priority threads, memory ────────┘ └─ cold or damaged ─► download, repair
 //! ```
 //!
-//! A search is a series of short steps, so callers take turns, and a search whose caller has left stops. This module does
-//! not own the language (`query`), the filters' files (`sealed`), or what an answer looks like.
+//! A search is a series of short steps, so callers take turns, and a search whose caller has left stops. A long one hands pieces
+//! to `lanes`. This module does not own the language (`query`), the filters' files (`sealed`), or what an answer looks like.
 
 mod by_time;
 mod caller;
@@ -19,6 +19,7 @@ mod expired;
 mod filter;
 mod hits;
 mod labels;
+mod lanes;
 mod plan;
 mod pool;
 mod sample;
@@ -47,7 +48,6 @@ use store::{
     segment::{Segment, StreamPart},
 };
 
-pub(super) use self::unsealed::UnsealedZones;
 pub use self::{
     by_time::TimeCursor,
     caller::Caller,
@@ -56,6 +56,7 @@ pub use self::{
     hits::Hits,
     labels::LabelSets,
 };
+pub(super) use self::{lanes::LaneTurns, unsealed::UnsealedZones};
 use super::Reader;
 use crate::read::OnRemoved;
 
@@ -94,6 +95,18 @@ impl Order {
         }
     }
 
+    /// The positions of `range` that come before `left`, which is its last part or empty.
+    fn before(self, range: &Range<Seq>, left: &Range<Seq>) -> Range<Seq> {
+        if left.is_empty() { range.clone() } else { self.reversed().after(range, left) }
+    }
+
+    const fn reversed(self) -> Self {
+        match self {
+            Self::Ascending => Self::Descending,
+            Self::Descending => Self::Ascending,
+        }
+    }
+
     /// The positions of `range` from `seq` on.
     fn starting_at(self, range: &Range<Seq>, seq: Seq) -> Range<Seq> {
         self.after(range, &(seq.plus(1)..seq))
@@ -123,6 +136,13 @@ pub struct Stats {
     pub bytes: u64,
     /// The number of those events.
     pub lines: u64,
+}
+
+impl Stats {
+    const fn add(&mut self, more: Self) {
+        self.bytes += more.bytes;
+        self.lines += more.lines;
+    }
 }
 
 /// Which records a search looks at.

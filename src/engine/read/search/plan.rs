@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
+use base::memory::Reservation;
 use bytes::Bytes;
 use proof::{
     error::Result,
@@ -21,7 +22,8 @@ use store::{
 };
 
 use super::{
-    Order, Source, expired::Expired, labels, overlap, segment_plan::SegmentPlan, shared::Unfiltered,
+    Order, Source, count::LaneCounts, expired::Expired, labels, lanes::Found, overlap,
+    segment_plan::SegmentPlan, shared::Unfiltered,
 };
 
 /// The positions of a window that is read by position: at first, and at most.
@@ -42,6 +44,10 @@ pub(super) enum Unit {
     Walk(Range<Seq>),
     /// Events that are counted without being read. `bytes` is an estimate.
     Count { prefix: Bytes, events: u64, bytes: u64 },
+    /// A match that a lane has read.
+    Found(Box<Found>),
+    /// What a lane has counted in the whole window.
+    Counted(Box<LaneCounts>),
 }
 
 /// Positions whose results are put in order together.
@@ -54,11 +60,13 @@ pub(super) struct Window {
     pub is_cold: bool,
     /// The block of senders, if the search needs it.
     pub senders: Option<ColdBlock>,
+    /// The memory of the units, if a lane has read this window.
+    pub lane_memory: Option<Reservation>,
 }
 
 impl Window {
     pub(super) fn new(positions: Range<Seq>, units: Vec<Unit>) -> Self {
-        Self { positions, units, is_cold: false, senders: None }
+        Self { positions, units, is_cold: false, senders: None, lane_memory: None }
     }
 }
 
@@ -131,6 +139,11 @@ impl Planner {
     /// Begins with these positions. What was fetched still holds.
     pub(super) fn start(&mut self, left: Range<Seq>) {
         (self.left, self.segment, self.walk_positions) = (left, None, WALK_POSITIONS.0);
+    }
+
+    /// A planner for a lane, which knows what this one has found out.
+    pub(super) fn for_lane(&self) -> Self {
+        Self { fetched: self.fetched.clone(), ..Self::new(self.expired) }
     }
 
     /// Takes what the remote filters of these segments have said.

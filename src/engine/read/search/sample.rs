@@ -7,7 +7,7 @@ use proof::{
     error::{Code, Error, Result},
     types::Seq,
 };
-use search::query::{FieldSample, LogQuery, Query, Selector};
+use search::query::{ColumnAdvisor, FieldSample, LogQuery, Query, Selector};
 use store::sealed::Sealed;
 use tokio::time::timeout;
 
@@ -51,7 +51,7 @@ impl Searcher {
         mut left: usize,
         mut sample: FieldSample,
     ) -> Result<FieldSample> {
-        let _memory = self.caller.reserve(Share::Searches, FieldSample::BYTES_MAX).await?;
+        let _memory = self.caller.reserve(Share::Samples, FieldSample::BYTES_MAX).await?;
         let mut wants_more = true;
         while wants_more && left > 0 && !hits.is_done() {
             let found = hits.next(left).await?;
@@ -95,6 +95,24 @@ impl Searcher {
             Ok::<_, Error>(Vec::new())
         };
         timeout(ADVICE_TIME_MAX, advice).await.ok().and_then(Result::ok).unwrap_or_default()
+    }
+
+    /// Which columns would speed up the [slow parts](super::Counted::slow_parts) of a count. A failure only costs the advice.
+    pub async fn column_advice(&self, slow_parts: Vec<ColumnAdvisor>) -> Option<String> {
+        let advice = async move {
+            for advisor in slow_parts {
+                let hits = self.hits(Filter::query(advisor.events()), Seq(0)..self.end, Order::Descending);
+                let sample = self.sample(hits, ADVICE_EVENTS, advisor.sample()).await.ok()?;
+                let (settings, _) = self.settings().await.ok()?;
+                if let Some(warning) =
+                    self.caller.run(move || advisor.warning(&sample, &settings)).await.ok()?
+                {
+                    return Some(warning);
+                }
+            }
+            None
+        };
+        timeout(ADVICE_TIME_MAX, advice).await.ok()?
     }
 }
 

@@ -29,7 +29,9 @@ use tokio::time::Instant;
 
 use super::{
     Searcher, Source, Stats,
+    count::LaneCounts,
     expired::Expired,
+    lanes::{LaneSink, Pace},
     overlap,
     plan::{Planned, Planner, StreamPrefixes, Unit, Wants, Window},
     segment_plan::open_at,
@@ -98,6 +100,21 @@ pub(super) trait Sink: Send + 'static {
     fn close(&mut self, _window: &Range<Seq>) -> ControlFlow<()> {
         ControlFlow::Continue(())
     }
+
+    /// How much more work the sink expects to need, after this much. Zero where lanes would not help.
+    fn expected_work(&self, _work: u64) -> u64 {
+        0
+    }
+
+    /// The sink of a lane, whose result takes `memory_max` bytes at most.
+    fn lane(&self, _memory_max: usize) -> Option<LaneSink> {
+        None
+    }
+
+    /// Takes what a lane has counted. False if the scan has to read those events itself.
+    fn merge(&mut self, _counts: &LaneCounts) -> bool {
+        false
+    }
 }
 
 /// Why a step has ended.
@@ -110,6 +127,8 @@ pub(super) enum Progress {
     NeedsFilters(Vec<Arc<ListedSegment>>),
     /// The next event needs this much of [`Scan::scratch`].
     NeedsMemory(usize),
+    /// Lanes should read the next positions.
+    WantsLanes,
 }
 
 /// When a step has to end.
@@ -149,6 +168,9 @@ pub(super) struct Scan<S: ?Sized> {
     pub planner: Planner,
     /// Grows with every block, walk and plan that succeeds.
     pub work_bytes: u64,
+    /// The scan is done with the window that brings its work to this.
+    work_bytes_max: u64,
+    pub pace: Pace,
     /// The memory for the fields of a large event, until the step ends.
     pub scratch: Reservation,
     /// How much of that the next event needs, if there was no room.
@@ -158,7 +180,7 @@ pub(super) struct Scan<S: ?Sized> {
     range: Range<Seq>,
     /// The current window, with the positions that it was planned for.
     current: Option<(Window, Range<Seq>)>,
-    /// Windows that were planned to fetch their cold blocks ahead.
+    /// Windows that were planned to fetch their cold blocks ahead, or that lanes have read.
     ahead: VecDeque<Window>,
     ahead_blocks: usize,
     senders: Option<StripeSenders>,
@@ -194,6 +216,8 @@ impl<S: Sink> Scan<S> {
             wants: Wants { unfiltered: Unfiltered::of(searcher), ..wants },
             planner: Planner::new(Expired::of(&searcher.reader)),
             work_bytes: 0,
+            work_bytes_max: u64::MAX,
+            pace: Pace::of(&searcher.reader),
             scratch: searcher.caller.reservation(Share::Fields),
             lacking_bytes: None,
             reader: searcher.reader.clone(),
@@ -213,9 +237,12 @@ impl<S: Sink> Scan<S> {
             },
         }
     }
+}
 
+impl<S: Sink + ?Sized> Scan<S> {
     /// Begins to search these positions, and forgets what was planned.
     pub(super) fn start(&mut self, range: Range<Seq>) {
+        self.pace.passed += self.passed();
         self.range = range.start..range.end.max(range.start);
         self.planner.start(self.range.clone());
         self.current = None;
@@ -230,6 +257,51 @@ impl<S: Sink> Scan<S> {
             }
             None => self.planner.left.clone(),
         }
+    }
+
+    /// The number of positions of the range whose windows are closed.
+    fn passed(&self) -> u64 {
+        let passed = self.wants.order.before(&self.range, &self.left());
+        passed.end.0 - passed.start.0
+    }
+
+    /// See [`Pace::round`].
+    pub(super) fn round(&self) -> Option<(usize, u64)> {
+        let expected = self.sink.expected_work(self.work_bytes);
+        self.pace.round(&self.planner.left, self.passed(), self.work_bytes, expected)
+    }
+
+    /// A lane that reads a piece of this scan's positions, or as much of it as takes this work.
+    pub(super) fn lane(
+        &self,
+        searcher: &Searcher,
+        sink: LaneSink,
+        piece: Range<Seq>,
+        work: u64,
+    ) -> Scan<LaneSink> {
+        let mut lane = Scan::new(searcher, self.wants.clone(), self.prefilter.clone(), sink);
+        (lane.planner, lane.pace) = (self.planner.for_lane(), Pace::ALONE);
+        (lane.work_bytes_max, lane.ahead_blocks) = (work, AHEAD_BLOCKS_MAX);
+        lane.start(piece);
+        lane
+    }
+
+    /// Takes a lane's window, which begins with the first position that is not planned.
+    pub(super) fn queue(&mut self, window: Window) {
+        self.planner.left = self.wants.order.after(&self.planner.left, &window.positions);
+        self.ahead.push_back(window);
+    }
+
+    /// Drops the windows from lanes, and frees their memory.
+    pub(super) fn forget_lanes(&mut self) {
+        if self.has_lane_windows() {
+            self.start(self.left());
+        }
+    }
+
+    /// Whether windows from lanes wait, with their memory.
+    pub(super) fn has_lane_windows(&self) -> bool {
+        self.current.iter().map(|(window, _)| window).chain(&self.ahead).any(|it| it.lane_memory.is_some())
     }
 }
 
@@ -266,13 +338,17 @@ impl Scan<dyn Sink> {
                 if worked >= STEP_BYTES_MAX || self.deadline.has_passed {
                     return Ok(Progress::Paused);
                 }
-            } else if self.ahead.is_empty() && self.planner.left.is_empty() {
+            } else if self.ahead.is_empty() && self.planner.left.is_empty()
+                || self.work_bytes >= self.work_bytes_max
+            {
                 return Ok(Progress::Done);
             } else if worked >= STEP_BYTES || self.deadline.has_passed {
                 return Ok(Progress::Paused);
             } else if let Some(window) = self.ahead.pop_front() {
                 let planned = window.positions.clone();
                 (self.current, self.senders) = (Some((window, planned)), None);
+            } else if self.round().is_some() {
+                return Ok(Progress::WantsLanes);
             } else if let Some(segments) = self.plan()? {
                 return Ok(Progress::NeedsFilters(segments));
             }
@@ -316,6 +392,23 @@ impl Scan<dyn Sink> {
                 self.deadline.count(prefix, &mut self.sink);
                 true
             }
+            Some(Unit::Found(found)) => {
+                if within.contains(&found.seq) {
+                    let candidate = found.candidate();
+                    self.sink.take(&candidate)?;
+                    self.deadline.count(candidate.event.line, &mut self.sink);
+                }
+                true
+            }
+            Some(Unit::Counted(counts)) => {
+                if !self.sink.merge(counts) {
+                    // The count is past a limit, and only reading tells which limit comes first.
+                    window.positions = self.wants.order.head(&within, 0);
+                    self.pace.stop();
+                }
+                self.deadline.check();
+                true
+            }
             None => true,
         };
         if is_done {
@@ -347,8 +440,7 @@ impl Scan<dyn Sink> {
             })?,
             None => Some(segment.load_events(wanted)?),
         };
-        (self.stats.bytes, self.stats.lines) =
-            (self.stats.bytes + skipped.bytes, self.stats.lines + skipped.lines);
+        self.stats.add(skipped);
         let Some(block) = block else {
             self.work_bytes += skipped.bytes + 8 * OVERHEAD_BYTES;
             return Ok(true);
@@ -480,8 +572,11 @@ impl Scan<dyn Sink> {
             } else if let Some(later) = self.ahead.get(next) {
                 blocks.extend(cold_blocks(later));
                 next += 1;
-            } else if self.planner.left.is_empty() || !matches!(self.plan(), Ok(None)) {
-                // What keeps the plan from going on is met again in its turn.
+            } else if self.planner.left.is_empty()
+                || self.round().is_some()
+                || !matches!(self.plan(), Ok(None))
+            {
+                // Lanes begin where the plan ends. What keeps the plan from going on is met again in its turn.
                 break;
             }
         }

@@ -152,6 +152,7 @@ impl SegmentPlan {
                 .transpose()?,
             units: units.into_iter().map(|(_, unit)| unit).collect(),
             is_cold: segment.stub().is_some(),
+            lane_memory: None,
             positions,
         })
     }

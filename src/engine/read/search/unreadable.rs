@@ -57,6 +57,13 @@ impl FirstUnreadable {
         }
     }
 
+    /// Takes what a lane has found.
+    pub(super) fn merge(&mut self, other: &Self) {
+        if other.found.as_ref().is_some_and(|(seq, _)| self.is_earlier(*seq)) {
+            self.found.clone_from(&other.found);
+        }
+    }
+
     fn is_since(&self, timestamp_ms: u64) -> bool {
         Zone::arrival_ns(timestamp_ms, timestamp_ms).end > self.since_ns
     }

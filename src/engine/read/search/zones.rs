@@ -73,9 +73,10 @@ impl Searcher {
         let (segments, unsealed) = self.segments_at_times(source, clock, &positions, &times);
         let segments = self.unexpired(source, segments).await?;
         let unsealed = self.unsealed_zones(source, clock, unsealed).await?.into_iter().rev();
-        let mut zones = Vec::from_iter(
-            unsealed.filter_map(|(positions, own)| Zone::within(positions, own.all(), &times)),
-        );
+        let mut zones = Vec::from_iter(unsealed.filter_map(|(positions, own)| {
+            let has_unreadable = own.has_unreadable_since(i64::MIN);
+            Zone::within(positions, own.all(), &times).map(|zone| zone.doubted_if(has_unreadable))
+        }));
         for some in segments.rchunks(STEP_SEGMENTS).map(<[_]>::to_vec) {
             let (sealed, settings) = (Arc::clone(self.reader.state.sealed()), Arc::clone(clock.settings()));
             let (source, wanted) = (source.clone(), times.clone());
@@ -90,11 +91,14 @@ impl Searcher {
             });
             for of_segment in read.await? {
                 match &of_segment[..] {
-                    [first, .., last] if zones.len() > ZONES_MAX => zones.extend(Zone::within(
-                        first.positions.start..last.positions.end,
-                        of_segment.iter().map(|zone| zone.times.clone()),
-                        &times,
-                    )),
+                    [first, .., last] if zones.len() > ZONES_MAX => {
+                        let has_gaps =
+                            of_segment.windows(2).any(|two| two[0].positions.end != two[1].positions.start);
+                        let is_doubted = has_gaps || of_segment.iter().any(|zone| !zone.is_certain);
+                        let all = of_segment.iter().map(|zone| zone.times.clone());
+                        let zone = Zone::within(first.positions.start..last.positions.end, all, &times);
+                        zones.extend(zone.map(|zone| zone.doubted_if(is_doubted)));
+                    }
                     _ => zones.extend(of_segment.into_iter().rev()),
                 }
             }

@@ -40,11 +40,11 @@ pub(crate) enum Verdict {
 #[derive(Debug)]
 pub(crate) struct Judge {
     /// Without the parsers whose fields nothing reads.
-    query: LogQuery,
+    pub(super) query: LogQuery,
     grouping: Grouping,
     named: Vec<String>,
     /// All names that are followed, sorted. The ledger's own are always known.
-    names: Vec<String>,
+    pub(super) names: Vec<String>,
     /// Runs the selector on a stand-in that has an event's labels.
     selector: Matcher,
     stand_in: Vec<u8>,
@@ -168,7 +168,7 @@ impl Judge {
         let (is_listing, has_loose) =
             (matches!(self.grouping, Grouping::Without(_)), loose.clone().next().is_some());
         let has_stage = |is_it: fn(&Stage) -> bool| self.query.stages.iter().any(is_it);
-        if has_stage(|stage| matches!(stage, Stage::Extract(Format::Json)))
+        if self.parses_json()
             && (is_listing && !has_stage(|stage| matches!(stage, Stage::Keep(_)))
                 || loose.any(|name| self.paths().all(|(own, _)| own != name) && !may_be_label(name)))
         {
@@ -182,7 +182,12 @@ impl Judge {
         Some(Binding { cells: cells.into_iter().collect(), of_names, of_paths })
     }
 
-    fn paths(&self) -> impl Iterator<Item = (&String, &Path)> {
+    /// Whether a `| json` without paths gives a field that the count reads.
+    pub(super) fn parses_json(&self) -> bool {
+        self.query.stages.iter().any(|stage| matches!(stage, Stage::Extract(Format::Json)))
+    }
+
+    pub(super) fn paths(&self) -> impl Iterator<Item = (&String, &Path)> {
         let stages = self.query.stages.iter().filter_map(|stage| match stage {
             Stage::Extract(Format::JsonPaths { names, paths }) => Some(names.iter().zip(paths)),
             _ => None,

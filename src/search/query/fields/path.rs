@@ -2,6 +2,8 @@
 //!
 //! A path that goes on at a string steps into the JSON that the string holds.
 
+use std::fmt;
+
 use bytes::Bytes;
 use smallvec::{SmallVec, smallvec};
 
@@ -51,8 +53,7 @@ impl Path {
                 (if index == "*" { Step::Each } else { Step::Index(index.parse().ok()?) }, after)
             } else {
                 let name = if steps.is_empty() { rest } else { rest.strip_prefix('.')? };
-                let is_end = |c: char| !c.is_alphanumeric() && !"_-@".contains(c);
-                let (key, after) = name.split_at(name.find(is_end).unwrap_or(name.len()));
+                let (key, after) = name.split_at(name.find(ends_key).unwrap_or(name.len()));
                 ((!key.is_empty()).then(|| Step::Key(key.into()))?, after)
             };
             steps.push(step);
@@ -94,6 +95,25 @@ impl Path {
         out.clear();
         value.raw().push_to(out);
         Some(())
+    }
+}
+
+/// Whether a key with this character needs brackets and quotes.
+fn ends_key(c: char) -> bool {
+    !c.is_alphanumeric() && !"_-@".contains(c)
+}
+
+/// As [`Path::parse`] reads it.
+impl fmt::Display for Path {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().enumerate().try_for_each(|(at, step)| match step {
+            Step::Index(index) => write!(f, "[{index}]"),
+            Step::Each => f.write_str("[*]"),
+            Step::Key(key) => match String::from_utf8_lossy(key) {
+                key if key.is_empty() || key.contains(ends_key) => write!(f, "[\"{key}\"]"),
+                key => write!(f, "{}{key}", if at == 0 { "" } else { "." }),
+            },
+        })
     }
 }
 

@@ -25,7 +25,8 @@ const VISITED_BYTES_MAX: usize = 16 << 10;
 pub(super) struct Groups {
     for_short: BoundedBacktracker,
     for_long: PikeVM,
-    caches: Mutex<Option<(backtrack::Cache, pikevm::Cache, Captures)>>,
+    /// Those that no thread is using.
+    caches: Mutex<Vec<(backtrack::Cache, pikevm::Cache, Captures)>>,
 }
 
 impl Groups {
@@ -56,21 +57,24 @@ impl Groups {
         mut visit: impl FnMut(&str, &[u8]),
     ) -> Result<(), Excess> {
         let Self { for_short, for_long, caches } = self;
-        let (nfa, mut caches) = (for_long.get_nfa(), caches.lock());
+        let nfa = for_long.get_nfa();
         work.spend((text.len() + 1) * nfa.states().len() * (6 + nfa.group_info().all_group_len() / 4))?;
-        let (short, long, found) = caches.get_or_insert_with(|| {
+        let idle = caches.lock().pop();
+        let mut own = idle.unwrap_or_else(|| {
             (for_short.create_cache(), for_long.create_cache(), for_long.create_captures())
         });
+        let (short, long, found) = &mut own;
         if for_short.try_captures(short, text, found).is_err() {
             for_long.captures(long, text, found);
         }
         for (number, name) in self.names() {
             visit(name, found.get_group(number).map_or(&[], |span| &text.as_bytes()[span.range()]));
         }
+        caches.lock().push(own);
         Ok(())
     }
 
     pub fn end_step(&self) {
-        *self.caches.lock() = None;
+        *self.caches.lock() = Vec::new();
     }
 }

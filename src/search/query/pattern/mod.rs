@@ -75,7 +75,9 @@ struct Compiled {
     automaton: Automaton,
     groups: Option<Groups>,
     required: Required,
-    states: Mutex<Option<States>>,
+    /// Those that no thread is using. Each lane of a search takes its own.
+    #[expect(clippy::vec_box, reason = "a match moves its states out and back")]
+    states: Mutex<Vec<Box<States>>>,
     names_work: Mutex<Work>,
 }
 
@@ -132,15 +134,16 @@ impl Pattern {
     /// Bytes that are not UTF-8 count as U+FFFD, so `.*` passes over them.
     pub fn is_match(&self, text: &[u8], work: &mut Work) -> Result<bool, Excess> {
         work.spend(text.len() / 4)?;
-        let (automaton, mut states) = (&self.0.automaton, self.0.states.lock());
-        let states = states.get_or_insert_with(|| automaton.states());
-        match str::from_utf8(text) {
-            Ok(text) => automaton.is_match(states, text, work),
-            Err(_) => {
-                work.spend(2 * text.len())?;
-                automaton.is_match(states, &String::from_utf8_lossy(text), work)
-            }
-        }
+        let (automaton, idle) = (&self.0.automaton, self.0.states.lock().pop());
+        let mut states = idle.unwrap_or_else(|| Box::new(automaton.states()));
+        let is_match = match str::from_utf8(text) {
+            Ok(text) => automaton.is_match(&mut states, text, work),
+            Err(_) => work
+                .spend(2 * text.len())
+                .and_then(|()| automaton.is_match(&mut states, &String::from_utf8_lossy(text), work)),
+        };
+        self.0.states.lock().push(states);
+        is_match
     }
 
     pub fn group_names(&self) -> impl Iterator<Item = &str> {
@@ -172,7 +175,10 @@ impl Pattern {
     /// Ends a step of a search: frees what [`Pattern::memory_bytes`] does not count.
     pub fn end_step(&self) {
         self.0.groups.iter().for_each(Groups::end_step);
-        self.0.states.lock().take_if(|states| states.memory_bytes() > self.0.automaton.kept_bytes_max());
+        let mut idle = self.0.states.lock();
+        idle.retain(|states| states.memory_bytes() <= self.0.automaton.kept_bytes_max());
+        idle.truncate(1);
+        drop(idle);
         *self.0.names_work.lock() = Work::new(NAMES_WORK);
     }
 }

@@ -1,7 +1,7 @@
 //! What a query is told about its fields.
 
 use super::{event, pushed};
-use crate::query::{Query, View};
+use crate::query::{Counter, Event, Query, SettingsTable, Steps, StreamSettings, View};
 
 fn advice(query: &str, view: View, is_empty: bool) -> String {
     let Some(advisor) = Query::parse(query).unwrap().with_view(view).advisor(is_empty) else {
@@ -64,5 +64,49 @@ fn a_sender_that_is_excluded_without_its_id_is_named() {
     }
     for filter in [r#"sender!="bob#1""#, r#"sender!="""#, r#"sender!~"bob(#.*)?""#, r#"json | user!="bob""#] {
         assert_eq!(warning(filter), None, "{filter}");
+    }
+}
+
+/// The commands that a slow count advises, where each of the streams has the same 200 events.
+fn column_advice(query: &str, streams: &[&str], settings: &SettingsTable) -> Vec<String> {
+    let Query::Metric(query) = Query::parse(query).unwrap() else { panic!("{query}") };
+    let counter = Counter::new(&query, Steps { start_ns: 9, end_ns: 9, step_ns: 1 }, 1 << 20).unwrap();
+    let Some(advisor) = counter.column_advisor() else { return Vec::new() };
+    let line = |id| format!(r#"{{"id":{id},"verb":"get","level":"info","user":{{"name":"ann"}},"a b":1}}"#);
+    let (mut sample, lines) = (advisor.sample(), Vec::from_iter((0..200).map(line)));
+    for stream in streams {
+        sample.add(lines.iter().map(|line| Event { stream, ..event(line.as_bytes()) }));
+    }
+    let warning = advisor.warning(&sample, settings).unwrap_or_default();
+    let commands = warning.split('`').skip(1).step_by(2);
+    commands.map(|command| command.strip_prefix("scribe streams set ").unwrap().to_owned()).collect()
+}
+
+#[test]
+fn a_slow_count_names_the_columns_that_would_serve_it() {
+    let by = |names: &str, stages: &str| {
+        format!("sum by ({names}) (count_over_time({{stream=~`.+`}} {stages} [1h]))")
+    };
+    let none = SettingsTable::default();
+    let own = StreamSettings { columns: vec!["id".into(), "verb".into()], ..StreamSettings::default() };
+    let some = none.clone().with("au*", own).unwrap();
+    for (query, streams, settings, expected) in [
+        (by("verb", "| json"), &["audit"][..], &none, &["audit --columns verb"][..]),
+        (by("level", "| json"), &["audit"], &none, &["audit --columns level"]),
+        (by("level", "| json | user_name=`ann`"), &["audit"], &none, &["audit --columns user.name"]),
+        (by("x", r#"| json x=`["a b"]`"#), &["audit"], &none, &[r#"audit --columns '["a b"]'"#]),
+        (by("verb", "| json"), &["app-a", "app-b"], &none, &["'app-*' --columns verb"]),
+        // The present columns stay, and so does the pattern that has them.
+        (by("user_name", "| json"), &["audit"], &some, &["'au*' --columns id,verb,user.name"]),
+        (by("verb, level", "| json"), &["audit"], &some, &[]),
+        (by("verb", "| json"), &["audit", "web"], &some, &["web --columns verb"]),
+        // Columns would not serve these.
+        (by("verb", "| json | id > 5"), &["audit"], &none, &[]),
+        (by("verb", "|= `get` | json"), &["audit"], &none, &[]),
+        (by("verb", "| logfmt"), &["audit"], &none, &[]),
+        (by("verb", ""), &["audit"], &none, &[]),
+        ("count_over_time({stream=`audit`} | json [1h])".into(), &["audit"], &none, &[]),
+    ] {
+        assert_eq!(column_advice(&query, streams, settings), expected, "{query}");
     }
 }

@@ -230,3 +230,32 @@ fn a_page_by_time_reads_a_part_of_the_unsealed_events() {
         site
     });
 }
+
+/// The counts of some periods, unsealed and then sealed, where each stream has a hundred events a second apart.
+async fn counts_of_periods(sabotage: Sabotage) -> Vec<Value> {
+    let (site, mut counts) = (Site::start(0, sabotage).await, Vec::new());
+    for (stream, first) in [("acme-app", 100), ("acme-old", 0)] {
+        site.set(stream, &json!({"time_field": "at"})).await;
+        site.send(stream, (first..first + 100).map(|n| format!(r#"{{"at":{}}}"#, FIRST_SECOND + n))).await;
+    }
+    for _ in ["unsealed", "sealed"] {
+        for (end, secs) in [(300, 400), (300, 150), (150, 400), (300, 201)] {
+            let query = format!(r#"sum(count_over_time({{stream=~"acme-.+"}} |= "at" [{secs}s]))"#);
+            let params = [("query", query), ("time", (FIRST_NS + end * NS_PER_SECOND).to_string())];
+            counts.push(site.loki(ROOT, "query", &params).await["data"]["result"][0]["value"][1].take());
+        }
+        if counts.len() == 4 {
+            site.seal().await;
+        }
+    }
+    site.stop().await;
+    counts
+}
+
+#[test]
+fn a_zone_is_counted_at_one_time_only_if_the_period_has_all_of_it() {
+    let expected = ["200", "49", "151", "100"].repeat(2);
+    assert_eq!(sim::runtime(0).block_on(counts_of_periods(Sabotage::default())), expected);
+    let sabotage = Sabotage { trust_cut_zones: true, ..Sabotage::default() };
+    assert_ne!(sim::runtime(0).block_on(counts_of_periods(sabotage)), expected);
+}

@@ -1,11 +1,12 @@
 //! An answer and its warnings are the same whether the events are unsealed, sealed or cold, and whether filters exist or not.
 //!
 //! A seed draws the events, the settings of their streams and the questions. `cases.rs` has what the answers must be,
-//! and `costs.rs` what they may cost.
+//! `costs.rs` what they may cost, and `lanes.rs` asks with several lanes.
 
 mod cases;
 mod costs;
 mod events;
+mod lanes;
 mod questions;
 mod site;
 

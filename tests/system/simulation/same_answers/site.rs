@@ -132,6 +132,10 @@ impl Site {
         Self::open(self.disk, self.clock, self.sabotage, hidden).await
     }
 
+    pub async fn restart_with(self, sabotage: Sabotage) -> Self {
+        Self { sabotage, ..self }.restart(Hidden::Nothing).await
+    }
+
     pub async fn stop(self) {
         self.ledger.stop().await;
     }
