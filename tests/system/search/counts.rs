@@ -150,7 +150,7 @@ fn a_slow_count_names_its_column_until_that_is_declared() {
     };
     let (counts, warnings) = count(loki::RED);
     assert_eq!(counts, "2795 2795 2730");
-    assert!(warnings.contains("`scribe streams set red --columns user.name`"), "{warnings}");
+    assert!(warnings.contains("`scribe streams set red --columns user.name,__line__`"), "{warnings}");
     // Another tenant's events make no count slow.
     assert_eq!(count(loki::BLUE), ("43 43 42".into(), "null".into()));
 

@@ -11,6 +11,9 @@ pub(in crate::query) const SERIES_MAX: usize = 200;
 /// So has a field with more values among the sampled events.
 const VALUES_MAX: usize = 100;
 
+/// A stream's columns are also the dashboard's table, which shows the event itself only with this one.
+const WHOLE_EVENT: &str = "__line__";
+
 /// The most commands of one warning.
 const COMMANDS_MAX: usize = 3;
 
@@ -97,7 +100,8 @@ impl ColumnAdvisor {
         if missing.iter().any(|path| !USUAL_COLUMNS.contains(&&path[..])) {
             missing.retain(|path| !USUAL_COLUMNS.contains(&&path[..]));
         }
-        let all: Vec<_> = own.columns.iter().chain(&missing).cloned().collect();
+        let mut all: Vec<_> = own.columns.iter().chain(&missing).cloned().collect();
+        all.extend(own.columns.is_empty().then(|| WHOLE_EVENT.to_owned()));
         (!missing.is_empty() && self.0.bind(&all, is_label).is_some()).then_some(all)
     }
 }

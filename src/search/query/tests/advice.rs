@@ -91,15 +91,15 @@ fn a_slow_count_names_the_columns_that_would_serve_it() {
     let own = StreamSettings { columns: vec!["id".into(), "verb".into()], ..StreamSettings::default() };
     let some = none.clone().with("au*", own).unwrap();
     for (query, streams, settings, expected) in [
-        (by("verb", "| json"), &["audit"][..], &none, &["audit --columns verb"][..]),
-        (by("level", "| json"), &["audit"], &none, &["audit --columns level"]),
-        (by("level", "| json | user_name=`ann`"), &["audit"], &none, &["audit --columns user.name"]),
-        (by("x", r#"| json x=`["a b"]`"#), &["audit"], &none, &[r#"audit --columns '["a b"]'"#]),
-        (by("verb", "| json"), &["app-a", "app-b"], &none, &["'app-*' --columns verb"]),
+        (by("verb", "| json"), &["audit"][..], &none, &["audit --columns verb,__line__"][..]),
+        (by("level", "| json"), &["audit"], &none, &["audit --columns level,__line__"]),
+        (by("level", "| json | user_name=`ann`"), &["audit"], &none, &["audit --columns user.name,__line__"]),
+        (by("x", r#"| json x=`["a b"]`"#), &["audit"], &none, &[r#"audit --columns '["a b"],__line__'"#]),
+        (by("verb", "| json"), &["app-a", "app-b"], &none, &["'app-*' --columns verb,__line__"]),
         // The present columns stay, and so does the pattern that has them.
         (by("user_name", "| json"), &["audit"], &some, &["'au*' --columns id,verb,user.name"]),
         (by("verb, level", "| json"), &["audit"], &some, &[]),
-        (by("verb", "| json"), &["audit", "web"], &some, &["web --columns verb"]),
+        (by("verb", "| json"), &["audit", "web"], &some, &["web --columns verb,__line__"]),
         // Columns would not serve these.
         (by("verb", "| json | id > 5"), &["audit"], &none, &[]),
         (by("verb", "|= `get` | json"), &["audit"], &none, &[]),
