@@ -109,7 +109,11 @@ fn a_key_gets_half_of_the_connections_and_a_shared_one_counts_for_its_last_key()
 /// Connections that never sent a byte kept out writers and probes for ten minutes.
 #[test]
 fn a_full_node_closes_the_oldest_connection_without_an_admitted_request() {
-    let (_home, node) = start(&[("LIMITS_MAX_CONNECTIONS", "8"), ("NETWORK_MONITOR_ADDR", "127.0.0.1:0")]);
+    let (_home, node) = start(&[
+        ("LIMITS_MAX_CONNECTIONS", "8"),
+        ("NETWORK_MONITOR_ADDR", "127.0.0.1:0"),
+        ("LOGGING_FORMAT", "json"),
+    ]);
     let connect = || Client::connect(node.spec.http);
     let mut upload = announce(&node, "PUT /a/k", 1).unwrap();
     let mut stranger = connect();
