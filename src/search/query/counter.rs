@@ -3,7 +3,7 @@
 //! The starts and ends of all windows cut time into intervals. An event is added to one cell, that of its series and
 //! interval, however many windows cover it; `windows` then slides the window over the cells.
 
-use std::ops::Range;
+use std::{collections::BTreeSet, ops::Range};
 
 use hashbrown::HashMap;
 use proof::error::Result;
@@ -96,6 +96,7 @@ pub struct Counter {
     values: HashMap<(usize, usize), Vec<f64>>,
     /// The time and position of each cell's value, for the first or the last.
     places: HashMap<(usize, usize), (i64, u64)>,
+    read_streams: ReadStreams,
     budget: Budget,
 }
 
@@ -104,6 +105,26 @@ pub struct Counter {
 pub struct Counts {
     series: HashMap<Vec<u8>, usize>,
     cells: HashMap<(usize, usize), (u64, u64)>,
+    read_streams: ReadStreams,
+}
+
+/// The streams whose events were read to be counted. Of many, those with the first names are kept, whatever their order.
+#[derive(Debug, Default)]
+struct ReadStreams(BTreeSet<String>);
+
+impl ReadStreams {
+    const MAX: usize = 128;
+
+    fn add(&mut self, stream: &str) {
+        let has_room = self.0.len() < Self::MAX;
+        if (has_room || self.0.last().is_some_and(|last| stream < last.as_str())) && !self.0.contains(stream)
+        {
+            self.0.insert(stream.to_owned());
+            if !has_room {
+                self.0.pop_last();
+            }
+        }
+    }
 }
 
 impl Counter {
@@ -146,6 +167,7 @@ impl Counter {
             times,
             values: HashMap::new(),
             places: HashMap::new(),
+            read_streams: ReadStreams::default(),
             operations: operations.to_vec(),
             windows,
             edges,
@@ -186,6 +208,7 @@ impl Counter {
             cells,
             values,
             places,
+            read_streams: ReadStreams::default(),
             budget,
         })
     }
@@ -193,7 +216,7 @@ impl Counter {
     /// The counts of a fork.
     #[must_use]
     pub fn into_counts(self) -> Counts {
-        Counts { series: self.series, cells: self.cells }
+        Counts { series: self.series, cells: self.cells, read_streams: self.read_streams }
     }
 
     /// Adds the counts of a fork. False, with nothing added, where its events would take this counter past a limit.
@@ -221,6 +244,7 @@ impl Counter {
             let cell = self.cells.entry(at).or_default();
             *cell = (cell.0 + events, cell.1 + bytes);
         }
+        counts.read_streams.0.iter().for_each(|stream| self.read_streams.add(stream));
         self.budget.spend(bytes).is_ok()
     }
 
@@ -235,7 +259,8 @@ impl Counter {
     /// What tells whether columns would serve this count. None if they cannot, or if it has too many series by now.
     #[must_use]
     pub fn column_advisor(&self) -> Option<ColumnAdvisor> {
-        self.judge().filter(|_| self.series.len() <= advice::SERIES_MAX).map(ColumnAdvisor)
+        let judge = self.judge().filter(|_| self.series.len() <= advice::SERIES_MAX)?;
+        Some(ColumnAdvisor { judge, streams: self.read_streams.0.clone() })
     }
 
     /// Ascending times in nanoseconds. Events of interval `i`, `[edges[i], edges[i + 1])`, are in the same samples.
@@ -368,6 +393,9 @@ impl Counter {
         let value = range.unwrap.as_ref().and_then(|(name, unit)| unit.parse(fields.get(name)));
         if range.unwrap.is_some() && value.is_none() {
             return Ok(());
+        }
+        if !event.line.is_empty() {
+            self.read_streams.add(event.stream);
         }
         self.grouping.write_key(fields, &self.named, unwrapped, &mut self.key);
         let series = self.series_of_key()?;

@@ -81,8 +81,6 @@ pub struct FieldSample {
     pub(super) in_strings: BTreeMap<String, String>,
     /// The path of each name that `| json` makes of nested keys.
     pub(super) paths: BTreeMap<String, String>,
-    /// The streams of the events.
-    pub(super) streams: BTreeSet<String>,
     /// The query, `| json` and `| logfmt`.
     matchers: [Matcher; 3],
     values_bytes: usize,
@@ -97,7 +95,7 @@ impl FieldSample {
     #[must_use]
     pub fn new(query: &LogQuery) -> Self {
         let parser = |format| query.on_same_lines(vec![Stage::Extract(format)]).matcher();
-        let (fields, in_arrays, in_strings, paths, streams) = Default::default();
+        let (fields, in_arrays, in_strings, paths) = Default::default();
         Self {
             fields,
             events: 0,
@@ -109,7 +107,6 @@ impl FieldSample {
             in_arrays,
             in_strings,
             paths,
-            streams,
             matchers: [query.matcher(), parser(Format::Json), parser(Format::Logfmt)],
             values_bytes: 0,
             events_bytes: 0,
@@ -150,9 +147,6 @@ impl FieldSample {
         let [query, json, logfmt] = &mut self.matchers;
         let (Ok(result), Ok(of_json)) = (query.labels(event), json.labels_by_origin(event)) else { return };
         self.events += 1;
-        if self.streams.len() < FIELDS_MAX && !self.streams.contains(event.stream) {
-            self.streams.insert(event.stream.to_owned());
-        }
         self.events_bytes += event.line.len();
         self.has_pushed |= Pushed::of(event.line).is_some();
         let line = json.line(event);

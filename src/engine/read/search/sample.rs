@@ -101,9 +101,13 @@ impl Searcher {
     pub async fn column_advice(&self, slow_parts: Vec<ColumnAdvisor>) -> Option<String> {
         let advice = async move {
             for advisor in slow_parts {
-                let hits = self.hits(Filter::query(advisor.events()), Seq(0)..self.end, Order::Descending);
-                let sample = self.sample(hits, ADVICE_EVENTS, advisor.sample()).await.ok()?;
                 let (settings, _) = self.settings().await.ok()?;
+                let (streams, mut sample) = (advisor.events(&settings), advisor.sample());
+                let share = ADVICE_EVENTS / streams.len().max(1);
+                for events in streams {
+                    let hits = self.hits(Filter::query(events), Seq(0)..self.end, Order::Descending);
+                    sample = self.sample(hits, share, sample).await.ok()?;
+                }
                 if let Some(warning) =
                     self.caller.run(move || advisor.warning(&sample, &settings)).await.ok()?
                 {

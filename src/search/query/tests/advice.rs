@@ -70,13 +70,18 @@ fn a_sender_that_is_excluded_without_its_id_is_named() {
 /// The commands that a slow count advises, where each of the streams has the same 200 events.
 fn column_advice(query: &str, streams: &[&str], settings: &SettingsTable) -> Vec<String> {
     let Query::Metric(query) = Query::parse(query).unwrap() else { panic!("{query}") };
-    let counter = Counter::new(&query, Steps { start_ns: 9, end_ns: 9, step_ns: 1 }, 1 << 20).unwrap();
-    let Some(advisor) = counter.column_advisor() else { return Vec::new() };
-    let line = |id| format!(r#"{{"id":{id},"verb":"get","level":"info","user":{{"name":"ann"}},"a b":1}}"#);
-    let (mut sample, lines) = (advisor.sample(), Vec::from_iter((0..200).map(line)));
+    let mut counter = Counter::new(&query, Steps { start_ns: 9, end_ns: 9, step_ns: 1 }, 1 << 20).unwrap();
+    let line = |id: u32| {
+        let uri = format!("/{}", (id % 50).to_string().repeat(50));
+        format!(r#"{{"id":{id},"uri":"{uri}","verb":"get","level":"info","user":{{"name":"ann"}},"a b":1}}"#)
+    };
+    let lines = Vec::from_iter((0..200).map(line));
     for stream in streams {
-        sample.add(lines.iter().map(|line| Event { stream, ..event(line.as_bytes()) }));
+        counter.add(9, &Event { stream, ..event(lines[9].as_bytes()) }).unwrap();
     }
+    let Some(advisor) = counter.column_advisor() else { return Vec::new() };
+    let mut sample = advisor.sample();
+    sample.add(lines.iter().map(|line| event(line.as_bytes())));
     let warning = advisor.warning(&sample, settings).unwrap_or_default();
     let commands = warning.split('`').skip(1).step_by(2);
     commands.map(|command| command.strip_prefix("scribe streams set ").unwrap().to_owned()).collect()
@@ -100,7 +105,15 @@ fn a_slow_count_names_the_columns_that_would_serve_it() {
         (by("user_name", "| json"), &["audit"], &some, &["'au*' --columns id,verb,user.name"]),
         (by("verb, level", "| json"), &["audit"], &some, &[]),
         (by("verb", "| json"), &["audit", "web"], &some, &["web --columns verb,__line__"]),
+        (
+            by("user_name", "| json"),
+            &["audit", "web"],
+            &some,
+            &["'au*' --columns id,verb,user.name", "web --columns user.name,__line__"],
+        ),
         // Columns would not serve these.
+        (by("vreb", "| json"), &["audit"], &none, &[]),
+        (by("verb", "| json | uri=~`.*9.*`"), &["audit"], &none, &[]),
         (by("verb", "| json | id > 5"), &["audit"], &none, &[]),
         (by("verb", "|= `get` | json"), &["audit"], &none, &[]),
         (by("verb", "| logfmt"), &["audit"], &none, &[]),

@@ -86,7 +86,9 @@ pub async fn reply(app: &App, holder: Holder, source: Source, limit: u64, reques
     let mut buffers = app.memory().reservation(holder, Share::Downloads);
     // Other downloads may last for hours, so a wait would not help.
     if !buffers.try_cover(3 * TURN_BYTES + Compressor::memory_bytes(request)) {
-        return Err(buffers.refuse().into());
+        let why = "the node's memory budget (downloads) is used up by other downloads, perhaps this key's own: retry when one \
+                   has ended";
+        return Err(Error::new(buffers.refuse().code(), why).into());
     }
     let compressor =
         Compressor::accepted_by(request).map_err(|error| Error::io("starting compression", &error))?;
