@@ -65,6 +65,20 @@ export function cut(startMs, endMs, bucketsMax) {
 }
 
 /**
+ * The round times at which an axis gets a label: the starts of buckets, at least `bucketsMin` buckets apart.
+ *
+ * @param {Bucket[]} buckets
+ * @param {number} stepMs
+ * @param {number} bucketsMin
+ * @returns {{ at: number, ms: number, isDay: boolean }[]} `at` is the bucket's index.
+ */
+export function ticksOf(buckets, stepMs, bucketsMin) {
+  const tickMs = STEPS_MS.find((step) => step >= bucketsMin * stepMs && step % stepMs === 0) ?? Math.ceil((bucketsMin * stepMs) / Math.max(stepMs, DAY)) * Math.max(stepMs, DAY);
+  const offset = new Date(buckets[0].startMs).getTimezoneOffset() * MINUTE;
+  return buckets.flatMap(({ startMs: ms }, at) => ((ms - offset) % tickMs === 0 ? [{ at, ms, isDay: (ms - offset) % DAY === 0 }] : []));
+}
+
+/**
  * Fills in the counts, with one request for each run of equally long buckets: three for the bars.
  *
  * @param {Get} get

@@ -1,5 +1,6 @@
 /**
- * The columns of a search that names none: those of the streams' settings, or a guess at who did what, to what, and how it ended.
+ * The columns of a search that names none: those that its streams' settings agree on. Without those, text lines and the events of
+ * several streams show stream and line, and one stream's JSON gets a guess at who did what, to what, and how it ended.
  *
  * @module
  */
@@ -24,23 +25,22 @@ const ROLES = [
 ].map((names) => names.split(' ').map((name) => new RegExp(`^${name}$`)));
 const ROLES_MIN = 3;
 const FILLED_COLUMNS = 6;
-const MIXED_COLUMNS_MAX = 8;
+/** With this share of lines that are not JSON, guessed columns would only take the lines' room. */
+const TEXT_SHARE_MIN = 0.25;
 
 /**
  * @param {Preview[]} events
  * @param {Settings[]} settings
  */
 export function defaultColumns(events, settings) {
-  const streams = [...new Set(events.map(({ stream }) => stream))].sort();
-  const lists = streams.map((stream) => {
-    const chosen = settingsOf(settings, stream)?.columns ?? [];
-    return chosen.length > 0 ? chosen : guess(events.filter((event) => event.stream === stream).map(contentOf));
-  });
-  if (lists.length <= 1) return lists[0] ?? [];
-  const all = [...new Set(lists.flat())];
-  const share = Math.ceil(MIXED_COLUMNS_MAX / lists.length);
-  const columns = all.length <= Math.max(MIXED_COLUMNS_MAX, lists[0].length) ? all : [...new Set(lists.flatMap((list) => list.slice(0, share)))].slice(0, MIXED_COLUMNS_MAX);
-  return [...new Set(['stream', ...columns, ...(events.some((event) => isBlank(contentOf(event), columns)) ? [LINE] : [])])];
+  const streams = [...new Set(events.map(({ stream }) => stream))];
+  const lists = streams.map((stream) => settingsOf(settings, stream)?.columns ?? []);
+  if (lists.length === 0) return [];
+  const declared = lists.every((list) => list.join() === lists[0].join()) ? lists[0] : [];
+  if (declared.length > 0) return streams.length > 1 ? [...new Set(['stream', ...declared])] : declared;
+  const contents = events.map(contentOf);
+  const isText = contents.filter(({ json }) => !json).length >= TEXT_SHARE_MIN * events.length;
+  return isText || streams.length > 1 ? ['stream', LINE] : guess(contents);
 }
 
 /**

@@ -5,7 +5,8 @@
  */
 
 import { toBase64 } from '../src/proof/hash.js';
-import { fieldsOf, isSelectable, labelsOf } from './fields.js';
+import { fieldsOf, isSelectable, labelsOf, OUTER } from './fields.js';
+import { COLUMN } from './filters.js';
 import { parseJson } from './json.js';
 import { isName, parsePath, valuesAt, valueText } from './paths.js';
 import { parsePushed } from './pushed.js';
@@ -28,11 +29,17 @@ const parsed = new WeakMap();
 
 /** @type {Settings[]} */
 let streamSettings = [];
+/** The names of the labels and metadata in this search's pushed entries. @type {Set<string | undefined>} */
+const pushedLabels = new Set();
 
 /** Events that are parsed from now on have their lines where these settings say. @param {Settings[]} settings */
 export function findLinesBy(settings) {
   streamSettings = settings;
+  pushedLabels.clear();
 }
+
+/** What a filter or a count has to call a column. No setting tells which streams have pushed entries. @param {string} column */
+export const filterNameOf = (column) => (pushedLabels.has(column) ? COLUMN + column : column);
 
 /** Parses each event once. @param {Preview} event */
 export function contentOf(event) {
@@ -48,6 +55,8 @@ export class Content {
   /** @type {Map<string, Json> | undefined} */
   #labels;
   #envelope;
+  /** The pairs, and the label that the server derives from them. */
+  #taken;
   #wrapped;
 
   /** @param {Preview} event */
@@ -65,13 +74,15 @@ export class Content {
     this.line = this.inner?.line ?? stored;
     this.json = this.inner ? parseJson(this.inner.line) : root;
     this.#envelope = this.inner && root;
-    // The line's own `labels.app` hides the envelope's.
-    for (const pair of this.pairs) if (valuesAt(this.json, parsePath(pair.name) ?? []).length > 0) pair.name = pair.label ?? '';
+    this.#taken = [...this.pairs, ...(this.pushed?.derived ?? [])];
+    if (this.pushed) for (const { label } of this.#taken) pushedLabels.add(label);
+    // The line's own `type` or `labels.app` hides the envelope's.
+    for (const pair of this.pairs) if (valuesAt(this.json, parsePath(pair.name) ?? []).length > 0) pair.name = pair.label ? OUTER + pair.label : '';
   }
 
   /** The fields of the line, by their places in it. @returns {Map<Json, Field>} */
   get lineFields() {
-    this.#fields ??= this.json && this.event.valueBytes <= SHOWN_BYTES_MAX && !this.#wrapped?.isListed ? fieldsOf(this.json, this.pairs) : new Map();
+    this.#fields ??= this.json && this.event.valueBytes <= SHOWN_BYTES_MAX && !this.#wrapped?.isListed ? fieldsOf(this.json, this.#taken) : new Map();
     return this.#fields;
   }
 
@@ -97,17 +108,20 @@ export class Content {
     if (column === 'sender') return sender ? [sender] : [];
     if (column === 'arrived') return [new Date(timestampMs).toISOString()];
     if (column === LINE) return [this.line ?? `base64:${toBase64(head)}`];
-    for (const root of [this.json, this.#envelope]) {
-      const nodes = steps ? valuesAt(root, steps) : [];
-      if (nodes.length > 0) return nodes.map(valueText);
-    }
-    if (!isName(column)) return [];
-    this.#labels ??= this.json && labelsOf(this.json, this.pairs);
-    const node = this.#labels?.get(column);
+    if (column.startsWith(OUTER)) return this.#labelled(column.slice(OUTER.length));
+    const inLine = steps ? valuesAt(this.json, steps) : [];
+    const values = (inLine.length > 0 || !steps ? inLine : valuesAt(this.#envelope, steps)).map(valueText);
+    return isName(column) && !values[0] ? this.#labelled(column) : values;
+  }
+
+  /** The value of a label after `| json`. @param {string} name */
+  #labelled(name) {
+    this.#labels ??= this.json && labelsOf(this.json, this.#taken);
+    const node = this.#labels?.get(name);
     if (node) return [valueText(node)];
-    const beside = this.pairs.filter(({ label }) => label === column).map(({ value }) => value);
+    const beside = this.#taken.filter(({ label }) => label === name).map(({ value }) => value);
     // The line field and the time field keep their names.
-    const own = beside.length === 0 && this.#wrapped && this.#envelope && labelsOf(this.#envelope, []).get(column);
+    const own = beside.length === 0 && this.#wrapped && this.#envelope && labelsOf(this.#envelope, []).get(name);
     return own ? [valueText(own)] : beside;
   }
 
@@ -119,7 +133,9 @@ export class Content {
    */
   fieldAt(column, value) {
     const path = column.replace(/\[".*?"\]|\[\d+\]/gs, (step) => (step.startsWith('["') ? step : '[*]'));
-    const found = this.fields.find((field) => field.value === value && [field.name, field.label].includes(path));
+    const found = [...this.fields, ...(this.pushed?.derived ?? [])].find((field) => field.value === value && [field.name, field.label].includes(path));
+    // In other entries, the column may show the line's field of that name.
+    if (found && this.pushed && [`labels.${path}`, `metadata.${path}`].includes(found.name)) return { ...found, name: path };
     return found ?? (!isName(path) && isSelectable({ name: path, value }) && !/^[[{]/.test(value) ? { name: path, value } : undefined);
   }
 }

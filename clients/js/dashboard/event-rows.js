@@ -13,7 +13,7 @@ import { indented } from './indented.js';
 import { splitPaths } from './paths.js';
 import { linkTo } from './place.js';
 import { escaped, termsOf, toLogQl } from './query.js';
-import { readableKey, readableText, readableValue } from './readable.js';
+import { readableKey, readableLines, readableText, readableValue } from './readable.js';
 import { amend, searchOfAddress } from './search-form.js';
 import { ROWS_MAX } from './tail.js';
 import { bytes, count, preciseMoment, timeZone } from './units.js';
@@ -125,7 +125,9 @@ export class EventRows {
 
   /** Long columns share the room that short ones leave. @param {string} column */
   #width(column) {
-    const longest = Math.max(...this.events.map((event) => (column === LINE ? event.valueBytes : contentOf(event).values(column).join(', ').length)));
+    if (column === LINE) return `minmax(20rem, ${2 * WIDE_CHARACTERS}fr)`;
+    const longest = Math.max(...this.events.map((event) => contentOf(event).values(column).join(', ').length));
+    if (column === 'stream' && this.columns.includes(LINE)) return 'fit-content(12rem)';
     return longest <= SHORT_CHARACTERS ? 'minmax(min-content, 5fr)' : `minmax(9rem, ${Math.min(longest, WIDE_CHARACTERS)}fr)`;
   }
 
@@ -139,7 +141,7 @@ export class EventRows {
       act();
       part('events-head').children[Math.max(at, 1)]?.querySelector('button')?.focus();
     };
-    const name = column === LINE ? 'Whole event' : column;
+    const name = column === LINE ? 'Line' : column;
     return element('th', { 'aria-label': name, title: name },
       ...name.split(/(?<=\.)/).flatMap((step) => [readableText(step), element('wbr')]),
       element('span', { class: 'actions' },
@@ -180,10 +182,10 @@ export class EventRows {
    * @param {string} column
    */
   #cell(content, column) {
-    const { line, event } = content;
+    const { line, json, event } = content;
     if (column === LINE) {
       const parts = line === undefined ? [readableKey(event.head.subarray(0, EXCERPT_CHARACTERS / 2))] : excerpt(line, this.#terms);
-      return element('td', {}, element('span', { class: 'excerpt' }, ...parts, line === '' && element('small', {}, 'empty')));
+      return element('td', {}, element('span', { class: json ? 'excerpt dense' : 'excerpt' }, ...parts, line === '' && element('small', {}, 'empty')));
     }
     const values = content.values(column);
     return element('td', { 'data-name': column },
@@ -260,6 +262,6 @@ function excerpt(text, terms) {
   const end = start + EXCERPT_CHARACTERS;
   // A cut may leave half a character.
   const shown = text.slice(start, end).replace(/\p{Surrogate}/gu, '');
-  const parts = shown.split(terms).map((piece, at) => (at % 2 ? element('mark', {}, readableText(piece)) : readableText(piece)));
+  const parts = shown.split(terms).map((piece, at) => (at % 2 ? element('mark', {}, readableLines(piece)) : readableLines(piece)));
   return [start > 0 && '…', ...parts, end < text.length && '…'];
 }

@@ -17,7 +17,7 @@ import { whyEmpty } from './empty.js';
 import { EventRows, moveInTable } from './event-rows.js';
 import { FieldList } from './field-list.js';
 import { showFilters } from './filter-controls.js';
-import { compile, PUSHED_LINE } from './filters.js';
+import { compile } from './filters.js';
 import { Histogram } from './histogram.js';
 import { pauseAfter, sleepVisibly } from './live.js';
 import { linkTo } from './place.js';
@@ -51,6 +51,8 @@ const RECOUNT_PAUSE_MS = 5_000;
 const RECOUNT_PAUSE_FACTOR = 20;
 /** A live tail by time waits so many times as long as it took to read its page again. */
 const REREAD_PAUSE_FACTOR = 5;
+/** All searches for the cause of an empty result may take so long together. */
+const EXPLAIN_MS_MAX = 5_000;
 const TAIL = { 'scribe-purpose': 'tail' };
 const AROUND = 20;
 const GROUPS_MAX = 1_000;
@@ -67,6 +69,8 @@ let shownSearch = '';
 let countedRange;
 /** @type {Pick<Run, 'rows' | 'fields'> | undefined} */
 let current;
+/** Warnings with these texts are about stages that the user has not written. @type {string[]} */
+let needless = [];
 
 /** Listens to the view's controls. @param {Server} server */
 export function beginEvents(server) {
@@ -153,7 +157,9 @@ const listStreams = (server) => server.json('/api/v1/events?limit=1000&consisten
  */
 function questionOf(search, settings) {
   const { by, around, stream } = search;
-  const { query, view } = compile(around === undefined ? search : { q: '', stream }, { settings });
+  const compiled = compile(around === undefined ? search : { q: '', stream }, { settings });
+  const { query, view } = compiled;
+  ({ needless } = compiled);
   const hasChoice = around === undefined && (by === 'arrival' || hasTimeField(settings, query));
   offerTimes(hasChoice);
   return { query, view, by: by ?? (hasChoice ? 'time' : 'arrival') };
@@ -190,7 +196,7 @@ async function showMatches(run, server) {
   fields.sample(first.events);
   offerDownload({ range, columns: () => rows.columns });
   part('events-progress').removeAttribute('value');
-  if (first.events.length === 0) fill(part('events-hint'), isFirstPage(search) ? await whyEmpty(get, question, times, search) : 'No further event matches.');
+  if (first.events.length === 0) await explainEmpty(run, server);
   let recountAt = await recount(run, first.nowMs);
   const farEvents = first.cursor || first.left > 0 ? await sampleFarEnd(run, range) : [];
   fields.sample([...first.events, ...farEvents]);
@@ -239,6 +245,24 @@ async function showMatches(run, server) {
       showError(error);
       await sleepVisibly(pauseAfter(error));
     }
+  }
+}
+
+/**
+ * @param {Run} run
+ * @param {Server} server
+ */
+async function explainEmpty({ search, question, times, signal, rows: { settings } }, server) {
+  say(part('events-hint'), `No ${isFirstPage(search) ? '' : 'further '}event matches.`);
+  if (!isFirstPage(search)) return;
+  const deadline = AbortSignal.any([signal, AbortSignal.timeout(EXPLAIN_MS_MAX)]);
+  try {
+    const cause = await whyEmpty((path) => server.get(path, {}, deadline), { search, question, times, settings });
+    signal.throwIfAborted();
+    if (cause) fill(part('events-hint'), ...cause);
+  } catch (error) {
+    // A cause that could not be checked is not named.
+    if (signal.aborted || !(error instanceof ScribeError)) throw error;
   }
 }
 
@@ -355,7 +379,7 @@ function reset(search, hasHistogram) {
   part('events-progress').removeAttribute('value');
   say(part('events-hint'), '');
   showWarnings([]);
-  showFilters(search);
+  showFilters(search, () => current?.rows.settings ?? []);
   offerDownload();
   say(part('events-said'), 'Searching…');
 }
@@ -386,7 +410,7 @@ function draw({ search, rows }, { events, start, end, cursor }, bound, state) {
 
 /** @param {string[]} all */
 function showWarnings(all) {
-  const warnings = all.filter((warning) => !warning.includes(PUSHED_LINE));
+  const warnings = all.filter((warning) => !needless.some((text) => warning.includes(text)));
   const shown = part('events-warnings');
   // A screen reader would repeat warnings that are drawn again.
   if (shown.textContent !== warnings.join('')) fill(shown, ...warnings.map((warning) => element('p', {}, readableText(warning))));

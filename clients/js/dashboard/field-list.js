@@ -7,7 +7,7 @@
 
 import { ScribeError, ServerError } from '../src/errors.js';
 import { tally } from './columns.js';
-import { contentOf, LINE } from './content.js';
+import { contentOf, filterNameOf, LINE } from './content.js';
 import { element, fill, part } from './elements.js';
 import { isSelectable } from './fields.js';
 import { filterButton, filterLink } from './filter-controls.js';
@@ -148,7 +148,7 @@ export class FieldList {
     const details = element('details', { open: isOpen }, element('summary', {}, readableText(name)), element('div', { class: 'values' }, element('small', {}, 'Counting…')));
     details.addEventListener('toggle', () => this.#showValues(item));
     details.firstElementChild?.addEventListener('click', () => this.#choose(name, !details.hasAttribute('open')));
-    item.append(UNCOUNTED.includes(name) ? element('span', {}, name === LINE ? 'Whole event' : readableText(name)) : details);
+    item.append(UNCOUNTED.includes(name) ? element('span', {}, name === LINE ? 'Line' : readableText(name)) : details);
     return item;
   }
 
@@ -227,7 +227,7 @@ export class FieldList {
   async #count(name, closed) {
     let why = '';
     try {
-      const counts = this.#matches && (await countValues((path) => this.#get(path, closed), this.#matches, name));
+      const counts = this.#matches && (await countValues((path) => this.#get(path, closed), this.#matches, filterNameOf(name)));
       if (counts) {
         this.known.set(name, { ...this.known.get(name), counts });
         return { counts, note: '' };

@@ -6,26 +6,29 @@
  */
 
 import { isContainer, memberOf, nameOf } from './json.js';
-import { EACH, formatPath, isName, valueText } from './paths.js';
+import { EACH, formatPath, isName, valuesAt, valueText } from './paths.js';
 
 /** @import { Json } from './json.js' */
 /** @import { Steps } from './paths.js' */
 
 /**
  * @typedef {object} Field
- * @property {string} name A filter takes a plain name for a label, and anything else for a path.
+ * @property {string} name As a column has it: a path, or else a label.
  * @property {string} [label] What `| json` calls it.
  * @property {string} value
  *
  * @typedef {Generator<[name: string, scalar: Json]>} Named Values in the order in which `| json` sets them.
  */
 
+/** Before a name, this means the label or the wrapper's field even where the line has a field of that name. No path has a colon. */
+export const OUTER = 'outer:';
 /** A whole query has 16 KiB at most. */
 const FIELD_CHARACTERS_MAX = 1_000;
 const LABEL_CHARACTERS_MAX = 256;
 const OTLP_DEPTH_MAX = 24;
 const OTLP_FIELDS = ['severity_text', 'trace_id', 'span_id'];
 const OTLP_SCALARS = ['string_value', 'int_value', 'bool_value', 'double_value', 'bytes_value'];
+const DOTTED = /^[\w@-]+(?:\.[\w@-]+)+$/;
 const RESERVED = ['stream', 'seq', 'sender', '__error__'];
 
 /**
@@ -40,14 +43,29 @@ export function fieldsOf(root, taken = []) {
   /** @type {Map<Json, Field>} */
   const fields = new Map();
   for (const [steps, node] of reachable(root, [])) {
-    const [label, path] = [labels.get(node), formatPath(steps)];
+    const [label, path] = [labels.get(node), pathOf(root, steps, node)];
     // Within an array, only OTLP's values have labels.
     let name = (steps.includes(EACH) ? (label ?? path) : (path ?? label)) ?? '';
-    if (isName(name) && (name !== label || name === 'arrived')) name = `["${name}"]`;
-    const field = { name, label, value: valueText(node) };
+    const value = valueText(node);
+    // A column prefers the line's field to a label of the same name, unless the field is empty.
+    const hidesLabel = label === `${name}_extracted` && !RESERVED.includes(name) && value !== '';
+    if (isName(name) && ((name !== label && !hidesLabel) || name === 'arrived')) name = `["${name}"]`;
+    const field = { name, label, value };
     if (node.token !== 'null' && isSelectable(field)) fields.set(node, field);
   }
   return fields;
+}
+
+/**
+ * A key with dots is written without brackets, unless that path leads to another value.
+ *
+ * @param {Json} root
+ * @param {Steps} steps
+ * @param {Json} node
+ */
+function pathOf(root, steps, node) {
+  const split = steps.flatMap((step) => /** @type {Steps} */ (typeof step === 'string' && DOTTED.test(step) ? step.split('.') : [step]));
+  return (split.length > steps.length && !steps.includes(EACH) && valuesAt(root, split)[0] === node && formatPath(split)) || formatPath(steps);
 }
 
 /**

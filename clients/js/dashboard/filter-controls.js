@@ -4,14 +4,16 @@
  * @module
  */
 
+import { filterNameOf } from './content.js';
 import { element, fill, iconButton, part } from './elements.js';
-import { compile, parseFilter } from './filters.js';
+import { columnOf, compile, parseFilter } from './filters.js';
 import { linkTo } from './place.js';
 import { readableText } from './readable.js';
 import { FIRST_PAGE, goTo, searchOfAddress } from './search-form.js';
 
 /** @import { Field } from './fields.js' */
 /** @import { Search } from './search-form.js' */
+/** @import { Settings } from './stream-settings.js' */
 
 /**
  * The shown search with one more filter, which replaces its opposite.
@@ -22,8 +24,8 @@ import { FIRST_PAGE, goTo, searchOfAddress } from './search-form.js';
  */
 export function narrowed({ name, value }, operator) {
   const search = searchOfAddress();
-  const others = (search.filter ?? []).filter((text) => text !== `${name}=${value}` && text !== `${name}!=${value}`);
-  return { ...search, ...FIRST_PAGE, around: undefined, filter: [...others, name + operator + value] };
+  const others = (search.filter ?? []).filter((text) => ![`${name}=${value}`, `${name}!=${value}`].includes(columnOf(text)));
+  return { ...search, ...FIRST_PAGE, around: undefined, filter: [...others, filterNameOf(name) + operator + value] };
 }
 
 /**
@@ -49,16 +51,19 @@ export function filterLink(field, shown) {
   return link;
 }
 
-/** @param {Search} search */
-export function showFilters({ filter: filters = [] }) {
+/**
+ * @param {Search} search
+ * @param {() => Settings[]} settings
+ */
+export function showFilters({ filter: filters = [] }, settings) {
   const change = (/** @type {Partial<Search>} */ changes) => goTo({ ...searchOfAddress(), ...FIRST_PAGE, ...changes });
-  const toBox = () => change({ q: compile({ ...searchOfAddress(), case: undefined }, { view: 'line' }).query, stream: '', filter: [] });
+  const toBox = () => change({ q: compile({ ...searchOfAddress(), case: undefined }, { view: 'line', settings: settings() }).query, stream: '', filter: [] });
   fill(part('events-filters'),
     ...filters.map((text) => {
       const { name = text, operator = '=', value = '' } = parseFilter(text) ?? {};
       return element('li', { class: operator === '=' ? 'chip' : 'chip excluded' },
-        element('span', {}, readableText(name), operator === '=' ? ' is ' : ' is not ', element('strong', {}, value ? readableText(value) : 'empty')),
-        iconButton('×', `Remove the filter ${text}`, () => change({ filter: filters.filter((other) => other !== text) })),
+        element('span', {}, readableText(columnOf(name)), operator === '=' ? ' is ' : ' is not ', element('strong', {}, value ? readableText(value) : 'empty')),
+        iconButton('×', `Remove the filter ${columnOf(text)}`, () => change({ filter: filters.filter((other) => other !== text) })),
       );
     }),
     filters.length > 0 && filters.every(parseFilter) && element('li', {}, element('button', { type: 'button', class: 'plain', click: toBox }, 'Edit as LogQL')),

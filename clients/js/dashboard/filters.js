@@ -6,7 +6,9 @@
 
 import { ScribeError } from '../src/errors.js';
 import { quote } from '../src/logql.js';
+import { OUTER } from './fields.js';
 import { isName, parsePath } from './paths.js';
+import { SERVICE_LABELS, SERVICE_NAME } from './pushed.js';
 import { ignoringCase, kindOf, toLogQl, withStages } from './query.js';
 import { lineFieldsOf } from './stream-settings.js';
 import { OTLP_BODY } from './wrapped.js';
@@ -17,8 +19,10 @@ import { OTLP_BODY } from './wrapped.js';
 
 /** @typedef {{ name: string, operator: string, value: string }} Filter An address has it as `verb=get` or `user.groups[*]!=ops`. */
 
-/** How the labels begin by which filters reach a pushed or wrapped line. Other events lack them, which is worth no warning. */
-export const PUSHED_LINE = 'pushed__';
+/** Before a plain name, this says that pushed entries have a label of that name. The filter means what the column shows. */
+export const COLUMN = 'column:';
+/** How the labels begin by which filters reach a pushed or wrapped line. */
+const PUSHED_LINE = 'pushed__';
 const LEDGER_LABELS = ['stream', 'sender', 'seq'];
 const LINE_FIELDS_MAX = 16;
 
@@ -28,34 +32,92 @@ const LINE_FIELDS_MAX = 16;
  */
 export function parseFilter(text) {
   const [, name, operator, value] = /^((?:\["(?:(?!"\]).)*"\]|[^"!=])+)(!?=)(.*)$/s.exec(text) ?? [];
-  return name && parsePath(name) ? { name, operator, value } : undefined;
+  return name && (parsePath(name) || isName(bare(name))) ? { name, operator, value } : undefined;
 }
 
+/** The column that a filter's name stands for. @param {string} name */
+export const columnOf = (name) => (name.startsWith(COLUMN) ? name.slice(COLUMN.length) : name);
+
+/** @param {string} name */
+const bare = (name) => (name.startsWith(OUTER) ? name.slice(OUTER.length) : columnOf(name));
+
 /**
+ * A filter selects what the column of its name shows: the line's field, or else the label. In LogQL the label wins, so a name that
+ * may be both is read as a path, too.
+ *
  * @param {Search} search
- * @param {{ view?: View, grouped?: string, settings?: Settings[] }} [options] `grouped` is a field that a count will group by, as the returned `label`.
- * @returns {{ query: string, view: View, label: string }}
+ * @param {{ view?: View, grouped?: string, isRest?: boolean, settings?: Settings[] }} [options] `grouped` is a field that a count will
+ *   group by, as the returned `label`. If that `hasRest`, the events without the label need a second count, with `isRest`.
+ * @returns {{ query: string, view: View, label: string, hasRest: boolean, needless: string[] }} A warning of the server that has one
+ *   of the `needless` texts is about the stages that are added here.
  */
-export function compile(search, { view = viewOf(search), grouped, settings = [] } = {}) {
+export function compile(search, { view = viewOf(search), grouped = '', isRest = false, settings = [] } = {}) {
   const filters = (search.filter ?? []).map((text) => {
     const filter = parseFilter(text);
     if (!filter) throw new ScribeError(`Invalid filter ${quote(text)} in the URL: use FIELD=VALUE or FIELD!=VALUE.`);
     return filter;
   });
-  const names = [...new Set([...filters.map(({ name }) => name), ...(grouped ? [grouped] : [])])];
+  const typed = toLogQl(search.q, search.stream);
+  const lineFields = lineFieldsOf(settings, typed);
+  const names = [...new Set([...filters.map(({ name }) => name), grouped])].filter(Boolean);
+  const plain = names.filter((name) => isName(bare(name)) && !LEDGER_LABELS.includes(name));
+  const outer = plain.filter((name) => name.startsWith(OUTER));
+  // In the stored view, the line is parsed last, so its fields win anyway.
+  const twofold = view === 'line' ? plain.filter((name) => name.startsWith(COLUMN) || (lineFields.length > 0 && isName(name))) : [];
+  const copied = view === 'stored' ? outer : [];
+  const paths = names.filter((name) => !isName(bare(name)) || twofold.includes(name));
   // The number keeps a path's label apart from those that `| json` sets.
-  const labelOf = (/** @type {string} */ name) => (isName(name) ? name : `${name.slice(-60).replace(/\W+/g, '_').replace(/^[\d_]+|_+$/g, '') || 'field'}__${names.indexOf(name)}`);
+  const labelOf = (/** @type {string} */ name) => (paths.includes(name) || copied.includes(name)
+    ? `${bare(name).slice(-60).replace(/\W+/g, '_').replace(/^[\d_]+|_+$/g, '') || 'field'}__${names.indexOf(name)}`
+    : bare(name));
+  const byName = plain.length > 0 ? ['| json'] : [];
   // A query may have only a few parsers, so all paths share one.
-  const paths = names.filter((name) => !isName(name));
-  const byName = names.some((name) => isName(name) && !LEDGER_LABELS.includes(name)) ? ['| json'] : [];
-  const byPath = paths.length > 0 ? [`| json ${paths.map((name) => `${labelOf(name)}=${quote(name)}`).join(', ')}`] : [];
+  const byPath = paths.length > 0 ? [`| json ${paths.map((name) => `${labelOf(name)}=${quote(bare(name))}`).join(', ')}`] : [];
   // `| json` may set any label. Unless a path's is dropped, the server has to read each event that lacks the path.
   const between = byName.length > 0 && byPath.length > 0 ? [`| drop ${paths.map(labelOf).join(', ')}`] : [];
   const parsers = [...byName, ...between, ...byPath];
-  const typed = toLogQl(search.q, search.stream);
-  const inLine = view === 'stored' && parsers.length > 0 ? [toInnerLine(lineFieldsOf(settings, typed), byName.length > 0), ...byName, ...byPath] : [];
-  const stages = [...parsers, ...inLine, ...filters.map(({ name, operator, value }) => `| ${labelOf(name)}${operator}${quote(value)}`)];
-  return { query: withStages(search.case ? ignoringCase(typed) : typed, stages), view, label: grouped ? labelOf(grouped) : '' };
+  const stages = view === 'line' || parsers.length === 0 ? parsers : [
+    ...toPushedLabels(plain.filter((name) => !isName(name)).map(bare)),
+    ...parsers,
+    ...copied.map((name) => `| label_format ${labelOf(name)}="{{.${bare(name)}}}"`),
+    toInnerLine(lineFields, byName.length > 0), ...byName, ...byPath,
+  ];
+  for (const { name, operator, value } of filters) {
+    stages.push(`| ${twofold.includes(name) ? twofoldTest(labelOf(name), bare(name), operator, value) : labelOf(name) + operator + quote(value)}`);
+  }
+  if (isRest) stages.push(`| ${labelOf(grouped)}=""`);
+  return {
+    query: withStages(search.case ? ignoringCase(typed) : typed, stages),
+    view,
+    label: isRest ? bare(grouped) : labelOf(grouped),
+    hasRest: twofold.includes(grouped),
+    needless: [PUSHED_LINE, ...twofold.map(labelOf), ...[...twofold, ...outer].map(bare).filter((name) => !search.q.includes(name)).map((name) => `${name}_extracted`)],
+  };
+}
+
+/**
+ * Tests one label, or another where the first is empty.
+ *
+ * @param {string} first
+ * @param {string} second
+ * @param {string} operator
+ * @param {string} value
+ */
+function twofoldTest(first, second, operator, value) {
+  const [one, other] = [first, second].map((label) => label + operator + quote(value));
+  if (value === '') return `${one} ${operator === '=' ? 'and' : 'or'} ${other}`;
+  return operator === '=' ? `${one} or (${first}="" and ${other})` : `${one} and (${first}!="" or ${other})`;
+}
+
+/**
+ * In the stored view, the labels and metadata of a push are values within the event. This stage gives them their names.
+ *
+ * @param {string[]} names
+ */
+function toPushedLabels(names) {
+  // Of the paths that have a value, the last one counts.
+  const pathsOf = (/** @type {string} */ name) => [`metadata.${name}`, ...[...(name === SERVICE_NAME ? SERVICE_LABELS.toReversed() : []), name].map((label) => `labels.${label}`)];
+  return names.length > 0 ? [`| json ${[...new Set(names)].flatMap((name) => pathsOf(name).map((path) => `${name}=${quote(path)}`)).join(', ')}`] : [];
 }
 
 /**

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { ticksOf } from './buckets.js';
 import { element, fill, part, say } from './elements.js';
 import { count, counted, duration, moment, preciseMoment } from './units.js';
 
@@ -12,6 +13,10 @@ import { count, counted, duration, moment, preciseMoment } from './units.js';
 /** @typedef {{ events: number, link: string }} Future The matches behind the last bar, and where they are shown. */
 
 const BAR_PIXELS_MIN = 9;
+/** The room for a label of the time axis, and for the longer ones at its ends. */
+const [TICK_PIXELS, EDGE_PIXELS] = [90, 140];
+const HALF_DAY_MS = 43_200_000;
+const compact = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 });
 
 /** Draws counts, and reports the range that the user selects. */
 export class Histogram {
@@ -39,6 +44,7 @@ export class Histogram {
     this.#bars.addEventListener('pointerup', () => this.#isDragging && this.#zoomIn());
     for (const name of ['pointerleave', 'pointercancel', 'blur']) this.#bars.addEventListener(name, () => this.#deselect());
     this.#bars.addEventListener('keydown', (event) => this.#press(event));
+    new ResizeObserver(() => this.#drawTimes()).observe(this.#bars);
   }
 
   /** How many bars fit. */
@@ -82,17 +88,39 @@ export class Histogram {
    */
   #draw(buckets, summary) {
     [this.#buckets, this.#summary] = [buckets, summary];
-    const most = Math.max(...buckets.map(({ count }) => count), 1);
+    const most = Math.max(...buckets.map(({ count }) => count), 0);
+    const top = scaleTop(most);
+    fill(part('histogram-scale'), ...(most > 0 ? [top, top / 2, 0] : []).map((events) => element('span', {}, compact.format(events))));
     fill(this.#bars, ...buckets.map(({ count }) => {
       const bar = element('span');
       // A single match stays visible beside a million.
-      bar.style.setProperty('--height', count > 0 ? `max(${(100 * count) / most}%, 2px)` : '0');
+      bar.style.setProperty('--height', count > 0 ? `max(${(100 * count) / top}%, 2px)` : '0');
       return bar;
     }));
-    const edges = buckets.length > 0 ? [buckets[0].startMs, buckets[buckets.length - 1].endMs] : [];
-    fill(part('histogram-axis'), ...edges.map((ms) => element('span', {}, this.#format(ms))));
-    part('histogram-help').hidden = buckets.every(({ count }) => count === 0);
+    this.#drawTimes();
+    part('histogram-help').hidden = most === 0;
     this.#deselect();
+  }
+
+  /** The ends of the range in full, and as many round times between them as fit. */
+  #drawTimes() {
+    const [buckets, width] = [this.#buckets, this.#bars.clientWidth];
+    if (buckets.length === 0 || width === 0) {
+      fill(part('histogram-axis'));
+      return;
+    }
+    const barPixels = width / buckets.length;
+    const ticks = ticksOf(buckets, this.#stepMs, TICK_PIXELS / barPixels)
+      .filter(({ at }) => Math.min(at, buckets.length - at) * barPixels >= EDGE_PIXELS + TICK_PIXELS / 2)
+      .map(({ at, ms, isDay }) => {
+        // Once the clocks have changed, a day's bar begins an hour before or after midnight.
+        const label = isDay ? moment(ms + HALF_DAY_MS).slice(0, 10) : this.#format(ms).slice(11).replace(this.#stepMs >= 10_000 ? /:00$/ : /\.000$/, '');
+        const tick = element('span', { class: 'tick' }, label);
+        tick.style.setProperty('left', `${(100 * at) / buckets.length}%`);
+        return tick;
+      });
+    const [start, end] = [buckets[0].startMs, buckets[buckets.length - 1].endMs].map((ms) => element('span', {}, this.#format(ms)));
+    fill(part('histogram-axis'), start, ...ticks, end);
   }
 
   /** @param {KeyboardEvent} event */
@@ -158,4 +186,10 @@ export class Histogram {
   #format(ms) {
     return this.#stepMs < 1_000 ? preciseMoment(ms) : moment(ms);
   }
+}
+
+/** A round number that no bar exceeds, and whose half is whole. @param {number} most */
+function scaleTop(most) {
+  const unit = 10 ** Math.floor(Math.log10(Math.max(most, 1)));
+  return [1, 1.2, 1.6, 2, 3, 4, 5, 6, 8, 10].map((times) => Math.round(times * unit)).find((top) => top >= most && top % 2 === 0) ?? most;
 }

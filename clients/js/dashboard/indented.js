@@ -6,7 +6,7 @@
 
 import { element } from './elements.js';
 import { isContainer } from './json.js';
-import { readableText } from './readable.js';
+import { readableText, readableToken } from './readable.js';
 
 /** @import { Json } from './json.js' */
 
@@ -29,7 +29,7 @@ export function indented(root, decorated = (_, shown) => [shown]) {
     const name = key === undefined ? [] : [element('span', { class: 'quiet' }, readableText(key)), ': '];
     const close = token === '{' ? '}' : ']';
     if (!isContainer(node)) {
-      const [value, ...after] = decorated(node, readableText(token));
+      const [value, ...after] = decorated(node, readableToken(token));
       line(depth, ...name, value, comma, ...after);
     } else if (children.length === 0) {
       line(depth, ...name, token + close + comma);

@@ -98,7 +98,7 @@ async function list(server) {
     const shown = rows.children.length;
     more.hidden = cursor === null;
     part('keys-verify').hidden = shown > 0 || cursor !== null || !query.get('prefix') || !server.access.mayVerify;
-    say(said, cursor !== null ? `${count(shown)} keys so far` : shown === 0 ? 'No keys found.' : `${count(shown)} in all`);
+    say(said, cursor !== null ? `${count(shown)} so far` : shown === 0 ? 'No keys found.' : `${count(shown)} in all`);
   } catch (error) {
     if (question !== asked) return;
     if (error instanceof Removed) say(said, `The keys as of this record cannot all be listed: ${error.detail}. Choose another record, or a prefix without that key.`);

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { isContainer, memberOf, parseJson } from './json.js';
+import { isContainer, memberOf, nameOf, parseJson } from './json.js';
 
 /** @import { Json } from './json.js' */
 
@@ -48,21 +48,41 @@ export const splitPaths = (text) => (text.match(/(?:\[".*?"\]|[^,])+/gs) ?? []).
 export const isName = (text) => /^[A-Za-z_]\w*$/.test(text);
 
 /**
- * The values at a path, without nulls. A path that goes on at a string steps into the JSON that it holds.
+ * The values at a path, without nulls. A path that goes on at a string steps into the JSON that it holds. Where no nested field
+ * has a value, a key with dots stands for several steps: `user.name` finds `{"user.name":…}`. Of several such keys the last counts.
  *
  * @param {Json | undefined} node
  * @param {Steps} steps
  * @param {number} [stringsLeft]
- * @returns {Json[]}
  */
 export function valuesAt(node, steps, stringsLeft = STRINGS_MAX) {
+  // Each element of an array can have its own form.
+  if (steps.includes(EACH)) return reached(node, steps, stringsLeft, true);
+  const nested = reached(node, steps, stringsLeft, false);
+  return nested.length > 0 || steps.length < 2 ? nested : reached(node, steps, stringsLeft, true).slice(-1);
+}
+
+/**
+ * @param {Json | undefined} node
+ * @param {Steps} steps
+ * @param {number} stringsLeft
+ * @param {boolean} takesFlatKeys
+ * @returns {Json[]}
+ */
+function reached(node, steps, stringsLeft, takesFlatKeys) {
   if (!node || node.token === 'null') return [];
   if (steps.length === 0) return [node];
-  if (node.token.startsWith('"')) return stringsLeft > 0 ? valuesAt(parseJson(valueText(node)), steps, stringsLeft - 1) : [];
-  const [step, ...rest] = steps;
-  if (typeof step === 'string') return valuesAt(memberOf(node, step), rest, stringsLeft);
-  if (node.token !== '[') return [];
-  return (step === EACH ? node.children : node.children.slice(step, step + 1)).flatMap((child) => valuesAt(child, rest, stringsLeft));
+  if (node.token.startsWith('"')) return stringsLeft > 0 ? reached(parseJson(valueText(node)), steps, stringsLeft - 1, takesFlatKeys) : [];
+  const [step] = steps;
+  const within = (/** @type {Json | undefined} */ child, taken = 1) => reached(child, steps.slice(taken), stringsLeft, takesFlatKeys);
+  if (typeof step === 'number') return node.token === '[' ? (step === EACH ? node.children : node.children.slice(step, step + 1)).flatMap((child) => within(child)) : [];
+  const own = memberOf(node, step);
+  if (!takesFlatKeys || node.token !== '{') return within(own);
+  return node.children.flatMap((child) => {
+    if (child === own) return within(child);
+    const parts = child.key?.includes('.') ? nameOf(child).split('.') : [];
+    return parts.length > 1 && parts.every((part, at) => part === steps[at]) ? within(child, parts.length) : [];
+  });
 }
 
 /** A string without its escapes, or any other value as JSON. @type {(node: Json) => string} */

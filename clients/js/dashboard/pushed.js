@@ -9,7 +9,20 @@ import { formatPath } from './paths.js';
 
 /** @import { Field } from './fields.js' */
 
-/** @typedef {{ time: string, line: string, pairs: Field[] }} Pushed `pairs` are its labels and metadata. */
+/**
+ * @typedef {object} Pushed
+ * @property {string} time
+ * @property {string} line
+ * @property {Field[]} pairs Its labels and metadata.
+ * @property {Field[]} derived The label `service_name`, if the server adds it.
+ */
+
+export const SERVICE_NAME = 'service_name';
+/** The labels that stand in for a missing `service_name`, best first. */
+export const SERVICE_LABELS = [
+  'service', 'app', 'application', 'app_name', 'name', 'app_kubernetes_io_name', 'container', 'container_name', 'k8s_container_name',
+  'component', 'workload', 'job', 'k8s_job_name',
+];
 
 const STRING = String.raw`"(?:[^"\\\x00-\x1f]|\\["\\nrt]|\\u00[01][\da-fA-F])*"`;
 const PAIRS = String.raw`\{(?:${STRING}:${STRING}(?:,${STRING}:${STRING})*)?\}`;
@@ -24,7 +37,18 @@ export function parsePushed(text) {
   if (!ENTRY.test(text)) return undefined;
   const entry = JSON.parse(text);
   const labels = named(entry.labels, 'labels', []);
-  return { time: entry.time, line: entry.line, pairs: [...labels, ...named(entry.metadata ?? {}, 'metadata', labels)] };
+  const derived = derivedFrom(labels);
+  return { time: entry.time, line: entry.line, pairs: [...labels, ...named(entry.metadata ?? {}, 'metadata', [...labels, ...derived])], derived };
+}
+
+/**
+ * @param {Field[]} labels
+ * @returns {Field[]}
+ */
+function derivedFrom(labels) {
+  const valueOf = (/** @type {string} */ name) => labels.findLast(({ label }) => label === name)?.value;
+  if (labels.length === 0 || valueOf(SERVICE_NAME)) return [];
+  return [{ name: SERVICE_NAME, label: SERVICE_NAME, value: SERVICE_LABELS.map(valueOf).find(Boolean) ?? 'unknown_service' }];
 }
 
 /**

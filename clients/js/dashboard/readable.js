@@ -43,6 +43,22 @@ export function readableKey(key) {
 export const readableText = (text) => seen(text, '');
 
 /**
+ * Text in a table. Each line break is a mark, and the style sheet says whether the text goes on below.
+ *
+ * @param {string} text
+ */
+export const readableLines = (text) => element('bdi', { class: 'key' },
+  ...text.split(/(\n)/).flatMap((line, at) => (at % 2 ? [element('span', { class: 'break' }, line)] : partsOf(line, '\t'))));
+
+/**
+ * A scalar of JSON as it was written. The style sheet begins a new line after each `\n`.
+ *
+ * @param {string} token
+ */
+export const readableToken = (token) => element('bdi', { class: 'key' },
+  ...token.split(/(\\.)/).flatMap((part, at) => (at % 2 && part === '\\n' ? [element('span', { class: 'escaped-break' }, part)] : partsOf(part, ''))));
+
+/**
  * A value, or its beginning.
  *
  * @param {Uint8Array} value
@@ -65,10 +81,15 @@ export function readableValue(value) {
  * @param {string} text
  * @param {string} plain Those that are left as they are.
  */
-function seen(text, plain) {
+const seen = (text, plain) => element('bdi', { class: 'key' }, ...partsOf(text, plain));
+
+/**
+ * @param {string} text
+ * @param {string} plain
+ */
+function partsOf(text, plain) {
   // Every other part is such a character.
-  const parts = text.split(UNSEEN).map((part, at) => (at % 2 === 0 || plain.includes(part) ? part : element('span', { class: 'unseen' }, nameOf(part))));
-  return element('bdi', { class: 'key' }, ...parts);
+  return text.split(UNSEEN).map((part, at) => (at % 2 === 0 || plain.includes(part) ? part : element('span', { class: 'unseen' }, nameOf(part))));
 }
 
 /** @param {string} character */

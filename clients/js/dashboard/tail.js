@@ -38,7 +38,7 @@ const BYTES_MAX = 16 << 20;
  * @property {string[]} warnings The server's, from the first page that has any.
  *
  * @typedef {{ query: string, view: View, by: 'arrival' | 'time' }} Question What the list, the histogram and the tail have in common.
- * @typedef {Question & { order: 'asc' | 'desc', since?: string, until?: string, from?: number, to?: number, cursor?: string }} Range
+ * @typedef {Question & { order: 'asc' | 'desc', since?: string, until?: string, from?: number, to?: number, cursor?: string, time_field?: string, time_zone?: string }} Range
  * @typedef {(path: string) => Promise<{ headers: Headers, body: Uint8Array }>} Get
  */
 
@@ -93,7 +93,9 @@ export async function* readPages(get, range, limit, keptBytesMax) {
     const events = records.map((record) => preview(record, keptBytesMax));
     yield { ...searched, events, cursor, warnings, left: Math.abs(end - next), nowMs: Number(headers.get('scribe-time-ms') ?? Date.now()) };
     if (next === end && !cursor) return;
-    rest = cursor ? { ...range, cursor } : { ...range, since: undefined, until: undefined, from: Math.min(next, end), to: Math.max(next, end) };
+    // The positions stand for a range of arrivals, but not for one of a field's times.
+    const times = range.time_field ? {} : { since: undefined, until: undefined };
+    rest = cursor ? { ...range, cursor } : { ...range, ...times, from: Math.min(next, end), to: Math.max(next, end) };
   }
 }
 

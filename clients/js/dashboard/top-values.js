@@ -7,7 +7,7 @@
 import { readCounts } from '../src/counts.js';
 import { ServerError } from '../src/errors.js';
 import { lastNanosecond } from './buckets.js';
-import { compile, parseFilter } from './filters.js';
+import { columnOf, compile, parseFilter } from './filters.js';
 import { parseJson } from './json.js';
 import { EACH, formatPath, parsePath, valuesAt, valueText } from './paths.js';
 import { followedBy, kindOf, onlyStreamOf, selectorOf, toLogQl } from './query.js';
@@ -38,7 +38,7 @@ export function cheapColumns(settings, { q, stream, filter = [] }, streams) {
   const lists = (only === undefined ? streams : [only]).map((name) => settingsOf(settings, name)?.columns ?? []);
   const isColumn = (/** @type {string} */ name) => !LEDGER_COLUMNS.includes(name) && parsePath(name)?.includes(EACH) === false
     && lists.every((columns) => columns.some((column) => JSON.stringify(parsePath(column)) === JSON.stringify(parsePath(name))));
-  const filtered = filter.map((text) => parseFilter(text)?.name ?? '').filter((name) => name !== 'stream');
+  const filtered = filter.map((text) => columnOf(parseFilter(text)?.name ?? '')).filter((name) => name !== 'stream');
   return filtered.every(isColumn) ? (lists[0] ?? []).filter(isColumn) : [];
 }
 
@@ -47,7 +47,7 @@ export function cheapColumns(settings, { q, stream, filter = [] }, streams) {
  *
  * @param {Get} get
  * @param {Matches} matches
- * @param {string} name
+ * @param {string} name As a filter has it.
  * @returns {Promise<Map<string, number> | undefined>} Nothing if a query cannot reach the field.
  */
 export async function countValues(get, { search, settings, by, startMs, endMs }, name) {
@@ -56,14 +56,18 @@ export async function countValues(get, { search, settings, by, startMs, endMs },
   if (each === 0) return undefined;
   // The server joins elements by commas, which they may contain. So it groups by whole arrays, which are taken apart here.
   const array = each === 1 ? `["${steps[0]}"]` : formatPath(steps.slice(0, each));
-  const { query, view, label } = compile(search, { settings, grouped: each < 0 ? name : array });
-  const sums = `sum by (${label}) (count_over_time(${followedBy(query, `[${endMs - startMs}ms]`)}))`;
-  const groups = await readCounts(get, each < 0 ? `topk(${VALUES_MAX}, ${sums})` : sums, { time: lastNanosecond({ endMs }), view, by });
   const counts = new Map();
-  for (const { labels, value: events } of groups) {
-    const text = Object.hasOwn(labels, label) ? labels[label] : '';
-    const values = each < 0 ? [text] : valuesAt(parseJson(text), steps.slice(each)).map(valueText);
-    for (const value of new Set(values.length > 0 ? values : [''])) counts.set(value, (counts.get(value) ?? 0) + events);
+  for (const isRest of [false, true]) {
+    const { query, view, label, hasRest } = compile(search, { settings, grouped: each < 0 ? name : array, isRest });
+    const sums = `sum by (${label}) (count_over_time(${followedBy(query, `[${endMs - startMs}ms]`)}))`;
+    const groups = await readCounts(get, each < 0 ? `topk(${VALUES_MAX}, ${sums})` : sums, { time: lastNanosecond({ endMs }), view, by });
+    counts.delete('');
+    for (const { labels, value: events } of groups) {
+      const text = Object.hasOwn(labels, label) ? labels[label] : '';
+      const values = each < 0 ? [text] : valuesAt(parseJson(text), steps.slice(each)).map(valueText);
+      for (const value of new Set(values.length > 0 ? values : [''])) counts.set(value, (counts.get(value) ?? 0) + events);
+    }
+    if (!hasRest || (!counts.has('') && groups.length < VALUES_MAX)) break;
   }
   // A stage such as `keep` may have dropped the label.
   return [...counts.keys()].some(Boolean) ? counts : undefined;

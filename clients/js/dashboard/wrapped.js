@@ -5,8 +5,8 @@
  */
 
 import { fieldsOf, otlpBodyOf } from './fields.js';
-import { isContainer, memberOf } from './json.js';
-import { parsePath, valueText } from './paths.js';
+import { isContainer } from './json.js';
+import { parsePath, valuesAt, valueText } from './paths.js';
 
 /** @import { Field } from './fields.js' */
 /** @import { Json } from './json.js' */
@@ -33,7 +33,7 @@ export function unwrap(event, { line_field: lineField, time_field: timeField }) 
   if (!event || !lineField) return undefined;
   const body = lineField === OTLP_BODY ? otlpBodyOf(event) : undefined;
   const node = body?.node ?? memberAt(event, lineField);
-  if (!node || node.token === 'null') return undefined;
+  if (!node) return undefined;
   const text = body?.text ?? valueText(node);
   const isListed = body !== undefined && isContainer(node);
   const hidden = new Set([...(isListed ? [] : within(node)), memberAt(event, timeField ?? '')]);
@@ -42,14 +42,14 @@ export function unwrap(event, { line_field: lineField, time_field: timeField }) 
 }
 
 /**
+ * Nothing for a path that leads into an array or a string.
+ *
  * @param {Json} event
  * @param {string} path
  */
 function memberAt(event, path) {
-  /** @type {Json | undefined} */
-  let node = event;
-  for (const step of parsePath(path) ?? [0]) node = typeof step === 'string' ? memberOf(node, step) : undefined;
-  return node;
+  const steps = parsePath(path);
+  return steps?.every((step) => typeof step === 'string') ? valuesAt(event, steps, 0).at(0) : undefined;
 }
 
 /** A value and all that it holds. @type {(node: Json) => Json[]} */

@@ -5,9 +5,9 @@ import { randomUUID } from 'node:crypto';
 import { after, test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 
-import { countInto, cut, findSpan } from '../dashboard/buckets.js';
+import { countInto, cut, findSpan, ticksOf } from '../dashboard/buckets.js';
 import { defaultColumns } from '../dashboard/columns.js';
-import { Content, findLinesBy } from '../dashboard/content.js';
+import { Content, filterNameOf, findLinesBy } from '../dashboard/content.js';
 import { fieldsOf } from '../dashboard/fields.js';
 import { compile } from '../dashboard/filters.js';
 import { parseJson } from '../dashboard/json.js';
@@ -23,7 +23,7 @@ const node = await startNode({ after });
 const ledger = new Client(node.url);
 const get = (path) => fetch(node.url + path).then(async (answer) => ({ headers: answer.headers, body: await answer.text() }));
 const previewOf = (text, stream = 's') => ({ stream, sender: null, head: Buffer.from(text), valueBytes: Buffer.byteLength(text) });
-const including = ({ name, value }) => `${name}=${value}`;
+const including = ({ name, value }) => `${filterNameOf(name)}=${value}`;
 
 async function assertFinds(search, seqs, settings = []) {
   const { query, view } = compile({ q: '', ...search }, { settings });
@@ -78,7 +78,8 @@ test('a filter by any value finds its event, and no event without that value', a
   }
 });
 
-test('a filter by any label, metadata or field of a pushed entry finds it, whatever stages the query has', async () => {
+test('a filter by any label, metadata or field of a pushed entry finds it, whatever stages the query has', async (t) => {
+  t.after(() => findLinesBy([]));
   const stream = randomUUID();
   const line = String.raw`{"app":"inner","trace_id":"own","user":"José \"J\"","time":"noon","line":7,"ids":["x"],"labels":{"app":"deep"}}`;
   await push(node.url, stream, { app: 'a"}\n', stream: 'stdout', pod: 'p', ids_0: 'label' }, [[1, line, { 'trace.id': 't', pod: 'q' }]]);
@@ -114,6 +115,7 @@ test('a wrapped event has the line that the server sees, and a filter by any of 
     ['event.line', '{"event":{"line":{"user":"ann"},"id":3},"host":"h"}', 3],
     ['log', '{"log":"GET /\\n","host":"h"}', 1],
     ['log', '{"user":"ann"}', 1],
+    ['data', '{"type":"log","user":{"id":1},"data":{"type":"refund","user":{"id":2}}}', 4],
     ['body', withBody({ stringValue: '{"user":{"name":"ann"},"n":2}' }), 10],
     ['body', withBody(map), 9],
   ];
@@ -135,6 +137,60 @@ test('a wrapped event has the line that the server sees, and a filter by any of 
       assert.deepEqual(content.values(each.name), [each.value], each.name);
     }
   }
+});
+
+/** Checks that the filters and the top values of a column agree with its cells, in both views. */
+async function assertSelectsWhatItShows(stream, column, expected, settings = []) {
+  findLinesBy(settings);
+  const records = await all(ledger.search(toLogQl('', stream)));
+  const cells = records.map(({ text }) => new Content(previewOf(text, stream)).values(column).join());
+  assert.deepEqual(cells, expected, column);
+  const name = filterNameOf(column);
+  const seqsOf = (keeps) => records.filter((_, at) => keeps(cells[at])).map(({ seq }) => seq);
+  const counts = new Map(cells.map((value) => [value, seqsOf((cell) => cell === value).length]));
+  for (const q of ['', '{']) {
+    for (const value of counts.keys()) {
+      await assertFinds({ stream, q, filter: [`${name}=${value}`] }, seqsOf((cell) => cell === value), settings);
+      await assertFinds({ stream, q, filter: [`${name}!=${value}`] }, seqsOf((cell) => cell !== value), settings);
+    }
+    assert.deepEqual(await countValues(get, { search: { q, stream }, settings, by: 'arrival', startMs: 0, endMs: Date.now() + 60_000 }, name), counts, `${name} ${q}`);
+  }
+}
+
+test('a name that the line shares with its wrapper or a label selects what its column shows', async (t) => {
+  t.after(() => findLinesBy([]));
+  const [wrapped, pushed] = [randomUUID(), randomUUID()];
+  const own = { line_field: 'data', columns: ['type'] };
+  await setStream(node.url, wrapped, own);
+  const events = [{ type: 'log', data: { type: 'refund' } }, { type: 'log', k8s: { pod: 'p' }, data: {} }, { data: { type: 'log' } }, { type: 'refund', data: { type: 'sale' } }, { data: {} }];
+  await ledger.append(wrapped, events.map((event) => JSON.stringify(event)));
+  const ofWrapped = { type: ['refund', 'log', 'log', 'sale', ''], k8s_pod: ['', 'p', '', '', ''] };
+  for (const [column, cells] of Object.entries(ofWrapped)) await assertSelectsWhatItShows(wrapped, column, cells, [{ pattern: wrapped, ...own }]);
+
+  await push(node.url, pushed, { app: 'api' }, [[1, '{"app":"cart"}'], [2, 'text']]);
+  await push(node.url, pushed, { app: 'cart' }, [[3, '{"app":"api"}'], [4, '{}', { user: 'ann' }], [5, '{"user":"bob"}', { user: 'ann' }]]);
+  const ofPushed = { app: ['cart', 'api', 'api', 'cart', 'cart'], 'outer:app': ['api', 'api', 'cart', 'cart', 'cart'], user: ['', '', '', 'ann', 'bob'] };
+  for (const [column, cells] of Object.entries(ofPushed)) await assertSelectsWhatItShows(pushed, column, cells);
+});
+
+test('the derived service_name of a pushed entry is a label, which the line’s own field hides', async (t) => {
+  t.after(() => findLinesBy([]));
+  const stream = randomUUID();
+  await push(node.url, stream, { job: 'logs', app: 'api' }, [[1, '{"service_name":"own"}'], [2, 'text']]);
+  await assertSelectsWhatItShows(stream, 'service_name', ['own', 'api']);
+});
+
+test('a dotted name finds a flat key wherever no nested field has a value', async (t) => {
+  t.after(() => findLinesBy([]));
+  const stream = randomUUID();
+  const events = ['{"a.b.c":1}', '{"a":{"b.c":2}}', '{"a.b":{"c":3}}', '{"a":{"b":{"c":4}},"a.b.c":0}', '{"a":{"b":{"c":null}},"a.b.c":5}', '{"a":{"b.c":0},"a.b":{"c":6}}', '{"a":"b"}'];
+  const namesOf = (event) => [...fieldsOf(parseJson(event)).values()].map(({ name }) => name).join();
+  assert.deepEqual(events.map(namesOf), ['a.b.c', 'a.b.c', 'a.b.c', 'a.b.c,["a.b.c"]', 'a.b.c', 'a["b.c"],a.b.c', 'a']);
+  findLinesBy([{ pattern: 's', line_field: 'log.text', time_field: 'log.at', columns: [] }]);
+  const { line, pairs } = new Content(previewOf('{"log.text":"GET /","log.at":1,"host":"h"}'));
+  assert.deepEqual([line, pairs.map(including)], ['GET /', ['host=h']]);
+  await ledger.append(stream, events);
+  await assertSelectsWhatItShows(stream, 'a.b.c', ['1', '2', '3', '4', '5', '6', '']);
 });
 
 test('words are found in any order, and as a phrase within quotes', async () => {
@@ -223,7 +279,26 @@ test('columns are those of the settings, or else who did what', () => {
   assert.equal(columns(trail), 'userIdentity.arn,eventName,eventSource,errorCode,sourceIPAddress');
   assert.equal(columns(trail, [{ pattern: 's*', columns: ['a', 'b'] }]), 'a,b');
   assert.equal(columns(OTLP), 'service_name,http_status,body');
-  assert.equal(columns('plain text'), '__line__');
+});
+
+test('text lines and the events of several streams show stream and line, unless the streams declare the same columns', () => {
+  const json = '{"user":"ann","action":"login","status":200}';
+  const columns = (events, settings = []) => defaultColumns(events.map((event) => previewOf(...event)), settings).join();
+  assert.equal(columns([['plain text'], [json]]), 'stream,__line__');
+  assert.equal(columns([['plain text'], ...Array(9).fill([json])]), 'user,action,status,__line__');
+  const both = [[json, 'a1'], [json, 'a2']];
+  assert.equal(columns(both), 'stream,__line__');
+  assert.equal(columns(both, [{ pattern: 'a1', columns: ['user'] }]), 'stream,__line__');
+  assert.equal(columns(both, [{ pattern: 'a*', columns: ['user'] }]), 'stream,user');
+});
+
+test('a time axis has evenly spaced ticks for a range of any length', () => {
+  for (let spanMs = 1_000; spanMs < 2e12; spanMs *= 3) {
+    const { buckets, stepMs } = cut(1e12, 1e12 + spanMs, 130);
+    const ticks = ticksOf(buckets, stepMs, 10);
+    const gaps = new Set(ticks.slice(1).map(({ at }, before) => at - ticks[before].at));
+    assert.ok(gaps.size === 1 && [...gaps][0] >= 10, `${spanMs} ms: ${[...gaps]}`);
+  }
 });
 
 test('pasted JSON is text, and LogQL is not', () => {

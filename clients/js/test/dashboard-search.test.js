@@ -105,7 +105,7 @@ test('an event opens to its JSON as written, and leads to a filter, its neighbou
   await search(page, '{stream="audit"} | line_format "{{ upper .a }}"');
   await says(page, '#events-error', 'upper');
   await search(page, 'name BOB');
-  await says(page, '#events-hint', /all the words.*case-sensitive/);
+  await says(page, '#events-hint', 'case-sensitive');
   assert.ok(await page.locator('#events-error').isHidden());
   await click(page, 'Search again and ignore case');
   await says(page, '#histogram-reading', '100 matching events');
@@ -242,6 +242,69 @@ test('an event with a line field shows its line, and the fields around it', { sk
   await says(page, '.labels', /^pod=api-1$/);
   await page.getByTitle('Filter by user').click();
   await says(page, '#histogram-reading', /^1 matching/);
+
+  // CloudEvents have a type of their own.
+  await setStream(url, 'cloud', { line_field: 'data', columns: ['type'] });
+  await new Client(url).append('cloud', ['sale', 'refund', 'refund'].map((type) => JSON.stringify({ type: 'log', data: { type } })));
+  await page.goto(`${url}/ui#/search?stream=cloud`);
+  await says(page, '[data-field=type] ol', 'refund2sale1');
+  await click(page, 'refund');
+  await says(page, '#histogram-reading', /^2 matching/);
+  await page.locator('.opener').first().click();
+  await click(page, 'type=log');
+  await says(page, '#events-filters', 'outer:type is log');
+  await says(page, '#histogram-reading', /^2 matching/);
+  assert.equal(await page.locator('#events-warnings').textContent(), '');
+  await page.getByRole('button', { name: 'Edit as LogQL' }).click();
+  await page.locator('.chip').first().waitFor({ state: 'detached' });
+  await says(page, '#histogram-reading', /^2 matching/);
+});
+
+test('lines get most of the table, and open with their line breaks', { skip }, async (t) => {
+  const { url } = await startNode(t);
+  const trace = `Error: ${HOSTILE}\n\tat one\n\tat two`;
+  await new Client(url).append('json', [JSON.stringify({ user: 'ann', action: 'pay', path: 'C:\\new', error: trace })]);
+  await new Client(url).append('text', [trace]);
+  const page = await open(t, url, { hash: '#/search', viewport: { width: 1_366, height: 768 } });
+  await says(page, '#histogram-reading', '2 matching');
+  assert.deepEqual((await page.locator('#events-head th').allTextContents()).slice(1), ['stream', 'Line']);
+  assert.ok((await page.locator('.excerpt').first().boundingBox()).width > 700);
+  for (const at of [0, 1]) await page.locator('.opener').nth(at).click();
+  assert.equal(await page.locator('.whole pre').first().innerText(), 'Error: <img src=x onerror=alert(1)>U+202EU+0007\n\tat one\n\tat two');
+  const heightOf = async (name) => (await page.locator('.json .line', { hasText: `"${name}"` }).boundingBox()).height;
+  assert.equal(Math.round((await heightOf('error')) / (await heightOf('path'))), 3);
+  assert.doesNotMatch(await page.locator('#events-rows').textContent(), /U\+000[9A]/);
+  await page.setViewportSize({ width: 390, height: 800 });
+  assert.equal(await page.evaluate('document.documentElement.scrollWidth'), 390);
+});
+
+test('an empty result names a cause only if that is true', { skip }, async (t) => {
+  const { url } = await startNode(t);
+  const ledger = new Client(url);
+  await setTimeField(url, 'timed', 'at');
+  for (const stream of ['json', 'timed']) await ledger.append(stream, ['ann', 'bob'].map((user) => JSON.stringify({ at: '2020-03-01T09:00:00Z', user })));
+  await ledger.append('nginx', ['10.0.0.1 - ann [01/Mar/2020:09:00:00 +0000] "GET / HTTP/1.1" 200 5']);
+  const page = await open(t, url);
+  const march = 'since=2020-03-01&until=2020-03-02';
+  const causes = {
+    'stream=json&q=nobody+else&since=1h': /^No event matches\.$/,
+    'stream=json&q=ANN': /^No event matches\. The search is case-sensitive/,
+    'stream=json&q=user=ann': /Filter by the field$/,
+    'stream=json&q=user=eve': /^No event matches\.$/,
+    'stream=json&q=ann+bob': /none has all of them/,
+    'stream=json&q=ann&filter=user=bob': /without the last filter/,
+    'stream=json&until=2019-01-01': /after this range\. Some events match outside this range/,
+    'stream=timed&since=1h': /Select by arrival$/,
+    [`stream=timed&by=arrival&${march}`]: /Select by event time$/,
+    [`stream=json&q=nobody&${march}`]: /after this range\.$/,
+    [`stream=json&${march}`]: /scribe streams set json --time-field at\.$/,
+    [`stream=nginx&${march}`]: /scribe streams set nginx --time-field __line__\.$/,
+  };
+  for (const [search, cause] of Object.entries(causes)) {
+    await Promise.all([page.waitForRequest(/\/api\/v1\/streams/), page.goto(`${url}/ui#/search?${search}`)]);
+    await page.locator('#events-running').waitFor({ state: 'hidden' });
+    assert.match(await page.locator('#events-hint').textContent(), cause, search);
+  }
 });
 
 test('the histogram zooms by drag, click and keyboard', { skip }, async (t) => {
@@ -255,6 +318,8 @@ test('the histogram zooms by drag, click and keyboard', { skip }, async (t) => {
   await page.goto(`${url}/ui#/search?stream=audit&since=${utc(-99)}&until=${utc(1)}`);
   const reads = (text) => says(page, '#histogram-reading', text);
   await reads('3 matching events, 1 h per bar');
+  assert.deepEqual(await page.locator('#histogram-scale span').allTextContents(), ['4', '2', '0']);
+  assert.match((await page.locator('#histogram-axis .tick').allTextContents()).join(), /12:00,\d{4}-\d\d-\d\d,12:00/);
   const bars = page.locator('#histogram-bars span');
 
   await bars.nth(98).dragTo(bars.nth(99));
