@@ -27,6 +27,9 @@ const FIELD_CHARACTERS_MAX = 1_000;
 const LABEL_CHARACTERS_MAX = 256;
 const OTLP_DEPTH_MAX = 24;
 const OTLP_FIELDS = ['severity_text', 'trace_id', 'span_id'];
+/** These are no fields where they are zero. */
+const OTLP_NUMBERS = ['severity_number', 'flags', 'dropped_attributes_count'];
+const OTLP_SCOPE_FIELDS = ['name', 'version', 'dropped_attributes_count'];
 const OTLP_SCALARS = ['string_value', 'int_value', 'bool_value', 'double_value', 'bytes_value'];
 const DOTTED = /^[\w@-]+(?:\.[\w@-]+)+$/;
 const RESERVED = ['stream', 'seq', 'sender', '__error__'];
@@ -114,12 +117,34 @@ function* flattened(object, prefix) {
 function* otlpEvent(resourceLogs) {
   for (const member of resourceLogs.children.flatMap(membersOf)) {
     if (is(member, 'resource')) yield* otlpPairs(listed(member, 'attributes'), '', 0);
-    const records = is(member, 'scope_logs') ? member.children.flatMap((scope) => listed(scope, 'log_records')) : [];
-    for (const field of records.flatMap(membersOf)) {
-      if (is(field, 'attributes')) yield* otlpPairs(field.children, '', 0);
-      if (is(field, 'body')) yield* otlpValue(field, 'body', 0);
-      for (const name of OTLP_FIELDS) if (is(field, name)) yield [name, field];
+    for (const part of is(member, 'scope_logs') ? member.children.flatMap(membersOf) : []) {
+      if (is(part, 'scope')) yield* otlpScope(part);
+      if (is(part, 'log_records')) for (const record of part.children) yield* otlpRecord(record);
     }
+  }
+}
+
+/**
+ * @param {Json} scope
+ * @returns {Named}
+ */
+function* otlpScope(scope) {
+  for (const field of membersOf(scope)) {
+    if (is(field, 'attributes')) yield* [...otlpPairs(field.children, '', 0)].filter(([name]) => name !== 'level' && name !== 'detected_level');
+    for (const name of OTLP_SCOPE_FIELDS) if (is(field, name) && field.token !== '0') yield [`scope_${name}`, field];
+  }
+}
+
+/**
+ * @param {Json} record
+ * @returns {Named}
+ */
+function* otlpRecord(record) {
+  for (const field of membersOf(record)) {
+    if (is(field, 'attributes')) yield* otlpPairs(field.children, '', 0);
+    if (is(field, 'body')) yield* otlpValue(field, 'body', 0);
+    for (const name of OTLP_FIELDS) if (is(field, name)) yield [name, field];
+    for (const name of OTLP_NUMBERS) if (is(field, name) && /^"?[1-9]/.test(field.token)) yield [name, field];
   }
 }
 

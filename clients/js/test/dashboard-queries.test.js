@@ -116,8 +116,8 @@ test('a wrapped event has the line that the server sees, and a filter by any of 
     ['log', '{"log":"GET /\\n","host":"h"}', 1],
     ['log', '{"user":"ann"}', 1],
     ['data', '{"type":"log","user":{"id":1},"data":{"type":"refund","user":{"id":2}}}', 4],
-    ['body', withBody({ stringValue: '{"user":{"name":"ann"},"n":2}' }), 10],
-    ['body', withBody(map), 9],
+    ['body', withBody({ stringValue: '{"user":{"name":"ann"},"n":2}' }), 11],
+    ['body', withBody(map), 10],
   ];
   for (const [field, event, selectable] of wrapped) {
     const stream = randomUUID();
