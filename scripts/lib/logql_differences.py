@@ -117,7 +117,23 @@ def judges_last_duplicate(parting: Parting) -> bool:
     return bool(is_lone) and is_only_ours and parting.before.labels.get("level") == "again"
 
 
+def keeps_last_duplicate(parting: Parting) -> bool:
+    """Loki keeps the first since 3.6."""
+    changes = parting.changes()
+    is_last = changes.pop("level", ("", ""))[0] == "again"
+    return parting.stage == "| logfmt" and is_last and not changes
+
+
+def compares_exact_sizes(parting: Parting) -> bool:
+    """Loki's query frontend writes the bound 2KiB as 2.0kB before it passes the query on."""
+    is_close = parting.before.labels.get("size") in ("2KB", "2KiB")
+    is_judged = None in (parting.ours, parting.theirs)
+    return bool(re.search(r"size [=!<>]=? 2KiB", parting.stage)) and is_close and is_judged
+
+
 DIFFERENCES = {
+    "of duplicate fields in a line, the last one wins": keeps_last_duplicate,
+    "a size in a filter is not rounded": compares_exact_sizes,
     "of duplicate fields, a filter sees only the last": judges_last_duplicate,
     "label_format does not rename an empty field": keeps_target_of_empty_field,
     "the address ::1 is found at the end of a text, too": finds_short_address,

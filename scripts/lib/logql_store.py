@@ -21,7 +21,7 @@ LONG_AGO = 1_709_283_600
 SECOND_NS = 10**9
 # These tell where a line came from, or word an error.
 IGNORED_LABELS = {"stream", "kind", "source", "original", "__error_details__"}
-IGNORED_LABELS |= {"service_name", "severity_text", "stream_extracted", "time"}
+IGNORED_LABELS |= {"service_name", "severity_text", "detected_level", "stream_extracted", "time"}
 COLUMNS = "--columns=user,level,status"
 OTLP_TIME = "resourceLogs[0].scopeLogs[0].logRecords[0].timeUnixNano"
 STREAM_SETTINGS = {

@@ -46,7 +46,7 @@ def victoria_logs(program: str, places: list[Path]) -> list[Member]:
     return [Member(f"http://{address}", [*command, f"-search.maxQueryDuration={WAIT_SECS}s"])]
 
 
-def loki(program: str, places: list[Path], compression: str = "gzip") -> list[Member]:
+def loki(program: str, places: list[Path], compression: str = "gzip", **limits: object) -> list[Member]:
     port, data, patience = free_port(), places[0].absolute() / "data", f"{WAIT_SECS}s"
     schema = {"from": "2020-01-01", "store": "tsdb", "object_store": "filesystem", "schema": "v13"}
     config = {
@@ -96,6 +96,7 @@ def loki(program: str, places: list[Path], compression: str = "gzip") -> list[Me
             "split_queries_by_interval": "0s",
             "split_instant_metric_queries_by_interval": "0s",
             "query_timeout": patience,
+            **limits,
         },
     }
     # JSON is YAML.
