@@ -131,7 +131,8 @@ async fn finishes_for_who_waits(seed: u64, members: u64, sabotage: Sabotage) -> 
     let cluster = cluster(seed, members, sabotage).start().await;
     cluster.wait_settled().await;
     cluster.machines.iter().for_each(|machine| machine.log_bytes_per_sec.store(RATE, Relaxed));
-    let began = Instant::now();
+    let term = || cluster[0].info().positions().term;
+    let (began, first_term) = (Instant::now(), term());
     let shipper = async |number: u64| {
         let (node, mut tries) = (&cluster[(number % members) as usize], Vec::new());
         sleep(Duration::from_millis(cluster.rng.below(3_000))).await;
@@ -145,10 +146,10 @@ async fn finishes_for_who_waits(seed: u64, members: u64, sabotage: Sabotage) -> 
             } else {
                 drop(request);
             }
+            tries.push((key.clone(), sent >= warm_up, began.elapsed(), answer.clone()));
             if answer != Some(Ok(())) {
                 sleep(Duration::from_millis(500 + cluster.rng.below(1_000))).await;
             }
-            tries.push((key.clone(), sent >= warm_up, answer));
         }
         tries
     };
@@ -156,11 +157,19 @@ async fn finishes_for_who_waits(seed: u64, members: u64, sabotage: Sabotage) -> 
     cluster.machines.iter().for_each(|machine| machine.log_bytes_per_sec.store(0, Relaxed));
     sleep(secs(10)).await;
     cluster.wait_settled().await;
-    let (mut stored, mut acknowledged) = (0, 0);
-    for (key, counts, answer) in tries {
+    let (mut stored, mut acknowledged, mut without_leader) = (0, 0, Vec::new());
+    for (key, counts, answered, answer) in tries {
         let is_stored = cluster[0].reader().newest(key.as_bytes()).unwrap().is_some();
         match answer {
             Some(Ok(())) => assert!(is_stored, "{key} was acknowledged"),
+            Some(Err(ref error))
+                if matches!(
+                    (error.code(), is_stored),
+                    (Code::NoQuorum, false) | (Code::OutcomeUnknown, _)
+                ) =>
+            {
+                without_leader.push(answered);
+            }
             Some(Err(ref error)) => {
                 assert_eq!((error.code(), is_stored), (Code::Overloaded, false), "{error}")
             }
@@ -168,6 +177,11 @@ async fn finishes_for_who_waits(seed: u64, members: u64, sabotage: Sabotage) -> 
         }
         stored += u64::from(counts && is_stored);
         acknowledged += u64::from(counts && answer == Some(Ok(())));
+    }
+    // The leader cannot tell that the other disks are as slow as its own, and may transfer leadership once.
+    if let Some((first, last)) = without_leader.iter().min().zip(without_leader.iter().max()) {
+        assert!(term() > first_term, "writes found no quorum, although no election took place");
+        assert!(*last - *first < secs(20), "writes found no quorum from {first:?} to {last:?}");
     }
     let capacity = lasts.as_secs() * RATE / REQUEST_BYTES;
     match acknowledged * 10 >= stored * 9 && acknowledged * 10 >= capacity * 8 {
@@ -185,6 +199,9 @@ fn under_lasting_overload_what_is_stored_is_acknowledged_and_the_disks_stay_busy
             |seed| sim::runtime(seed).block_on(finishes_for_who_waits(seed, members, Sabotage::default()));
         for_each_seed(10, |seed| play(seed).unwrap());
     }
+    // With this seed the leader transfers leadership.
+    const SEED: u64 = 6_581_521;
+    sim::runtime(SEED).block_on(finishes_for_who_waits(SEED, 3, Sabotage::default())).unwrap();
     let planted = Sabotage { queue_for_ever: true, ..Sabotage::default() };
     sim::runtime(1).block_on(finishes_for_who_waits(1, 1, planted)).unwrap_err();
 }
