@@ -43,12 +43,11 @@ use self::{
     source::each_batch,
 };
 use super::{
-    Asking, Failure, bar, lost,
+    Asking, Failure, bar, empty, lost,
     moment::{Moment, Typed},
     print::{Format, Printer},
     runtime,
     selection::{Question, Selection},
-    streams,
     table::Table,
 };
 
@@ -95,7 +94,8 @@ pub(super) struct ExportArgs {
     #[arg(long, value_name = "QUERY", group = "by_position", conflicts_with_all = ["prefix", "contains"])]
     #[arg(help_heading = "Events and records")]
     query: Option<String>,
-    /// Apply --since and --until to this JSON field of the events, such as eventTime.
+    /// Apply --since and --until to this JSON field of the events, such as eventTime, or with __line__ to the first time in
+    /// their text.
     #[arg(long, value_name = "PATH", group = "by_position", conflicts_with = "prefix")]
     #[arg(help_heading = "Time range")]
     time_field: Option<String>,
@@ -249,7 +249,11 @@ pub(super) fn run<W: Write>(
     if export(args, &selection, asking, printer)? == 0 {
         printer.flush()?;
         let why = match args.is_records() || args.evidence.is_some() {
-            true => runtime()?.block_on(streams::explain_empty(&asking.client()?, &selection, None))?,
+            true => runtime()?.block_on(empty::explain(
+                &asking.client()?,
+                &selection,
+                args.question().ok().as_ref(),
+            ))?,
             false => "no keys match".to_owned(),
         };
         bar::say(&format!("warning: {why}"));

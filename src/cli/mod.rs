@@ -9,6 +9,7 @@ mod backup;
 pub mod bar;
 mod certs;
 mod doctor;
+mod empty;
 mod erase;
 mod export;
 mod failure;

@@ -2,6 +2,7 @@
 
 mod counts;
 mod events;
+mod total;
 
 use std::{io::Write, time::Duration};
 
@@ -25,7 +26,7 @@ const NOTES: &str =
 #[command(after_help = NOTES)]
 pub(super) struct SearchArgs {
     /// Plain text, a LogQL log or metric query, or stages such as '| json | user="ann"'.
-    #[arg(required_unless_present_any = ["stream", "since", "until", "follow", "limit"])]
+    #[arg(required_unless_present_any = ["stream", "since", "until", "follow", "limit", "count"])]
     query: Option<String>,
     #[command(flatten)]
     criteria: Criteria,
@@ -35,7 +36,11 @@ pub(super) struct SearchArgs {
     /// Print only the events, each followed by a newline. Piped output is not escaped.
     #[arg(long, visible_alias = "raw", help_heading = "Output")]
     values: bool,
-    /// Print only these fields, such as user.name,action.
+    /// Print the number of matching events instead of the events.
+    #[arg(long, short = 'c', conflicts_with_all = ["follow", "values", "columns", "step", "limit", "newest_first"])]
+    #[arg(help_heading = "Output")]
+    count: bool,
+    /// Print only these fields, such as user.name,action; __line__ is the whole line.
     #[arg(long, value_name = "PATHS", value_delimiter = ',', conflicts_with = "values")]
     #[arg(help_heading = "Output")]
     columns: Vec<String>,
@@ -67,8 +72,11 @@ pub(super) async fn run<W: Write>(
             "--step needs a metric query, such as count_over_time({stream=\"audit\"} [1h])".to_owned(),
         ));
     }
-    criteria.adapt(client, &question, &mut selection, args.follow).await?;
+    // Without a period, own times change no total.
+    let goes_by_arrival = args.follow || args.count && !selection.has_time();
+    criteria.adapt(client, &question, &mut selection, goes_by_arrival).await?;
     match &question.query {
+        Query::Log(_) if args.count => total::run(client, printer, &question, &selection).await,
         Query::Log(_) if args.follow => {
             events::run(
                 &client.with_header(&SCRIBE_PURPOSE, Purpose::Tail.name()),
@@ -80,9 +88,7 @@ pub(super) async fn run<W: Write>(
             .await
         }
         Query::Log(_) => events::run(client, printer, &args, &question, &selection).await,
-        Query::Metric(metric) => {
-            counts::run(client, printer, &args, (&question.logql, metric), &selection).await
-        }
+        Query::Metric(metric) => counts::run(client, printer, &args, (&question, metric), &selection).await,
     }
 }
 

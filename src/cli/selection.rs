@@ -1,12 +1,15 @@
 //! Which events `search`, `erase` and `export` were asked for: the query that a user's text stands for, and the range.
 
-use std::sync::{Arc, LazyLock};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, LazyLock},
+};
 
 use clap::Args;
-use client::{Client, RecordFilter, SearchQuery};
+use client::{Client, CountQuery, RecordFilter, SearchQuery};
 use proof::stream_name::StreamName;
 use regex::Regex;
-use search::query::{LogQuery, Query, Selector, SettingsTable, View, ignoring_case, quote};
+use search::query::{Query, Selector, SettingsTable, View, counted_events, ignoring_case, quote};
 
 use super::{
     Failure, bar, ledger_time,
@@ -25,8 +28,16 @@ static LOGQL: LazyLock<Option<Regex>> = LazyLock::new(|| {
 pub(super) struct Question {
     pub logql: String,
     pub query: Query,
-    /// Whether what was typed was taken as plain text.
-    pub is_text: bool,
+    /// What was typed, if that was taken as plain text.
+    pub text: Option<PlainText>,
+}
+
+/// Plain text, and where it is looked for.
+#[derive(Debug)]
+pub(super) struct PlainText {
+    pub selector: String,
+    pub typed: String,
+    pub ignores_case: bool,
 }
 
 impl Question {
@@ -55,19 +66,23 @@ impl Question {
         match text {
             "" => Self::parse(selector(stream)),
             text => {
-                Ok(Self { is_text: true, ..Self::parse(format!("{} |= {}", selector(stream), quote(text)))? })
+                let plain =
+                    PlainText { selector: selector(stream), typed: text.to_owned(), ignores_case: false };
+                let question = Self::parse(format!("{} |= {}", plain.selector, quote(text)))?;
+                Ok(Self { text: Some(plain), ..question })
             }
         }
     }
 
     fn parse(logql: String) -> Result<Self, Failure> {
         let query = Query::parse(&logql).map_err(|error| Failure::Usage(error.message().to_owned()))?;
-        Ok(Self { logql, query, is_text: false })
+        Ok(Self { logql, query, text: None })
     }
 
     pub(super) fn ignoring_case(self) -> Result<Self, Failure> {
         let logql = ignoring_case(&self.logql).map_err(|error| Failure::Usage(error.message().to_owned()))?;
-        Ok(Self { is_text: self.is_text, ..Self::parse(logql)? })
+        let text = self.text.map(|text| PlainText { ignores_case: true, ..text });
+        Ok(Self { text, ..Self::parse(logql)? })
     }
 
     /// Warns of a sender that is not excluded.
@@ -75,29 +90,12 @@ impl Question {
         self.query.warning().into_iter().for_each(|warning| bar::say(&format!("warning: {warning}")));
     }
 
-    /// What else may be why nothing matches.
-    pub(super) fn advice_if_empty(&self, typed: &str) -> Option<String> {
-        if self.is_text && typed.contains(['=', '|', '~']) {
-            return Some(
-                "the query was treated as plain text; to filter by field, use '| json | user=\"ann\"'"
-                    .to_owned(),
-            );
+    /// The log query; of a metric query, that of its events, if they are simply those of the period.
+    pub(super) fn events(&self) -> Option<&str> {
+        match self.query {
+            Query::Log(_) => Some(&self.logql),
+            Query::Metric(_) => counted_events(&self.logql),
         }
-        let words: Vec<_> = typed.split_whitespace().map(|word| format!("|= {}", quote(word))).collect();
-        if self.is_text && words.len() > 1 {
-            return Some(format!(
-                "the text was matched as one phrase (case-sensitive unless you use -i). For words in any order, search for {}",
-                words.join(" ")
-            ));
-        }
-        self.query.advice_if_empty().or_else(|| {
-            self.minds_case().then(|| "the search is case-sensitive; to ignore case, use -i".to_owned())
-        })
-    }
-
-    /// Whether `-i` could find more.
-    fn minds_case(&self) -> bool {
-        !self.logql.contains("(?i") && self.query.log().is_some_and(LogQuery::looks_for_letters)
     }
 
     pub(super) fn selector(&self) -> Option<Selector> {
@@ -138,7 +136,8 @@ pub(super) struct Criteria {
     /// End at this time or position, exclusive.
     #[arg(long, value_name = "TIME|SEQ", help_heading = "Time range")]
     pub until: Option<Moment>,
-    /// Apply --since and --until to this JSON field of the events, such as eventTime.
+    /// Apply --since and --until to this JSON field of the events, such as eventTime, or with __line__ to the first time in
+    /// their text.
     #[arg(long, value_name = "PATH", help_heading = "Time range")]
     pub time_field: Option<String>,
     /// Time zone for --time-field values without a UTC offset, such as Europe/Berlin.
@@ -175,7 +174,7 @@ impl Criteria {
             until: self.until,
             time_field: self.time_field.clone(),
             time_zone: self.time_zone.clone(),
-            view: self.view.unwrap_or(if question.is_text { View::Stored } else { View::Line }),
+            view: self.view.unwrap_or(if question.text.is_some() { View::Stored } else { View::Line }),
             by_time: matches!(question.query, Query::Metric(_)) && self.time_field.is_some(),
             settings: Arc::default(),
         };
@@ -270,6 +269,13 @@ impl Selection {
         if self.is_by_arrival() { ledger_time::warn_if_off(client, filter).await } else { Ok(None) }
     }
 
+    pub(super) fn count(&self, logql: &str) -> CountQuery {
+        let mut query = CountQuery::new(logql);
+        (query.view, query.by_time) = (self.view, self.by_time);
+        (query.time_field, query.time_zone) = (self.time_field.clone(), self.time_zone.clone());
+        query
+    }
+
     pub(super) fn search(&self, logql: &str) -> SearchQuery {
         let mut query = SearchQuery::new(logql);
         (query.from, query.since_ms) = self.since.map_or((None, None), Moment::split);
@@ -280,12 +286,18 @@ impl Selection {
     }
 }
 
-/// Prints the server's advice. Only the first page that has any counts, since later ones repeat it.
-pub(super) fn warn_once(warnings: &[String], has_warned: &mut bool) {
-    for warning in warnings.iter().take_while(|_| !*has_warned) {
-        bar::say(&format!("warning: {}", proof::terminal::escape(warning.as_bytes())));
+/// Prints the server's advice. Later pages repeat it with other examples, so each kind counts only where it comes first.
+#[derive(Debug, Default)]
+pub(super) struct Warnings(BTreeSet<String>);
+
+impl Warnings {
+    pub(super) fn say(&mut self, warnings: &[String]) {
+        let kind = |warning: &String| warning.split(':').next().unwrap_or_default().to_owned();
+        for warning in warnings.iter().filter(|warning| !self.0.contains(&kind(warning))) {
+            bar::say(&format!("warning: {}", proof::terminal::escape(warning.as_bytes())));
+        }
+        self.0.extend(warnings.iter().map(kind));
     }
-    *has_warned |= !warnings.is_empty();
 }
 
 /// Warns of the matches that `--time-field` has left out.
@@ -310,18 +322,6 @@ mod tests {
             [r#"{"user""#, r#"{"a":"b=c"}"#, "{}", "{", "404", "1+1", "rate(5)", "sum", "a | b", "f({})"]
         {
             assert_eq!(read(text), Ok(format!(r#"{{stream=~".+"}} |= {}"#, quote(text))));
-        }
-    }
-
-    #[test]
-    fn a_miss_names_the_option_that_ignores_case() {
-        let question = |typed| Question::read(typed, None, "--text").unwrap();
-        for (typed, hints) in [("Ann", true), ("| json | a=`é`", true), ("404", false), ("!= `a`", false)] {
-            assert_eq!(
-                question(typed).advice_if_empty(typed).is_some_and(|hint| hint.ends_with("-i")),
-                hints
-            );
-            assert_eq!(question(typed).ignoring_case().unwrap().advice_if_empty(typed), None);
         }
     }
 

@@ -1,16 +1,24 @@
 //! `scribe streams set`, `unset` and `settings`.
 
-use std::io::Write;
+use std::{io::Write, sync::Arc, time::Duration};
 
 use clap::{ArgGroup, Subcommand};
 use client::{Client, SearchQuery, StreamSettings};
-use search::query::{OwnTime, Selector, SettingsTable};
+use proof::{plural::counted, types::Record};
+use search::query::{
+    Columns, Event, LogQuery, OwnTime, Selector, SettingsTable, TimeHint, Unreadable, View, quote,
+};
 use serde_json::json;
+use tokio::time::timeout;
 
 use super::{
-    Failure, bar,
-    print::{Format, Paint, Printer, printable},
+    Failure, bar, empty,
+    print::{Format, Paint, Printer, printable, stream_of},
 };
+
+/// New settings are tried on this many of the newest events, and are not worth a longer wait.
+const SAMPLE_EVENTS: usize = 200;
+const SAMPLE_WITHIN: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
@@ -21,7 +29,8 @@ pub(super) enum Command {
         /// longest prefix.
         #[arg(required = true, value_delimiter = ',', value_parser = pattern)]
         streams: Vec<String>,
-        /// The JSON field with the event's timestamp, such as eventTime. Searches use it to filter, sort and count by time.
+        /// The JSON field with the event's timestamp, such as eventTime, or __line__ for the first time in its text. Searches use
+        /// it to filter, sort and count by time.
         #[arg(long, value_name = "PATH", group = "setting")]
         time_field: Option<String>,
         /// Time zone for timestamps without a UTC offset, such as Europe/Berlin or +02:00.
@@ -78,25 +87,74 @@ pub(super) async fn run<W: Write>(
                     .with(&pattern, settings.clone())
                     .map_err(|error| Failure::Usage(error.message().to_owned()))?;
                 client.set_stream_settings(&pattern, &settings).await?;
-                warn_of_unreadable_time(client, &pattern, &settings).await;
+                let events = sample(client, &pattern, &table).await.unwrap_or_default();
+                let missing = missing_fields(&events, &table, (line_field.as_deref(), columns.as_deref()));
+                for warning in unreadable_time(&events, &settings).into_iter().chain(missing) {
+                    bar::say(&format!("warning: {}", printable(warning.as_bytes(), usize::MAX)));
+                }
             }
         }
     }
     Ok(print(printer, &table)?)
 }
 
-/// Tries the time field on the newest event of a stream.
-async fn warn_of_unreadable_time(client: &Client, stream: &str, settings: &StreamSettings) -> Option<()> {
-    let (mut field, mut query) =
-        (settings.reader().ok()??, SearchQuery::new(Selector::text_of_stream(stream)));
+/// The newest events of the streams for which a pattern counts, newest first.
+async fn sample(client: &Client, pattern: &str, table: &SettingsTable) -> Option<Vec<Record>> {
+    let mut query = SearchQuery::new(match pattern.strip_suffix('*') {
+        Some(prefix) => format!("{{stream=~{}}}", quote(&(regex::escape(prefix) + ".*"))),
+        None => Selector::text_of_stream(pattern),
+    });
     query.newest_first = true;
-    let event = client.search(query).next(1).await.ok()??.pop()?;
-    let mut unreadable = search::query::Unreadable::default();
-    if field.read(&event.value).and_then(OwnTime::usable_ns).is_none() {
-        unreadable.merge(search::query::Unreadable::of(event.seq.0, &field));
-    }
-    bar::say(&format!("warning: {}", unreadable.warning(false)?));
-    Some(())
+    let mut events = timeout(SAMPLE_WITHIN, client.search(query).next(SAMPLE_EVENTS)).await.ok()?.ok()??;
+    events.retain(|event| {
+        stream_of(event).and_then(|name| table.of(name)).is_some_and(|(own, _)| own == pattern)
+    });
+    Some(events)
+}
+
+/// Tries the time field on the newest event.
+fn unreadable_time(events: &[Record], settings: &StreamSettings) -> Option<String> {
+    let (event, mut field) = (events.first()?, settings.reader().ok()??);
+    field.read(&event.value).and_then(OwnTime::usable_ns).is_none().then_some(())?;
+    let warning = Unreadable::of(event.seq.0, &field).warning(false)?;
+    let is_other = |hint: &TimeHint| Some(&hint.field) != settings.time_field.as_ref();
+    Some(match TimeHint::all_of(&event.value).first().filter(|hint| is_other(hint)) {
+        Some(hint) => format!("{warning}; to read its time, use {}", empty::options_of(hint)),
+        None => warning,
+    })
+}
+
+/// Names the given line field and columns that none of the events has.
+fn missing_fields(
+    events: &[Record],
+    table: &SettingsTable,
+    (line_field, columns): (Option<&str>, Option<&[String]>),
+) -> Vec<String> {
+    let Some(query) = LogQuery::parse("{} | logfmt").ok().filter(|_| !events.is_empty()) else {
+        return Vec::new();
+    };
+    let query = query.with_view(View::Line).with_settings(&Arc::new(table.clone()));
+    let seen = || {
+        events.iter().map(|record| Event {
+            stream: stream_of(record).unwrap_or_default(),
+            seq: record.seq.0,
+            sender: b"-",
+            line: &record.value,
+        })
+    };
+    let mut matcher = query.matcher();
+    let has_lines =
+        seen().any(|event| matcher.matches(&event).is_err() || matcher.line(&event) != event.line);
+    let is_filled = |name: &&String| {
+        Columns::new(&[name], &query).ok().is_none_or(|mut column| {
+            seen().any(|event| column.cells(&event, 0).ok().is_none_or(|cells| cells.texts().ne([""])))
+        })
+    };
+    let columns = columns.unwrap_or_default().iter().filter(|name| !is_filled(name)).map(String::as_str);
+    let missing = line_field.filter(|path| !path.is_empty() && !has_lines).into_iter().chain(columns);
+    missing
+        .map(|name| format!("the field {name} is not in the newest {}", counted(events.len(), "event")))
+        .collect()
 }
 
 fn print<W: Write>(printer: &mut Printer<W>, SettingsTable(all): &SettingsTable) -> std::io::Result<()> {

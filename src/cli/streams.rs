@@ -4,7 +4,6 @@ use std::{io::Write, time::Duration};
 
 use base::config::layers::nearest;
 use client::{Client, RecordFilter, StreamInfo};
-use search::query::Selector;
 use serde_json::json;
 
 use super::{
@@ -16,11 +15,6 @@ use super::{
 
 /// An explanation is not worth a longer wait.
 const EXPLAIN_WITHIN: Duration = Duration::from_secs(5);
-
-const ARRIVAL: &str = "--since and --until select by time of arrival. To select by a timestamp inside the events, use --time-field PATH \
-     (not available with --evidence)";
-const OWN_TIMES: &str = "--since and --until select by the stream's time field. For the time of arrival, use --arrival (with scribe export: \
-     --by arrival)";
 
 pub(super) async fn run<W: Write>(client: &Client, printer: &mut Printer<W>) -> Result<(), Failure> {
     let streams = client.streams().await?;
@@ -103,34 +97,8 @@ pub(super) async fn check_grant(client: &Client, name: &str) -> Result<(), Failu
     }
 }
 
-/// "no events match", with the cause where it is known, or else `advice`.
-pub(super) async fn explain_empty(
-    client: &Client,
-    selection: &Selection,
-    advice: Option<String>,
-) -> Result<String, Failure> {
-    if let Some(name) = selection.selector.as_ref().and_then(Selector::only_stream) {
-        check_grant(client, name).await?;
-    }
-    let cause = cause_of_empty(client, selection).await.or(advice);
-    let what = if selection.selector.is_some() { "events" } else { "records" };
-    let mut text = format!("no {what} match");
-    text.extend(cause.map(|cause| format!(": {cause}")));
-    let own_times = (selection.by_time && selection.has_time()).then_some(OWN_TIMES);
-    if let Some(clock) = selection.is_by_arrival().then_some(ARRIVAL).or(own_times) {
-        text += if text.ends_with('?') { " " } else { ". " };
-        text += clock;
-    }
-    Ok(text)
-}
-
 /// Why nothing can match, if the list of streams tells.
-pub(super) async fn cause_of_empty(client: &Client, selection: &Selection) -> Option<String> {
-    selection.selector.as_ref()?;
-    cause(selection, &known(client).await?)
-}
-
-fn cause(selection: &Selection, streams: &[StreamInfo]) -> Option<String> {
+pub(super) fn cause(selection: &Selection, streams: &[StreamInfo]) -> Option<String> {
     let selector = selection.selector.as_ref()?;
     if let Some(missing) = selector.only_stream().and_then(|name| missing(name, streams)) {
         return Some(missing);

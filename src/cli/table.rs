@@ -49,6 +49,9 @@ impl Table {
             "sender" => {
                 r#"this column shows the API key that sent the event; for the event's own field, use ["sender"]"#
             }
+            _ if name.contains('.') => {
+                "a label, an attribute of OpenTelemetry or a field of logfmt has _ in place of each dot"
+            }
             _ => "a nested field is written as user.name",
         };
         Some(format!("warning: the column {name} is empty in every event; {advice}"))

@@ -6,6 +6,7 @@ mod columns;
 mod events;
 mod grpc;
 mod library;
+mod names;
 mod removals;
 mod retention;
 mod senders;

@@ -18,14 +18,13 @@ use super::{
     held::{self, Form},
 };
 use crate::cli::{
-    Failure, bar, ledger_time,
+    Failure, bar, empty, ledger_time,
     moment::warn_if_beyond_end,
     patience::{until_answered, within_rate_limit},
     print::{Format, Printer, printable, stream_of},
     retention,
     search::any_readable,
     selection::{Criteria, Question, Selection},
-    streams,
 };
 
 /// The first matches are samples, and then the first of each further stream.
@@ -74,14 +73,14 @@ pub(super) async fn run<W: Write>(
              ticket number instead";
         return Err(Failure::Usage(why.into()));
     }
-    let form = match (question.is_text, typed.trim_start().starts_with(['|', '!'])) {
+    let form = match (question.text.is_some(), typed.trim_start().starts_with(['|', '!'])) {
         (true, _) => Form::Text,
         (false, true) => Form::Stages,
         (false, false) => Form::Selector,
     };
     let question = args.criteria.with_case(question)?;
     let found =
-        find(client, typed, &question, &args.criteria).await.map_err(|failure| failure.and(NOTHING_FILED))?;
+        find(client, &question, &args.criteria).await.map_err(|failure| failure.and(NOTHING_FILED))?;
     let status = within_rate_limit(|| client.get_json(retention::PATH)).await?;
     if status["coverage"].is_null() {
         bar::say(
@@ -147,12 +146,7 @@ fn quotes_query(reason: &str, typed: &str, question: &Question) -> bool {
     secrets.any(|secret| reason.contains(&secret.to_lowercase()))
 }
 
-async fn find(
-    client: &Client,
-    typed: &str,
-    question: &Question,
-    criteria: &Criteria,
-) -> Result<Matches, Failure> {
+async fn find(client: &Client, question: &Question, criteria: &Criteria) -> Result<Matches, Failure> {
     let mut selection = criteria.selection(question)?;
     // Without a range or a limit, own times would change nothing but the order.
     let goes_by_arrival = !selection.has_time() && criteria.limit.is_none();
@@ -182,9 +176,7 @@ async fn find(
     }
     found.warnings.iter().for_each(|warning| bar::say(&format!("warning: {warning}")));
     if found.seqs.is_empty() {
-        return Err(Failure::Failed(
-            streams::explain_empty(client, &selection, question.advice_if_empty(typed)).await?,
-        ));
+        return Err(Failure::Failed(empty::explain(client, &selection, Some(question)).await?));
     }
     if search.remaining().is_some_and(|rest| !rest.is_empty()) {
         bar::say(&format!("stopped at --limit {limit}; there may be more matches"));

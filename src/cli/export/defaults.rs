@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use client::{Client, SearchQuery};
-use search::query::{LogQuery, Pushed, SettingsTable, quote};
+use search::query::{LogQuery, Pushed, SettingsTable, is_otlp_label, quote};
 use tokio::time::timeout;
 
 use super::ExportArgs;
@@ -25,7 +25,7 @@ pub(super) async fn warn_of_defaults(args: &ExportArgs, selection: &Selection, c
     // A search for plain text sees the stored events, too.
     let question = args.question().ok().filter(|question| {
         args.view.is_none()
-            && !question.is_text
+            && question.text.is_none()
             && question.query.log().is_some_and(LogQuery::depends_on_view)
     });
     if !may_differ_in_time && question.is_none() {
@@ -54,10 +54,10 @@ pub(super) async fn warn_of_defaults(args: &ExportArgs, selection: &Selection, c
 async fn has_pushed(client: &Client, question: &Question) -> Option<bool> {
     let mut names = client.label_names(&question.logql).await.ok()?;
     names.retain(|name| name != "stream");
-    if names != ["service_name"] {
+    if names.is_empty() || !names.iter().all(|name| is_otlp_label(name)) {
         return Some(!names.is_empty());
     }
-    // OpenTelemetry's events have this label, too.
+    // OpenTelemetry's events have these labels, too.
     let streams = question
         .selector()?
         .only_stream()

@@ -13,7 +13,7 @@ use super::{
 use crate::cli::{
     Failure,
     patience::until_answered,
-    selection::{warn_once, warn_without_time},
+    selection::{Warnings, warn_without_time},
     table::Table,
 };
 
@@ -49,10 +49,10 @@ pub(super) async fn fetch_matches(
         (query.since_ms, query.until_ms, without_time_before) = (since_ms, until_ms, without_time);
     }
     let (since_ms, until_ms) = (query.since_ms, query.until_ms);
-    let (mut search, mut has_warned) = (client.search(query), false);
+    let (mut search, mut warnings) = (client.search(query), Warnings::default());
     let mut table = args.table()?;
     while let Some(batch) = until_answered(async || next_batch(&mut search, table.as_mut()).await).await? {
-        warn_once(search.warnings(), &mut has_warned);
+        warnings.say(search.warnings());
         let without_time = without_time_before + search.without_time();
         let cursor = search.remaining().and_then(|Range { start, end }| {
             serde_json::to_string(&Cursor {

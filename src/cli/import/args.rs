@@ -10,6 +10,7 @@ use regex::bytes::Regex;
 use super::{
     columns::{Columns, Mapping},
     decoder::Form,
+    header_row::FirstRow,
 };
 use crate::cli::{Failure, home};
 
@@ -46,6 +47,9 @@ pub(in crate::cli) struct ImportArgs {
     /// Treat the first CSV row as an event, not as column names.
     #[arg(long, requires = "stream", help_heading = "Events (with --stream)")]
     no_header: bool,
+    /// Treat the first CSV row as column names, even if it looks like an event.
+    #[arg(long, requires = "stream", conflicts_with = "no_header", help_heading = "Events (with --stream)")]
+    header: bool,
     /// Show the detected format, the event count and the first events. Needs no server and writes nothing.
     #[arg(long)]
     pub(super) dry_run: bool,
@@ -83,7 +87,12 @@ impl ImportArgs {
         };
         if self.csv || matches!(extension, "csv" | "tsv") {
             let mapping = if self.stream.is_some() { Mapping::Events } else { Mapping::Records(columns) };
-            Form::Csv { mapping, is_tsv: extension == "tsv", has_header: !self.no_header }
+            let first_row = match (self.header, self.no_header) {
+                (true, _) => FirstRow::Header,
+                (_, true) => FirstRow::Event,
+                _ => FirstRow::PresumedHeader,
+            };
+            Form::Csv { mapping, is_tsv: extension == "tsv", first_row }
         } else if self.stream.is_some() {
             let mut options = Options::default();
             options.layout = input::files::layout(name);

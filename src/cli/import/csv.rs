@@ -17,7 +17,7 @@ use store::state::batch::Draft;
 
 use super::{
     columns::{Mapping, Schema},
-    header_row,
+    header_row::{self, FirstRow},
 };
 
 /// What may stand between fields.
@@ -29,8 +29,7 @@ pub(super) struct Csv {
     mapping: Mapping,
     /// The separator that the file's name or its `sep=` line announces.
     announced: Option<u8>,
-    /// Whether the first row names the columns.
-    has_header: bool,
+    first_row: FirstRow,
     warnings: Vec<String>,
     /// The warnings about rows so far; each is given once.
     warned: BTreeSet<&'static str>,
@@ -70,7 +69,7 @@ impl Csv {
             start: matches!(mapping, Mapping::Events).then(Vec::new),
             mapping,
             announced: is_tsv.then_some(b'\t'),
-            has_header: true,
+            first_row: FirstRow::PresumedHeader,
             warnings: Vec::new(),
             warned: BTreeSet::new(),
             quote_end: 0,
@@ -85,15 +84,18 @@ impl Csv {
         }
     }
 
-    /// The first row is data, and the columns are `column_1`, `column_2` and so on.
-    pub(super) fn without_header(self) -> Self {
-        Self { has_header: false, ..self }
+    pub(super) fn with_first_row(self, first_row: FirstRow) -> Self {
+        Self { first_row, ..self }
+    }
+
+    fn has_header(&self) -> bool {
+        self.first_row != FirstRow::Event
     }
 
     /// What has been found, for `--dry-run`.
     pub(super) fn form(&self) -> String {
         let Some(Header { separator, columns, .. }) = &self.header else { return "CSV".to_owned() };
-        let header = if self.has_header { "a" } else { "no" };
+        let header = if self.has_header() { "a" } else { "no" };
         format!(
             "CSV with {header} header, {} separated by {:?}",
             counted(columns, "column"),
@@ -152,7 +154,7 @@ impl Csv {
         self.confirm_header(None)?;
         match self.header {
             Some(_) => Ok(self.warnings),
-            None if !self.has_header => Ok(self.warnings),
+            None if !self.has_header() => Ok(self.warnings),
             None => Err(at(1, "missing header: the first row must list the column names")),
         }
     }
@@ -210,11 +212,11 @@ impl Csv {
         match &self.header {
             None => {
                 self.read_header(text)?;
-                if self.has_header {
+                if self.has_header() {
                     return Ok(None);
                 }
             }
-            Some(header) if self.has_header && header.text == text && header.columns > 1 => {
+            Some(header) if self.has_header() && header.text == text && header.columns > 1 => {
                 return Ok(Some("the row repeats the header and is skipped"));
             }
             Some(_) => self.confirm_header(Some(text))?,
@@ -232,7 +234,13 @@ impl Csv {
             return Ok(());
         }
         let mut names = header.unconfirmed.take().unwrap_or_default();
-        if !header_row::is_certain(&names, &row) {
+        if self.first_row == FirstRow::PresumedHeader && !header_row::is_certain(&names, &row) {
+            if let Some(column) = header_row::shared_time(&names, &row) {
+                return Err(malformed(format!(
+                    "the file seems to have no header: its first two rows both have a time in column {column}. Use --no-header to \
+                     import the first row as an event, or --header to take it as the column names"
+                )));
+            }
             let warning = "the first row is taken as the column names: if it is an event, use --no-header";
             self.warnings.push(warning.to_owned());
         }
@@ -269,7 +277,7 @@ impl Csv {
         }
         let mut first_error = None;
         for (separator, mut names) in splits {
-            if !self.has_header {
+            if !self.has_header() {
                 names = (1..=names.len()).map(|number| format!("column_{number}").into_bytes()).collect();
             }
             match Schema::new(&self.mapping, &names, &mut self.warnings) {
@@ -277,7 +285,7 @@ impl Csv {
                     let (columns, text) = (names.len(), text.to_vec());
                     let is_of_events = matches!(self.mapping, Mapping::Events);
                     let may_be_title = columns == 1 && self.announced.is_none() && is_of_events;
-                    let unconfirmed = (is_of_events && self.has_header).then_some(names);
+                    let unconfirmed = (is_of_events && self.has_header()).then_some(names);
                     self.header =
                         Some(Header { separator, columns, text, schema, may_be_title, unconfirmed });
                     return Ok(());
@@ -460,7 +468,7 @@ mod tests {
             assert!(events(csv(), text).unwrap().1.contains("--no-header"), "{text}");
         }
         assert_eq!(events(csv(), "time,user\n2026-01-01,ann\n").unwrap().1, "");
-        let (all, warnings) = events(csv().without_header(), "sep=;\nann;\nann;\n").unwrap();
+        let (all, warnings) = events(csv().with_first_row(FirstRow::Event), "sep=;\nann;\nann;\n").unwrap();
         assert_eq!(all, [r#"{"column_1":"ann","column_2":""}"#; 2]);
         assert_eq!(warnings, "");
     }

@@ -19,6 +19,7 @@ use store::state::batch::Draft;
 use super::{
     columns::{Columns, Mapping},
     csv::{Csv, malformed},
+    header_row::FirstRow,
 };
 
 /// Stands in for an event's key in a draft. The server assigns the real key.
@@ -35,7 +36,7 @@ pub(super) enum Form {
     Csv {
         mapping: Mapping,
         is_tsv: bool,
-        has_header: bool,
+        first_row: FirstRow,
     },
     /// One JSON object a line if the text begins with `{`, otherwise CSV.
     ObjectsOrCsv(Columns),
@@ -46,8 +47,8 @@ impl Form {
     /// The flags that give this form to a file of events.
     pub(super) fn flags(&self) -> String {
         match self {
-            Self::Csv { has_header: true, .. } => "--csv".to_owned(),
-            Self::Csv { .. } => "--csv --no-header".to_owned(),
+            Self::Csv { first_row: FirstRow::Event, .. } => "--csv --no-header".to_owned(),
+            Self::Csv { .. } => "--csv".to_owned(),
             Self::Events(Options { envelope: Some(field), .. }) => format!("--envelope '{field}'"),
             Self::Events(Options { multiline: Some(start), .. }) => format!("--multiline '{start}'"),
             _ => "no flags".to_owned(),
@@ -68,9 +69,8 @@ impl Decoder {
     pub(super) fn new(form: Form) -> Self {
         match form {
             Form::Ndjson => Self::Ndjson(Ndjson::default()),
-            Form::Csv { mapping, is_tsv, has_header } => {
-                let csv = Csv::new(mapping, is_tsv);
-                Self::Csv(Box::new(if has_header { csv } else { csv.without_header() }))
+            Form::Csv { mapping, is_tsv, first_row } => {
+                Self::Csv(Box::new(Csv::new(mapping, is_tsv).with_first_row(first_row)))
             }
             Form::ObjectsOrCsv(columns) => Self::Undecided(Vec::new(), columns),
             Form::Events(options) => Self::Events(Box::new(Splitter::with_options(options))),
@@ -93,7 +93,7 @@ impl Decoder {
                         _ => Self::new(Form::Csv {
                             mapping: Mapping::Records(columns),
                             is_tsv: false,
-                            has_header: true,
+                            first_row: FirstRow::PresumedHeader,
                         }),
                     };
                     self.push(&start, draft)?;

@@ -1,6 +1,18 @@
 //! Whether the first row of a CSV file of events names the columns. CSV does not say, and a row of data that is taken for
 //! the header is lost.
 
+use search::query::is_time;
+
+/// What the first row is taken for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FirstRow {
+    /// The names of the columns, unless the rows show otherwise.
+    PresumedHeader,
+    Header,
+    /// The columns are then `column_1`, `column_2` and so on.
+    Event,
+}
+
 /// Words that people put into column names, and seldom alone into a field.
 const USUAL_WORDS: [&str; 20] = [
     "action",
@@ -33,6 +45,11 @@ pub(super) fn is_certain(first: &[Vec<u8>], second: &[Vec<u8>]) -> bool {
     }
     let names_data = first.iter().zip(second).any(|(name, field)| !name.is_empty() && looks_like_data(field));
     names_data || first.iter().any(|name| is_usual_name(name))
+}
+
+/// The first column, counted from 1, in which both rows have a time. No header has one.
+pub(super) fn shared_time(first: &[Vec<u8>], second: &[Vec<u8>]) -> Option<usize> {
+    first.iter().zip(second).position(|(name, field)| is_time(name) && is_time(field)).map(|at| at + 1)
 }
 
 /// A number, a date, a time, an address or a path.

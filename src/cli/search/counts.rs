@@ -1,20 +1,24 @@
 //! Evaluates a metric query, and prints its samples as a table or as JSON.
 
-use std::{collections::BTreeSet, io, io::Write, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    io::Write,
+    time::Duration,
+};
 
-use client::{Client, CountQuery, Counts, Series};
+use client::{Client, CountQuery, Series};
 use proof::types::TimestampMs;
-use search::query::MetricQuery;
+use search::query::{MetricQuery, with_shorter_ranges};
 use serde_json::{Value as Json, json};
 
 use super::{SearchArgs, check_range};
 use crate::cli::{
-    Failure, bar,
+    Failure, bar, empty,
     moment::{Iso, Moment, started_ms},
     patience::within_rate_limit,
     print::{Format, Paint, Printer, printable},
-    selection::{Selection, warn_once},
-    streams,
+    selection::{Question, Selection, Warnings},
 };
 
 /// A longer label is printed whole, and widens only its own row.
@@ -24,27 +28,23 @@ pub(super) async fn run<W: Write>(
     client: &Client,
     printer: &mut Printer<W>,
     args: &SearchArgs,
-    (logql, metric): (&str, &MetricQuery),
+    (question, metric): (&Question, &MetricQuery),
     selection: &Selection,
 ) -> Result<(), Failure> {
-    let mut query = CountQuery::new(logql);
-    (query.view, query.by_time) = (selection.view, selection.by_time);
-    (query.time_field, query.time_zone) = (args.criteria.time_field.clone(), args.criteria.time_zone.clone());
+    let query = selection.count(&question.logql);
     let (since, until) = (time_of(args.criteria.since)?, time_of(args.criteria.until)?);
     check_range(client, selection).await?;
     let window = Duration::from_nanos(metric.range_ns());
-    let (Counts { series, warnings, .. }, counted_since) = match since {
+    let window_ms = window.as_millis() as u64;
+    let (series, counted_since) = match since {
         None => {
-            let start = until.unwrap_or_else(started_ms).saturating_sub(window.as_millis() as u64);
-            (within_rate_limit(|| client.count_with(&query, until)).await?, start)
+            let counts = within_rate_limit(|| client.count_with(&query, until)).await?;
+            Warnings::default().say(&counts.warnings);
+            (counts.series, until.unwrap_or_else(started_ms).saturating_sub(window_ms))
         }
         Some(since) => {
             let step = args.step.unwrap_or(window.max(Duration::from_secs(1)));
-            let (first, last) = sample_times(since, until.unwrap_or_else(started_ms), step);
-            let series = within_rate_limit(|| client.count_range_with(&query, first..=last, step)).await?;
-            if until.is_some_and(|until| last > until) {
-                bar::say(&format!("warning: the last step ends after --until, at {}", Iso(last)));
-            }
+            let series = in_steps(client, &query, (since, until), step).await?;
             if step < window {
                 bar::say(
                     "warning: --step is shorter than the range in brackets, so samples overlap and reach back before --since",
@@ -57,19 +57,50 @@ pub(super) async fn run<W: Write>(
             (series, since)
         }
     };
-    warn_once(&warnings, &mut false);
     if series.is_empty() {
         let counted = Selection { since: Some(Moment::Time(counted_since)), ..selection.clone() };
-        let cause = streams::cause_of_empty(client, &counted).await;
+        let cause = empty::cause(client, &counted, Some(question)).await;
         let cause = cause.map_or_else(String::new, |cause| format!(": {cause}"));
         let since = Iso(counted_since);
         let verb = if selection.by_time { "happened" } else { "arrived" };
         return Err(Failure::Failed(format!("no result for the events that {verb} since {since}{cause}")));
     }
     Ok(match printer.format() {
-        Format::Json => printer.document(&document(&series)),
-        Format::Table => table(printer, &series, since.is_some(), metric.is_sorted()),
+        Format::Json => printer.document(&document(&series, window_ms)),
+        Format::Table => table(printer, &series, since.map(|_| window_ms), metric.is_sorted()),
     }?)
+}
+
+/// A sample for the end of each step. A step that reaches beyond `until` counts only the events before that time, so the steps
+/// add up to the list of the same period.
+async fn in_steps(
+    client: &Client,
+    query: &CountQuery,
+    (since, until): (TimestampMs, Option<TimestampMs>),
+    step: Duration,
+) -> Result<Vec<Series>, Failure> {
+    let (first, last) = sample_times(since, until.unwrap_or_else(started_ms), step);
+    let cut_ms = until.map_or(0, |until| last.saturating_sub(until));
+    let last_whole = if cut_ms == 0 { last } else { last.saturating_sub(step.as_millis() as u64) };
+    let (mut all, mut warnings) = (BTreeMap::new(), Warnings::default());
+    if first <= last_whole {
+        let counts = within_rate_limit(|| client.count_range_with(query, first..=last_whole, step)).await?;
+        warnings.say(&counts.warnings);
+        all.extend(counts.series.into_iter().map(|series| (series.labels.clone(), series)));
+    }
+    if let Some(shorter) =
+        with_shorter_ranges(&query.query, cut_ms.saturating_mul(1_000_000)).filter(|_| cut_ms > 0)
+    {
+        let mut query = query.clone();
+        query.query = shorter;
+        let counts = within_rate_limit(|| client.count_with(&query, until)).await?;
+        warnings.say(&counts.warnings);
+        for mut series in counts.series {
+            let samples = Vec::from_iter(series.samples.drain(..).map(|(_, value)| (last, value)));
+            all.entry(series.labels.clone()).or_insert(series).samples.extend(samples);
+        }
+    }
+    Ok(all.into_values().collect())
 }
 
 /// Refuses the options that only a log query takes.
@@ -78,6 +109,7 @@ pub(super) fn check(args: &SearchArgs) -> Result<(), Failure> {
     let options = [
         (args.follow, "--follow"),
         (args.values, "--values"),
+        (args.count, "--count"),
         (!args.columns.is_empty(), "--columns; use sum by (…)"),
         (args.criteria.newest_first, "--newest-first"),
         (args.criteria.limit.is_some(), "--limit; use topk(10, …)"),
@@ -104,10 +136,12 @@ fn sample_times(since: TimestampMs, until: TimestampMs, step: Duration) -> (Time
     (since.saturating_add(step_ms), since.saturating_add(steps.saturating_mul(step_ms)))
 }
 
-fn document(series: &[Series]) -> Json {
+/// A sample's `time` is the end of its step, and `start` is where its window begins.
+fn document(series: &[Series], window_ms: u64) -> Json {
     let sample = |&(time, value): &(TimestampMs, f64)| {
         let is_whole = value.fract() == 0.0 && value.abs() < 1e15;
-        json!({ "time": Iso(time).to_string(), "value": if is_whole { json!(value as i64) } else { json!(value) } })
+        let value = if is_whole { json!(value as i64) } else { json!(value) };
+        json!({ "start": Iso(time.saturating_sub(window_ms)).to_string(), "time": Iso(time).to_string(), "value": value })
     };
     let series = series.iter().map(|series| {
         json!({ "labels": series.labels, "samples": series.samples.iter().map(sample).collect::<Vec<_>>() })
@@ -115,13 +149,15 @@ fn document(series: &[Series]) -> Json {
     json!({ "series": series.collect::<Vec<_>>() })
 }
 
-/// A row for each sample, in order of time and then the largest first, and a column for each label.
+/// A row for each sample, in order of time and then the largest first, and a column for each label. With the length of the
+/// windows, each row begins with the start of its own.
 fn table<W: Write>(
     printer: &mut Printer<W>,
     series: &[Series],
-    has_times: bool,
+    window_ms: Option<u64>,
     is_sorted: bool,
 ) -> io::Result<()> {
+    let has_times = window_ms.is_some();
     let cell =
         |text: &str| if text.is_empty() { "-".to_owned() } else { printable(text.as_bytes(), usize::MAX) };
     let names: BTreeSet<&String> = series.iter().flat_map(|series| series.labels.keys()).collect();
@@ -148,9 +184,15 @@ fn table<W: Write>(
         }
         line
     };
-    printer.text(&(printer.looks().paint(Paint::Heading, &line("UNTIL", "VALUE", &heading)) + "\n"))?;
+    printer.text(&(printer.looks().paint(Paint::Heading, &line("START", "VALUE", &heading)) + "\n"))?;
     for (time, value, series) in rows {
-        printer.text(&(line(&Iso(time).to_string(), &value.to_string(), &cells_of(series)) + "\n"))?;
+        printer.text(
+            &(line(
+                &Iso(time.saturating_sub(window_ms.unwrap_or(0))).to_string(),
+                &value.to_string(),
+                &cells_of(series),
+            ) + "\n"),
+        )?;
     }
     Ok(())
 }

@@ -14,10 +14,10 @@ use tokio::time::sleep;
 
 use super::{SearchArgs, any_readable, check_range};
 use crate::cli::{
-    Failure, bar,
+    Failure, bar, empty,
     patience::until_answered,
     print::{Format, Printer, printable, stream_of},
-    selection::{Question, Selection, warn_once, warn_without_time},
+    selection::{Question, Selection, Warnings, warn_without_time},
     streams,
     table::Table,
 };
@@ -45,7 +45,7 @@ struct Run<'a, W: Write> {
     left: usize,
     /// Whether a server has answered. Until then a failure ends the command at once.
     has_begun: bool,
-    has_warned: bool,
+    warnings: Warnings,
     /// Makes the line that is printed.
     matcher: Option<Matcher>,
     table: Option<Table>,
@@ -66,8 +66,16 @@ pub(super) async fn run<W: Write>(
         .log()
         .map(|log| log.clone().with_view(selection.view).with_settings(&selection.settings).matcher());
     let table = Table::new(&args.columns, question)?;
-    let mut run =
-        Run { client, table, matcher, has_warned: false, printer, args, left: limit, has_begun: false };
+    let mut run = Run {
+        client,
+        table,
+        matcher,
+        warnings: Warnings::default(),
+        printer,
+        args,
+        left: limit,
+        has_begun: false,
+    };
     check_range(client, selection).await?;
     if args.follow {
         return run.follow(query, selection.selector.as_ref().and_then(Selector::only_stream)).await;
@@ -75,8 +83,7 @@ pub(super) async fn run<W: Write>(
     let search = run.print_all(query).await?;
     run.table.iter().filter_map(Table::warning).for_each(|warning| bar::say(&warning));
     if run.left == limit {
-        let advice = question.advice_if_empty(args.query.as_deref().unwrap_or_default());
-        return Err(Failure::Failed(streams::explain_empty(client, selection, advice).await?));
+        return Err(Failure::Failed(empty::explain(client, selection, Some(question)).await?));
     }
     if let Some(rest) = search.remaining().filter(|rest| !rest.is_empty()) {
         bar::say(&match args.criteria.newest_first {
@@ -101,7 +108,7 @@ impl<W: Write> Run<'_, W> {
         while self.left > 0
             && let Some(page) = self.page(&mut search, page_events.min(self.left)).await?
         {
-            warn_once(search.warnings(), &mut self.has_warned);
+            self.warnings.say(search.warnings());
             let own_time = |at: usize| search.times().get(at).copied();
             match page {
                 Page::Events(events) => {

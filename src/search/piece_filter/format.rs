@@ -20,10 +20,11 @@ use super::{Candidates, ColumnZone, Outline, build::Span, outline_v2, pieces::RO
 /// The version of the file, of the rules for pieces, spans and cells, and of `query::unescape_line`.
 ///
 /// Version 1 has no outline, and decodes the escapes of a pushed line only once. Version 2 has no columns, nor their size and hash.
-pub const VERSION: u32 = 3;
+/// Version 3 has the same layout as this one, but lacks flat keys and most labels of OpenTelemetry: see `Outline::of_version_3`.
+pub const VERSION: u32 = 4;
 
 /// The versions that are read, newest first.
-pub const VERSIONS: [u32; 3] = [VERSION, 2, 1];
+pub const VERSIONS: [u32; 4] = [VERSION, 3, 2, 1];
 
 /// The start of a head, which says how long it is.
 pub const HEAD_PREFIX_BYTES: usize = 72;
@@ -103,9 +104,9 @@ impl Shape {
         if self.spans == 0 { 0 } else { self.rows / self.page_rows() }
     }
 
-    /// Each version after the first has added a size.
+    /// Versions 2 and 3 have each added a size.
     const fn outline_start(self) -> usize {
-        FIXED_BYTES + (self.version as usize - 1) * size_of::<u32>()
+        FIXED_BYTES + (if self.version < 3 { self.version as usize - 1 } else { 2 }) * size_of::<u32>()
     }
 
     fn head_bytes(self) -> usize {
@@ -229,7 +230,20 @@ impl Head {
     /// The labels and times of the segment. Version 1 has none, and version 2 only the labels.
     #[must_use]
     pub fn outline(&self) -> Option<Outline> {
-        if self.version() < 3 { outline_v2::decode(&self.outline) } else { Outline::decode(&self.outline) }
+        match self.version() {
+            ..3 => outline_v2::decode(&self.outline).map(Outline::of_version_3),
+            3 => Outline::decode(&self.outline).map(Outline::of_version_3),
+            _ => Outline::decode(&self.outline),
+        }
+    }
+
+    /// Gives a file of this version the number 3. Most events give the same file in both.
+    pub fn renumber_as_version_3(file: &mut [u8]) {
+        let head = Self::bytes_of(file).and_then(|end| file.get_mut(..end)?.split_last_chunk_mut());
+        if let Some((head, head_hash)) = head {
+            head[MAGIC.len()..][..size_of::<u32>()].copy_from_slice(&3_u32.to_le_bytes());
+            *head_hash = hash(head);
+        }
     }
 
     /// The size of the head.
@@ -270,7 +284,7 @@ impl Head {
             let bytes = start..start + u64::from(zone.columns_bytes);
             start = bytes.end;
             let positions = Seq(zone.positions.start)..Seq(zone.positions.end);
-            ColumnZone { positions, bytes, hash: zone.columns_hash }
+            ColumnZone { positions, bytes, version: self.version(), hash: zone.columns_hash }
         });
         zones.take_while(|zone| zone.bytes.end <= end).collect()
     }

@@ -24,6 +24,9 @@ pub struct Outline {
     /// The columns of all zones, on their way to the end of the file. The outline of a head lacks them.
     #[rkyv(with = Skip)]
     pub(super) columns: Vec<u8>,
+    /// See [`Outline::of_version_3`].
+    #[rkyv(with = Skip)]
+    pub(super) is_before_version_4: bool,
 }
 
 /// Twelve bits of a stream's name, so that any number of streams take 8 KiB at most.
@@ -157,6 +160,42 @@ impl Outline {
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         rkyv::from_bytes::<Self, rancor::Failure>(bytes).ok()
+    }
+
+    /// What still holds of an outline of version 3 or earlier. It loses the times that this version may read otherwise. Of an
+    /// OpenTelemetry event it has only `service_name`, and takes an event without that for a plain one.
+    pub(super) fn of_version_3(mut self) -> Self {
+        for times in self.zones.iter().flat_map(|zone| &zone.times) {
+            if let Some(rule) = self.rules.get_mut(usize::from(times.rule))
+                && let Ok(Some(field)) = rule.settings().reader()
+                && !field.agrees_with_version_3(times.own_ns.as_ref(), times.has_unreadable)
+            {
+                rule.time_rules.clear();
+            }
+        }
+        Self { is_before_version_4: true, ..self }
+    }
+
+    /// The outline for who needs all labels of OpenTelemetry's events. One before version 4 then tells nothing for certain.
+    #[must_use]
+    pub fn for_otlp_labels(mut self) -> Self {
+        self.has_all_streams &= !self.is_before_version_4;
+        self
+    }
+
+    /// Whether its labels or its settings show OpenTelemetry's events, as far as one before version 4 can.
+    #[must_use]
+    pub fn suggests_otlp(&self) -> bool {
+        self.streams.iter().flat_map(StreamLabels::sets).any(|set| set.may_be_of_otlp())
+            || self.rules.iter().any(|rule| rule.settings().suggests_otlp())
+    }
+
+    /// Whether the events that give this outline may have given another file in version 3.
+    #[must_use]
+    pub fn may_differ_in_version_3(&self) -> bool {
+        !self.has_all_streams
+            || !self.streams.is_empty()
+            || self.rules.iter().any(|rule| rule.settings().has_flat_forms())
     }
 
     /// Whether it has the times and the columns that `settings` ask for, of one of the segment's streams.

@@ -18,7 +18,7 @@ use super::{
     outline::{Outline, Rule, RuleTimes, StoredZone, StreamLabels, Zone, name_hash},
 };
 use crate::query::{
-    LabelSet, SettingsTable, StreamSettings, TimeField,
+    LabelReader, LabelSet, SettingsTable, StreamSettings, TimeField,
     cells::{CellReader, Rows},
 };
 
@@ -138,7 +138,8 @@ impl Outliner {
             parts.extend(run.chunks(PART_EVENTS).map(|part| (name, rule, part)));
         }
         let found = parallel::map(&parts, |(_, rule, part)| {
-            let mut sets: Vec<_> = part.iter().map(|event| LabelSet::of(event.value)).collect();
+            let mut labels = LabelReader::default();
+            let mut sets: Vec<_> = part.iter().map(|event| labels.read(event.value)).collect();
             let rows = rule.map(|rule| (rule, self.readers[usize::from(rule)].read(part, &sets)));
             sets.dedup();
             (sets, rows)

@@ -4,8 +4,7 @@ use base::spelling::nearest;
 
 use super::{
     FieldSample, Query, Selector, View,
-    fields::{EXTRACTED, is_of_envelope},
-    label_set::SERVICE_NAME,
+    fields::{DETECTED_LEVEL, EXTRACTED, LEVEL, is_of_envelope},
     log::{ERROR, Expected, Format, LogQuery, Needle, SENDER, STREAM, Stage, TextTest, is_reserved},
     sample::Field,
 };
@@ -15,7 +14,7 @@ const USES_MAX: usize = 32;
 const WARNINGS_MAX: usize = 3;
 
 /// Grafana groups by these on its own.
-const OPTIONAL: [&str; 3] = ["level", "detected_level", "__error_details__"];
+const OPTIONAL: [&str; 3] = [LEVEL, DETECTED_LEVEL, "__error_details__"];
 
 /// A place where a query names a field.
 #[derive(Clone, Debug)]
@@ -25,6 +24,8 @@ struct Use {
     is_in_selector: bool,
     /// Whether a stage before it can make fields.
     is_parsed: bool,
+    /// Whether the result leaves open that the events have the field.
+    is_doubtful: bool,
 }
 
 /// The fields that a query names, to be compared with a sample.
@@ -40,31 +41,34 @@ impl Query {
     #[must_use]
     pub fn advisor(&self, is_empty: bool) -> Option<Advisor> {
         let (log, mut uses) = (self.log()?, Vec::new());
-        let mut add = |name: &str, test: Option<&TextTest>, is_in_selector, is_parsed| {
-            // A result shows that the fields which have to match exist.
-            let is_doubtful = is_empty || test.is_none_or(|test| test.is_negated);
+        let mut add = |name: &str, test: Option<&TextTest>, is_in_selector, is_parsed, has_to_match: bool| {
+            // A result shows that the fields which have to match exist. It does not show that they are the line's own.
+            let is_doubtful = is_empty || !has_to_match;
+            let may_be_hidden = is_parsed && log.line_settings().is_some() && !is_reserved(name.as_bytes());
             // Most queries name the ledger's labels and mean them. Those are not worth a sample.
             let may_clash = if is_in_selector {
                 is_empty && (name != STREAM || log.selector.has_labels())
             } else {
                 name != ERROR && (is_parsed || log.selector.has_labels() || is_empty && test.is_some())
             };
-            if is_doubtful && (may_clash || !is_reserved(name.as_bytes())) && uses.len() < USES_MAX {
-                uses.push(Use { name: name.to_owned(), test: test.cloned(), is_in_selector, is_parsed });
+            let is_worth_a_look =
+                may_be_hidden || is_doubtful && (may_clash || !is_reserved(name.as_bytes()));
+            if is_worth_a_look && uses.len() < USES_MAX {
+                let (name, test) = (name.to_owned(), test.cloned());
+                uses.push(Use { name, test, is_in_selector, is_parsed, is_doubtful });
             }
         };
-        log.selector.tests().for_each(|(name, test)| add(name, Some(test), true, false));
+        log.selector.tests().for_each(|(name, test)| add(name, Some(test), true, false, !test.is_negated));
         let mut is_parsed = false;
         for stage in &log.stages {
             match stage {
-                Stage::Filter(filter) => filter
-                    .conditions()
-                    .into_iter()
-                    .filter(|(name, test)| is_empty || test.is_some() || is_reserved(name.as_bytes()))
-                    .for_each(|(name, test)| add(name, test, false, is_parsed)),
+                Stage::Filter(filter) => filter.conditions().into_iter().for_each(|(name, test)| {
+                    let has_to_match = test.map_or(!is_reserved(name.as_bytes()), |test| !test.is_negated);
+                    add(name, test, false, is_parsed, has_to_match);
+                }),
                 Stage::Drop(_) | Stage::Keep(_) | Stage::Line(_) | Stage::Decolorize => {}
                 _ => {
-                    stage.reads().into_iter().for_each(|name| add(name, None, false, is_parsed));
+                    stage.reads().into_iter().for_each(|name| add(name, None, false, is_parsed, false));
                     is_parsed = true;
                 }
             }
@@ -72,12 +76,14 @@ impl Query {
         if let Self::Metric(metric) = self
             && let Some(part) = metric.parts().into_iter().find(|part| part.range().is_some())
         {
-            let unwrapped = part.range().and_then(|range| range.unwrap.clone());
-            let unwrapped = unwrapped.filter(|(name, _)| is_empty || is_reserved(name.as_bytes()));
-            let names = part.named_labels().into_iter().chain(unwrapped.map(|(name, _)| name));
-            names
-                .filter(|name| !OPTIONAL.contains(&name.as_str()))
-                .for_each(|name| add(&name, None, false, is_parsed));
+            let names = part.named_labels();
+            let is_histogram = names.iter().any(|name| name == DETECTED_LEVEL);
+            for name in names.iter().filter(|name| !is_histogram || !OPTIONAL.contains(&name.as_str())) {
+                add(name, None, false, is_parsed, OPTIONAL.contains(&name.as_str()));
+            }
+            if let Some((name, _)) = part.range().and_then(|range| range.unwrap.as_ref()) {
+                add(name, None, false, is_parsed, !is_reserved(name.as_bytes()));
+            }
         }
         (!uses.is_empty() || log.may_lack_line_field(is_empty)).then(|| Advisor {
             log: log.clone(),
@@ -101,22 +107,6 @@ impl Query {
             "sender!={name:?} does not exclude API keys from `scribe access create`, because their names end in #ID; \
              use a pattern such as sender!~\"ann(#.*)?\""
         ))
-    }
-
-    /// Which of the ledger's labels may have been taken for a field of the events.
-    #[must_use]
-    pub fn advice_if_empty(&self) -> Option<String> {
-        let log = self.log()?;
-        if log.uses_sender() {
-            let advice = "API key names end in #ID, so use a pattern such as sender=~\"ann#.*\"; for an event field called \
-                 sender, use sender_extracted";
-            return Some(advice.to_owned());
-        }
-        let parsed = log.stages.iter().skip_while(|stage| !matches!(stage, Stage::Extract(Format::Json)));
-        let name = parsed
-            .flat_map(Stage::reads)
-            .find(|name| is_reserved(name.as_bytes()) && !name.starts_with('_'))?;
-        Some(format!("{name} is a built-in label; for an event field of that name, use {name}_extracted"))
     }
 }
 
@@ -221,15 +211,16 @@ impl Advisor {
     }
 
     fn warning(&self, used: &Use, sample: &FieldSample) -> Option<String> {
-        let Use { name, is_in_selector, is_parsed, .. } = used;
+        let Use { name, is_in_selector, is_parsed, is_doubtful, .. } = used;
         if is_reserved(name.as_bytes()) {
             return self.clash(used, sample);
         }
+        let hidden = self.hidden(used, sample);
+        if hidden.is_some() || !is_doubtful || used.test.is_none() && OPTIONAL.contains(&name.as_str()) {
+            return hidden;
+        }
         let is_renamed =
             self.log.stages.iter().any(|stage| matches!(stage, Stage::Rename { old, .. } if old == name));
-        if *is_in_selector && name == SERVICE_NAME && !sample.service.values.is_empty() {
-            return other_case(used, &sample.service).filter(|_| self.is_empty);
-        }
         let is_of_push = *is_parsed
             && (sample.has_pushed && is_of_envelope(name)
                 || sample.line_fields.iter().any(|field| field.owns(name)));
@@ -238,6 +229,7 @@ impl Advisor {
             return (!is_renamed && !is_of_push).then(|| missing(used, sample));
         };
         let parser = field.parsers.first().unwrap_or(&"json");
+        let is_derived = name == DETECTED_LEVEL || sample.otlp_stream.is_some();
         if *is_in_selector && !field.is_label {
             let stage = if field.is_metadata { String::new() } else { format!("| {parser} ") };
             Some(format!(
@@ -246,7 +238,7 @@ impl Advisor {
         } else if *is_in_selector
             || is_renamed
             || is_of_push
-            || *is_parsed && field.is_in_result
+            || (*is_parsed || is_line && is_derived) && field.is_in_result
             || is_line && (field.is_label || field.is_metadata)
         {
             other_case(used, field).filter(|_| self.is_empty)
@@ -259,16 +251,40 @@ impl Advisor {
         }
     }
 
+    /// Whether the query has this name anywhere, and so probably knows what it means.
+    fn names(&self, name: &str) -> bool {
+        self.log.conditions().any(|(other, _)| other == name)
+            || self.uses.iter().any(|other| other.name == name)
+    }
+
+    /// Names the line's own field where a label or a field beside the line has taken its name.
+    fn hidden(
+        &self,
+        Use { name, test, is_in_selector, is_parsed, .. }: &Use,
+        sample: &FieldSample,
+    ) -> Option<String> {
+        let own = format!("{name}{EXTRACTED}");
+        let (outer, inner) = (sample.fields.get(name)?, sample.fields.get(&own)?);
+        let parser = inner.parsers.first().filter(|_| outer.is_label || outer.is_metadata)?;
+        let is_meant = if *is_parsed { inner.is_in_result } else { self.is_empty && test.is_some() };
+        let behind = if *is_parsed { String::new() } else { format!(", after | {parser}") };
+        let what = if outer.is_label { "a label" } else { "a field beside the line" };
+        (is_meant
+            && !is_in_selector
+            && self.log.view == View::Line
+            && inner.values != outer.values
+            && !self.names(&own))
+        .then(|| format!("{name} is {what}; for the line's own field of that name, use {own}{behind}"))
+    }
+
     /// Names the events' own field where the query may have taken one of the ledger's labels for it.
     fn clash(
         &self,
-        Use { name, test, is_in_selector, is_parsed }: &Use,
+        Use { name, test, is_in_selector, is_parsed, .. }: &Use,
         sample: &FieldSample,
     ) -> Option<String> {
         let own = format!("{name}{EXTRACTED}");
         let field = sample.fields.get(&own)?;
-        let is_known = self.log.conditions().any(|(other, _)| other == own)
-            || self.uses.iter().any(|other| other.name == own);
         let is_given = field.is_label || field.is_metadata;
         let values = test.as_ref().map_or_else(Vec::new, TextTest::whole_values);
         let is_meant = if *is_in_selector && name == STREAM {
@@ -280,7 +296,7 @@ impl Advisor {
         };
         let parser = field.parsers.first().filter(|_| !is_given && !is_parsed);
         let behind = parser.map_or_else(String::new, |parser| format!(", after | {parser}"));
-        (is_meant && !is_known).then(|| {
+        (is_meant && !self.names(&own)).then(|| {
             format!("{name} is a built-in label; for the event field of that name, use {own}{behind}")
         })
     }

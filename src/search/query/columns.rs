@@ -11,7 +11,7 @@ use serde::de::{Deserialize, DeserializeSeed, Deserializer, SeqAccess, Visitor};
 use smallvec::SmallVec;
 
 use super::{
-    Event, LogQuery, Matcher, Parsed, QUERY_BYTES_MAX,
+    Event, LINE, LogQuery, Matcher, Parsed, QUERY_BYTES_MAX,
     fields::{PATHS_MAX, Path, Targets, is_name, value_of},
     log::{ERROR, Format, SENDER, SEQ, STREAM, Stage},
     plan::Output,
@@ -118,6 +118,7 @@ enum Source {
     Stream,
     Sender,
     Arrived,
+    Line,
     Path {
         /// Its place among the paths.
         at: usize,
@@ -128,7 +129,7 @@ enum Source {
     },
 }
 
-/// Reads columns. A column is one of the ledger's (`seq`, `stream`, `sender`, `arrived`), a path, or the name of a label or field.
+/// Reads columns. A column is one of the ledger's (`seq`, `stream`, `sender`, `arrived`), `__line__`, a path, or the name of a label or field.
 #[derive(Clone, Debug)]
 pub struct Columns {
     names: Vec<String>,
@@ -137,6 +138,8 @@ pub struct Columns {
     targets: Option<Targets>,
     by_path: Matcher,
     by_name: Matcher,
+    /// None unless a column is the line.
+    of_line: Option<Matcher>,
     arrived: LastIso,
 }
 
@@ -160,6 +163,7 @@ impl Columns {
                 STREAM => Source::Stream,
                 SENDER => Source::Sender,
                 "arrived" => Source::Arrived,
+                LINE => Source::Line,
                 _ => {
                     let invalid =
                         || refusal(format!("the column {name:?} is not a valid path: {}", Path::SYNTAX));
@@ -184,13 +188,16 @@ impl Columns {
         let stages =
             [Stage::Extract(Format::Json)].into_iter().chain(own).chain([Stage::Keep(names.clone())]);
         let by_name = query.on_same_lines(stages.collect()).matcher();
-        Ok(Self { names, sources, targets, by_path, by_name, arrived: LastIso::default() })
+        let of_line = names
+            .iter()
+            .any(|name| name == LINE)
+            .then(|| Matcher::new(&query.on_same_lines(query.stages.clone()), &Output::Only(Vec::new())));
+        Ok(Self { names, sources, targets, by_path, by_name, of_line, arrived: LastIso::default() })
     }
 
     /// Takes the line fields that the query has been given since. Columns follow them in either view.
     pub fn follow_settings(&mut self, query: &LogQuery) {
-        self.by_path.follow_settings(query);
-        self.by_name.follow_settings(query);
+        self.matchers_mut().for_each(|matcher| matcher.follow_settings(query));
     }
 
     /// The columns as they were written.
@@ -218,6 +225,12 @@ impl Columns {
                 Source::Stream => row.extend_from_slice(event.stream.as_bytes()),
                 Source::Sender => row.extend_from_slice(String::from_utf8_lossy(event.sender).as_bytes()),
                 Source::Arrived => row.extend_from_slice(self.arrived.text(arrived).as_bytes()),
+                Source::Line => {
+                    if let Some(matcher) = &mut self.of_line {
+                        matcher.fields_of_match(event)?;
+                        row.extend_from_slice(String::from_utf8_lossy(matcher.line(event)).as_bytes());
+                    }
+                }
                 Source::Path { at, label, is_name } => match &*by_path(*at, label) {
                     [] if *is_name => {
                         if !replace(&mut has_names, true) {
@@ -239,20 +252,27 @@ impl Columns {
 
     /// As [`Matcher::work`].
     #[must_use]
-    pub const fn work(&self) -> u64 {
-        self.by_path.work() + self.by_name.work()
+    pub fn work(&self) -> u64 {
+        self.matchers().map(Matcher::work).sum()
     }
 
     /// As [`Matcher::scratch_bytes`].
     #[must_use]
     pub fn scratch_bytes(&self, line_bytes: usize) -> usize {
-        self.by_path.scratch_bytes(line_bytes) + self.by_name.scratch_bytes(line_bytes)
+        self.matchers().map(|matcher| matcher.scratch_bytes(line_bytes)).sum()
     }
 
     /// As [`Matcher::end_step`].
     pub fn end_step(&mut self) {
-        self.by_path.end_step();
-        self.by_name.end_step();
+        self.matchers_mut().for_each(Matcher::end_step);
+    }
+
+    fn matchers(&self) -> impl Iterator<Item = &Matcher> {
+        [&self.by_path, &self.by_name].into_iter().chain(&self.of_line)
+    }
+
+    fn matchers_mut(&mut self) -> impl Iterator<Item = &mut Matcher> {
+        [&mut self.by_path, &mut self.by_name].into_iter().chain(&mut self.of_line)
     }
 }
 

@@ -289,6 +289,12 @@ impl Counter {
         self.matcher.as_ref().is_some_and(Matcher::reads_labels)
     }
 
+    /// Whether a filter or a grouping names a label that OpenTelemetry's events can have.
+    #[must_use]
+    pub fn needs_otlp_labels(&self) -> bool {
+        self.matcher.as_ref().is_some_and(|matcher| matcher.plan().reads_otlp_labels)
+    }
+
     /// Whether a filter or a grouping reads [`Event::sender`].
     #[must_use]
     pub fn uses_sender(&self) -> bool {

@@ -182,6 +182,7 @@ impl Matcher {
             && !query.selector.has_labels()
             && !plan.extracts()
             && !plan.reads_seq
+            && !self.detects_level()
             && !self.reads_wrapping()
             && !self.reads_sender()
     }
@@ -189,6 +190,11 @@ impl Matcher {
     /// Whether the labels and metadata of a shipper can change what [`fields`](Self::fields) gives.
     pub(super) fn reads_labels(&self) -> bool {
         self.query.view == View::Line && self.for_labels.reads_labels
+    }
+
+    /// Whether [`fields`](Self::fields) derives `detected_level` from the lines.
+    pub(super) fn detects_level(&self) -> bool {
+        self.query.view == View::Line && self.for_labels.detects_level
     }
 
     /// Whether the fields beside a line field can change what [`fields`](Self::fields) gives.

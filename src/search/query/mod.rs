@@ -39,6 +39,7 @@ mod template;
 #[cfg(test)]
 mod tests;
 mod time_field;
+mod time_hints;
 mod time_text;
 mod time_zone;
 mod windows;
@@ -46,7 +47,6 @@ mod work;
 
 use proof::error::{Code, Error, Result};
 
-pub(crate) use self::escapes::{find_pair, has_needless_escape, is_inner_escape};
 pub use self::{
     advice::Advisor,
     cells::advice::ColumnAdvisor,
@@ -54,13 +54,13 @@ pub use self::{
     columns::{Cells, Columns},
     counter::{Counter, Counts, STEPS_MAX, Steps},
     escapes::unescape_line,
-    fields::{Origin, Path as FieldPath},
+    fields::{Origin, Path as FieldPath, is_otlp_label},
     label_set::LabelSet,
     log::LogQuery,
     matcher::{Event, Matcher},
     metric::MetricQuery,
     needs::Needs,
-    parser::{QUERY_BYTES_MAX, ignoring_case, parse_duration, quote},
+    parser::{QUERY_BYTES_MAX, counted_events, ignoring_case, parse_duration, quote, with_shorter_ranges},
     prefilter::Prefilter,
     pushed::{Pushed, View},
     sample::{Field, FieldSample},
@@ -68,7 +68,15 @@ pub use self::{
     selector::Selector,
     settings::{SETTINGS_KEY, SettingsTable, StreamSettings},
     time_field::{OwnTime, TimeField},
+    time_hints::{TimeHint, is_time},
 };
+pub(crate) use self::{
+    escapes::{find_pair, has_needless_escape, is_inner_escape},
+    label_set::LabelReader,
+};
+
+/// Stands for the whole line of an event, as a column and as a time field.
+pub const LINE: &str = "__line__";
 
 /// The memory of a parsed query for each byte of its text, with the plans that are made from it.
 const TEXT_BYTE_MEMORY: usize = 128;

@@ -8,8 +8,8 @@
 use regex_syntax::hir::{Class, Hir, HirKind};
 
 use super::{
-    View,
-    fields::Path,
+    LabelSet, View,
+    fields::{DETECTED_LEVEL, Path, SEVERITY_NUMBER},
     label_set::{SERVICE_NAME, UNKNOWN_SERVICE},
     log::{Expected, Format, LabelFilter, LogQuery, Needle, Stage, TextTest, is_reserved},
     pattern::Extent,
@@ -46,6 +46,12 @@ impl Needs {
     pub(crate) fn pushed() -> Self {
         Self::All(["time", "labels", "line"].map(|name| Self::Value(name.into())).into())
     }
+
+    /// What every OpenTelemetry event has.
+    #[must_use]
+    pub fn otlp() -> Self {
+        Self::Value(b"resourceLogs".to_vec())
+    }
 }
 
 /// [`Needs`], with what the prefilter has to know about case.
@@ -76,18 +82,21 @@ impl LogQuery {
             needs if self.view == View::Line => Needs::InPushedLine(Box::new(needs)),
             needs => needs,
         };
-        match (self.required_by_selector().into_needs(), of_stages) {
+        let of_selector = match self.required_by_selector().into_needs() {
+            // Filters before version 4 cannot rule out such a selector by their label sets.
+            Needs::Nothing if self.selector.has_otlp_labels() && self.selector.rules_out_plain_events() => {
+                LabelSet::needs()
+            }
+            needs => needs,
+        };
+        match (of_selector, of_stages) {
             (Needs::Nothing, needs) | (needs, Needs::Nothing) => needs,
             (of_selector, of_stages) => Needs::All(vec![of_selector, of_stages]),
         }
     }
 
     pub(super) fn required_by_selector(&self) -> Required {
-        Required::all(self.selector.tests().map(|(name, test)| match Required::of_test(name, test) {
-            // This name stands in no event.
-            required if name == SERVICE_NAME && required.may_be_in(UNKNOWN_SERVICE) => Required::Nothing,
-            required => required,
-        }))
+        Required::all(self.selector.tests().map(|(name, test)| Required::of_test(name, test)))
     }
 
     pub(super) fn required(&self) -> Required {
@@ -193,11 +202,17 @@ impl Required {
     }
 
     fn of_test(name: &str, test: &TextTest) -> Self {
-        match &test.expected {
+        let required = match &test.expected {
             _ if test.is_negated || is_reserved(name.as_bytes()) => Self::Nothing,
             Expected::Text(text) => Self::lossy(text, false, Extent::Whole),
             Expected::Pattern(pattern) => pattern.required(),
             Expected::Address(_) => Self::Nothing,
+        };
+        // A derived value may stand nowhere in the event.
+        match name {
+            DETECTED_LEVEL | SEVERITY_NUMBER => Self::Nothing,
+            SERVICE_NAME if required.may_be_in(UNKNOWN_SERVICE) => Self::Nothing,
+            _ => required,
         }
     }
 

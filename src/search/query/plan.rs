@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{
-    fields::{EXTRACTED, LineField, Wanted, is_of_envelope},
+    fields::{DETECTED_LEVEL, EXTRACTED, LEVEL, LineField, Wanted, is_of_envelope, is_otlp_label},
     log::{ERROR, Format, SENDER, SEQ, STREAM, Stage, is_reserved},
 };
 
@@ -26,8 +26,15 @@ pub(super) struct Plan {
     pub envelope: Option<Wanted>,
     /// The line field of the current stream, and those of them that stand for it.
     pub line_field: Option<(LineField, Option<Wanted>)>,
+    /// The names that are read before any parser. Without a line field, an OpenTelemetry event has only these as metadata.
+    pub unparsed_names: Vec<String>,
+    pub unparsed: Option<Wanted>,
+    /// Whether `detected_level` is derived where the shipper has sent none.
+    pub detects_level: bool,
     /// Whether a shipper's label may be read.
     pub reads_labels: bool,
+    /// Whether one that OpenTelemetry's events can have is read by its name.
+    pub reads_otlp_labels: bool,
     pub reads_stream: bool,
     pub reads_seq: bool,
     pub reads_sender: bool,
@@ -79,7 +86,22 @@ impl Plan {
                 }
             }
         }
+        // Grafana's histogram groups by both names. It takes only the levels that need no look into the events.
+        let is_histogram = [LEVEL, DETECTED_LEVEL].iter().all(|level| names.iter().any(|name| name == level));
+        let is_looked_for = |name: &&str| {
+            let is_of_stage = || stages.iter().any(|stage| stage.reads().contains(name));
+            !is_reserved(name.as_bytes())
+                && (!is_histogram || ![LEVEL, DETECTED_LEVEL].contains(name) || is_of_stage())
+        };
+        let unparsed: BTreeSet<_> = match stages.iter().position(|stage| matches!(stage, Stage::Extract(_))) {
+            Some(parser) => stages[..parser].iter().flat_map(Stage::reads).filter(is_looked_for).collect(),
+            None => read.iter().copied().filter(is_looked_for).collect(),
+        };
         Self {
+            unparsed_names: unparsed.iter().map(|name| (*name).to_owned()).collect(),
+            unparsed: Wanted::only(unparsed.into_iter()),
+            detects_level: read.contains(DETECTED_LEVEL) && is_looked_for(&DETECTED_LEVEL),
+            reads_otlp_labels: read.iter().any(|name| is_otlp_label(name)),
             wanted,
             first_json,
             envelope: Wanted::only(after_json.iter().copied().filter(|name| is_of_envelope(name))),

@@ -3,13 +3,13 @@
 use memchr::memchr;
 
 use super::{
-    Event, LabelSet, Pushed, View, address,
+    Event, LabelReader, Pushed, View, address,
     escapes::{unescape_but_quotes, unescape_inner, unescape_line},
-    fields::{self, Fields, Wanted},
+    fields::{self, DETECTED_LEVEL, Fields, Wanted, detect_level, is_otlp},
+    label_set::set_labels,
     log::{ERROR, Expected, LabelFilter, LineFilter, LogQuery, Needle, SENDER, SEQ, STREAM, Stage, has},
     number::Comparison,
     plan::Plan,
-    pushed::Pairs,
     template::decolorize,
     work::{Excess, Work, fields_bytes_max},
 };
@@ -17,6 +17,9 @@ use super::{
 /// The work of any filter, and of setting one label of a shipper.
 const FILTER_WORK: usize = 10;
 const PAIR_WORK: usize = 100;
+
+/// The work for each byte of a line whose level is detected.
+const LEVEL_BYTE_WORK: usize = 6;
 
 /// How often JSON may have been put into a string: by a program, a container's runtime, and a shipper.
 const WRAPPINGS_MAX: usize = 3;
@@ -27,6 +30,7 @@ pub(super) struct Run {
     pub fields: Fields,
     line: Line,
     wrapper: Option<Wrapper>,
+    labels: LabelReader,
     /// What a stage is writing, or a line filter is decoding.
     next: Vec<u8>,
     /// The line with its escapes decoded; empty until a filter has needed that.
@@ -63,6 +67,7 @@ impl Run {
             + self.line.changed.capacity()
             + self.next.capacity()
             + self.decoded.capacity()
+            + self.labels.capacity_bytes()
     }
 
     /// Whether an event of a chosen stream matches. Filters are skipped for an event that `is_match` already.
@@ -127,9 +132,10 @@ impl Run {
         let (is_line, selects) = (query.view == View::Line, query.selector.has_labels());
         let pushed = if is_line || selects { Pushed::of(event.line) } else { None };
         if selects || is_line && plan.reads_labels {
-            match pushed {
-                Some(pushed) => fields.set_labels(pushed.labels),
-                None => fields.set_labels(Pairs(&LabelSet::of_otlp(event.line).unwrap_or_default().0)),
+            if let Some(labels) =
+                pushed.map(|pushed| pushed.labels).or_else(|| self.labels.of_otlp(event.line))
+            {
+                set_labels(fields, labels);
             }
             fields.check()?;
         }
@@ -153,8 +159,17 @@ impl Run {
             }
             self.wrapper = taken.map(|_| Wrapper::LineField);
             work.spend(3 * event.line.len() + fields.count() * PAIR_WORK)?;
+        } else if let Some(wanted) = plan.unparsed.as_ref().filter(|_| is_otlp(event.line)) {
+            fields.set_wrapping(event.line, wanted, None);
+            work.spend(2 * event.line.len() + fields.count() * PAIR_WORK)?;
         }
         self.line.is_changed = self.wrapper.is_some();
+        if is_line && plan.detects_level && fields.get(DETECTED_LEVEL).is_empty() {
+            let line = self.line.of(event);
+            work.spend(LEVEL_BYTE_WORK * line.len() + fields.count() * PAIR_WORK)?;
+            detect_level(fields, line, &mut self.next);
+            fields.add_metadata(DETECTED_LEVEL, &self.next);
+        }
         fields.check().map(|()| true)
     }
 

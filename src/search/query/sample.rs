@@ -69,8 +69,6 @@ pub struct FieldSample {
     pub fields: BTreeMap<String, Field>,
     pub(super) events: usize,
     pub(super) has_pushed: bool,
-    /// What a selector finds under `service_name`.
-    pub(super) service: Field,
     /// The line fields of the events' streams.
     pub(super) line_fields: Vec<LineField>,
     /// The first stream that has OpenTelemetry's events and no line field.
@@ -100,7 +98,6 @@ impl FieldSample {
             fields,
             events: 0,
             has_pushed: false,
-            service: Field::default(),
             line_fields: Vec::new(),
             otlp_stream: None,
             settings: query.settings.clone(),
@@ -130,8 +127,9 @@ impl FieldSample {
     }
 
     fn note_shipper(&mut self, event: &Event<'_>) {
-        if let Some((_, name)) = LabelSet::of(event.line).and_then(|labels| labels.service()) {
-            self.service.values.insert(name[..name.floor_char_boundary(VALUE_BYTES_MAX)].to_owned());
+        // Without a line field, `| json` gives an OpenTelemetry event's labels again, as fields.
+        for (name, value) in LabelSet::of(event.line).unwrap_or_default().decode() {
+            self.note(name, &value).into_iter().for_each(|field| field.is_label = true);
         }
         match self.settings.as_ref().and_then(|settings| LineField::of(settings.of(event.stream)?.1)) {
             Some(field) if !self.line_fields.contains(&field) => self.line_fields.push(field),

@@ -7,8 +7,7 @@ use proof::error::{Error, Result};
 
 use super::{
     Event, LabelSet, Parsed,
-    fields::Fields,
-    label_set::selected,
+    fields::{Fields, is_otlp_label},
     log::{Expected, SENDER, STREAM, TextTest},
     parser::Parser,
     pattern::Pattern,
@@ -98,7 +97,7 @@ impl Selector {
     pub fn matches_labels(&self, labels: &LabelSet<'_>) -> Result<bool> {
         let fields = labels.fields();
         self.passes_names(|name| {
-            (![STREAM, STREAM_OR_OUTPUT, SENDER].contains(&name)).then(|| selected(&fields, name))
+            (![STREAM, STREAM_OR_OUTPUT, SENDER].contains(&name)).then(|| fields.get(name))
         })
     }
 
@@ -121,6 +120,22 @@ impl Selector {
         self.0.iter().any(|(name, _)| name != STREAM && name != SENDER)
     }
 
+    /// Whether it asks about a label that OpenTelemetry's events can have.
+    #[must_use]
+    pub fn has_otlp_labels(&self) -> bool {
+        self.0.iter().any(|(name, _)| is_otlp_label(name))
+    }
+
+    /// Whether it asks for any value of a label, as `app=~".+"` and `app!=""` do. This runs no regular expression.
+    pub(super) fn rules_out_plain_events(&self) -> bool {
+        let mut of_labels = self.tests().filter(|(name, _)| ![STREAM, SENDER].contains(name));
+        of_labels.any(|(_, test)| match &test.expected {
+            Expected::Text(text) => text.is_empty() == test.is_negated,
+            Expected::Pattern(pattern) => !test.is_negated && !pattern.may_match_nothing(),
+            Expected::Address(_) => false,
+        })
+    }
+
     pub(super) fn uses_sender(&self) -> bool {
         self.0.iter().any(|(name, _)| name == SENDER)
     }
@@ -132,7 +147,7 @@ impl Selector {
             let passes = if name == STREAM_OR_OUTPUT {
                 passes_either(test, event.stream, labels, |pattern, value| pattern.is_match(value, work))?
             } else {
-                let value = if name == SENDER { event.sender } else { selected(labels, name) };
+                let value = if name == SENDER { event.sender } else { labels.get(name) };
                 test.passes(value, |pattern| pattern.is_match(value, work))?
             };
             if !passes {

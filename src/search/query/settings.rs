@@ -26,7 +26,7 @@ const TABLE_BYTES_MAX: usize = 128 << 10;
 #[serde(default)]
 #[non_exhaustive]
 pub struct StreamSettings {
-    /// The path of the JSON field that has an event's own time.
+    /// The path of the JSON field that has an event's own time, or `__line__` for the first time in its text.
     pub time_field: Option<String>,
     /// The zone of times that name none, such as `Europe/Berlin`.
     pub time_zone: Option<String>,
@@ -53,6 +53,18 @@ impl StreamSettings {
     #[must_use]
     pub const fn has_columns(&self) -> bool {
         self.time_field.is_some() || self.line_field.is_some() || !self.columns.is_empty()
+    }
+
+    /// Whether they are those of a stream of OpenTelemetry's events.
+    pub(crate) fn suggests_otlp(&self) -> bool {
+        self.line_field.as_deref() == Some("body")
+            || self.time_field.as_deref().is_some_and(|path| path.starts_with("resourceLogs"))
+    }
+
+    /// Whether a flat key can stand for one of the fields that they name.
+    pub(crate) fn has_flat_forms(&self) -> bool {
+        let paths = self.columns.iter().chain(&self.time_field).chain(&self.line_field);
+        paths.filter_map(|path| Path::parse(path)).any(|path| path.has_flat_form())
     }
 
     fn check(&self) -> Result<()> {

@@ -1,17 +1,23 @@
 //! An event's own time, read from a field. Filters store what is read here, under the version of these rules.
 
+use std::ops::Range;
+
 use proof::error::Result;
 
 use super::{
-    Pushed,
+    LINE, Pushed,
     fields::Path,
     refusal,
-    time_text::{Flaw, SECOND_NS, TEXT_BYTES_MAX, TimeReader},
+    time_text::{Flaw, SECOND_NS, TEXT_BYTES_MAX, TimeReader, first_in_line},
     time_zone::{self, Zone},
 };
 
-/// Raise this with any change that gives some event another time, also in how paths are followed.
+/// Raise this with any change that gives some text another time. That makes the times of all filters stale, so a change that concerns
+/// few of them takes a new version of the file instead: see [`TimeField::agrees_with_version_3`].
 const PARSER_VERSION: u32 = 3;
+
+/// Loki's push takes nanoseconds. Seconds, milliseconds and microseconds in their place all give a time in this range.
+const JANUARY_1970_NS: Range<i64> = 0..31 * 86_400 * SECOND_NS as i64;
 
 /// A time as an event has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,10 +34,18 @@ impl OwnTime {
     }
 }
 
-/// Reads the time at a path of JSON events.
+/// Where the text of a time was found.
+#[derive(Clone, Copy)]
+enum Found {
+    TimeOfPush,
+    Elsewhere,
+}
+
+/// Reads the time at a path of JSON events, or the first one in their text.
 #[derive(Clone, Debug)]
 pub struct TimeField {
-    path: Path,
+    /// None for the first time in the text.
+    path: Option<Path>,
     reader: TimeReader,
     /// The start of the last value, and what was wrong with it.
     value: Vec<u8>,
@@ -39,13 +53,13 @@ pub struct TimeField {
 }
 
 impl TimeField {
-    /// Takes a path as `| json name="path"` does.
+    /// Takes `__line__`, or a path as `| json name="path"` does.
     ///
     /// # Errors
     /// [`Code::Malformed`](proof::error::Code::Malformed) for an invalid path.
     pub fn parse(path: &str) -> Result<Self> {
         let invalid = || refusal(format!("the time field is not a valid path: {}", Path::SYNTAX));
-        let path = Path::parse(path).ok_or_else(invalid)?;
+        let path = (path.trim() != LINE).then(|| Path::parse(path).ok_or_else(invalid)).transpose()?;
         Ok(Self { path, reader: TimeReader::default(), value: Vec::new(), flaw: None })
     }
 
@@ -83,18 +97,31 @@ impl TimeField {
         rules == self.rules() || rules == Self::rules_with_zones()
     }
 
+    /// Whether a filter of version 3 has the same times for some events, given their range and whether any was unreadable. It knows
+    /// neither flat keys nor `__line__`, and takes the time of any push.
+    pub(crate) fn agrees_with_version_3(&self, own_ns: Option<&Range<i64>>, has_unreadable: bool) -> bool {
+        self.path.as_ref().is_some_and(|path| {
+            let has_early = own_ns.is_some_and(|own| JANUARY_1970_NS.contains(&own.start));
+            !(path.has_flat_form() && has_unreadable || path.is_key(b"time") && has_early)
+        })
+    }
+
     /// The time of an event. The path is tried on the stored event, then on a pushed line.
     pub fn read(&mut self, event: &[u8]) -> Option<OwnTime> {
-        let is_found = self.find_value(event).is_some();
-        let time = if is_found { self.reader.read(&self.value) } else { Err(Flaw::Missing) };
-        self.value.truncate(if is_found { TEXT_BYTES_MAX } else { 0 });
+        let found = self.find_value(event);
+        let is_early = |time: &OwnTime| time.ns < JANUARY_1970_NS.end.into();
+        let time = match found.map(|found| (found, self.reader.read(&self.value))) {
+            Ok((Found::TimeOfPush, Ok(time))) if is_early(&time) => Err(Flaw::NotNanoseconds),
+            read => read.and_then(|(_, time)| time),
+        };
+        self.value.truncate(if found.is_ok() { TEXT_BYTES_MAX } else { 0 });
         self.value.shrink_to(2 * TEXT_BYTES_MAX);
         self.flaw = time.err();
         time.ok()
     }
 
-    pub(super) const fn path(&self) -> &Path {
-        &self.path
+    pub(super) const fn path(&self) -> Option<&Path> {
+        self.path.as_ref()
     }
 
     /// The time in a value that was found at the path by other means.
@@ -102,17 +129,25 @@ impl TimeField {
         self.reader.read(value).ok()
     }
 
-    fn find_value(&mut self, event: &[u8]) -> Option<()> {
+    fn find_value(&mut self, event: &[u8]) -> Result<Found, Flaw> {
         let pushed = Pushed::of(event);
-        if let Some(pushed) = pushed.filter(|_| self.path.is_key(b"time")) {
-            pushed.time.clone_into(&mut self.value);
-            return Some(());
-        }
-        self.path.read(event, &mut self.value).or_else(|| {
+        let pushed_line = || {
             let mut line = Vec::with_capacity(pushed.map_or(0, |_| event.len()));
-            pushed?.decode_line(&mut line);
-            self.path.read(&line, &mut self.value)
-        })
+            pushed.map(|pushed| pushed.decode_line(&mut line)).map(|()| line)
+        };
+        let Some(path) = &self.path else {
+            let line = pushed_line();
+            first_in_line(line.as_deref().unwrap_or(event))
+                .ok_or(Flaw::NoneInLine)?
+                .clone_into(&mut self.value);
+            return Ok(Found::Elsewhere);
+        };
+        if let Some(pushed) = pushed.filter(|_| path.is_key(b"time")) {
+            pushed.time.clone_into(&mut self.value);
+            return Ok(Found::TimeOfPush);
+        }
+        let found = path.read(event, &mut self.value).or_else(|| path.read(&pushed_line()?, &mut self.value));
+        found.map(|()| Found::Elsewhere).ok_or(Flaw::Missing)
     }
 
     /// [`TimeField::read`], in nanoseconds since 1970.

@@ -8,6 +8,9 @@ use rkyv::{Archive, Deserialize, Serialize, rancor};
 
 use crate::state::entry::{self, KIND_SETTINGS};
 
+/// From this level on a stream may have the time field `__line__`. An older member would find no time by it.
+pub const LEVEL_TIME_IN_LINE: u32 = 11;
+
 /// From this level on a stream may have a line field. An older member would ignore it, and drop it with the next change of settings.
 pub const LEVEL_LINE_FIELD: u32 = 10;
 

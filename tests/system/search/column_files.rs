@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use scribe_ledger::piece_filter::Head;
+use scribe_ledger::piece_filter::{Head, VERSION};
 use serde_json::json;
 use support::{
     process::{Node, Spec},
@@ -274,7 +274,7 @@ fn cold_filters_of_version_2_learn_the_times_of_their_streams() {
     assert_eq!(versions(), [2; 3]);
     let spec = Spec::new(&dir, 1).with(&[("STORAGE_ARCHIVE_DIR", archive.to_str().unwrap())]);
     let node = spec.with(&COLD).start_ready();
-    wait_until("the heads are new", || versions() == [3; 3]);
+    wait_until("the heads are new", || versions() == [VERSION; 3]);
     assert_eq!(forties(&node), "3");
 }
 

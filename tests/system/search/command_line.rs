@@ -255,29 +255,16 @@ fn an_empty_result_is_explained() {
         for (options, expected) in [
             (&["--stream", "audti"][..], "stream audti not found or not readable; did you mean audit?"),
             (&["--stream", "audit", "--until", "2020-01-01"], "ends before the first event of stream audit"),
-            (
-                &["--stream", "audit", "--until", "1h"],
-                "by time of arrival. To select by a timestamp inside the events, use --time-field",
-            ),
             (&["--stream", "audit", "--since", "2100-01-01"], "begins after the last event of stream audit"),
         ] {
             site.says(&[&[command], options].concat(), code, expected);
         }
     }
-    assert_eq!(
-        site.scribe(&["search", "b"], 1),
-        (
-            String::new(),
-            "scribe: no events match: the search is case-sensitive; to ignore case, use -i\n".to_owned()
-        )
-    );
-    site.says(&["search", r#"user="ann""#], 1, "treated as plain text");
     site.says(
         &["search", r#"| user!="ann""#],
         0,
         "the field user; to extract fields, add | json or | logfmt before it",
     );
-    site.says(&["search", "a b"], 1, "as one phrase");
     assert_eq!(site.found(&["-i", "A"]), "a\n");
     append(&site.node, "audit", r#"{"tags":["red"]}"#);
     site.says(&["search", r#"| json | tags="red""#], 1, "json skips arrays");

@@ -13,7 +13,7 @@ const EVENTS: &str = r#"{"id":"e0","time":"2020-03-01T09:00:00Z","user":"ann","a
 "#;
 
 /// For each question, the events that it finds, and else words of its table.
-const ANSWERS: [&str; 14] = [
+const ANSWERS: [&str; 15] = [
     "app audit",
     "e2 e4",
     "e1",
@@ -23,9 +23,10 @@ const ANSWERS: [&str; 14] = [
     "e0",
     "e1",
     "e0 e1",
+    "2",
     "3 login 1 read",
     "2 bob 1 ann",
-    "UNTIL VALUE 3",
+    "START VALUE 3",
     "2 records exported to ann.parquet",
     "e5",
 ];

@@ -9,6 +9,7 @@ mod counts;
 mod filters;
 mod loki;
 mod manual;
+mod ordinary_logs;
 mod own_times;
 mod pushes;
 mod records;

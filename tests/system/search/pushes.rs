@@ -41,7 +41,7 @@ fn labels_and_lines_are_found_before_and_after_the_seal() {
         assert_eq!(data(ask(&node, RED, "label/app/values", &[])), json!(["api", "web"]));
         assert_eq!(
             data(ask(&node, BLUE, "series", &[("match", "{app=~`.+`}")])),
-            json!([{"stream": "blue", "app": "secret", "__tenant_id__": "team"}])
+            json!([{"stream": "blue", "app": "secret", "service_name": "secret", "__tenant_id__": "team"}])
         );
         let counts = data(ask(
             &node,
@@ -91,7 +91,7 @@ fn a_containers_output_selects_within_the_grants_and_never_widens_a_named_stream
         assert_eq!(count["result"][0]["value"][1], "1");
         assert_eq!(
             data(ask(&node, RED, "series", &[("match", "{stream=`stderr`}")])),
-            json!([{"stream": "red", "app": "api", "stream_extracted": "stderr"}])
+            json!([{"stream": "red", "app": "api", "service_name": "api", "stream_extracted": "stderr"}])
         );
         let page = node.call("GET", "/api/v1/records?stream=stderr&contains=l", &AS_ROOT, b"").is(200).json();
         assert_eq!(page["records"].as_array().unwrap().len(), 1, "{page}");

@@ -17,6 +17,7 @@ from journeys.scenes import (
     floods,
     honest,
     losses,
+    ordinary_logs,
     queries,
     removal_faults,
     removal_readers,
@@ -84,5 +85,6 @@ SCENES = {
     "floods-128": Scene(partial(floods.each_route, processors=128), "the same with 128", is_in_short=True),
     "honest": Scene(honest.is_served, "a dashboard, a third key and a backup are never refused", is_in_short=True),
     "retry-keys": Scene(age.retry_keys, "stubs drop old retry keys, and a new member takes the leader's stubs"),
+    "ordinary-logs": Scene(ordinary_logs.count_as_listed, "a user's day in text, dotted JSON and OTLP, in each state"),
     "costs": Scene(archive.costs, "the requests to the bucket for an id, a histogram and a new member"),
 }

@@ -24,7 +24,8 @@ use super::{
     filter::{Filter, Skips},
     lanes::LaneSink,
     plan::{Planner, Wants},
-    scan::{Candidate, Scan, Sink},
+    scan::Scan,
+    sink::{Candidate, Sink},
     unreadable::FirstUnreadable,
     zones::joined,
 };
@@ -315,7 +316,8 @@ impl Searcher {
         let labels = log.selector().has_labels().then(|| log.selector().clone());
         let may_use_columns = by_columns.is_some();
         let mut pass = ColumnPass::new(self, source.clone(), stretches, by_columns, reads_labelled).await?;
-        let wants = Wants { senders, reads_labelled, labels, ..Wants::of(source) };
+        let reads_otlp_labels = counter.needs_otlp_labels();
+        let wants = Wants { senders, reads_labelled, reads_otlp_labels, labels, ..Wants::of(source) };
         let sink = Samples {
             counter: Some(counter),
             time_ns: None,

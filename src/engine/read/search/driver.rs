@@ -11,7 +11,8 @@ use store::sealed::{ListedSegment, cold::pins::PinnedBlocks};
 
 use super::{
     Searcher,
-    scan::{Progress, Scan, Sink},
+    scan::{Progress, Scan},
+    sink::Sink,
 };
 use crate::read::retry::{Retries, retry_for};
 

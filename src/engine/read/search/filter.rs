@@ -20,7 +20,7 @@ use search::{
     },
 };
 
-use super::{Order, Source, Stats, plan::Wants, scan::Candidate, stream_name};
+use super::{Order, Source, Stats, plan::Wants, sink::Candidate, stream_name};
 
 /// What a record has to be like.
 #[derive(Clone, Debug)]

@@ -20,7 +20,8 @@ use super::{
     filter::HitMaker,
     lanes::{LaneSink, work_for_matches},
     overlap,
-    scan::{Candidate, Scan, Sink},
+    scan::Scan,
+    sink::{Candidate, Sink},
 };
 
 /// The hits of one call take this much memory, and one hit more. A usual stripe fits.

@@ -12,7 +12,7 @@ use proof::{
     types::Seq,
 };
 use search::{
-    piece_filter::StreamLabels,
+    piece_filter::{Outline, StreamLabels},
     query::{LabelSet, Selector},
 };
 use store::sealed::{ListedSegment, Sealed};
@@ -22,7 +22,8 @@ use super::{
     count::{SCAN_BYTES, Tally},
     driver::Shared,
     plan::Wants,
-    scan::{Candidate, Scan, Sink},
+    scan::Scan,
+    sink::{Candidate, Sink},
     stream_name,
     zones::STEP_SEGMENTS,
 };
@@ -30,13 +31,15 @@ use super::{
 /// What a set takes beside its bytes, in a list and when it is decoded.
 const SET_BYTES: usize = 128;
 
-/// The wanted streams that a segment's outline lists, and whether all others are plain.
+/// The wanted streams that a segment's outline lists, and whether the outline has all labels that are asked for.
 fn listed_labels(
     sealed: &Sealed,
     listed: &Arc<ListedSegment>,
     source: &Source,
+    needs_otlp_labels: impl FnOnce(&Outline) -> bool,
 ) -> Result<(Vec<StreamLabels>, bool)> {
     let outline = sealed.search_filters().head(listed).and_then(|head| head.outline()).unwrap_or_default();
+    let outline = if needs_otlp_labels(&outline) { outline.for_otlp_labels() } else { outline };
     let mut wanted = Vec::new();
     for stream in outline.streams {
         if source.has_stream(format!("{}/", stream.name).as_bytes())? {
@@ -50,9 +53,10 @@ fn listed_labels(
 pub(super) fn has_labelled(
     sealed: &Sealed,
     listed: &Arc<ListedSegment>,
-    source: &Source,
+    wants: &Wants,
 ) -> Result<Option<bool>> {
-    listed_labels(sealed, listed, source).map(|(streams, is_all)| is_all.then_some(!streams.is_empty()))
+    let (streams, is_all) = listed_labels(sealed, listed, &wants.source, |_| wants.reads_otlp_labels)?;
+    Ok(is_all.then_some(!streams.is_empty()))
 }
 
 /// Whether a segment certainly has no event with the labels that a selector asks for.
@@ -62,7 +66,7 @@ pub(super) fn rules_out(
     source: &Source,
     selector: &Selector,
 ) -> Result<bool> {
-    let (streams, is_all) = listed_labels(sealed, listed, source)?;
+    let (streams, is_all) = listed_labels(sealed, listed, source, |_| selector.has_otlp_labels())?;
     let fails = |stream: &str, set: LabelSet<'_>| selector.matches_series(stream, &set) == Ok(false);
     let has_none = |name: &String| {
         streams.binary_search_by(|stream| stream.name.cmp(name)).is_ok() || fails(name, LabelSet::default())
@@ -130,7 +134,7 @@ impl LabelSets {
         listed: &Arc<ListedSegment>,
         source: &Source,
     ) -> Result<bool> {
-        let (labelled, is_all) = listed_labels(sealed, listed, source)?;
+        let (labelled, is_all) = listed_labels(sealed, listed, source, Outline::suggests_otlp)?;
         let is_complete = is_all && labelled.iter().all(|stream| stream.is_complete);
         let can_scan = listed.flags().has_streams && !listed.flags().is_salvaged;
         let mut plain = if is_complete && can_scan { source.parts(&*listed.open()?)? } else { Vec::new() };
@@ -148,7 +152,9 @@ impl LabelSets {
             };
             return Ok(!(is_complete && sets.all(is_listed)));
         }
-        sets.try_for_each(|(stream, set)| self.add(stream, set))?;
+        // The sets of an earlier version may lack labels, and would be listed beside the whole ones.
+        let is_partial = |set: &LabelSet<'_>| can_scan && !is_all && set.may_be_of_otlp();
+        sets.filter(|(_, set)| !is_partial(set)).try_for_each(|(stream, set)| self.add(stream, set))?;
         Ok(can_scan && !is_complete)
     }
 }

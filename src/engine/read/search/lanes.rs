@@ -35,8 +35,9 @@ use super::{
     driver::{Fetched, Shared},
     plan::{Unit, Window},
     pool,
-    scan::{Candidate, Progress, Scan, Sink},
+    scan::{Progress, Scan},
     segment_plan::open_at,
+    sink::{Candidate, Sink},
 };
 use crate::read::{OnRemoved, Reader};
 

@@ -82,6 +82,8 @@ pub(super) struct Wants {
     pub counts_only: bool,
     /// Whether that is so only for plain events. `pieces` then asks for the others.
     pub reads_labelled: bool,
+    /// Whether such a count names a label that OpenTelemetry's events can have.
+    pub reads_otlp_labels: bool,
     /// The selector, if it asks about labels.
     pub labels: Option<Selector>,
     /// The streams that are left out, because their columns have counted them.
@@ -100,6 +102,7 @@ impl Wants {
             unfiltered: Unfiltered::NONE,
             counts_only: false,
             reads_labelled: false,
+            reads_otlp_labels: false,
             labels: None,
             counted: None,
             senders: false,
@@ -221,7 +224,7 @@ impl Planner {
             return Ok(self.skip(wants, &positions));
         }
         let may_read = wants.counts_only && wants.reads_labelled;
-        let has_labels = if may_read { labels::has_labelled(sealed, listed, &wants.source)? } else { None };
+        let has_labels = if may_read { labels::has_labelled(sealed, listed, wants)? } else { None };
         let mut candidates = match wants
             .pieces
             .as_ref()

@@ -15,7 +15,7 @@ use super::{Filter, Hit, Hits, Order, Searcher, Source, Stats, zones::STEP_SEGME
 
 /// Advice looks at this many of the newest events, and is not worth a longer wait.
 const ADVICE_EVENTS: usize = 200;
-const ADVICE_TIME_MAX: Duration = Duration::from_secs(5);
+pub(super) const ADVICE_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// A mean size is taken from this many of the newest events, or from those that have this many bytes.
 const SIZE_EVENTS: u64 = 200;

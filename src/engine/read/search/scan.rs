@@ -18,7 +18,7 @@ use bytes::Bytes;
 use proof::{
     error::{Code, Error, Result},
     stream_name::{is_stream_prefix, own_prefix},
-    types::{ColdBlock, Op, Record, Seq, TimestampMs},
+    types::{ColdBlock, Op, Record, Seq},
 };
 use search::query::{Columns, Event, LabelSet, Matcher, Prefilter};
 use store::{
@@ -29,13 +29,13 @@ use tokio::time::Instant;
 
 use super::{
     Searcher, Source, Stats,
-    count::LaneCounts,
     expired::Expired,
     lanes::{LaneSink, Pace},
     overlap,
     plan::{Planned, Planner, StreamPrefixes, Unit, Wants, Window},
     segment_plan::open_at,
     shared::Unfiltered,
+    sink::{Candidate, Sink},
     stream_name,
     times::{Milliseconds, time_ns},
 };
@@ -57,65 +57,6 @@ const OVERHEAD_BYTES: u64 = 8 << 10;
 const AHEAD_BLOCKS_MAX: usize = 32;
 /// The most windows and segments that are planned to find those blocks.
 const AHEAD_PLANS_MAX: usize = 256;
-
-/// A record that may match.
-pub(super) struct Candidate<'a> {
-    /// The stream is empty for a record that is no event.
-    pub event: Event<'a>,
-    pub timestamp_ms: TimestampMs,
-    /// Exact only if the search wants that.
-    pub time_ns: i64,
-    /// None for a keyless event.
-    pub record: Option<&'a Record>,
-}
-
-/// What becomes of the records of a search. Those of one window come in any order.
-pub(super) trait Sink: Send + 'static {
-    fn take(&mut self, candidate: &Candidate<'_>) -> Result<()>;
-
-    /// What `take` runs on each event.
-    fn matcher(&mut self) -> Option<&mut Matcher> {
-        None
-    }
-
-    /// What `take` runs on each match.
-    fn columns(&mut self) -> Option<&mut Columns> {
-        None
-    }
-
-    /// Whether [`Sink::narrow`] cannot wait for the end of the unit.
-    fn is_overfull(&self) -> bool {
-        false
-    }
-
-    /// Takes events of a search that wants counts only.
-    fn count(&mut self, _stream: &str, _events: u64, _bytes: u64) -> Result<()> {
-        Ok(())
-    }
-
-    /// May cut off the later positions of the current window, after any unit.
-    fn narrow(&mut self, _window: &mut Range<Seq>) {}
-
-    /// Ends the current window. Breaks if the sink is full.
-    fn close(&mut self, _window: &Range<Seq>) -> ControlFlow<()> {
-        ControlFlow::Continue(())
-    }
-
-    /// How much more work the sink expects to need, after this much. Zero where lanes would not help.
-    fn expected_work(&self, _work: u64) -> u64 {
-        0
-    }
-
-    /// The sink of a lane, whose result takes `memory_max` bytes at most.
-    fn lane(&self, _memory_max: usize) -> Option<LaneSink> {
-        None
-    }
-
-    /// Takes what a lane has counted. False if the scan has to read those events itself.
-    fn merge(&mut self, _counts: &LaneCounts) -> bool {
-        false
-    }
-}
 
 /// Why a step has ended.
 pub(super) enum Progress {
@@ -525,7 +466,7 @@ impl Scan<dyn Sink> {
             let Record { seq, op, timestamp_ms, ref key, ref value } = *record;
             let stream = event_prefix(op, key, seq).map_or("", stream_name);
             self.audited.note(stream);
-            if self.wants.counts_only && !(self.wants.reads_labelled && LabelSet::of(value).is_some()) {
+            if self.wants.counts_only && !(self.wants.reads_labelled && LabelSet::is_in(value)) {
                 self.sink.count(stream, 1, value.len() as u64)?;
             } else {
                 let bytes = self.sink.matcher().map_or(0, |matcher| matcher.scratch_bytes(value.len()));

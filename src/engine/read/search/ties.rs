@@ -12,7 +12,7 @@ use super::{
     TimeCursor,
     count::Tally,
     filter::HitMaker,
-    scan::{Candidate, Sink},
+    sink::{Candidate, Sink},
 };
 
 const NS_PER_MS: i64 = 1_000_000;

@@ -29,7 +29,8 @@ use super::{
     Filter, Order, Searcher, Source,
     count::Tally,
     overlap,
-    scan::{Candidate, Scan, Sink},
+    scan::Scan,
+    sink::{Candidate, Sink},
     zones::{STEP_SEGMENTS, joined},
 };
 

@@ -174,14 +174,18 @@ impl ColumnCount {
             self.judge.agrees_with(name, &then).then_some(())?;
             let binding = match outline.labels_of(name) {
                 Some([]) => {
-                    let bind = || self.judge.bind(&then.columns, |_| false).map(Arc::new);
+                    let bind = || {
+                        self.judge.bind_stored(&then, outline.is_before_version_4, |_| false).map(Arc::new)
+                    };
                     of_plain_streams.entry(rule).or_insert_with(bind).clone()
                 }
                 sets => {
                     let has = |set: &Vec<u8>, label: &str| memmem::find(set, label.as_bytes()).is_some();
-                    let may_be_label =
-                        |label: &str| sets.is_none_or(|sets| sets.iter().any(|set| has(set, label)));
-                    self.judge.bind(&then.columns, may_be_label).map(Arc::new)
+                    let may_be_label = |label: &str| {
+                        label == "service_name"
+                            || sets.is_none_or(|sets| sets.iter().any(|set| has(set, label)))
+                    };
+                    self.judge.bind_stored(&then, outline.is_before_version_4, may_be_label).map(Arc::new)
                 }
             };
             Some((name.clone(), Stream { binding: binding?, goes_by_time: time_rule.is_some() }))

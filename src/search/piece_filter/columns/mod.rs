@@ -34,6 +34,8 @@ pub struct ColumnZone {
     pub positions: Range<Seq>,
     /// Where its columns lie in the file.
     pub bytes: Range<u64>,
+    /// The file's version.
+    pub version: u32,
     pub(super) hash: format::Hash,
 }
 

@@ -165,7 +165,8 @@ fn line() -> impl Strategy<Value = String> {
 
 /// A line as it is, or as a shipper has wrapped it.
 fn wrapped() -> impl Strategy<Value = String> {
-    let names = || select(vec!["app", "app", "level", "verb", "u", "a.b", "stream", "service_name"]);
+    let names =
+        || select(vec!["app", "app", "level", "verb", "u", "a.b", "stream", "service_name", "k8s.pod.name"]);
     let pairs = move || vec((names(), select(vec!["x", "y", "", "stdout"])), 0..3);
     (line(), pairs(), pairs(), 0..10).prop_map(|(line, labels, more, route)| {
         let [own, others] = [&labels, &more].map(|pairs| {
@@ -178,7 +179,8 @@ fn wrapped() -> impl Strategy<Value = String> {
             2 => format!(r#"{push}{{{own}}},"line":{text},"metadata":{{{others}}}}}"#),
             3 => format!(r#"{{"log":{text},"t":{EPOCH}{}{others}}}"#, if more.is_empty() { "" } else { "," }),
             4 => {
-                let service = attribute(&("service.name", labels.first().map_or("x", |label| label.1)));
+                let label = |(name, value): &(&str, &str)| attribute(&(if *name == "app" { "service.name" } else { name }, value));
+                let service = Vec::from_iter(labels.iter().map(|pair| label(pair).to_string())).join(",");
                 let record = json!({"body": {"stringValue": line}, "attributes": Vec::from_iter(more.iter().map(attribute))});
                 format!(r#"{{"resourceLogs":[{{"resource":{{"attributes":[{service}]}},"scopeLogs":[{{"logRecords":[{record}]}}]}}]}}"#)
             }
@@ -226,7 +228,7 @@ fn query() -> impl Strategy<Value = String> {
     let name = || {
         prop_oneof![
             12 => select(vec!["verb", "a_b", "level", "detected_level", "stream", "__error__"]),
-            4 => select(vec!["u", "app", "a", "b_verb", "_1", "time", "labels_app", "service_name", "log"]),
+            4 => select(vec!["u", "app", "a", "b_verb", "_1", "time", "labels_app", "service_name", "k8s_pod_name", "log"]),
             1 => select(vec!["verb_extracted", "stream_extracted", "sender", "seq"]),
         ]
     };

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Judge, USUAL_COLUMNS, columns_of};
-use crate::query::{Field, FieldSample, LogQuery, SettingsTable, StreamSettings, View, quote};
+use crate::query::{Field, FieldSample, LINE, LogQuery, SettingsTable, StreamSettings, View, quote};
 
 /// Above this many series, a field has too many values for its column to be of use.
 pub(in crate::query) const SERIES_MAX: usize = 200;
@@ -11,9 +11,6 @@ pub(in crate::query) const SERIES_MAX: usize = 200;
 /// So has a field whose sampled values are more than these, or larger together. A zone has ten times the events of a sample.
 const VALUES_MAX: usize = 100;
 const VALUES_BYTES_MAX: usize = 2_500;
-
-/// A stream's columns are also the dashboard's table, which shows the event itself only with this one.
-const WHOLE_EVENT: &str = "__line__";
 
 /// The most commands of one warning.
 const COMMANDS_MAX: usize = 4;
@@ -120,8 +117,9 @@ impl ColumnAdvisor {
             missing.retain(|path| !USUAL_COLUMNS.contains(&&path[..]));
         }
         let mut all = own.columns.clone();
-        let has_whole_event = all.is_empty() || all.pop_if(|last| last == WHOLE_EVENT).is_some();
-        all.extend(missing.iter().cloned().chain(has_whole_event.then(|| WHOLE_EVENT.to_owned())));
+        // A stream's columns are also the dashboard's table, which shows the event itself only with this one.
+        let has_whole_event = all.is_empty() || all.pop_if(|last| last == LINE).is_some();
+        all.extend(missing.iter().cloned().chain(has_whole_event.then(|| LINE.to_owned())));
         (!missing.is_empty() && judge.bind(&all, is_label).is_some()).then_some(all)
     }
 }

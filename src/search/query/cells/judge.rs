@@ -5,7 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use super::{Column, ERROR_CELL, FIRST_COLUMN, LABELS, NAMES, PLAIN, PUSHED, Parts, columns_of, known};
+use super::{
+    Column, ERROR_CELL, FIRST_COLUMN, LABELS, NAMES, PLAIN, PUSHED, Parts, columns_of, gaps::Gaps, known,
+};
 use crate::query::{
     Event, LogQuery, Matcher, StreamSettings, View,
     fields::{EXTRACTED, Fields, Path, is_of_envelope},
@@ -41,8 +43,10 @@ pub(crate) enum Verdict {
 pub(crate) struct Judge {
     /// Without the parsers whose fields nothing reads.
     pub(super) query: LogQuery,
-    grouping: Grouping,
+    pub(super) grouping: Grouping,
     named: Vec<String>,
+    /// See [`Plan::unparsed_names`].
+    pub(super) unparsed_names: Vec<String>,
     /// All names that are followed, sorted. The ledger's own are always known.
     pub(super) names: Vec<String>,
     /// Runs the selector on a stand-in that has an event's labels.
@@ -60,13 +64,14 @@ pub(crate) struct Binding {
     of_names: Vec<Option<usize>>,
     /// For each path of the query, in order, its column's cell.
     of_paths: Vec<usize>,
+    gaps: Gaps,
 }
 
 /// The names that an event has before any parser.
 #[derive(Clone, Copy)]
-struct Names<'a> {
-    kind: u8,
-    labels: &'a [u8],
+pub(super) struct Names<'a> {
+    pub kind: u8,
+    pub labels: &'a [u8],
     others: &'a [u8],
 }
 
@@ -77,7 +82,7 @@ impl<'a> Names<'a> {
         Some(Self { kind: *kind, labels: lists.next()?, others: lists.next()? })
     }
 
-    fn has(self, name: &str) -> bool {
+    pub fn has(self, name: &str) -> bool {
         lists(self.labels, name) || lists(self.others, name)
     }
 }
@@ -101,6 +106,7 @@ impl Judge {
             || query.selector.uses_sender()
             || plan.reads_sender
             || plan.reads_seq
+            || plan.detects_level && query.view == View::Line
         {
             return None;
         }
@@ -137,6 +143,7 @@ impl Judge {
             selector: LogQuery::new(query.selector.clone()).with_view(query.view).matcher(),
             grouping: grouping.clone(),
             named: named.to_vec(),
+            unparsed_names: plan.unparsed_names.clone(),
             stand_in: Vec::new(),
             work: Work::new(0),
             query,
@@ -155,7 +162,7 @@ impl Judge {
 
     /// For a stream with these columns in its settings. None if a parser has to give a field that is neither a column nor, for all that
     /// is known, a label: the cells would settle little.
-    pub fn bind(&self, paths: &[String], may_be_label: impl Fn(&str) -> bool) -> Option<Binding> {
+    pub(super) fn bind(&self, paths: &[String], may_be_label: impl Fn(&str) -> bool) -> Option<Binding> {
         let columns = columns_of(paths);
         let cell =
             |is_it: &dyn Fn(&Column) -> bool| columns.iter().position(is_it).map(|at| FIRST_COLUMN + at);
@@ -179,7 +186,22 @@ impl Judge {
         cells.extend((is_listing || has_loose || extracts).then_some(NAMES));
         cells.extend((is_listing || has_loose || self.query.selector.has_labels()).then_some(LABELS));
         cells.extend(extracts.then_some(ERROR_CELL));
-        Some(Binding { cells: cells.into_iter().collect(), of_names, of_paths })
+        Some(Binding { cells: cells.into_iter().collect(), of_names, of_paths, gaps: Gaps::default() })
+    }
+
+    /// As [`Judge::bind`], for cells that were made under these settings.
+    pub fn bind_stored(
+        &self,
+        then: &StreamSettings,
+        is_of_version_3: bool,
+        may_be_label: impl Fn(&str) -> bool,
+    ) -> Option<Binding> {
+        let gaps = Gaps::new(self, then, is_of_version_3);
+        let mut binding = Binding { gaps, ..self.bind(&then.columns, may_be_label)? };
+        if binding.gaps.are_any() && !binding.cells.contains(&NAMES) {
+            binding.cells.insert(0, NAMES);
+        }
+        Some(binding)
     }
 
     /// Whether a `| json` without paths gives a field that the count reads.
@@ -228,16 +250,17 @@ impl Judge {
         binding: &Binding,
         cell: &dyn Fn(usize) -> Option<&'a [u8]>,
     ) -> Option<Verdict> {
-        let Self { query, grouping, named, names, selector, stand_in, work } = self;
-        let labels = cell(LABELS);
+        let Self { query, grouping, named, unparsed_names, names, selector, stand_in, work } = self;
+        let (labels, bare) = (cell(LABELS), cell(NAMES).and_then(Names::of));
+        (!binding.gaps.are_any() || !binding.gaps.concern(bare?, unparsed_names)).then_some(())?;
         (labels.is_some() || !query.selector.has_labels()).then_some(())?;
-        write_stand_in(labels.unwrap_or_default(), stand_in)?;
+        write_stand_in(labels.unwrap_or_default(), stand_in);
         let Some((fields, _)) =
             selector.fields(&Event { stream, seq: 0, sender: b"", line: stand_in }).ok()?
         else {
             return Some(Verdict::NoMatch);
         };
-        let (bare, is_line) = (cell(NAMES).and_then(Names::of), query.view == View::Line);
+        let is_line = query.view == View::Line;
         let mut row = Row { fields, names, unknown: 0, is_whole: true, cell, binding };
         if is_line {
             row.set_bare(bare, labels.is_some());
@@ -260,11 +283,14 @@ impl Judge {
                 Stage::Extract(format) => {
                     let (bare, error) =
                         (bare.filter(|bare| is_line || bare.kind == PLAIN)?, cell(ERROR_CELL)?);
-                    if let Format::JsonPaths { names, .. } = format {
-                        names
-                            .iter()
-                            .zip(&mut of_paths)
-                            .try_for_each(|(name, at)| row.set_path(name, *at, bare))?;
+                    if let Format::JsonPaths { names, paths } = format {
+                        for ((name, path), at) in names.iter().zip(paths).zip(&mut of_paths) {
+                            row.set_path(
+                                name,
+                                (*at, binding.gaps.lacks_flat_keys && path.has_flat_form()),
+                                bare,
+                            )?;
+                        }
                     } else {
                         row.set_json(bare);
                     }
@@ -286,21 +312,13 @@ impl Judge {
 }
 
 /// Replaces `out` with an event that has the labels of a cell, and nothing else.
-fn write_stand_in(labels: &[u8], out: &mut Vec<u8>) -> Option<()> {
-    let parts: [&[u8]; 3] = match labels.split_first() {
-        None => [b"", b"", b""],
-        Some((&PUSHED, set)) => {
-            [br#"{"time":"1970-01-01T00:00:00.000000000Z","labels":{"#, set, br#"},"line":""}"#]
-        }
-        Some((_, set)) => [
-            br#"{"resourceLogs":[{"resource":{"attributes":[{"key":"service.name","value":{"stringValue":"#,
-            set.strip_prefix(br#""service_name":"#)?,
-            b"}}]}}]}",
-        ],
-    };
+fn write_stand_in(labels: &[u8], out: &mut Vec<u8>) {
     out.clear();
-    parts.iter().for_each(|part| out.extend_from_slice(part));
-    Some(())
+    if let Some((_, set)) = labels.split_first() {
+        for part in [br#"{"time":"1970-01-01T00:00:00.000000000Z","labels":{"#, set, br#"},"line":""}"#] {
+            out.extend_from_slice(part);
+        }
+    }
 }
 
 /// An event on its way through the stages.
@@ -374,12 +392,12 @@ impl<'a> Row<'a, '_> {
         }
     }
 
-    /// `| json name="path"`, given the path's cell. None if the value may get another name.
-    fn set_path(&mut self, name: &str, cell: usize, bare: Names<'_>) -> Option<()> {
+    /// `| json name="path"`, given the path's cell and whether that may lack a value. None if the value may get another name.
+    fn set_path(&mut self, name: &str, (cell, may_lack): (usize, bool), bare: Names<'_>) -> Option<()> {
         let at = self.place_of(name).filter(|_| !bare.has(name))?;
         // An empty value replaces an earlier one, and a missing value does not.
         let was_empty = self.get(at).is_some_and(<[u8]>::is_empty);
-        self.set(at, self.parts(cell).by_path.filter(|value| was_empty || !value.is_empty()));
+        self.set(at, self.parts(cell).by_path.filter(|value| was_empty && !may_lack || !value.is_empty()));
         Some(())
     }
 }

@@ -8,6 +8,7 @@
 //! gives is a change of the filters' format.
 
 pub(super) mod advice;
+mod gaps;
 mod judge;
 mod reader;
 
@@ -15,7 +16,10 @@ pub(crate) use self::{
     judge::{Binding, Judge, Verdict},
     reader::{CellReader, Rows},
 };
-use super::{fields::Path, log::is_reserved};
+use super::{
+    fields::{DETECTED_LEVEL, LEVEL, Path},
+    log::is_reserved,
+};
 
 /// The cell with the names of the fields that an event has before any parser: its kind, its labels, `|`, and the other fields. A comma
 /// follows each name.
@@ -41,7 +45,7 @@ const UNKNOWN: u8 = 0xfe;
 const SAME: u8 = 0xfd;
 
 /// Grafana groups each histogram by these, so every stream with columns has them.
-const USUAL_COLUMNS: [&str; 2] = ["level", "detected_level"];
+const USUAL_COLUMNS: [&str; 2] = [LEVEL, DETECTED_LEVEL];
 
 /// A field that has a cell.
 #[derive(Clone, Debug)]

@@ -109,7 +109,7 @@ pub(crate) struct CellReader {
 impl CellReader {
     pub fn new(settings: &StreamSettings) -> Self {
         let (columns, time) = (columns_of(&settings.columns), settings.reader().ok().flatten());
-        let time_path = time.as_ref().map(TimeField::path).filter(|path| path.is_single());
+        let time_path = time.as_ref().and_then(TimeField::path).filter(|path| path.is_single());
         let targets = columns.iter().map(|column| (&column.path, column.name.as_deref()));
         let table = Arc::new(SettingsTable(BTreeMap::from([("*".to_owned(), settings.clone())])));
         let lines = LogQuery::new(Selector::all()).with_settings(&table);

@@ -9,6 +9,7 @@ use smallvec::SmallVec;
 use super::Raw;
 use crate::query::escapes::escape;
 
+#[derive(Clone)]
 pub(super) struct Cursor<'a> {
     rest: &'a [u8],
     /// Whether a string had a control character or an unknown escape.
@@ -30,6 +31,11 @@ impl<'a> Cursor<'a> {
             }
             self.rest = rest;
         }
+    }
+
+    /// How many bytes are not taken yet.
+    pub const fn left_bytes(&self) -> usize {
+        self.rest.len()
     }
 
     /// Succeeds if only white space is left, and there was no flaw.

@@ -1,6 +1,6 @@
 //! The line within an event that a shipper has wrapped, as a stream's setting `line_field` names it.
 
-use super::{EXTRACTED, Fields, Path, Raw, cursor::Cursor, otlp};
+use super::{EXTRACTED, Fields, Path, Raw, Wanted, cursor::Cursor, otlp, path::flat_steps};
 use crate::query::{StreamSettings, escapes::push_densely_unescaped};
 
 /// Docker leaves the line's end in the field of this name.
@@ -40,8 +40,9 @@ impl LineField {
         {
             return otlp::push_line(body, line).map(|()| body);
         }
-        let mut found = None;
-        descend(&mut Cursor::new(event), &self.keys, line, &mut found);
+        let mut found = Found::default();
+        descend(&mut Cursor::new(event), (&self.keys, false), line, &mut found);
+        let found = found.nested.filter(|text| *text != b"null").or(found.flat);
         line.clear();
         match Raw::of_json(found?)? {
             Raw::Escaped(text) => push_densely_unescaped(text, line),
@@ -55,13 +56,15 @@ impl LineField {
 
     /// Sets the event's other fields. `taken` is what [`read`](Self::read) has returned.
     pub fn set_others(&self, event: &[u8], taken: Option<&[u8]>, buffer: &mut Vec<u8>, fields: &mut Fields) {
-        let Some(taken) = taken else { return fields.set_wrapping(event, self.time_name.as_deref()) };
+        let Some(taken) = taken else {
+            return fields.set_wrapping(event, &Wanted::All, self.time_name.as_deref());
+        };
         let start = taken.as_ptr().addr() - event.as_ptr().addr();
         buffer.clear();
         for part in [&event[..start], b"null", &event[start + taken.len()..]] {
             buffer.extend_from_slice(part);
         }
-        fields.set_wrapping(buffer, self.time_name.as_deref());
+        fields.set_wrapping(buffer, &Wanted::All, self.time_name.as_deref());
         fields.reserve_names();
     }
 
@@ -76,24 +79,38 @@ fn name_of(keys: &[Vec<u8>]) -> Vec<u8> {
     fields.name
 }
 
-/// Finds the text of the value at `keys`, up to the first flaw. Of duplicate keys the last one counts.
+/// The texts at a path: in nested objects, and behind a flat key.
+#[derive(Default)]
+struct Found<'a> {
+    nested: Option<&'a [u8]>,
+    flat: Option<&'a [u8]>,
+}
+
+/// Finds the texts at `keys`, up to the first flaw. Of duplicate keys the last one counts.
 fn descend<'a>(
     cursor: &mut Cursor<'a>,
-    keys: &[Vec<u8>],
+    (keys, is_flat): (&[Vec<u8>], bool),
     decoded: &mut Vec<u8>,
-    found: &mut Option<&'a [u8]>,
+    found: &mut Found<'a>,
 ) -> Option<()> {
     let Some((wanted, inner)) = keys.split_first() else {
-        *found = cursor.text_of(Cursor::skip);
-        return found.map(drop);
+        let text = cursor.text_of(Cursor::skip);
+        match is_flat {
+            true => found.flat = text.filter(|text| *text != b"null").or(found.flat),
+            false => found.nested = text,
+        }
+        return text.map(drop);
     };
     cursor.members(|cursor, key| {
         decoded.clear();
         key.push_to(decoded);
-        if decoded != wanted {
-            return cursor.skip();
+        if decoded == wanted {
+            found.nested.take_if(|_| !is_flat);
+            return descend(cursor, (inner, is_flat), decoded, found);
         }
-        *found = None;
-        descend(cursor, inner, decoded, found)
+        match flat_steps(decoded, keys.iter().map(Vec::as_slice)) {
+            Some(steps) => descend(cursor, (&keys[steps..], true), decoded, found),
+            None => cursor.skip(),
+        }
     })
 }

@@ -4,7 +4,16 @@ use memchr::memchr2;
 
 use super::{Fields, Raw, Wanted};
 
-pub(super) fn extract(mut rest: &[u8], wanted: &Wanted, fields: &mut Fields) {
+pub(super) fn extract(line: &[u8], wanted: &Wanted, fields: &mut Fields) {
+    visit_pairs(line, |key, value| {
+        if wanted.may_continue(0, key) {
+            fields.set_key(Raw::Plain(key), value, wanted);
+        }
+    });
+}
+
+#[inline]
+pub(super) fn visit_pairs<'a>(mut rest: &'a [u8], mut visit: impl FnMut(&'a [u8], Raw<'a>)) {
     while !rest.is_empty() {
         let (key, after_key) = split_before(rest, |byte| byte <= b' ' || byte == b'=');
         let (value, after) = match after_key {
@@ -21,8 +30,8 @@ pub(super) fn extract(mut rest: &[u8], wanted: &Wanted, fields: &mut Fields) {
                 continue;
             }
         };
-        if !key.contains(&b'"') && wanted.may_continue(0, key) {
-            fields.set_key(Raw::Plain(key), value, wanted);
+        if !key.contains(&b'"') {
+            visit(key, value);
         }
         rest = after;
     }

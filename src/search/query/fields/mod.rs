@@ -2,6 +2,7 @@
 
 mod cursor;
 mod json;
+mod level;
 mod line;
 mod logfmt;
 mod otlp;
@@ -12,14 +13,15 @@ mod walk;
 
 pub(super) use self::{
     json::unpack,
+    level::{DETECTED_LEVEL, LEVEL, detect_level},
     line::LineField,
-    otlp::{is_otlp, service_name},
+    otlp::{SEVERITY_NUMBER, is_new_in_version_4, is_otlp, resource_labels},
     path::PATHS_MAX,
     shape::Shape,
     table::Fields,
     walk::{Targets, Walked, value_of},
 };
-pub use self::{path::Path, table::Origin};
+pub use self::{otlp::is_otlp_label, path::Path, table::Origin};
 use super::{
     escapes::{push_inner_unescaped, push_unescaped},
     log::Format,

@@ -5,7 +5,7 @@
 //! PAIRS = [{"key":"service.name","value":VALUE}]        VALUE = {"stringValue":"a"} or {"kvlistValue":{"values":PAIRS}}
 //! ```
 
-use super::{Fields, Raw, Wanted, cursor::Cursor};
+use super::{DETECTED_LEVEL, Fields, LEVEL, Raw, Wanted, cursor::Cursor};
 use crate::query::escapes::push_densely_unescaped;
 
 /// Lists of pairs that are nested deeper give no labels. Each level reads its content once more.
@@ -14,7 +14,37 @@ const DEPTH_MAX: usize = 24;
 /// How the server begins each event.
 const START: &[u8] = br#"{"resourceLogs":["#;
 
-const RECORD_FIELDS: [&str; 3] = ["severity_text", "trace_id", "span_id"];
+/// The attributes of a resource that are labels: the default of Loki's `default_resource_attributes_as_index_labels`.
+const LABELS: [&str; 18] = [
+    "service.name",
+    "service.namespace",
+    "service.instance.id",
+    "deployment.environment",
+    "deployment.environment.name",
+    "cloud.region",
+    "cloud.availability_zone",
+    "k8s.cluster.name",
+    "k8s.namespace.name",
+    "k8s.pod.name",
+    "k8s.container.name",
+    "container.name",
+    "k8s.replicaset.name",
+    "k8s.deployment.name",
+    "k8s.statefulset.name",
+    "k8s.daemonset.name",
+    "k8s.cronjob.name",
+    "k8s.job.name",
+];
+
+/// A record may have the name of this number in its place, so the value need not stand in the event.
+pub(in crate::query) const SEVERITY_NUMBER: &str = "severity_number";
+
+const RECORD_TEXTS: [&str; 3] = ["severity_text", "trace_id", "span_id"];
+/// As in Loki, these are no fields where they are zero.
+const RECORD_NUMBERS: [&str; 3] = [SEVERITY_NUMBER, "flags", "dropped_attributes_count"];
+/// Each has this prefix as a field.
+const SCOPE: &str = "scope_";
+const SCOPE_FIELDS: [&str; 3] = ["name", "version", "dropped_attributes_count"];
 const SCALARS: [&str; 5] = ["string_value", "int_value", "bool_value", "double_value", "bytes_value"];
 
 /// Whether a key is this name, in camel case or, as collectors also accept, in snake case.
@@ -38,11 +68,15 @@ pub(super) fn resource_logs(cursor: &mut Cursor<'_>, wanted: &Wanted, fields: &m
     cursor.elements(|cursor| {
         cursor.members(|cursor, key| {
             if is(key, "resource") {
-                member(cursor, "attributes", |cursor| pairs(cursor, 0, wanted, fields))
+                member(cursor, "attributes", |cursor| pairs(cursor, 0, &[], wanted, fields))
             } else if is(key, "scope_logs") {
                 cursor.elements(|cursor| {
-                    member(cursor, "log_records", |cursor| {
-                        cursor.elements(|cursor| record(cursor, wanted, fields))
+                    cursor.members(|cursor, key| match key {
+                        _ if is(key, "log_records") => {
+                            cursor.elements(|cursor| record(cursor, wanted, fields))
+                        }
+                        _ if is(key, "scope") => scope(cursor, wanted, fields),
+                        _ => cursor.skip(),
                     })
                 })
             } else {
@@ -52,16 +86,55 @@ pub(super) fn resource_logs(cursor: &mut Cursor<'_>, wanted: &Wanted, fields: &m
     })
 }
 
+fn scope(cursor: &mut Cursor<'_>, wanted: &Wanted, fields: &mut Fields) -> Option<()> {
+    cursor.members(|cursor, key| {
+        if is(key, "attributes") {
+            // The columns of earlier releases lack a scope's attributes, and still have to serve Grafana's histogram.
+            pairs(cursor, 0, &[LEVEL, DETECTED_LEVEL], wanted, fields)?;
+        } else if let Some(name) = SCOPE_FIELDS.iter().find(|name| is(key, name)) {
+            fields.name.extend(SCOPE.bytes().chain(name.bytes()));
+            match Raw::of_json(cursor.text_of(Cursor::skip)?) {
+                None | Some(Raw::Plain(b"0")) => {}
+                Some(value) => fields.set_named(value, wanted),
+            }
+        } else {
+            cursor.skip()?;
+        }
+        fields.name.clear();
+        Some(())
+    })
+}
+
+/// The number that a name such as `SEVERITY_NUMBER_ERROR2` stands for.
+fn severity_named(text: &[u8]) -> Option<u8> {
+    let (name, step) = match text.strip_prefix(b"SEVERITY_NUMBER_")? {
+        b"UNSPECIFIED" => return Some(0),
+        [name @ .., digit @ b'2'..=b'4'] => (name, digit - b'0'),
+        name => (name, 1),
+    };
+    let mut firsts = (0..).step_by(4).zip(["TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL"]);
+    firsts.find(|(_, own)| own.as_bytes() == name).map(|(before, _)| before + step)
+}
+
 fn record(cursor: &mut Cursor<'_>, wanted: &Wanted, fields: &mut Fields) -> Option<()> {
     cursor.members(|cursor, key| {
         if is(key, "attributes") {
-            pairs(cursor, 0, wanted, fields)?;
+            pairs(cursor, 0, &[], wanted, fields)?;
         } else if is(key, "body") {
             fields.extend_name(Raw::Plain(b"body"));
             any_value(cursor, 0, wanted, fields)?;
-        } else if let Some(name) = RECORD_FIELDS.iter().find(|name| is(key, name)) {
-            fields.extend_name(Raw::Plain(name.as_bytes()));
+        } else if let Some(name) = RECORD_TEXTS.iter().find(|name| is(key, name)) {
+            fields.name.extend_from_slice(name.as_bytes());
             scalar(cursor, wanted, fields)?;
+        } else if let Some(name) = RECORD_NUMBERS.iter().find(|name| is(key, name)) {
+            let (mut digits, value) = (itoa::Buffer::new(), Raw::of_json(cursor.text_of(Cursor::skip)?));
+            let named =
+                value.filter(|_| *name == SEVERITY_NUMBER).and_then(|value| severity_named(value.bytes()));
+            let value = named.map(|number| Raw::Plain(digits.format(number).as_bytes())).or(value);
+            if let Some(value) = value.filter(|value| value.bytes() != b"0") {
+                fields.name.extend_from_slice(name.as_bytes());
+                fields.set_named(value, wanted);
+            }
         } else {
             cursor.skip()?;
         }
@@ -89,34 +162,68 @@ pub(in crate::query) fn is_otlp(event: &[u8]) -> bool {
     event.starts_with(START)
 }
 
-/// The resource's `service.name`, if this is an OpenTelemetry event.
-#[inline]
-pub(in crate::query) fn service_name(event: &[u8]) -> Option<Vec<u8>> {
-    let (mut cursor, mut found) = (Cursor::new(event.strip_prefix(START)?), None);
-    let mut attribute = |cursor: &mut Cursor<'_>| match pair(cursor)? {
-        (Some(name), Some(value)) if name.bytes() == b"service.name" => {
-            member(&mut Cursor::new(value), "string_value", |cursor| {
-                Raw::of_json(cursor.text_of(Cursor::skip)?)?.push_to(found.insert(Vec::new()));
-                // Ends the walk.
-                None
-            })
-        }
-        _ => Some(()),
-    };
-    member(&mut cursor, "resource", |cursor| {
-        member(cursor, "attributes", |cursor| cursor.elements(&mut attribute))
-    });
-    found
+/// Whether the attributes of a resource can give a label of this name.
+#[must_use]
+pub fn is_otlp_label(name: &str) -> bool {
+    LABELS.iter().any(|key| name.bytes().eq(name_of(key)))
 }
 
-fn pairs(cursor: &mut Cursor<'_>, depth: usize, wanted: &Wanted, fields: &mut Fields) -> Option<()> {
+/// Whether a filter before version 4 may lack what an OpenTelemetry event has under this name. So it may for an attribute of the scope.
+pub(in crate::query) fn is_new_in_version_4(name: &str) -> bool {
+    is_otlp_label(name)
+        || RECORD_NUMBERS.contains(&name)
+        || name.strip_prefix(SCOPE).is_some_and(|rest| SCOPE_FIELDS.contains(&rest))
+}
+
+fn name_of(key: &str) -> impl Iterator<Item = u8> {
+    key.bytes().map(|byte| if byte == b'.' { b'_' } else { byte })
+}
+
+/// Calls `take` with the name and the value of each label that the event's resource has. Returns how many bytes at the start of the
+/// event have decided them; none for a flawed event.
+pub(in crate::query) fn resource_labels(event: &[u8], mut take: impl FnMut(&[u8], &[u8])) -> Option<usize> {
+    let (mut name, mut text, mut is_taken, mut end) = (Vec::new(), Vec::new(), [false; LABELS.len()], None);
+    let mut attribute = |cursor: &mut Cursor<'_>| {
+        if let (Some(key), Some(value)) = pair(cursor)?
+            && let Some(at) = LABELS.iter().position(|label| label.as_bytes() == key.bytes())
+            && let Some((_, json)) =
+                content(value).filter(|(kind, _)| SCALARS.iter().any(|name| is(*kind, name)))
+            && let Some(value) = Raw::of_json(json).filter(|value| !value.bytes().is_empty())
+            && !std::mem::replace(&mut is_taken[at], true)
+        {
+            name.extend(name_of(LABELS[at]));
+            value.push_to(&mut text);
+            take(&name, &text);
+            name.clear();
+            text.clear();
+        }
+        Some(())
+    };
+    member(&mut Cursor::new(event.strip_prefix(START)?), "resource", |cursor| {
+        member(cursor, "attributes", |cursor| cursor.elements(&mut attribute))?;
+        end = Some(event.len() - cursor.left_bytes());
+        // Ends the walk.
+        None
+    });
+    end
+}
+
+fn pairs(
+    cursor: &mut Cursor<'_>,
+    depth: usize,
+    ignored: &[&str],
+    wanted: &Wanted,
+    fields: &mut Fields,
+) -> Option<()> {
     let prefix_len = fields.name.len();
     cursor.elements(|cursor| {
         if let (Some(name), Some(value)) = pair(cursor)?
             && wanted.may_continue(prefix_len, name.bytes())
         {
             fields.extend_name(name);
-            any_value(&mut Cursor::new(value), depth, wanted, fields)?;
+            if ignored.iter().all(|other| other.as_bytes() != fields.name) {
+                any_value(&mut Cursor::new(value), depth, wanted, fields)?;
+            }
             fields.name.truncate(prefix_len);
         }
         Some(())
@@ -129,7 +236,7 @@ fn any_value(cursor: &mut Cursor<'_>, depth: usize, wanted: &Wanted, fields: &mu
         if SCALARS.iter().any(|name| is(key, name)) {
             scalar(cursor, wanted, fields)?;
         } else if is(key, "kvlist_value") && depth < DEPTH_MAX && fields.nest(wanted) {
-            member(cursor, "values", |cursor| pairs(cursor, depth + 1, wanted, fields))?;
+            member(cursor, "values", |cursor| pairs(cursor, depth + 1, &[], wanted, fields))?;
         } else {
             cursor.skip()?;
         }

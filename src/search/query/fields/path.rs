@@ -1,6 +1,7 @@
 //! Paths into JSON: `resources[0].ARN`, `targets[*].id`, `annotations["authorization.k8s.io/decision"]`.
 //!
-//! A path that goes on at a string steps into the JSON that the string holds.
+//! A path that goes on at a string steps into the JSON that the string holds. Where no nested field has a value at `user.name`, the
+//! path finds the flat key `"user.name"`.
 
 use std::fmt;
 
@@ -72,8 +73,21 @@ impl Path {
         self.0.len() > 1
     }
 
+    /// Whether a flat key can stand for several of its steps.
+    pub(crate) fn has_flat_form(&self) -> bool {
+        self.0.windows(2).any(|steps| matches!(steps, [Step::Key(_), Step::Key(_)]))
+    }
+
     pub(super) fn steps(&self) -> &[Step] {
         &self.0
+    }
+
+    /// The keys from a depth on, up to the next array.
+    pub(super) fn keys_from(&self, depth: usize) -> impl Iterator<Item = &[u8]> {
+        self.0
+            .iter()
+            .skip(depth)
+            .map_while(|step| if let Step::Key(key) = step { Some(&key[..]) } else { None })
     }
 
     /// Whether the path is this one key.
@@ -96,6 +110,13 @@ impl Path {
         value.raw().push_to(out);
         Some(())
     }
+}
+
+/// How many of `keys` a flat key such as `user.name` stands for, from the first on. None for any other key.
+pub(super) fn flat_steps<'a>(flat: &[u8], mut keys: impl Iterator<Item = &'a [u8]>) -> Option<usize> {
+    let mut parts = flat.split(|byte| *byte == b'.');
+    let steps = parts.try_fold(0, |steps, part| (keys.next()? == part).then_some(steps + 1))?;
+    (steps > 1).then_some(steps)
 }
 
 /// Whether a key with this character needs brackets and quotes.
@@ -129,7 +150,7 @@ pub(super) fn extract(
     work.spend(line.len() * half_byte_work / 2 + envelope.map_or(0, <[u8]>::len))?;
     let (all, values_max) = (u64::MAX >> (PATHS_MAX - paths.len()), fields.values_left() + 1);
     let walk = find(line, paths, values_max, &mut fields.name);
-    work.spend(walk.work_in_strings(half_byte_work))?;
+    work.spend(walk.further_work(half_byte_work))?;
     let Walk { mut found, is_json, .. } = walk;
     if let Some(envelope) = envelope {
         let outer = taking(
@@ -141,7 +162,7 @@ pub(super) fn extract(
         let lacks_any = |set| indices(set).any(|path| found[path].is_empty());
         if lacks_any(outer) || lacks_any(all) && Pushed::of(envelope).is_none() {
             let outer = find(envelope, paths, values_max, &mut fields.name);
-            work.spend(outer.work_in_strings(half_byte_work))?;
+            work.spend(outer.further_work(half_byte_work))?;
             found
                 .iter_mut()
                 .zip(outer.found)
@@ -205,7 +226,7 @@ impl Value<'_> {
 /// For each path, its values. Only `[*]` gives several.
 type Found<'a> = SmallVec<[SmallVec<[Value<'a>; 1]>; 4]>;
 
-/// The values of all paths in one pass, up to the first flaw.
+/// The values of all paths, up to the first flaw. That takes one pass, and a second if the line has flat keys for some.
 fn find<'a, 'b>(
     line: &'a [u8],
     paths: &'b [Path],
@@ -213,11 +234,33 @@ fn find<'a, 'b>(
     key: &'b mut Vec<u8>,
 ) -> Walk<'a, 'b> {
     let (mut cursor, found) = (Cursor::new(line), smallvec![SmallVec::new(); paths.len()]);
-    let mut walk = Walk { paths, found, elements_left, is_json: false, key, strings: 0, strings_bytes: 0 };
+    let (is_json, with_flat_keys, flat_keys_around, texts, texts_bytes) = Default::default();
+    let mut walk = Walk {
+        paths,
+        found,
+        elements_left,
+        is_json,
+        key,
+        with_flat_keys,
+        flat_keys_around,
+        texts,
+        texts_bytes,
+    };
     let text = Text { strings_around: 0, keep: &|json| Raw::of_json(json).map(Value::InLine) };
     walk.is_json = matches!(cursor.peek(), Some(b'{' | b'['))
         && walk.value(&mut cursor, &text, 0, u64::MAX >> (PATHS_MAX - paths.len())).is_some()
         && cursor.end().is_some();
+    // Each element of an array can have its own form.
+    let again = indices(walk.with_flat_keys)
+        .filter(|path| walk.found[*path].is_empty() || !paths[*path].is_single())
+        .fold(0, |set, path| set | 1 << path);
+    if again != 0 {
+        for path in indices(again) {
+            walk.elements_left += walk.found[path].drain(..).len().saturating_sub(1);
+        }
+        (walk.flat_keys_around, walk.texts_bytes) = (Some(0), walk.texts_bytes + line.len());
+        walk.value(&mut Cursor::new(line), &text, 0, again);
+    }
     walk
 }
 
@@ -236,14 +279,18 @@ struct Walk<'a, 'b> {
     is_json: bool,
     /// Holds a key that had escapes.
     key: &'b mut Vec<u8>,
-    /// The strings that were decoded, and their size.
-    strings: usize,
-    strings_bytes: usize,
+    /// The paths for which the line has a flat key.
+    with_flat_keys: u64,
+    /// In the second pass, how many flat keys lead to the current value.
+    flat_keys_around: Option<usize>,
+    /// The strings that were decoded, and the size of all that was walked after the line's first pass.
+    texts: usize,
+    texts_bytes: usize,
 }
 
 impl<'a> Walk<'a, '_> {
-    const fn work_in_strings(&self, half_byte_work: usize) -> usize {
-        self.strings * STRING_WORK + self.strings_bytes * (STRING_BYTE_WORK + half_byte_work / 2)
+    const fn further_work(&self, half_byte_work: usize) -> usize {
+        self.texts * STRING_WORK + self.texts_bytes * (STRING_BYTE_WORK + half_byte_work / 2)
     }
 
     /// Takes a value that the paths in `set` reach after `depth` steps.
@@ -255,12 +302,17 @@ impl<'a> Walk<'a, '_> {
         set: u64,
     ) -> Option<()> {
         // Of duplicate keys the last one counts, with all that it holds.
-        indices(set)
+        indices(if self.flat_keys_around.is_none() { set } else { 0 })
             .filter(|path| !self.paths[*path].0[..depth].contains(&Step::Each))
             .for_each(|path| self.found[path].clear());
         let json = cursor.text_of(|cursor| self.children(cursor, text, depth, set))?;
         for path in indices(set).filter(|path| self.paths[*path].0.len() == depth) {
             let found = &mut self.found[path];
+            match self.flat_keys_around.filter(|_| self.paths[path].is_single()) {
+                Some(0) => continue,
+                Some(_) if json != b"null" => found.clear(),
+                _ => {}
+            }
             if let Some(left) = self.elements_left.checked_sub(usize::from(!found.is_empty()))
                 && let Some(value) = (text.keep)(json)
             {
@@ -280,7 +332,7 @@ impl<'a> Walk<'a, '_> {
 
     /// Walks the JSON in a string, up to its first flaw. That is no flaw of the line.
     fn enter(&mut self, string: &[u8], strings_around: usize, depth: usize, set: u64) {
-        (self.strings, self.strings_bytes) = (self.strings + 1, self.strings_bytes + string.len());
+        (self.texts, self.texts_bytes) = (self.texts + 1, self.texts_bytes + string.len());
         let mut decoded = Vec::with_capacity(string.len());
         if strings_around == 0 {
             push_unescaped(string, &mut decoded);
@@ -311,26 +363,42 @@ impl<'a> Walk<'a, '_> {
             });
         }
         // Most keys are ruled out by their length, without a look at each path.
-        let lengths = indices(set).fold(0, |bits, path| match paths[path].0.get(depth) {
-            Some(Step::Key(key)) => bits | length_bit(key),
-            _ => bits,
-        });
+        let mut lengths = 0;
+        for path in indices(set) {
+            let mut start = 0;
+            for key in paths[path].keys_from(depth) {
+                lengths |= length_bit(start + key.len());
+                start += key.len() + 1;
+            }
+        }
         if lengths == 0 {
             return cursor.skip();
         }
         cursor.members(|cursor, key| {
             let key = unescaped(key, self.key);
-            if lengths & length_bit(key) == 0 {
+            if lengths & length_bit(key.len()) == 0 {
                 return cursor.skip();
             }
             let inner = taking(paths, set, depth, |step| matches!(step, Step::Key(own) if own == key));
+            let (mut flat, mut flat_depth) = (0, depth);
+            for path in indices(if key.contains(&b'.') { set } else { 0 }) {
+                if let Some(steps) = flat_steps(key, paths[path].keys_from(depth)) {
+                    (flat, flat_depth) = (flat | 1 << path, depth + steps);
+                }
+            }
+            self.with_flat_keys |= flat;
+            if let Some(around) = self.flat_keys_around.filter(|_| flat != 0) {
+                self.flat_keys_around = Some(around + 1);
+                self.value(&mut cursor.clone(), text, flat_depth, flat);
+                self.flat_keys_around = Some(around);
+            }
             if inner == 0 { cursor.skip() } else { self.value(cursor, text, depth + 1, inner) }
         })
     }
 }
 
-const fn length_bit(key: &[u8]) -> u64 {
-    1 << (key.len() % 64)
+const fn length_bit(key_bytes: usize) -> u64 {
+    1 << (key_bytes % 64)
 }
 
 /// The paths of a set whose step at this depth is taken.

@@ -87,16 +87,42 @@ impl Fields {
         self.reserve_names();
     }
 
-    /// Sets the fields that `| json` finds around a line as metadata, after the labels. The event's time is left out.
-    pub(super) fn set_wrapping(&mut self, event: &[u8], time_name: Option<&[u8]>) {
-        let labels = self.entries.len();
+    /// Adds a label after the shipper's, before any other field.
+    pub fn add_label(&mut self, name: &str, value: &[u8]) {
+        self.set(name, value);
+        self.labels_end = self.text.len();
+    }
+
+    /// Adds a field after the shipper's metadata, before any other.
+    pub fn add_metadata(&mut self, name: &str, value: &[u8]) {
+        self.set(name, value);
+        self.metadata_end = self.text.len();
+    }
+
+    /// Sets the fields that `| json` finds around a line as metadata, after the labels. The event's time is left out, and so is a field
+    /// that repeats a label.
+    pub fn set_wrapping(&mut self, event: &[u8], wanted: &Wanted, time_name: Option<&[u8]>) {
+        let (labels, mut clashes) = (self.entries.len(), Vec::new());
         self.name.clear();
-        json::extract(event, &Wanted::All, self);
-        let (labels, text) = (self.entries[..labels].to_vec(), &self.text);
-        self.entries.retain(|(name, _)| {
-            let is_label = || labels.iter().any(|(label, _)| text[label.clone()] == text[name.clone()]);
-            name.start < self.labels_end || Some(&text[name.clone()]) != time_name && !is_label()
-        });
+        json::extract(event, wanted, self);
+        let (text, mut kept) = (&self.text, labels);
+        for at in labels..self.entries.len() {
+            let (name, value) = self.entries[at].clone();
+            let (name, value) = (&text[name], &text[value]);
+            match self.entries[..labels].iter().find(|(label, _)| text[label.clone()] == *name) {
+                Some((_, own)) if value.is_empty() || text[own.clone()] == *value => {}
+                Some(_) => {
+                    clashes.push((String::from_utf8_lossy(name).into_owned() + EXTRACTED, value.to_vec()))
+                }
+                None if Some(name) == time_name => {}
+                None => {
+                    self.entries.swap(kept, at);
+                    kept += 1;
+                }
+            }
+        }
+        self.entries.truncate(kept);
+        clashes.iter().for_each(|(name, value)| self.set(name, value));
         self.metadata_end = self.text.len();
     }
 
@@ -192,6 +218,12 @@ impl Fields {
     /// Empty for a label that is not set.
     pub fn get(&self, name: &str) -> &[u8] {
         &self.text[self.find(name)]
+    }
+
+    /// As [`Fields::get`], among the shipper's labels.
+    pub(super) fn label(&self, name: &str) -> &[u8] {
+        let value = self.find(name);
+        if value.end <= self.labels_end { &self.text[value] } else { &[] }
     }
 
     /// The elements of a label from `[*]`; of any other, its value.

@@ -1,7 +1,7 @@
 //! Finds several fields in one walk of a line: each at its path, and by the name that `| json` gives it.
 //!
 //! The seal does this for every event of a stream with settings. The walk knows only ordinary JSON. For a flaw, a key with escapes,
-//! JSON in a string or OpenTelemetry's arrays it gives up, and the parsers decide.
+//! JSON in a string, a path that goes on behind a flat key, or OpenTelemetry's arrays it gives up, and the parsers decide.
 
 use std::borrow::Cow;
 
@@ -10,7 +10,7 @@ use smallvec::{SmallVec, smallvec};
 use super::{
     Path, Raw,
     cursor::Cursor,
-    path::{Step, indices},
+    path::{Step, flat_steps, indices},
 };
 
 /// A line that sets names more often has so many duplicate keys that a query may lack the memory for them.
@@ -93,9 +93,15 @@ impl Targets {
             Some(b'[' | b'"') => return None,
             _ => return Some(Walked { found, is_json: false }),
         }
-        let mut walk = Walk { targets: self, found, sets: 0 };
+        let mut walk = Walk { targets: self, found, flat: SmallVec::new(), sets: 0 };
         walk.members(&mut cursor, Place { depth: 0, pathed: u64::MAX, offset: 0, named: self.named })?;
         cursor.end()?;
+        for (set, text) in walk.flat.iter().rev() {
+            for at in indices(*set) {
+                let nested = &mut walk.found[at].by_path;
+                *nested = nested.filter(|nested| *nested != b"null").or(Some(*text));
+            }
+        }
         (walk.sets <= SETS_MAX).then_some(Walked { found: walk.found, is_json: true })
     }
 }
@@ -120,6 +126,8 @@ struct Place {
 struct Walk<'a, 'b> {
     targets: &'b Targets,
     found: SmallVec<[Found<'a>; 8]>,
+    /// The texts at flat keys, each with the targets whose paths end there.
+    flat: SmallVec<[(u64, &'a [u8]); 4]>,
     sets: usize,
 }
 
@@ -154,10 +162,19 @@ impl<'a> Walk<'a, '_> {
                 Some(_) => {}
             }
         }
-        if inner.pathed | inner.named | ending == 0 {
+        let mut flat = 0;
+        for at in indices(if outer.pathed != pathed && key.contains(&b'.') { outer.pathed } else { 0 }) {
+            let path = &self.targets.paths[at];
+            if let Some(steps) = flat_steps(key, path.keys_from(outer.depth)) {
+                (outer.depth + steps == path.steps().len() && self.flat.len() < SETS_MAX).then_some(())?;
+                flat |= 1 << at;
+            }
+        }
+        if inner.pathed | inner.named | ending | flat == 0 {
             return cursor.skip();
         }
         let text = self.value(cursor, inner)?;
+        self.flat.extend((flat != 0 && text != b"null").then_some((flat, text)));
         if !matches!(text, [b'{' | b'[', ..] | b"null") {
             for at in indices(ending) {
                 (self.found[at].by_name, self.sets) = (Some(text), self.sets + 1);

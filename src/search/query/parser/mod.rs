@@ -14,6 +14,7 @@ mod literals;
 mod log;
 mod metric;
 mod range;
+mod rewrite;
 mod stage;
 
 use std::{fmt::Display, ops::Range};
@@ -22,7 +23,10 @@ pub use proof::duration::parse_logql_ns as parse_duration;
 use proof::error::{Error, Result};
 
 use self::lexer::{Kind, Token};
-pub use self::literals::quote;
+pub use self::{
+    literals::quote,
+    rewrite::{counted_events, ignoring_case, with_shorter_ranges},
+};
 use super::{
     Query,
     fields::NAME_BYTES_MAX,
@@ -56,41 +60,6 @@ fn error_at(query: &str, offset: usize, message: impl Display) -> Error {
         0 => refusal(format!("invalid query at column {column}: {message}")),
         breaks => refusal(format!("invalid query at line {}, column {column}: {message}", breaks + 1)),
     }
-}
-
-/// The query with its line filters and field filters made to ignore case.
-///
-/// # Errors
-/// As [`Query::parse`].
-pub fn ignoring_case(query: &str) -> Result<String> {
-    Parser::parse(query, |parser| {
-        parser.query()?;
-        let (mut out, mut copied) = (String::new(), 0);
-        for tokens in parser.comparisons.iter().map(|range| &parser.tokens[range.clone()]) {
-            if tokens.iter().any(|token| token.text == "(") {
-                continue;
-            }
-            for token in tokens {
-                out += &query[copied..token.offset];
-                copied = token.offset + token.text.len();
-                match (&token.kind, token.text) {
-                    (Kind::Text(text), _) => {
-                        let text = String::from_utf8_lossy(text);
-                        let pattern = if tokens[0].text.ends_with('~') {
-                            text
-                        } else {
-                            regex_syntax::escape(&text).into()
-                        };
-                        out += &quote(&format!("(?i){pattern}"));
-                    }
-                    (_, "=") => out += "=~",
-                    (_, other) if other.ends_with('=') => out += &other.replace('=', "~"),
-                    (_, other) => out += other,
-                }
-            }
-        }
-        Ok(out + &query[copied..])
-    })
 }
 
 impl<'a> Parser<'a> {
@@ -226,8 +195,18 @@ impl<'a> Parser<'a> {
     }
 
     fn label(&mut self) -> Result<String> {
+        let written = &self.query[self.peek().offset..];
+        let is_part = |c: char| c.is_ascii_alphanumeric() || "_.-@".contains(c);
+        let written = &written[..written.find(|c| !is_part(c)).unwrap_or(written.len()).min(NAME_BYTES_MAX)];
+        let misspelt = |parser: &Self| {
+            let name = written.replace(['.', '-', '@'], "_");
+            parser.error(format_args!(
+                "a label name cannot contain {}: write `_`, as in {name}",
+                parser.shown()
+            ))
+        };
         let Token { kind: Kind::Name, text, .. } = *self.peek() else {
-            return Err(self.expected("a label name"));
+            return Err(if self.is("@") { misspelt(self) } else { self.expected("a label name") });
         };
         if text.len() > NAME_BYTES_MAX {
             let advice = "give the field a shorter name with | json name=\"path\"";
@@ -236,8 +215,8 @@ impl<'a> Parser<'a> {
             );
         }
         self.next += 1;
-        if self.is_any(&[".", "-"]) && self.ahead(1).kind == Kind::Name {
-            return Err(self.error(format_args!("a label name cannot contain {}: write `_`", self.shown())));
+        if self.is_any(&[".", "-"]) && (self.ahead(1).kind == Kind::Name || self.ahead(1).text == "@") {
+            return Err(misspelt(self));
         }
         Ok(text.to_owned())
     }

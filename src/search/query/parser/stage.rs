@@ -93,7 +93,7 @@ impl Parser<'_> {
             self.template().map(Stage::LineFormat)
         } else if self.is("distinct") {
             Err(self.error(format_args!("`distinct` is not supported: expected {STAGES}")))
-        } else if self.peek().kind == Kind::Name {
+        } else if self.peek().kind == Kind::Name || self.is("@") {
             self.label_filter().map(Stage::Filter)
         } else {
             Err(self.expected(STAGES))

@@ -75,6 +75,7 @@ struct Compiled {
     automaton: Automaton,
     groups: Option<Groups>,
     required: Required,
+    may_match_nothing: bool,
     /// Those that no thread is using. Each lane of a search takes its own.
     #[expect(clippy::vec_box, reason = "a match moves its states out and back")]
     states: Mutex<Vec<Box<States>>>,
@@ -115,11 +116,24 @@ impl Pattern {
         allowance.compiled_bytes = (allowance.compiled_bytes.checked_sub(compiled_bytes))
             .ok_or("the query's patterns are too large together; use fewer, or smaller repetition counts")?;
         let names_work = Mutex::new(Work::new(NAMES_WORK));
-        Ok(Self(Arc::new(Compiled { automaton, groups, required, states: Mutex::default(), names_work })))
+        let may_match_nothing = tree.properties().minimum_len().is_none_or(|bytes| bytes == 0);
+        Ok(Self(Arc::new(Compiled {
+            automaton,
+            groups,
+            required,
+            may_match_nothing,
+            states: Mutex::default(),
+            names_work,
+        })))
     }
 
     pub fn required(&self) -> Required {
         self.0.required.clone()
+    }
+
+    /// False if it never matches the empty text.
+    pub fn may_match_nothing(&self) -> bool {
+        self.0.may_match_nothing
     }
 
     /// The memory that the pattern keeps between the steps of a search.

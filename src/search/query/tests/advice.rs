@@ -83,8 +83,10 @@ fn column_advice(query: &str, streams: &[&str], settings: &SettingsTable) -> Vec
     let mut sample = advisor.sample();
     sample.add(lines.iter().map(|line| event(line.as_bytes())));
     let warning = advisor.warning(&sample, settings).unwrap_or_default();
-    let commands = warning.split('`').skip(1).step_by(2);
-    commands.map(|command| command.strip_prefix("scribe streams set ").unwrap().to_owned()).collect()
+    warning
+        .split('`')
+        .filter_map(|command| Some(command.strip_prefix("scribe streams set ")?.to_owned()))
+        .collect()
 }
 
 #[test]

@@ -82,7 +82,7 @@ fn filters_see_the_line_only_in_its_view_and_its_stream() {
         ("|= `severity`", false),
         ("|~ `^GET`", true),
         ("| logfmt | took>2s", true),
-        ("| severity_text=`WARN` error_type=`io`", true),
+        ("| logfmt | severity_text=`WARN` error_type=`io`", true),
     ] {
         let query = on("body", stages);
         assert_eq!(is_found(&query, stored.as_bytes()), with_field, "{stages}");
@@ -176,7 +176,10 @@ proptest! {
         for (field, (before, after)) in [("event", (r#"{"b":7,"event":"#, "}")), ("body", of_otlp)] {
             let (wrapped, stored) = (on(field, &stages), quoted(before, &line, after));
             prop_assert_eq!(is_found(&wrapped, &stored), query.matcher().matches(&event(&entry)).unwrap());
-            prop_assert_eq!(seen(&wrapped, &stored), seen(&query, &entry));
+            // An OpenTelemetry event always has this label.
+            let (line, labels) = seen(&wrapped, &stored);
+            let labels = Vec::from_iter(labels.split(' ').filter(|label| *label != "service_name=unknown_service")).join(" ");
+            prop_assert_eq!((line, labels), seen(&query, &entry));
         }
     }
 

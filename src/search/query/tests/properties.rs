@@ -188,7 +188,8 @@ proptest! {
             for (name, pointer) in paths {
                 let found = labels.get(name).map_or("", String::as_str);
                 // A pointer also takes "1" for a key.
-                match root.pointer(pointer).filter(|_| name != "r" || root["b"].is_array()) {
+                let nested = root.pointer(pointer).filter(|_| name != "r" || root["b"].is_array());
+                match nested.filter(|value| !value.is_null()).or(root.get("a.b").filter(|_| name == "q")) {
                     None | Some(Value::Null) => prop_assert_eq!(found, ""),
                     Some(Value::String(text)) => prop_assert_eq!(found, text),
                     Some(value) => prop_assert_eq!(&serde_json::from_str::<Value>(found).unwrap(), value),

@@ -35,7 +35,7 @@ fn labels_select_in_both_views_and_stages_see_their_own() {
         log("| json | line!=``").with_view(View::Line).matcher().labels(&event(&pushed(r#"{"a":1}"#)));
     assert_eq!(
         shown(&labels.unwrap()),
-        "a=1 app=error-pages stream=audit stream_extracted=stdout trace_id=7"
+        "a=1 app=error-pages service_name=error-pages stream=audit stream_extracted=stdout trace_id=7"
     );
 }
 
@@ -107,7 +107,7 @@ fn an_otlp_event_has_its_service_as_a_label() {
 }
 
 #[test]
-fn a_push_has_a_service_name_for_selectors_only() {
+fn a_push_has_a_service_name() {
     let of = |labels: &str| {
         format!(
             r#"{{"time":"2026-01-02T03:04:05.000000006Z","labels":{{{labels}}},"line":"service_name=own"}}"#
@@ -131,6 +131,8 @@ fn a_push_has_a_service_name_for_selectors_only() {
     ] {
         let query = LogQuery::parse(&format!("{{service_name{test}}}")).unwrap();
         assert_eq!(check_skipping(&query, &events), expected, "{test}");
+        let filter = log(&format!("| service_name{test}")).with_view(View::Line);
+        assert_eq!(check_skipping(&filter, &events), expected, "{test}");
         let by_outline = (0..events.len()).filter(|at| {
             let labels = LabelSet::of(events[*at].as_bytes()).unwrap_or_default();
             query.selector().matches_labels(&labels).unwrap()
@@ -139,7 +141,7 @@ fn a_push_has_a_service_name_for_selectors_only() {
     }
     let mut matcher = LogQuery::parse("{service_name=`a`} | logfmt").unwrap().with_view(View::Line).matcher();
     let labels = matcher.labels(&event(events[1].as_bytes())).unwrap();
-    assert_eq!(shown(&labels), "app=a job=j service_name=own stream=audit");
+    assert_eq!(shown(&labels), "app=a job=j service_name=a service_name_extracted=own stream=audit");
 }
 
 proptest! {

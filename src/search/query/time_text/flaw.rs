@@ -3,6 +3,9 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::query) enum Flaw {
     Missing,
+    NoneInLine,
+    /// The time of a push in January 1970.
+    NotNanoseconds,
     /// Neither the time nor the settings have a zone.
     NoZone,
     /// An abbreviation such as `CST`, which the zone of the settings does not explain.
@@ -19,10 +22,22 @@ pub(in crate::query) enum Flaw {
 }
 
 impl Flaw {
+    /// Whether the text is a time, which only lacks something.
+    pub const fn is_of_time(self) -> bool {
+        matches!(
+            self,
+            Self::NoZone | Self::Abbreviation { .. } | Self::UnknownZone | Self::DateOrder | Self::NoYear
+        )
+    }
+
     /// What an event with this value in its field does wrong.
     pub fn describe(self, value: &str) -> String {
         let cause = match self {
             Self::Missing => return "lacks the field".to_owned(),
+            Self::NoneInLine => return "has no date with a time of day in its text".to_owned(),
+            Self::NotNanoseconds => {
+                "Loki's push takes nanoseconds, and the sender probably sends seconds or milliseconds"
+            }
             Self::NoZone => "a time without a zone needs time_zone, or --time-zone",
             Self::Abbreviation { is_zone_set: false } => {
                 "the time zone abbreviation is ambiguous or unknown: specify the zone with time_zone or --time-zone"

@@ -4,9 +4,10 @@
 
 mod calendar;
 mod flaw;
+mod line;
 mod number;
 
-pub(super) use self::flaw::Flaw;
+pub(super) use self::{flaw::Flaw, line::first_in_line};
 use super::{
     OwnTime,
     time_zone::{self, Zone},

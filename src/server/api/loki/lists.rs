@@ -117,8 +117,6 @@ impl List {
                 }
                 let mut labels = set.decode();
                 labels.insert(0, ("stream".to_owned(), stream.clone()));
-                // The derived label serves selectors, and so is listed for them. A series is named as in a result.
-                labels.extend(set.service().filter(|_| self.listed != Listed::Series));
                 let items: Vec<_> = match &self.listed {
                     Listed::Series => vec![labels],
                     Listed::Names => {

@@ -11,10 +11,10 @@ use proof::{
     error::{Code, Error, Result},
     types::Seq,
 };
-use search::query::{SETTINGS_KEY, SettingsTable, StreamSettings};
+use search::query::{LINE, SETTINGS_KEY, SettingsTable, StreamSettings};
 use store::state::{
     batch::{Condition, Draft},
-    settings::{LEVEL_LINE_FIELD, LEVEL_STREAM_SETTINGS},
+    settings::{LEVEL_LINE_FIELD, LEVEL_STREAM_SETTINGS, LEVEL_TIME_IN_LINE},
 };
 use tokio::time::timeout;
 
@@ -87,9 +87,10 @@ async fn try_change(
     // Only an admin of the whole ledger comes here, and so gets the whole table.
     let (table, before) = with_position(app, scope, Consistency::Linearizable).await?;
     let (mut table, live) = (Arc::unwrap_or_clone(table), app.backend.live()?);
-    let (what, level) = match settings.as_ref().and_then(|settings| settings.line_field.as_ref()) {
-        Some(_) => ("line fields", LEVEL_LINE_FIELD),
-        None => ("stream settings", LEVEL_STREAM_SETTINGS),
+    let (what, level) = match &settings {
+        Some(own) if own.time_field.as_deref() == Some(LINE) => ("times from __line__", LEVEL_TIME_IN_LINE),
+        Some(own) if own.line_field.is_some() => ("line fields", LEVEL_LINE_FIELD),
+        _ => ("stream settings", LEVEL_STREAM_SETTINGS),
     };
     if !live.has_level(level) {
         let why = format!("{what} need feature level {level}: finish the rolling upgrade of all members");

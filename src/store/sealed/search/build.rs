@@ -8,8 +8,8 @@ use std::{
 use base::threads::budget;
 use proof::{error::Result, types::Seq};
 use search::{
-    piece_filter::{Builder, Outlined, Outliner, SegmentTimes},
-    query::SettingsTable,
+    piece_filter::{Builder, Outlined, Outliner, Plan, SegmentTimes, VERSION},
+    query::{Needs, SettingsTable},
 };
 
 use super::{Check, SearchFilters, Stored};
@@ -191,11 +191,15 @@ impl Build {
 }
 
 impl SearchFilters {
-    /// Whether a segment's file is of version 1, or lacks the times or columns of a stream.
+    /// Whether a segment's file is of version 1, or lacks the times, columns or labels of a stream.
     fn is_outdated(&self, segment: &Arc<ListedSegment>) -> Result<bool> {
-        let Some(outline) = self.head(segment).and_then(|head| head.outline()) else {
+        let Some((outline, head)) = self.head(segment).and_then(|head| Some((head.outline()?, head))) else {
             return Ok(true);
         };
+        let may_have_otlp = || Plan::new(&Needs::otlp()).is_none_or(|plan| self.may_match(segment, &plan));
+        if head.version() < VERSION && (head.has_columns() || may_have_otlp()) {
+            return Ok(true);
+        }
         let (settings, _) = self.settings();
         if settings.has_columns() {
             let segment = segment.open()?;

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
-use search::piece_filter::{ColumnZone, VERSION};
+use search::piece_filter::ColumnZone;
 
 use super::{Check, SearchFilters, Stored};
 use crate::{
@@ -37,7 +37,8 @@ impl RemoteBlocks {
     /// As [`SearchFilters::read_columns`], with one request to the archive. None after any failure, and if a member with other
     /// settings has made the object.
     pub async fn fetch_columns(&self, segment: &ListedSegment, zones: &[ColumnZone]) -> Option<Bytes> {
-        let name = layout::search_filter(segment.summary().id(), &segment.filter_digest(), VERSION);
+        let name =
+            layout::search_filter(segment.summary().id(), &segment.filter_digest(), zones.first()?.version);
         self.fetch_range(&name, ColumnZone::range_of(zones))
             .await
             .filter(|bytes| ColumnZone::are_in(zones, bytes))

@@ -15,7 +15,7 @@ use crate::{sealed::ListedSegment, segment::Segment};
 pub enum Comparison {
     /// It is what the segment gives, or has no columns.
     Same,
-    /// Its times were read by other rules than this version has, so it cannot be built again.
+    /// It was made by other rules than this version has, so it cannot be built again.
     OtherRules,
     /// It is damaged or forged.
     Mismatch,
@@ -40,10 +40,20 @@ impl SearchFilters {
         copy: &[u8],
     ) -> Result<Comparison> {
         let head = Head::decode(copy, &segment.filter_digest()).filter(Head::has_columns);
-        let Some(outline) = head.and_then(|head| head.outline()) else { return Ok(Comparison::Same) };
-        let Some(settings) = outline.settings() else { return Ok(Comparison::OtherRules) };
-        if Build::in_memory(segment.clone(), records.clone(), Arc::new(settings))?.starts_with(copy) {
+        let Some((outline, version)) = head.and_then(|head| Some((head.outline()?, head.version()))) else {
             return Ok(Comparison::Same);
+        };
+        let Some(settings) = outline.settings() else { return Ok(Comparison::OtherRules) };
+        let mut built = Build::in_memory(segment.clone(), records.clone(), Arc::new(settings))?;
+        if version == 3 {
+            Head::renumber_as_version_3(&mut built);
+        }
+        if built.starts_with(copy) {
+            return Ok(Comparison::Same);
+        }
+        let true_outline = Head::decode(&built, &segment.filter_digest()).and_then(|head| head.outline());
+        if version == 3 && true_outline.is_some_and(|outline| outline.may_differ_in_version_3()) {
+            return Ok(Comparison::OtherRules);
         }
         self.mismatches.fetch_add(1, Relaxed);
         Ok(Comparison::Mismatch)

@@ -63,6 +63,12 @@ fn look_up(file: &Opened, plan: &Plan) -> io::Result<Lookup> {
 }
 
 impl SearchFilters {
+    /// Whether any event of a segment may match, as far as its whole file on this disk says. Blocks.
+    pub(super) fn may_match(&self, segment: &ListedSegment, plan: &Plan) -> bool {
+        self.open(segment).and_then(|file| look_up(&file, plan)).ok()
+            != Some(Lookup::Only(Candidates::default()))
+    }
+
     /// The events of a segment that may match, by its filter in the archive; `None` after any failure. That takes
     /// three requests at most, and two more without the local head.
     pub async fn fetch_candidates(

@@ -17,11 +17,19 @@ mod removals;
 mod tests;
 mod write;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use base::memory::Meter;
 use bytes::Bytes;
-use proof::{error::Result, retention::Removed, stream_name::StreamName, types::Seq};
+use proof::{
+    error::Result,
+    retention::Removed,
+    stream_name::{StreamName, own_prefix},
+    types::Seq,
+};
 
 pub(super) use self::{gaps::Gaps, removals::Removals};
 use super::{
@@ -126,6 +134,22 @@ impl Segment {
                 .filter_map(|value| Some((self.seq_of(value.number), value.request?))),
         );
         Ok(all)
+    }
+
+    /// The names and slashes of the streams that have an erased event at these positions.
+    #[doc(hidden)]
+    pub fn streams_with_erased(&self, positions: Range<Seq>) -> Result<BTreeSet<Vec<u8>>> {
+        let (removals, mut kept, mut prefixes) = (self.removals()?, KeptBlocks::default(), BTreeSet::new());
+        for value in removals.values(self.numbers(positions)).filter(|value| value.request.is_some()) {
+            let (run, seq) =
+                (kept.first_run(self, &(value.number..value.number + 1))?, self.seq_of(value.number));
+            if run.is_keyed() {
+                prefixes.extend(own_prefix(&self.key_of_removed(seq)?, seq).map(<[u8]>::to_vec));
+            } else {
+                prefixes.insert(kept.prefix(self, run.stream)?.to_vec());
+            }
+        }
+        Ok(prefixes)
     }
 
     /// Whether the segment still holds any of these records.

@@ -64,6 +64,8 @@ pub struct Search {
     fingerprint: Option<u32>,
     /// The query, unless an earlier page has had its advice.
     advised: Option<query::Query>,
+    /// The selector and the positions of an export, on its first page.
+    exported: Option<(Selector, Range<Seq>)>,
     searcher: Searcher,
     app: Arc<App>,
     scope: Scope,
@@ -279,6 +281,8 @@ impl Search {
             positions.start = start.clamp(positions.start, positions.end);
             positions.end = end.clamp(positions.start, positions.end);
         }
+        let is_advised_export = advised.is_some() && purpose == Purpose::Export;
+        let exported = is_advised_export.then(|| (filter.selector().clone(), positions.clone()));
         let mut fingerprint = None;
         let hits = if is_by_time {
             let clock = match path {
@@ -301,6 +305,7 @@ impl Search {
             is_by_time,
             fingerprint,
             advised,
+            exported,
             searcher,
             app: Arc::clone(app),
             scope,
@@ -316,6 +321,9 @@ impl Search {
             None => Vec::new(),
         };
         warnings.extend(self.hits.warning());
+        if let Some((selector, positions)) = &self.exported {
+            warnings.extend(self.searcher.erasure_warning(selector, positions.clone()).await);
+        }
         let (end, fingerprint) =
             (self.hits.left().end, self.fingerprint.map(|own| format!("-{own}")).unwrap_or_default());
         let cursor = self.hits.cursor().map(|(time_ns, seq)| format!("{time_ns}-{seq}-{end}{fingerprint}"));

@@ -1,0 +1,250 @@
+//! Says why nothing matches. A cause is named only if the list of streams shows it, or if the changed search finds an event.
+
+use std::{ops::Range, sync::LazyLock, time::Duration};
+
+use client::{Client, SearchQuery, StreamInfo};
+use futures_util::future::join_all;
+use proof::types::{Record, Seq};
+use regex::Regex;
+use search::query::{FieldPath, LogQuery, Selector, TimeField, TimeHint, View, ignoring_case, quote};
+use tokio::time::{Instant, timeout_at};
+
+use super::{
+    Failure,
+    moment::{Iso, Moment},
+    print::{printable, stream_of},
+    selection::{PlainText, Question, Selection},
+    streams,
+};
+
+/// The changed searches look at no more positions, unless the period bounds them, and all of them end within this time.
+const SAMPLE_POSITIONS: u64 = 1_000_000;
+const CHECK_WITHIN: Duration = Duration::from_secs(3);
+
+/// `sender="ann"`, where the name lacks its id.
+static SENDER: LazyLock<Option<Regex>> =
+    LazyLock::new(|| Regex::new(r#"\bsender\s*=\s*["`]([\w.@-]+)["`]"#).ok());
+
+/// "no events match", with the cause if one is found.
+pub(super) async fn explain(
+    client: &Client,
+    selection: &Selection,
+    question: Option<&Question>,
+) -> Result<String, Failure> {
+    if let Some(name) = selection.selector.as_ref().and_then(Selector::only_stream) {
+        streams::check_grant(client, name).await?;
+    }
+    let what = if selection.selector.is_some() { "events" } else { "records" };
+    Ok(match cause(client, selection, question).await {
+        Some(cause) => format!("no {what} match: {cause}"),
+        None => format!("no {what} match"),
+    })
+}
+
+/// The likeliest cause of an empty result.
+pub(super) async fn cause(
+    client: &Client,
+    selection: &Selection,
+    question: Option<&Question>,
+) -> Option<String> {
+    let (selector, known) = (selection.selector.as_ref()?, streams::known(client).await?);
+    let listed = streams::cause(selection, &known);
+    let Some((check, question)) = question.and_then(|question| {
+        Some((Check::new(client, selection, question.events()?, (selector, &known))?, question))
+    }) else {
+        return listed;
+    };
+    // A metric query can have no result for other reasons, such as a threshold.
+    if check.logql != question.logql && check.newest(check.asked(check.logql)).await != Some(None) {
+        return listed;
+    }
+    let (other_clock, outside) = check.period().await.unwrap_or_default();
+    if other_clock.is_some() || listed.is_some() || outside.is_some() {
+        return other_clock.or(listed).or(outside);
+    }
+    let changes = check.changes(question.text.as_ref());
+    let found = join_all(changes.iter().map(|(query, _)| check.newest(query.clone()))).await;
+    changes.into_iter().zip(found).find_map(|((_, cause), found)| found.flatten().map(|_| cause))
+}
+
+/// Asks a search again with one thing changed.
+struct Check<'a> {
+    client: &'a Client,
+    selection: &'a Selection,
+    logql: &'a str,
+    sample: Range<Seq>,
+    deadline: Instant,
+}
+
+impl<'a> Check<'a> {
+    /// None if the selector chooses no stream.
+    fn new(
+        client: &'a Client,
+        selection: &'a Selection,
+        logql: &'a str,
+        (selector, known): (&Selector, &[StreamInfo]),
+    ) -> Option<Self> {
+        let selected = known.iter().filter(|info| selector.matches(info.stream.as_str()) != Ok(false));
+        let position = |moment: Option<Moment>| moment.and_then(|moment| moment.split().0);
+        let end = selected.map(|info| info.last_seq.plus(1)).max()?;
+        let end = position(selection.until).map_or(end, |until| until.min(end));
+        let start =
+            Seq(end.0.saturating_sub(SAMPLE_POSITIONS)).max(position(selection.since).unwrap_or_default());
+        Some(Self {
+            client,
+            selection,
+            logql,
+            sample: start.min(end)..end,
+            deadline: Instant::now() + CHECK_WITHIN,
+        })
+    }
+
+    /// A query in the range that was asked for.
+    fn asked(&self, logql: &str) -> SearchQuery {
+        let mut query = self.selection.search(logql);
+        if !self.selection.has_time() || self.selection.time_field.is_some() {
+            query.from = Some(self.sample.start);
+        }
+        (query.to, query.newest_first) = (Some(self.sample.end), true);
+        query
+    }
+
+    /// The same query in the same period, by another time field or else by arrival.
+    fn by_clock(&self, hint: Option<&TimeHint>) -> SearchQuery {
+        let mut query = self.asked(self.logql);
+        (query.from, query.by_time) = (Some(self.sample.start), false);
+        query.time_field = hint.map(|hint| hint.field.clone());
+        query.time_zone = hint.filter(|hint| hint.needs_zone).map(|_| "UTC".to_owned());
+        query
+    }
+
+    /// The newest match, if there is one. None if that is not known in time.
+    async fn newest(&self, query: SearchQuery) -> Option<Option<Record>> {
+        let mut search = self.client.search(query);
+        loop {
+            match timeout_at(self.deadline, search.next(1)).await.ok()?.ok()? {
+                Some(events) if events.is_empty() => {}
+                events => return Some(events.and_then(|mut events| events.pop())),
+            }
+        }
+    }
+
+    /// If events match outside the period: which other time has one inside, and else where they lie.
+    async fn period(&self) -> Option<(Option<String>, Option<String>)> {
+        let mut unbounded = Some(self.by_clock(None)).filter(|_| self.selection.has_time())?;
+        (unbounded.since_ms, unbounded.until_ms) = (None, None);
+        let event = self.newest(unbounded).await??;
+        let own_ns = self.time_field(&event).and_then(|mut field| field.read(&event.value)?.usable_ns());
+        for hint in TimeHint::all_of(&event.value).iter().filter(|_| own_ns.is_none()) {
+            if let Some(Some(_)) = self.newest(self.by_clock(Some(hint))).await {
+                return Some((Some(self.other_field(hint)), None));
+            }
+        }
+        if own_ns.is_some() && self.newest(self.by_clock(None)).await.flatten().is_some() {
+            let (by, remedy) = match self.selection.time_field {
+                Some(_) => ("--time-field", "omit that option"),
+                None => ("the stream's time field", "use --arrival (with scribe export: --by arrival)"),
+            };
+            let cause = format!(
+                "--since and --until select by {by}, but matching events arrived in this period: {remedy}"
+            );
+            return Some((Some(cause), None));
+        }
+        let when = match own_ns {
+            Some(ns) => format!("has the time {}", Iso(ns.unsigned_abs() / 1_000_000)),
+            None if self.selection.time_field.is_some() => return None,
+            None => format!("arrived at {}", Iso(event.timestamp_ms)),
+        };
+        Some((None, Some(format!("events match outside this period; the last of them {when}"))))
+    }
+
+    /// What the search has read the event's time by; none for its arrival.
+    fn time_field(&self, event: &Record) -> Option<TimeField> {
+        let Selection { time_field, time_zone, by_time, settings, .. } = self.selection;
+        match time_field {
+            Some(path) => TimeField::parse(path).ok()?.in_zone(time_zone.as_deref()).ok(),
+            None => settings.of(stream_of(event)?).filter(|_| *by_time)?.1.reader().ok()?,
+        }
+    }
+
+    fn other_field(&self, hint: &TimeHint) -> String {
+        let by = match self.selection.time_field {
+            Some(_) => "--time-field reads no time in matching events",
+            None => "--since and --until select by time of arrival",
+        };
+        format!("{by}, but the events' own times are in this period: use {}", options_of(hint))
+    }
+
+    /// The searches that the user may have meant, each with the cause that it would show. The likeliest comes first.
+    fn changes(&self, text: Option<&PlainText>) -> Vec<(SearchQuery, String)> {
+        let mut changes = Vec::new();
+        if LogQuery::parse(self.logql).is_ok_and(|log| log.looks_for_letters()) && !self.logql.contains("(?i")
+        {
+            let cause = "the search is case-sensitive; to ignore case, use -i";
+            changes.extend(ignoring_case(self.logql).map(|logql| (self.asked(&logql), cause.to_owned())));
+        }
+        if let Some((sender, found)) =
+            SENDER.as_ref().and_then(|sender| Some((sender, sender.captures(self.logql)?)))
+        {
+            let test = format!("sender=~{}", quote(&format!("{}#.*", regex::escape(&found[1]))));
+            let logql = sender.replace(self.logql, regex::NoExpand(&test));
+            changes.push((self.asked(&logql), format!("the names of API keys end in #ID, so use {test}")));
+        }
+        if let Some(text) = text {
+            changes.extend(other_readings(&text.typed).into_iter().filter_map(|(stages, view, cause)| {
+                let logql = format!("{} {stages}", text.selector);
+                let mut query =
+                    self.asked(&if text.ignores_case { ignoring_case(&logql).ok()? } else { logql });
+                query.view = view;
+                Some((query, format!("{cause}, search for {}", shell_word(&stages))))
+            }));
+        }
+        let mut in_other_view = self.asked(self.logql);
+        let cause;
+        (in_other_view.view, cause) = match in_other_view.view {
+            View::Line => (
+                View::Stored,
+                "the query sees only each event's line, and matches the stored event: use --view stored",
+            ),
+            _ => (View::Line, "the query sees the stored event, and matches its line: use --view line"),
+        };
+        let depends_on_view = LogQuery::parse(self.logql).is_ok_and(|log| log.depends_on_view());
+        changes.extend((depends_on_view && text.is_none()).then(|| (in_other_view, cause.to_owned())));
+        changes
+    }
+}
+
+/// The stages that plain text may have stood for, each with its view and the start of a cause.
+fn other_readings(typed: &str) -> Vec<(String, View, &'static str)> {
+    let mut readings = Vec::new();
+    if let Some((name, value)) = typed.split_once('=').filter(|(name, _)| FieldPath::parse(name).is_some()) {
+        let (name, value) =
+            (name.trim().replace(['.', '-', '@'], "_"), quote(value.trim().trim_matches('"')));
+        let cause = "the query was treated as plain text; to filter by field";
+        readings.extend(
+            ["json", "logfmt"].map(|parser| (format!("| {parser} | {name}={value}"), View::Line, cause)),
+        );
+    }
+    let words = Vec::from_iter(typed.split_whitespace().map(|word| format!("|= {}", quote(word))));
+    if words.len() > 1 {
+        readings.push((
+            words.join(" "),
+            View::Line,
+            "the text was matched as one phrase; for its words in any order",
+        ));
+    }
+    readings
+}
+
+/// The options that take an event's time as a hint says.
+pub(super) fn options_of(hint: &TimeHint) -> String {
+    let zone = if hint.needs_zone { " with --time-zone, such as UTC" } else { "" };
+    format!("--time-field {}{zone}", shell_word(&hint.field))
+}
+
+/// The text as one argument of a shell's command.
+fn shell_word(text: &str) -> String {
+    let text = printable(text.as_bytes(), usize::MAX);
+    let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "_-.@".contains(c));
+    if is_plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}

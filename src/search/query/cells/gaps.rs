@@ -1,0 +1,70 @@
+//! What the cells of a stream lack for one count. The events that this concerns are read.
+//!
+//! Cells of version 3 know neither flat keys nor a derived `service_name`. Of an OpenTelemetry event they have one label and no scope,
+//! and they take such an event for a plain one if it has no `service.name`.
+
+use super::{Judge, PUSHED, USUAL_COLUMNS, columns_of, judge::Names};
+use crate::query::{
+    StreamSettings, View,
+    fields::{Path, is_new_in_version_4, is_otlp_label},
+    label_set::SERVICE_NAME,
+    log::Stage,
+    metric::Grouping,
+};
+
+#[derive(Debug, Default)]
+pub(super) struct Gaps {
+    /// Whether the count looks for metadata in OpenTelemetry's events, of which cells have none without a line field.
+    lacks_metadata: bool,
+    /// In version 3, whether the cells of all such events fall short.
+    of_pushed: bool,
+    of_otlp: bool,
+    of_unlabelled: bool,
+    /// Whether an empty value at a path may stand for a flat key.
+    pub lacks_flat_keys: bool,
+}
+
+impl Gaps {
+    pub fn new(judge: &Judge, then: &StreamSettings, is_of_version_3: bool) -> Self {
+        let lacks_metadata =
+            then.line_field.is_none() && judge.query.view == View::Line && !judge.unparsed_names.is_empty();
+        if !is_of_version_3 {
+            return Self { lacks_metadata, ..Self::default() };
+        }
+        let (names, selector) = (|| judge.names.iter().map(String::as_str), &judge.query.selector);
+        let extracts = judge.query.stages.iter().any(|stage| matches!(stage, Stage::Extract(_)));
+        let has_column =
+            columns_of(&then.columns).iter().any(|own| own.name.as_deref() == Some(SERVICE_NAME));
+        let of_pushed = names().any(|name| name == SERVICE_NAME) && (extracts || has_column);
+        let reads_any = matches!(judge.grouping, Grouping::Without(_))
+            || names().any(|name| name != SERVICE_NAME && !USUAL_COLUMNS.contains(&name));
+        let has_flat_line =
+            then.line_field.as_deref().and_then(Path::parse).is_some_and(|path| path.has_flat_form());
+        Self {
+            lacks_metadata,
+            of_pushed,
+            of_otlp: of_pushed
+                || reads_any
+                || selector.tests().any(|(name, _)| name != SERVICE_NAME && is_otlp_label(name)),
+            of_unlabelled: lacks_metadata
+                || selector.has_otlp_labels()
+                || names().any(is_new_in_version_4)
+                || then.suggests_otlp() && reads_any
+                || has_flat_line && (reads_any || extracts),
+            lacks_flat_keys: true,
+        }
+    }
+
+    pub const fn are_any(&self) -> bool {
+        self.lacks_metadata || self.of_pushed || self.of_otlp || self.of_unlabelled
+    }
+
+    /// Whether they concern an event with these names, if a count reads `unparsed_names` before any parser.
+    pub fn concern(&self, names: Names<'_>, unparsed_names: &[String]) -> bool {
+        match names.kind {
+            PUSHED => self.of_pushed,
+            _ if names.labels.is_empty() => self.of_unlabelled,
+            _ => self.of_otlp || self.lacks_metadata && unparsed_names.iter().any(|name| !names.has(name)),
+        }
+    }
+}
