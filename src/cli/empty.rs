@@ -21,6 +21,8 @@ use super::{
 const SAMPLE_POSITIONS: u64 = 1_000_000;
 const CHECK_WITHIN: Duration = Duration::from_secs(3);
 
+const BY_ARRIVAL: &str = ". Times mean arrival unless a time field is set or given with --time-field";
+
 /// `sender="ann"`, where the name lacks its id.
 static SENDER: LazyLock<Option<Regex>> =
     LazyLock::new(|| Regex::new(r#"\bsender\s*=\s*["`]([\w.@-]+)["`]"#).ok());
@@ -60,7 +62,9 @@ pub(super) async fn cause(
     }
     let (other_clock, outside) = check.period().await.unwrap_or_default();
     if other_clock.is_some() || listed.is_some() || outside.is_some() {
-        return other_clock.or(listed).or(outside);
+        // The events may have times that no check could read, such as those without a year.
+        let by_arrival = if outside.is_some() && selection.is_by_arrival() { BY_ARRIVAL } else { "" };
+        return other_clock.or_else(|| Some(listed.or(outside)? + by_arrival));
     }
     let changes = check.changes(question.text.as_ref());
     let found = join_all(changes.iter().map(|(query, _)| check.newest(query.clone()))).await;
@@ -140,7 +144,8 @@ impl<'a> Check<'a> {
                 return Some((Some(self.other_field(hint)), None));
             }
         }
-        if own_ns.is_some() && self.newest(self.by_clock(None)).await.flatten().is_some() {
+        let is_implied = self.selection.has_implied_period;
+        if own_ns.is_some() && !is_implied && self.newest(self.by_clock(None)).await.flatten().is_some() {
             let (by, remedy) = match self.selection.time_field {
                 Some(_) => ("--time-field", "omit that option"),
                 None => ("the stream's time field", "use --arrival (with scribe export: --by arrival)"),
@@ -155,7 +160,8 @@ impl<'a> Check<'a> {
             None if self.selection.time_field.is_some() => return None,
             None => format!("arrived at {}", Iso(event.timestamp_ms)),
         };
-        Some((None, Some(format!("events match outside this period; the last of them {when}"))))
+        let remedy = if is_implied { "; to count another period, use --since and --until" } else { "" };
+        Some((None, Some(format!("events match outside this period; the last of them {when}{remedy}"))))
     }
 
     /// What the search has read the event's time by; none for its arrival.
@@ -170,7 +176,7 @@ impl<'a> Check<'a> {
     fn other_field(&self, hint: &TimeHint) -> String {
         let by = match self.selection.time_field {
             Some(_) => "--time-field reads no time in matching events",
-            None => "--since and --until select by time of arrival",
+            None => "the period selects by time of arrival",
         };
         format!("{by}, but the events' own times are in this period: use {}", options_of(hint))
     }
@@ -217,7 +223,9 @@ impl<'a> Check<'a> {
 /// The stages that plain text may have stood for, each with its view and the start of a cause.
 fn other_readings(typed: &str) -> Vec<(String, View, &'static str)> {
     let mut readings = Vec::new();
-    if let Some((name, value)) = typed.split_once('=').filter(|(name, _)| FieldPath::parse(name).is_some()) {
+    if let Some((name, value)) =
+        typed.split_once(['=', ':']).filter(|(name, _)| FieldPath::parse(name).is_some())
+    {
         let (name, value) =
             (name.trim().replace(['.', '-', '@'], "_"), quote(value.trim().trim_matches('"')));
         let cause = "the query was treated as plain text; to filter by field";

@@ -2,6 +2,7 @@
 
 mod counts;
 mod events;
+mod imported;
 mod total;
 
 use std::{io::Write, time::Duration};
@@ -89,7 +90,12 @@ pub(super) async fn run<W: Write>(
         }
         Query::Log(_) => events::run(client, printer, &args, &question, &selection).await,
         Query::Metric(metric) => counts::run(client, printer, &args, (&question, metric), &selection).await,
+    }?;
+    if !args.follow && !criteria.arrival {
+        printer.flush()?;
+        imported::warn(client, &selection).await;
     }
+    Ok(())
 }
 
 /// Warns of a wrong clock, and of a position beyond the end.

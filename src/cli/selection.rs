@@ -146,7 +146,7 @@ pub(super) struct Criteria {
     pub time_zone: Option<String>,
     /// Use the arrival time, even for streams that have a time field.
     #[arg(long, conflicts_with = "time_field", help_heading = "Time range")]
-    arrival: bool,
+    pub arrival: bool,
     /// Stop after this many events.
     #[arg(long, short = 'n', value_parser = positive, help_heading = "Search")]
     pub limit: Option<usize>,
@@ -176,7 +176,7 @@ impl Criteria {
             time_zone: self.time_zone.clone(),
             view: self.view.unwrap_or(if question.text.is_some() { View::Stored } else { View::Line }),
             by_time: matches!(question.query, Query::Metric(_)) && self.time_field.is_some(),
-            settings: Arc::default(),
+            ..Selection::default()
         };
         selection.check().map(|()| selection)
     }
@@ -224,6 +224,8 @@ pub(super) struct Selection {
     pub view: View,
     /// Whether range and order go by own times.
     pub by_time: bool,
+    /// Whether the period is only the range in a metric query's brackets.
+    pub has_implied_period: bool,
     /// The settings of streams, once they were asked for.
     pub settings: Arc<SettingsTable>,
 }

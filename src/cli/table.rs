@@ -44,7 +44,9 @@ impl Table {
     }
 
     pub(super) fn warning(&self) -> Option<String> {
-        let (name, _) = self.names().iter().zip(&self.has_text).find(|(_, has_text)| !**has_text)?;
+        let empty = self.names().iter().zip(&self.has_text).filter(|(_, has_text)| !**has_text);
+        let empty = Vec::from_iter(empty.map(|(name, _)| name));
+        let (name, others) = empty.split_first()?;
         let advice = match name.as_str() {
             "sender" => {
                 r#"this column shows the API key that sent the event; for the event's own field, use ["sender"]"#
@@ -52,8 +54,9 @@ impl Table {
             _ if name.contains('.') => {
                 "a label, an attribute of OpenTelemetry or a field of logfmt has _ in place of each dot"
             }
-            _ => "a nested field is written as user.name",
+            _ => "a nested field is written as user.name, and a field of text needs a parser in the query",
         };
-        Some(format!("warning: the column {name} is empty in every event; {advice}"))
+        let others: String = others.iter().map(|name| format!(", and so is {name}")).collect();
+        Some(format!("warning: the column {name} is empty in every event{others}; {advice}"))
     }
 }

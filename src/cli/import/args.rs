@@ -44,7 +44,7 @@ pub(in crate::cli) struct ImportArgs {
     #[arg(long, value_name = "REGEX", requires = "stream", conflicts_with = "csv", value_parser = Regex::new)]
     #[arg(help_heading = "Events (with --stream)")]
     multiline: Option<Regex>,
-    /// Treat the first CSV row as an event, not as column names.
+    /// Treat the first CSV row as an event, not as column names. Implies --csv if no input is a folder or named .csv.
     #[arg(long, requires = "stream", help_heading = "Events (with --stream)")]
     no_header: bool,
     /// Treat the first CSV row as column names, even if it looks like an event.
@@ -85,7 +85,10 @@ impl ImportArgs {
             value: self.value_column.clone(),
             whole_row: self.whole_row,
         };
-        if self.csv || matches!(extension, "csv" | "tsv") {
+        if self.csv
+            || matches!(extension, "csv" | "tsv")
+            || member.is_none() && self.has_header_flag_for(path)
+        {
             let mapping = if self.stream.is_some() { Mapping::Events } else { Mapping::Records(columns) };
             let first_row = match (self.header, self.no_header) {
                 (true, _) => FirstRow::Header,
@@ -103,6 +106,17 @@ impl ImportArgs {
         } else {
             Form::Ndjson
         }
+    }
+
+    /// Whether a flag about the header can only mean this file: it was named, and no named input is CSV by its name.
+    fn has_header_flag_for(&self, path: &Path) -> bool {
+        let may_be_csv =
+            |path: &PathBuf| path.is_dir() || matches!(&*input::files::extension(path, true), "csv" | "tsv");
+        (self.header || self.no_header)
+            && self.envelope.is_none()
+            && self.multiline.is_none()
+            && self.file.iter().any(|named| named == path)
+            && !self.file.iter().any(may_be_csv)
     }
 
     pub(super) fn has_pipe(&self) -> bool {

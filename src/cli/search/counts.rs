@@ -58,7 +58,11 @@ pub(super) async fn run<W: Write>(
         }
     };
     if series.is_empty() {
-        let counted = Selection { since: Some(Moment::Time(counted_since)), ..selection.clone() };
+        let counted = Selection {
+            since: Some(Moment::Time(counted_since)),
+            has_implied_period: since.is_none(),
+            ..selection.clone()
+        };
         let cause = empty::cause(client, &counted, Some(question)).await;
         let cause = cause.map_or_else(String::new, |cause| format!(": {cause}"));
         let since = Iso(counted_since);

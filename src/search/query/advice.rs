@@ -241,7 +241,7 @@ impl Advisor {
             || (*is_parsed || is_line && is_derived) && field.is_in_result
             || is_line && (field.is_label || field.is_metadata)
         {
-            other_case(used, field).filter(|_| self.is_empty)
+            similar_value(used, field).filter(|_| self.is_empty)
         } else if !is_line && sample.has_pushed {
             Some(format!(
                 "{name} is a field of entries pushed through the Loki API; to query it, use view=line or --view line"
@@ -302,14 +302,22 @@ impl Advisor {
     }
 }
 
-fn other_case(Use { name, test, .. }: &Use, field: &Field) -> Option<String> {
-    let Some(TextTest { expected: Expected::Text(wanted), is_negated: false }) = test else { return None };
-    let lower = (!field.values.contains(wanted)).then(|| wanted.to_lowercase())?;
-    let other = field.values.iter().find(|value| value.to_lowercase() == lower)?;
-    Some(format!("matching is case-sensitive, and {name} has the value {other:?}"))
+/// Names a sampled value that is almost the wanted one: in another case, or with more behind it.
+fn similar_value(Use { name, test, .. }: &Use, field: &Field) -> Option<String> {
+    let wanted =
+        test.as_ref()?.equal_to().filter(|wanted| !wanted.is_empty() && !field.values.contains(*wanted))?;
+    let lower = wanted.to_lowercase();
+    if let Some(other) = field.values.iter().find(|value| value.to_lowercase() == lower) {
+        return Some(format!("matching is case-sensitive, and {name} has the value {other:?}"));
+    }
+    let is_longer = |value: &&String| {
+        value.strip_prefix(wanted).is_some_and(|rest| rest.starts_with([' ', '\'', '"', ',', ';']))
+    };
+    let other = field.values.iter().find(is_longer)?;
+    Some(format!("a field filter compares the whole value, and {name} has the value {other:?}"))
 }
 
-fn missing(Use { name, is_parsed, is_in_selector, .. }: &Use, sample: &FieldSample) -> String {
+fn missing(Use { name, test, is_parsed, is_in_selector, .. }: &Use, sample: &FieldSample) -> String {
     let lower = name.to_lowercase();
     let names = || {
         sample
@@ -334,10 +342,19 @@ fn missing(Use { name, is_parsed, is_in_selector, .. }: &Use, sample: &FieldSamp
     } else if let Some(path) = array {
         format!("; | json skips arrays: use | json {name}={}", super::quote(path))
     } else {
-        nearest(name, names()).map_or_else(String::new, |other| format!("; did you mean {other}?"))
+        let value = test.as_ref().and_then(TextTest::equal_to);
+        let has_value =
+            |other: &&str| value.is_some_and(|value| sample.fields[*other].values.contains(value));
+        let with_value = || names().filter(has_value);
+        match (nearest(name, with_value()), with_value().next()) {
+            (None, Some(other)) => format!("; the value that you ask for is in {other}"),
+            (near, _) => near
+                .or_else(|| nearest(name, names()))
+                .map_or_else(String::new, |other| format!("; did you mean {other}?")),
+        }
     };
     let advice = if advice.is_empty() && !is_in_selector && !is_parsed {
-        "; to extract fields, add | json or | logfmt before it".to_owned()
+        "; to extract fields, add | json or | logfmt before it, or for other text | pattern".to_owned()
     } else {
         advice
     };

@@ -84,7 +84,7 @@ fn a_count_over_a_period_equals_the_list() {
     assert_eq!(search(&site, &["user=ann", "--count"], true), "31\n");
     assert_eq!(
         search(&site, &["user=ann", "-c", "--since", "1", "--until", "7", "--format", "json"], true),
-        "{\"count\":1}\n"
+        "{\"count\":2}\n"
     );
 }
 
@@ -108,9 +108,10 @@ fn a_users_day_is_found_in_nginx_postgresql_and_dotted_json() {
         "{refusal}"
     );
     site.says(&["search", "--stream", "db"], 1, "stream db not found");
-    import(&site, "db.csv", &rows, &["--no-header"], 0);
+    import(&site, "db.log", &rows, &["--no-header"], 0);
+    // The seventh row repeats the first, and is skipped as a header.
     import(&site, "insists.csv", &rows, &["--header"], 0);
-    assert_eq!(search(&site, &["--stream", "insists", "--count"], true), "11\n");
+    assert_eq!(search(&site, &["--stream", "insists", "--count"], true), "10\n");
     let events = lines(&|day, user| {
         json!({"event.created": format!("2026-03-0{day}T09:00:00Z"), "user.name": user}).to_string()
     });
@@ -129,6 +130,9 @@ fn a_users_day_is_found_in_nginx_postgresql_and_dotted_json() {
             site.scribe(&[&question[..], &["--time-field", field]].concat(), 0),
             (count.to_owned(), String::new())
         );
+        let since = ["search", "--stream", stream, "--since", "2026-03-03", "--count"];
+        site.says(&since, 0, &format!("Run scribe streams set {stream} --time-field {hint},"));
+        assert_eq!(site.scribe(&[&since[..], &["--arrival"]].concat(), 0).1, "");
         assert_eq!(site.scribe(&["streams", "set", stream, "--time-field", field], 0).1, "");
         assert_eq!(site.scribe(&question, 0), (count.to_owned(), String::new()));
     }
@@ -139,7 +143,7 @@ fn a_users_day_is_found_in_nginx_postgresql_and_dotted_json() {
     site.says(
         &["streams", "set", "ins*", "--columns", "usr"],
         0,
-        "the field usr is not in the newest 11 events",
+        "the field usr is not in the newest 10 events",
     );
     for (option, field, expected) in [
         ("--columns", "user.name,usr", "the field usr is not in the newest 6 events"),

@@ -152,6 +152,8 @@ fn ask(site: &Site, route: &str, params: &[(&str, &str)]) -> BTreeMap<String, Ve
     for series in answer["result"].as_array_mut().unwrap() {
         let mut labels = series[if route == "query" { "metric" } else { "stream" }].take();
         let stream = labels.as_object_mut().unwrap().remove("stream").unwrap();
+        // Only pushed entries and OpenTelemetry's events get this label.
+        labels.as_object_mut().unwrap().remove("service_name");
         let rows = found.entry(stream.as_str().unwrap().to_owned()).or_default();
         match series["values"].as_array() {
             Some(entries) => rows.extend(entries.iter().map(|entry| {

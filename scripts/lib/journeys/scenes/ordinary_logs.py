@@ -46,10 +46,12 @@ class Form:
 
 
 FORMS = {
-    "web": Form(nginx, ("--time-field=__line__",), '{stream="web"} | pattern "<_> - <user> <_>" | user="ann"'),
+    "web": Form(
+        nginx, ("--time-field=__line__", "--line-field="), '{stream="web"} | pattern "<_> - <user> <_>" | user="ann"'
+    ),
     "app": Form(
         dotted,
-        ("--time-field=event.created", "--columns=user.name"),
+        ("--time-field=event.created", "--columns=user.name", "--line-field="),
         '{stream="app"} | json user="user.name" | user="ann"',
     ),
     "otel": Form(
@@ -67,7 +69,7 @@ class Site(Promises):
         super().__init__(Cluster(run, 3, with_notice(1)))
         self.matches: dict[Batch, int] = {}
         for stream, form in FORMS.items():
-            self.cluster.set_stream(stream, "--time-zone=", "--line-field=", *form.settings)
+            self.cluster.set_stream(stream, "--time-zone=", *form.settings)
 
     def send_days(self, stream: str, count: int) -> Batch:
         word, seconds = new_id(self.draw), range(FIRST_SECOND, FIRST_SECOND + 3 * DAY_SECS)

@@ -22,6 +22,8 @@ fn advice_comes_from_the_real_fields() {
     for (query, is_empty, words) in [
         ("{} | json | userName!=`ann`", false, "did you mean who_userName?"),
         ("{} | json | who_userName=`ann`", true, "has the value \"Ann\""),
+        ("{} | json | column=`get`", true, "the value that you ask for is in verb"),
+        ("{} | json | log=`{`", true, "compares the whole value"),
         ("{} | json | targets_id=1", true, "targets_id=\"targets[*].id\""),
         ("{} | json | code=1", true, "line_format \"{{.log}}\""),
         ("{verb!=`get`}", false, "filter by | json | verb="),
