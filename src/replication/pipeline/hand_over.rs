@@ -90,8 +90,12 @@ pub async fn hand_over_to_better(
             continue;
         };
         base::info!(heir, why, "transferring leadership to a healthier member");
+        let transferred = match mine {
+            Fitness::SLOW => consensus.transfer_to_faster(heir, PATIENCE).await,
+            _ => consensus.transfer_leadership(heir, PATIENCE).await,
+        };
         // A stalled member may not learn that its heir has taken over.
-        if let Err(error) = consensus.transfer_leadership(heir, PATIENCE).await
+        if let Err(error) = transferred
             && !is_stalled
         {
             base::warn!(%error, heir, "leadership transfer failed; retrying");

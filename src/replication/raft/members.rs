@@ -141,6 +141,19 @@ impl Consensus {
     /// [`Code::Conflict`] when it does not answer this leader or lags: nothing is changed then. [`Code::NoQuorum`] when it has
     /// not taken leadership within `patience`; then this one may still lead, or yet another.
     pub async fn transfer_leadership(&self, to: NodeId, patience: Duration) -> Result<()> {
+        self.transfer(to, patience, false).await
+    }
+
+    /// As [`Consensus::transfer_leadership`], if the member has the whole log as soon as nothing new is proposed. One that is still
+    /// writing it would refuse to take over, and nobody would lead until the disks had caught up.
+    ///
+    /// # Errors
+    /// Also [`Code::Overloaded`] for such a member; this one then still leads.
+    pub async fn transfer_to_faster(&self, to: NodeId, patience: Duration) -> Result<()> {
+        self.transfer(to, patience, true).await
+    }
+
+    async fn transfer(&self, to: NodeId, patience: Duration, needs_whole_log: bool) -> Result<()> {
         let refused = |why: String| Error::new(Code::NoQuorum, why).retry_after(Duration::from_millis(500));
         if self.is_leader() && !self.answers(to).await {
             let why = format!(
@@ -155,6 +168,11 @@ impl Consensus {
         }
         let _transfer = self.succession.begin_transfer();
         self.finish_entries(DRAIN_MAX.min(patience / 2)).await;
+        let last = self.positions().proposed.saturating_sub(1);
+        if needs_whole_log && self.is_leader() && !self.still_has(to, last).await {
+            let why = format!("member {to} cannot keep up with the writes either: the leader is unchanged");
+            return Err(Error::new(Code::Overloaded, why));
+        }
         let (give_up, term) = (Instant::now() + patience, self.positions().term);
         while self.is_leader() {
             let stopped = |_| refused("consensus has stopped".into());

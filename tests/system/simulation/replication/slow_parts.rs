@@ -157,7 +157,7 @@ async fn finishes_for_who_waits(seed: u64, members: u64, sabotage: Sabotage) -> 
     cluster.machines.iter().for_each(|machine| machine.log_bytes_per_sec.store(0, Relaxed));
     sleep(secs(10)).await;
     cluster.wait_settled().await;
-    let (mut stored, mut acknowledged, mut without_leader) = (0, 0, Vec::new());
+    let (mut stored, mut acknowledged, mut interrupted) = (0, 0, Vec::new());
     for (key, counts, answered, answer) in tries {
         let is_stored = cluster[0].reader().newest(key.as_bytes()).unwrap().is_some();
         match answer {
@@ -165,10 +165,10 @@ async fn finishes_for_who_waits(seed: u64, members: u64, sabotage: Sabotage) -> 
             Some(Err(ref error))
                 if matches!(
                     (error.code(), is_stored),
-                    (Code::NoQuorum, false) | (Code::OutcomeUnknown, _)
+                    (Code::NoQuorum | Code::Unavailable, false) | (Code::OutcomeUnknown, _)
                 ) =>
             {
-                without_leader.push(answered);
+                interrupted.push(answered);
             }
             Some(Err(ref error)) => {
                 assert_eq!((error.code(), is_stored), (Code::Overloaded, false), "{error}")
@@ -178,10 +178,11 @@ async fn finishes_for_who_waits(seed: u64, members: u64, sabotage: Sabotage) -> 
         stored += u64::from(counts && is_stored);
         acknowledged += u64::from(counts && answer == Some(Ok(())));
     }
-    // The leader cannot tell that the other disks are as slow as its own, and may transfer leadership once.
-    if let Some((first, last)) = without_leader.iter().min().zip(without_leader.iter().max()) {
-        assert!(term() > first_term, "writes found no quorum, although no election took place");
-        assert!(*last - *first < secs(20), "writes found no quorum from {first:?} to {last:?}");
+    // The leader cannot tell that the other disks are as slow as its own, and may transfer leadership once. The successor's
+    // first entries can then stall the logs, as at the start.
+    if let Some((first, last)) = interrupted.iter().min().zip(interrupted.iter().max()) {
+        assert!(term() > first_term, "writes were interrupted, although no election took place");
+        assert!(*last - *first < secs(20), "writes were interrupted from {first:?} to {last:?}");
     }
     let capacity = lasts.as_secs() * RATE / REQUEST_BYTES;
     match acknowledged * 10 >= stored * 9 && acknowledged * 10 >= capacity * 8 {
@@ -199,8 +200,8 @@ fn under_lasting_overload_what_is_stored_is_acknowledged_and_the_disks_stay_busy
             |seed| sim::runtime(seed).block_on(finishes_for_who_waits(seed, members, Sabotage::default()));
         for_each_seed(10, |seed| play(seed).unwrap());
     }
-    // With this seed the leader transfers leadership.
-    const SEED: u64 = 6_581_521;
+    // With this seed the leader chose a successor that was still writing the log, and nobody led for 50 seconds.
+    const SEED: u64 = 107;
     sim::runtime(SEED).block_on(finishes_for_who_waits(SEED, 3, Sabotage::default())).unwrap();
     let planted = Sabotage { queue_for_ever: true, ..Sabotage::default() };
     sim::runtime(1).block_on(finishes_for_who_waits(1, 1, planted)).unwrap_err();
