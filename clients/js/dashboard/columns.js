@@ -40,7 +40,9 @@ export function defaultColumns(events, settings) {
   if (declared.length > 0) return streams.length > 1 ? [...new Set(['stream', ...declared])] : declared;
   const contents = events.map(contentOf);
   const isText = contents.filter(({ json }) => !json).length >= TEXT_SHARE_MIN * events.length;
-  return isText || streams.length > 1 ? ['stream', LINE] : guess(contents);
+  if (streams.length > 1) return ['stream', LINE];
+  const hasSeveralSenders = events.some(({ sender }) => sender !== events[0].sender);
+  return [...(isText ? ['stream', LINE] : guess(contents)), ...(hasSeveralSenders ? ['sender'] : [])];
 }
 
 /**
@@ -84,6 +86,5 @@ function guess(contents) {
     }
   }
   if (contents.some((content) => isBlank(content, [...columns]))) columns.add(LINE);
-  if (contents.some(({ event }) => event.sender !== contents[0].event.sender)) columns.add('sender');
   return [...columns];
 }

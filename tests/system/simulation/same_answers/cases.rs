@@ -104,7 +104,8 @@ fn a_list_of_series_keeps_the_plain_events_of_another_segment() {
         site.go_cold().await;
         let site = site.restart(Hidden::Archive).await;
         let series = site.loki(ROOT, "series", &[("match[]", APP.into())]).await;
-        assert_eq!(series["data"], json!([{"stream": "acme-app"}, {"stream": "acme-app", "app": "api"}]));
+        let pushed = json!({"stream": "acme-app", "app": "api", "service_name": "api"});
+        assert_eq!(series["data"], json!([{"stream": "acme-app"}, pushed]));
         site
     });
 }
