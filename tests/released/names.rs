@@ -72,14 +72,13 @@ fn cold_filters_of_version_3_hide_no_event_and_only_those_with_wrong_times_are_b
     let home = tempfile::tempdir().unwrap();
     let dir = unpack_of(RELEASE, "names", home.path());
     let archive = dir.join("archive");
-    let spec = Spec::new(&dir, 1)
-        .with(&[("STORAGE_ARCHIVE_DIR", text(&archive)), ("STORAGE_TIERING_LOCAL_BYTES_MAX", "1")]);
+    let spec = Spec::new(&dir, 1).with(&[("STORAGE_ARCHIVE_DIR", text(&archive))]);
     let reader = spec.clone().with(&[("STORAGE_TIERING_ENABLE_AUTO_ARCHIVAL", "false")]).start_ready();
     check_answers(&reader);
     assert_eq!(versions(&dir), [3; 4]);
     reader.stop();
 
-    let node = spec.start_ready();
+    let node = spec.with(&[("STORAGE_TIERING_LOCAL_BYTES_MAX", "1")]).start_ready();
     wait_until("the stale filters are built again", || versions(&dir) == [3, 4, 4, 3]);
     check_answers(&node);
 }

@@ -38,7 +38,11 @@ fn answers_as_then(node: &Node, dir: &Path) {
     for line in read(dir, "searches.ndjson").lines() {
         let then: Value = serde_json::from_str(line).unwrap();
         assert_ne!(then["result"][0], Value::Null);
-        let now = get(then["path"].as_str().unwrap()).is(200).json();
+        let mut now = get(then["path"].as_str().unwrap()).is(200).json();
+        // Pushed entries have gained the label that Loki derives.
+        for series in now["data"]["result"].as_array_mut().unwrap() {
+            series.get_mut("stream").and_then(|labels| labels.as_object_mut()?.remove("service_name"));
+        }
         assert_eq!(to_milliseconds(&now["data"]["result"]), to_milliseconds(&then["result"]));
     }
 }

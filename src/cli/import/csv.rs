@@ -464,7 +464,11 @@ mod tests {
     #[test]
     fn a_first_row_that_may_be_an_event_is_not_lost_silently() {
         let csv = || Csv::new(Mapping::Events, false);
-        for text in ["2026-01-01,ann\n2026-01-02,bob\n", "ann,login\n,\nbob,logout", "ann,login\n"] {
+        let dated = "ann,2026-01-01\nbob,2026-01-02 09:00\n";
+        assert!(events(csv(), dated).unwrap_err().message().contains("a time in column 2. Use --no-header"));
+        let (all, warnings) = events(csv().with_first_row(FirstRow::Header), dated).unwrap();
+        assert_eq!((all.len(), warnings.as_str()), (1, ""));
+        for text in ["17,ann\n18,bob\n", "ann,login\n,\nbob,logout", "ann,login\n"] {
             assert!(events(csv(), text).unwrap().1.contains("--no-header"), "{text}");
         }
         assert_eq!(events(csv(), "time,user\n2026-01-01,ann\n").unwrap().1, "");
