@@ -324,6 +324,16 @@ class Cluster:
         for member in self.members:
             member.await_ready()
 
+    def restart_tiered(self) -> None:
+        """Kill all members, and start them with no room for archived segments."""
+        self.settings["storage.tiering.local_bytes_max"] = "1B"
+        for member in self.members:
+            member.kill()
+        for member in self.members:
+            member.start(self.members)
+        for member in self.members:
+            member.await_ready()
+
     def lose_volumes(self) -> None:
         for member in self.members:
             member.kill()

@@ -119,13 +119,7 @@ def in_every_state(run: Run) -> None:
     site.check_ends()
     site.check_counts("after an erasure")
 
-    cluster.settings["storage.tiering.local_bytes_max"] = "1B"
-    for member in cluster.members:
-        member.kill()
-    for member in cluster.members:
-        member.start(cluster.members)
-    for member in cluster.members:
-        member.await_ready()
+    cluster.restart_tiered()
     site.await_cold(last)
     for member in cluster.members:
         wait_for(run.bounds.heal, f"{member} keeps no dictionary", partial(has_only_heads, member, last.word))

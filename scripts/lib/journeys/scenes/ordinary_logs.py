@@ -121,13 +121,7 @@ def count_as_listed(run: Run) -> None:
     site.check_ends()
     site.check_answers("after an erasure")
 
-    cluster.settings["storage.tiering.local_bytes_max"] = "1B"
-    for member in cluster.members:
-        member.kill()
-    for member in cluster.members:
-        member.start(cluster.members)
-    for member in cluster.members:
-        member.await_ready()
+    cluster.restart_tiered()
     site.await_cold(last)
     site.check_answers("cold")
     site.erase(secrets[1])
