@@ -61,3 +61,10 @@ export function askForKey(why) {
     }, { once: true });
   });
 }
+
+/** Says that the session at a sign-in proxy has ended. Many calls may find that out at a time. */
+export function offerSignIn() {
+  const dialog = /** @type {HTMLDialogElement} */ (part('session'));
+  if (!dialog.open) dialog.showModal();
+  part('sign-in').hidden = false;
+}

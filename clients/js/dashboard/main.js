@@ -32,6 +32,8 @@ const RECORDS_PAUSE_MS = 2_000;
 const KEYS_ROUNDS = 6;
 
 const server = new Server();
+/** A sign-in proxy replaces any key that the page sends, so the page offers to take none. */
+const isBehindProxy = () => !server.hasKey && (server.denial !== undefined || server.access.name?.startsWith('oidc:') === true);
 /** @type {Look | undefined} */
 let newest;
 /** Stops the polling of a view that the user leaves. */
@@ -93,7 +95,7 @@ function seen(looks) {
 function failed(error) {
   if (error instanceof ServerError && [401, 403].includes(error.status)) {
     // All else may be shown.
-    part('key-change').hidden = false;
+    part('key-change').hidden = isBehindProxy();
     showRefusal(error.detail);
     if (view() === 'records') showRecords(server);
     return;
@@ -144,14 +146,21 @@ async function signIn() {
   }
 }
 
+function whyNoViews() {
+  if (server.denial !== undefined) return `Access denied: ${server.denial}.`;
+  if (server.access.name === null) return 'This node needs an API key.';
+  if (isBehindProxy()) return 'Your groups have no read or monitor permission.';
+  return 'This API key has no read or monitor permission. Use a different key.';
+}
+
 async function start() {
   await signIn();
   const { name, needsKey, mayMonitor, views } = server.access;
-  part('key-change').hidden = !needsKey;
+  part('key-change').hidden = !needsKey || isBehindProxy();
   part('key-forget').hidden = !server.hasKey;
   part('state').hidden = !mayMonitor;
   say(part('who'), name ?? '');
-  say(part('trouble'), name === null ? 'This node needs an API key.' : 'This API key has no read or monitor permission. Use a different key.');
+  say(part('trouble'), whyNoViews());
   part('trouble').hidden = views.length > 0;
   addEventListener('hashchange', () => {
     turn();
@@ -172,6 +181,7 @@ beginKeys(server);
 beginRecords();
 beginRecord(server);
 part('key-change').addEventListener('click', () => server.changeKey('Enter another API key.'));
+for (const id of ['sign-in', 'session-renew']) part(id).addEventListener('click', () => location.reload());
 part('key-forget').addEventListener('click', () => {
   keepKey(undefined);
   location.reload();

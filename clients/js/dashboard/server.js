@@ -7,7 +7,7 @@
 import { NoAnswer, REMOVALS, ServerError } from '../src/errors.js';
 import { readJson } from '../src/records.js';
 import { Access } from './access.js';
-import { askForKey, keepKey, keptKey, takeKeyOfAddress } from './key.js';
+import { askForKey, keepKey, keptKey, offerSignIn, takeKeyOfAddress } from './key.js';
 
 /** A value may be large, and the way to it long. */
 const PATIENCE_MS = 60_000;
@@ -18,9 +18,11 @@ export class Server {
   /** @type {Promise<void> | undefined} */
   #asking;
   #isDeclined = false;
-  /** Why the node no longer takes the key. @type {ServerError | undefined} */
+  /** Why the node no longer takes the key, or the session has ended. @type {ServerError | undefined} */
   #rejection;
   access = new Access({ authentication: true, name: null, grants: '' });
+  /** Why the node gives the user no access at all. @type {string | undefined} */
+  denial;
 
   /** Whether a key is shown. */
   get hasKey() {
@@ -38,6 +40,11 @@ export class Server {
       const response = await this.#send('/api/v1/access/me', {}, this.timeout());
       if (response.ok) {
         this.access = new Access(readJson(response.body));
+        return;
+      }
+      if (response.status === 403) {
+        // A retry would only fill the audit log.
+        this.denial = refusal(response).detail;
         return;
       }
       if (response.status !== 401) throw refusal(response);
@@ -120,6 +127,12 @@ export class Server {
     const response = await this.#send(path, headers, signal ?? this.timeout(), method);
     if (response.ok) return response;
     const refused = refusal(response);
+    if (refused.status === 401 && this.#key === undefined && this.access.name !== null) {
+      // A name without a key comes from a sign-in proxy, which signs the user in when the page loads.
+      this.#rejection = new ServerError(401, refused.type, 'your session has ended');
+      offerSignIn();
+      throw this.#rejection;
+    }
     if (refused.status === 401) {
       if (this.#key !== undefined) this.#rejection = refused;
       if (this.#rejection || !this.#isDeclined) await this.changeKey(refused.detail);
@@ -153,9 +166,11 @@ function refusal({ status, headers, body }) {
   } catch {
     // Loki's routes refuse in plain text; anything else is from something in between.
     const text = headers.get('content-type')?.startsWith('text/plain') ? new TextDecoder().decode(body.subarray(0, 2_000)).trim() : '';
-    problem = { type: `http-${status}`, detail: text || `HTTP ${status}` };
+    problem = { detail: text || undefined };
   }
   const seconds = Number(headers.get('retry-after') ?? Number.NaN);
-  const type = String(problem.type ?? '').split('/').at(-1) ?? '';
-  return new (REMOVALS.get(type) ?? ServerError)(status, type, String(problem.detail ?? problem.title), Number.isNaN(seconds) ? undefined : seconds * 1000);
+  const type = String(problem?.type ?? `http-${status}`).split('/').at(-1) ?? '';
+  // A proxy's JSON has neither field.
+  const detail = String(problem?.detail ?? problem?.title ?? `HTTP ${status}`);
+  return new (REMOVALS.get(type) ?? ServerError)(status, type, detail, Number.isNaN(seconds) ? undefined : seconds * 1000);
 }

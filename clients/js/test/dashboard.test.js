@@ -143,6 +143,27 @@ test('a node that asks for keys is shown one, which only its tab keeps', { skip 
   await says(page, '#key-why', 'authentication required');
 });
 
+test('behind a sign-in proxy, an ended session offers to sign in again, and a denial gives its reason', { skip }, async (t) => {
+  const node = await startNode(t);
+  const me = { authentication: true, name: 'oidc:auditor@example.com', grants: 'read-only' };
+  const page = await open(t, await startProxy(t, () => node.url, { change: (path, text) => (path.endsWith('/access/me') ? JSON.stringify(me) : text) }));
+  await says(page, '#who', me.name);
+  assert.ok(await page.locator('#key-change').isHidden());
+  // This is how oauth2-proxy refuses.
+  await page.route('**/api/**', (route) => route.fulfill({ status: 401, json: {} }));
+  await page.getByRole('link', { name: 'Streams' }).click();
+  await page.locator('#session').getByRole('button', { name: 'Cancel' }).click();
+  await says(page, '#streams', 'your session has ended');
+  await page.getByRole('button', { name: 'Sign in again' }).click();
+  // After the reload the page has no name, and the refusal no reason.
+  await says(page, '#key-why', 'HTTP 401');
+
+  await page.route('**/api/**', (route) => route.fulfill({ status: 403, json: { detail: 'none of your groups has a grant' } }));
+  await page.reload();
+  await says(page, '#trouble', /^Access denied: none of your groups has a grant\.$/);
+  assert.equal(await page.locator('header button:visible, nav a:visible').count(), 0);
+});
+
 test('a public status needs no key', { skip }, async (t) => {
   const { url } = await startNode(t, { env: { SCRIBE_SECURITY_AUTH_ENABLED: 'true', SCRIBE_SECURITY_AUTH_PUBLIC: 'metrics' } });
   const page = await open(t, url);
