@@ -149,10 +149,10 @@ test('behind a sign-in proxy, an ended session offers to sign in again, and a de
   const page = await open(t, await startProxy(t, () => node.url, { change: (path, text) => (path.endsWith('/access/me') ? JSON.stringify(me) : text) }));
   await says(page, '#who', me.name);
   assert.ok(await page.locator('#key-change').isHidden());
-  // This is how oauth2-proxy refuses.
+  // This is how oauth2-proxy refuses. The live tail finds out.
   await page.route('**/api/**', (route) => route.fulfill({ status: 401, json: {} }));
-  await page.getByRole('link', { name: 'Streams' }).click();
   await page.locator('#session').getByRole('button', { name: 'Cancel' }).click();
+  await page.getByRole('link', { name: 'Streams' }).click();
   await says(page, '#streams', 'your session has ended');
   await page.getByRole('button', { name: 'Sign in again' }).click();
   // After the reload the page has no name, and the refusal no reason.

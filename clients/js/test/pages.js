@@ -23,8 +23,8 @@ before(async () => {
 });
 after(() => browser?.close());
 
-/** Opens a page of its own, which may neither fail nor ask anybody but its server. */
-export async function open(t, url, { hash = '', ...options } = {}) {
+/** Opens a page of its own, which may neither fail nor ask anybody but its server and the origins in `others`. */
+export async function open(t, url, { hash = '', others = [], ...options } = {}) {
   const context = await browser.newContext(options);
   t.after(() => context.close());
   const page = await context.newPage();
@@ -32,7 +32,7 @@ export async function open(t, url, { hash = '', ...options } = {}) {
   const wrong = [];
   page.on('pageerror', (error) => wrong.push(error.stack));
   page.on('console', (message) => /Content Security|Trusted/.test(message.text()) && wrong.push(message.text()));
-  page.on('request', (request) => new URL(request.url()).origin === url || request.url().startsWith('blob:') || wrong.push(request.url()));
+  page.on('request', (request) => [url, ...others].includes(new URL(request.url()).origin) || request.url().startsWith('blob:') || wrong.push(request.url()));
   t.after(() => assert.deepEqual(wrong, []));
   await page.goto(`${url}/ui${hash}`);
   return page;
