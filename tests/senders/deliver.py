@@ -17,6 +17,7 @@ from typing import Any
 from urllib.parse import urlencode
 
 from cluster import wait_for
+from follow_file import follow_file
 from secure_cluster import SecureCluster
 from senders import CHEAP, SENDERS, USERS, Kubernetes, Sender
 
@@ -27,6 +28,7 @@ EVENTS_PER_PHASE = 60
 BAR_MS = 20
 # Reaches back beyond the times within the lines.
 ALL_TIME = "10000d"
+FOLLOW_FILE = "follow-file"
 
 
 def send(sender: Sender, count: int = EVENTS_PER_PHASE) -> None:
@@ -158,7 +160,11 @@ def check_evidence(sender: Sender, count: int) -> None:
 def run(home: Path, names: list[str]) -> None:
     with ExitStack() as cleanup:
         cluster = SecureCluster(home, cleanup)
+        if FOLLOW_FILE in names:
+            follow_file(cluster)
         senders = [kind(cluster, name, path) for name, (kind, path) in SENDERS.items() if name in names]
+        if not senders:
+            return
         deliver(cluster, senders)
         for sender in senders:
             records = check_export(sender)
@@ -174,13 +180,14 @@ def run(home: Path, names: list[str]) -> None:
 
 
 def main() -> None:
+    known = [FOLLOW_FILE, *SENDERS]
     parser = argparse.ArgumentParser(prog="scripts/senders", description=__doc__)
-    parser.add_argument("names", nargs="*", metavar="SENDER", help=", ".join(SENDERS))
-    parser.add_argument("--cheap", action="store_true", help="only curl and the senders from pip and npm")
+    parser.add_argument("names", nargs="*", metavar="SENDER", help=", ".join(known))
+    parser.add_argument("--cheap", action="store_true", help="only follow-file, curl and the senders from pip and npm")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="a new directory to leave logs and exports in")
     options = parser.parse_args()
-    if not set(options.names) <= set(SENDERS):
-        parser.error(f"unknown sender; accepted are {', '.join(SENDERS)}")
+    if not set(options.names) <= set(known):
+        parser.error(f"unknown sender; accepted are {', '.join(known)}")
     if options.keep and options.keep.exists():
         parser.error(f"{options.keep} exists: name a new directory")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
@@ -188,7 +195,7 @@ def main() -> None:
         home = Path(options.keep or temporary).resolve()
         home.mkdir(parents=True, exist_ok=True)
         try:
-            run(home, options.names or (CHEAP if options.cheap else list(SENDERS)))
+            run(home, options.names or ([FOLLOW_FILE, *CHEAP] if options.cheap else known))
         except Exception:
             for log in sorted(home.glob("*.log")):
                 print(
