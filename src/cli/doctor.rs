@@ -8,6 +8,7 @@ mod disk;
 mod machine;
 mod memory;
 mod network;
+mod sign_in;
 mod tls;
 
 use std::{fmt::Write as _, io::Write, path::PathBuf};
@@ -133,6 +134,7 @@ fn examine(config: &Config, extra: &ExtraConfig) -> Result<Vec<Finding>, Failure
     let runtime = runtime()?;
     findings.extend(runtime.block_on(network::examine(config, runs)));
     findings.extend(runtime.block_on(archive::examine(config, extra)));
+    findings.extend(runtime.block_on(sign_in::examine(extra)));
     Ok(findings)
 }
 

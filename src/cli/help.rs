@@ -11,7 +11,7 @@ pub(super) const CONNECTION: &str = "Connection options";
 
 /// Every command, once. clap has only one list of commands, so this one is written into its template.
 const GROUPS: [(&str, &[&str]); 7] = [
-    ("Event", &["import", "search", "export", "streams", "retention", "erase"]),
+    ("Event", &["import", "search", "export", "forward", "streams", "retention", "erase"]),
     ("Key-value", &["put", "get", "delete", "list", "history", "watch", "import-etcd"]),
     ("Verification", &["verify", "monitor", "witness"]),
     ("Cluster", &["status", "health", "cluster-status", "member", "reload", "doctor"]),

@@ -13,12 +13,15 @@ mod empty;
 mod erase;
 mod export;
 mod failure;
+mod follow;
+mod forward;
 mod help;
 mod home;
 mod import;
 mod import_etcd;
 mod lag;
 mod ledger_time;
+mod listener;
 mod lost;
 mod manual;
 mod member;
@@ -172,6 +175,8 @@ enum Command {
     ImportEtcd(import_etcd::ImportEtcdArgs),
     /// Export events, keys or records as NDJSON, CSV or Parquet, or as evidence for an auditor.
     Export(export::ExportArgs),
+    /// Send matching events to a SIEM or any HTTP receiver, in order and at least once.
+    Forward(forward::ForwardArgs),
     /// Manage cluster membership and transfer leadership.
     Member(member::MemberArgs),
     /// Manage API keys and permissions.
@@ -281,6 +286,7 @@ fn execute(cli: Cli) -> Result<(), Failure> {
         Command::Import(args) => import::run(&args, &asking, &mut printer)?,
         Command::ImportEtcd(args) => import_etcd::run(args, &asking, &mut printer)?,
         Command::Export(args) => export::run(&args, &asking, &mut printer)?,
+        Command::Forward(args) => forward::run(&args, &asking)?,
         Command::Member(args) => member::run(&args, &asking, &mut printer)?,
         Command::Access(args) => access::run(&args, &asking, &mut printer)?,
         Command::Audit(args) => runtime()?.block_on(audit::run(&asking.client()?, &mut printer, args))?,
@@ -416,6 +422,15 @@ mod tests {
             &["verify", "dir", "--checkpoint", "f"],
             &["verify", "--url", "ftp://h"],
             &["reindex", "--data-dir", "/nowhere/at/all"],
+            &["forward", "x", "--to", "http://siem.example/a", "--state", "/nowhere/s"],
+            &[
+                "forward",
+                "rate({stream=\"a\"}[1m])",
+                "--to",
+                "https://siem.example/a",
+                "--state",
+                "/nowhere/s",
+            ],
             &["--api-key-file", "/nowhere/at/all", "health"],
             &["access", "generate", "ops", "root"],
         ] {

@@ -128,7 +128,9 @@ async fn serve(keeper: Arc<Keeper>, args: &WitnessArgs, asking: &Asking) -> Resu
             _ = interrupt.recv() => {}
         }
     };
-    let serving = Box::pin(service::serve(listener, keeper.clone(), stop));
+    let served = keeper.clone();
+    let answer = move |request| service::answer(served.clone(), request);
+    let serving = Box::pin(super::listener::serve(listener, answer, stop));
     if let Either::Right(_) = select(serving, Box::pin(keep_on(join_all(follow)))).await {
         return Err(Failure::Undecided("the witness stopped unexpectedly".to_owned()));
     }

@@ -88,7 +88,7 @@ pub struct BatchWritten {
 }
 
 #[derive(Deserialize)]
-struct RawItem {
+pub(super) struct RawItem {
     key: Option<String>,
     key_b64: Option<String>,
     value: Option<String>,
@@ -97,6 +97,8 @@ struct RawItem {
     op: Option<String>,
     timestamp_ms: Option<u64>,
     sender: Option<String>,
+    /// In a search by time.
+    pub time: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -148,6 +150,14 @@ impl RawItem {
         }
     }
 
+    /// The record of a watch or a search, whose `value` is text, and its sender.
+    pub(super) fn take_sent_record(&mut self) -> Result<(Record, Option<String>), ClientError> {
+        let text = self.value.take().map(Bytes::from);
+        let Version { seq, op, timestamp_ms, value } = self.version()?;
+        let (timestamp_ms, value) = (timestamp_ms.unwrap_or_default(), value.or(text).unwrap_or_default());
+        Ok((Record { seq, op, timestamp_ms, key: self.key()?, value }, self.sender.take()))
+    }
+
     fn into_item(self) -> Result<Item, ClientError> {
         let (key, value) = (self.key()?, self.value()?);
         Ok(Item { key, value, seq: Seq(self.seq), timestamp_ms: self.timestamp_ms })
@@ -174,12 +184,7 @@ pub(super) fn read_record(body: &[u8]) -> Result<Record, ClientError> {
 
 /// As [`read_record`], with the record's sender.
 pub(super) fn read_sent_record(body: &[u8]) -> Result<(Record, Option<String>), ClientError> {
-    let mut raw = parse::<RawItem>("a watch", body)?;
-    let sender = raw.sender.take();
-    let text = raw.value.take().map(Bytes::from);
-    let Version { seq, op, timestamp_ms, value } = raw.version()?;
-    let value = value.or(text).unwrap_or_default();
-    Ok((Record { seq, op, timestamp_ms: timestamp_ms.unwrap_or_default(), key: raw.key()?, value }, sender))
+    parse::<RawItem>("a watch", body)?.take_sent_record()
 }
 
 pub(super) fn read_item(body: &[u8]) -> Result<Item, ClientError> {

@@ -1,39 +1,18 @@
-//! One request and its answer: the connection pool, the deadline, and what to say when no answer comes.
+//! One request and its answer: the deadline, and what to say when no answer comes.
 
 use std::{error::Error as _, pin::Pin, sync::atomic::Ordering::Relaxed};
 
-use base::{
-    tls::{ClientTls, HTTP1, HTTP2, explain_to_client},
-    wire::SCRIBE_LOST_RECORDS,
-};
+use base::{tls::explain_to_client, wire::SCRIBE_LOST_RECORDS};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{HeaderMap, Method, Request, Uri, body::Incoming, header};
-use hyper_rustls::HttpsConnector;
-use hyper_util::{
-    client::legacy::{self, connect::HttpConnector},
-    rt::TokioExecutor,
-};
+use hyper_util::client::legacy;
 
 use super::{
     ANSWER_BYTES_MAX, Answer, Client, ClientError,
     error::{BAD_CALL, BROKEN, MAYBE_WRITTEN, TIMED_OUT, UNREACHABLE},
     grpc,
 };
-
-pub(super) type Pool = legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
-
-pub(super) fn pool(tls: &ClientTls, is_http2: bool) -> Result<Pool, ClientError> {
-    let mut connector = HttpConnector::new();
-    connector.set_nodelay(true);
-    connector.enforce_http(false);
-    let config = tls
-        .config(&[if is_http2 { HTTP2 } else { HTTP1 }])
-        .map_err(|error| ClientError::local(BAD_CALL, error.message()))?;
-    Ok(legacy::Client::builder(TokioExecutor::new())
-        .http2_only(is_http2)
-        .build(HttpsConnector::from((connector, config))))
-}
 
 impl Client {
     /// Sends, takes the whole answer, and turns everything but 2xx into an error.

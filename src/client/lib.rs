@@ -18,9 +18,12 @@
 //! ```
 
 mod answers;
+mod connector;
 mod count;
 mod credentials;
 mod digests;
+#[doc(hidden)]
+pub mod endpoint;
 pub mod error;
 #[doc(hidden)]
 pub mod etcd;
@@ -29,6 +32,8 @@ mod failover;
 mod grpc;
 mod key_proofs;
 mod matching;
+#[doc(hidden)]
+pub mod oidc;
 mod path;
 mod records;
 mod retention;
@@ -71,6 +76,11 @@ pub use self::{
     stream::{EventPage, StreamInfo},
     watch::Watch,
 };
+use self::{
+    connector::{Pool, pool},
+    error::{BAD_ANSWER, BAD_CALL, MAYBE_WRITTEN},
+    failover::Failover,
+};
 #[doc(hidden)]
 pub use self::{
     digests::ProofQuery,
@@ -78,11 +88,6 @@ pub use self::{
     records::RecordFilter,
     retention::Remains,
     search::rows::Row,
-};
-use self::{
-    error::{BAD_ANSWER, BAD_CALL, MAYBE_WRITTEN},
-    exchange::{Pool, pool},
-    failover::Failover,
 };
 
 /// How long one call may take, from connecting to the answer's last byte, unless set otherwise.
@@ -198,7 +203,7 @@ impl Client {
     /// [`BAD_CALL`] with what is accepted, when the URL is not such a one.
     pub fn new(url: &str) -> Result<Self, ClientError> {
         Ok(Self {
-            http: pool(&ClientTls::default(), false)?,
+            http: pool(&ClientTls::default(), false, None)?,
             tls: ClientTls::default(),
             scheme: if is_https(url) { "https" } else { "http" },
             authority: authority_of(url)?,
@@ -217,7 +222,7 @@ impl Client {
     /// # Errors
     /// [`BAD_CALL`] if TLS cannot be set up.
     pub fn with_tls(mut self, tls: &ClientTls) -> Result<Self, ClientError> {
-        self.http = pool(tls, self.is_grpc)?;
+        self.http = pool(tls, self.is_grpc, None)?;
         self.tls = tls.clone();
         Ok(self)
     }
@@ -241,7 +246,7 @@ impl Client {
     /// # Errors
     /// As [`Client::with_tls`].
     pub fn with_grpc(mut self) -> Result<Self, ClientError> {
-        self.http = pool(&self.tls, true)?;
+        self.http = pool(&self.tls, true, None)?;
         self.is_grpc = true;
         Ok(self)
     }

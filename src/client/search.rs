@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use base::{
     sender::{Sender, SenderRuns},
-    wire::SCRIBE_END,
+    wire::{SCRIBE_CLUSTER_ID, SCRIBE_END, SCRIBE_EXPIRED_BEFORE},
 };
 use proof::{
     time::{Iso, parse_time},
@@ -14,10 +14,10 @@ use proof::{
 };
 use search::query::Columns;
 use serde::Deserialize;
-use serde_json::value::RawValue;
 
 use super::{
-    Answer, Client, ClientError, PathWithQuery, View, answers,
+    Answer, Client, ClientError, PathWithQuery, View,
+    answers::{self, RawItem},
     error::{BAD_ANSWER, BAD_CALL, BROKEN},
     stream::RawPage,
 };
@@ -51,6 +51,8 @@ pub struct SearchQuery {
     pub by_time: bool,
     /// Where a search by time goes on: see [`Search::cursor`].
     pub cursor: Option<String>,
+    /// Whether a query that names a stream which the caller may not read fails with 403. By default such a stream is empty.
+    pub strict: bool,
 }
 
 impl SearchQuery {
@@ -69,6 +71,7 @@ impl SearchQuery {
             view: View::Stored,
             by_time: false,
             cursor: None,
+            strict: false,
         }
     }
 }
@@ -96,11 +99,8 @@ pub struct Search {
     times: Vec<TimestampMs>,
     warnings: Vec<String>,
     server_lacks_columns: bool,
-}
-
-#[derive(Deserialize)]
-struct RawTime<'a> {
-    time: &'a str,
+    cluster_id: Option<String>,
+    may_lack_expired: bool,
 }
 
 #[derive(Deserialize)]
@@ -121,6 +121,8 @@ impl Client {
             times: Vec::new(),
             warnings: Vec::new(),
             server_lacks_columns: false,
+            cluster_id: None,
+            may_lack_expired: false,
         }
     }
 
@@ -154,13 +156,13 @@ impl Search {
             if error.lacks_record_ranges() { ClientError::too_old_to_search(&self.client) } else { error }
         })?;
         self.check_end(&answer)?;
-        let page: RawPage<&RawValue> = answers::parse("a search", &answer.body)?;
-        let events = page.records.iter().map(|record| answers::read_sent_record(record.get().as_bytes()));
+        let mut page: RawPage<RawItem> = answers::parse("a search", &answer.body)?;
+        let events = page.records.iter_mut().map(RawItem::take_sent_record);
         let (events, names): (Vec<_>, Vec<_>) = events.collect::<Result<_, _>>()?;
         let positions = Vec::from_iter(events.iter().map(|event| event.seq));
-        let time_of =
-            |record: &&RawValue| parse_time(serde_json::from_str::<RawTime<'_>>(record.get()).ok()?.time);
-        self.advance(page, limit, time_of, &positions)?;
+        self.advance(page, limit, |record| parse_time(record.time.as_deref()?), &positions)?;
+        self.cluster_id = answer.header(&SCRIBE_CLUSTER_ID).map(str::to_owned);
+        self.may_lack_expired = answer.header(&SCRIBE_EXPIRED_BEFORE).is_some();
         let senders = names.iter().map(|name| Sender::named(name.as_deref().unwrap_or_default().as_bytes()));
         self.senders = positions.into_iter().zip(senders).collect();
         Ok(Some(events))
@@ -204,6 +206,18 @@ impl Search {
     #[must_use]
     pub const fn senders(&self) -> &SenderRuns {
         &self.senders
+    }
+
+    /// The id of the cluster that gave the last page; `None` from a server before 0.1.4.
+    #[doc(hidden)]
+    pub fn cluster_id(&self) -> Option<&str> {
+        self.cluster_id.as_deref()
+    }
+
+    /// Whether the last page began before the end of any readable stream's expired events.
+    #[doc(hidden)]
+    pub const fn may_lack_expired(&self) -> bool {
+        self.may_lack_expired
     }
 
     /// The own times of the last page's events, in a search [by time](SearchQuery::by_time).
@@ -258,6 +272,7 @@ impl Search {
             ("view", (query.view != View::Stored).then(|| query.view.name().to_owned())),
             ("by", query.by_time.then(|| "time".to_owned())),
             ("cursor", query.cursor.clone()),
+            ("strict", query.strict.then(|| "true".to_owned())),
             ("order", query.newest_first.then(|| "desc".to_owned())),
             ("columns", columns.map(|columns| columns.names().join(","))),
         ] {

@@ -63,8 +63,7 @@ struct RawStream {
     last_seq: u64,
     first_time: String,
     last_time: String,
-    #[serde(default)]
-    expired_before: u64,
+    expired_before: Option<u64>,
 }
 
 impl RawStream {
@@ -75,7 +74,7 @@ impl RawStream {
             last_seq: Seq(self.last_seq),
             first_timestamp_ms: parse_time(&self.first_time)?,
             last_timestamp_ms: parse_time(&self.last_time)?,
-            expired_before: Seq(self.expired_before),
+            expired_before: Seq(self.expired_before.unwrap_or(0)),
         })
     }
 }
@@ -132,6 +131,16 @@ impl Client {
     /// # Errors
     /// As [`ClientError`] says.
     pub async fn streams(&self) -> Result<Vec<StreamInfo>, ClientError> {
+        self.list_streams(false).await
+    }
+
+    /// As [`Client::streams`], on a ledger with retention. Fails if the server cannot say what has expired.
+    #[doc(hidden)]
+    pub async fn streams_with_expiry(&self) -> Result<Vec<StreamInfo>, ClientError> {
+        self.list_streams(true).await
+    }
+
+    async fn list_streams(&self, needs_expiry: bool) -> Result<Vec<StreamInfo>, ClientError> {
         let (mut streams, mut after) = (Vec::new(), None::<String>);
         loop {
             let mut path = self.read_of("/api/v1/events");
@@ -140,6 +149,12 @@ impl Client {
             }
             let page: RawStreams =
                 answers::parse("a request for streams", &self.get_slow(&path.text).await?.body)?;
+            if needs_expiry && page.streams.iter().any(|stream| stream.expired_before.is_none()) {
+                return Err(ClientError::local(
+                    BAD_ANSWER,
+                    "the list of streams does not say which events have expired",
+                ));
+            }
             let infos: Option<Vec<_>> = page.streams.iter().map(RawStream::info).collect();
             let infos = infos.filter(|_| page.next.is_none() || page.next != after);
             streams.extend(infos.ok_or_else(|| ClientError::local(BAD_ANSWER, "invalid list of streams"))?);

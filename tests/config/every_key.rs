@@ -47,7 +47,10 @@ fn other_value(key: &Key) -> (String, String) {
         ("security.auth.jwks_path", _) => quoted("tests/golden/jwks.json"),
         ("security.cors_origins", _) => ("https://a.example".into(), "[\"https://a.example\"]".into()),
         ("security.auth.certificates", _) => ("CN=a:admin".into(), "[\"CN=a:admin\"]".into()),
-        ("security.auth.subjects", _) => ("a:b:admin".into(), "[\"a:b:admin\"]".into()),
+        ("security.oidc.issuer", _) => quoted("https://idp.example"),
+        ("security.auth.subjects" | "security.oidc.groups", _) => {
+            ("a:b:admin".into(), "[\"a:b:admin\"]".into())
+        }
         (_, Kind::Text) => quoted("something"),
         (_, Kind::Addresses) => {
             ("127.0.0.1:1,localhost:2".into(), "[\"127.0.0.1:1\", \"localhost:2\"]".into())
@@ -70,6 +73,7 @@ fn start_beside(key: &Key) -> Start {
         "security.tls.enabled" => {
             start().env("SCRIBE_SECURITY_TLS_CERT_PATH", "cert").env("SCRIBE_SECURITY_TLS_KEY_PATH", "key")
         }
+        "security.oidc.issuer" => start().env("SCRIBE_SECURITY_OIDC_AUDIENCE", "ledger"),
         "node.rejoin" => start().args(&["--node-id", "7"]),
         "security.auth.jwks_path" => {
             start().env("SCRIBE_SECURITY_AUTH_ISSUER", "idp").env("SCRIBE_SECURITY_AUTH_AUDIENCE", "ledger")

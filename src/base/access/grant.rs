@@ -217,86 +217,99 @@ const ENCODED: &AsciiSet =
 
 /// What somebody may do.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Grants(Vec<Grant>);
+pub struct Grants {
+    list: Vec<Grant>,
+    /// Why the list is empty, for the refusal.
+    pub(super) why_none: Option<&'static str>,
+}
 
 impl Grants {
+    const fn of(list: Vec<Grant>) -> Self {
+        Self { list, why_none: None }
+    }
+
+    /// No grant, for this reason.
+    pub(super) const fn none(why: &'static str) -> Self {
+        Self { list: Vec::new(), why_none: Some(why) }
+    }
+
     /// Reads grants.
     ///
     /// # Errors
     /// A sentence that says what is accepted.
     pub fn parse(text: &str) -> Result<Self, String> {
-        text.split('+').map(Grant::parse).collect::<Result<_, _>>().map(Self)
+        text.split('+').map(Grant::parse).collect::<Result<_, _>>().map(Self::of)
     }
 
     /// The grants among the roles of a token; roles that mean nothing here are passed over.
     pub(super) fn among<'a>(roles: impl Iterator<Item = &'a str>) -> Self {
-        Self(roles.filter_map(|role| Self::parse(role).ok()).flat_map(|grants| grants.0).collect())
+        Self::of(roles.filter_map(|role| Self::parse(role).ok()).flat_map(|grants| grants.list).collect())
     }
 
     /// To see who belongs to the cluster, and how the node fares.
     #[must_use]
     pub(super) fn monitor() -> Self {
-        Self(vec![Grant { right: Monitor, prefix: None }])
+        Self::of(vec![Grant { right: Monitor, prefix: None }])
     }
 
     /// Whether one of them suffices for a call as far as it is known before its keys are.
     #[must_use]
     pub fn fulfil(&self, need: Need) -> bool {
-        self.0.iter().any(|grant| grant.fulfils(need))
+        self.list.iter().any(|grant| grant.fulfils(need))
     }
 
     /// Whether this may be done to a key. Of a prefix: to every key that begins with it.
     #[must_use]
     pub fn allow(&self, act: Act, key: &[u8]) -> bool {
-        self.0.iter().any(|grant| grant.right.allows(act) && grant.is_for(key))
+        self.list.iter().any(|grant| grant.right.allows(act) && grant.is_for(key))
     }
 
     /// Whether this may be done to any key that begins with a prefix.
     #[must_use]
     pub fn allow_some_below(&self, act: Act, prefix: &[u8]) -> bool {
-        let mut granted = self.0.iter().filter_map(|grant| grant.prefix.as_deref());
+        let mut granted = self.list.iter().filter_map(|grant| grant.prefix.as_deref());
         self.allow(act, prefix) || granted.any(|own| own.starts_with(prefix) && self.allow(act, own))
     }
 
     /// Whether the stream with this name and slash may be proven by its digests.
     pub(super) fn allow_evidence(&self, prefix: &[u8]) -> bool {
-        self.0.iter().any(|grant| grant.fulfils(Need::Evidence) && grant.is_for(prefix))
+        self.list.iter().any(|grant| grant.fulfils(Need::Evidence) && grant.is_for(prefix))
     }
 
     /// Whether one of them is `evidence`, which members before 0.1.2 do not know.
     #[must_use]
     pub fn has_evidence(&self) -> bool {
-        self.0.iter().any(|grant| grant.right == Evidence)
+        self.list.iter().any(|grant| grant.right == Evidence)
     }
 
     /// The prefix of the `append` grant, if there is exactly one such grant and it has a prefix.
     pub fn only_append_prefix(&self) -> Option<&[u8]> {
-        let mut appends = self.0.iter().filter(|grant| grant.right == Append);
+        let mut appends = self.list.iter().filter(|grant| grant.right == Append);
         appends.next().filter(|_| appends.next().is_none())?.prefix.as_deref()
     }
 
     /// Whether some key may be both written and deleted, as a key under a lease is.
     #[must_use]
     pub fn can_use_leases(&self) -> bool {
-        let mut prefixes = self.0.iter().map(|grant| grant.prefix.as_deref().unwrap_or_default());
+        let mut prefixes = self.list.iter().map(|grant| grant.prefix.as_deref().unwrap_or_default());
         prefixes.any(|prefix| self.allow(Act::Write, prefix) && self.allow(Act::Delete, prefix))
     }
 
     /// A warning for each prefix that reads like a stream's name, but also opens all streams with longer names; or
     /// like a pattern, but opens no stream.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
-        self.0.iter().filter_map(|grant| {
+        self.list.iter().filter_map(|grant| {
             let name = str::from_utf8(grant.prefix.as_deref()?).ok()?;
             if let Some((start, _)) = name.split_once('*') {
                 let prefix = Some(start.as_bytes().to_vec()).filter(|start| !start.is_empty());
-                let (meant, grant) = (Self(vec![Grant { prefix, ..*grant }]), Self(vec![grant.clone()]));
+                let (meant, grant) = (Self::of(vec![Grant { prefix, ..*grant }]), Self::of(vec![grant.clone()]));
                 return Some(format!(
                     "{grant} matches no stream, because * is not a wildcard in a grant's prefix; did you mean {meant}?"
                 ));
             }
             let is_name =
                 name.parse::<StreamName>().is_ok() && name.ends_with(|last: char| last.is_alphanumeric());
-            let grant = Self(vec![grant.clone()]);
+            let grant = Self::of(vec![grant.clone()]);
             is_name.then(|| {
                 format!(
                     "{grant} also matches streams such as {name}-2; for the stream {name} alone, use {grant}/"
@@ -308,16 +321,16 @@ impl Grants {
     /// Whether a prefix bounds whatever they let be written.
     #[must_use]
     pub fn are_bounded(&self) -> bool {
-        !self.0.iter().any(|grant| grant.prefix.is_none() && grant.fulfils(Need::Change))
+        !self.list.iter().any(|grant| grant.prefix.is_none() && grant.fulfils(Need::Change))
     }
 }
 
 impl fmt::Display for Grants {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.0.is_empty() {
+        if self.list.is_empty() {
             return f.write_str("no grant");
         }
-        for (at, grant) in self.0.iter().enumerate() {
+        for (at, grant) in self.list.iter().enumerate() {
             let name =
                 RIGHTS.into_iter().find(|(_, right)| *right == grant.right).map_or("", |(name, _)| name);
             write!(f, "{}{name}", if at > 0 { "+" } else { "" })?;
@@ -400,7 +413,7 @@ mod tests {
         #[test]
         fn grants_are_read_as_they_are_shown(prefix in prop::collection::vec(any::<u8>(), 1..20), right in 0usize..5, other in 0usize..7) {
             let prefix = Some(prefix);
-            let grants = Grants(vec![Grant { right: RIGHTS[right].1, prefix }, Grant { right: RIGHTS[other].1, prefix: None }]);
+            let grants = Grants::of(vec![Grant { right: RIGHTS[right].1, prefix }, Grant { right: RIGHTS[other].1, prefix: None }]);
             prop_assert_eq!(Grants::parse(&grants.to_string()).unwrap(), grants);
         }
 

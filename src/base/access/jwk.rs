@@ -73,14 +73,15 @@ impl PublicKey {
     }
 }
 
-/// The refusal of a token whose algorithm no key is for. It goes into the audit log, so it repeats registered names only.
-pub(super) fn no_key_for(algorithm: &str) -> &'static str {
+/// The refusal of a token whose algorithm no key is for, and whether a key could be. It goes into the audit log, so it repeats
+/// registered names only.
+pub(super) fn no_key_for(algorithm: &str) -> (&'static str, bool) {
     macro_rules! refusals {
         ($($supported:literal),+; $($other:literal),+) => {
             match algorithm {
-                $($supported => concat!("security.auth.jwks_path has no key for this token's algorithm, ", $supported),)+
-                $($other => concat!("this token's algorithm, ", $other, ", is not supported: use RS256, PS256, ES256 or EdDSA"),)+
-                _ => "this token's algorithm (alg) is not supported: use RS256, PS256, ES256 or EdDSA",
+                $($supported => (concat!("security.auth.jwks_path has no key for this token's algorithm, ", $supported), true),)+
+                $($other => (concat!("this token's algorithm, ", $other, ", is not supported: use RS256, PS256, ES256 or EdDSA"), false),)+
+                _ => ("this token's algorithm (alg) is not supported: use RS256, PS256, ES256 or EdDSA", false),
             }
         };
     }

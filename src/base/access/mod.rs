@@ -6,7 +6,7 @@
 //! a call's need, and each key that it touches ─► scope ┴─► yes, 401 or 403
 //! ```
 //!
-//! Keys that are records of the ledger (`ledger_keys`) and bearer tokens (`token`) give identities, too. No I/O: reading
+//! Keys that are records of the ledger (`ledger_keys`) and bearer tokens (`token`, `oidc`) give identities, too. No I/O: reading
 //! credentials from a request is `api/guard/`'s, storing keys `node/key_store.rs`'s.
 
 pub mod certificate_name;
@@ -16,6 +16,7 @@ mod identity;
 mod jwk;
 pub mod key;
 mod ledger_keys;
+mod oidc;
 mod scope;
 mod streams_read;
 mod subjects;
@@ -28,6 +29,7 @@ pub use self::{
     grant::{Act, Grants, Need},
     identity::{Identity, Source},
     ledger_keys::{KeyRecord, LedgerKey, LedgerKeys, REVOKE_ALL_KEY},
+    oidc::{OidcRules, Provider, Refusal},
     scope::{Public, Scope},
     streams_read::{Purpose, StreamsRead},
     table::Table,

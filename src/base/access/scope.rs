@@ -276,7 +276,10 @@ impl Scope {
 }
 
 fn forbidden(Identity { name, grants, .. }: &Identity, what: &str, need: Need) -> Error {
-    let detail = format!("{name} may not {what}: it has {grants}, but needs {}", need.grants());
+    let detail = match grants.why_none {
+        Some(why) => format!("{name} has no grants: {why}"),
+        None => format!("{name} may not {what}: it has {grants}, but needs {}", need.grants()),
+    };
     Error::new(Code::Forbidden, detail)
 }
 

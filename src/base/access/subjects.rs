@@ -1,4 +1,4 @@
-//! Grants by the subject of a bearer token, for tokens without roles, such as those of Kubernetes service accounts.
+//! Grants by a name in a bearer token: its subject, as for Kubernetes service accounts, or one of its groups.
 
 use std::collections::BTreeMap;
 
@@ -11,18 +11,25 @@ pub(super) fn is_subject(text: &str) -> bool {
     (1..=SUBJECT_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control)
 }
 
-/// The items of `security.auth.subjects`.
-#[derive(Debug, Default)]
+/// The items of `security.auth.subjects` or `security.oidc.groups`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Subjects(BTreeMap<String, String>);
 
 impl Subjects {
     /// Adds `SUBJECT:GRANTS`. A subject may have colons, grants have none.
     pub fn add(&mut self, item: &str) -> Result<(), String> {
+        self.add_named("subject", item)
+    }
+
+    /// As [`Subjects::add`]; errors call the name a `noun`.
+    pub(crate) fn add_named(&mut self, noun: &str, item: &str) -> Result<(), String> {
         let (subject, grants) = (item.trim().rsplit_once(':').filter(|(subject, _)| is_subject(subject)))
-            .ok_or("expected SUBJECT:GRANTS, with a subject of 1 to 255 bytes")?;
+            .ok_or_else(|| {
+                format!("expected {}:GRANTS, with a {noun} of 1 to 255 bytes", noun.to_uppercase())
+            })?;
         Grants::parse(grants)?;
         match self.0.insert(subject.into(), grants.into()) {
-            Some(_) => Err("the subject is listed twice: join its grants with +".into()),
+            Some(_) => Err(format!("the {noun} is listed twice: join its grants with +")),
             None => Ok(()),
         }
     }

@@ -14,6 +14,7 @@ use super::{
     Grants, Identity, Source,
     jwk::{PublicKey, no_key_for},
     key::{self, KeyHash},
+    oidc::{OidcRules, Refusal},
     subjects::{Subjects, is_subject},
 };
 
@@ -34,11 +35,20 @@ pub struct TokenRules {
     pub roles_claim: String,
 }
 
+/// Where a token's name and grants come from.
+#[derive(Debug)]
+pub(super) enum Mapping {
+    /// `security.auth`: the subject, with its roles and the grants that are listed for it.
+    Roles(Subjects),
+    /// `security.oidc`.
+    Groups(Arc<OidcRules>),
+}
+
 #[derive(Debug)]
 struct Signer {
     kid: Option<Value>,
     key: PublicKey,
-    /// Of the key, the rules and the subjects: while it is among a verifier's, the tokens that it accepted still hold.
+    /// Of the key, the rules and the mapping: while it is among a verifier's, the tokens that it accepted still hold.
     fingerprint: KeyHash,
 }
 
@@ -46,7 +56,7 @@ struct Signer {
 #[derive(Debug)]
 pub struct TokenVerifier {
     rules: TokenRules,
-    subjects: Subjects,
+    mapping: Mapping,
     signers: Vec<Signer>,
     verified: Cache<KeyHash, Arc<Identity>>,
 }
@@ -72,16 +82,21 @@ impl TokenVerifier {
                     .into(),
             );
         }
-        Ok(Self { rules, subjects: Subjects::default(), signers, verified: Cache::new(CACHED_TOKENS_MAX) })
+        let mapping = Mapping::Roles(Subjects::default());
+        Ok(Self { rules, mapping, signers, verified: Cache::new(CACHED_TOKENS_MAX) })
     }
 
     /// Gives these subjects grants in addition to their roles.
-    pub fn with_subjects(mut self, subjects: Subjects) -> Self {
+    pub fn with_subjects(self, subjects: Subjects) -> Self {
+        self.with_mapping(Mapping::Roles(subjects))
+    }
+
+    pub(super) fn with_mapping(mut self, mapping: Mapping) -> Self {
         for signer in &mut self.signers {
-            signer.fingerprint = key::hash(format!("{:?}{subjects:?}", signer.fingerprint).as_bytes());
+            signer.fingerprint = key::hash(format!("{:?}{mapping:?}", signer.fingerprint).as_bytes());
         }
         self.verified.clear();
-        Self { subjects, ..self }
+        Self { mapping, ..self }
     }
 
     /// Whether credentials have the three parts of a token.
@@ -106,6 +121,16 @@ impl TokenVerifier {
         hash: &KeyHash,
         now_ms: TimestampMs,
     ) -> Result<Arc<Identity>, &'static str> {
+        self.check(token, hash, now_ms).map_err(|(Refusal::Invalid(why) | Refusal::UnknownKey(why))| why)
+    }
+
+    /// As [`TokenVerifier::verify`], and tells whether other keys could help.
+    pub(super) fn check(
+        &self,
+        token: &[u8],
+        hash: &KeyHash,
+        now_ms: TimestampMs,
+    ) -> Result<Arc<Identity>, Refusal> {
         let identity = match self.verified.get(hash) {
             Some(identity) => identity,
             None => {
@@ -114,28 +139,41 @@ impl TokenVerifier {
                 identity
             }
         };
-        if identity.has_expired(|| now_ms) { Err("this token has expired") } else { Ok(identity) }
+        if identity.has_expired(|| now_ms) { Err("this token has expired".into()) } else { Ok(identity) }
     }
 
-    fn verify_uncached(&self, token: &[u8], now_ms: TimestampMs) -> Result<Identity, &'static str> {
+    fn verify_uncached(&self, token: &[u8], now_ms: TimestampMs) -> Result<Identity, Refusal> {
         let token = std::str::from_utf8(token).map_err(|_| MALFORMED)?;
         let (signed, signature) = token.rsplit_once('.').ok_or(MALFORMED)?;
         let (header, claims) = signed.split_once('.').ok_or(MALFORMED)?;
         let (header, signature) = (decode_json(header)?, decode(signature).ok_or(MALFORMED)?);
         if header.get("crit").is_some() {
-            return Err("this token has critical extensions, and none is supported");
+            return Err("this token has critical extensions, and none is supported".into());
         }
         let algorithm = header["alg"].as_str().unwrap_or_default();
         if !self.signers.iter().any(|signer| signer.key.is_for(algorithm)) {
-            return Err(no_key_for(algorithm));
+            let (why, is_supported) = no_key_for(algorithm);
+            return Err(if is_supported { Refusal::UnknownKey(why) } else { why.into() });
         }
         let has_signed = |signer: &&Signer| {
             header.get("kid").zip(signer.kid.as_ref()).is_none_or(|(named, own)| named == own)
                 && signer.key.has_signed(algorithm, signed.as_bytes(), &signature)
         };
         let signer = self.signers.iter().find(has_signed);
-        let signer = signer.ok_or("this token is not signed by any key in security.auth.jwks_path")?;
-        self.rules.identity(&decode_json(claims)?, &self.subjects, Source::Token(signer.fingerprint), now_ms)
+        let signer = signer
+            .ok_or(Refusal::UnknownKey("this token is not signed by any key in security.auth.jwks_path"))?;
+        Ok(self.rules.identity(
+            &decode_json(claims)?,
+            &self.mapping,
+            Source::Token(signer.fingerprint),
+            now_ms,
+        )?)
+    }
+
+    /// The issuer whose tokens it accepts.
+    #[must_use]
+    pub fn issuer(&self) -> &str {
+        &self.rules.issuer
     }
 }
 
@@ -151,7 +189,7 @@ impl TokenRules {
     fn identity(
         &self,
         claims: &Value,
-        subjects: &Subjects,
+        mapping: &Mapping,
         source: Source,
         now_ms: TimestampMs,
     ) -> Result<Identity, &'static str> {
@@ -159,7 +197,12 @@ impl TokenRules {
             return Err("the issuer of this token (iss) does not match security.auth.issuer");
         }
         if !texts(&claims["aud"]).any(|audience| audience == self.audience) {
-            return Err("the audience of this token (aud) does not match security.auth.audience");
+            return Err(match mapping {
+                Mapping::Roles(_) => "the audience of this token (aud) does not match security.auth.audience",
+                Mapping::Groups(_) => {
+                    "the audience of this token (aud) does not match security.oidc.audience"
+                }
+            });
         }
         // The cast saturates.
         let time_ms = |secs: &Value| secs.as_f64().map(|secs| (secs * 1e3) as TimestampMs);
@@ -174,16 +217,32 @@ impl TokenRules {
             .as_str()
             .filter(|sub| is_subject(sub))
             .ok_or("the subject of this token (sub) is not 1 to 255 bytes of printable text")?;
-        let listed = subjects.role_of(subject);
-        let roles = claims.get(&self.roles_claim).or_else(|| nested(claims, &self.roles_claim));
-        let grants = match roles {
-            Some(Value::String(scopes)) => Grants::among(scopes.split(' ').chain(listed)),
-            roles => Grants::among(roles.into_iter().flat_map(texts).chain(listed)),
-        };
+        let roles = claim(claims, &self.roles_claim);
         // No key's name has a colon, so no subject can pass for one.
-        let identity = Identity::new(format!("jwt:{subject}"), grants, source);
+        let (name, grants) = match mapping {
+            Mapping::Groups(rules) => (format!("oidc:{}", rules.name(claims, subject)), rules.grants(roles)),
+            Mapping::Roles(subjects) => {
+                let listed = subjects.role_of(subject);
+                let grants = match roles {
+                    Some(Value::String(scopes)) => Grants::among(scopes.split(' ').chain(listed)),
+                    roles => Grants::among(roles.into_iter().flat_map(texts).chain(listed)),
+                };
+                (format!("jwt:{subject}"), grants)
+            }
+        };
+        let identity = Identity::new(name, grants, source);
         Ok(Identity { expires_ms: Some(expires_ms.saturating_add(LEEWAY_MS)), ..identity })
     }
+}
+
+/// The claims of a token before its signature is checked. They may only choose the verifier.
+pub(super) fn unverified_claims(token: &[u8]) -> Result<Value, &'static str> {
+    decode_json(std::str::from_utf8(token).ok().and_then(|token| token.split('.').nth(1)).ok_or(MALFORMED)?)
+}
+
+/// The claim with this name, or else at this path.
+pub(super) fn claim<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
+    claims.get(name).or_else(|| nested(claims, name))
 }
 
 /// The claim at a path. Each dot either leads into an object or is part of a name, as in URLs and Keycloak's client ids.
@@ -193,7 +252,7 @@ fn nested<'a>(within: &'a Value, path: &str) -> Option<&'a Value> {
 }
 
 /// A string, or the strings of an array.
-fn texts(value: &Value) -> impl Iterator<Item = &str> {
+pub(super) fn texts(value: &Value) -> impl Iterator<Item = &str> {
     value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice).iter().filter_map(Value::as_str)
 }
 
@@ -206,14 +265,14 @@ fn decode_json(text: &str) -> Result<Value, &'static str> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use proptest::prelude::*;
     use ring::signature::{Ed25519KeyPair, KeyPair};
     use serde_json::json;
 
     use super::*;
 
-    const NOW_SECS: u64 = 1_700_000_000;
+    pub const NOW_SECS: u64 = 1_700_000_000;
 
     fn encode(bytes: impl AsRef<[u8]>) -> String {
         BASE64_URL_SAFE_NO_PAD.encode(bytes)
@@ -227,12 +286,16 @@ mod tests {
         TokenRules { issuer: "idp".into(), audience: "ledger".into(), roles_claim: "realm.roles".into() }
     }
 
-    fn verifier() -> TokenVerifier {
-        let key = json!({"kty": "OKP", "crv": "Ed25519", "kid": "one", "x": encode(pair().public_key())});
-        TokenVerifier::new(&json!({"keys": [{"kty": "oct", "k": "AA"}, key]}).to_string(), rules()).unwrap()
+    pub fn jwks(kid: &str) -> String {
+        let key = json!({"kty": "OKP", "crv": "Ed25519", "kid": kid, "x": encode(pair().public_key())});
+        json!({"keys": [{"kty": "oct", "k": "AA"}, key]}).to_string()
     }
 
-    fn token(header: &Value, changes: &Value) -> String {
+    fn verifier() -> TokenVerifier {
+        TokenVerifier::new(&jwks("one"), rules()).unwrap()
+    }
+
+    pub fn token(header: &Value, changes: &Value) -> String {
         let mut claims = json!({"iss": "idp", "aud": "ledger", "sub": "ann", "exp": NOW_SECS, "realm": {"roles": ["monitor"]}});
         claims.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
         let signed = format!("{}.{}", encode(header.to_string()), encode(claims.to_string()));

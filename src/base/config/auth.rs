@@ -46,7 +46,7 @@ impl AuthConfig {
         let named = |why: &str| invalid(format!("security.auth.jwks_path = {jwks_path:?}: {why}"));
         if jwks_path.contains("://") {
             return Err(named(
-                "URLs are not supported: use a local file, and keep it up to date with a timer or a sidecar",
+                "URLs are not supported: use a local file, or set security.oidc.issuer to have the keys fetched",
             ));
         }
         if issuer.is_empty() || audience.is_empty() {

@@ -13,6 +13,7 @@ use proof::error::Result;
 use super::{
     Config, FREE_BYTES_BESIDE_LOG, RateLimitConfig,
     layers::{Origin, Settings, invalid},
+    oidc,
     schema::find,
     value::{format_size, is_loopback, parse_host},
 };
@@ -64,6 +65,7 @@ fn note_keys(settings: &mut Settings) {
             "security.auth.subjects has no effect: no token is accepted without security.auth.jwks_path";
         settings.notes.push(note.into());
     }
+    settings.notes.extend(oidc::notes(&settings.extra));
     if auth.enabled {
         return;
     }
@@ -72,6 +74,7 @@ fn note_keys(settings: &mut Settings) {
         ("security.auth.api_keys_path", !auth.api_keys_path.is_empty()),
         ("security.auth.jwks_path", !auth.jwks_path.is_empty()),
         ("security.auth.public", !auth.public.is_empty()),
+        ("security.oidc.issuer", !settings.extra.oidc_issuer.is_empty()),
     ] {
         if is_set {
             let origin = settings.origin(name);
@@ -203,6 +206,7 @@ fn check_auth(settings: &Settings) -> Result<()> {
     security.auth.keys()?;
     security.auth.tokens()?;
     settings.extra.subjects()?;
+    oidc::check(settings)?;
     if !security.auth.enabled {
         return Ok(());
     }

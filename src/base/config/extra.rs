@@ -20,6 +20,16 @@ pub struct ExtraConfig {
     pub s3_kms_key_id: String,
     /// `security.auth.subjects`: grants of bearer tokens, each `SUBJECT:GRANTS`. Default none.
     pub auth_subjects: Vec<String>,
+    /// `security.oidc.issuer`: the URL of an OpenID Connect provider whose tokens are accepted. Default empty: none.
+    pub oidc_issuer: String,
+    /// `security.oidc.audience`: what the `aud` of those tokens has to be or to list.
+    pub oidc_audience: String,
+    /// `security.oidc.groups`: grants of groups, each `GROUP:GRANTS`. Default none.
+    pub oidc_groups: Vec<String>,
+    /// `security.oidc.groups_claim`: the claim that lists a person's groups. Default `groups`.
+    pub oidc_groups_claim: String,
+    /// `security.oidc.name_claim`: the claim that names a person. Default `sub`.
+    pub oidc_name_claim: String,
     /// `storage.compression`: how this node compresses the segments that it seals.
     pub compression: Compression,
     /// `wal.compression`: when this node compresses the log entries that it makes of its clients' writes.
@@ -69,6 +79,11 @@ impl Default for ExtraConfig {
             s3_sse: ServerSideEncryption::default(),
             s3_kms_key_id: String::new(),
             auth_subjects: Vec::new(),
+            oidc_issuer: String::new(),
+            oidc_audience: String::new(),
+            oidc_groups: Vec::new(),
+            oidc_groups_claim: "groups".into(),
+            oidc_name_claim: "sub".into(),
             compression: Compression::default(),
             wal_compression: WalCompression::default(),
             key_proofs: false,

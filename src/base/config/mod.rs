@@ -22,6 +22,7 @@ mod load;
 pub mod manuals;
 mod memory;
 pub mod networks;
+mod oidc;
 pub mod paths;
 pub mod profile;
 mod reload;

@@ -1,13 +1,12 @@
 //! Prints the matches of a log query, and with `--follow` searches each new range of positions in turn.
 
-use std::{io::Write, time::Duration};
+use std::io::Write;
 
 use base::sender::Sender;
 use client::{Client, ClientError, Row, Search, SearchQuery};
 use proof::{
-    stream_name::StreamName,
     time::Iso,
-    types::{Record, Seq, TimestampMs},
+    types::{Record, TimestampMs},
 };
 use search::query::{Event, Matcher, Selector};
 use tokio::time::sleep;
@@ -15,6 +14,7 @@ use tokio::time::sleep;
 use super::{SearchArgs, any_readable, check_range};
 use crate::cli::{
     Failure, bar, empty,
+    follow::{POLL_EVERY, follow},
     patience::until_answered,
     print::{Format, Printer, printable, stream_of},
     selection::{Question, Selection, Warnings, warn_without_time},
@@ -24,12 +24,6 @@ use crate::cli::{
 
 /// Pages begin this small, so that the first matches show soon and `| head` costs little.
 const FIRST_PAGE_EVENTS: usize = 100;
-
-/// The least time between two searches of a busy stream.
-const PAUSE: Duration = Duration::from_millis(100);
-
-/// The time between two searches where no watch tells of new events, and between two attempts to reconnect.
-const POLL_EVERY: Duration = Duration::from_secs(1);
 
 enum Page {
     Events(Vec<Record>),
@@ -80,7 +74,7 @@ pub(super) async fn run<W: Write>(
     if args.follow {
         return run.follow(query, selection.selector.as_ref().and_then(Selector::only_stream)).await;
     }
-    let search = run.print_all(query).await?;
+    let search = run.print_all(client.search(query)).await?;
     run.table.iter().filter_map(Table::warning).for_each(|warning| bar::say(&warning));
     if run.left == limit {
         return Err(Failure::Failed(empty::explain(client, selection, Some(question)).await?));
@@ -103,8 +97,8 @@ pub(super) async fn run<W: Write>(
 
 impl<W: Write> Run<'_, W> {
     /// Prints matches up to the end of the range or the limit.
-    async fn print_all(&mut self, query: SearchQuery) -> Result<Search, Failure> {
-        let (mut search, mut page_events) = (self.client.search(query), FIRST_PAGE_EVENTS);
+    async fn print_all(&mut self, mut search: Search) -> Result<Search, Failure> {
+        let mut page_events = FIRST_PAGE_EVENTS;
         while self.left > 0
             && let Some(page) = self.page(&mut search, page_events.min(self.left)).await?
         {
@@ -199,24 +193,11 @@ impl<W: Write> Run<'_, W> {
             streams::check_grant(self.client, name).await?;
             streams::warn_if_missing(self.client, name).await;
         }
-        let mut watched = stream.and_then(|name| name.parse().ok());
-        loop {
-            let search = self.print_all(query.clone()).await?;
-            let Some(rest) = search.remaining().filter(|_| self.left > 0) else { return Ok(()) };
-            query.from = Some(rest.end);
-            self.wait_for_more(&mut watched, rest.end).await;
-        }
-    }
-
-    /// Returns when there may be events from `from` on. A watch only ends the wait, so nothing is lost with it.
-    async fn wait_for_more(&self, watched: &mut Option<StreamName>, from: Seq) {
-        let Some(stream) = watched else { return sleep(POLL_EVERY).await };
-        sleep(PAUSE).await;
-        let woken = async { self.client.watch(Some(from), stream.prefix()).await?.next().await };
-        if let Err(error) = woken.await {
-            // A refused watch would be refused, and audited, every time.
-            watched.take_if(|_| !error.is_retryable());
-            sleep(POLL_EVERY).await;
-        }
+        let client = self.client;
+        let read = async |search| {
+            let search = self.print_all(search).await?;
+            Ok(search.remaining().filter(|_| self.left > 0).map(|rest| rest.end))
+        };
+        follow(client, query, stream, read).await
     }
 }

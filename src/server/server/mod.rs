@@ -3,6 +3,7 @@
 mod access;
 mod audit;
 mod http;
+mod provider_keys;
 mod reload;
 mod service_manager;
 mod signals;
@@ -78,7 +79,7 @@ async fn serve(
     let Signals { shutdown, hangup } = Signals::catch(&env.tasks)?;
     let tls = NodeTls::new(config)?;
     env.tasks.let_run("tls-files", tls.clone().follow_files());
-    let guard = Guard::of(settings, env.clock.clone())?;
+    let guard = Guard::with_extra(config, &settings.extra, env.clock.clone())?;
     if let Some(warning) = guard.warning() {
         base::warn!("{warning}");
     }

@@ -5,6 +5,7 @@
 //! every 5 s: the files of keys and the JWKS ────────────────────────────┴─► prepare (may fail) ─► commit (cannot)
 //! ```
 //!
+//! The identity provider's keys are committed here, too (`provider_keys`).
 //! The configuration file itself is not watched: it may be half edited.
 
 use std::{
@@ -26,6 +27,7 @@ use tokio::{
     time::sleep,
 };
 
+use super::provider_keys::ProviderKeys;
 use crate::{
     api::{Guard, Limits, Policy, ReloadRequest},
     metrics::Metrics,
@@ -57,11 +59,13 @@ impl Reloader {
     /// Serves reloads, one at a time, for as long as the process runs.
     pub async fn run(mut self, mut hangup: Signal, mut requests: mpsc::Receiver<ReloadRequest>) {
         let (mut polled, mut has_failed) = (Polled::Unchanged, false);
+        let mut provider_keys = ProviderKeys::new(self.guard.clone());
         loop {
             let auth = &self.settings.config.security.auth;
             let watches_files = !auth.api_keys_path.is_empty() || !auth.jwks_path.is_empty();
             let is_unreadable = watches_files && matches!(polled, Polled::Unreadable(_));
-            self.metrics.has_reload_failed.store(has_failed || is_unreadable, Relaxed);
+            let lacks_provider = self.guard.key_fetches().has_failed();
+            self.metrics.has_reload_failed.store(has_failed || is_unreadable || lacks_provider, Relaxed);
             tokio::select! {
                 biased;
                 // The outcome is in the log.
@@ -73,7 +77,7 @@ impl Reloader {
                     drop(request.reply.send(outcome));
                 }
                 () = sleep(POLL_EVERY), if watches_files => polled = block_in_place(|| self.poll_files(&polled)),
-                else => return,
+                () = provider_keys.refresh() => {}
             }
         }
     }
@@ -100,7 +104,7 @@ impl Reloader {
         let fresh = Settings::load_within(&self.args, environment, self.settings.memory_limit)?;
         let mut next = self.settings.clone();
         let mut report = next.reload_from(&fresh)?;
-        let policy = self.prepare_policy(&next)?;
+        let policy = self.guard.prepare_with_extra(&next)?;
         let tls = self.tls.prepare(&next.config)?;
         let log_filter = LogFilter::parse(&next.config.logging)?;
         #[cfg(feature = "s3")]
@@ -127,12 +131,8 @@ impl Reloader {
         Ok(report)
     }
 
-    fn prepare_policy(&self, settings: &Settings) -> Result<Policy> {
-        self.guard.prepare(&settings.config)?.with_extra(&settings.extra)
-    }
-
     fn poll_files(&self, last: &Polled) -> Polled {
-        let policy = match self.prepare_policy(&self.settings) {
+        let policy = match self.guard.prepare_with_extra(&self.settings) {
             Ok(policy) => policy,
             Err(error) => {
                 if !matches!(last, Polled::Unreadable(why) if why == error.message()) {

@@ -4,7 +4,7 @@
 
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
-    time::{Duration, UNIX_EPOCH},
+    time::Duration,
 };
 
 use base::{
@@ -17,12 +17,12 @@ use base::{
     },
 };
 use bytes::Bytes;
-use client::{Client, split_url};
+use client::{Client, endpoint::retry_after, split_url};
 use engine::node::NodeInfo;
 use futures_util::future::join;
 use hyper::{
     HeaderMap,
-    header::{CONTENT_TYPE, HeaderValue, RETRY_AFTER},
+    header::{CONTENT_TYPE, HeaderValue},
 };
 use proof::error::{Code, Error, Result};
 use tokio::{
@@ -38,7 +38,6 @@ const EXPORTS_MAX: usize = 16;
 
 const POST_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(3)];
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
 const ANSWER_BYTES_MAX: usize = 64 << 10;
 
 /// How long a stopping node tries to export its last traces.
@@ -173,32 +172,5 @@ impl Exporting {
         drop(self.stop);
         let _ = timeout(FLUSH_TIMEOUT, self.flushed).await;
         self.task.stop().await;
-    }
-}
-
-/// The pause that `Retry-After` asks for, in seconds or as a date.
-fn retry_after(headers: &HeaderMap, now_ms: u64) -> Option<Duration> {
-    let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
-    let now = UNIX_EPOCH + Duration::from_millis(now_ms);
-    let until_date = || httpdate::parse_http_date(text).ok()?.duration_since(now).ok();
-    Some(text.parse().ok().map(Duration::from_secs).or_else(until_date)?.min(RETRY_AFTER_MAX))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn retry_after_is_seconds_or_a_date_and_bounded() {
-        for (text, secs) in [
-            ("7", Some(7)),
-            ("18446744073709551615", Some(300)),
-            ("Thu, 01 Jan 1970 00:01:00 GMT", Some(50)),
-            ("Thu, 01 Jan 1970 00:00:01 GMT", None),
-            ("soon", None),
-        ] {
-            let headers = HeaderMap::from_iter([(RETRY_AFTER, HeaderValue::from_static(text))]);
-            assert_eq!(retry_after(&headers, 10_000), secs.map(Duration::from_secs), "{text}");
-        }
     }
 }

@@ -296,13 +296,15 @@ fn a_key_is_shown_in_three_ways_and_never_in_the_url() {
     for path in [format!("/k?api_key={key}"), format!("/k?access_token={key}"), format!("/{key}")] {
         client.get(&path).is_problem(401, "unauthorized");
     }
-    // Pages of a neighbour have the browser add what its user has typed for us.
-    let neighbour = [
-        ("Authorization", &format!("Basic {basic}")[..]),
-        ("Sec-Fetch-Site", "same-site"),
-        ("Origin", "http://other"),
-    ];
-    client.call("PUT", "/k", &neighbour, b"v").is_problem(403, "forbidden");
+    // For a page on another port, the browser adds what its user has typed, and a sign-in proxy adds anything.
+    let (as_basic, as_bearer) = (format!("Basic {basic}"), format!("Bearer {key}"));
+    for shown in [("Authorization", &*as_basic), ("Authorization", &*as_bearer), ("X-API-Key", &*key)] {
+        for neighbour in [("Sec-Fetch-Site", "same-site"), ("Origin", "http://test:3000")] {
+            client.call("PUT", "/k", &[shown, neighbour], b"v").is_problem(403, "forbidden");
+            client.call("GET", "/k", &[shown, neighbour], b"").is(200);
+        }
+        client.call("PUT", "/k", &[shown, ("Sec-Fetch-Site", "same-origin")], b"v").is(201);
+    }
     let me = client.call("GET", "/api/v1/access/me", &[("X-API-Key", &key)], b"").is(200).json();
     assert_eq!(me, serde_json::json!({"authentication": true, "name": "ops", "grants": "read-write"}));
 }

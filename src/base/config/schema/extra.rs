@@ -143,4 +143,41 @@ pub(super) static EXTRA_KEYS: &[ExtraKey] = &[
         "Grants for bearer tokens by subject (the sub claim), each as SUBJECT:GRANTS. They are added to the grants from \
          security.auth.roles_claim."
     ),
+    key!(
+        Live,
+        "security.oidc.issuer",
+        oidc_issuer,
+        Kind::Text,
+        "URL of the OpenID Connect provider, exactly as in the iss claim of its tokens. The node fetches the provider's keys \
+         from there. Empty = disabled."
+    ),
+    key!(
+        Live,
+        "security.oidc.audience",
+        oidc_audience,
+        Kind::Text,
+        "Required value of the aud claim, usually the client ID of the sign-in proxy."
+    ),
+    key!(
+        Live,
+        "security.oidc.groups",
+        oidc_groups,
+        Kind::Texts,
+        "Grants by group, each as GROUP:GRANTS. Names must match exactly. A person gets the grants of all matching groups, and \
+         no others."
+    ),
+    key!(
+        Live,
+        "security.oidc.groups_claim",
+        oidc_groups_claim,
+        Kind::Text,
+        "Claim that lists a person's groups; dots select nested claims. Use sub for a provider without groups."
+    ),
+    key!(
+        Live,
+        "security.oidc.name_claim",
+        oidc_name_claim,
+        Kind::Text,
+        "Claim that names a person in the audit log and as a sender, such as email. Users must be unable to edit this claim."
+    ),
 ];

@@ -83,6 +83,10 @@ pub const SECTIONS: &[(&str, &str)] = &[
          probes never need credentials.",
     ),
     (
+        "security.oidc",
+        "Sign-in with an OpenID Connect provider, behind a proxy such as oauth2-proxy. See docs/sign-in.md.",
+    ),
+    (
         "security.rate_limit",
         "Rate limits per client, identified by API key or else by IP address. Each node enforces the limits separately.",
     ),

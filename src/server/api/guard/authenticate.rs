@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use base::access::{
-    Identity, Scope, Source, TokenVerifier,
+    Identity, Refusal, Scope, Source, TokenVerifier,
     key::{self, KeyHash, KeyId},
 };
 use engine::node::{KeyStore, Reason};
@@ -18,6 +18,9 @@ const NOT_LOADED: &str = "this node cannot check the API key now: the node is st
 const OTHER_LEDGER: &str = "this node has no records, and its archive holds another ledger. Retry with the same API key after the operator has \
      run `scribe restore`";
 
+const NO_PROVIDER: &str = "this node cannot check the token now, because it cannot fetch the identity provider's keys: retry later, \
+     or use an API key";
+
 impl Policy {
     pub(super) const fn stranger(&self, wrong: Option<&'static str>) -> Scope {
         Scope::Stranger { public: self.public, wrong }
@@ -25,7 +28,7 @@ impl Policy {
 }
 
 impl Guard {
-    /// Who has this key or token. A well-formed key that is not known yet is [`Scope::Unverified`].
+    /// Who has this key or token. A well-formed key, or a provider's key, that is not known yet is [`Scope::Unverified`].
     pub(super) fn authenticate(&self, policy: &Policy, shown: &[u8]) -> Scope {
         let hash = hash_cache::hash(shown);
         if let Some(identity) = policy.keys.find_hash(&hash) {
@@ -35,9 +38,11 @@ impl Guard {
         if let Some(identity) = id.and_then(|id| self.find_in_ledger(id, &hash)) {
             return self.unless_expired(policy, identity);
         }
-        if let Some(tokens) = policy.tokens.as_ref().filter(|_| TokenVerifier::is_token(shown)) {
-            let verified = tokens.verify(shown, &hash, self.0.clock.now_ms());
-            return verified.map_or_else(|why| policy.stranger(Some(why)), Scope::Of);
+        match self.verify_token(policy, shown, &hash) {
+            Some(Ok(identity)) => return Scope::Of(identity),
+            Some(Err(Refusal::Invalid(why))) => return policy.stranger(Some(why)),
+            Some(Err(Refusal::UnknownKey(_))) => return Scope::Unverified(NO_PROVIDER),
+            None => {}
         }
         match std::str::from_utf8(shown).map(key::check) {
             Ok(Ok(())) if id.is_some() => Scope::Unverified(NOT_LOADED),
@@ -46,8 +51,34 @@ impl Guard {
         }
     }
 
+    /// None for what is no token, and where no token is accepted. Only the provider's keys can be unknown yet.
+    fn verify_token(
+        &self,
+        policy: &Policy,
+        shown: &[u8],
+        hash: &KeyHash,
+    ) -> Option<Result<Arc<Identity>, Refusal>> {
+        if !TokenVerifier::is_token(shown) {
+            return None;
+        }
+        let (of_file, now_ms) = (policy.tokens.as_deref(), self.0.clock.now_ms());
+        let by_provider =
+            policy.provider.as_ref().and_then(|provider| provider.verify((shown, hash), of_file, now_ms));
+        by_provider.or_else(|| Some(of_file?.verify(shown, hash, now_ms).map_err(Refusal::Invalid)))
+    }
+
+    /// Who has a token whose key the provider may have added a moment ago: fetches the keys first.
+    async fn verify_token_afresh(&self, shown: &[u8]) -> Scope {
+        let has_current_keys = self.key_fetches().refresh().await;
+        let policy = self.0.policy.load();
+        match self.verify_token(&policy, shown, &hash_cache::hash(shown)) {
+            Some(Err(Refusal::UnknownKey(why))) if has_current_keys => policy.stranger(Some(why)),
+            _ => self.authenticate(&policy, shown),
+        }
+    }
+
     /// Who has a key that may have been made through another member a moment ago: catches up with the leader first.
-    pub(in crate::api) async fn authenticate_afresh(&self, shown: &[u8]) -> Scope {
+    async fn authenticate_afresh(&self, shown: &[u8]) -> Scope {
         if async { self.key_store()?.refresh().await }.await.is_err() {
             let refusal = self.key_store().ok().and_then(|store| store.node().writes().err());
             let is_other_ledger = refusal.is_some_and(|refusal| refusal.reason == Reason::OtherLedger);
@@ -75,10 +106,13 @@ impl Guard {
         });
     }
 
-    /// Settles a scope that is [`Scope::Unverified`], if the leader can be reached.
+    /// Settles a scope that is [`Scope::Unverified`], if the leader or the provider can be reached.
     pub(in crate::api) async fn verify(&self, scope: &mut Scope, headers: &HeaderMap) {
         if let Ok(Some(shown)) = credentials(headers) {
-            *scope = self.authenticate_afresh(shown.key()).await;
+            *scope = match TokenVerifier::is_token(&shown) {
+                true => self.verify_token_afresh(&shown).await,
+                false => self.authenticate_afresh(&shown).await,
+            };
         }
     }
 
@@ -97,17 +131,18 @@ impl Guard {
         let current = match &identity.source {
             Source::Config(hash) => policy.keys.find_hash(hash).cloned(),
             Source::Ledger(id, hash) => self.find_in_ledger(*id, hash),
-            Source::Token(signer) => policy
-                .tokens
-                .as_ref()
-                .is_some_and(|tokens| tokens.trusts(signer))
-                .then(|| Arc::clone(identity)),
+            Source::Token(signer) => {
+                policy.verifiers().any(|tokens| tokens.trusts(signer)).then(|| Arc::clone(identity))
+            }
             Source::Member => return,
         };
         *scope = match current {
             Some(identity) => {
                 self.audit().collect_usage_of(&identity);
                 self.unless_expired(&policy, identity)
+            }
+            None if matches!(identity.source, Source::Token(_)) => {
+                policy.stranger(Some("this token's signing key or grants have changed: connect again"))
             }
             None => policy.stranger(Some(NOT_KNOWN)),
         };

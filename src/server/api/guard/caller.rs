@@ -15,10 +15,7 @@ use hyper::{
 use proof::error::Code;
 use replication::pipeline::waiting_room::Patience;
 
-use super::{
-    Guard, Policy,
-    credentials::{Shown, credentials},
-};
+use super::{Guard, Policy, credentials::credentials};
 use crate::api::{
     extensions::Vouched,
     guard::{
@@ -39,8 +36,6 @@ pub(in crate::api) struct Caller {
     pub sharing: Sharing,
     /// Behind trusted proxies, the address that they name.
     pub address: IpAddr,
-    /// Whether the credentials are such as a browser adds by itself, whoever has made the page.
-    is_ambient: bool,
     /// Whether the connection comes from this machine.
     is_local: bool,
     allowance: Option<Allowance>,
@@ -71,13 +66,9 @@ impl Guard {
     pub(in crate::api) fn identify<B>(&self, peer: IpAddr, request: &Request<B>) -> Caller {
         let (policy, headers) = (self.0.policy.load(), request.headers());
         let vouched = request.extensions().get::<Vouched>();
-        let mut is_ambient = matches!(vouched, Some(Vouched::Certificate(_)));
         let scope = match policy.asks.then(|| credentials(headers)) {
             None => Scope::Open,
-            Some(Ok(Some(shown))) => {
-                is_ambient = matches!(shown, Shown::ByBrowser(_));
-                self.authenticate(&policy, shown.key())
-            }
+            Some(Ok(Some(shown))) => self.authenticate(&policy, &shown),
             Some(Ok(None)) if is_member(&policy, request) => Scope::Of(Arc::new(Identity::member())),
             Some(Ok(None)) => by_channel(&policy, vouched),
             Some(Err(why)) => policy.stranger(Some(why)),
@@ -88,7 +79,6 @@ impl Guard {
             scope,
             sharing: policy.cors.judge(headers),
             address,
-            is_ambient,
             is_local: peer.to_canonical().is_loopback(),
             allowance: None,
             meter: None,
@@ -105,7 +95,10 @@ impl Guard {
             if caller.is_local && matches!(caller.scope, Scope::Open) {
                 origin::check_rebinding(request.method(), request.uri(), request.headers())?;
             }
-            if caller.is_ambient {
+            // A browser, or a sign-in proxy, may have added any kind of credentials, whoever has made the page.
+            if matches!(caller.scope, Scope::Of(_))
+                || matches!(request.extensions().get(), Some(Vouched::Certificate(_)))
+            {
                 origin::check_strictly(request.method(), request.uri(), request.headers())?;
             }
         }

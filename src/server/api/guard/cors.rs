@@ -14,7 +14,7 @@ use hyper::{
 };
 
 /// The origins whose pages may call.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Cors(Vec<String>);
 
 /// How a request stands to the list.

@@ -11,38 +11,23 @@ use hyper::{
 /// A key, for clients that have `Authorization` taken.
 const X_API_KEY: HeaderName = HeaderName::from_static("x-api-key");
 
-/// A key as a request shows it.
-pub(crate) enum Shown<'a> {
-    ByProgram(Cow<'a, [u8]>),
-    ByBrowser(Vec<u8>),
-}
-
-impl Shown<'_> {
-    pub fn key(&self) -> &[u8] {
-        match self {
-            Self::ByProgram(key) => key,
-            Self::ByBrowser(key) => key,
-        }
-    }
-}
-
 /// The key that a request shows, if it does. `X-API-Key` is for us alone; a proxy may have use for `Authorization`.
-pub(crate) fn credentials(headers: &HeaderMap) -> Result<Option<Shown<'_>>, &'static str> {
+pub(crate) fn credentials(headers: &HeaderMap) -> Result<Option<Cow<'_, [u8]>>, &'static str> {
     if let Some(key) = headers.get(X_API_KEY) {
-        return Ok(Some(Shown::ByProgram(key.as_bytes().trim_ascii().into())));
+        return Ok(Some(key.as_bytes().trim_ascii().into()));
     }
     let Some(value) = headers.get(AUTHORIZATION) else { return Ok(None) };
     let value = value.as_bytes().trim_ascii();
     let (scheme, rest) = value.split_at(memchr::memchr(b' ', value).unwrap_or(value.len()));
     let rest = rest.trim_ascii();
     if scheme.eq_ignore_ascii_case(b"bearer") || scheme.eq_ignore_ascii_case(b"splunk") {
-        return Ok(Some(Shown::ByProgram(rest.into())));
+        return Ok(Some(rest.into()));
     }
     if scheme.eq_ignore_ascii_case(b"apikey") {
         // Elasticsearch's clients send either form. A bare key that happens to be base64 does not decode to text.
         let pair = BASE64_STANDARD.decode(rest).ok().and_then(|pair| String::from_utf8(pair).ok());
         let key = pair.and_then(|pair| Some(pair.split_once(':')?.1.as_bytes().to_vec()));
-        return Ok(Some(Shown::ByProgram(key.map_or(rest.into(), Cow::Owned))));
+        return Ok(Some(key.map_or(rest.into(), Cow::Owned)));
     }
     if !scheme.eq_ignore_ascii_case(b"basic") {
         return Err("unsupported Authorization scheme: expected Bearer, Basic, ApiKey or Splunk");
@@ -50,5 +35,5 @@ pub(crate) fn credentials(headers: &HeaderMap) -> Result<Option<Shown<'_>>, &'st
     let wrong = "invalid Basic credentials: expected NAME:KEY in base64";
     let mut pair = BASE64_STANDARD.decode(rest).map_err(|_| wrong)?;
     let colon = memchr::memchr(b':', &pair).ok_or(wrong)?;
-    Ok(Some(Shown::ByBrowser(pair.split_off(colon + 1))))
+    Ok(Some(pair.split_off(colon + 1).into()))
 }

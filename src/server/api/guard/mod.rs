@@ -15,6 +15,7 @@ mod cors;
 mod credentials;
 mod forwarded;
 mod hash_cache;
+mod key_fetches;
 pub mod limit;
 pub mod member_pass;
 mod origin;
@@ -32,7 +33,7 @@ pub(in crate::api) use self::caller::Caller;
 use base::{
     access::{Act, Identity, Need, Scope, key::KeyId},
     audit::{Audit, AuditEvent, Event},
-    config::{Config, Settings},
+    config::{Config, ExtraConfig, Settings},
     env::{Clock, real::real_env},
 };
 use engine::node::KeyStore;
@@ -42,6 +43,7 @@ use proof::{
 };
 use store::state::batch::{Condition, Draft};
 
+pub(crate) use self::key_fetches::KeyFetches;
 pub use self::policy::Policy;
 use self::{
     limit::{ConnectionPermit, Connections},
@@ -64,6 +66,7 @@ struct Shared {
     policy: ArcSwap<Policy>,
     /// None while the node starts.
     key_store: ArcSwapOption<KeyStore>,
+    key_fetches: KeyFetches,
     connections: Arc<Connections>,
     audit: Arc<Audit>,
     clock: Arc<dyn Clock>,
@@ -81,19 +84,19 @@ impl Guard {
     /// # Errors
     /// As [`Guard::prepare`].
     pub fn new(config: &Config, clock: Arc<dyn Clock>) -> Result<Self> {
-        Ok(Self::with_policy(Policy::new(config, clock.clone(), &Policy::default())?, config, clock))
+        Self::with_extra(config, &ExtraConfig::default(), clock)
     }
 
     /// As [`Guard::new`], with the settings that are not in [`Config`].
-    pub(crate) fn of(settings: &Settings, clock: Arc<dyn Clock>) -> Result<Self> {
-        let policy = Policy::new(&settings.config, clock.clone(), &Policy::default())?;
-        Ok(Self::with_policy(policy.with_extra(&settings.extra)?, &settings.config, clock))
+    pub(crate) fn with_extra(config: &Config, extra: &ExtraConfig, clock: Arc<dyn Clock>) -> Result<Self> {
+        Ok(Self::with_policy(Policy::new(config, extra, clock.clone(), &Policy::default())?, config, clock))
     }
 
     fn with_policy(policy: Policy, config: &Config, clock: Arc<dyn Clock>) -> Self {
         Self(Arc::new(Shared {
             policy: ArcSwap::from_pointee(policy),
             key_store: ArcSwapOption::empty(),
+            key_fetches: KeyFetches::default(),
             connections: Arc::default(),
             audit: Arc::new(Audit::new(config, clock.clone())),
             clock,
@@ -105,7 +108,17 @@ impl Guard {
     /// # Errors
     /// `InvalidConfig`: a key is none, or a file cannot be read.
     pub fn prepare(&self, config: &Config) -> Result<Policy> {
-        Policy::new(config, self.0.clock.clone(), &self.policy())
+        Policy::new(config, &ExtraConfig::default(), self.0.clock.clone(), &self.policy())
+    }
+
+    /// As [`Guard::prepare`], with the settings that are not in [`Config`].
+    pub(crate) fn prepare_with_extra(&self, settings: &Settings) -> Result<Policy> {
+        Policy::new(&settings.config, &settings.extra, self.0.clock.clone(), &self.policy())
+    }
+
+    /// Where requests ask for the identity provider's newest keys.
+    pub(crate) fn key_fetches(&self) -> &KeyFetches {
+        &self.0.key_fetches
     }
 
     /// Puts a policy in force, for the next request and for running watches.

@@ -29,7 +29,7 @@ pub(crate) fn check(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<(
     if is_write && is_cross_site(uri, headers) { Err(Problem::cross_site()) } else { Ok(()) }
 }
 
-/// As [`check`], where the browser itself has added credentials: a page of the same site may be another's, too.
+/// As [`check`], for a request with credentials: a page of the same site may be another's, too.
 ///
 /// # Errors
 /// 403.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use base::{
-    access::{Public, Table, TokenVerifier},
+    access::{Provider, Public, Table, TokenVerifier},
     config::{Config, ExtraConfig, networks::Network},
     env::Clock,
     tls::ClusterSecrets,
@@ -13,12 +13,14 @@ use proof::error::{Code, Error, Result};
 use crate::api::guard::{cors::Cors, limit::Limiter, member_pass::MemberPass};
 
 /// Who may call, from where, and how much.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Policy {
     /// Whether clients need credentials.
     pub(super) asks: bool,
     pub(super) keys: Table,
-    pub(super) tokens: Option<TokenVerifier>,
+    pub(super) tokens: Option<Arc<TokenVerifier>>,
+    /// Of `security.oidc`, while clients need credentials.
+    pub(crate) provider: Option<Provider>,
     /// Whether the configuration alone admits more than one name.
     pub(super) has_many_names: bool,
     pub(super) public: Public,
@@ -32,10 +34,20 @@ pub struct Policy {
 
 impl Policy {
     /// Reads the files that the configuration names. Clients keep what they have used of limits that are as `before`.
-    pub(super) fn new(config: &Config, clock: Arc<dyn Clock>, before: &Self) -> Result<Self> {
+    pub(super) fn new(
+        config: &Config,
+        extra: &ExtraConfig,
+        clock: Arc<dyn Clock>,
+        before: &Self,
+    ) -> Result<Self> {
         let (auth, limit) = (&config.security.auth, config.rate_limit());
         let is_public = |what: &str| auth.public.iter().any(|public| public == what);
-        let (keys, tokens) = (auth.keys()?, auth.tokens()?);
+        let (keys, subjects) = (auth.keys()?, extra.subjects()?);
+        let tokens = auth.tokens()?.map(|tokens| Arc::new(tokens.with_subjects(subjects)));
+        let provider = extra
+            .oidc()?
+            .filter(|_| auth.enabled)
+            .map(|rules| Provider::new(rules, before.provider.as_ref()));
         // An emptied file would lock every client out, and have a new first admin made.
         if auth.enabled && !auth.api_keys_path.is_empty() && keys.is_empty() && !before.keys.is_empty() {
             let why = "the file at security.auth.api_keys_path contains no keys. Check that the file is complete, or remove \
@@ -44,11 +56,15 @@ impl Policy {
         }
         let first_name = keys.identities().next().map(|identity| &identity.name);
         Ok(Self {
-            has_many_names: tokens.is_some() || keys.identities().any(|key| Some(&key.name) != first_name),
+            has_many_names: tokens.is_some()
+                || provider.is_some()
+                || keys.identities().any(|key| Some(&key.name) != first_name),
             asks: auth.enabled,
+            // Sign-in does not count: its provider can be away.
             needs_first_admin: auth.enabled && keys.is_empty() && tokens.is_none(),
             keys,
             tokens,
+            provider,
             public: Public { proofs: is_public("proofs"), metrics: is_public("metrics") },
             members: MemberPass::new(ClusterSecrets::of(&config.cluster), clock),
             proxies: config.network.trusted_proxies.iter().filter_map(|text| Network::parse(text)).collect(),
@@ -61,11 +77,14 @@ impl Policy {
         })
     }
 
-    /// Adds the settings that are not in [`Config`].
-    pub(crate) fn with_extra(mut self, extra: &ExtraConfig) -> Result<Self> {
-        let subjects = extra.subjects()?;
-        self.tokens = self.tokens.map(|tokens| tokens.with_subjects(subjects));
-        Ok(self)
+    /// The same policy with a provider that has other keys.
+    pub(crate) fn with_provider(&self, provider: Provider) -> Self {
+        Self { provider: Some(provider), ..self.clone() }
+    }
+
+    /// The verifiers of tokens: that of `security.auth.jwks_path`, and the provider's.
+    pub(super) fn verifiers(&self) -> impl Iterator<Item = &TokenVerifier> {
+        self.tokens.as_deref().into_iter().chain(self.provider.as_ref().and_then(Provider::verifier))
     }
 
     /// Whether both accept the same keys for the same grants.

@@ -23,6 +23,7 @@ pub mod segment_file;
 pub mod segments;
 mod server_metrics;
 pub mod status;
+pub mod stream_metrics;
 pub mod stream_proofs;
 pub(crate) mod stream_settings;
 pub mod tiles;

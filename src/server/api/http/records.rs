@@ -15,7 +15,7 @@ use base::{
     runtime::without_blocking_others,
     sender::SenderRuns,
     wire::{
-        SCRIBE_END, SCRIBE_EXPIRED_BEFORE, SCRIBE_PURPOSE, SCRIBE_START, SCRIBE_TIME_MS,
+        SCRIBE_CLUSTER_ID, SCRIBE_END, SCRIBE_EXPIRED_BEFORE, SCRIBE_PURPOSE, SCRIBE_START, SCRIBE_TIME_MS,
         SCRIBE_TIME_OFFSET_MS, json::write_string,
     },
 };
@@ -36,7 +36,7 @@ use crate::{
         ops::{
             cursor::{Cursor, Selection},
             page::{PAGE_BYTES_MAX, page_limit},
-            retention::{Marks, expired_before},
+            retention::{Marks, expired_before, try_expired_before},
         },
         request::query::Query,
         response::{
@@ -60,7 +60,17 @@ const WHOLE_CELLS_BYTES_MAX: usize = 2 << 10;
 /// # Errors
 /// 400 for a position beyond the end, and the barrier's refusals.
 pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
-    app.timed(Operation::Record, run(&app, scope, &parts)).await
+    let reply = app.timed(Operation::Record, run(&app, scope, &parts)).await;
+    // A restore reuses positions, so whoever keeps a position has to know its cluster.
+    let id = app.node.raft_ids().cluster_id;
+    let Some(id) = id.parse().ok().filter(|_| !id.is_empty()) else { return reply };
+    match reply {
+        Ok(mut response) => {
+            response.headers_mut().insert(SCRIBE_CLUSTER_ID, id);
+            Ok(response)
+        }
+        Err(problem) => Err(problem.with_header((SCRIBE_CLUSTER_ID, id))),
+    }
 }
 
 async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
@@ -101,7 +111,6 @@ async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
         cursor.purpose = claimed.unwrap_or(Purpose::Export);
         Source::Cursor(cursor)
     };
-    let expired_before = expired_before(app, &scope, stream.as_ref()).await;
 
     let (range, page) = (source.left(), Page { keys_only, ..Page::default() });
     let mut response = match (page_limit, source) {
@@ -143,6 +152,11 @@ async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
     };
     response.headers_mut().insert(SCRIBE_START, range.start.0.into());
     response.headers_mut().insert(SCRIBE_END, range.end.0.into());
+    // After the page is read: a search leaves out events that expire while it runs.
+    let expired_before = match query.flag("strict")? {
+        true => try_expired_before(app, &scope, stream.as_ref()).await?,
+        false => expired_before(app, &scope, stream.as_ref()).await,
+    };
     if range.start < expired_before {
         response.headers_mut().insert(SCRIBE_EXPIRED_BEFORE, expired_before.0.into());
     }

@@ -24,7 +24,7 @@ pub(super) fn measured(app: &App) -> MetricsSnapshot {
     node.stats.push(Stat {
         group: "config",
         name: "reload_failed",
-        help: "1 if the last reload failed or a file of credentials cannot be used, otherwise 0.",
+        help: "1 if the last reload failed, a file of credentials cannot be used, or the identity provider's keys cannot be fetched, otherwise 0.",
         label: None,
         value: f64::from(u8::from(app.metrics.has_reload_failed.load(Relaxed))),
     });

@@ -117,7 +117,11 @@ pub async fn prometheus(State(app): State<Arc<App>>) -> Reply {
 }
 
 fn prometheus_text(app: &App) -> Response<Body> {
-    let mut response = Response::new(Body::from(app.metrics.to_prometheus(&measured(app))));
+    prometheus_reply(app.metrics.to_prometheus(&measured(app)))
+}
+
+pub(super) fn prometheus_reply(text: impl Into<Body>) -> Response<Body> {
+    let mut response = Response::new(text.into());
     let content_type = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
     response.headers_mut().insert(CONTENT_TYPE, content_type);
     response

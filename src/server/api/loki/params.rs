@@ -132,6 +132,11 @@ impl Params {
         Ok(limit.map_or(LIMIT_DEFAULT, |limit| limit as usize))
     }
 
+    /// `strict`: whether naming a forbidden stream is an error.
+    pub fn is_strict(&self) -> Result<bool> {
+        Ok(self.parsed("strict", "true or false", |text| text.parse().ok())?.unwrap_or(false))
+    }
+
     pub fn view(&self) -> Result<View> {
         self.all("view").next().map_or(Ok(View::Line), str::parse)
     }

@@ -27,7 +27,7 @@ use crate::{
     api::{
         app::{App, Reply},
         extensions::Scoped,
-        ops::search::{Admission, admit, audit_named, named_streams, while_admitted},
+        ops::search::{Admission, admit, check_named, named_streams, while_admitted},
         response::json,
     },
     metrics::Operation,
@@ -142,7 +142,7 @@ async fn find(app: &App, admission: &Admission, scope: Scope, query: LogQuery, p
     let searcher = admission.open(Consistency::Linearizable, Purpose::Search).await?;
     let query = query.with_settings(&searcher.settings_in(params.view()?).await?);
     let mut encoder = Encoder::new(&query, params.is_categorized);
-    audit_named(app, &scope, &searcher, named_streams([&query])).await?;
+    check_named(app, &scope, &searcher, named_streams([&query]), params.is_strict()?).await?;
     let (filter, query) = (entry_filter(query.clone(), params.is_categorized), Query::Log(query));
     let clock = params.clock(&searcher, &query).await?;
     encoder.tells_arrival = clock.is_some();
@@ -175,7 +175,7 @@ async fn count(
 ) -> Reply {
     let began = Instant::now();
     let searcher = admission.open(Consistency::Linearizable, Purpose::Search).await?;
-    audit_named(app, &scope, &searcher, named_streams(query.logs())).await?;
+    check_named(app, &scope, &searcher, named_streams(query.logs()), params.is_strict()?).await?;
     let query = &query.clone().with_settings(&searcher.settings_in(params.view()?).await?);
     let asked = Query::Metric(query.clone());
     let clock = params.clock(&searcher, &asked).await?;

@@ -10,6 +10,7 @@ use base::{
     memory::{FREE_BYTES, LARGE_VALUE_BYTES, Meter, Reservation, Share, attach},
     quota::Holder,
 };
+use bytes::Bytes;
 use engine::read::Record;
 use hyper::StatusCode;
 use proof::error::Result;
@@ -100,9 +101,17 @@ pub(crate) async fn reserved_page<T: Send + 'static>(
 /// # Errors
 /// [`Overloaded`](proof::error::Code::Overloaded) at once, for a key with a part: an answer that waited would keep its memory.
 pub(crate) fn reserved_list(app: &App, holder: Holder, list: &serde_json::Value) -> Result<Response> {
-    let (body, mut reservation) = (list.to_string(), app.memory().reservation(holder, Share::Exports));
+    Ok(json::reply(StatusCode::OK, reserved_text(app, holder, list.to_string())?))
+}
+
+/// A body whose memory is reserved until the client has read it.
+///
+/// # Errors
+/// As [`reserved_list`].
+pub(crate) fn reserved_text(app: &App, holder: Holder, body: String) -> Result<Bytes> {
+    let mut reservation = app.memory().reservation(holder, Share::Exports);
     if !reservation.try_cover(body.capacity()) && holder.is_limited() {
         return Err(reservation.refuse());
     }
-    Ok(json::reply(StatusCode::OK, attach(body.into(), reservation)))
+    Ok(attach(body.into(), reservation))
 }

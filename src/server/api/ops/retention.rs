@@ -36,12 +36,20 @@ pub async fn state(app: &App) -> Option<Arc<Retention>> {
 
 /// The position behind the expired events of one stream, or of all that the caller may read.
 pub async fn expired_before(app: &App, scope: &Scope, stream: Option<&StreamName>) -> Seq {
-    let Some(state) = state(app).await else { return Seq(0) };
+    try_expired_before(app, scope, stream).await.unwrap_or_default()
+}
+
+/// As [`expired_before`], and fails if the state of retention cannot be read.
+pub async fn try_expired_before(app: &App, scope: &Scope, stream: Option<&StreamName>) -> Result<Seq> {
+    if !is_in_use(app) {
+        return Ok(Seq(0));
+    }
+    let state = app.backend.live()?.retainer.state().await?;
     if let Some(stream) = stream {
-        return Seq(state.expired.of(stream.as_str()).before);
+        return Ok(Seq(state.expired.of(stream.as_str()).before));
     }
     let own = state.expired.0.iter().filter(|(pattern, _)| scope.reads_some_of(pattern));
-    Seq(own.map(|(_, horizon)| horizon.before).max().unwrap_or(0))
+    Ok(Seq(own.map(|(_, horizon)| horizon.before).max().unwrap_or(0)))
 }
 
 /// The marks for records that were read in this way.

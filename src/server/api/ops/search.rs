@@ -135,8 +135,35 @@ pub fn named_streams<'a>(logs: impl IntoIterator<Item = &'a LogQuery>) -> BTreeS
     names.filter_map(|name| name.parse().ok()).collect()
 }
 
-/// Records the streams that a request names, even if it finds nothing. A forbidden one is empty to a query, and recorded as
-/// refused. Invented names are left out, or they would take the places of real ones.
+/// Records the streams that a request names. A forbidden one is empty to a query, unless the request `is_strict`.
+///
+/// # Errors
+/// As [`Searcher::stream_exists`]. 403 for a strict request, by grants alone: the answer does not tell whether a stream exists.
+pub async fn check_named(
+    app: &App,
+    scope: &Scope,
+    searcher: &Searcher,
+    streams: BTreeSet<StreamName>,
+    is_strict: bool,
+) -> Result<()> {
+    let is_forbidden = |stream: &&StreamName| {
+        is_strict
+            && !Selector::is_output(stream.as_str().as_bytes())
+            && !scope.allows(Act::Read, stream.prefix())
+    };
+    let refusal = streams.iter().find(is_forbidden).map(|stream| {
+        let name = scope.name().unwrap_or("the caller");
+        let why = format!(
+            "{name} may not read the stream {stream}: that needs a grant such as read-only@{stream}/"
+        );
+        Error::new(Code::Forbidden, why)
+    });
+    audit_named(app, scope, searcher, streams).await?;
+    refusal.map_or(Ok(()), Err)
+}
+
+/// Records the streams that a request names, even if it finds nothing. A forbidden one is recorded as refused. Invented names
+/// are left out, or they would take the places of real ones.
 ///
 /// # Errors
 /// As [`Searcher::stream_exists`]; never because of what a stream holds.

@@ -105,7 +105,8 @@ impl Problem {
     /// 403: a web page of another site wants to write.
     #[must_use]
     pub fn cross_site() -> Self {
-        let detail = "cross-origin write rejected (a reverse proxy must forward the Host header)";
+        let detail = "cross-origin write rejected: list the page's origin in security.cors_origins, or have the reverse proxy \
+                      forward the Host header with its port";
         Self::new(Code::Forbidden, detail)
     }
 

@@ -34,8 +34,8 @@ use crate::api::{
     guard::refusal,
     http::{
         access, administer, audit, backups, batch, cluster, compat, expired, history, key_proofs, kv, proofs,
-        records, reload, retention, scan, seal, segment_file, segments, status, stream_proofs,
-        stream_settings, tiles, ui, verify, watch,
+        records, reload, retention, scan, seal, segment_file, segments, status, stream_metrics,
+        stream_proofs, stream_settings, tiles, ui, verify, watch,
     },
     loki,
     response::problem::Problem,
@@ -139,6 +139,7 @@ pub(crate) fn table() -> Vec<Row> {
         row("/metrics").get(Metrics, status::metrics),
         row("/api/v1/metrics").get(Metrics, status::metrics),
         row("/api/v1/metrics/hour").get(Metrics, status::last_hour),
+        row("/api/v1/metrics/streams").get(Members, stream_metrics::get),
         row("/metrics/prometheus").get(Metrics, status::prometheus),
         row("/openapi.json").get(Nothing, status::openapi),
         row("/ui").get(Nothing, ui::page),

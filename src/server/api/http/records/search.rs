@@ -31,8 +31,9 @@ use crate::api::{
 };
 
 /// With any of these, a request is a search.
-pub const PARAMETERS: [&str; 10] = [
+pub const PARAMETERS: [&str; 11] = [
     "query",
+    "strict",
     "view",
     "by",
     "cursor",
@@ -263,7 +264,7 @@ impl Search {
         }
 
         let searcher = admission.open(query.consistency()?, purpose).await?;
-        ops::search::audit_named(app, &scope, &searcher, named).await?;
+        ops::search::check_named(app, &scope, &searcher, named, query.flag("strict")?).await?;
         let settings = searcher.settings_in(if columns_memory.is_some() { View::Line } else { view }).await?;
         filter = filter.with_settings(&settings);
         let advised = advised.map(|log| query::Query::Log(log.with_settings(&settings)));

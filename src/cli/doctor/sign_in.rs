@@ -1,0 +1,22 @@
+//! Whether the identity provider of `security.oidc` answers with usable keys.
+
+use base::{access::Provider, config::ExtraConfig};
+use client::oidc::fetch_keys;
+
+use super::Finding;
+
+const WHAT: &str = "sign-in";
+
+pub(super) async fn examine(extra: &ExtraConfig) -> Option<Finding> {
+    let provider = Provider::new(extra.oidc().ok()??, None);
+    let issuer = provider.issuer();
+    Some(match fetch_keys(issuer).await.and_then(|jwks| provider.with_keys(&jwks)) {
+        Ok(_) => Finding::good(WHAT, format!("{issuer} serves usable signing keys")),
+        // The node starts without the provider.
+        Err(why) => Finding::doubtful(
+            WHAT,
+            format!("nobody can sign in: {why}"),
+            "check security.oidc.issuer, and that this machine can reach the provider",
+        ),
+    })
+}

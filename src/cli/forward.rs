@@ -1,0 +1,191 @@
+//! `scribe forward`: every matching event reaches a receiver in order, at least once, or the receiver is told why not.
+//!
+//! ```text
+//! ledger ─► source: search, gaps ─► a page of envelopes ─► receiver: send, halve, retry ─► state: the next position
+//! ```
+//!
+//! The ledger is the queue. One page is read while another is sent, so memory does not grow with the backlog. A position is saved
+//! only after the receiver has accepted everything before it.
+
+mod envelope;
+mod gaps;
+mod headers;
+mod metrics;
+mod receiver;
+mod retry;
+mod source;
+mod state;
+
+use std::{future::pending, path::PathBuf, sync::Arc, thread, time::Duration};
+
+use base::{access::Purpose, wire::SCRIBE_PURPOSE};
+use clap::Args;
+use client::{ClientError, SearchQuery, View, endpoint::Endpoint, error::TIMED_OUT};
+use futures_util::future::join3;
+use search::query::{Query, Selector};
+use tokio::{
+    net::TcpListener,
+    signal::unix::{SignalKind, signal},
+    sync::{mpsc, watch},
+    time::sleep_until,
+};
+
+use self::{
+    envelope::Layout,
+    headers::Headers,
+    metrics::Metrics,
+    receiver::Receiver,
+    source::Source,
+    state::{Position, StateFile},
+};
+use super::{Asking, Failure, bar, listener, moment::Moment, runtime, selection::Question};
+
+const NOTES: &str = "Runs until SIGTERM, and retries while the receiver or the ledger is unavailable. Each event is sent in an \
+                     envelope; receivers can drop repeats by its id. Erasure does not reach receivers. For https, \
+                     SSL_CERT_FILE names a private CA, and HTTPS_PROXY and NO_PROXY apply. See docs/forwarding.md.";
+
+#[derive(Debug, Args)]
+#[command(after_help = NOTES)]
+pub(super) struct ForwardArgs {
+    /// Plain text or a LogQL log query, such as '{stream="audit"} | json | status>=400'.
+    query: String,
+    /// URL that the events are posted to. Must be https, except on loopback or with --plain.
+    #[arg(long, value_name = "URL")]
+    to: String,
+    /// File that stores the next position, so that a restart resumes there. Each forwarder needs its own.
+    #[arg(long, value_name = "FILE")]
+    state: PathBuf,
+    /// Format of the request body.
+    #[arg(long = "as", value_name = "FORMAT", value_enum, default_value_t = Layout::Ndjson)]
+    layout: Layout,
+    /// File with request headers for the receiver, one "Name: value" per line. It is read again before each retry.
+    #[arg(long, value_name = "FILE")]
+    header_file: Option<PathBuf>,
+    /// Where to begin if there is no state file yet: an arrival time (1h, 2026-03-01) or a position. Defaults to the start.
+    #[arg(long, value_name = "TIME|SEQ")]
+    since: Option<Moment>,
+    /// Exit at the present end of the ledger, or with code 4 after --timeout without progress.
+    #[arg(long)]
+    once: bool,
+    /// Allow unencrypted http to another machine.
+    #[arg(long)]
+    plain: bool,
+    /// Serve Prometheus metrics at /metrics on this address.
+    #[arg(long, value_name = "HOST:PORT")]
+    monitor_addr: Option<String>,
+}
+
+impl ForwardArgs {
+    fn search(&self) -> Result<(SearchQuery, Selector), Failure> {
+        let question = Question::read(&self.query, None, "a line filter such as '|= \"TEXT\"'")?;
+        let Query::Log(log) = &question.query else {
+            return Err(Failure::Usage(
+                "a metric query cannot be forwarded: use a log query, which selects events".to_owned(),
+            ));
+        };
+        question.warn();
+        let mut query = SearchQuery::new(&question.logql);
+        query.view = if question.text.is_some() { View::Stored } else { View::Line };
+        // A grant can be removed at any time, and the position must not pass the stream's events then.
+        query.strict = true;
+        Ok((query, log.selector().clone()))
+    }
+
+    fn endpoint(&self, timeout: Duration) -> Result<Endpoint, Failure> {
+        let endpoint =
+            Endpoint::new(&self.to, timeout).map_err(|error| Failure::Usage(format!("--to: {error}")))?;
+        if !(endpoint.is_https() || endpoint.is_loopback() || self.plain) {
+            let why = format!("--to: {endpoint} would get the events unencrypted: use https, or add --plain");
+            return Err(Failure::Usage(why));
+        }
+        Ok(endpoint)
+    }
+}
+
+pub(super) fn run(args: &ForwardArgs, asking: &Asking) -> Result<(), Failure> {
+    let ((query, selector), endpoint) = (args.search()?, args.endpoint(asking.timeout)?);
+    let headers = Headers::read(args.header_file.as_deref(), args.layout)?;
+    let client = asking.client()?.with_header(&SCRIBE_PURPOSE, Purpose::Tail.name());
+    let (file, saved) = StateFile::open(&args.state)?;
+    let runtime = runtime()?;
+    let metrics = Arc::new(Metrics::new());
+    let (positions, to_save) = std::sync::mpsc::channel::<Position>();
+    let source = Source { client, query, selector, saved, args };
+    let receiver = Receiver::new(endpoint, headers, positions, Arc::clone(&metrics));
+    let outcome = thread::scope(|scope| {
+        let saving = scope.spawn(|| file.keep_saving(to_save));
+        let forwarded = runtime.block_on(forward(source, receiver, &metrics, asking.timeout));
+        saving.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)).and(forwarded)
+    });
+    // A lookup of a host's name must not delay the exit.
+    runtime.shutdown_background();
+    outcome.inspect(|()| bar::say(&metrics.summary()))
+}
+
+async fn forward(
+    source: Source<'_>,
+    receiver: Receiver,
+    metrics: &Arc<Metrics>,
+    timeout: Duration,
+) -> Result<(), Failure> {
+    let args = source.args;
+    let catch = |kind| {
+        signal(kind).map_err(|error| Failure::Undecided(format!("cannot install signal handlers: {error}")))
+    };
+    let (mut terminate, mut interrupt) = (catch(SignalKind::terminate())?, catch(SignalKind::interrupt())?);
+    let monitor = listen(args.monitor_addr.as_deref()).await?;
+    let ((stop, stopped), (pages, queued)) = (watch::channel(false), mpsc::channel(1));
+    let mut read = Ok(());
+    let reading = async {
+        read = source.read_into(pages).await;
+        if read.is_err() {
+            stop.send_replace(true);
+        }
+    };
+    let catching = async {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+        stop.send_replace(true);
+    };
+    let serving = async {
+        let metrics = Arc::clone(metrics);
+        match monitor {
+            Some(socket) => {
+                listener::serve(
+                    socket,
+                    move |request| std::future::ready(metrics.answer(&request)),
+                    pending(),
+                )
+                .await
+            }
+            None => pending().await,
+        }
+    };
+    tokio::select! {
+        biased;
+        () = receiver.send_all(queued, stopped) => {}
+        _ = join3(reading, catching, serving) => {}
+        failure = stalled(metrics, timeout), if args.once => return Err(failure),
+    }
+    read
+}
+
+async fn listen(address: Option<&str>) -> Result<Option<TcpListener>, Failure> {
+    let Some(address) = address else { return Ok(None) };
+    let failed = |error| Failure::Usage(format!("--monitor-addr: cannot listen on {address}: {error}"));
+    let socket = TcpListener::bind(address).await.map_err(failed)?;
+    bar::say(&format!("serving metrics at http://{}/metrics", socket.local_addr().map_err(failed)?));
+    Ok(Some(socket))
+}
+
+/// Returns when nothing has moved for this long.
+async fn stalled(metrics: &Metrics, timeout: Duration) -> Failure {
+    while metrics.progressed_at().elapsed() < timeout {
+        sleep_until(metrics.progressed_at() + timeout).await;
+    }
+    let why =
+        format!("no progress for {} s (--timeout); run the command again to resume", timeout.as_secs_f64());
+    ClientError::local(TIMED_OUT, why).into()
+}

@@ -1,0 +1,89 @@
+//! What the forwarder has done, for `--monitor-addr`, `--once` and its last message.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use http_body_util::Full;
+use hyper::{Request, Response};
+use proof::plural::counted;
+use tokio::time::Instant;
+
+use crate::cli::listener::{TEXT, reply};
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Counts {
+    pub events: u64,
+    pub refused: u64,
+    pub gaps: u64,
+    /// Everything that had arrived by then is forwarded. At first, the start of the process.
+    pub caught_up_at: Instant,
+    progressed_at: Instant,
+}
+
+#[derive(Debug)]
+pub(super) struct Metrics(Mutex<Counts>);
+
+impl Metrics {
+    pub fn new() -> Self {
+        let now = Instant::now();
+        Self(Mutex::new(Counts { events: 0, refused: 0, gaps: 0, caught_up_at: now, progressed_at: now }))
+    }
+
+    pub fn counts(&self) -> MutexGuard<'_, Counts> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn note_progress(&self) {
+        self.counts().progressed_at = Instant::now();
+    }
+
+    pub fn progressed_at(&self) -> Instant {
+        self.counts().progressed_at
+    }
+
+    pub fn summary(&self) -> String {
+        let Counts { events, refused, gaps, .. } = *self.counts();
+        let mut text = format!("forwarded {}", counted(events, "event"));
+        if refused > 0 {
+            text += &format!("; the receiver refused {}", counted(refused, "event"));
+        }
+        if gaps > 0 {
+            text += &format!("; reported {}", counted(gaps, "gap"));
+        }
+        text
+    }
+
+    pub fn answer<B>(&self, request: &Request<B>) -> Response<Full<Bytes>> {
+        if request.uri().path() != "/metrics" {
+            return reply(404, TEXT, "not found: the forwarder serves /metrics\n");
+        }
+        let Counts { events, refused, gaps, caught_up_at, .. } = *self.counts();
+        let lag = format!("{:.3}", caught_up_at.elapsed().as_secs_f64());
+        let metrics = [
+            (
+                "lag_seconds",
+                "gauge",
+                lag,
+                "Time since the forwarder last reached the end of the ledger, or since its start.",
+            ),
+            ("events_total", "counter", events.to_string(), "Events that the receiver has accepted."),
+            (
+                "refused_total",
+                "counter",
+                refused.to_string(),
+                "Events that the receiver has refused, and got only an envelope of.",
+            ),
+            (
+                "gaps_total",
+                "counter",
+                gaps.to_string(),
+                "Ranges of events that expired before they were forwarded.",
+            ),
+        ];
+        let lines = metrics.map(|(name, kind, value, help)| {
+            let name = format!("scribe_forward_{name}");
+            format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{name} {value}\n")
+        });
+        reply(200, "text/plain; version=0.0.4; charset=utf-8", lines.concat())
+    }
+}

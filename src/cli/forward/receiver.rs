@@ -1,0 +1,315 @@
+//! Sends pages of envelopes, one request at a time, until the receiver has accepted each envelope.
+
+use std::{ops::Range, sync::Arc, time::Duration};
+
+use base::env::real::real_env;
+use bytes::Bytes;
+use client::{
+    endpoint::{Endpoint, retry_after},
+    error::UNREACHABLE,
+};
+use hyper::{Method, StatusCode};
+use tokio::{
+    sync::{mpsc, watch},
+    time::{Instant, timeout},
+};
+
+use super::{envelope::Envelopes, headers::Headers, metrics::Metrics, retry::Retry, state::Position};
+use crate::cli::bar;
+
+/// Some receivers repeat the request in their response.
+const RESPONSE_BYTES_MAX: usize = 256 << 20;
+
+/// The matches of a range of positions.
+pub(super) struct Page {
+    pub envelopes: Envelopes,
+    pub cluster_id: String,
+    pub range: Range<u64>,
+    /// When the range's end was the end of the ledger, if it was.
+    pub caught_up_at: Option<Instant>,
+}
+
+/// What became of a request.
+#[derive(Debug)]
+pub(super) enum Outcome {
+    Accepted,
+    /// The receiver objects to the body: 400, 413 or 422.
+    Refused(StatusCode),
+    /// The receiver may have hung up or timed out because of the body's size.
+    Unanswered(String),
+    /// With the pause that the receiver asks for.
+    Failed(String, Option<Duration>),
+}
+
+/// Where requests go.
+pub(super) trait Destination {
+    async fn post(&self, body: Bytes) -> Outcome;
+    /// Called before each retry.
+    fn refresh(&mut self) {}
+}
+
+pub(super) struct Http {
+    endpoint: Endpoint,
+    headers: Headers,
+    /// Why the header file could not be read again.
+    header_failure: Option<String>,
+}
+
+impl Destination for Http {
+    async fn post(&self, body: Bytes) -> Outcome {
+        match self.endpoint.call(Method::POST, self.headers.for_request(), body, RESPONSE_BYTES_MAX).await {
+            Ok((head, _)) if head.status.is_success() => Outcome::Accepted,
+            Ok((head, _)) if matches!(head.status.as_u16(), 400 | 413 | 422) => Outcome::Refused(head.status),
+            // The response's body is not shown: it often repeats the path or a token.
+            Ok((head, _)) => {
+                let advice = match head.status.as_u16() {
+                    300..=399 => "; redirects are not followed, so correct --to",
+                    401 | 403 => "; check the credentials in --header-file",
+                    404 | 405 => "; check the path in --to",
+                    415 => "; check --as",
+                    _ => "",
+                };
+                let asked = retry_after(&head.headers, real_env().clock.now_ms());
+                Outcome::Failed(format!("{} returned {}{advice}", self.endpoint, head.status), asked)
+            }
+            Err(error) if error.slug() == UNREACHABLE => Outcome::Failed(error.to_string(), None),
+            Err(error) => Outcome::Unanswered(error.to_string()),
+        }
+    }
+
+    fn refresh(&mut self) {
+        let failure = self.headers.read_again().err();
+        if let Some(why) = failure.as_ref().filter(|_| failure != self.header_failure) {
+            bar::say(&format!("warning: keeping the previous headers: {why}"));
+        }
+        self.header_failure = failure;
+    }
+}
+
+pub(super) struct Receiver<D = Http> {
+    destination: D,
+    positions: std::sync::mpsc::Sender<Position>,
+    metrics: Arc<Metrics>,
+    retry: Retry,
+    /// The most envelopes of the next request. A refusal halves it, and a success doubles it.
+    count_max: usize,
+}
+
+impl Receiver {
+    pub fn new(
+        endpoint: Endpoint,
+        headers: Headers,
+        positions: std::sync::mpsc::Sender<Position>,
+        metrics: Arc<Metrics>,
+    ) -> Self {
+        Self::of(Http { endpoint, headers, header_failure: None }, positions, metrics)
+    }
+}
+
+impl<D: Destination> Receiver<D> {
+    const fn of(destination: D, positions: std::sync::mpsc::Sender<Position>, metrics: Arc<Metrics>) -> Self {
+        Self { destination, positions, metrics, retry: Retry::new("the receiver"), count_max: usize::MAX }
+    }
+
+    /// Returns after the last page, when `stop` is set, or when the state cannot be saved. No request is cut off.
+    pub async fn send_all(mut self, mut pages: mpsc::Receiver<Page>, mut stop: watch::Receiver<bool>) {
+        loop {
+            let page = tokio::select! {
+                biased;
+                _ = stop.wait_for(|is_set| *is_set) => None,
+                page = pages.recv() => page,
+            };
+            let Some(page) = page else { return };
+            if self.send_page(&page, &mut stop).await.is_none() {
+                return;
+            }
+        }
+    }
+
+    /// `None` if the page was left unfinished.
+    async fn send_page(&mut self, page: &Page, stop: &mut watch::Receiver<bool>) -> Option<()> {
+        let items = &page.envelopes.items;
+        // The first save fixes what a relative --since has meant, even if the receiver is down.
+        self.save(page, page.range.start)?;
+        let mut sent = 0;
+        while sent < items.len() {
+            if *stop.borrow() {
+                return None;
+            }
+            match self.attempt(&page.envelopes, sent).await {
+                Ok(0) => {}
+                Ok(count) => {
+                    sent += count;
+                    self.retry.succeeded();
+                    self.save(page, items[sent - 1].seq.map_or(page.range.start, |seq| seq + 1))?;
+                }
+                Err((why, asked)) => {
+                    let _ = timeout(self.retry.failed(why, asked), stop.wait_for(|is_set| *is_set)).await;
+                    self.destination.refresh();
+                }
+            }
+        }
+        if let Some(at) = page.caught_up_at {
+            self.metrics.counts().caught_up_at = at;
+        }
+        self.save(page, page.range.end)
+    }
+
+    /// Tries to send from the envelope `first` on. Returns how many are done, which is 0 if a smaller request is due at once; or
+    /// else why to pause, and for how long if the receiver says so.
+    async fn attempt(
+        &mut self,
+        envelopes: &Envelopes,
+        first: usize,
+    ) -> Result<usize, (String, Option<Duration>)> {
+        let (body, count) = envelopes.request(first, self.count_max);
+        let status = match self.destination.post(body).await {
+            Outcome::Accepted => {
+                let events =
+                    envelopes.items[first..first + count].iter().filter(|item| item.seq.is_some()).count();
+                let mut counts = self.metrics.counts();
+                counts.events += events as u64;
+                counts.gaps += (count - events) as u64;
+                self.count_max = self.count_max.saturating_mul(2);
+                return Ok(count);
+            }
+            Outcome::Failed(why, asked) => return Err((why, asked)),
+            Outcome::Unanswered(why) => {
+                self.count_max = count.div_ceil(2);
+                return Err((why, None));
+            }
+            Outcome::Refused(status) => status,
+        };
+        self.count_max = count.div_ceil(2);
+        if count > 1 {
+            return Ok(0);
+        }
+        let outcome = match envelopes.refusal(first, status.as_u16()) {
+            Some(notice) => self.destination.post(notice).await,
+            None => Outcome::Refused(status),
+        };
+        match outcome {
+            Outcome::Accepted => {
+                let seq = envelopes.items[first].seq.unwrap_or_default();
+                bar::say(&format!(
+                    "warning: the receiver refused the event at position {seq} with {status}, and got only its envelope"
+                ));
+                self.metrics.counts().refused += 1;
+                Ok(1)
+            }
+            // The event is not the cause, so it must not be given up.
+            Outcome::Refused(status) => Err((
+                format!("even an envelope without content is refused with {status}; check --as and --to"),
+                None,
+            )),
+            Outcome::Unanswered(why) => Err((why, None)),
+            Outcome::Failed(why, asked) => Err((why, asked)),
+        }
+    }
+
+    fn save(&self, page: &Page, next: u64) -> Option<()> {
+        self.metrics.note_progress();
+        self.positions.send(Position::new(page.cluster_id.clone(), next)).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::{Cell, RefCell};
+
+    use proptest::prelude::*;
+    use serde_json::Value;
+
+    use super::*;
+    use crate::cli::forward::envelope::{
+        Layout,
+        tests::{envelopes, opened},
+    };
+
+    /// Refuses every body with "poison", and misbehaves as its script says.
+    struct Flaky {
+        script: RefCell<Vec<u8>>,
+        received: RefCell<Vec<Value>>,
+        saved: std::sync::mpsc::Receiver<Position>,
+        /// Whether a saved position has passed an event that was not received.
+        is_ahead: Cell<bool>,
+        /// The planted bug: the forwarder takes a 503 for a success.
+        hides_failures: bool,
+    }
+
+    impl Destination for &Flaky {
+        async fn post(&self, body: Bytes) -> Outcome {
+            let mut received = self.received.borrow_mut();
+            let end = received
+                .iter()
+                .filter_map(|envelope| envelope["seq"].as_u64())
+                .max()
+                .map_or(32, |seq| seq + 1);
+            self.is_ahead.set(self.is_ahead.get() || self.saved.try_iter().any(|saved| saved.next > end));
+            let envelopes = opened(Layout::Ndjson, &body);
+            match self.script.borrow_mut().pop() {
+                Some(0) if self.hides_failures => Outcome::Accepted,
+                Some(0) => Outcome::Failed("503".into(), None),
+                _ if envelopes.iter().any(|envelope| envelope["line"] == "poison") => {
+                    Outcome::Refused(StatusCode::BAD_REQUEST)
+                }
+                // Only the notices are refused, as by a receiver that is misconfigured for a while.
+                Some(1) if envelopes[0]["refused"] == 400 => Outcome::Refused(StatusCode::BAD_REQUEST),
+                step => {
+                    received.extend(envelopes);
+                    if step == Some(2) { Outcome::Unanswered("lost".into()) } else { Outcome::Accepted }
+                }
+            }
+        }
+    }
+
+    fn keeps_the_promise(poisoned: &[bool], script: Vec<u8>, hides_failures: bool) -> bool {
+        let values =
+            Vec::from_iter(poisoned.iter().map(|is| if *is { b"poison".to_vec() } else { b"good".to_vec() }));
+        let (range, (positions, saved)) = (32..32 + values.len() as u64, std::sync::mpsc::channel());
+        let envelopes = envelopes(Layout::Ndjson, &[], &values);
+        let page = Page { envelopes, cluster_id: "c".into(), range: range.clone(), caught_up_at: None };
+        let flaky = Flaky {
+            script: script.into(),
+            received: RefCell::default(),
+            saved,
+            is_ahead: Cell::new(false),
+            hides_failures,
+        };
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+        let (_stop, mut stopped) = watch::channel(false);
+        runtime
+            .block_on(
+                Receiver::of(&flaky, positions, Arc::new(Metrics::new())).send_page(&page, &mut stopped),
+            )
+            .unwrap();
+
+        let mut firsts: Vec<(u64, bool)> = Vec::new();
+        for envelope in flaky.received.take() {
+            let entry = (envelope["seq"].as_u64().unwrap(), envelope["refused"] == 400);
+            firsts.extend((!firsts.contains(&entry)).then_some(entry));
+        }
+        !flaky.is_ahead.get()
+            && flaky.saved.try_iter().last().is_some_and(|last| last.next == range.end)
+            && firsts == Vec::from_iter(range.zip(poisoned.iter().copied()))
+    }
+
+    proptest! {
+        #[test]
+        fn every_event_arrives_in_order_or_is_reported(
+            poisoned in prop::collection::vec(prop::bool::weighted(0.15), 1..40),
+            script in prop::collection::vec(0..6u8, 0..30),
+        ) {
+            prop_assert!(keeps_the_promise(&poisoned, script, false));
+        }
+    }
+
+    #[test]
+    fn the_property_finds_a_failure_that_is_taken_for_success() {
+        assert!(
+            keeps_the_promise(&[false, true], vec![0], false)
+                && !keeps_the_promise(&[false, true], vec![0], true)
+        );
+    }
+}

@@ -1,0 +1,173 @@
+//! Reads pages of matching events from the ledger, and checks that each page continues the one before.
+
+use std::ops::Range;
+
+use client::{Client, ClientError, Search, SearchQuery, error::BAD_CALL};
+use proof::types::Seq;
+use search::query::Selector;
+use tokio::{
+    sync::mpsc,
+    time::{Instant, sleep},
+};
+
+use super::{
+    ForwardArgs,
+    envelope::Envelopes,
+    gaps::{Gap, Gaps},
+    receiver::Page,
+    retry::Retry,
+    state::{Position, START_OVER},
+};
+use crate::cli::{
+    Failure, bar, follow::follow, moment::Moment, search::any_readable, selection::Warnings, streams,
+};
+
+pub(super) struct Source<'a> {
+    pub client: Client,
+    pub query: SearchQuery,
+    pub selector: Selector,
+    pub saved: Option<Position>,
+    pub args: &'a ForwardArgs,
+}
+
+/// Asks the ledger until it answers, or refuses for a reason that no retry changes.
+async fn answered<T>(mut call: impl AsyncFnMut() -> Result<T, ClientError>) -> Result<T, Failure> {
+    let mut retry = Retry::new("the ledger");
+    loop {
+        match call().await {
+            Err(error) if error.slug() == BAD_CALL => return Err(too_old()),
+            Err(error) if matches!(error.status(), Some(400 | 401 | 403 | 414)) => return Err(error.into()),
+            Err(error) => sleep(retry.failed(error.to_string(), error.retry_after())).await,
+            Ok(answer) => {
+                retry.succeeded();
+                return Ok(answer);
+            }
+        }
+    }
+}
+
+fn too_old() -> Failure {
+    Failure::Usage("the server is too old for scribe forward: upgrade all members".to_owned())
+}
+
+impl Source<'_> {
+    /// Reads until `pages` is closed, or with `--once` up to the present end.
+    pub async fn read_into(self, pages: mpsc::Sender<Page>) -> Result<(), Failure> {
+        let Position { cluster_id, mut next, .. } = self.start().await?;
+        let mut query = self.query.clone();
+        query.from = Some(Seq(next));
+        let (mut gaps, mut warnings, layout) = (Gaps::default(), Warnings::default(), self.args.layout);
+        let read = async |mut search: Search| {
+            let began = Instant::now();
+            loop {
+                let events = match answered(async || search.next(usize::MAX).await).await {
+                    Ok(Some(events)) => events,
+                    Ok(None) => return Ok((!self.args.once).then_some(Seq(next))),
+                    Err(failure) => return Err(self.explain(failure, &cluster_id).await),
+                };
+                self.check_cluster(search.cluster_id().ok_or_else(too_old)?, &cluster_id)?;
+                warnings.say(search.warnings());
+                let rest = search.remaining().unwrap_or(Seq(next)..Seq(next));
+                let range = next..rest.start.0;
+                let missing = if search.may_lack_expired() {
+                    self.gaps_in(&range, &mut gaps).await?
+                } else {
+                    Vec::new()
+                };
+                let sent = events.iter().map(|event| (event, search.senders().of(event.seq)));
+                let envelopes = Envelopes::new(layout, &cluster_id, &missing, sent);
+                drop(events);
+                next = range.end;
+                let page = Page {
+                    envelopes,
+                    cluster_id: cluster_id.clone(),
+                    range,
+                    caught_up_at: rest.is_empty().then_some(began),
+                };
+                if pages.send(page).await.is_err() {
+                    return Ok(None);
+                }
+            }
+        };
+        follow(&self.client, query, self.selector.only_stream(), read).await
+    }
+
+    /// The saved position, or else the one of `--since`.
+    async fn start(&self) -> Result<Position, Failure> {
+        let cluster_id = self.cluster_id().await?;
+        if let Some(name) = self.selector.only_stream() {
+            streams::warn_if_missing(&self.client, name).await;
+        }
+        let next = match (&self.saved, self.args.since) {
+            (Some(saved), _) => self.check_cluster(&cluster_id, &saved.cluster_id).map(|()| saved.next)?,
+            (None, None) => 0,
+            (None, Some(Moment::Seq(seq))) => seq.0,
+            (None, Some(time)) => {
+                time.refuse_future()?;
+                let filter = any_readable();
+                answered(async || self.client.record_range(&filter, Some(time.into()), None).await)
+                    .await?
+                    .start
+            }
+        };
+        bar::say(&format!(
+            "{} at position {next}",
+            if self.saved.is_some() { "resuming" } else { "starting" }
+        ));
+        Ok(Position::new(cluster_id, next))
+    }
+
+    /// Runs the query on no records, which also checks the query and the grants.
+    async fn cluster_id(&self) -> Result<String, Failure> {
+        let mut query = self.query.clone();
+        (query.from, query.to) = (Some(Seq(0)), Some(Seq(0)));
+        let mut search = self.client.search(query);
+        answered(async || search.next(1).await).await?;
+        search.cluster_id().map(str::to_owned).ok_or_else(too_old)
+    }
+
+    fn check_cluster(&self, found: &str, expected: &str) -> Result<(), Failure> {
+        if found == expected {
+            return Ok(());
+        }
+        Err(Failure::Usage(format!(
+            "the state file {} is for cluster {expected}, but the server belongs to cluster {found}. After a restore, \
+             positions are reused: {START_OVER}",
+            self.args.state.display()
+        )))
+    }
+
+    /// A restored ledger is shorter, and refuses the position with 400.
+    async fn explain(&self, failure: Failure, cluster_id: &str) -> Failure {
+        if !matches!(&failure, Failure::Call(error) if error.status() == Some(400)) {
+            return failure;
+        }
+        let found = self.cluster_id().await;
+        found.ok().and_then(|found| self.check_cluster(&found, cluster_id).err()).unwrap_or(failure)
+    }
+
+    /// The server's hint is about all readable streams, so the list of streams has to confirm each gap.
+    async fn gaps_in(&self, page: &Range<u64>, gaps: &mut Gaps) -> Result<Vec<Gap>, Failure> {
+        let mut found = Vec::new();
+        for info in answered(async || self.client.streams_with_expiry().await).await? {
+            let is_selected = self.selector.matches(info.stream.as_str()) != Ok(false);
+            self.selector.end_step();
+            if is_selected {
+                found.extend(gaps.find(
+                    page,
+                    &info.stream,
+                    info.first_seq.0..info.last_seq.0 + 1,
+                    info.expired_before.0,
+                ));
+            }
+        }
+        found.sort_by_key(|gap| gap.range.start);
+        for Gap { stream, range } in &found {
+            let (first, last) = (range.start, range.end - 1);
+            bar::say(&format!(
+                "warning: events of {stream} between positions {first} and {last} expired before they were forwarded"
+            ));
+        }
+        Ok(found)
+    }
+}

@@ -1,0 +1,121 @@
+//! The forwarder's state file: a cluster's id, and the first position that the receiver may lack.
+
+use std::{
+    io::ErrorKind,
+    path::{Path, PathBuf},
+    sync::mpsc::Receiver,
+};
+
+use base::env::{Env, read_small, real::real_env, replace_small};
+use serde::{Deserialize, Serialize};
+
+use crate::cli::Failure;
+
+const VERSION: u32 = 1;
+const BYTES_MAX: u64 = 4 << 10;
+
+/// Advice for a state that cannot be used.
+pub(super) const START_OVER: &str = "use a new --state file, and choose where to begin with --since";
+
+/// Where forwarding resumes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Position {
+    version: u32,
+    pub cluster_id: String,
+    pub next: u64,
+}
+
+impl Position {
+    pub const fn new(cluster_id: String, next: u64) -> Self {
+        Self { version: VERSION, cluster_id, next }
+    }
+}
+
+/// A state file, locked until this is dropped.
+pub(super) struct StateFile {
+    env: Env,
+    path: PathBuf,
+    saved: Option<Position>,
+    _lock: Box<dyn Send + Sync>,
+}
+
+impl StateFile {
+    /// Locks the file, and reads it if it exists.
+    pub fn open(path: &Path) -> Result<(Self, Option<Position>), Failure> {
+        let env = real_env();
+        let refused = |why: String| Failure::Usage(format!("the state file {} {why}", path.display()));
+        let made = path
+            .parent()
+            .filter(|dir| !dir.as_os_str().is_empty())
+            .map_or(Ok(()), |dir| env.io.create_dir_all(dir));
+        let lock =
+            made.and_then(|()| env.io.lock(&path.with_added_extension("lock"))).map_err(
+                |error| match error.kind() {
+                    ErrorKind::WouldBlock => refused("is in use by another forwarder".to_owned()),
+                    _ => refused(format!("cannot be locked: {error}")),
+                },
+            )?;
+        let saved = match read_small(&*env.io, path, BYTES_MAX) {
+            Ok(bytes) => Some(decode(&bytes).map_err(refused)?),
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            Err(error) => return Err(refused(format!("cannot be read: {error}"))),
+        };
+        Ok((Self { env, path: path.to_owned(), saved: saved.clone(), _lock: lock }, saved))
+    }
+
+    /// Saves positions until their sender is dropped. Of those that came during a sync only the last is saved, so the disk never
+    /// slows the requests.
+    pub fn keep_saving(mut self, positions: Receiver<Position>) -> Result<(), Failure> {
+        while let Ok(first) = positions.recv() {
+            let newest = positions.try_iter().last().unwrap_or(first);
+            if self.saved.as_ref() == Some(&newest) {
+                continue;
+            }
+            let text = serde_json::to_string(&newest).unwrap_or_default() + "\n";
+            replace_small(&*self.env.io, &*self.env.rng, &self.path, text.as_bytes()).map_err(|error| {
+                let path = self.path.display();
+                Failure::Undecided(format!(
+                    "cannot save the state file {path}: {error}; the next run repeats some events"
+                ))
+            })?;
+            self.saved = Some(newest);
+        }
+        Ok(())
+    }
+}
+
+fn decode(bytes: &[u8]) -> Result<Position, String> {
+    match serde_json::from_slice::<Position>(bytes) {
+        Ok(position) if position.version == VERSION => Ok(position),
+        Ok(_) => Err("is from a newer version of scribe: upgrade scribe".to_owned()),
+        Err(_) => Err(format!("is damaged, or not a forwarder's: {START_OVER}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::channel;
+
+    use super::*;
+
+    #[test]
+    fn the_last_position_is_kept_and_only_one_forwarder_has_the_file() {
+        let home = tempfile::tempdir().unwrap();
+        let path = home.path().join("new/siem.state");
+        let (file, saved) = StateFile::open(&path).unwrap();
+        assert_eq!(saved, None);
+        assert!(StateFile::open(&path).err().unwrap().message().unwrap().contains("in use"));
+        let (positions, to_save) = channel();
+        (1..=3).for_each(|next| positions.send(Position::new("c".into(), next)).unwrap());
+        drop(positions);
+        file.keep_saving(to_save).unwrap();
+        assert_eq!(StateFile::open(&path).unwrap().1, Some(Position::new("c".into(), 3)));
+    }
+
+    #[test]
+    fn version_1_is_read_and_no_part_of_it() {
+        let text = br#"{"version":1,"cluster_id":"c","next":32}"#;
+        assert_eq!(decode(text), Ok(Position::new("c".into(), 32)));
+        assert!((0..text.len()).all(|end| decode(&text[..end]).is_err()));
+    }
+}
