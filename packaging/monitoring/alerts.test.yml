@@ -383,12 +383,12 @@ tests:
   - name: nobody takes backups any more
     interval: 1m
     input_series:
-      - {series: 'scribe_backup_age_seconds{job="scribe-ledger", instance="a"}', values: '0+60x3000'}
-      - {series: 'scribe_backup_age_seconds{job="scribe-ledger", instance="b"}', values: '1000000x3000'}
+      - {series: 'scribe_backup_age_seconds{job="scribe-ledger", instance="a"}', values: '172500+60x10'}
+      - {series: 'scribe_backup_age_seconds{job="scribe-ledger", instance="b"}', values: '1000000x10'}
     promql_expr_test:
-      - {expr: 'ALERTS{alertname="ScribeBackupOld", alertstate="firing"}', eval_time: 47h}
+      - {expr: 'ALERTS{alertname="ScribeBackupOld", alertstate="firing"}', eval_time: 5m}
       - expr: 'ALERTS{alertname="ScribeBackupOld", alertstate="firing"}'
-        eval_time: 49h
+        eval_time: 6m
         exp_samples:
           - {labels: 'ALERTS{alertname="ScribeBackupOld", alertstate="firing", job="scribe-ledger", severity="warning"}', value: 1}
 
@@ -726,3 +726,100 @@ tests:
         eval_time: 33m
         exp_samples:
           - {labels: 'ALERTS{alertname="ScribeTracesDropped", alertstate="firing", instance="a", job="scribe-ledger", severity="warning"}', value: 1}
+
+  - name: a silent stream is one alert, which outlasts a restart of all nodes and ends with the next event
+    interval: 1m
+    input_series:
+      - {series: 'scribe_stream_last_event_timestamp_seconds{job="scribe-streams", instance="a", stream="quiet"}', values: '0x69 stale _x4 0x4 4800x10'}
+      - {series: 'scribe_stream_last_event_timestamp_seconds{job="scribe-streams", instance="b", stream="quiet"}', values: '0x69 stale _x4 0x15'}
+      - {series: 'scribe_stream_last_event_timestamp_seconds{job="scribe-streams", instance="a", stream="busy"}', values: '0+60x90'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeStreamSilent", alertstate="firing"}', eval_time: 60m}
+      - expr: 'ALERTS{alertname="ScribeStreamSilent", alertstate="firing"}'
+        eval_time: 61m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeStreamSilent", alertstate="firing", job="scribe-streams", stream="quiet", severity="warning"}', value: 1}
+      - expr: 'ALERTS{alertname="ScribeStreamSilent", alertstate="firing"}'
+        eval_time: 73m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeStreamSilent", alertstate="firing", job="scribe-streams", stream="quiet", severity="warning"}', value: 1}
+      - {expr: 'ALERTS{alertname="ScribeStreamSilent", alertstate="firing"}', eval_time: 81m}
+
+  - name: one node that lists the streams is enough
+    interval: 1m
+    input_series:
+      - {series: 'up{job="scribe-streams", instance="a"}', values: '0x30'}
+      - {series: 'up{job="scribe-streams", instance="b"}', values: '1x9 0x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeStreamsNotScraped", alertstate="firing"}', eval_time: 14m}
+      - expr: 'ALERTS{alertname="ScribeStreamsNotScraped", alertstate="firing"}'
+        eval_time: 16m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeStreamsNotScraped", alertstate="firing", job="scribe-streams", severity="warning"}', value: 1}
+
+  - name: vmalert is down, or a rule fails every five minutes; a single failure is silent
+    interval: 1m
+    input_series:
+      - {series: 'up{job="scribe-vmalert", instance="down"}', values: '0x20'}
+      - {series: 'vmalert_execution_errors_total{job="scribe-vmalert", instance="failing"}', values: '0 1x4 2x4 3x4 4x4'}
+      - {series: 'vmalert_execution_errors_total{job="scribe-vmalert", instance="once"}', values: '0 1x19'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeEventRulesFail", alertstate="firing"}', eval_time: 9m}
+      - expr: 'ALERTS{alertname="ScribeEventRulesFail", alertstate="firing"}'
+        eval_time: 12m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeEventRulesFail", alertstate="firing", instance="down", job="scribe-vmalert", severity="warning"}', value: 1}
+          - {labels: 'ALERTS{alertname="ScribeEventRulesFail", alertstate="firing", instance="failing", job="scribe-vmalert", severity="warning"}', value: 1}
+
+  - name: one of two forwarders is down
+    interval: 1m
+    input_series:
+      - {series: 'up{job="scribe-forward", instance="a"}', values: '1x4 0x10'}
+      - {series: 'up{job="scribe-forward", instance="b"}', values: '1x15'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeForwardDown", alertstate="firing"}', eval_time: 9m}
+      - expr: 'ALERTS{alertname="ScribeForwardDown", alertstate="firing"}'
+        eval_time: 11m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeForwardDown", alertstate="firing", instance="a", job="scribe-forward", severity="warning"}', value: 1}
+
+  - name: a long outage of a receiver, and a short one
+    interval: 1m
+    input_series:
+      - {series: 'scribe_forward_lag_seconds{job="scribe-forward", instance="a"}', values: '0+60x20 0x5'}
+      - {series: 'scribe_forward_lag_seconds{job="scribe-forward", instance="b"}', values: '0+60x8 0x17'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeForwardBehind", alertstate="firing"}', eval_time: 11m}
+      - expr: 'ALERTS{alertname="ScribeForwardBehind", alertstate="firing"}'
+        eval_time: 13m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeForwardBehind", alertstate="firing", instance="a", job="scribe-forward", severity="warning"}', value: 1}
+      - {expr: 'ALERTS{alertname="ScribeForwardBehind", alertstate="firing"}', eval_time: 22m}
+
+  - name: refused events fire for an hour, also from before the first scrape
+    interval: 1m
+    input_series:
+      - {series: 'scribe_forward_refused_total{job="scribe-forward", instance="a"}', values: '0x69 1x70'}
+      - {series: 'scribe_forward_refused_total{job="scribe-forward", instance="new"}', values: '_x70 1x70'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeForwardRefused", alertstate="firing"}', eval_time: 69m}
+      - expr: 'ALERTS{alertname="ScribeForwardRefused", alertstate="firing"}'
+        eval_time: 71m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeForwardRefused", alertstate="firing", instance="a", job="scribe-forward", severity="warning"}', value: 1}
+          - {labels: 'ALERTS{alertname="ScribeForwardRefused", alertstate="firing", instance="new", job="scribe-forward", severity="warning"}', value: 1}
+      - {expr: 'ALERTS{alertname="ScribeForwardRefused", alertstate="firing"}', eval_time: 135m}
+
+  - name: gaps fire for an hour, also from before the first scrape
+    interval: 1m
+    input_series:
+      - {series: 'scribe_forward_gaps_total{job="scribe-forward", instance="a"}', values: '0x69 1x70'}
+      - {series: 'scribe_forward_gaps_total{job="scribe-forward", instance="new"}', values: '_x70 1x70'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeForwardGap", alertstate="firing"}', eval_time: 69m}
+      - expr: 'ALERTS{alertname="ScribeForwardGap", alertstate="firing"}'
+        eval_time: 71m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeForwardGap", alertstate="firing", instance="a", job="scribe-forward", severity="warning"}', value: 1}
+          - {labels: 'ALERTS{alertname="ScribeForwardGap", alertstate="firing", instance="new", job="scribe-forward", severity="warning"}', value: 1}
+      - {expr: 'ALERTS{alertname="ScribeForwardGap", alertstate="firing"}', eval_time: 135m}

@@ -1,4 +1,5 @@
-# Prometheus alert rules for Scribe Ledger. They expect the nodes under the job "scribe-ledger".
+# Prometheus alert rules for Scribe Ledger. They expect the nodes under the job "scribe-ledger". The last group expects
+# the jobs "scribe-streams", "scribe-vmalert" and "scribe-forward", and is silent without them: docs/monitoring.md#alerts.
 #
 # critical: clients are refused, or the ledger is in danger. warning: it works, with less to spare than it should have.
 groups:
@@ -430,8 +431,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} failed to reload its configuration, API keys or TLS files"
-          runbook: "The previous ones stay in force, also keys that you meant to remove, and the next start would fail. Its log says what is wrong: correct that and run `scribe reload`."
+          summary: "{{ $labels.instance }} failed to reload its configuration, API keys or TLS files, or to fetch the identity provider's keys"
+          runbook: "The previous ones stay in force, also keys that you meant to remove. Its log says what is wrong. For a file, correct it and run `scribe reload`, or the next start fails. The node retries the provider by itself, and `scribe doctor` tests it; tokens signed with a new key fail meanwhile."
 
       - alert: ScribeOpenToStrangers
         expr: scribe_security_open_to_strangers{job="scribe-ledger"} == 1
@@ -478,3 +479,71 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} dropped {{ $value | humanize }} log lines"
           runbook: "Whoever reads its standard error is dead, slow or out of disk: look at journald or the container's log driver."
+
+  - name: scribe-events
+    rules:
+      # Edit the pattern and the 3600 s. The range keeps the alert firing while the nodes restart.
+      - alert: ScribeStreamSilent
+        expr: time() - max by (job, stream) (max_over_time(scribe_stream_last_event_timestamp_seconds{job="scribe-streams", stream=~".+"}[10m])) > 3600
+        labels:
+          severity: warning
+        annotations:
+          summary: "The stream {{ $labels.stream }} has had no event for {{ $value | humanizeDuration }}"
+          runbook: "Check its senders, and ScribeEventsRefused. If this silence is normal, take the stream out of this rule's pattern: docs/alerts.md#silent-streams."
+
+      - alert: ScribeStreamsNotScraped
+        expr: max by (job) (up{job="scribe-streams"}) == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "No node answers /api/v1/metrics/streams, so a silent stream would go unnoticed"
+          runbook: "Prometheus's page of targets has the error. 401, 403: use a key with the grant monitor. 400: there are over 10,000 streams, so scrape by prefix. 404: use the client port, not network.monitor_addr."
+
+      - alert: ScribeEventRulesFail
+        expr: up{job="scribe-vmalert"} == 0 or increase(vmalert_execution_errors_total{job="scribe-vmalert"}[6m]) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "vmalert on {{ $labels.instance }} is down, or cannot evaluate or deliver rules on events"
+          runbook: "Its log names the rule and the error. 401: replace its API key. 403: the key may not read a stream that the rule names. Afterwards, search the events that arrived meanwhile: docs/alerts.md#what-can-go-wrong."
+
+      - alert: ScribeForwardDown
+        expr: up{job="scribe-forward"} == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The forwarder {{ $labels.instance }} is unreachable"
+          runbook: "The last line of its log says why it ended. Exit code 2: correct its flags or its state; 5: give it a valid API key. It resumes where it stopped, but events may expire meanwhile."
+
+      - alert: ScribeForwardBehind
+        expr: scribe_forward_lag_seconds{job="scribe-forward"} > 60
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The forwarder {{ $labels.instance }} has not caught up for {{ $value | humanizeDuration }}"
+          runbook: "Its log says whether the receiver or the ledger fails; it retries by itself. If neither fails, it has a backlog, or the streams need more forwarders: docs/forwarding.md."
+
+      # A forwarder may count before its first scrape, which increase() misses. So a new series above 0 fires, too.
+      - alert: ScribeForwardRefused
+        expr: >-
+          increase(scribe_forward_refused_total{job="scribe-forward"}[1h]) > 0
+          or (scribe_forward_refused_total{job="scribe-forward"} > 0 unless last_over_time(scribe_forward_refused_total[1h] offset 1h))
+        labels:
+          severity: warning
+        annotations:
+          summary: "The receiver of {{ $labels.instance }} refused events, and got their envelopes without the content"
+          runbook: "The forwarder's log has their positions, and the ledger still has the events. Raise the receiver's size limit, or correct its parser."
+
+      - alert: ScribeForwardGap
+        expr: >-
+          increase(scribe_forward_gaps_total{job="scribe-forward"}[1h]) > 0
+          or (scribe_forward_gaps_total{job="scribe-forward"} > 0 unless last_over_time(scribe_forward_gaps_total[1h] offset 1h))
+        labels:
+          severity: warning
+        annotations:
+          summary: "Events expired before the forwarder {{ $labels.instance }} had sent them"
+          runbook: "The forwarder's log has the streams and positions, and the receiver was told. Keep events for longer than an outage lasts, or set a hold during one: docs/retention.md."

@@ -9,10 +9,11 @@ import threading
 from collections.abc import Callable
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
+from urllib.request import urlopen
 
 import local_nodes
 from alert_replay import Scrape, parse
-from local_nodes import BIN, background, wait_until
+from local_nodes import BIN, background, free_port, wait_until
 
 ADMIN_KEY = "a-key-for-nodes-on-loopback-only"
 CLOSED = {"security.auth.enabled": True, "security.auth.api_keys": [f"root:admin:{ADMIN_KEY}"]}
@@ -153,6 +154,7 @@ class Site:
         """Make its directory."""
         self.stack, self.dir, self.archive = stack, place, place / "archive"
         self.nodes: list[Node] = []
+        self.monitor_addr = ""
         place.mkdir()
 
     def plan(self, count: int = 1, settings: dict[str, object] | None = None) -> list[Node]:
@@ -178,6 +180,15 @@ class Site:
     def single(self, settings: dict[str, object] | None = None) -> Node:
         return self.cluster(1, settings)[0]
 
+    def forward(self, to: str) -> subprocess.Popen[bytes]:
+        """Start the forwarder of the stream `logs`, which is scraped from now on."""
+        self.monitor_addr = self.monitor_addr or f"127.0.0.1:{free_port()}"
+        command = [str(BIN / "scribe"), "--server", self.nodes[0].url, "forward", '{stream="logs"}', "--to", to]
+        command += ["--state", str(self.dir / "state"), "--monitor-addr", self.monitor_addr]
+        forwarder = self.stack.enter_context(subprocess.Popen(command))
+        self.stack.callback(forwarder.kill)
+        return forwarder
+
     def repeat(self, work: Callable[[], object], pause_secs: float = 0.05) -> threading.Event:
         """Work again and again in the background, until the event is set."""
         is_over = threading.Event()
@@ -195,4 +206,9 @@ class Site:
         for node in self.nodes:
             status, body = node.call("GET", "/metrics/prometheus")
             scrape |= parse(f"node-{node.id}", body.decode() if status == 200 else None)
+        if self.monitor_addr:
+            text = None
+            with suppress(OSError), urlopen(f"http://{self.monitor_addr}/metrics", timeout=15) as answer:
+                text = answer.read().decode()
+            scrape |= parse("forwarder", text, "scribe-forward")
         return scrape

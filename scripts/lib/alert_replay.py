@@ -51,9 +51,9 @@ def read_rules() -> Iterator[tuple[str, Rule]]:
 RULES = dict(read_rules())
 
 
-def parse(instance: str, text: str | None) -> Scrape:
-    """Read one node's answer, which is `None` if it gave none. Timestamps become seconds from now."""
-    target = f'job="scribe-ledger",instance="{instance}"'
+def parse(instance: str, text: str | None, job: str = "scribe-ledger") -> Scrape:
+    """Read one target's answer, which is `None` if it gave none. Timestamps become seconds from now."""
+    target = f'job="{job}",instance="{instance}"'
     scrape = {f"up{{{target}}}": float(text is not None)}
     for name, labels, value in re.findall(r"^(\w+)(?:\{(.*)\})? (\S+)$", text or "", re.MULTILINE):
         now = time.time() if name.endswith("_timestamp_seconds") else 0

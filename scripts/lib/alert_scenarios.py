@@ -22,6 +22,9 @@ SCENARIOS: dict[str, tuple[tuple[str, ...], Scenario]] = {}
 NOT_CAUSED = {
     "ScribeVersionsDiffer": "it takes programs with two version numbers",
     "ScribeReplicationStalled": "it takes a link between members; the journey's scene wrong-mtu sets its metric",
+    "ScribeStreamSilent": "tests/e2e/event_alerts.py causes it, under a real Prometheus",
+    "ScribeStreamsNotScraped": "tests/e2e/event_alerts.py causes it, under a real Prometheus",
+    "ScribeEventRulesFail": "tests/e2e/event_alerts.py causes it, with a real vmalert",
 }
 
 
@@ -792,13 +795,13 @@ def log_without_room(site: Site, watch: Watch) -> None:
 
 
 class Collector(http.server.BaseHTTPRequestHandler):
-    """Takes traces, or refuses them."""
+    """Takes traces or forwarded events, or refuses them."""
 
     status = 200
 
     def do_POST(self) -> None:
-        self.rfile.read(int(self.headers["Content-Length"]))
-        self.send_response(self.status)
+        body = self.rfile.read(int(self.headers["Content-Length"]))
+        self.send_response(413 if b"too large" in body else self.status)
         self.send_header("Content-Length", "0")
         self.end_headers()
 
@@ -806,13 +809,65 @@ class Collector(http.server.BaseHTTPRequestHandler):
         pass
 
 
-@causes("ScribeTracesDropped")
-def collector_refuses(site: Site, watch: Watch) -> None:
+def start_collector() -> str:
     server = http.server.HTTPServer(("127.0.0.1", 0), Collector)
     background(server.serve_forever)
-    node = site.single({"tracing.endpoint": f"http://127.0.0.1:{server.server_port}", "tracing.sample_one_in": 1})
+    return f"http://127.0.0.1:{server.server_port}"
+
+
+@causes("ScribeTracesDropped")
+def collector_refuses(site: Site, watch: Watch) -> None:
+    node = site.single({"tracing.endpoint": start_collector(), "tracing.sample_one_in": 1})
     site.repeat(node.put)
     watch.quiet()
     Collector.status = 401
     watch.fires(pause_secs=2)
     Collector.status = 200
+
+
+# Forwarders
+
+
+@causes("ScribeForwardDown")
+def forwarder_killed(site: Site, watch: Watch) -> None:
+    site.single()
+    forwarder = site.forward(start_collector())
+    watch.quiet()
+    forwarder.kill()
+    watch.fires()
+    site.forward(start_collector())
+
+
+@causes("ScribeForwardBehind")
+def receiver_fails(site: Site, watch: Watch) -> None:
+    node = site.single()
+    site.forward(start_collector())
+    watch.quiet()
+    Collector.status = 503
+    node.call("POST", "/api/v1/events/logs", b"an event")
+    watch.fires(pause_secs=2)
+    Collector.status = 200
+
+
+@causes("ScribeForwardRefused")
+def receiver_refuses_event(site: Site, watch: Watch) -> None:
+    node = site.single()
+    site.forward(start_collector())
+    watch.quiet()
+    node.call("POST", "/api/v1/events/logs", b"an event that is too large")
+    watch.fires()
+
+
+@causes("ScribeForwardGap")
+def expiry_before_forwarding(site: Site, watch: Watch) -> None:
+    node = site.single({"ledger.retention": True, "ledger.retention_notice_secs": 0, "ledger.retention_check_secs": 1})
+    node.scribe("retention", "set", "logs", "1h", "--reason", "a short age")
+    forwarder = site.forward(start_collector())
+    watch.quiet()
+    forwarder.kill()
+    node.call("POST", "/api/v1/events/logs", b"an event")
+    node.scribe("seal")
+    node.restart("+5h")
+    wait_until("the event expires", lambda: b"expired_before" in node.call("GET", "/api/v1/streams")[1], 90)
+    site.forward(start_collector())
+    watch.fires()
