@@ -25,14 +25,15 @@ const fetchIn = (page, path, options) => page.evaluate(async (request) => {
 describe('sign-in', { concurrency: true }, () => {
   test('people get exactly their groups’ grants, under their address, and only on the ledger’s own pages', async (t) => {
     const { proxy, adminKey, ask, run, signIn } = await followRecipe(t);
-    assert.match((await run('scribe doctor', [0, 3])).output, /^ok +sign-in/m);
+    // The doctor's other findings depend on the machine.
+    assert.match((await run('scribe doctor', [0, 1, 3])).output, /sign-in .* serves usable signing keys/);
 
     const auditor = await signIn('auditor');
     await says(auditor, '#state', 'Healthy');
     assert.deepEqual((await fetchIn(auditor, ME)).body.grants.split('+').sort(), ['monitor', 'read-only']);
     assert.equal((await fetchIn(auditor, STREAM, EVENT)).status, 403);
 
-    for (const [account, reason] of [['wiki-admin', /none of/], ['guest', /no claim/]]) {
+    for (const [account, reason] of [['wiki-admin', /none of/], ['guest', /no groups claim/]]) {
       const page = await signIn(account);
       await says(page, '#trouble', 'Access denied');
       assert.match(await page.locator('#trouble').textContent(), reason);
@@ -61,17 +62,24 @@ describe('sign-in', { concurrency: true }, () => {
   });
 
   test('a new key of the provider needs nobody, and a withdrawn key ends its tokens', async (t) => {
-    const { provider, ask, signIn } = await followRecipe(t);
+    const { proxy, provider, ask, signIn } = await followRecipe(t);
     const isAccepted = async (account) => (await ask(provider.tokens[account], ME)).ok;
-    await signIn('auditor');
+    const auditor = await signIn('auditor');
+    await says(auditor, '#state', 'Healthy');
+
+    const second = newKey();
+    provider.publish([second, ...provider.keys]);
+    await says(await signIn('operator'), '#state', 'Healthy');
     assert.ok(await isAccepted('auditor'));
 
-    provider.publish([newKey()]);
-    const page = await signIn('operator');
-    await until('the node knows the new key', () => isAccepted('operator'));
-    await page.reload();
-    await says(page, '#state', 'Healthy');
-    assert.equal((await ask(provider.tokens.auditor, ME)).status, 401);
+    // A token of the third key makes the node fetch again.
+    provider.publish([newKey(), second]);
+    await signIn('guest');
+    await until('the node knows the third key', async () => (await ask(provider.tokens.guest, ME)).status === 403);
+    assert.deepEqual([await isAccepted('auditor'), await isAccepted('operator')], [false, true]);
+    await says(auditor, '#session[open]', 'Your session has ended');
+    await auditor.goto(`${proxy}/oauth2/sign_out?rd=/ui`);
+    await says(auditor, '#state', 'Healthy');
   });
 
   test('an outage of the provider stops neither the node nor its API keys, and sign-in recovers', async (t) => {
@@ -86,7 +94,7 @@ describe('sign-in', { concurrency: true }, () => {
     await run('scribe-node --config');
     await until('the admin’s key writes', async () => (await ask(adminKey, STREAM, EVENT)).ok);
     await until('the node alerts', isAlerting);
-    assert.match((await run('scribe doctor', [1])).output, /^fail\w* +sign-in/m);
+    assert.match((await run('scribe doctor', [1, 3])).output, /^doubtful +sign-in +nobody can sign in/m);
     await page.reload();
     await says(page, '#trouble', /Cannot sign in.*503/);
 
