@@ -4,7 +4,7 @@
 //! ledger ─► source: search, gaps ─► a page of envelopes ─► receiver: send, halve, retry ─► state: the next position
 //! ```
 //!
-//! The ledger is the queue. One page is read while another is sent, so memory does not grow with the backlog. A position is saved
+//! The ledger is the queue. At most two pages are read ahead of the one that is sent, so memory does not grow with the backlog. A position is saved
 //! only after the receiver has accepted everything before it.
 
 mod envelope;
@@ -21,7 +21,7 @@ use std::{future::pending, path::PathBuf, sync::Arc, thread, time::Duration};
 use base::{access::Purpose, wire::SCRIBE_PURPOSE};
 use clap::Args;
 use client::{ClientError, SearchQuery, View, endpoint::Endpoint, error::TIMED_OUT};
-use futures_util::future::join3;
+use futures_util::future::join;
 use search::query::{Query, Selector};
 use tokio::{
     net::TcpListener,
@@ -34,7 +34,7 @@ use self::{
     envelope::Layout,
     headers::Headers,
     metrics::Metrics,
-    receiver::Receiver,
+    receiver::{Ended, Receiver},
     source::Source,
     state::{Position, StateFile},
 };
@@ -134,14 +134,7 @@ async fn forward(
     };
     let (mut terminate, mut interrupt) = (catch(SignalKind::terminate())?, catch(SignalKind::interrupt())?);
     let monitor = listen(args.monitor_addr.as_deref()).await?;
-    let ((stop, stopped), (pages, queued)) = (watch::channel(false), mpsc::channel(1));
-    let mut read = Ok(());
-    let reading = async {
-        read = source.read_into(pages).await;
-        if read.is_err() {
-            stop.send_replace(true);
-        }
-    };
+    let stop = watch::Sender::new(false);
     let catching = async {
         tokio::select! {
             _ = terminate.recv() => {}
@@ -165,11 +158,42 @@ async fn forward(
     };
     tokio::select! {
         biased;
-        () = receiver.send_all(queued, stopped) => {}
-        _ = join3(reading, catching, serving) => {}
-        failure = stalled(metrics, timeout), if args.once => return Err(failure),
+        outcome = read_and_send(&source, receiver, &stop) => outcome,
+        _ = join(catching, serving) => Ok(()),
+        failure = stalled(metrics, timeout), if args.once => Err(failure),
     }
-    read
+}
+
+/// Runs until `stop` is set, the source fails, or its last page is sent.
+async fn read_and_send(
+    source: &Source<'_>,
+    mut receiver: Receiver,
+    stop: &watch::Sender<bool>,
+) -> Result<(), Failure> {
+    let mut stopped = stop.subscribe();
+    let mut from = tokio::select! {
+        start = source.start() => start?,
+        _ = stopped.wait_for(|is_set| *is_set) => return Ok(()),
+    };
+    loop {
+        let ((pages, queued), mut read) = (mpsc::channel(1), Ok(()));
+        let reading = async {
+            read = source.read_into(from.clone(), pages).await;
+            if read.is_err() {
+                stop.send_replace(true);
+            }
+            pending().await
+        };
+        let ended = tokio::select! {
+            biased;
+            ended = receiver.send_all(queued, &mut stopped) => ended,
+            never = reading => never,
+        };
+        match ended {
+            Ended::Stale(next) if read.is_ok() => from.next = next,
+            _ => return read,
+        }
+    }
 }
 
 async fn listen(address: Option<&str>) -> Result<Option<TcpListener>, Failure> {

@@ -65,6 +65,8 @@ pub(super) struct Envelopes {
     layout: Layout,
     text: Bytes,
     pub items: Vec<Item>,
+    /// Those of the first items.
+    pub gaps: Vec<Gap>,
 }
 
 impl Envelopes {
@@ -72,7 +74,7 @@ impl Envelopes {
     pub fn new<'a>(
         layout: Layout,
         cluster_id: &str,
-        gaps: &[Gap],
+        gaps: Vec<Gap>,
         events: impl Iterator<Item = (&'a Record, Sender<'a>)> + Clone,
     ) -> Self {
         let mut id = b"{\"id\":\"".to_vec();
@@ -80,7 +82,7 @@ impl Envelopes {
         let bytes = events.clone().map(|(record, _)| record.key.len() + record.value.len() + 200).sum();
         let (mut text, mut items, mut time) = (Vec::with_capacity(bytes), Vec::new(), LastIso::default());
         // Writing to a vector cannot fail, and no character of a stream's name needs an escape.
-        for Gap { stream, range: Range { start: from, end: to } } in gaps {
+        for Gap { stream, range: Range { start: from, end: to } } in &gaps {
             let start = text.len();
             if layout == Layout::Splunk {
                 let _ = write!(text, r#"{{"source":"{stream}","event":"#);
@@ -122,7 +124,7 @@ impl Envelopes {
             text.extend_from_slice(layout.end());
             items.push(Item { text: start..text.len(), content, seq: Some(record.seq.0) });
         }
-        Self { layout, text: text.into(), items }
+        Self { layout, text: text.into(), items, gaps }
     }
 
     /// The request that begins with the envelope `first` and has at most `count_max`: its body, and the number of its envelopes.
@@ -180,7 +182,12 @@ pub(super) mod tests {
             key: stream.key(seq).into(),
             value: value.clone().into(),
         }));
-        Envelopes::new(layout, "c", gaps, records.iter().map(|record| (record, Sender::named(b"web#1"))))
+        Envelopes::new(
+            layout,
+            "c",
+            gaps.to_vec(),
+            records.iter().map(|record| (record, Sender::named(b"web#1"))),
+        )
     }
 
     /// The envelopes that a receiver finds in a body.

@@ -4,11 +4,22 @@ use std::{collections::BTreeMap, ops::Range};
 
 use proof::stream_name::StreamName;
 
+use crate::cli::bar;
+
 /// Positions in which a stream's events have expired.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Gap {
     pub stream: StreamName,
     pub range: Range<u64>,
+}
+
+impl Gap {
+    pub fn warn(&self) {
+        let (stream, first, last) = (&self.stream, self.range.start, self.range.end - 1);
+        bar::say(&format!(
+            "warning: events of {stream} between positions {first} and {last} expired before they were forwarded"
+        ));
+    }
 }
 
 /// For each stream, the end of the last gap that was reported.

@@ -20,13 +20,26 @@ use crate::cli::bar;
 /// Some receivers repeat the request in their response.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
+/// After a pause, an older page is read again, because its events may have been erased or have expired meanwhile.
+const PAGE_AGE_MAX: Duration = Duration::from_secs(60);
+
 /// The matches of a range of positions.
 pub(super) struct Page {
     pub envelopes: Envelopes,
     pub cluster_id: String,
     pub range: Range<u64>,
+    pub read_at: Instant,
     /// When the range's end was the end of the ledger, if it was.
     pub caught_up_at: Option<Instant>,
+}
+
+/// Why no more is sent.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Ended {
+    /// The last page is sent, `stop` is set, or the state cannot be saved.
+    Finally,
+    /// The pages have to be read again from this position on.
+    Stale(u64),
 }
 
 /// What became of a request.
@@ -111,44 +124,52 @@ impl<D: Destination> Receiver<D> {
         Self { destination, positions, metrics, retry: Retry::new("the receiver"), count_max: usize::MAX }
     }
 
-    /// Returns after the last page, when `stop` is set, or when the state cannot be saved. No request is cut off.
-    pub async fn send_all(mut self, mut pages: mpsc::Receiver<Page>, mut stop: watch::Receiver<bool>) {
+    /// Sends pages in turn. No request is cut off.
+    pub async fn send_all(
+        &mut self,
+        mut pages: mpsc::Receiver<Page>,
+        stop: &mut watch::Receiver<bool>,
+    ) -> Ended {
         loop {
             let page = tokio::select! {
                 biased;
                 _ = stop.wait_for(|is_set| *is_set) => None,
                 page = pages.recv() => page,
             };
-            let Some(page) = page else { return };
-            if self.send_page(&page, &mut stop).await.is_none() {
-                return;
+            let Some(page) = page else { return Ended::Finally };
+            if let Err(ended) = self.send_page(&page, stop).await {
+                return ended;
             }
         }
     }
 
-    /// `None` if the page was left unfinished.
-    async fn send_page(&mut self, page: &Page, stop: &mut watch::Receiver<bool>) -> Option<()> {
-        let items = &page.envelopes.items;
+    async fn send_page(&mut self, page: &Page, stop: &mut watch::Receiver<bool>) -> Result<(), Ended> {
+        let (items, mut next, mut sent) = (&page.envelopes.items, page.range.start, 0);
         // The first save fixes what a relative --since has meant, even if the receiver is down.
-        self.save(page, page.range.start)?;
-        let mut sent = 0;
+        self.save(page, next)?;
         while sent < items.len() {
             if *stop.borrow() {
-                return None;
+                return Err(Ended::Finally);
             }
             match self.attempt(&page.envelopes, sent).await {
                 Ok(0) => {}
                 Ok(count) => {
                     sent += count;
+                    next = items[sent - 1].seq.map_or(next, |seq| seq + 1);
                     self.retry.succeeded();
-                    self.save(page, items[sent - 1].seq.map_or(page.range.start, |seq| seq + 1))?;
+                    self.metrics.note_progress();
+                    self.save(page, next)?;
                 }
                 Err((why, asked)) => {
                     let _ = timeout(self.retry.failed(why, asked), stop.wait_for(|is_set| *is_set)).await;
                     self.destination.refresh();
+                    if page.read_at.elapsed() > PAGE_AGE_MAX {
+                        return Err(Ended::Stale(next));
+                    }
                 }
             }
         }
+        self.metrics.note_progress();
         if let Some(at) = page.caught_up_at {
             self.metrics.counts().caught_up_at = at;
         }
@@ -165,11 +186,10 @@ impl<D: Destination> Receiver<D> {
         let (body, count) = envelopes.request(first, self.count_max);
         let status = match self.destination.post(body).await {
             Outcome::Accepted => {
-                let events =
-                    envelopes.items[first..first + count].iter().filter(|item| item.seq.is_some()).count();
+                let gaps = envelopes.gaps.iter().skip(first).take(count).inspect(|gap| gap.warn()).count();
                 let mut counts = self.metrics.counts();
-                counts.events += events as u64;
-                counts.gaps += (count - events) as u64;
+                counts.events += (count - gaps) as u64;
+                counts.gaps += gaps as u64;
                 self.count_max = self.count_max.saturating_mul(2);
                 return Ok(count);
             }
@@ -207,9 +227,8 @@ impl<D: Destination> Receiver<D> {
         }
     }
 
-    fn save(&self, page: &Page, next: u64) -> Option<()> {
-        self.metrics.note_progress();
-        self.positions.send(Position::new(page.cluster_id.clone(), next)).ok()
+    fn save(&self, page: &Page, next: u64) -> Result<(), Ended> {
+        self.positions.send(Position::new(page.cluster_id.clone(), next)).map_err(|_| Ended::Finally)
     }
 }
 
@@ -263,12 +282,11 @@ mod tests {
         }
     }
 
-    fn keeps_the_promise(poisoned: &[bool], script: Vec<u8>, hides_failures: bool) -> bool {
-        let values =
-            Vec::from_iter(poisoned.iter().map(|is| if *is { b"poison".to_vec() } else { b"good".to_vec() }));
-        let (range, (positions, saved)) = (32..32 + values.len() as u64, std::sync::mpsc::channel());
-        let envelopes = envelopes(Layout::Ndjson, &[], &values);
-        let page = Page { envelopes, cluster_id: "c".into(), range: range.clone(), caught_up_at: None };
+    /// Sends events from position 32 on, as a page that is read again when it is stale. Returns how often that was.
+    fn forward(poisoned: &[bool], script: Vec<u8>, hides_failures: bool) -> (Flaky, usize) {
+        let value = |is_poison: &bool| if *is_poison { b"poison".to_vec() } else { b"good".to_vec() };
+        let (values, (positions, saved)) =
+            (Vec::from_iter(poisoned.iter().map(value)), std::sync::mpsc::channel());
         let flaky = Flaky {
             script: script.into(),
             received: RefCell::default(),
@@ -276,15 +294,26 @@ mod tests {
             is_ahead: Cell::new(false),
             hides_failures,
         };
+        let mut receiver = Receiver::of(&flaky, positions, Arc::new(Metrics::new()));
         let runtime =
             tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
-        let (_stop, mut stopped) = watch::channel(false);
-        runtime
-            .block_on(
-                Receiver::of(&flaky, positions, Arc::new(Metrics::new())).send_page(&page, &mut stopped),
-            )
-            .unwrap();
+        let ((_stop, mut stopped), mut from, mut reads) = (watch::channel(false), 32, 1);
+        runtime.block_on(async {
+            loop {
+                let mut envelopes = envelopes(Layout::Ndjson, &[], &values);
+                envelopes.items.retain(|item| item.seq >= Some(from));
+                let (range, read_at) = (from..32 + values.len() as u64, Instant::now());
+                let page = Page { envelopes, cluster_id: "c".into(), range, read_at, caught_up_at: None };
+                let Err(Ended::Stale(next)) = receiver.send_page(&page, &mut stopped).await else { break };
+                (from, reads) = (next, reads + 1);
+            }
+        });
+        drop(receiver);
+        (flaky, reads)
+    }
 
+    fn keeps_the_promise(poisoned: &[bool], script: Vec<u8>, hides_failures: bool) -> bool {
+        let ((flaky, _), range) = (forward(poisoned, script, hides_failures), 32..32 + poisoned.len() as u64);
         let mut firsts: Vec<(u64, bool)> = Vec::new();
         for envelope in flaky.received.take() {
             let entry = (envelope["seq"].as_u64().unwrap(), envelope["refused"] == 400);
@@ -303,6 +332,12 @@ mod tests {
         ) {
             prop_assert!(keeps_the_promise(&poisoned, script, false));
         }
+    }
+
+    #[test]
+    fn events_are_read_again_during_a_long_outage() {
+        assert_eq!([5, 6].map(|failures| forward(&[false], vec![0; failures], false).1), [1, 2]);
+        assert!(keeps_the_promise(&[false, true, false], [vec![0; 9], vec![5; 3]].concat(), false));
     }
 
     #[test]

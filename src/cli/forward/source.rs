@@ -52,8 +52,8 @@ fn too_old() -> Failure {
 
 impl Source<'_> {
     /// Reads until `pages` is closed, or with `--once` up to the present end.
-    pub async fn read_into(self, pages: mpsc::Sender<Page>) -> Result<(), Failure> {
-        let Position { cluster_id, mut next, .. } = self.start().await?;
+    pub async fn read_into(&self, from: Position, pages: mpsc::Sender<Page>) -> Result<(), Failure> {
+        let Position { cluster_id, mut next, .. } = from;
         let mut query = self.query.clone();
         query.from = Some(Seq(next));
         let (mut gaps, mut warnings, layout) = (Gaps::default(), Warnings::default(), self.args.layout);
@@ -75,13 +75,14 @@ impl Source<'_> {
                     Vec::new()
                 };
                 let sent = events.iter().map(|event| (event, search.senders().of(event.seq)));
-                let envelopes = Envelopes::new(layout, &cluster_id, &missing, sent);
+                let envelopes = Envelopes::new(layout, &cluster_id, missing, sent);
                 drop(events);
                 next = range.end;
                 let page = Page {
                     envelopes,
                     cluster_id: cluster_id.clone(),
                     range,
+                    read_at: Instant::now(),
                     caught_up_at: rest.is_empty().then_some(began),
                 };
                 if pages.send(page).await.is_err() {
@@ -93,7 +94,7 @@ impl Source<'_> {
     }
 
     /// The saved position, or else the one of `--since`.
-    async fn start(&self) -> Result<Position, Failure> {
+    pub async fn start(&self) -> Result<Position, Failure> {
         let cluster_id = self.cluster_id().await?;
         if let Some(name) = self.selector.only_stream() {
             streams::warn_if_missing(&self.client, name).await;
@@ -162,12 +163,6 @@ impl Source<'_> {
             }
         }
         found.sort_by_key(|gap| gap.range.start);
-        for Gap { stream, range } in &found {
-            let (first, last) = (range.start, range.end - 1);
-            bar::say(&format!(
-                "warning: events of {stream} between positions {first} and {last} expired before they were forwarded"
-            ));
-        }
         Ok(found)
     }
 }

@@ -1,13 +1,16 @@
 //! Who may do what, how much, and what is recorded of it: credentials, grants, limits, audit and reload.
 
+mod alerts;
 mod audit;
 mod customers;
+mod forward;
 mod grants;
 mod ledger_keys;
 mod limits;
 mod parts;
 mod reload;
 mod removals;
+mod sign_in;
 mod tokens;
 mod tools;
 
@@ -63,6 +66,29 @@ fn scribe(node: &Node, arguments: &str, code: i32) -> String {
 #[track_caller]
 fn scribe_json(node: &Node, arguments: &str) -> Value {
     serde_json::from_str(&scribe(node, &format!("--format json {arguments}"), 0)).unwrap()
+}
+
+/// Somebody else's HTTP server. It runs until it is dropped.
+struct Service {
+    url: String,
+    _runtime: tokio::runtime::Runtime,
+}
+
+impl Service {
+    /// `answer` gets the server's URL, a request's path and its body.
+    fn start(answer: impl Fn(&str, &str, String) -> (u16, String) + Clone + Send + Sync + 'static) -> Self {
+        let runtime =
+            tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+        let socket = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
+        let url = format!("http://{}", socket.local_addr().unwrap());
+        let own = url.clone();
+        let router = axum::Router::new().fallback(move |uri: hyper::Uri, body: String| {
+            let (status, text) = answer(&own, uri.path(), body);
+            async move { (hyper::StatusCode::from_u16(status).unwrap(), text) }
+        });
+        runtime.spawn(axum::serve(socket, router).into_future());
+        Self { url, _runtime: runtime }
+    }
 }
 
 /// A watch that has begun.

@@ -1,0 +1,81 @@
+//! When `scribe forward` has to stop, so that its position passes no event. The journey has its faults and its oracle.
+
+use std::{path::Path, process::Command, sync::Arc};
+
+use parking_lot::Mutex;
+use support::{
+    process::Node,
+    programs::{self, exits_with},
+    wait::{wait_for, wait_until},
+};
+
+use crate::access::{ROOT, Service, call, configured, write_config};
+
+const KEY: &str = "the-long-key-of-the-forwarder";
+
+fn settings(grants: &str) -> String {
+    format!("[security.auth]\nenabled = true\napi_keys = ['root:admin:{ROOT}', 'siem:{grants}:{KEY}']")
+}
+
+fn receiver() -> (Service, Arc<Mutex<String>>) {
+    let received = Arc::<Mutex<String>>::default();
+    let bodies = Arc::clone(&received);
+    let accept = move |_: &str, path: &str, body: String| match path {
+        "/in" => {
+            *bodies.lock() += &body;
+            (204, String::new())
+        }
+        _ => (404, path.to_owned()),
+    };
+    (Service::start(accept), received)
+}
+
+fn forward(node: &Node, home: &Path, to: &str) -> Command {
+    let mut command = programs::scribe();
+    command.envs([("SCRIBE_API_KEY", KEY), ("SCRIBE_SERVER", &node.url())]).current_dir(home);
+    command.args(["forward", r#"{stream="app"}"#, "--state", "siem.state", "--to", to]);
+    command
+}
+
+#[test]
+fn a_grant_that_is_removed_stops_the_forwarder_before_the_events_that_it_cannot_read() {
+    let (home, (siem, received)) = (tempfile::tempdir().unwrap(), receiver());
+    let node = configured(home.path(), &settings("read-only@app/")).start_ready();
+    let grant = |grants| {
+        write_config(home.path(), &settings(grants));
+        call(&node, ROOT, "POST", "/api/v1/config/reload", "").is(200);
+    };
+    let mut command = forward(&node, home.path(), &format!("{}/in", siem.url));
+    let mut running = command.spawn().unwrap();
+    call(&node, ROOT, "POST", "/api/v1/events/app", "first").is(200);
+    wait_until("the event is forwarded", || received.lock().contains("first"));
+    grant("read-only@other/");
+    call(&node, ROOT, "POST", "/api/v1/events/app", "second").is(200);
+    assert_eq!(wait_for("the forwarder exits", || running.try_wait().unwrap()).code(), Some(5));
+    grant("read-only@app/");
+    exits_with(&command.arg("--once").output().unwrap(), 0);
+    assert_eq!(["first", "second"].map(|line| received.lock().matches(line).count()), [1, 1]);
+}
+
+#[test]
+fn a_state_serves_one_cluster_and_waits_for_a_receiver_that_fails() {
+    let (homes, (siem, received)) = ([(); 2].map(|()| tempfile::tempdir().unwrap()), receiver());
+    let [first, second] =
+        homes.each_ref().map(|home| configured(home.path(), &settings("read-only@app/")).start_ready());
+    let once = |node: &Node, path: &str, flags: &[&str], code| {
+        let output = forward(node, homes[0].path(), &format!("{}{path}", siem.url))
+            .arg("--once")
+            .args(flags)
+            .output()
+            .unwrap();
+        exits_with(&output, code);
+        String::from_utf8(output.stderr).unwrap()
+    };
+    call(&first, ROOT, "POST", "/api/v1/events/app", "event").is(200);
+    assert!(!once(&first, "/hunter2?key=hunter2", &["--timeout", "1"], 4).contains("hunter2"));
+    once(&first, "/in", &[], 0);
+    assert_eq!(received.lock().lines().count(), 1);
+    assert!(once(&second, "/in", &[], 2).contains("--since"));
+    let refused = call(&second, KEY, "GET", "/api/v1/records?stream=app&from=99", "").is(400);
+    assert!(refused.header("scribe-cluster-id").is_some());
+}
