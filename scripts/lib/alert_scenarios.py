@@ -868,6 +868,6 @@ def expiry_before_forwarding(site: Site, watch: Watch) -> None:
     node.call("POST", "/api/v1/events/logs", b"an event")
     node.scribe("seal")
     node.restart("+5h")
-    wait_until("the event expires", lambda: b"expired_before" in node.call("GET", "/api/v1/streams")[1], 90)
+    wait_until("the event expires", lambda: json.loads(node.ask("/api/v1/events")[1])["streams"][0]["expired_before"])
     site.forward(start_collector())
     watch.fires()
