@@ -138,6 +138,8 @@ class Operator(Remains):
         self._expiring = new_id(self._draw)
         self._kept: set[int] = set()
         self._secrets: dict[int, str] = {}
+        # The acknowledged events of the stream that expires, by position.
+        self.logs: dict[int, str] = {}
         self.set_columns(f"{LOGS},{VAULT}", "pad")
         self._post_expiring()
         self.check_in_logs(self._expiring)
@@ -154,7 +156,9 @@ class Operator(Remains):
         return answer if self._excuses.judge(call, answer) else None
 
     def _post_expiring(self) -> None:
-        self._post(f"/api/v1/events/{LOGS}", *({"word": self._expiring, "line": line} for line in range(300)))
+        events = [{"word": self._expiring, "line": line} for line in range(300)]
+        if stored := self._post(f"/api/v1/events/{LOGS}", *events):
+            self.logs.update(enumerate(map(json.dumps, events), stored.json()["first_seq"]))
 
     def work(self) -> None:
         secret, pad = new_id(self._draw), "x" * self._draw.choice([0, PACKED_PADDING])

@@ -14,11 +14,12 @@ from journeys.crew import Crew
 from journeys.events import TIME_FIELD, draw_events
 from journeys.excuses import Excuses
 from journeys.faults import FAULTS, NEED_NAMESPACES, SLOW_PARTS, Fault, Target, partition, retrying_shippers
+from journeys.forwarding import Forwarder, Owed
 from journeys.machine import IS_ISOLATED, can_be_slow
-from journeys.oracle import Stream, Tenant
+from journeys.oracle import Stream, Tenant, rows_of
 from journeys.protocols import LINE_FIELD, PROTOCOLS, SHADE_PATHS
 from journeys.readers import Reader
-from journeys.removals import RETENTION, Operator
+from journeys.removals import LOGS, RETENTION, Operator
 from journeys.report import expect
 from journeys.senders import Sender, store
 from journeys.shippers import Shippers
@@ -87,6 +88,10 @@ class Journey:
             store(leader, stream, draw_events(run.samples, self.draw, 200))
         store_noise(leader, self.noise, 200)
         self.operator = Operator(cluster, self.excuses, seed)
+        self.forwarders = [
+            Forwarder(cluster, "forward-ann", self.ann.key, '{stream=~".+"}'),
+            Forwarder(cluster, "forward-logs", cluster.admin, f'{{stream="{LOGS}"}}'),
+        ]
         cluster.bucket.delay = BUCKET_DELAY
         self.callers, self.followers = Crew(self.report), Crew(self.report)
         self.connected: list[tails.Connected] = []
@@ -101,6 +106,10 @@ class Journey:
     def start_callers(self) -> None:
         pace = 2 if self.run.is_short else 1
         self.callers.repeat("the operator", self.operator.work, 3 * pace)
+        for forwarder in self.forwarders:
+            forwarder.start()
+            draw = random.Random(f"{self.seed} {forwarder.name}")
+            self.callers.repeat(f"the mishaps of {forwarder.name}", partial(forwarder.suffer, draw), 3 * pace)
         for tenant in self.tenants:
             for stream, is_careful in zip(tenant.streams, [True, False]):
                 sender = Sender(self.run, self.excuses, tenant, stream, self.seed, is_careful)
@@ -197,6 +206,7 @@ class Journey:
             acknowledged, stored = self.shippers.check()
             report.note(f"of the shippers' {stored} stored requests, {acknowledged} were acknowledged")
         self.operator.check()
+        self.check_forwarders()
         damage.check_no_false_alarm(cluster)
         damage.check_repairs(cluster, damage.strike(cluster, self.draw))
         last_readers = Crew(report)
@@ -206,6 +216,20 @@ class Journey:
         events = sum(stream.acknowledged for stream in self.streams)
         report.note(f"read {events:,} events at each member, from {archives()[0][2]} cold segments")
         cluster.check_memory()
+
+    def check_forwarders(self) -> None:
+        owed: dict[int, Owed] = {}
+        door = self.cluster.leader().door()
+        for stream in self.ann.streams:
+            rows = rows_of(record for page in door.pages(stream=stream.name) for record in page.json()["records"])
+            stream.check_rows(rows, stream.acknowledged)
+            owed |= {row.seq: Owed(stream.name, row.text.encode(), stream.key.sender) for row in rows}
+        logs = {seq: Owed(LOGS, text.encode(), "ops", "expires") for seq, text in self.operator.logs.items()}
+        self.forwarders[0].check("ann's receiver has all of ann's events, and no others", owed)
+        # The operator does not repeat a request whose outcome is unknown.
+        self.forwarders[1].check(f"each event of {LOGS} is forwarded, or lies in a gap", logs, is_all_known=False)
+        for forwarder in self.forwarders:
+            forwarder.kill()
 
     def read_everything(self, tenant: Tenant) -> None:
         reader, members = self.reader(tenant, "last"), self.cluster.members

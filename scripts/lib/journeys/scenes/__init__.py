@@ -15,6 +15,7 @@ from journeys.scenes import (
     cut_off,
     fleet,
     floods,
+    forward,
     honest,
     losses,
     ordinary_logs,
@@ -86,5 +87,9 @@ SCENES = {
     "honest": Scene(honest.is_served, "a dashboard, a third key and a backup are never refused", is_in_short=True),
     "retry-keys": Scene(age.retry_keys, "stubs drop old retry keys, and a new member takes the leader's stubs"),
     "ordinary-logs": Scene(ordinary_logs.count_as_listed, "a user's day in text, dotted JSON and OTLP, in each state"),
+    "forward": Scene(forward.keeps_promise, "a forwarder through kills, refusals and removals", is_in_short=True),
+    "forward-rate": Scene(
+        forward.catches_up, "a forwarder has half an export's rate, and the same memory for any backlog"
+    ),
     "costs": Scene(archive.costs, "the requests to the bucket for an id, a histogram and a new member"),
 }
