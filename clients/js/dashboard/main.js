@@ -84,7 +84,7 @@ function seen(looks) {
   const { node_id: id, role, version, records } = newest.status;
   part('trouble').hidden = true;
   document.body.removeAttribute('data-old');
-  say(part('who'), `Node ${id}, ${role}`);
+  say(part('who'), `Node ${id}, ${role}${isBehindProxy() ? ` · ${server.access.name}` : ''}`);
   part('who').title = `version ${version}`;
   showOverview(looks);
   if (view() === 'records') showRecords(server, records.applied);
@@ -96,7 +96,7 @@ function failed(error) {
   if (error instanceof ServerError && [401, 403].includes(error.status)) {
     // All else may be shown.
     part('key-change').hidden = isBehindProxy();
-    showRefusal(error.detail);
+    showRefusal(error.detail, isBehindProxy());
     if (view() === 'records') showRecords(server);
     return;
   }

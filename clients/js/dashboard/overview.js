@@ -40,9 +40,10 @@ export function showOverview(looks) {
  * Says that whoever looks may not see how the node is.
  *
  * @param {string} why
+ * @param {boolean} isBehindProxy Whether a sign-in proxy gives the credentials.
  */
-export function showRefusal(why) {
-  const todo = 'Use an API key with the grant “monitor”; with “monitor+read-only” the page shows everything.';
+export function showRefusal(why, isBehindProxy) {
+  const todo = isBehindProxy ? 'Sign in again.' : 'Use an API key with the grant “monitor”; with “monitor+read-only” the page shows everything.';
   list([{ isGrave: false, what: 'Permission denied for the node’s status', why, todo }]);
 }
 

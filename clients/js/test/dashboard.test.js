@@ -145,13 +145,14 @@ test('a node that asks for keys is shown one, which only its tab keeps', { skip 
 
 test('behind a sign-in proxy, an ended session offers to sign in again, and a denial gives its reason', { skip }, async (t) => {
   const node = await startNode(t);
-  const me = { authentication: true, name: 'oidc:auditor@example.com', grants: 'read-only' };
+  const me = { authentication: true, name: 'oidc:auditor@example.com', grants: 'read-only+monitor' };
   const page = await open(t, await startProxy(t, () => node.url, { change: (path, text) => (path.endsWith('/access/me') ? JSON.stringify(me) : text) }));
-  await says(page, '#who', me.name);
+  await says(page, '#who', `leader · ${me.name}`);
   assert.ok(await page.locator('#key-change').isHidden());
-  // This is how oauth2-proxy refuses. The live tail finds out.
+  // This is how oauth2-proxy refuses.
   await page.route('**/api/**', (route) => route.fulfill({ status: 401, json: {} }));
   await page.locator('#session').getByRole('button', { name: 'Cancel' }).click();
+  await says(page, '#warnings', 'What to do: Sign in again.');
   await page.getByRole('link', { name: 'Streams' }).click();
   await says(page, '#streams', 'your session has ended');
   await page.getByRole('button', { name: 'Sign in again' }).click();

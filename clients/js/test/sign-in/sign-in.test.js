@@ -14,6 +14,7 @@ const STREAM = '/api/v1/events/notes';
 const EVENT = { method: 'POST', body: '{"note":"hello"}' };
 /** How long after its `exp` a node still accepts a token. */
 const LEEWAY_SECONDS = 30;
+const LONG = { skip: process.env.SHORT && 'not with --short' };
 
 /** The status and body that a page gets from its own origin. */
 const fetchIn = (page, path, options) => page.evaluate(async (request) => {
@@ -38,6 +39,7 @@ describe('sign-in', { concurrency: true }, () => {
       await says(page, '#trouble', 'Access denied');
       assert.match(await page.locator('#trouble').textContent(), reason);
       for (const path of [ME, '/api/v1/records', '/api/v1/access/keys']) assert.equal((await fetchIn(page, path)).status, 403, path);
+      await page.close();
     }
 
     const otherPort = (await startProxy(t, undefined, { pages: () => ({ type: 'text/html', text: '' }) })).replace('127.0.0.1', 'localhost');
@@ -61,7 +63,7 @@ describe('sign-in', { concurrency: true }, () => {
     assert.equal((await fetchIn(auditor, ME)).body.name, 'oidc:auditor@example.com');
   });
 
-  test('a new key of the provider needs nobody, and a withdrawn key ends its tokens', async (t) => {
+  test('a new key of the provider needs nobody, and a withdrawn key ends its tokens', LONG, async (t) => {
     const { proxy, provider, ask, signIn } = await followRecipe(t);
     const isAccepted = async (account) => (await ask(provider.tokens[account], ME)).ok;
     const auditor = await signIn('auditor');
@@ -82,7 +84,7 @@ describe('sign-in', { concurrency: true }, () => {
     await says(auditor, '#state', 'Healthy');
   });
 
-  test('an outage of the provider stops neither the node nor its API keys, and sign-in recovers', async (t) => {
+  test('an outage of the provider stops neither the node nor its API keys, and sign-in recovers', LONG, async (t) => {
     const { provider, adminKey, ask, run, signIn, stopNode } = await followRecipe(t);
     const isAlerting = async () => /^scribe_config_reload_failed\S* 1$/m.test(await (await ask(adminKey, '/metrics/prometheus')).text());
     const page = await signIn('auditor');
@@ -103,7 +105,7 @@ describe('sign-in', { concurrency: true }, () => {
     await says(page, '#state', 'Healthy');
   });
 
-  test('a session outlasts its first token', { skip: process.env.SHORT && 'it waits for a token to expire' }, async (t) => {
+  test('a session outlasts its first token', LONG, async (t) => {
     const tokenSeconds = 5;
     const { provider, ask, signIn } = await followRecipe(t, { tokenSeconds, refresh: '2s' });
     const page = await signIn('auditor');
