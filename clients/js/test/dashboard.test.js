@@ -152,7 +152,7 @@ test('behind a sign-in proxy, an ended session offers to sign in again, and a de
   // This is how oauth2-proxy refuses.
   await page.route('**/api/**', (route) => route.fulfill({ status: 401, json: {} }));
   await page.locator('#session').getByRole('button', { name: 'Cancel' }).click();
-  await says(page, '#warnings', 'What to do: Sign in again.');
+  await says(page, '#warnings .todo', 'Sign in again.');
   await page.getByRole('link', { name: 'Streams' }).click();
   await says(page, '#streams', 'your session has ended');
   await page.getByRole('button', { name: 'Sign in again' }).click();
