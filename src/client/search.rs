@@ -17,7 +17,7 @@ use serde::Deserialize;
 
 use super::{
     Answer, Client, ClientError, PathWithQuery, View,
-    answers::{self, RawItem},
+    answers::{self, RawItem, usual_page},
     error::{BAD_ANSWER, BAD_CALL, BROKEN},
     stream::RawPage,
 };
@@ -156,7 +156,8 @@ impl Search {
             if error.lacks_record_ranges() { ClientError::too_old_to_search(&self.client) } else { error }
         })?;
         self.check_end(&answer)?;
-        let mut page: RawPage<RawItem> = answers::parse("a search", &answer.body)?;
+        let mut page =
+            usual_page::read(&answer.body).map_or_else(|| answers::parse("a search", &answer.body), Ok)?;
         let events = page.records.iter_mut().map(RawItem::take_sent_record);
         let (events, names): (Vec<_>, Vec<_>) = events.collect::<Result<_, _>>()?;
         let positions = Vec::from_iter(events.iter().map(|event| event.seq));

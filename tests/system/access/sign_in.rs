@@ -1,4 +1,4 @@
-//! `[security.oidc]` against a provider that rotates its keys and fails. `tests/sign-in` has a real provider, proxy and browser.
+//! `[security.oidc]` against a provider that rotates its keys and fails. `scripts/sign-in` has a real provider, proxy and browser.
 
 use std::{fs, path::Path, sync::Arc};
 
@@ -71,6 +71,12 @@ fn a_rotation_needs_nobody_and_ends_the_old_keys_tokens() {
         json!({"authentication": true, "name": "oidc:u17@example.com", "grants": "read-write"})
     );
     assert_eq!(me(&node, &token(9, "links")).json()["name"], "jwt:17");
+
+    assert_eq!(
+        node.call("GET", "/", &[("Accept", "text/html,*/*")], b"").is(303).header("location"),
+        Some("ui")
+    );
+    call(&node, &old, "GET", "/", "").is_problem(400, "invalid-key");
 
     let watch = Watch::start(&node, &old);
     *keys.lock() = Some(jwks(2));

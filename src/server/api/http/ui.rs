@@ -9,11 +9,15 @@
 //! They say nothing of the ledger, so that everybody may have them: what the page shows comes by the API's other calls,
 //! which ask for keys as always. Nothing is built from them, and nothing else is loaded.
 
+use axum::{
+    body::Body,
+    response::{IntoResponse, Redirect},
+};
 use hyper::{
-    HeaderMap, Method, Response, StatusCode,
+    HeaderMap, Method, Request, Response, StatusCode,
     header::{
-        CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, HeaderName, HeaderValue, IF_NONE_MATCH, REFERRER_POLICY,
-        X_CONTENT_TYPE_OPTIONS,
+        ACCEPT, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, HeaderName, HeaderValue, IF_NONE_MATCH,
+        REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
     },
     http::request::Parts,
 };
@@ -139,6 +143,14 @@ pub async fn page(parts: Parts) -> Reply {
 pub async fn file(parts: Parts) -> Reply {
     no_query(&parts)?;
     give(parts.uri.path().strip_prefix("/ui/").unwrap_or_default(), &parts.headers)
+}
+
+/// Sends a browser from `/`, which is an empty key to a program, to the dashboard. People arrive there after they sign in.
+pub(crate) fn redirect_home<B>(request: &Request<B>) -> Option<Response<Body>> {
+    let wants_page =
+        || request.headers().get(ACCEPT).is_some_and(|accept| accept.as_bytes().starts_with(b"text/html"));
+    (request.uri().path() == "/" && request.method() == Method::GET && wants_page())
+        .then(|| Redirect::to("ui").into_response())
 }
 
 /// Whether a request is for one of these files: a page that has many is not held against its visitor as many requests.

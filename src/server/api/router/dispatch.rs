@@ -224,6 +224,9 @@ impl Server {
             let response = self.router.call(request.map(route::boxed)).await;
             return response.map_or_else(|never| match never {}, route::finish);
         }
+        if let Some(redirect) = ui::redirect_home(&request) {
+            return redirect;
+        }
         let lacks_api = request.uri().path().starts_with("/loki/api/v1/") && request.uri().query().is_some();
         let answer = keys::call(&self.app, &caller.scope, request).await;
         answer.unwrap_or_else(|problem| {
