@@ -13,7 +13,8 @@ labels:
 
 images:
   - name: scribe-ledger
-    newTag: latest
+    # Never `latest`: any restart could then upgrade a pod, and there is no downgrade.
+    newTag: 0.1.3
 
 replicas:
   - name: scribe-ledger
@@ -24,7 +25,7 @@ resources:
   - statefulset.yaml
   - disruption-budget.yaml
 
-# Its name changes with its content, so that a new configuration restarts one node after the other.
+# Its name changes with its content, so that a pod keeps its settings until the pod is replaced.
 configMapGenerator:
   - name: scribe-ledger
     files: [scribe.toml]

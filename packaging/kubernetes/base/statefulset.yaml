@@ -4,8 +4,14 @@ metadata:
   name: scribe-ledger
 spec:
   serviceName: scribe-ledger-members
-  # See publishNotReadyAddresses in services.yaml. Updates still go one node after the other.
+  # See publishNotReadyAddresses in services.yaml.
   podManagementPolicy: Parallel
+  # With Parallel, a rolling update stops a pod even while a lower one is not ready, which costs the majority.
+  # docs/packages.md has a loop that restarts the pods safely.
+  updateStrategy:
+    type: OnDelete
+    # Removes the default that the API server has added to an existing StatefulSet, which it refuses beside OnDelete.
+    rollingUpdate: null
   template:
     spec:
       # Longer than limits.shutdown_timeout, so that a node can hand leadership over and finish what it has begun.
@@ -20,14 +26,20 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
-      affinity:
-        # A machine that fails takes one node with it. For a trial on a single machine, remove this.
-        podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels:
-                  app.kubernetes.io/name: scribe-ledger
+      # A machine that fails takes one of three nodes with it.
+      topologySpreadConstraints:
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: DoNotSchedule
+          # With fewer machines, a pod waits instead of sharing one. For a trial on a single machine, remove this line.
+          minDomains: 3
+          # Otherwise a control-plane machine counts as empty, and no other machine may get a second pod.
+          nodeTaintsPolicy: Honor
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: scribe-ledger
+          # Pods that replace the old ones get this label, and are spread without regard to the old ones.
+          matchLabelKeys: [generation]
       containers:
         - name: scribe-node
           image: scribe-ledger

@@ -1,0 +1,34 @@
+# shellcheck shell=bash disable=SC2154
+# Runs pods of the StatefulSet in the rendered manifests $1 as processes, for test-pods and test-api. What is not as in
+# a cluster: each has a loopback address and a directory in place of its pod's. Source packaging/common.sh first.
+set_=$(jq 'select(.kind == "StatefulSet")' "$1")
+container=$(jq '.spec.template.spec.containers[0]' <<<"$set_")
+name=$(jq -r .metadata.name <<<"$set_")
+service=$(jq -r .spec.serviceName <<<"$set_")
+settings=$(jq -r 'select(.kind == "ConfigMap").data["scribe.toml"]' "$1")
+secret="secret of a test"
+mapfile -t arguments < <(jq -r '.args[]' <<<"$container")
+declare -A probes pids
+for probe in livenessProbe readinessProbe; do probes[$probe]=$(jq -r ".$probe.httpGet.path" <<<"$container"); done
+
+address() { echo "127.0.0.$((11 + $1))"; }
+ip link set lo up
+echo "127.0.0.1 localhost" >"$work/hosts"
+for n in {0..6}; do echo "$(address "$n") $name-$n $name-$n.$service"; done >>"$work/hosts"
+mount --bind "$work/hosts" /etc/hosts
+
+at_end() { jobs -p | xargs --no-run-if-empty kill 2>/dev/null || true; wait; }
+# Starts the pod with the ordinal $1, with the present $settings and $secret.
+start() {
+  local pod=$name-$1 environment
+  mapfile -t environment < <(jq -r --arg pod "$pod" \
+    '.env[] | .name + "=" + (.value // $pod) | gsub("\\$\\(SCRIBE_NODE_ID\\)"; $pod)' <<<"$container")
+  mkdir -p "$work/$pod.etc"
+  echo "$settings" >"$work/$pod.etc/scribe.toml"
+  env SCRIBE_CLUSTER_SECRET="$secret" "${environment[@]}" "$BIN/scribe-node" "${arguments[@]//\/etc\/scribe/$work/$pod.etc}" \
+    --data-dir "$work/$pod" --http-addr "$(address "$1"):8001" --raft-addr "$(address "$1"):9001" >>"$work/$pod.log" 2>&1 &
+  # shellcheck disable=SC2034
+  pids[$1]=$!
+}
+answers() { curl -sf "http://$name-$1.$service:8001${probes[$2]}"; }
+scribe() { "$BIN/scribe" --server "http://$name-$1.$service:8001" "${@:2}"; }
