@@ -3,7 +3,9 @@
 import argparse
 import importlib
 import json
+import shutil
 import signal
+import subprocess
 import sys
 import tempfile
 from collections import Counter
@@ -16,10 +18,10 @@ from threading import Event
 from typing import Any
 from urllib.parse import urlencode
 
-from cluster import wait_for
+from cluster import ROOT, wait_for
 from follow_file import follow_file
 from secure_cluster import SecureCluster
-from senders import CHEAP, SENDERS, USERS, Kubernetes, Sender
+from senders import CHEAP, SENDERS, SHIPPERS, USERS, Kubernetes, Sender
 
 SECONDS_BETWEEN_EVENTS = 0.02
 # More than any recipe holds back for a batch.
@@ -190,12 +192,18 @@ def main() -> None:
         parser.error(f"unknown sender; accepted are {', '.join(known)}")
     if options.keep and options.keep.exists():
         parser.error(f"{options.keep} exists: name a new directory")
+    names = options.names or ([FOLLOW_FILE, *CHEAP] if options.cheap else known)
+    for name in SHIPPERS:
+        if not options.names and name in names and not shutil.which(name):
+            if subprocess.call([ROOT / "scripts" / "not-checked", f"{name}, which is not on the PATH"]):
+                sys.exit(1)
+            names.remove(name)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
     with tempfile.TemporaryDirectory(prefix="scribe-senders-") as temporary:
         home = Path(options.keep or temporary).resolve()
         home.mkdir(parents=True, exist_ok=True)
         try:
-            run(home, options.names or ([FOLLOW_FILE, *CHEAP] if options.cheap else known))
+            run(home, names)
         except Exception:
             for log in sorted(home.glob("*.log")):
                 print(

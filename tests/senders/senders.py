@@ -34,7 +34,16 @@ SEARCHES = {
     "otel-grpc-python": "otel",
     "elasticsearch-python": "bulk",
     "opensearch-python": "bulk",
+    "promtail": "winston-loki",
 }
+# The recipes' directories, which become the sender's own.
+DIRECTORIES = [
+    "/etc/kubernetes",
+    "/var/log/kubernetes",
+    "/var/spool/rsyslog",
+    "/var/lib/syslog-ng",
+    "/var/lib/fluent-bit",
+]
 # The recipes search for the first.
 USERS = ["ann", "bob", "anna"]
 LONG_AGO = datetime(2024, 3, 1, 9, tzinfo=timezone.utc)
@@ -92,12 +101,13 @@ class Sender(ABC):
         # A sender that can fail over begins with the node that will be killed.
         nodes = [self.cluster.leader, *self.cluster.followers] if "db2.example" in text else self.cluster.followers
         values = {f"db{number}.example:8001": address for number, address in enumerate(nodes, 1)}
+        # Fluent Bit names host and port apart.
+        values["db1.example"], values["8001"] = nodes[0].split(":")
         values["/events/audit"] = f"/events/{self.name}"
         values["scribe-stream=audit"] = f"scribe-stream={self.name}"
         values["YOUR_KEY"] = (self.home / "key").read_text().strip()
         values["/etc/scribe/ca.pem"] = str(self.cluster.ca)
-        for directory in ("/etc/kubernetes", "/var/log/kubernetes", "/var/spool/rsyslog", "/var/lib/syslog-ng"):
-            values[directory] = str(self.home)
+        values |= dict.fromkeys(DIRECTORIES, str(self.home))
         return re.sub("|".join(map(re.escape, values)), lambda found: values[found[0]], text)
 
     def save(self, file: str, preamble: str = "") -> Path:
@@ -199,6 +209,52 @@ class SyslogNg(Syslog):
         )
 
 
+class FileShipper(Sender):
+    """A shipper that follows a log file. Its program has the sender's name."""
+
+    def run(self, *arguments: str) -> None:
+        (self.home / "app.log").touch()
+        self.cluster.spawn(self.name, self.name, *arguments)
+
+    def send(self, line: str) -> None:
+        with (self.home / "app.log").open("a", encoding="utf-8") as file:
+            file.write(f"{line}\n")
+
+    def finish(self) -> None:
+        # A batch that is retried can arrive after the last one.
+        def has_all() -> bool:
+            events = self.cluster.scribe("search", f'{{stream="{self.name}"}}', "--values")
+            return len(set(re.findall(r"event-\d+", events))) == len(self.sent)
+
+        wait_for(has_all, 60)
+
+
+class Promtail(FileShipper):
+    """Promtail. Its job has another name than winston-loki's, so that each search finds one sender's events."""
+
+    def start(self) -> None:
+        source = (
+            "server: { disable: true }\n"
+            f"positions: {{ filename: {self.home}/positions.yaml }}\n"
+            "scrape_configs:\n"
+            "  - job_name: promtail\n"
+            f"    static_configs: [{{ labels: {{ job: promtail, __path__: {self.home}/app.log }} }}]\n"
+        )
+        self.run(f"-config.file={self.save('promtail.yaml', source)}")
+
+    def search_commands(self) -> list[list[str]]:
+        return [[each.replace('"app"', '"promtail"') for each in command] for command in super().search_commands()]
+
+
+class FluentBit(FileShipper):
+    """Fluent Bit with its HTTP output and its disk buffer."""
+
+    def start(self) -> None:
+        source = ["[INPUT]", "name tail", f"path {self.home}/app.log", "read_from_head on", "storage.type filesystem"]
+        config = self.save("fluent-bit.conf", "\n    ".join(source) + "\n")
+        self.run(f"--config={config}")
+
+
 class Kubernetes(Sender):
     """kube-apiserver on an etcd of its own. A message is a request, which the server audits."""
 
@@ -243,6 +299,8 @@ SENDERS: dict[str, tuple[type[Sender], str]] = {
     "kubernetes": (Kubernetes, "$.objectRef.name"),
     "rsyslog": (Rsyslog, "$.message"),
     "syslog-ng": (SyslogNg, "$.message"),
+    "promtail": (Promtail, "$.line"),
+    "fluent-bit": (FluentBit, "$.log"),
     "curl": (Curl, "$.message"),
     "otel-python": (Library, OTLP_BODY),
     "otel-node": (Library, OTLP_BODY),
@@ -256,3 +314,4 @@ SENDERS: dict[str, tuple[type[Sender], str]] = {
     "cloudevents-python": (Library, "$.data.message"),
 }
 CHEAP = [name for name, (kind, _) in SENDERS.items() if kind in (Curl, Library)]
+SHIPPERS = [name for name, (kind, _) in SENDERS.items() if issubclass(kind, FileShipper)]
