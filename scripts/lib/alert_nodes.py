@@ -1,4 +1,4 @@
-"""Nodes for scripts/alerts, and the faults that can be done to them."""
+"""Nodes for scripts/alerts and for scenes with hanging disks, and the faults that can be done to them."""
 
 from __future__ import annotations
 
@@ -13,7 +13,8 @@ from urllib.request import urlopen
 
 import local_nodes
 from alert_replay import Scrape, parse
-from local_nodes import BIN, background, free_port, wait_until
+from journeys.machine import FAKETIME
+from local_nodes import BIN, background, free_port, leader_first, wait_until
 
 ADMIN_KEY = "a-key-for-nodes-on-loopback-only"
 CLOSED = {"security.auth.enabled": True, "security.auth.api_keys": [f"root:admin:{ADMIN_KEY}"]}
@@ -57,30 +58,14 @@ def build_shim(place: Path) -> None:
 
 def faketime() -> dict[str, str]:
     """Return the environment of a process whose wall clock can be faked."""
-    found = [path for root in ("/usr/lib", "/usr/lib64") for path in Path(root).glob("**/faketime/libfaketimeMT.so.1")]
-    if not found:
+    if not FAKETIME:
         raise FileNotFoundError("libfaketime is not installed")
-    return {"LD_PRELOAD": str(found[0]), "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
-
-
-def scribe(*arguments: object, env: dict[str, str] | None = None) -> str:
-    command = [str(BIN / "scribe"), *map(str, arguments)]
-    env = {"SCRIBE_API_KEY": ADMIN_KEY} | (env or {})
-    return subprocess.run(command, env=env, stdout=subprocess.PIPE, text=True, check=True).stdout.strip()
+    return {"LD_PRELOAD": str(FAKETIME), "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
 
 
 def mount_disk(path: Path, mebibytes: int, inodes: int = 100_000) -> None:
     path.mkdir(parents=True, exist_ok=True)
     subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={mebibytes}m,nr_inodes={inodes}", "tmpfs", path], check=True)
-
-
-def fill_disk(path: Path) -> Path:
-    """Leave no byte free, and return the file that takes the room."""
-    filler = path / "filler"
-    with suppress(OSError), filler.open("wb", buffering=0) as file:
-        while True:
-            file.write(bytes(1 << 20))
-    return filler
 
 
 def flip_bit(path: Path) -> None:
@@ -95,7 +80,7 @@ class Node(local_nodes.Node):
     def __init__(self, site: Site, node_id: int, settings: dict[str, object]) -> None:
         """Choose the ports; nothing runs yet."""
         super().__init__(site.dir, node_id)
-        self.site, self.data = site, self.dir / "data"
+        self.site, self.api_key = site, ADMIN_KEY
         self.settings = SMALL | settings
         self.peers: list[str] = []
         self.hang, self.slow = self.dir / "hang", self.dir / "slow"
@@ -112,13 +97,6 @@ class Node(local_nodes.Node):
         (self.dir / "clock.new").write_text(clock)
         (self.dir / "clock.new").rename(self.dir / "clock")
 
-    def wait_ready(self) -> None:
-        wait_until(f"node {self.id} is ready", lambda: self.call("GET", "/readyz")[0] == 200)
-
-    def stop(self) -> None:
-        self.process.terminate()
-        self.process.wait()
-
     def restart(self, clock: str = "") -> None:
         self.stop()
         self.launch(clock)
@@ -132,9 +110,6 @@ class Node(local_nodes.Node):
             answer = connection.getresponse()
             return answer.status, answer.read()
         return 0, b""
-
-    def scribe(self, *arguments: object) -> str:
-        return scribe("--server", self.url, *arguments)
 
     def put(self, key: str = "key", size: int = 10) -> int:
         return self.call("PUT", f"/{key}", os.urandom(size))[0]
@@ -171,7 +146,7 @@ class Site:
             node.launch()
         for node in self.nodes:
             node.wait_ready()
-        return sorted(self.nodes, key=lambda node: node.status().get("role") != "leader")
+        return leader_first(self.nodes)
 
     def cluster(self, count: int = 3, settings: dict[str, object] | None = None) -> list[Node]:
         self.plan(count, settings)

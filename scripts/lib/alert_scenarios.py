@@ -12,9 +12,10 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from alert_nodes import CLOSED, Node, Site, faketime, fill_disk, flip_bit, mount_disk, scribe
+from alert_nodes import CLOSED, Node, Site, faketime, flip_bit, mount_disk
 from alert_replay import Watch
-from local_nodes import BIN, background, free_port, wait_until
+from journeys.machine import fill_disk
+from local_nodes import BIN, background, free_port, scribe, wait_until
 
 Scenario = Callable[[Site, Watch], None]
 SCENARIOS: dict[str, tuple[tuple[str, ...], Scenario]] = {}

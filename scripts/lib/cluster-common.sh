@@ -16,11 +16,8 @@ die() { echo "${0##*/}: $*" >&2; exit 1; }
 
 [[ $PORT_BASE =~ ^[0-9]+$ ]] && ((PORT_BASE >= 1 && PORT_BASE <= 60000)) || die "PORT_BASE=$PORT_BASE is no number from 1 to 60000"
 
-# A script may change these after sourcing. The launcher is a command that runs the node's, such as taskset.
-raft_base=$((PORT_BASE + 1000)) ready_secs=60 launcher=()
-
 http_port() { echo "${http_ports[$1]:-$((PORT_BASE + $1))}"; }
-raft_port() { echo $((raft_base + $1)); }
+raft_port() { echo $((PORT_BASE + 1000 + $1)); }
 url() { echo "http://127.0.0.1:$(http_port "$1")"; }
 pid_file() { echo "$CLUSTER_DIR/pids/node$1.pid"; }
 log_file() { echo "$CLUSTER_DIR/logs/node$1.log"; }
@@ -114,14 +111,8 @@ start_node() {
   log=$(log_file "$1")
   mkdir -p "${log%/*}" && touch "$log"
   log_begin[$1]=$(($(wc -c <"$log") + 1))
-  "${launcher[@]}" "$BIN/scribe-node" "${@:2}" >>"$log" 2>&1 </dev/null &
+  "$BIN/scribe-node" "${@:2}" >>"$log" 2>&1 </dev/null &
   pids[$1]=$!
-}
-
-# start_member N ID DIR FLAG...: start_node on the two ports of node N.
-start_member() {
-  start_node "$1" --node-id "$2" --data-dir "$3" --http-addr "127.0.0.1:$(http_port "$1")" \
-    --raft-addr "127.0.0.1:$(raft_port "$1")" "${@:4}"
 }
 
 # The log of node $1 since its last start.
@@ -130,7 +121,7 @@ log_of() { tail -c "+${log_begin[$1]}" "$(log_file "$1")"; }
 # await_node NAME [CHECK]: waits until the node has logged its port, which `url` and `get` then use, and passes the
 # check (default is_ready). Exits with the end of the log if the node ends or takes too long.
 await_node() {
-  local deadline=$((SECONDS + ready_secs)) port
+  local deadline=$((SECONDS + 60)) port
   while kill -0 "${pids[$1]}" 2>/dev/null && ((SECONDS < deadline)); do
     port=$(log_of "$1" | sed -n '/[" ]ready[" ]/s/.*http_addr[":=]*[^ "]*:\([0-9]*\).*/\1/p')
     if [[ -n $port ]]; then

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import gzip
+import itertools
 import json
+import random
 import sys
 import tempfile
-import time
-from collections.abc import Callable
-from contextlib import ExitStack, closing
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +23,14 @@ def lines_of(file: Path) -> list[bytes]:
     return (gzip.decompress(content) if file.suffix == ".gz" else content).splitlines()
 
 
+def key_lines(file: Path | None, events: list[bytes]) -> list[bytes]:
+    """Return the lines of a batch in random order: those of the file, or 150,000 keys with events as their values."""
+    values = zip(range(150_000), itertools.cycle(events))
+    lines = lines_of(file) if file else [json.dumps({"key": f"k{n}", "value": v.decode()}).encode() for n, v in values]
+    random.Random(0).shuffle(lines)
+    return lines
+
+
 class Ledger:
     """A node in a directory of its own. Threads may call it at once."""
 
@@ -33,10 +42,9 @@ class Ledger:
     def start(self, settings: dict[str, object], programs: Path = BIN) -> None:
         """Start the node, or start it again with empty caches."""
         if hasattr(self.node, "process"):
-            self.node.process.kill()
-            self.node.process.wait()
+            self.node.kill()
         self.node.start(self.stack, [], settings, self.env, programs=programs, launcher=self.launcher)
-        wait_until("the node starts", lambda: self.node.ask("/readyz")[0] == 200)
+        self.node.wait_ready()
 
     def call(self, path: str, body: bytes | None = None, content_type: str = "text/plain") -> tuple[int, bytes]:
         with closing(Connection("127.0.0.1", self.node.port, 300)) as connection:
@@ -63,16 +71,22 @@ class Ledger:
         self.archive()
         self.node.ask("/~newest", b"stays")
         self.archive()
-        wait_long("the files leave", lambda: len(list((self.node.dir / "data/segments").glob("*.seg"))) == 1)
+        wait_long("the files leave", lambda: len(list((self.node.data / "segments").glob("*.seg"))) == 1)
 
     def metric(self, name: str) -> float:
         lines = self.call("/metrics/prometheus")[1].decode().splitlines()
         return sum(float(line.split()[-1]) for line in lines if line.startswith(name))
 
 
+@contextmanager
+def new_ledger(
+    settings: dict[str, object] | None = None, programs: Path = BIN, env: dict[str, str] | None = None
+) -> Iterator[Ledger]:
+    with ExitStack() as stack:
+        ledger = Ledger(stack, env)
+        ledger.start(settings or {}, programs)
+        yield ledger
+
+
 def wait_long(what: str, holds: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 300
-    while not holds():
-        if time.monotonic() > deadline:
-            raise TimeoutError(what)
-        time.sleep(0.1)
+    wait_until(what, holds, 300, pause_secs=0.1)

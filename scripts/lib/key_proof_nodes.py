@@ -1,11 +1,9 @@
-"""Nodes with key proofs, and their clients, for scripts/faults/key-proofs and scripts/key-proofs-cost."""
+"""Nodes with key proofs, and their clients, for scripts/faults/key-proofs and the measurement of their cost."""
 
 from __future__ import annotations
 
 import http.client
 import json
-import os
-import subprocess
 import sys
 from collections.abc import Iterable, Sequence
 from contextlib import ExitStack, closing
@@ -14,12 +12,11 @@ from pathlib import Path
 from tempfile import mkdtemp
 
 from key_map_oracle import listed_heads
-from local_nodes import BIN, Node, wait_until
+from local_nodes import ROOT, Node, wait_until
 
-ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "clients/python/src"))
 
-from scribe_ledger import Client as Client  # noqa: E402
+from scribe_ledger import Client as Client
 
 ON: dict[str, object] = {"ledger.key_proofs": True}
 HEAD_STEP = 256
@@ -29,49 +26,27 @@ def proof_path(key: bytes, query: str = "limit=1") -> str:
     return f"/api/v1/proofs/key/{sha256(key).hexdigest()}?{query}"
 
 
-def scribe(*arguments: object, programs: Path = BIN, api_key: str | None = None) -> str:
-    """Runs the command line, which has to succeed, and returns what it prints."""
-    env = {name: value for name, value in os.environ.items() if name in ("PATH", "HOME", "XDG_CONFIG_HOME")}
-    env |= {"SCRIBE_API_KEY": api_key} if api_key else {}
-    command = [str(programs / "scribe"), *map(str, arguments)]
-    done = subprocess.run(command, capture_output=True, text=True, env=env, check=False)
-    assert done.returncode == 0, f"{' '.join(command)} exits with {done.returncode}: {done.stdout}{done.stderr}"
-    return done.stdout
-
-
 class Member(Node):
     """A node that keeps its settings over restarts, with one connection for the thread that made it."""
 
     def __init__(self, stack: ExitStack, place: Path, node_id: int = 1, settings: dict[str, object] | None = None):
         super().__init__(place, node_id)
-        self.stack, self.settings, self.data = stack, dict(settings or {}), self.dir / "data"
+        self.stack, self.settings = stack, dict(settings or {})
         self.peers: list[str] = []
-        self.api_key: str | None = None
         self._connection = stack.enter_context(closing(http.client.HTTPConnection("127.0.0.1", self.port, 60)))
 
     def launch(self, flags: Sequence[str] = ()) -> None:
         self._connection.close()
         self.start(self.stack, self.peers, self.settings, flags=flags)
 
-    def wait_ready(self) -> None:
-        def is_ready() -> bool:
-            assert self.process.poll() is None, f"node {self.id} has ended: {(self.dir / 'log').read_text()[-2000:]}"
-            return self.ask("/readyz")[0] == 200
-
-        wait_until(f"node {self.id} is ready", is_ready)
-
     def run(self) -> Member:
         self.launch()
         self.wait_ready()
         return self
 
-    def stop(self) -> None:
-        self.process.terminate()
-        assert self.process.wait(60) == 0, f"node {self.id} exits with {self.process.returncode}"
-
-    def kill(self) -> None:
-        self.process.kill()
-        self.process.wait()
+    def stop(self) -> int:
+        assert super().stop() == 0, f"node {self.id} exits with {self.process.returncode}"
+        return 0
 
     def restart(self, settings: dict[str, object]) -> None:
         self.stop()
@@ -115,7 +90,9 @@ class Member(Node):
     def client(self, verify: bool = True, complete: bool = True) -> Client:
         """A client of this member alone, which has seen no checkpoint yet."""
         state = Path(mkdtemp(dir=self.dir)) / "client.json" if verify else None
-        client = Client(self.url, verify=verify, complete=verify and complete, state=state, api_key=self.api_key)
+        client = Client(
+            self.url, verify=verify, complete=verify and complete, state=state, api_key=self.api_key or None
+        )
         return self.stack.enter_context(client)
 
     def fill(self, keys: Iterable[bytes]) -> None:
@@ -124,9 +101,6 @@ class Member(Node):
         with self.client(verify=False) as client:
             for at in range(0, len(pairs), 4096):
                 client.batch(pairs[at : at + 4096])
-
-    def scribe(self, *arguments: object, programs: Path = BIN) -> str:
-        return scribe("--server", self.url, *arguments, programs=programs, api_key=self.api_key)
 
 
 def run_together(members: list[Member]) -> list[Member]:

@@ -1,4 +1,4 @@
-"""Nodes on loopback for scripts that measure them, and a relay that puts them far apart."""
+"""Nodes on loopback for scripts and end-to-end tests, and a relay that puts them far apart."""
 
 from __future__ import annotations
 
@@ -16,9 +16,12 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
-BIN = Path(os.environ.get("BIN", Path(__file__).resolve().parents[2] / "target/release"))
+ROOT = Path(__file__).resolve().parents[2]
+BIN = Path(os.environ.get("BIN", ROOT / "target/release"))
+SAMPLE = ROOT / "tests/data/kubernetes-audit.ndjson.gz"
+AnyNode = TypeVar("AnyNode", bound="Node")
 _ports_given: set[int] = set()
 
 
@@ -79,12 +82,32 @@ def relay_to(port: int, round_trip: float) -> str:
     return f"127.0.0.1:{listener.getsockname()[1]}"
 
 
-def wait_until(what: str, holds: Callable[[], bool], secs: float = 30) -> None:
+def wait_until(what: str, holds: Callable[[], bool], secs: float = 30, pause_secs: float = 0.02) -> None:
     deadline = time.monotonic() + secs
     while not holds():
         if time.monotonic() > deadline:
             raise TimeoutError(what)
-        time.sleep(0.02)
+        time.sleep(pause_secs)
+
+
+def old_programs() -> Path:
+    return Path(os.environ.get("OLD_BIN") or sys.exit("set OLD_BIN to the directory of the older programs"))
+
+
+def scribe(*arguments: object, programs: Path = BIN, env: dict[str, str] | None = None) -> str:
+    """Run the command line without the caller's settings, and return what it prints. It has to succeed."""
+    command = [str(programs / "scribe"), *map(str, arguments)]
+    env = {name: os.environ[name] for name in ("PATH", "HOME", "XDG_CONFIG_HOME") if name in os.environ} | (env or {})
+    done = subprocess.run(command, capture_output=True, encoding="utf-8", env=env)
+    assert done.returncode == 0, f"{shlex.join(command)} exits with {done.returncode}: {done.stdout}{done.stderr}"
+    return done.stdout.strip()
+
+
+def kernel_figure(pid: int, file: str, name: str) -> int:
+    """Return a number from the process's file in /proc, or 0 if the process has ended."""
+    with suppress(OSError, IndexError):
+        return int(Path(f"/proc/{pid}/{file}").read_text().split(f"\n{name}:")[1].split()[0])
+    return 0
 
 
 def loadgen(*arguments: object) -> dict[str, Any]:
@@ -107,6 +130,7 @@ class Node:
         """Choose the ports."""
         self.id, self.dir = node_id, place / str(node_id)
         self.dir.mkdir(parents=True)
+        self.data, self.api_key = self.dir / "data", ""
         self.port, self.raft_port = free_port(), free_port()
         self.host, self.url = "127.0.0.1", f"http://127.0.0.1:{self.port}"
         self.address = f"127.0.0.1:{self.raft_port}" if round_trip is None else relay_to(self.raft_port, round_trip)
@@ -120,7 +144,7 @@ class Node:
         """Write the configuration file, without the settings that are None, and return the command that runs it."""
         settings: dict[str, object] = {
             "node.id": self.id,
-            "node.data_dir": str(self.dir / "data"),
+            "node.data_dir": str(self.data),
             "network.client_port": self.port,
             "network.raft_tcp_port": self.raft_port,
             "network.advertise_raft_addr": self.address,
@@ -148,6 +172,29 @@ class Node:
             process = subprocess.Popen(command, env=env or {}, stderr=log)
         self.process = stack.enter_context(process)
         stack.callback(self.process.kill)
+
+    def wait_ready(self, secs: float = 30) -> None:
+        def is_ready() -> bool:
+            assert self.process.poll() is None, f"node {self.id} has ended: {(self.dir / 'log').read_text()[-2000:]}"
+            return self.ask("/readyz")[0] == 200
+
+        wait_until(f"node {self.id} is ready", is_ready, secs)
+
+    def stop(self) -> int:
+        """Return the exit code."""
+        self.process.terminate()
+        return self.process.wait()
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+
+    def peak_mib(self) -> float:
+        return kernel_figure(self.process.pid, "status", "VmHWM") / 1024
+
+    def scribe(self, *arguments: object, programs: Path = BIN) -> str:
+        env = {"SCRIBE_API_KEY": self.api_key} if self.api_key else {}
+        return scribe("--server", self.url, *arguments, programs=programs, env=env)
 
     def ask(self, path: str, body: bytes | None = None, timeout: float = 3) -> tuple[int, str]:
         """Send a GET, or a PUT of the body. Status 0 is no answer."""
@@ -185,8 +232,12 @@ def running(node: Node, settings: dict[str, object] | None = None) -> Iterator[C
     """Run a node alone, on the data that it has."""
     with ExitStack() as stack:
         node.start(stack, [], settings)
-        wait_until("the node starts", lambda: node.ask("/readyz")[0] == 200)
+        node.wait_ready()
         yield stack.enter_context(closing(Connection(node.host, node.port, 120)))
+
+
+def leader_first(nodes: Sequence[AnyNode]) -> list[AnyNode]:
+    return sorted(nodes, key=lambda node: node.status().get("role") != "leader")
 
 
 @contextmanager

@@ -1,4 +1,4 @@
-"""Where a stage may give another result than in Loki. docs/search.md lists the same differences."""
+"""Where a stage may give another result than in Loki. docs/search-reference.md lists the same differences."""
 
 from __future__ import annotations
 

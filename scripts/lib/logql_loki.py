@@ -170,14 +170,14 @@ class RealLoki:
 
     def without_line_field(self, store: Store, state: str) -> None:
         """The line is then the whole event, but filters and groups still find the metadata."""
-        store.scribe("streams", "set", "otlp-*", "--line-field=")
+        store.node.scribe("streams", "set", "otlp-*", "--line-field=")
         for query, label in self.questions():
             if LEVEL not in query + label:
                 self.count(store, f"{state}, no line field", query, label)
-        store.scribe("streams", "set", "otlp-*", "--line-field=body")
+        store.node.scribe("streams", "set", "otlp-*", "--line-field=body")
 
     def differences(self, store: Store, state: str) -> None:
-        """docs/search.md lists the same differences. One that has gone fails, too."""
+        """docs/search-reference.md lists the same differences. One that has gone fails, too."""
 
         def differs(name: str, ours: Sequence[Any], theirs: Sequence[Any], expected: Sequence[Any]) -> None:
             self.check(f"{state}: {name}", ours, expected)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import subprocess
 import sys
 import time
 from collections.abc import Iterable, Sequence
@@ -12,7 +11,6 @@ from typing import Any
 from urllib.parse import urlencode
 
 from cold_ledger import TIERED, Ledger, wait_long
-from local_nodes import BIN
 from logql_differences import Entry
 
 # Few, so that a search filter which lacks a word hides a line.
@@ -79,7 +77,7 @@ class Store(Ledger):
         self.settings = RETENTION | {"storage.archive_dir": str(self.node.dir / "archive")}
         self.start(self.settings)
         for streams, flags in STREAM_SETTINGS.items():
-            self.scribe("streams", "set", streams, *flags)
+            self.node.scribe("streams", "set", streams, *flags)
         for kind, texts in lines.items():
             for first in range(0, len(texts), LINES_IN_A_SEGMENT):
                 self.write_in_each_form(kind, timed(texts[first : first + LINES_IN_A_SEGMENT], first))
@@ -88,12 +86,6 @@ class Store(Ledger):
             for kind, texts in lines.items()
             for selector in selectors(kind)
         }
-
-    def scribe(self, *arguments: str) -> None:
-        command = [str(BIN / "scribe"), f"--server={self.node.url}", *arguments]
-        done = subprocess.run(command, env={}, capture_output=True, encoding="utf-8")
-        if done.returncode != 0:
-            sys.exit(f"scribe {arguments}: {done.stderr}")
 
     def write_in_each_form(self, kind: str, lines: Timed) -> None:
         self.post(f"plain-{kind}", "\n".join(text for _, text in lines), "text/plain")
@@ -153,8 +145,8 @@ class Store(Ledger):
                 records = self.json(f"/api/v1/records?{urlencode({'query': selector, 'limit': 1_000})}")["records"]
                 seqs += [str(record["seq"]) for record, text in zip(records, kept) if text in going]
         self.erased |= {texts[number] for texts in self.lines.values() for number in numbers}
-        self.scribe("erase", *seqs, "--reason=comparison")
-        self.scribe("retention", "set", stream, "1s", "--reason=comparison")
+        self.node.scribe("erase", *seqs, "--reason=comparison")
+        self.node.scribe("retention", "set", stream, "1s", "--reason=comparison")
 
         def is_done() -> bool:
             states = {request["state"] for request in self.json("/api/v1/erasures")["erasures"]}
@@ -162,7 +154,7 @@ class Store(Ledger):
             return states == {"done"} and has_expired and self.json("/api/v1/retention")["state"] == "done"
 
         wait_long("the expiry and the erasure are done", is_done)
-        self.scribe("retention", "unset", stream, "--reason=comparison")
+        self.node.scribe("retention", "unset", stream, "--reason=comparison")
         self.expiring[stream] = self.lines[EXPIRING_KIND][:LINES_IN_A_SEGMENT]
         self.post_docker(stream, timed(self.expiring[stream]))
         self.seal()

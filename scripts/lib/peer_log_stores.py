@@ -163,7 +163,7 @@ class Store(ABC):
     kept: tuple[str, ...]
 
     def __init__(self, url: str, pid: int, place: Path) -> None:
-        self.process, self._port, self._pid, self._data = AskedNode(url, pid), urlsplit(url).port, pid, place / "data"
+        self.process, self._port, self.pid, self._data = AskedNode(url, pid), urlsplit(url).port, pid, place / "data"
 
     @abstractmethod
     def send(self, body: bytes) -> None: ...
@@ -194,9 +194,6 @@ class Store(ABC):
     def kept_bytes(self) -> int:
         files = (file for folder in self.kept for file in (self._data / folder).rglob("*"))
         return sum(file.stat().st_size for file in files if file.is_file())
-
-    def kernel_figure(self, file: str, name: str) -> int:
-        return int(Path(f"/proc/{self._pid}/{file}").read_text().partition(f"\n{name}:")[2].split()[0])
 
 
 class LogQlStore(Store):

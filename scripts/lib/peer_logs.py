@@ -32,6 +32,7 @@ from audit_events import (
     Events,
     copy_events,
 )
+from local_nodes import kernel_figure
 from peer_log_stores import (
     HOURS,
     LABEL_SETS,
@@ -185,7 +186,7 @@ def ingest(store: Store, events: Events, *, pushed: bool) -> dict[str, float]:
     """Sends the events in order, and measures until all are in their final files."""
     # What the one before has left to be written must not slow this one down.
     os.sync()
-    began, written = store.process.cpu_seconds(), store.kernel_figure("io", "write_bytes")
+    began, written = store.process.cpu_seconds(), kernel_figure(store.pid, "io", "write_bytes")
     with events.file.open("rb") as file:
         for lines in requests_of(line.rstrip(b"\n") for line in file):
             store.send(push_body(lines) if pushed else b"\n".join(lines))
@@ -193,8 +194,8 @@ def ingest(store: Store, events: Events, *, pushed: bool) -> dict[str, float]:
     return {
         "cpu_us": (store.process.cpu_seconds() - began) * 1e6 / events.count,
         "kept": store.kept_bytes() / events.count,
-        "written": (store.kernel_figure("io", "write_bytes") - written) / events.count,
-        "memory": store.kernel_figure("status", "VmHWM") / 1024,
+        "written": (kernel_figure(store.pid, "io", "write_bytes") - written) / events.count,
+        "memory": kernel_figure(store.pid, "status", "VmHWM") / 1024,
     }
 
 

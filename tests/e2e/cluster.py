@@ -11,6 +11,7 @@ import shutil
 import signal
 import socket
 import subprocess
+import sys
 import tempfile
 import time
 from http.client import HTTPConnection, HTTPException
@@ -18,9 +19,12 @@ from pathlib import Path
 from typing import Any, Callable, Dict, List, NamedTuple, Optional, TypeVar
 from urllib.parse import quote, urlsplit
 
-T = TypeVar("T")
-
 ROOT = Path(__file__).resolve().parents[2]
+# Tests share the scripts' harness, which reads BIN when it is imported.
+os.environ.setdefault("BIN", str(ROOT / "target/debug"))
+sys.path.append(str(ROOT / "scripts/lib"))
+
+T = TypeVar("T")
 PATIENCE_SECONDS = 30
 GRPC_OFFSET = 5
 
@@ -102,10 +106,9 @@ class Cluster:
         if self.is_own:
             base = free_ports()
             self._home = Path(tempfile.mkdtemp(prefix="scribe-e2e-"))
-            programs = Path(os.environ.get("BIN", ROOT / "target" / "debug")).resolve()
             self._environment = {
                 **{name: value for name, value in os.environ.items() if not name.startswith("SCRIBE_")},
-                "BIN": str(programs),
+                "BIN": os.path.abspath(os.environ["BIN"]),
                 "CLUSTER_DIR": str(self._home),
                 "PORT_BASE": str(base),
                 "GRPC_BASE": str(base + GRPC_OFFSET),

@@ -24,8 +24,7 @@ from typing import Any, ClassVar
 
 from cluster import ROOT, Client, wait_for
 
-os.environ.setdefault("BIN", str(ROOT / "target/debug"))
-sys.path.insert(0, str(ROOT / "scripts/lib"))
+# isort: split
 from alert_nodes import ADMIN_KEY, CLOSED, Node, Site, faketime
 from local_nodes import BIN, background, free_port
 

@@ -1,6 +1,6 @@
 """Runs the examples for Go and Java of docs/clients.md against a node, through a relay that makes requests fail.
 
-scripts/check-clients runs this. Alone: BIN=target/debug PYTHONPATH=scripts/lib python3 tests/e2e/go_and_java.py
+scripts/check-clients runs this. Alone: BIN=target/debug python3 tests/e2e/go_and_java.py
 """
 
 import json

@@ -14,7 +14,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from cluster import wait_for
-from watched_node import ENVIRONMENT, Node
+from watched_node import CREDENTIALS, Node
 
 PEAK_MB_MAX = 1_000
 GRPC = {"content-type": "application/grpc"}
@@ -57,13 +57,13 @@ class Crowd:
         crowd = {
             **vars(self),
             "body": None,
-            "origin": f"http://{node.address}",
+            "origin": node.url,
             "method": "POST" if self.body or self.headers == GRPC else "GET",
-            "headers": {**self.headers, **(node.credentials if self.has_key else {})},
+            "headers": {**self.headers, **(CREDENTIALS if self.has_key else {})},
             "seconds": 3 if stalls else 90,
         }
         command = ["node", str(Path(__file__).with_name("crowd.mjs")), json.dumps(crowd)]
-        outcomes = json.loads(subprocess.check_output(command, input=self.body, env=ENVIRONMENT))
+        outcomes = json.loads(subprocess.check_output(command, input=self.body, env={"PATH": os.environ["PATH"]}))
         allowed = {self.all_get} if self.all_get else {"200", "429", "503", *(("open", "reset") if stalls else ())}
         assert set(outcomes) <= allowed, outcomes
         assert stalls or (self.all_get or "200") in outcomes, outcomes
@@ -194,19 +194,21 @@ def main() -> int:
     parser.add_argument("words", nargs="*", default=[""])
     arguments = parser.parse_args()
     # Each group has a node that was just started, so that sealed values are read from the disk.
-    groups: list[tuple[list[Case], dict[str, str]]] = [
+    groups: list[tuple[list[Case], dict[str, object]]] = [
         (list(main_cases()), {}),
-        ([("unread watch", unread_watch)], {"SCRIBE_LIMITS_READ_TIMEOUT": "2s"}),
+        ([("unread watch", unread_watch)], {"limits.read_timeout": "2s"}),
     ]
     if not arguments.short:
         groups += [(list(more_cases()), {}), (list(event_cases()), {})]
     results = []
     with TemporaryDirectory() as home:
+        node = Node(Path(home), 1)
         with ExitStack() as cleanup:
-            fill(Node(Path(home), cleanup), arguments.short)
+            node.run(cleanup, {})
+            fill(node, arguments.short)
         for cases, settings in groups:
             with ExitStack() as cleanup:
-                node = Node(Path(home), cleanup, **settings)
+                node.run(cleanup, settings)
                 results += [passes(node, *case) for case in cases if any(word in case[0] for word in arguments.words)]
     return 0 if results and all(results) else 1
 

@@ -5,15 +5,16 @@ import os
 import secrets
 import ssl
 import subprocess
-from collections.abc import Container
+from collections.abc import Container, Mapping
 from contextlib import ExitStack, closing, suppress
 from http.client import HTTPException, HTTPSConnection
 from pathlib import Path
 from typing import Any, Optional, Union
 
-from cluster import PATIENCE_SECONDS, ROOT, free_ports, wait_for
+from cluster import PATIENCE_SECONDS, wait_for
+from local_nodes import Node
 
-BIN = Path(os.environ["BIN"])
+BIN = Path(os.environ["BIN"]).resolve()
 # No proxy, exporter or cloud setting of the caller reaches a child process.
 ENVIRONMENT = {"PATH": os.environ["PATH"], "LC_ALL": "C.UTF-8"}
 
@@ -33,8 +34,9 @@ class SecureCluster:
         (home / "api-keys").write_text(self.scribe("access", "generate", "ops", "admin", "--key-file", "ops.key"))
         self._admin_key = (home / "ops.key").read_text().strip()
         self._tls = ssl.create_default_context(cafile=self.ca)
-        self._base = base = free_ports()
-        self._nodes = {f"127.0.0.1:{base + node}": self._start_node(base, node) for node in (1, 2, 3)}
+        self._nodes = {f"{node.host}:{node.port}": node for node in (Node(home, number) for number in (1, 2, 3))}
+        for address in self._nodes:
+            self.start(address)
         wait_for(lambda: all(self._get(address, "/readyz") is not None for address in self._nodes))
         self.leader = wait_for(self._find_leader)
         self.followers = [address for address in self._nodes if address != self.leader]
@@ -72,13 +74,20 @@ class SecureCluster:
         return done.stdout
 
     def request(
-        self, address: str, path: str, key: str, method: str = "GET", document: object = None
+        self,
+        address: str,
+        path: str,
+        key: str,
+        method: str = "GET",
+        document: object = None,
+        more: Mapping[str, str] = {},
     ) -> tuple[int, bytes]:
         """Status and body of a request to a server with the cluster's certificate; status 0 without an answer."""
         connection = HTTPSConnection(address, context=self._tls, timeout=PATIENCE_SECONDS)
         with closing(connection), suppress(OSError, HTTPException):
-            headers = {"Authorization": f"Bearer {key}", "Content-Type": "application/json"}
-            connection.request(method, path, None if document is None else json.dumps(document), headers)
+            headers = {"Authorization": f"Bearer {key}", "Content-Type": "application/json", **more}
+            body = document if document is None or isinstance(document, bytes) else json.dumps(document)
+            connection.request(method, path, body, headers)
             response = connection.getresponse()
             return response.status, response.read()
         return 0, b""
@@ -93,26 +102,31 @@ class SecureCluster:
     def kill_leader(self) -> None:
         """Kills the first leader, which gets leadership back if a busy machine has caused an election."""
         if wait_for(self._find_leader) != self.leader:
-            self.scribe("member", "transfer", str(list(self._nodes).index(self.leader) + 1))
-        process = self._nodes.pop(self.leader)
-        process.kill()
-        process.wait()
+            self.scribe("member", "transfer", str(self._nodes[self.leader].id))
+        self.kill(self.leader)
 
     def restart(self, address: str) -> None:
         """Stops a node gracefully, starts it again, and waits until it is ready."""
-        self._nodes[address].terminate()
-        assert self._nodes[address].wait(PATIENCE_SECONDS) == 0, f"{address} did not stop cleanly"
-        self._nodes[address] = self._start_node(self._base, list(self._nodes).index(address) + 1)
+        assert self._nodes[address].stop() == 0, f"{address} did not stop cleanly"
+        self.start(address)
         wait_for(lambda: self._get(address, "/readyz") is not None)
 
     def kill(self, address: str) -> None:
         self._nodes[address].kill()
-        self._nodes[address].wait()
 
     def start(self, address: str, without: Container[str] = ()) -> None:
-        """Starts a node that was killed. From now on, no node starts with the settings in `without`."""
+        """Starts a node that does not run. From now on, no node starts with the settings in `without`."""
         self._settings = {name: value for name, value in self._settings.items() if name not in without}
-        self._nodes[address] = self._start_node(self._base, int(address.rpartition(":")[2]) - self._base)
+        secured: dict[str, object] = {
+            "security.tls.enabled": True,
+            "security.tls.cert_path": f"{self.home}/certs/node.pem",
+            "security.tls.key_path": f"{self.home}/certs/node.key",
+            "security.auth.enabled": True,
+            "security.auth.api_keys_path": f"{self.home}/api-keys",
+        }
+        node = self._nodes[address]
+        command = node.configure([peer.address for peer in self._nodes.values()], secured, BIN)
+        node.process = self.spawn(f"node{node.id}", *command, **self._settings)
 
     def _get(self, address: str, path: str) -> Optional[bytes]:
         status, body = self.request(address, path, self._admin_key)
@@ -123,24 +137,6 @@ class SecureCluster:
             if json.loads(self._get(address, "/is-leader") or "{}").get("is_leader"):
                 return address
         return None
-
-    def _start_node(self, base: int, node: int) -> "subprocess.Popen[bytes]":
-        peers = [f"127.0.0.1:{base + 1000 + peer}" for peer in (1, 2, 3)]
-        return self.spawn(
-            f"node{node}",
-            BIN / "scribe-node",
-            f"--config={ROOT}/configs/config-node{node}.toml",
-            f"--data-dir={self.home}/node{node}",
-            f"--http-port={base + node}",
-            f"--raft-addr={peers[node - 1]}",
-            f"--peers={','.join(peers)}",
-            SCRIBE_SECURITY_TLS_ENABLED="true",
-            SCRIBE_SECURITY_TLS_CERT_PATH=f"{self.home}/certs/node.pem",
-            SCRIBE_SECURITY_TLS_KEY_PATH=f"{self.home}/certs/node.key",
-            SCRIBE_SECURITY_AUTH_ENABLED="true",
-            SCRIBE_SECURITY_AUTH_API_KEYS_PATH=f"{self.home}/api-keys",
-            **self._settings,
-        )
 
 
 class ApiServer:

@@ -11,17 +11,17 @@ import ssl
 import subprocess
 import time
 from collections.abc import Sequence
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from local_nodes import BIN, Node, free_port
+from local_nodes import BIN, Node, cpu_seconds, free_port
 from processors import with_processors
 from slow_disk import SlowDisk
 
 from journeys.bucket import Bucket
-from journeys.machine import CLIENTS, IS_ISOLATED, Clock, Network, control_group, mount_disk
+from journeys.machine import CLIENTS, IS_ISOLATED, Clock, Network, control_group, fill_disk, mount_disk
 from journeys.processes import Processes
 from journeys.report import Bounds, Report, expect, wait_for
 from journeys.web import Answer, Door, url
@@ -83,7 +83,6 @@ class Member:
         self.group = control_group(stack, str(number), MEMORY_MIB)
         # Before its group and its disk are removed.
         stack.callback(cluster.processes.end_all)
-        self._process: subprocess.Popen[bytes] | None = None
         self._peak_mib = 0
 
     def __str__(self) -> str:
@@ -100,18 +99,16 @@ class Member:
         launcher += self.clock.launcher if self.clock else ()
         run = self.cluster.run
         launcher += with_processors(run.home, run.processors) if run.processors else ()
-        self._process = self.cluster.spawn(f"member{self.id}", [*launcher, *command, *flags])
+        self._node.process = self.cluster.spawn(f"member{self.id}", [*launcher, *command, *flags])
 
     @property
     def process(self) -> subprocess.Popen[bytes]:
-        assert self._process is not None
-        return self._process
+        return self._node.process
 
     def kill(self) -> None:
         expect(self.process.poll() is None, f"that {self} runs", f"the exit code {self.process.returncode}")
         self.peak_mib()
-        self.process.kill()
-        self.process.wait()
+        self._node.kill()
 
     def pause(self) -> None:
         self.process.send_signal(signal.SIGSTOP)
@@ -121,9 +118,7 @@ class Member:
 
     def fill_disk(self) -> None:
         assert self.disk.is_mount()
-        with suppress(OSError), (self.disk / "filler").open("wb", buffering=0) as file:
-            while True:
-                file.write(bytes(1 << 20))
+        fill_disk(self.disk)
 
     def leave_free(self, mebibytes: int) -> None:
         """Fill the disk up to its last so many MiB."""
@@ -138,8 +133,7 @@ class Member:
     def peak_mib(self) -> int:
         """Return the most resident memory of all its processes so far."""
         if self.process.poll() is None:
-            for kib in re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{self.process.pid}/status").read_text()):
-                self._peak_mib = max(self._peak_mib, int(kib) >> 10)
+            self._peak_mib = max(self._peak_mib, int(self._node.peak_mib()))
         return self._peak_mib
 
     def reset_peak(self) -> None:
@@ -149,13 +143,9 @@ class Member:
 
     def cores_used(self, secs: float) -> float:
         """Measure its CPU time over the next seconds."""
-
-        def ticks() -> int:
-            return sum(map(int, Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(")")[2].split()[11:13]))
-
-        before = ticks()
+        before = cpu_seconds(self._node)
         time.sleep(secs)
-        return (ticks() - before) / os.sysconf("SC_CLK_TCK") / secs
+        return (cpu_seconds(self._node) - before) / secs
 
     def door(self, key: Key | None = None) -> Door:
         """The admin's, unless a key is given."""

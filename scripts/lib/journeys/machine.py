@@ -131,6 +131,15 @@ def mount_disk(stack: ExitStack, path: Path, mebibytes: int) -> None:
     stack.callback(subprocess.call, ["umount", "--lazy", path])
 
 
+def fill_disk(path: Path) -> Path:
+    """Leave no byte free, and return the file that takes the room."""
+    filler = path / "filler"
+    with suppress(OSError), filler.open("wb", buffering=0) as file:
+        while True:
+            file.write(bytes(1 << 20))
+    return filler
+
+
 class Clock:
     """`launcher` is a command that runs a program by this wall clock. Needs libfaketime."""
 

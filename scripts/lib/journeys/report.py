@@ -1,12 +1,24 @@
-"""The bounds of time that the product has to keep, and the report of one run."""
+"""The bounds of time that the product has to keep, the report of one run, and the loop over all runs."""
 
 from __future__ import annotations
 
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
 import threading
 import time
-from collections.abc import Callable
+import traceback
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass
+from pathlib import Path
+from typing import TypeVar
 
+from local_nodes import ROOT
+
+Given = TypeVar("Given")
 FAILURES_SHOWN = 25
 
 
@@ -93,3 +105,35 @@ class Report:
             self.note(f"{expected}: after {wait_for(secs, expected, holds, seen):.1f} s", "ok")
         except Failure as failure:
             self.fail(str(failure))
+
+
+def play_all(
+    runs: Mapping[str, Callable[[Given], None]],
+    prepare: Callable[[ExitStack, Path, Report], Given],
+    skipped: Sequence[str] = (),
+) -> None:
+    """Play each run in a new directory, which stays after a failure. Then name what was skipped, and exit."""
+    for each in (signal.SIGTERM, signal.SIGHUP):
+        signal.signal(each, lambda number, _: sys.exit(128 + number))
+    failed = []
+    for name, play in runs.items():
+        prefix = f"{Path(sys.argv[0]).name}-{name.replace(' ', '-')}-"
+        report, home = Report(name), Path(tempfile.mkdtemp(prefix=prefix))
+        try:
+            with ExitStack() as stack:
+                try:
+                    play(prepare(stack, home, report))
+                except Exception as error:
+                    report.fail(str(error) if isinstance(error, Failure) else traceback.format_exc())
+                finally:
+                    report.close()
+        finally:
+            if report.failures:
+                print(f"{name} FAILED {report.failures} checks; its files are in {home}", flush=True)
+                failed.append(name)
+            else:
+                shutil.rmtree(home)
+    if skipped and subprocess.call([ROOT / "scripts/not-checked", "; ".join(skipped)]):
+        failed.append("what was not checked")
+    print(f"FAILED: {', '.join(failed)}" if failed else f"passed: {', '.join(runs) or 'nothing'}")
+    sys.exit(1 if failed else 0)

@@ -11,6 +11,7 @@ from journeys.scenes import (
     age,
     archive,
     bulk,
+    clocks,
     columns,
     cut_off,
     fleet,
@@ -25,6 +26,7 @@ from journeys.scenes import (
     retention,
     scrub,
     slow,
+    stalls,
     tenants,
     volume,
 )
@@ -78,8 +80,15 @@ PLAIN = {
     "ordinary-logs": Scene(ordinary_logs.count_as_listed, "a user's day in text, dotted JSON and OTLP, in each state"),
     "forward-rate": Scene(forward.catches_up, "a forwarder has half an export's rate, in bounded memory"),
     "costs": Scene(archive.costs, "the requests to the bucket for an id, a histogram and a new member"),
+    "killed-load": Scene(bulk.killed_load, "scribe-loadgen load resumes after kill -9 of the node"),
+    "hung-leader": Scene(stalls.hung_leader, "a leader whose disk hangs hands over, says why and recovers"),
+    "hung-segments": Scene(partial(stalls.hung_leader, below="segments"), "the same if only its segments hang"),
+    "hung-single": Scene(stalls.hung_single, "a single node whose disk hangs still answers probes and stale reads"),
+    "distant": Scene(stalls.distant, "members 250 ms apart keep their leader, and replace a dead one"),
 }
 WITH_NAMESPACES = {
+    "archive-outage": Scene(volume.archive_outage, "a disk fills without the archive, and writes resume with it"),
+    "outgrown": Scene(volume.outgrown, "a ledger that is larger than its disks is joined and restored"),
     "cut-off-tails": Scene(cut_off.tails_end, "a member that is cut off ends its tails"),
     "cache-gives-way": Scene(volume.cache_gives_way, "the cache of cold blocks gives way to writes"),
     "filters-return": Scene(volume.filters_return, "filters return to a disk that was full"),
@@ -95,6 +104,9 @@ WITH_SLOW_PARTS = {
     "wrong-mtu": Scene(fleet.wrong_mtu, "a leader whose large packets vanish is not healthy"),
 }
 WITH_WRONG_CLOCKS = {
+    "wrong-clock": Scene(clocks.alone, "a node whose clock was wrong or jumps takes writes, and warns"),
+    "member-ahead": Scene(partial(clocks.one_of_three, clock="+2h"), "a member two hours ahead stops no write"),
+    "member-behind": Scene(partial(clocks.one_of_three, clock="-1h"), "a member one hour behind stops no write"),
     "clock-ahead": Scene(removal_faults.start_ahead, "events that a wrong clock keeps are alerted"),
 }
 SCENES = IN_SHORT | PLAIN | WITH_NAMESPACES | WITH_SLOW_PARTS | WITH_WRONG_CLOCKS

@@ -7,7 +7,7 @@ import uuid
 
 from journeys.cluster import Member, Run
 from journeys.protocols import plain_text
-from journeys.report import expect, wait_for
+from journeys.report import expect
 from journeys.scenes.cold import ColdLedger
 from journeys.senders import acknowledge, offer
 
@@ -50,15 +50,7 @@ def retry_keys(run: Run) -> None:
 
     objects: set[str] = set()
     ledger.bucket.refuse = lambda name: objects.add(name) if name.endswith(".seg") else None
-    member, end = Member(ledger.cluster, 2, None), ledger.node.status()["records"]["applied"]
-    ledger.cluster.members.append(member)
-    member.start([], f"--peers={ledger.node.raft_address}")
-    wait_for(
-        run.bounds.heal + ledger.segments,
-        "the new member is ready",
-        lambda: member.is_ready() and member.status()["records"]["applied"] >= end,
-        member.readiness,
-    )
+    member = ledger.join()
     asked = len(objects)
     report.check(asked <= ledger.segments / 4, "a new member takes the leader's stubs", f"it asked for {asked} objects")
     check_retry(member, "at a new member")

@@ -10,7 +10,7 @@ from journeys.cluster import Member, Run
 from journeys.crew import Crew
 from journeys.events import rfc3339
 from journeys.oracle import rows_of
-from journeys.report import expect, wait_for
+from journeys.report import expect
 from journeys.scenes.cold import ColdLedger
 from journeys.web import LOKI, RECORDS, url
 
@@ -101,17 +101,7 @@ def check_newest(ledger: ColdLedger, since_ms: int) -> None:
 
 def check_new_member(ledger: ColdLedger) -> None:
     ledger.restart(NEAR)
-    member, end = Member(ledger.cluster, 2, None), ledger.node.status()["records"]["applied"]
-    ledger.cluster.members.append(member)
-
-    def has_joined() -> bool:
-        return member.is_ready() and member.status()["records"]["applied"] >= end
-
-    def join() -> None:
-        member.start([], f"--peers={ledger.node.raft_address}")
-        wait_for(ledger.run.bounds.heal + ledger.segments, "the new member is ready", has_joined, member.readiness)
-
-    cost = ledger.measure(join)
+    cost, member = ledger.measure(ledger.join), ledger.cluster.members[-1]
     # Requests in a row would take at least their delay each.
     ledger.run.report.check(cost.secs < cost.requests * NEAR, "a new member joins with parallel requests", cost)
     at_once = ledger.measure(partial(ledger.find, ledger.some_id(), member))

@@ -5,14 +5,18 @@ from __future__ import annotations
 import itertools
 import json
 import random
+import subprocess
 from functools import partial
+
+from cold_ledger import key_lines
+from local_nodes import BIN, Node
 
 from journeys.cluster import Cluster, Member, Run
 from journeys.crew import Crew
 from journeys.events import draw_events
 from journeys.oracle import Stream, rows_of
 from journeys.protocols import PROTOCOLS
-from journeys.report import expect
+from journeys.report import expect, wait_for
 from journeys.senders import store
 
 DISK_MIB = 192
@@ -61,3 +65,20 @@ def survive_faults(run: Run) -> None:
     check("after a full disk and a kill of all")
     cluster.check_digests(streams[0].name)
     cluster.check_memory()
+
+
+def killed_load(run: Run) -> None:
+    node, file = Node(run.home, 1), run.home / "records.ndjson"
+    file.write_bytes(b"\n".join(lines := key_lines(None, [sample.encode() for sample in run.samples])))
+    program, flags = str(BIN / "scribe-loadgen"), [str(file), "--url", node.url, "--in-order"]
+    node.start(run.stack, [])
+    node.wait_ready()
+    load = run.stack.enter_context(subprocess.Popen([program, "load", *flags]))
+    run.stack.callback(load.kill)
+    wait_for(run.bounds.heal, "the load has begun", lambda: node.status()["records"]["applied"])
+    node.kill()
+    expect(load.poll() is None, "that the load still runs at the kill", "its end")
+    node.start(run.stack, [])
+    expect(load.wait() == 0, "that the load resumes and succeeds", load.returncode)
+    code, stored = subprocess.call([program, "verify", *flags]), node.status()["records"]["applied"]
+    run.report.check((code, stored) == (0, len(lines)), "each record is there once, unchanged and in order", stored)

@@ -83,6 +83,18 @@ class ColdLedger:
         self.await_quiet()
         self.bucket.delay = delay
 
+    def join(self, disk_mib: int | None = None) -> Member:
+        """Start a second member, and wait until it has all records."""
+        member, end = Member(self.cluster, 2, disk_mib), self.node.status()["records"]["applied"]
+        self.cluster.members.append(member)
+        member.start([], f"--peers={self.node.raft_address}")
+
+        def has_joined() -> bool:
+            return member.is_ready() and member.status()["records"]["applied"] >= end
+
+        wait_for(self.run.bounds.heal + self.segments, "the new member is ready", has_joined, member.readiness)
+        return member
+
     def measure(self, work: Callable[[], object]) -> Cost:
         before, began, self.bucket.most_at_once = self.bucket.requests, time.monotonic(), 0
         work()

@@ -4,16 +4,15 @@ from __future__ import annotations
 
 import itertools
 import json
-import re
 import signal
 import struct
 import subprocess
 import time
 from collections.abc import Callable, Sequence
 from functools import partial
-from pathlib import Path
 from statistics import median
 
+from local_nodes import kernel_figure
 from rounds import in_turn, medians, ratios
 
 from journeys.cluster import Cluster, Run
@@ -230,9 +229,9 @@ def catches_up(run: Run) -> None:
     def peak_mib(stream: str) -> float:
         process = forward(stream)
         wait_for(run.bounds.command, "the backlog arrives", lambda: receiver.events == backlogs[stream])
-        status = Path(f"/proc/{process.pid}/status").read_text()
+        peak_kib = kernel_figure(process.pid, "status", "VmHWM")
         forwarder.kill()
-        return int(re.findall(r"VmHWM:\s*(\d+)", status)[0]) / 1024
+        return peak_kib / 1024
 
     forwarder = Forwarder(cluster, "forward", cluster.admin, "", receiver)
     command = cluster.command(cluster.members, "export", "--stream", "ops-large")

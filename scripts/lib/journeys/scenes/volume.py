@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
+import shutil
 from functools import partial
 
-from journeys.cluster import Run
+from journeys.cluster import Member, Run
 from journeys.events import new_id
 from journeys.report import expect, wait_for
 from journeys.scenes.cold import ColdLedger
+from journeys.scenes.scrub import ARCHIVE, check_exit, with_bucket
 from journeys.senders import store
 
 DISK_MIB = 64
 SMALL_SEGMENTS: dict[str, object] = {"storage.segment_size": "2MiB"}
+ALL_COLD = SMALL_SEGMENTS | {"storage.tiering.local_bytes_max": 1}
 
 
 def cache_gives_way(run: Run) -> None:
-    ledger = ColdLedger(run, SMALL_SEGMENTS | {"storage.tiering.local_bytes_max": 1}, DISK_MIB)
+    ledger = ColdLedger(run, ALL_COLD, DISK_MIB)
     # Compressed, these still take more than the volume has free.
     ledger.add_segments(50, 1_800)
     ledger.await_cold()
@@ -24,6 +27,58 @@ def cache_gives_way(run: Run) -> None:
     slowest = max(store(ledger.node, ledger.stream, ledger.events(500)).secs for _ in range(40))
     run.report.check(slowest < run.bounds.write, "20 MB more are written", f"the slowest write took {slowest:.2f} s")
     ledger.cluster.check_memory()
+
+
+def archive_outage(run: Run) -> None:
+    ledger = ColdLedger(run, ALL_COLD | {"storage.tiering.archival_check_interval_secs": 1}, DISK_MIB)
+    node, body = ledger.node, "\n".join(event.text for event in ledger.events(1_800)).encode()
+
+    def append() -> bool:
+        return node.door().call("/api/v1/events/more?dedup=off", body, {"Content-Type": "text/plain"}).is_ok
+
+    ledger.add_segments(3, 1_000)
+    ledger.cluster.archive_all()
+    ledger.bucket.is_away = True
+    wait_for(300, "the disk fills while the archive is away", lambda: not append())
+    run.report.within(10, "writes are refused as disk-full", lambda: node.status()["writes"]["reason"] == "disk-full")
+    ledger.bucket.is_away = False
+    run.report.within(60, "the archive is back, and writes resume", append)
+    ledger.cluster.archive_all()
+    ledger.export()
+
+
+def outgrown(run: Run) -> None:
+    ledger = ColdLedger(run, ALL_COLD, DISK_MIB)
+    cluster, first = ledger.cluster, ledger.node
+    ledger.add_segments(80, 1_800)
+    ledger.await_cold()
+
+    def check_serves(member: Member) -> None:
+        ledger.node = member
+        ledger.export()
+        verify = ["verify", "--url", f"https://{member.address}", "--samples", 200, "--state", run.home / "state.json"]
+        check_exit(cluster, cluster.scribe(cluster.admin, [member], *verify), 0, "", f"scribe verify of {member}")
+        cold = member.status()["archive"]["cold_segments"]
+        run.report.check(cold >= ledger.segments, f"{member} keeps stubs", cold)
+        store(member, ledger.stream, ledger.events(1))
+        cluster.archive_all()
+
+    check_serves(first)
+    check_serves(second := ledger.join(DISK_MIB))
+    first.kill()
+    cluster.members.pop().kill()
+    check_exit(cluster, with_bucket(cluster, "verify", second.disk / "data"), 0, "", "scribe verify of its directory")
+    shutil.rmtree(data := first.disk / "data")
+    restore = ["restore", "--from", ARCHIVE, "--data-dir", data]
+    check_exit(cluster, with_bucket(cluster, *restore), 3, "--local-bytes-max", "a restore of all files")
+    expect(not any(data.glob("segments/*")), "a refusal before the first download", "files")
+    check_exit(cluster, with_bucket(cluster, *restore, "--local-bytes-max", 1), 0, "", "a restore of stubs")
+    # The witness and the state file do not know the new epoch's key.
+    cluster.settings["ledger.witnesses"] = []
+    (run.home / "state.json").unlink()
+    first.start([])
+    first.await_ready()
+    check_serves(first)
 
 
 def filters_return(run: Run) -> None:

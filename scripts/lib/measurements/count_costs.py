@@ -5,10 +5,9 @@ from __future__ import annotations
 import os
 import random
 import tempfile
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from statistics import median
 
 from asked_node import AskedNode
 from audit_events import (
@@ -24,21 +23,15 @@ from audit_events import (
     copy_events,
 )
 from local_nodes import BIN, Node, loadgen, new_nodes
-from rounds import in_turn, medians, ratios
+from rounds import in_turn
+
+from measurements.comparing import judge_ratio
 
 HISTOGRAM_BOUND, COUNT_BOUND, CSV_BOUND, INGESTION_BOUND = 0.25, 0.5, 10, 1.12
 # Too short for the filters to skip anything.
 ABSENT = "zqzq"
 INGESTED_COPIES_MAX = 26
 DASHBOARD = {"view": "line", "by": "time"}
-
-
-def show(what: str, rounds: Sequence[Sequence[float]], side: int, bound: float) -> None:
-    """Side 0 is the base."""
-    figures, all_ratios = medians(rounds), ratios(rounds, side, 0)
-    ratio, spread = median(all_ratios), f"{all_ratios[0]:.2f} to {all_ratios[-1]:.2f}"
-    verdict = "within" if ratio <= bound else "OVER"
-    print(f"{what:<46}{figures[side]:10.1f}{figures[0]:10.1f}{ratio:8.3f}{spread:>16}  {verdict} {bound}", flush=True)
 
 
 def total(result: list[dict[str, object]]) -> int:
@@ -126,7 +119,7 @@ def compare_questions(events: Events, rounds: int) -> None:
         figures = list(in_turn(list(asked), rounds, cpu_ms))
     print(f"{events.count:,} events; CPU ms of a question and of a scan for an absent text, their ratio, and its bound")
     for side, (what, (bound, _)) in list(enumerate(asked.items()))[1:]:
-        show(what, figures, side, bound)
+        judge_ratio(what, figures, side, bound)
 
 
 def compare_ingestion(events: Events, rounds: int) -> None:
@@ -141,7 +134,7 @@ def compare_ingestion(events: Events, rounds: int) -> None:
         "ingestion, CPU µs an event": "cpu_us",
         "segments, index and filters, bytes an event": "bytes",
     }.items():
-        show(what, [[cost[figure] for cost in pair] for pair in costs], 1, INGESTION_BOUND)
+        judge_ratio(what, [[cost[figure] for cost in pair] for pair in costs], 1, INGESTION_BOUND)
 
 
 def compare(lines: list[bytes], copies: int, rounds: int) -> None:

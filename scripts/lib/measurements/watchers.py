@@ -1,32 +1,16 @@
-#!/usr/bin/env python3
-"""Measures what watchers that receive nothing add to a node's CPU time for a bulk load. Needs Linux.
-
-    BIN=target/release WATCHERS=1000 RECORDS=3000000 ROUNDS=5 scripts/idle-watchers [sse] [grpc] [etcd] [lock]
-
-Each watcher has a connection of its own. An etcd stream watches two keys, one on each side of the load's keys. Rounds
-are interleaved, each on a new node. Exits with 1 if a median is above 1.2 times the CPU time without watchers.
-"""
+"""Watchers that receive nothing, each on a connection of its own."""
 
 from __future__ import annotations
 
 import base64
 import json
-import os
 import resource
 import socket
-import statistics
-import sys
-from collections.abc import Callable
 from contextlib import ExitStack
-from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent / "lib"))
 from local_nodes import cpu_seconds, loadgen, new_nodes
-from rounds import in_turn, ratios
 
-WATCHERS = int(os.environ.get("WATCHERS", "1000"))
-RECORDS = int(os.environ.get("RECORDS", "3000000"))
-ROUNDS = int(os.environ.get("ROUNDS", "5"))
+from measurements.comparing import Figures, chosen, compare, judge
 
 
 def receive(connection: socket.socket, expected: bytes, count: int = 1) -> None:
@@ -74,6 +58,7 @@ def grpc(connection: socket.socket, number: int) -> None:
 
 
 def etcd(connection: socket.socket, number: int) -> None:
+    """Watch two keys, one on each side of the load's keys."""
     post(connection, "/v3/watch", *({"create_request": {"key": b64(f"{side}idle/{number}")}} for side in "!~"))
     receive(connection, b'"created"', 2)
 
@@ -85,31 +70,20 @@ def lock(connection: socket.socket, number: int) -> None:
     receive(connection, b'"key"')
 
 
-def bulk_cpu_seconds(watch: Callable[[socket.socket, int], None] | None) -> float:
-    with new_nodes(1) as (node,), ExitStack() as stack:
-        if watch:
-            for number in range(WATCHERS):
-                watch(stack.enter_context(socket.create_connection(("127.0.0.1", node.port), 10)), number)
-        before = cpu_seconds(node)
-        loadgen("bulk", "--url", node.url, "--count", RECORDS)
-        return cpu_seconds(node) - before
+def idle_watchers(*kinds: str, watchers: int = 1_000, records: int = 3_000_000, rounds: int = 5) -> None:
+    """The CPU time that idle watchers add to a bulk load. The kinds are sse, grpc, etcd and lock."""
+    known = {"sse": sse, "grpc": grpc, "etcd": etcd, "lock": lock}
 
+    def measure(kind: str) -> Figures:
+        with new_nodes(1) as (node,), ExitStack() as stack:
+            for number in range(watchers if kind in known else 0):
+                known[kind](stack.enter_context(socket.create_connection((node.host, node.port), 10)), number)
+            before = cpu_seconds(node)
+            loadgen("bulk", "--url", node.url, "--count", records)
+            return {"CPU s": cpu_seconds(node) - before}
 
-def main() -> None:
-    kinds = {"sse": sse, "grpc": grpc, "etcd": etcd, "lock": lock}
-    if not set(sys.argv[1:]) <= set(kinds):
-        sys.exit(__doc__)
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
-    names, rounds = list(dict.fromkeys(sys.argv[1:] or kinds)), []
-    for seconds in in_turn([None, *(kinds[name] for name in names)], ROUNDS, bulk_cpu_seconds):
-        print(f"{RECORDS} records take {seconds[0]:.2f} s of CPU without watchers", flush=True)
-        rounds.append(seconds)
-    medians = {name: statistics.median(ratios(rounds, side, 0)) for side, name in enumerate(names, 1)}
-    for name, median in medians.items():
-        print("PASS" if median <= 1.2 else "FAIL", f"{name}: {median:.2f} times the CPU beside {WATCHERS} watchers")
-    sys.exit(0 if max(medians.values()) <= 1.2 else 1)
-
-
-if __name__ == "__main__":
-    main()
+    results = compare({kind: kind for kind in ["none", *chosen(kinds, known)]}, rounds, measure)
+    for kind in chosen(kinds, known):
+        judge((ratio := results[kind]["CPU s"].ratio) <= 1.2, f"{kind}: {ratio:.2f} times the CPU time (at most 1.2)")

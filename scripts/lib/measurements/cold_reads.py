@@ -1,20 +1,10 @@
-#!/usr/bin/env python3
-"""Reads cold segments from SeaweedFS (`weed` on PATH) behind 30 ms of delay, on loopback, and counts the requests.
-
-Exits 1 if a read fails, one of four streams takes over three times the requests of all, or listing them takes any.
-
-EVENTS has an event on each line, KEYS the lines of a batch; either may be gzipped. BIN=DIR names the programs.
-With OLD_BIN=DIR, those programs write the ledgers: their segments may be of version 1.
-"""
+"""The requests to a bucket that reads of cold segments take."""
 
 from __future__ import annotations
 
-import argparse
 import json
 import os
-import random
 import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Callable
@@ -22,10 +12,10 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "lib"))
-from cold_ledger import TIERED, Ledger, lines_of, wait_long  # noqa: E402
-from local_nodes import BIN, free_port, relay_to  # noqa: E402
+from cold_ledger import TIERED, Ledger, key_lines, lines_of, wait_long
+from local_nodes import BIN, SAMPLE, free_port, relay_to
+
+from measurements.comparing import judge
 
 WRITER = Path(os.environ.get("OLD_BIN", BIN))
 ACCOUNT = {"AWS_ACCESS_KEY_ID": "cold", "AWS_SECRET_ACCESS_KEY": "cold-reads-secret"}
@@ -67,7 +57,7 @@ class FarLedger(Ledger):
         began = time.monotonic()
         try:
             outcome, has_failed = f"{read(self):,} items", False
-        except (SystemExit, subprocess.CalledProcessError) as error:
+        except (SystemExit, AssertionError) as error:
             outcome, has_failed = f"FAILED ({error})", True
         secs, requests = time.monotonic() - began, self.metric("scribe_archive_downloads_total")
         print(f"  {what}: {outcome} in {secs:.2f} s, {requests:,.0f} requests", flush=True)
@@ -75,8 +65,7 @@ class FarLedger(Ledger):
 
 
 def export(ledger: Ledger, *flags: str) -> int:
-    command = [str(BIN / "scribe"), "--server", ledger.node.url, "export", *flags]
-    return subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout.count(b"\n")
+    return ledger.node.scribe("export", *flags).count("\n") + 1
 
 
 def page_through(ledger: Ledger, query: str) -> int:
@@ -87,7 +76,7 @@ def page_through(ledger: Ledger, query: str) -> int:
     return count
 
 
-def read_streams(stack: ExitStack, address: str, events: list[bytes], turn: int) -> bool:
+def read_streams(stack: ExitStack, address: str, events: list[bytes], turn: int) -> None:
     def write(ledger: Ledger) -> None:
         for request, first in enumerate(range(0, len(events), turn)):
             ledger.json(f"/api/v1/events/s{request % 4}", b"\n".join(events[first : first + turn]))
@@ -100,11 +89,12 @@ def read_streams(stack: ExitStack, address: str, events: list[bytes], turn: int)
     paged_one = ledger.measure("pages of one", partial(page_through, query="&stream=s1"))
     listed = ledger.measure("list of streams", lambda ledger: len(ledger.json("/api/v1/events")["streams"]))
     is_cheap = exported_one <= 3 * exported < float("inf") and paged_one <= 3 * paged < float("inf")
+    judge(is_cheap, "one stream takes at most three times the requests of all")
     # Only the records of version 1 have the times of a stream's first and last event.
-    return is_cheap and listed <= (8 if "OLD_BIN" in os.environ else 0)
+    judge(listed <= (8 if "OLD_BIN" in os.environ else 0), "the list of streams needs no records")
 
 
-def read_keys(stack: ExitStack, address: str, keys: list[bytes]) -> bool:
+def read_keys(stack: ExitStack, address: str, keys: list[bytes]) -> None:
     def page(ledger: Ledger) -> int:
         return len(ledger.json("/api/v1/kv?limit=10000")["items"])
 
@@ -121,22 +111,18 @@ def read_keys(stack: ExitStack, address: str, keys: list[bytes]) -> bool:
         ledger.measure("a page of 10,000, small caches", page, small),
         ledger.measure("etcd range of 10,000, small caches", etcd_range, small),
     ]
-    return sum(requests) < float("inf")
+    judge(sum(requests) < float("inf"), "all reads of keys succeed")
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("events", type=Path)
-    parser.add_argument("keys", type=Path)
-    args = parser.parse_args()
-    events, keys = lines_of(args.events), lines_of(args.keys)
-    random.Random(0).shuffle(keys)
+def cold_reads(events: Path = SAMPLE, keys: str = "") -> None:
+    """The requests that cold reads make to SeaweedFS (`weed` on PATH), behind 30 ms of delay.
+
+    `keys` is a file with the lines of a batch; by default, they are made of the events. With OLD_BIN, those programs
+    write the ledgers: their segments may be of version 1.
+    """
+    lines = lines_of(events)
     with ExitStack() as stack:
         address = relay_to(start_seaweed(stack), 0.030)
-        results = [read_streams(stack, address, events, turn) for turn in [1, 20, 500]]
-        results.append(read_keys(stack, address, keys))
-    sys.exit(0 if all(results) else 1)
-
-
-if __name__ == "__main__":
-    main()
+        for turn in (1, 20, 500):
+            read_streams(stack, address, lines, turn)
+        read_keys(stack, address, key_lines(Path(keys) if keys else None, lines))

@@ -5,22 +5,22 @@ from __future__ import annotations
 import random
 import re
 import shlex
-import subprocess
 import tempfile
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
-from statistics import median
 
 from asked_node import AskedNode
 from audit_events import SELECTOR, START, Events, copy_events
 from cold_ledger import TIERED, Ledger, wait_long
-from count_costs import load
 from journeys.bucket import Bucket
 from local_nodes import BIN
-from rounds import in_turn, medians, ratios
+from rounds import in_turn
+
+from measurements.comparing import judge_ratio
+from measurements.count_costs import load
 
 BUCKET_DELAY_SECS = 0.25
 BY_VERB = f"sum by (verb) (count_over_time({SELECTOR} | json [6h]))"
@@ -79,23 +79,13 @@ class Side:
         command = re.search("`scribe (.*?)`", str(self.count().get("warnings")))
         if not command:
             raise RuntimeError("the slow count names no column")
-        arguments = [str(BIN / "scribe"), "--server", self.ledger.node.url, *shlex.split(command[1])]
-        subprocess.run(arguments, check=True, stdout=subprocess.DEVNULL, env={})
+        self.ledger.node.scribe(*shlex.split(command[1]))
         built = partial(self.ledger.metric, "scribe_search_filters_built_total")
         wanted = built() + self.ledger.json("/metrics")["storage"]["segments"]
         wait_long("the filters have the column", lambda: built() >= wanted - 1)
         time.sleep(2)
         if self.count().get("warnings"):
             raise RuntimeError("the count still warns")
-
-
-def show(what: str, figures: list[list[float]], bound: float, is_speed: bool) -> None:
-    """Side 0 is the earlier release."""
-    old, new = medians(figures)
-    each = ratios(figures, *((0, 1) if is_speed else (1, 0)))
-    holds = median(each) >= bound if is_speed else median(each) <= bound
-    spread, verdict = f"{each[0]:.2f} to {each[-1]:.2f}", "within" if holds else "MISSES"
-    print(f"{what:<52}{new:9.1f}{old:9.1f}{median(each):8.3f}{spread:>16}  {verdict} {bound}", flush=True)
 
 
 def rounds_of(sides: list[Side], what: str, count: int) -> tuple[list[list[float]], list[list[float]]]:
@@ -115,15 +105,17 @@ def compare(lines: list[bytes], copies: int, rounds: int, old: Path) -> None:
         print(f"{events.count:,} events; ms with {BIN} and with {old}, their ratio, and its bound")
         for what, cpu_bound in {COUNT: 0.83, BY_TIME: 1.15, BY_ARRIVAL: 1.15, SCAN: 1.15, NEWEST: 1.25}.items():
             cpu, times = rounds_of(sides, what, rounds)
-            show(f"{what}, CPU time", cpu, cpu_bound, is_speed=False)
+            judge_ratio(f"{what}, CPU time", cpu, 1, cpu_bound)
             if what in (COUNT, BY_TIME, BY_ARRIVAL):
-                show(f"{what}, speed", times, 1.3, is_speed=True)
+                judge_ratio(f"{what}, speed", times, 1, 1.3, is_speed=True)
         sides[1].follow_advice()
-        show(f"{COUNT}, CPU time after its advice", rounds_of(sides, COUNT, rounds)[0], 0.05, is_speed=False)
+        judge_ratio(f"{COUNT}, CPU time after its advice", rounds_of(sides, COUNT, rounds)[0], 1, 0.05)
 
         # The cold filters must lack that column again.
         sides[1] = Side(stack, BIN, events)
         for side in sides:
             side.go_cold()
         for what, bound in {COUNT: 2.2, BY_TIME: 2.0, BY_ARRIVAL: 2.0}.items():
-            show(f"{what}, speed from the bucket", rounds_of(sides, what, min(rounds, 3))[1], bound, is_speed=True)
+            judge_ratio(
+                f"{what}, speed from the bucket", rounds_of(sides, what, min(rounds, 3))[1], 1, bound, is_speed=True
+            )
