@@ -22,11 +22,13 @@ use base::{access::Purpose, wire::SCRIBE_PURPOSE};
 use clap::Args;
 use client::{ClientError, SearchQuery, View, endpoint::Endpoint, error::TIMED_OUT};
 use futures_util::future::join;
+use regex::Regex;
 use search::query::{Query, Selector};
 use tokio::{
     net::TcpListener,
     signal::unix::{SignalKind, signal},
     sync::{mpsc, watch},
+    task::JoinSet,
     time::sleep_until,
 };
 
@@ -38,7 +40,7 @@ use self::{
     source::Source,
     state::{Position, StateFile},
 };
-use super::{Asking, Failure, bar, listener, moment::Moment, runtime, selection::Question};
+use super::{Asking, Failure, bar, listener, moment::Moment, runtime_beside, selection::Question};
 
 const NOTES: &str = "Runs until SIGTERM, and retries while the receiver or the ledger is unavailable. Each event is sent in an \
                      envelope; receivers can drop repeats by its id. Erasure does not reach receivers. For https, \
@@ -83,7 +85,15 @@ impl ForwardArgs {
                 "a metric query cannot be forwarded: use a log query, which selects events".to_owned(),
             ));
         };
+        if let Some(stage) = trimming_stage(&question.logql) {
+            return Err(Failure::Usage(format!(
+                "the receiver always gets whole events, so {stage} would hide nothing from it: remove {stage} from the query"
+            )));
+        }
         question.warn();
+        if question.text.as_ref().is_some_and(|text| text.typed.contains('=')) {
+            bar::say(&format!("warning: the query was treated as plain text: {}", question.logql));
+        }
         let mut query = SearchQuery::new(&question.logql);
         query.view = if question.text.is_some() { View::Stored } else { View::Line };
         // A grant can be removed at any time, and the position must not pass the stream's events then.
@@ -102,16 +112,24 @@ impl ForwardArgs {
     }
 }
 
+/// The first stage that shortens what `scribe search` shows. People would expect it to keep fields from the receiver.
+fn trimming_stage(logql: &str) -> Option<&str> {
+    // Strings and comments are matched only to pass them.
+    let tokens =
+        Regex::new(r#""(?:[^"\\]|\\.)*"|`[^`]*`|#.*|\|\s*(line_format|keep|drop)(?:\s+\w|\s*["`])"#).ok()?;
+    tokens.captures_iter(logql).find_map(|found| Some(found.get(1)?.as_str()))
+}
+
 pub(super) fn run(args: &ForwardArgs, asking: &Asking) -> Result<(), Failure> {
     let ((query, selector), endpoint) = (args.search()?, args.endpoint(asking.timeout)?);
     let headers = Headers::read(args.header_file.as_deref(), args.layout)?;
     let client = asking.client()?.with_header(&SCRIBE_PURPOSE, Purpose::Tail.name());
-    let (file, saved) = StateFile::open(&args.state)?;
-    let runtime = runtime()?;
+    let (file, saved) = StateFile::open(&args.state, &query.query)?;
+    let runtime = runtime_beside()?;
     let metrics = Arc::new(Metrics::new());
     let (positions, to_save) = std::sync::mpsc::channel::<Position>();
     let source = Source { client, query, selector, saved, args };
-    let receiver = Receiver::new(endpoint, headers, positions, Arc::clone(&metrics));
+    let receiver = Receiver::new(endpoint, args.to.clone(), headers, positions, Arc::clone(&metrics));
     let outcome = thread::scope(|scope| {
         let saving = scope.spawn(|| file.keep_saving(to_save));
         let forwarded = runtime.block_on(forward(source, receiver, &metrics, asking.timeout));
@@ -184,11 +202,18 @@ async fn read_and_send(
             }
             pending().await
         };
-        let ended = tokio::select! {
+        // A task of its own, so that one page is parsed while the envelopes of another are written.
+        let (mut sending, mut stopped) = (JoinSet::new(), stop.subscribe());
+        sending.spawn(async move { (receiver.send_all(queued, &mut stopped).await, receiver) });
+        let sent = tokio::select! {
             biased;
-            ended = receiver.send_all(queued, &mut stopped) => ended,
+            sent = sending.join_next() => sent,
             never = reading => never,
         };
+        let Some(Ok((ended, returned))) = sent else {
+            return Err(Failure::Undecided("internal error: the forwarder panicked".to_owned()));
+        };
+        receiver = returned;
         match ended {
             Ended::Stale(next) if read.is_ok() => from.next = next,
             _ => return read,
@@ -212,4 +237,21 @@ async fn stalled(metrics: &Metrics, timeout: Duration) -> Failure {
     let why =
         format!("no progress for {} s (--timeout); run the command again to resume", timeout.as_secs_f64());
     ClientError::local(TIMED_OUT, why).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stages_that_only_seem_to_hide_fields_are_found() {
+        for (stages, found) in [
+            (r#"| json |line_format"{{.a}}""#, Some("line_format")),
+            (r#"|= "\"" | json | drop card"#, Some("drop")),
+            ("|= `\\` | json |\n keep a", Some("keep")),
+            (r#"|= "| drop a" |= `| keep a` | json | drop = "a" | dropped>1"#, None),
+        ] {
+            assert_eq!(trimming_stage(&format!("{{stream=\"a\"}} {stages}")), found, "{stages}");
+        }
+    }
 }

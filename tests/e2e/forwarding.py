@@ -1,7 +1,7 @@
 """Runs the recipes of docs/forwarding.md, kills every program, and runs them again. Only addresses and paths change.
 
 A second ledger stands in for Splunk. BIN is the directory of the programs (default target/debug). Also needs webhook,
-jq, tinyproxy, and a Python that has duckdb; a part whose program is missing is skipped.
+tinyproxy, and a Python that has duckdb; a part whose program is missing is skipped.
 """
 
 from __future__ import annotations
@@ -134,6 +134,19 @@ def repeats(site: Site) -> None:
     check((users, has_repeats), (site.users, True), "DuckDB drops the repeats")
 
 
+def arrays(site: Site) -> None:
+    """Let webhook parse the body, and store the user of the array's second event."""
+    port, hooks = free_port(), site.block("receiver").replace("hooks.yaml", "arrays.yaml")
+    hooks = hooks.replace(
+        """cat "$BODY" >> received.ndjson'}""", "echo $0 > user'}\n    - {source: payload, name: USER}"
+    )
+    site.sh(hooks.replace("USER", "root.1.event.user").replace(str(site.hook_port), str(port)))
+    wait_for(lambda: is_listening(port))
+    forward = site.block("webhook").replace("hook.state", "arrays.state").replace(str(site.hook_port), str(port))
+    site.sh(forward.replace(" &\n", " --as json --once"))
+    check(Path("user").read_text().strip(), site.users[1], "webhook reads --as json as an array")
+
+
 def proxy(site: Site) -> None:
     port, forward = free_port(), site.block("splunk")
     Path("proxy.conf").write_text(f"Listen 127.0.0.1\nPort {port}\nConnectPort {site.siem.port}\nLogLevel Connect\n")
@@ -175,7 +188,7 @@ def service(site: Site) -> None:
 
 
 def play(site: Site) -> None:
-    has_webhook = can("forwarding to a webhook", "webhook", "jq")
+    has_webhook = can("forwarding to a webhook", "webhook")
     site.start()
     site.sh(f"{site.at_siem} access create hec append@collected/ --key-file hec.key")
     site.env["HEC_TOKEN"] = Path("hec.key").read_text().strip()
@@ -189,6 +202,8 @@ def play(site: Site) -> None:
     site.start()
     site.send("while no forwarder runs")
     recipes(site, has_webhook, "after a kill of everything")
+    if has_webhook:
+        arrays(site)
     if has_webhook and can("the query for repeats", "duckdb"):
         repeats(site)
     if can("forwarding through a proxy", "tinyproxy"):

@@ -1,8 +1,11 @@
-//! Wraps events and gaps in envelopes, and cuts request bodies from them.
+//! Wraps events and gaps in envelopes, one request at a time.
 
 use std::{io::Write, ops::Range};
 
-use base::{sender::Sender, wire::json::write_string};
+use base::{
+    sender::SenderRuns,
+    wire::{escape::write_json, json::write_string},
+};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use clap::ValueEnum;
@@ -42,105 +45,117 @@ impl Layout {
             Self::Splunk => b"}}\n",
         }
     }
-
-    fn body(self, envelopes: Bytes) -> Bytes {
-        match self {
-            Self::Json => [b"[", &envelopes[..envelopes.len() - 1], b"]"].concat().into(),
-            Self::Ndjson | Self::Splunk => envelopes,
-        }
-    }
 }
 
-/// One envelope among the text of a page.
-pub(super) struct Item {
-    text: Range<usize>,
-    /// Where an event's content begins.
-    content: usize,
-    /// The event's position; none for a gap.
-    pub seq: Option<u64>,
-}
-
-/// The envelopes of a page, in the order in which they are sent.
+/// What a page has to send: its gaps, then its events. Envelopes are counted in this order.
 pub(super) struct Envelopes {
-    layout: Layout,
-    text: Bytes,
-    pub items: Vec<Item>,
-    /// Those of the first items.
+    pub layout: Layout,
+    pub cluster_id: String,
     pub gaps: Vec<Gap>,
+    pub events: Vec<Record>,
+    pub senders: SenderRuns,
 }
 
 impl Envelopes {
-    /// The gaps come first.
-    pub fn new<'a>(
-        layout: Layout,
-        cluster_id: &str,
-        gaps: Vec<Gap>,
-        events: impl Iterator<Item = (&'a Record, Sender<'a>)> + Clone,
-    ) -> Self {
-        let mut id = b"{\"id\":\"".to_vec();
-        base::wire::escape::write_json(&mut id, cluster_id);
-        let bytes = events.clone().map(|(record, _)| record.key.len() + record.value.len() + 200).sum();
-        let (mut text, mut items, mut time) = (Vec::with_capacity(bytes), Vec::new(), LastIso::default());
-        // Writing to a vector cannot fail, and no character of a stream's name needs an escape.
-        for Gap { stream, range: Range { start: from, end: to } } in &gaps {
-            let start = text.len();
-            if layout == Layout::Splunk {
-                let _ = write!(text, r#"{{"source":"{stream}","event":"#);
-            }
-            text.extend_from_slice(&id);
-            let _ = write!(
-                text,
-                r#"-gap-{stream}-{from}-{to}","stream":"{stream}","gap":"expired","from":{from},"to":{to}"#
-            );
-            text.extend_from_slice(layout.end());
-            items.push(Item { text: start..text.len(), content: start, seq: None });
-        }
-        let mut digits = itoa::Buffer::new();
-        for (record, sender) in events {
-            let (start, stream, ms) =
-                (text.len(), stream_of(record).unwrap_or_default(), record.timestamp_ms);
-            if layout == Layout::Splunk {
-                let _ =
-                    write!(text, r#"{{"time":{}.{:03},"source":"{stream}","event":"#, ms / 1_000, ms % 1_000);
-            }
-            text.extend_from_slice(&id);
-            let seq = digits.format(record.seq.0);
-            for part in [
-                "-",
-                seq,
-                r#"","stream":""#,
-                stream,
-                r#"","seq":"#,
-                seq,
-                r#","arrived":""#,
-                time.text(ms),
-                "\"",
-            ] {
-                text.extend_from_slice(part.as_bytes());
-            }
-            sender.write_field(&mut text);
-            let content = text.len();
-            write_content(&mut text, &record.value);
-            text.extend_from_slice(layout.end());
-            items.push(Item { text: start..text.len(), content, seq: Some(record.seq.0) });
-        }
-        Self { layout, text: text.into(), items, gaps }
+    pub const fn count(&self) -> usize {
+        self.gaps.len() + self.events.len()
+    }
+
+    /// The event in an envelope; none for a gap.
+    pub fn event(&self, at: usize) -> Option<&Record> {
+        self.events.get(at.checked_sub(self.gaps.len())?)
     }
 
     /// The request that begins with the envelope `first` and has at most `count_max`: its body, and the number of its envelopes.
     pub fn request(&self, first: usize, count_max: usize) -> (Bytes, usize) {
-        let (items, start) = (&self.items[first..], self.items[first].text.start);
-        // One byte stays free for an array's bracket. A larger event goes alone.
-        let fitting = items.partition_point(|item| item.text.end - start < REQUEST_BYTES_MAX);
-        let count = fitting.min(count_max).clamp(1, REQUEST_EVENTS_MAX);
-        (self.layout.body(self.text.slice(start..items[count - 1].text.end)), count)
+        let (mut body, mut count) = (Body::new(self, REQUEST_BYTES_MAX), 0);
+        for at in (first..self.count()).take(count_max.clamp(1, REQUEST_EVENTS_MAX)) {
+            let start = body.text.len();
+            match self.event(at) {
+                // An event that cannot fit is not copied.
+                Some(event) if count > 0 && start + event.value.len() > REQUEST_BYTES_MAX => break,
+                Some(event) => {
+                    body.begin_event(event);
+                    write_content(&mut body.text, &event.value);
+                }
+                None => body.begin_gap(&self.gaps[at]),
+            }
+            body.text.extend_from_slice(self.layout.end());
+            // A larger event goes alone.
+            if count > 0 && body.text.len() > REQUEST_BYTES_MAX {
+                body.text.truncate(start);
+                break;
+            }
+            count += 1;
+        }
+        (body.finish(), count)
     }
 
-    /// The request that says that an event was refused with this status; none for a gap, which has no content to leave out.
-    pub fn refusal(&self, at: usize, status: u16) -> Option<Bytes> {
-        let Item { text, content, seq } = &self.items[at];
-        let (head, refused) = (&self.text[text.start..*content], format!(r#","refused":{status}"#));
-        seq.map(|_| self.layout.body([head, refused.as_bytes(), self.layout.end()].concat().into()))
+    /// The request that says that an event was refused with this status.
+    pub fn refusal(&self, event: &Record, status: u16) -> Bytes {
+        let mut body = Body::new(self, 0);
+        body.begin_event(event);
+        let _ = write!(body.text, r#","refused":{status}"#);
+        body.text.extend_from_slice(self.layout.end());
+        body.finish()
+    }
+}
+
+/// A request's body while it is written. Writing to a vector cannot fail, and no character of a stream's name needs an escape.
+struct Body<'a> {
+    page: &'a Envelopes,
+    text: Vec<u8>,
+    time: LastIso,
+}
+
+impl<'a> Body<'a> {
+    fn new(page: &'a Envelopes, capacity: usize) -> Self {
+        let mut text = Vec::with_capacity(capacity);
+        text.extend((page.layout == Layout::Json).then_some(b'['));
+        Self { page, text, time: LastIso::default() }
+    }
+
+    fn begin_id(&mut self) {
+        self.text.extend_from_slice(br#"{"id":""#);
+        write_json(&mut self.text, &self.page.cluster_id);
+    }
+
+    fn begin_gap(&mut self, Gap { stream, range: Range { start: from, end: to } }: &Gap) {
+        if self.page.layout == Layout::Splunk {
+            let _ = write!(self.text, r#"{{"source":"{stream}","event":"#);
+        }
+        self.begin_id();
+        let _ = write!(
+            self.text,
+            r#"-gap-{stream}-{from}-{to}","stream":"{stream}","gap":"expired","from":{from},"to":{to}"#
+        );
+    }
+
+    /// Writes all members but the content.
+    fn begin_event(&mut self, event: &Record) {
+        let (stream, ms, mut digits) =
+            (stream_of(event).unwrap_or_default(), event.timestamp_ms, itoa::Buffer::new());
+        if self.page.layout == Layout::Splunk {
+            let _ = write!(
+                self.text,
+                r#"{{"time":{}.{:03},"source":"{stream}","event":"#,
+                ms / 1_000,
+                ms % 1_000
+            );
+        }
+        self.begin_id();
+        let (seq, time) = (digits.format(event.seq.0), self.time.text(ms));
+        for part in ["-", seq, r#"","stream":""#, stream, r#"","seq":"#, seq, r#","arrived":""#, time, "\""] {
+            self.text.extend_from_slice(part.as_bytes());
+        }
+        self.page.senders.of(event.seq).write_field(&mut self.text);
+    }
+
+    fn finish(mut self) -> Bytes {
+        if let (Layout::Json, Some(comma)) = (self.page.layout, self.text.last_mut()) {
+            *comma = b']';
+        }
+        self.text.into()
     }
 }
 
@@ -163,6 +178,7 @@ fn write_content(out: &mut Vec<u8>, value: &[u8]) {
 
 #[cfg(test)]
 pub(super) mod tests {
+    use base::sender::Sender;
     use proof::{
         stream_name::StreamName,
         types::{Op, Seq},
@@ -175,19 +191,15 @@ pub(super) mod tests {
     /// Envelopes for events of the stream `app`, from position 32 on.
     pub fn envelopes(layout: Layout, gaps: &[Gap], values: &[Vec<u8>]) -> Envelopes {
         let stream: StreamName = "app".parse().unwrap();
-        let records = Vec::from_iter((32..).map(Seq).zip(values).map(|(seq, value)| Record {
+        let events = Vec::from_iter((32..).map(Seq).zip(values).map(|(seq, value)| Record {
             seq,
             op: Op::Put,
             timestamp_ms: 1_772_366_400_023,
             key: stream.key(seq).into(),
             value: value.clone().into(),
         }));
-        Envelopes::new(
-            layout,
-            "c",
-            gaps.to_vec(),
-            records.iter().map(|record| (record, Sender::named(b"web#1"))),
-        )
+        let senders = events.iter().map(|event| (event.seq, Sender::named(b"web#1"))).collect();
+        Envelopes { layout, cluster_id: "c".into(), gaps: gaps.to_vec(), events, senders }
     }
 
     /// The envelopes that a receiver finds in a body.
@@ -213,8 +225,7 @@ pub(super) mod tests {
             r#""arrived":"2026-03-01T12:00:00.023Z","sender":"web#1","#
         );
         assert_eq!(page.request(0, 9).0, format!("{gap}\n{head}\"event\":{{\"id\":  1e400}}}}}}\n"));
-        assert_eq!(page.refusal(1, 413).unwrap(), format!("{head}\"refused\":413}}}}\n"));
-        assert_eq!(page.refusal(0, 400), None);
+        assert_eq!(page.refusal(page.event(1).unwrap(), 413), format!("{head}\"refused\":413}}}}\n"));
     }
 
     #[test]

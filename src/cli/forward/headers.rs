@@ -14,6 +14,10 @@ use hyper::{
 use super::envelope::Layout;
 use crate::cli::Failure;
 
+/// Shorter words would be found in any text.
+const SECRET_BYTES_MIN: usize = 4;
+const SHOWN_CHARS_MAX: usize = 200;
+
 pub(super) struct Headers {
     path: Option<PathBuf>,
     layout: Layout,
@@ -32,6 +36,18 @@ impl Headers {
         let parsed = fs::read(path).map_err(|error| error.to_string()).and_then(|bytes| parse(&bytes));
         self.of_file = parsed.map_err(|why| format!("--header-file {}: {why}", path.display()))?;
         Ok(())
+    }
+
+    /// The start of a response's text, without the words of the headers' values and of the URL's path and query.
+    pub fn without_secrets(&self, response: &[u8], url: &str) -> String {
+        let values = self.of_file.values().map(|value| String::from_utf8_lossy(value.as_bytes()));
+        let secrets =
+            values.chain(url.splitn(4, ['/', '?']).nth(3).map(Into::into)).collect::<Vec<_>>().join(" ");
+        let words =
+            secrets.split(|c: char| !c.is_alphanumeric()).filter(|word| word.len() >= SECRET_BYTES_MIN);
+        let text =
+            words.fold(String::from_utf8_lossy(response).into_owned(), |text, word| text.replace(word, "…"));
+        text.trim().chars().take(SHOWN_CHARS_MAX).collect()
     }
 
     pub fn for_request(&self) -> HeaderMap {
@@ -82,6 +98,21 @@ mod tests {
                     headers["authorization"] == "Splunk a:b" && headers["x-tag"] == "1" && headers.len() == 2
                 );
             }
+        }
+    }
+
+    #[test]
+    fn a_response_is_shown_without_the_secrets_that_it_repeats() {
+        let headers = Headers {
+            path: None,
+            layout: Layout::Json,
+            of_file: parse(b"Authorization: Splunk hunter2").unwrap(),
+        };
+        for url in ["https://siem.example/hook?key=s3cret", "https://siem.example?hook=s3cret"] {
+            assert_eq!(
+                headers.without_secrets(b"bad index for hunter2 at %2Fhook s3cret\n", url),
+                "bad index for … at %2F… …"
+            );
         }
     }
 

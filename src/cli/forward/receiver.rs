@@ -20,13 +20,15 @@ use crate::cli::bar;
 /// Some receivers repeat the request in their response.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
+/// How much of a response is looked at for its reason.
+const REASON_BYTES_MAX: usize = 4 << 10;
+
 /// After a pause, an older page is read again, because its events may have been erased or have expired meanwhile.
 const PAGE_AGE_MAX: Duration = Duration::from_secs(60);
 
 /// The matches of a range of positions.
 pub(super) struct Page {
     pub envelopes: Envelopes,
-    pub cluster_id: String,
     pub range: Range<u64>,
     pub read_at: Instant,
     /// When the range's end was the end of the ledger, if it was.
@@ -46,8 +48,8 @@ pub(super) enum Ended {
 #[derive(Debug)]
 pub(super) enum Outcome {
     Accepted,
-    /// The receiver objects to the body: 400, 413 or 422.
-    Refused(StatusCode),
+    /// The receiver objects to the body: 400, 413 or 422, with the reason in its response.
+    Refused(StatusCode, String),
     /// The receiver may have hung up or timed out because of the body's size.
     Unanswered(String),
     /// With the pause that the receiver asks for.
@@ -63,6 +65,7 @@ pub(super) trait Destination {
 
 pub(super) struct Http {
     endpoint: Endpoint,
+    url: String,
     headers: Headers,
     /// Why the header file could not be read again.
     header_failure: Option<String>,
@@ -72,7 +75,10 @@ impl Destination for Http {
     async fn post(&self, body: Bytes) -> Outcome {
         match self.endpoint.call(Method::POST, self.headers.for_request(), body, RESPONSE_BYTES_MAX).await {
             Ok((head, _)) if head.status.is_success() => Outcome::Accepted,
-            Ok((head, _)) if matches!(head.status.as_u16(), 400 | 413 | 422) => Outcome::Refused(head.status),
+            Ok((head, body)) if matches!(head.status.as_u16(), 400 | 413 | 422) => Outcome::Refused(
+                head.status,
+                self.headers.without_secrets(&body[..body.len().min(REASON_BYTES_MAX)], &self.url),
+            ),
             // The response's body is not shown: it often repeats the path or a token.
             Ok((head, _)) => {
                 let advice = match head.status.as_u16() {
@@ -111,11 +117,12 @@ pub(super) struct Receiver<D = Http> {
 impl Receiver {
     pub fn new(
         endpoint: Endpoint,
+        url: String,
         headers: Headers,
         positions: std::sync::mpsc::Sender<Position>,
         metrics: Arc<Metrics>,
     ) -> Self {
-        Self::of(Http { endpoint, headers, header_failure: None }, positions, metrics)
+        Self::of(Http { endpoint, url, headers, header_failure: None }, positions, metrics)
     }
 }
 
@@ -144,18 +151,18 @@ impl<D: Destination> Receiver<D> {
     }
 
     async fn send_page(&mut self, page: &Page, stop: &mut watch::Receiver<bool>) -> Result<(), Ended> {
-        let (items, mut next, mut sent) = (&page.envelopes.items, page.range.start, 0);
+        let (envelopes, mut next, mut sent) = (&page.envelopes, page.range.start, 0);
         // The first save fixes what a relative --since has meant, even if the receiver is down.
         self.save(page, next)?;
-        while sent < items.len() {
+        while sent < envelopes.count() {
             if *stop.borrow() {
                 return Err(Ended::Finally);
             }
-            match self.attempt(&page.envelopes, sent).await {
+            match self.attempt(envelopes, sent).await {
                 Ok(0) => {}
                 Ok(count) => {
                     sent += count;
-                    next = items[sent - 1].seq.map_or(next, |seq| seq + 1);
+                    next = envelopes.event(sent - 1).map_or(next, |event| event.seq.0 + 1);
                     self.retry.succeeded();
                     self.metrics.note_progress();
                     self.save(page, next)?;
@@ -184,7 +191,7 @@ impl<D: Destination> Receiver<D> {
         first: usize,
     ) -> Result<usize, (String, Option<Duration>)> {
         let (body, count) = envelopes.request(first, self.count_max);
-        let status = match self.destination.post(body).await {
+        let (status, reason) = match self.destination.post(body).await {
             Outcome::Accepted => {
                 let gaps = envelopes.gaps.iter().skip(first).take(count).inspect(|gap| gap.warn()).count();
                 let mut counts = self.metrics.counts();
@@ -198,19 +205,25 @@ impl<D: Destination> Receiver<D> {
                 self.count_max = count.div_ceil(2);
                 return Err((why, None));
             }
-            Outcome::Refused(status) => status,
+            Outcome::Refused(status, reason) => (status, reason),
         };
         self.count_max = count.div_ceil(2);
         if count > 1 {
             return Ok(0);
         }
-        let outcome = match envelopes.refusal(first, status.as_u16()) {
-            Some(notice) => self.destination.post(notice).await,
-            None => Outcome::Refused(status),
+        // Only this reason is shown. That for a request with content may quote an event, which the log would keep.
+        let refuses_all = |status, reason: String| {
+            (
+                format!(
+                    "even an envelope without content is refused with {status}: {reason:?}; check --as and the receiver"
+                ),
+                None,
+            )
         };
-        match outcome {
+        let event = envelopes.event(first).ok_or_else(|| refuses_all(status, reason))?;
+        match self.destination.post(envelopes.refusal(event, status.as_u16())).await {
             Outcome::Accepted => {
-                let seq = envelopes.items[first].seq.unwrap_or_default();
+                let seq = event.seq;
                 bar::say(&format!(
                     "warning: the receiver refused the event at position {seq} with {status}, and got only its envelope"
                 ));
@@ -218,17 +231,16 @@ impl<D: Destination> Receiver<D> {
                 Ok(1)
             }
             // The event is not the cause, so it must not be given up.
-            Outcome::Refused(status) => Err((
-                format!("even an envelope without content is refused with {status}; check --as and --to"),
-                None,
-            )),
+            Outcome::Refused(status, reason) => Err(refuses_all(status, reason)),
             Outcome::Unanswered(why) => Err((why, None)),
             Outcome::Failed(why, asked) => Err((why, asked)),
         }
     }
 
     fn save(&self, page: &Page, next: u64) -> Result<(), Ended> {
-        self.positions.send(Position::new(page.cluster_id.clone(), next)).map_err(|_| Ended::Finally)
+        self.positions
+            .send(Position::new(page.envelopes.cluster_id.clone(), next))
+            .map_err(|_| Ended::Finally)
     }
 }
 
@@ -270,10 +282,12 @@ mod tests {
                 Some(0) if self.hides_failures => Outcome::Accepted,
                 Some(0) => Outcome::Failed("503".into(), None),
                 _ if envelopes.iter().any(|envelope| envelope["line"] == "poison") => {
-                    Outcome::Refused(StatusCode::BAD_REQUEST)
+                    Outcome::Refused(StatusCode::BAD_REQUEST, String::new())
                 }
                 // Only the notices are refused, as by a receiver that is misconfigured for a while.
-                Some(1) if envelopes[0]["refused"] == 400 => Outcome::Refused(StatusCode::BAD_REQUEST),
+                Some(1) if envelopes[0]["refused"] == 400 => {
+                    Outcome::Refused(StatusCode::BAD_REQUEST, String::new())
+                }
                 step => {
                     received.extend(envelopes);
                     if step == Some(2) { Outcome::Unanswered("lost".into()) } else { Outcome::Accepted }
@@ -301,9 +315,9 @@ mod tests {
         runtime.block_on(async {
             loop {
                 let mut envelopes = envelopes(Layout::Ndjson, &[], &values);
-                envelopes.items.retain(|item| item.seq >= Some(from));
+                envelopes.events.retain(|event| event.seq.0 >= from);
                 let (range, read_at) = (from..32 + values.len() as u64, Instant::now());
-                let page = Page { envelopes, cluster_id: "c".into(), range, read_at, caught_up_at: None };
+                let page = Page { envelopes, range, read_at, caught_up_at: None };
                 let Err(Ended::Stale(next)) = receiver.send_page(&page, &mut stopped).await else { break };
                 (from, reads) = (next, reads + 1);
             }

@@ -19,7 +19,12 @@ use super::{
     state::{Position, START_OVER},
 };
 use crate::cli::{
-    Failure, bar, follow::follow, moment::Moment, search::any_readable, selection::Warnings, streams,
+    Failure, bar,
+    follow::follow,
+    moment::Moment,
+    search::any_readable,
+    selection::{Selection, Warnings},
+    streams,
 };
 
 pub(super) struct Source<'a> {
@@ -74,13 +79,11 @@ impl Source<'_> {
                 } else {
                     Vec::new()
                 };
-                let sent = events.iter().map(|event| (event, search.senders().of(event.seq)));
-                let envelopes = Envelopes::new(layout, &cluster_id, missing, sent);
-                drop(events);
+                let (cluster_id, senders) = (cluster_id.clone(), search.senders().clone());
+                let envelopes = Envelopes { layout, cluster_id, gaps: missing, events, senders };
                 next = range.end;
                 let page = Page {
                     envelopes,
-                    cluster_id: cluster_id.clone(),
                     range,
                     read_at: Instant::now(),
                     caught_up_at: rest.is_empty().then_some(began),
@@ -96,9 +99,7 @@ impl Source<'_> {
     /// The saved position, or else the one of `--since`.
     pub async fn start(&self) -> Result<Position, Failure> {
         let cluster_id = self.cluster_id().await?;
-        if let Some(name) = self.selector.only_stream() {
-            streams::warn_if_missing(&self.client, name).await;
-        }
+        self.warn_without_streams().await;
         let next = match (&self.saved, self.args.since) {
             (Some(saved), _) => self.check_cluster(&cluster_id, &saved.cluster_id).map(|()| saved.next)?,
             (None, None) => 0,
@@ -111,11 +112,21 @@ impl Source<'_> {
                     .start
             }
         };
-        bar::say(&format!(
-            "{} at position {next}",
-            if self.saved.is_some() { "resuming" } else { "starting" }
-        ));
+        bar::say(&match (&self.saved, self.args.since) {
+            (None, _) => format!("starting at position {next}"),
+            (Some(_), None) => format!("resuming at position {next}"),
+            (Some(_), Some(_)) => {
+                format!("resuming at position {next}; --since applies only to a new state file")
+            }
+        });
         Ok(Position::new(cluster_id, next))
+    }
+
+    /// A mistyped selector would forward nothing, and move the position all the same.
+    async fn warn_without_streams(&self) {
+        let Some(known) = streams::known(&self.client).await else { return };
+        let selection = Selection { selector: Some(self.selector.clone()), ..Selection::default() };
+        streams::cause(&selection, &known).inspect(|cause| bar::say(&format!("warning: {cause}")));
     }
 
     /// Runs the query on no records, which also checks the query and the grants.

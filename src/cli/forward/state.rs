@@ -9,7 +9,7 @@ use std::{
 use base::env::{Env, read_small, real::real_env, replace_small};
 use serde::{Deserialize, Serialize};
 
-use crate::cli::Failure;
+use crate::cli::{Failure, bar};
 
 const VERSION: u32 = 1;
 const BYTES_MAX: u64 = 4 << 10;
@@ -20,28 +20,39 @@ pub(super) const START_OVER: &str = "use a new --state file, and choose where to
 /// Where forwarding resumes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Position {
-    version: u32,
     pub cluster_id: String,
     pub next: u64,
 }
 
 impl Position {
     pub const fn new(cluster_id: String, next: u64) -> Self {
-        Self { version: VERSION, cluster_id, next }
+        Self { cluster_id, next }
     }
+}
+
+/// The content of the file.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Saved {
+    version: u32,
+    #[serde(flatten)]
+    position: Position,
+    /// Of the query, which may name what is secret.
+    #[serde(default)]
+    query_digest: String,
 }
 
 /// A state file, locked until this is dropped.
 pub(super) struct StateFile {
     env: Env,
     path: PathBuf,
+    query_digest: String,
     saved: Option<Position>,
     _lock: Box<dyn Send + Sync>,
 }
 
 impl StateFile {
     /// Locks the file, and reads it if it exists.
-    pub fn open(path: &Path) -> Result<(Self, Option<Position>), Failure> {
+    pub fn open(path: &Path, query: &str) -> Result<(Self, Option<Position>), Failure> {
         let env = real_env();
         let refused = |why: String| Failure::Usage(format!("the state file {} {why}", path.display()));
         let made = path
@@ -60,7 +71,15 @@ impl StateFile {
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             Err(error) => return Err(refused(format!("cannot be read: {error}"))),
         };
-        Ok((Self { env, path: path.to_owned(), saved: saved.clone(), _lock: lock }, saved))
+        let query_digest = blake3::hash(query.as_bytes()).to_hex()[..16].to_owned();
+        if let Some(saved) = saved.as_ref().filter(|saved| saved.query_digest != query_digest) {
+            let next = saved.position.next;
+            bar::say(&format!(
+                "warning: the query has changed, and applies only from position {next} on. For older events, {START_OVER}"
+            ));
+        }
+        let file = Self { env, path: path.to_owned(), query_digest, saved: None, _lock: lock };
+        Ok((file, saved.map(|saved| saved.position)))
     }
 
     /// Saves positions until their sender is dropped. Of those that came during a sync only the last is saved, so the disk never
@@ -71,22 +90,23 @@ impl StateFile {
             if self.saved.as_ref() == Some(&newest) {
                 continue;
             }
-            let text = serde_json::to_string(&newest).unwrap_or_default() + "\n";
+            let saved = Saved { version: VERSION, position: newest, query_digest: self.query_digest.clone() };
+            let text = serde_json::to_string(&saved).unwrap_or_default() + "\n";
             replace_small(&*self.env.io, &*self.env.rng, &self.path, text.as_bytes()).map_err(|error| {
                 let path = self.path.display();
                 Failure::Undecided(format!(
                     "cannot save the state file {path}: {error}; the next run repeats some events"
                 ))
             })?;
-            self.saved = Some(newest);
+            self.saved = Some(saved.position);
         }
         Ok(())
     }
 }
 
-fn decode(bytes: &[u8]) -> Result<Position, String> {
-    match serde_json::from_slice::<Position>(bytes) {
-        Ok(position) if position.version == VERSION => Ok(position),
+fn decode(bytes: &[u8]) -> Result<Saved, String> {
+    match serde_json::from_slice::<Saved>(bytes) {
+        Ok(saved) if saved.version == VERSION => Ok(saved),
         Ok(_) => Err("is from a newer version of scribe: upgrade scribe".to_owned()),
         Err(_) => Err(format!("is damaged, or not a forwarder's: {START_OVER}")),
     }
@@ -102,20 +122,20 @@ mod tests {
     fn the_last_position_is_kept_and_only_one_forwarder_has_the_file() {
         let home = tempfile::tempdir().unwrap();
         let path = home.path().join("new/siem.state");
-        let (file, saved) = StateFile::open(&path).unwrap();
+        let (file, saved) = StateFile::open(&path, "{}").unwrap();
         assert_eq!(saved, None);
-        assert!(StateFile::open(&path).err().unwrap().message().unwrap().contains("in use"));
+        assert!(StateFile::open(&path, "{}").err().unwrap().message().unwrap().contains("in use"));
         let (positions, to_save) = channel();
         (1..=3).for_each(|next| positions.send(Position::new("c".into(), next)).unwrap());
         drop(positions);
         file.keep_saving(to_save).unwrap();
-        assert_eq!(StateFile::open(&path).unwrap().1, Some(Position::new("c".into(), 3)));
+        assert_eq!(StateFile::open(&path, "{}").unwrap().1, Some(Position::new("c".into(), 3)));
     }
 
     #[test]
     fn version_1_is_read_and_no_part_of_it() {
-        let text = br#"{"version":1,"cluster_id":"c","next":32}"#;
-        assert_eq!(decode(text), Ok(Position::new("c".into(), 32)));
+        let text = br#"{"version":1,"cluster_id":"c","next":32,"query_digest":"00"}"#;
+        assert_eq!(decode(text).unwrap().position, Position::new("c".into(), 32));
         assert!((0..text.len()).all(|end| decode(&text[..end]).is_err()));
     }
 }

@@ -75,6 +75,14 @@ fn a_state_serves_one_cluster_and_waits_for_a_receiver_that_fails() {
     assert!(!once(&first, "/hunter2?key=hunter2", &["--timeout", "1"], 4).contains("hunter2"));
     once(&first, "/in", &[], 0);
     assert_eq!(received.lock().lines().count(), 1);
+    let mut mistyped = programs::scribe();
+    mistyped.envs([("SCRIBE_API_KEY", KEY), ("SCRIBE_SERVER", &first.url())]).current_dir(homes[0].path());
+    mistyped.args(["forward", r#"{stream=~"ap-*"}"#, "--state", "siem.state", "--once", "--to", &siem.url]);
+    let warnings = String::from_utf8(mistyped.output().unwrap().stderr).unwrap();
+    assert!(
+        warnings.contains("query has changed") && warnings.contains("selects no readable stream"),
+        "{warnings}"
+    );
     assert!(once(&second, "/in", &[], 2).contains("--since"));
     let refused = call(&second, KEY, "GET", "/api/v1/records?stream=app&from=99", "").is(400);
     assert!(refused.header("scribe-cluster-id").is_some());

@@ -1,5 +1,5 @@
 //! Nodes whose clocks are wrong. libfaketime (Debian's package `faketime`) gives a process a wall clock of its own;
-//! without it these tests say so and check nothing. `scripts/faults/wrong-clocks` plays more.
+//! without it these tests say so and check nothing. `scripts/journey --scene wrong-clock` plays more.
 
 use std::{
     fs,

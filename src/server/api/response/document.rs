@@ -158,11 +158,7 @@ fn write_text(out: &mut Vec<u8>, bytes: &mut Bytes, room: usize) -> bool {
             std::str::from_utf8(&bytes[..now]).unwrap_or_default()
         }
     };
-    let start = out.len();
-    // Writing into memory cannot fail, and a string always has a JSON form; without its two quotes.
-    let _ = serde_json::to_writer(&mut *out, text);
-    out.pop();
-    out.remove(start);
+    base::wire::escape::write_json(out, text);
     bytes.advance(if now == 0 { bytes.len() } else { now });
     end_string(out, bytes)
 }
