@@ -4,7 +4,7 @@
 //! ledger ─► source: search, gaps ─► a page of envelopes ─► receiver: send, halve, retry ─► state: the next position
 //! ```
 //!
-//! The ledger is the queue. At most two pages are read ahead of the one that is sent, so memory does not grow with the backlog. A position is saved
+//! The ledger is the queue. At most three pages are read ahead of the one that is sent, so memory does not grow with the backlog. A position is saved
 //! only after the receiver has accepted everything before it.
 
 mod envelope;

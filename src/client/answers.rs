@@ -3,8 +3,6 @@
 //! Under `/api/v1/kv` a `value` is base64, elsewhere it is text; `key_b64` and `value_b64` stand where
 //! bytes are not UTF-8 and win over the plain field.
 
-pub(super) mod usual_page;
-
 use base::wire;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
@@ -89,7 +87,7 @@ pub struct BatchWritten {
     pub replayed: bool,
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Deserialize)]
 pub(super) struct RawItem {
     key: Option<String>,
     key_b64: Option<String>,

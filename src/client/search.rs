@@ -1,6 +1,7 @@
 //! Searches events with a LogQL log query, page by page from `/api/v1/records`. Uses HTTP, also in a gRPC client.
 
 pub(super) mod rows;
+mod usual_page;
 
 use std::ops::Range;
 
@@ -14,16 +15,20 @@ use proof::{
 };
 use search::query::Columns;
 use serde::Deserialize;
+use tokio::task::JoinSet;
 
 use super::{
     Answer, Client, ClientError, PathWithQuery, View,
-    answers::{self, RawItem, usual_page},
+    answers::{self, RawItem},
     error::{BAD_ANSWER, BAD_CALL, BROKEN},
     stream::RawPage,
 };
 
 /// The server's own maximum.
 const PAGE_EVENTS_MAX: usize = 10_000;
+
+/// The records of a page, and their senders.
+type Events = (Vec<Record>, SenderRuns);
 
 /// What a search looks for. `from` and `since_ms` are inclusive, `to` and `until_ms` exclusive.
 #[derive(Clone, Debug)]
@@ -101,6 +106,9 @@ pub struct Search {
     server_lacks_columns: bool,
     cluster_id: Option<String>,
     may_lack_expired: bool,
+    reads_ahead: bool,
+    /// The path of a page that was requested early, and the task that fetches it.
+    ahead: Option<(String, JoinSet<Result<Answer, ClientError>>)>,
 }
 
 #[derive(Deserialize)]
@@ -123,6 +131,8 @@ impl Client {
             server_lacks_columns: false,
             cluster_id: None,
             may_lack_expired: false,
+            reads_ahead: false,
+            ahead: None,
         }
     }
 
@@ -152,21 +162,61 @@ impl Search {
             return Ok(None);
         }
         let limit = limit.clamp(1, PAGE_EVENTS_MAX);
-        let answer = self.client.get_slow(&self.path(limit, None)).await.map_err(|error| {
+        let path = self.path(self.positions(), limit, None);
+        let answer = self.fetch(&path).await.map_err(|error| {
             if error.lacks_record_ranges() { ClientError::too_old_to_search(&self.client) } else { error }
         })?;
         self.check_end(&answer)?;
-        let mut page =
-            usual_page::read(&answer.body).map_or_else(|| answers::parse("a search", &answer.body), Ok)?;
-        let events = page.records.iter_mut().map(RawItem::take_sent_record);
-        let (events, names): (Vec<_>, Vec<_>) = events.collect::<Result<_, _>>()?;
-        let positions = Vec::from_iter(events.iter().map(|event| event.seq));
-        self.advance(page, limit, |record| parse_time(record.time.as_deref()?), &positions)?;
+        let positions = |events: &[Record]| Vec::from_iter(events.iter().map(|event| event.seq));
+        let usual = usual_page::split(&answer.body).filter(|_| !self.query.by_time);
+        if let Some((_, page)) = &usual {
+            self.request_ahead(Seq(page.next)..Seq(page.end), limit);
+        }
+        let (events, senders) = match usual
+            .and_then(|(records, page)| Some((usual_page::read(records)?, page)))
+        {
+            Some((read, page)) => self.advance(page, limit, |()| None, &positions(&read.0)).map(|()| read)?,
+            None => {
+                let mut page: RawPage<RawItem> = answers::parse("a search", &answer.body)?;
+                let events = page.records.iter_mut().map(RawItem::take_sent_record);
+                let (events, names): (Vec<_>, Vec<_>) = events.collect::<Result<_, _>>()?;
+                self.advance(page, limit, |record| parse_time(record.time.as_deref()?), &positions(&events))?;
+                let senders =
+                    names.iter().map(|name| Sender::named(name.as_deref().unwrap_or_default().as_bytes()));
+                let senders = events.iter().map(|event| event.seq).zip(senders).collect();
+                (events, senders)
+            }
+        };
+        self.senders = senders;
         self.cluster_id = answer.header(&SCRIBE_CLUSTER_ID).map(str::to_owned);
         self.may_lack_expired = answer.header(&SCRIBE_EXPIRED_BEFORE).is_some();
-        let senders = names.iter().map(|name| Sender::named(name.as_deref().unwrap_or_default().as_bytes()));
-        self.senders = positions.into_iter().zip(senders).collect();
         Ok(Some(events))
+    }
+
+    /// Has the server make the next page while this client reads one. For callers that want all pages, oldest first, with one
+    /// limit, on a runtime with several threads.
+    #[doc(hidden)]
+    pub const fn read_ahead(&mut self) {
+        self.reads_ahead = true;
+    }
+
+    fn request_ahead(&mut self, rest: Range<Seq>, limit: usize) {
+        if self.reads_ahead && !rest.is_empty() {
+            let path = self.path((Some(rest.start), Some(rest.end)), limit, None);
+            let (client, own, mut task) = (self.client.clone(), path.clone(), JoinSet::new());
+            task.spawn(async move { client.get_slow(&own).await });
+            self.ahead = Some((path, task));
+        }
+    }
+
+    /// The page that was requested early, if it is this one; or else a new request.
+    async fn fetch(&mut self, path: &str) -> Result<Answer, ClientError> {
+        if let Some((_, mut task)) = self.ahead.take().filter(|(early, _)| early == path)
+            && let Some(Ok(answer)) = task.join_next().await
+        {
+            return answer;
+        }
+        self.client.get_slow(path).await
     }
 
     fn is_done(&self) -> bool {
@@ -258,8 +308,13 @@ impl Search {
         }
     }
 
-    fn path(&self, limit: usize, columns: Option<&Columns>) -> String {
-        let (query, (from, to)) = (&self.query, self.positions());
+    fn path(
+        &self,
+        (from, to): (Option<Seq>, Option<Seq>),
+        limit: usize,
+        columns: Option<&Columns>,
+    ) -> String {
+        let query = &self.query;
         let mut path = self.client.read_of("/api/v1/records");
         path.add("query", query.query.as_bytes());
         for (name, value) in [

@@ -27,6 +27,9 @@ use crate::cli::{
     streams,
 };
 
+/// Four pages are in memory at a time. A page also ends at 8 MiB.
+const PAGE_EVENTS: usize = 5_000;
+
 pub(super) struct Source<'a> {
     pub client: Client,
     pub query: SearchQuery,
@@ -64,8 +67,9 @@ impl Source<'_> {
         let (mut gaps, mut warnings, layout) = (Gaps::default(), Warnings::default(), self.args.layout);
         let read = async |mut search: Search| {
             let began = Instant::now();
+            search.read_ahead();
             loop {
-                let events = match answered(async || search.next(usize::MAX).await).await {
+                let events = match answered(async || search.next(PAGE_EVENTS).await).await {
                     Ok(Some(events)) => events,
                     Ok(None) => return Ok((!self.args.once).then_some(Seq(next))),
                     Err(failure) => return Err(self.explain(failure, &cluster_id).await),

@@ -47,7 +47,7 @@ impl Search {
     ) -> Result<Option<Vec<Row>>, ClientError> {
         if !self.is_done() && !self.server_lacks_columns {
             let limit = limit.clamp(1, PAGE_EVENTS_MAX);
-            match self.client.get_slow(&self.path(limit, Some(columns))).await {
+            match self.client.get_slow(&self.path(self.positions(), limit, Some(columns))).await {
                 // Release 0.1.2 refuses the parameter.
                 Err(error) if error.lacks_record_ranges() => self.server_lacks_columns = true,
                 answer => return self.read_rows(&answer?, limit, columns.names().len()).map(Some),

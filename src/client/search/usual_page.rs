@@ -1,0 +1,123 @@
+//! Reads a page of a search whose events are text, spelled as the server spells them, without a JSON parser.
+//!
+//! JSON inside a string is full of escapes, on which the parser takes longer than the server does for the whole search.
+
+use base::{sender::Sender, wire::unescape::unescape};
+use bytes::{Bytes, BytesMut};
+use proof::types::{Op, Record, Seq};
+
+use super::Events;
+use crate::stream::RawPage;
+
+const BEGIN: &[u8] = br#"{"records":["#;
+/// No string has this, because its quotes would be escaped.
+const END: &[u8] = br#"],"next":"#;
+
+/// Keys and values share buffers of this size, so a record that is kept holds little else.
+const BUFFER_BYTES: usize = 32 << 10;
+
+/// The text of a page's records, and its other members. `None` for any other spelling, which is the parser's.
+pub(super) fn split(body: &[u8]) -> Option<(&[u8], RawPage<()>)> {
+    let body = body.strip_prefix(BEGIN)?;
+    let (records, rest) = body.split_at(memchr::memmem::rfind(body, END)?);
+    Some((records, serde_json::from_slice(&[BEGIN, rest].concat()).ok()?))
+}
+
+/// `None` if any record is spelled otherwise.
+pub(super) fn read(records: &[u8]) -> Option<Events> {
+    let mut reader = Reader { rest: records, scratch: vec![0; BUFFER_BYTES], buffer: BytesMut::new() };
+    let (mut events, mut senders) = (Vec::new(), Vec::new());
+    while !reader.rest.is_empty() {
+        reader.skip(if events.is_empty() { "" } else { "," })?;
+        let (key, value) = (reader.string(r#"{"key":""#)?, reader.string(r#","value":""#)?);
+        let seq = Seq(reader.number(r#","op":"put","seq":"#)?);
+        let timestamp_ms = reader.number(r#","timestamp_ms":"#)?;
+        senders.push(if reader.rest.starts_with(b"}") {
+            Bytes::new()
+        } else {
+            reader.string(r#","sender":""#)?
+        });
+        reader.skip("}")?;
+        events.push(Record { seq, op: Op::Put, timestamp_ms, key, value });
+    }
+    let senders = events.iter().zip(&senders).map(|(event, name)| (event.seq, Sender::named(name))).collect();
+    Some((events, senders))
+}
+
+struct Reader<'a> {
+    rest: &'a [u8],
+    scratch: Vec<u8>,
+    buffer: BytesMut,
+}
+
+impl Reader<'_> {
+    fn skip(&mut self, text: &str) -> Option<()> {
+        self.rest = self.rest.strip_prefix(text.as_bytes())?;
+        Some(())
+    }
+
+    fn string(&mut self, before: &str) -> Option<Bytes> {
+        self.skip(before)?;
+        // The scratch space has to be as long as the text that is looked at, and grows for a longer string.
+        let bytes = loop {
+            let window = &self.rest[..self.rest.len().min(self.scratch.len())];
+            match unescape(window, &mut self.scratch) {
+                Some((bytes, after)) => {
+                    self.rest = &self.rest[window.len() - after.len()..];
+                    break bytes;
+                }
+                None if window.len() == self.rest.len() => return None,
+                None => self.scratch.resize(self.rest.len().min(4 * window.len()), 0),
+            }
+        };
+        if self.buffer.capacity() < bytes {
+            self.buffer = BytesMut::with_capacity(bytes.max(BUFFER_BYTES));
+        }
+        self.buffer.extend_from_slice(&self.scratch[..bytes]);
+        Some(self.buffer.split().freeze())
+    }
+
+    fn number(&mut self, before: &str) -> Option<u64> {
+        self.skip(before)?;
+        let (digits, rest) =
+            self.rest.split_at(self.rest.iter().take_while(|byte| byte.is_ascii_digit()).count());
+        self.rest = rest;
+        str::from_utf8(digits).ok()?.parse().ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use serde_json::json;
+
+    use super::*;
+    use crate::answers::RawItem;
+
+    proptest! {
+        #[test]
+        fn a_page_is_read_as_the_parser_reads_it_and_no_part_of_it(
+            records in prop::collection::vec((r#"(["\\aé\n}😀]|\],"next":){1,20}"#, prop::option::of("[a\"]{1,3}")), 0..4),
+            repeats in prop_oneof![9 => Just(1usize), 1 => 200..2_000usize],
+            cut: prop::sample::Index,
+        ) {
+            let records = (0..).zip(&records).map(|(seq, (value, sender))| {
+                let value = value.repeat(repeats);
+                let mut record = json!({"key": "app/1", "value": value, "op": "put", "seq": seq, "timestamp_ms": 7});
+                sender.iter().for_each(|sender| record["sender"] = json!(sender));
+                record
+            });
+            let body = json!({"records": Vec::from_iter(records), "next": 3, "end": 9, "warnings": ["w"]}).to_string();
+            let (text, page) = split(body.as_bytes()).unwrap();
+            let (events, senders) = read(text).unwrap();
+            let found = events.into_iter().map(|event| {
+                let sender = senders.of(event.seq).text().map(Into::into);
+                (event, sender)
+            });
+            let mut parsed: RawPage<RawItem> = serde_json::from_str(&body).unwrap();
+            prop_assert!(found.eq(parsed.records.iter_mut().map(|item| item.take_sent_record().unwrap())));
+            prop_assert_eq!((page.next, page.end, page.warnings), (3, 9, parsed.warnings));
+            prop_assert!(split(&body.as_bytes()[..cut.index(body.len())]).is_none());
+        }
+    }
+}
