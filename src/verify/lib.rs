@@ -45,6 +45,7 @@ mod remembered;
 #[doc(hidden)]
 pub mod removals;
 mod roots;
+mod state_file;
 mod visit;
 
 pub use answers::{ConsistencyAnswer, InclusionAnswer, RecordAnswer};

@@ -1,38 +1,26 @@
 //! What a monitor remembers of a log, and how it judges what the log shows next. Pure but for its file.
 //!
-//! ```text
-//! { "format": 1, "origin": …, "keys": [vkey, …], "checkpoint": the signed note, "checked": frontier of the leaves, in hex }
-//! ```
-//!
 //! A monitor looks at every entry once: each stretch of entries makes the tree grow that the monitor keeps the edge of,
 //! and a proof from the log's tiles leads from there to the signed root. So what is remembered always held, also in the
 //! middle of a large log.
 
-use std::{collections::BTreeMap, io::ErrorKind, path::Path};
+use std::{collections::BTreeMap, path::Path};
 
-use base::env::{Io, Rng, read_small, replace_small};
+use base::env::{Io, Rng};
 use proof::{
-    error::{Code, Error, Result},
+    error::Result,
     proof::{
         Hash, ProofError,
         checkpoint::Checkpoint,
         consistency::{consistency_proof, verify_consistency},
         frontier::Frontier,
-        note::Note,
         tile::Tile,
         tiled::{TileSource, TiledTree},
         tree::frontier,
     },
 };
-use serde::{Deserialize, Serialize};
-use serde_json::json;
 
-use super::{Distrust, Remembered, remembered::parse_keys};
-
-const FORMAT: u32 = 1;
-
-/// Most bytes that are read of a state file.
-const FILE_BYTES_MAX: u64 = 8 << 20;
+use super::{Distrust, Remembered, state_file};
 
 /// How far a monitor has followed a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,18 +28,6 @@ pub struct Followed {
     remembered: Remembered,
     /// The edge of the tree of all entries that were looked at.
     checked: Frontier,
-}
-
-#[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Stored {
-    format: u32,
-    origin: String,
-    keys: Vec<String>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    retired: Vec<String>,
-    checkpoint: String,
-    checked: String,
 }
 
 impl Followed {
@@ -76,68 +52,35 @@ impl Followed {
     /// Reads a state file; none when there is none.
     ///
     /// # Errors
-    /// [`Code::Corrupt`] when it is not one; [`Code::Io`].
+    /// [`Corrupt`](proof::error::Code::Corrupt) when it is not one; [`Io`](proof::error::Code::Io).
     pub fn load(io: &dyn Io, path: &Path) -> Result<Option<Self>> {
-        let bytes = match read_small(io, path, FILE_BYTES_MAX) {
-            Ok(bytes) => bytes,
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(Error::io(format!("reading {}", path.display()), &error)),
-        };
-        Self::decode(&bytes).map(Some).map_err(|why| {
-            let what = format!(
-                "{} is not a valid monitor state file ({why}): restore it, or remove it to start over",
-                path.display()
-            );
-            Error::new(Code::Corrupt, what)
-        })
+        state_file::load(io, path, Self::decode, "monitor state file", "start over")
     }
 
     /// Puts it in the place of what the file has.
     ///
     /// # Errors
-    /// [`Code::Io`].
+    /// [`Io`](proof::error::Code::Io).
     pub fn store(&self, io: &dyn Io, rng: &dyn Rng, path: &Path) -> Result<()> {
-        replace_small(io, rng, path, &self.encode())
-            .map_err(|e| Error::io(format!("writing {}", path.display()), &e))
+        state_file::store(io, rng, path, &self.encode())
     }
 
     fn encode(&self) -> Vec<u8> {
-        let stored = Stored {
-            format: FORMAT,
-            origin: self.remembered.checkpoint().origin().to_owned(),
-            keys: self.remembered.keys().iter().map(ToString::to_string).collect(),
-            retired: self.remembered.retired.iter().map(ToString::to_string).collect(),
-            checkpoint: self.remembered.note().to_owned(),
-            checked: hex::encode(self.checked.encode()),
-        };
-        let mut bytes = json!(stored).to_string().into_bytes();
-        bytes.push(b'\n');
-        bytes
+        state_file::encode(&self.remembered, Some(hex::encode(self.checked.encode())))
     }
 
-    fn decode(bytes: &[u8]) -> std::result::Result<Self, String> {
-        let stored: Stored = serde_json::from_slice(bytes).map_err(|e| e.to_string())?;
-        if stored.format != FORMAT {
-            return Err(format!("unsupported format {}, expected {FORMAT}", stored.format));
-        }
-        let (keys, retired) = (parse_keys(&stored.keys)?, parse_keys(&stored.retired)?);
-        let keys = [&keys[..], &retired].concat();
-        let checkpoint = Note::parse(stored.checkpoint.as_bytes())
-            .and_then(|note| note.verify(&keys).and_then(|_| note.text().parse::<Checkpoint>()));
-        let checkpoint = checkpoint.map_err(|e| e.to_string())?;
-        let checked = hex::decode(&stored.checked).map_err(|_| "the field `checked` is not valid hex")?;
+    fn decode(bytes: &[u8]) -> Result<Self, String> {
+        let (remembered, checked) =
+            state_file::decode(bytes, |note, keys| note.verify(keys).and_then(|_| note.text().parse()))?;
+        let checked = checked.ok_or("missing field `checked`")?;
+        let checked = hex::decode(checked).map_err(|_| "the field `checked` is not valid hex")?;
         let checked = Frontier::decode(&checked).map_err(|e| e.to_string())?;
+        let checkpoint = remembered.checkpoint();
         let at_end = checked.size() == checkpoint.size();
-        if checkpoint.origin() != stored.origin
-            || checked.size() > checkpoint.size()
-            || (at_end && checked.root() != *checkpoint.root())
-        {
+        if checked.size() > checkpoint.size() || (at_end && checked.root() != *checkpoint.root()) {
             return Err("inconsistent fields".to_owned());
         }
-        Ok(Self {
-            remembered: Remembered::new(keys, stored.checkpoint, checkpoint).without(&retired),
-            checked,
-        })
+        Ok(Self { remembered, checked })
     }
 }
 
@@ -273,6 +216,9 @@ mod tests {
             let followed = Followed::new(remembered, frontier(&log, checked).unwrap());
             followed.store(&io, &OsRng, path).unwrap();
             assert_eq!(Followed::load(&io, path).unwrap(), Some(followed.clone()));
+            assert!(Remembered::load(&io, path).is_err(), "a verifier would overwrite the frontier");
+            followed.remembered().store(&io, &OsRng, path).unwrap();
+            assert!(Followed::load(&io, path).is_err(), "a verifier's file has no frontier");
             let bytes = followed.encode();
             // Within the log the edge is this monitor's own word; at its end it is what the log has signed.
             for at in (0..bytes.len() - 1).filter(|_| checked == 700) {

@@ -1,32 +1,18 @@
 //! What a verifier remembers of a log between two visits: its keys and the newest checkpoint that held.
 //!
-//! ```text
-//! { "format": 1, "origin": "scribe/…/1", "keys": [vkey, …], "checkpoint": the signed note }
-//! FILE.evidence-<16 hex digits>.json     what did not fit together, once something did not
-//! ```
-//!
-//! If only retired keys have signed the note, `"retired"` lists them. They verify that note and no other.
-//!
-//! Whoever can write this file can make a verifier believe another log, so that it belongs to the one who
-//! verifies. It is replaced as a whole or not at all: a crash leaves the checkpoint before.
+//! Whoever can write the state file can make a verifier believe another log, so the file belongs to the one who verifies.
+//! A contradiction is kept beside it, in `FILE.evidence-<16 hex digits>.json`.
 
-use std::{
-    io::ErrorKind,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
-use base::env::{Io, Rng, read_small, replace_small};
+use base::env::{Io, Rng};
 use proof::{
-    error::{Code, Error, Result},
+    error::Result,
     proof::{Hash, checkpoint::Checkpoint, key::VerifierKey, note::Note},
 };
-use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-const FORMAT: u32 = 1;
-
-/// Most bytes that are read of a state file: the longest note, escaped, and its keys.
-const FILE_BYTES_MAX: u64 = 8 << 20;
+use super::state_file;
 
 /// Longest file name that is made of an origin as it is.
 const NAME_BYTES_MAX: usize = 120;
@@ -39,17 +25,6 @@ pub struct Remembered {
     pub(super) retired: Vec<VerifierKey>,
     note: String,
     checkpoint: Checkpoint,
-}
-
-#[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Stored {
-    format: u32,
-    origin: String,
-    keys: Vec<String>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    retired: Vec<String>,
-    checkpoint: String,
 }
 
 impl Remembered {
@@ -97,63 +72,25 @@ impl Remembered {
     /// Reads a state file; none when there is none.
     ///
     /// # Errors
-    /// [`Code::Corrupt`] when it is not one, or its own signature does not hold; [`Code::Io`].
+    /// [`Corrupt`](proof::error::Code::Corrupt) when it is not one, or its own signature does not hold; [`Io`](proof::error::Code::Io).
     pub fn load(io: &dyn Io, path: &Path) -> Result<Option<Self>> {
-        let bytes = match read_small(io, path, FILE_BYTES_MAX) {
-            Ok(bytes) => bytes,
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(Error::io(format!("reading {}", path.display()), &error)),
-        };
-        Self::decode(&bytes).map(Some).map_err(|why| {
-            let what = format!(
-                "{} is not a valid state file ({why}): restore it, or remove it to trust the server on first use again",
-                path.display()
-            );
-            Error::new(Code::Corrupt, what)
-        })
+        state_file::load(io, path, Self::decode, "state file", "trust the server on first use again")
     }
 
     /// Puts it in the place of what the file has.
     ///
     /// # Errors
-    /// [`Code::Io`]; the file is as it was then.
+    /// [`Io`](proof::error::Code::Io); the file is as it was then.
     pub fn store(&self, io: &dyn Io, rng: &dyn Rng, path: &Path) -> Result<()> {
-        replace_small(io, rng, path, &self.encode())
-            .map_err(|e| Error::io(format!("writing {}", path.display()), &e))
-    }
-
-    fn encode(&self) -> Vec<u8> {
-        let stored = Stored {
-            format: FORMAT,
-            origin: self.checkpoint.origin().to_owned(),
-            keys: self.keys.iter().map(ToString::to_string).collect(),
-            retired: self.retired.iter().map(ToString::to_string).collect(),
-            checkpoint: self.note.clone(),
-        };
-        let mut bytes = json!(stored).to_string().into_bytes();
-        bytes.push(b'\n');
-        bytes
+        state_file::store(io, rng, path, &state_file::encode(self, None))
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, String> {
-        let stored: Stored = serde_json::from_slice(bytes).map_err(|e| e.to_string())?;
-        if stored.format != FORMAT {
-            return Err(format!("unsupported format {}, expected {FORMAT}", stored.format));
+        match state_file::decode(bytes, |note, keys| Ok(Checkpoint::open(note, keys)?.0))? {
+            (remembered, None) => Ok(remembered),
+            (_, Some(_)) => Err("the file belongs to a monitor".to_owned()),
         }
-        let (keys, retired) = (parse_keys(&stored.keys)?, parse_keys(&stored.retired)?);
-        let keys = [&keys[..], &retired].concat();
-        let opened = Note::parse(stored.checkpoint.as_bytes())
-            .and_then(|note| Checkpoint::open(&note, &keys).map(|(checkpoint, _)| checkpoint));
-        let checkpoint = opened.map_err(|e| e.to_string())?;
-        if checkpoint.origin() != stored.origin {
-            return Err("the checkpoint belongs to another log".to_owned());
-        }
-        Ok(Self::new(keys, stored.checkpoint, checkpoint).without(&retired))
     }
-}
-
-pub(super) fn parse_keys(keys: &[String]) -> Result<Vec<VerifierKey>, String> {
-    keys.iter().map(|key| key.parse::<VerifierKey>().map_err(|e| e.to_string())).collect()
 }
 
 /// What the files of a log begin with, whatever characters its origin has.
@@ -175,7 +112,7 @@ pub fn file_stem(origin: &str) -> String {
 /// once. Gives its file.
 ///
 /// # Errors
-/// [`Code::Io`].
+/// [`Io`](proof::error::Code::Io).
 pub fn keep_evidence(
     io: &dyn Io,
     rng: &dyn Rng,
@@ -207,7 +144,7 @@ pub struct Evidence<'a> {
 /// As [`keep_evidence`], with what else the server has answered.
 ///
 /// # Errors
-/// [`Code::Io`].
+/// [`Io`](proof::error::Code::Io).
 pub fn keep_evidence_of(
     io: &dyn Io,
     rng: &dyn Rng,
@@ -226,14 +163,16 @@ pub fn keep_evidence_of(
     if !answers.is_null() {
         evidence["answers"] = answers.clone();
     }
-    replace_small(io, rng, &path, format!("{evidence:#}\n").as_bytes())
-        .map_err(|e| Error::io(format!("writing {}", path.display()), &e))?;
+    state_file::store(io, rng, &path, format!("{evidence:#}\n").as_bytes())?;
     Ok(path)
 }
 
 #[cfg(test)]
 mod tests {
-    use base::{env::real::OsRng, sim::SimIo};
+    use base::{
+        env::{read_small, real::OsRng},
+        sim::SimIo,
+    };
     use proof::proof::key::Signer;
 
     use super::*;
@@ -254,7 +193,7 @@ mod tests {
             assert_eq!(Remembered::load(&io, path).unwrap(), Some(remembered(size)));
         }
         assert_eq!(io.list(Path::new("/home")).unwrap(), ["state.json"], "no draft is left");
-        let bytes = remembered(8).encode();
+        let bytes = state_file::encode(&remembered(8), None);
         for at in 0..bytes.len() {
             let mut bytes = bytes.clone();
             bytes[at] ^= 1;
@@ -273,7 +212,7 @@ mod tests {
         assert_eq!(keep("it shrank again"), path);
         assert_eq!(io.list(Path::new("/home")).unwrap().len(), 1);
         let evidence: serde_json::Value =
-            serde_json::from_slice(&read_small(&io, &path, FILE_BYTES_MAX).unwrap()).unwrap();
+            serde_json::from_slice(&read_small(&io, &path, state_file::FILE_BYTES_MAX).unwrap()).unwrap();
         assert_eq!(evidence["remembered"], remembered(8).note());
         assert_eq!(
             (&evidence["served"], &evidence["found"]),
