@@ -27,7 +27,7 @@ const BLOCK_BYTES: usize = 256 << 10;
 const SMALL_BYTES: usize = 4 << 10;
 const BULK_BYTES: usize = 1 << 20;
 
-/// Hashing is about this share of a node's CPU time. zstd stands for the rest.
+/// Hashing is about this share of a node's CPU time for writes. zstd stands for the rest.
 const HASH_SHARE: f64 = 0.2;
 /// No target keeps the reference machine's disk busier than this, so a disk that is a little slower explains nothing.
 const DISK_SHARE: f64 = 0.75;
@@ -46,11 +46,15 @@ pub struct Bare {
     pub bulk_sync_us: f64,
     /// A small message to and fro over loopback.
     pub round_trip_us: f64,
+    /// Whether a node hashes with AVX-512 here. `hash_us` is then of scalar code, which is about nine times slower.
+    #[serde(skip)]
+    pub hashes_with_avx512: bool,
 }
 
-/// What a figure depends on besides the processor.
+/// What a figure depends on besides the processor's general speed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Uses {
+    pub hashes: bool,
     pub round_trips: bool,
     pub syncs: bool,
     pub bulk_syncs: bool,
@@ -88,6 +92,7 @@ impl Bare {
                 sync_us: sync_us(&text[..SMALL_BYTES])?,
                 bulk_sync_us: sync_us(&text[..BULK_BYTES])?,
                 round_trip_us: round_trip_us()?,
+                hashes_with_avx512: hashes_with_avx512(),
             })
         };
         all().map_err(|error: io::Error| {
@@ -98,7 +103,8 @@ impl Bare {
     /// How many times longer than on the reference machine such work takes here. Its slowest part decides.
     pub fn slowdown(&self, reference: &Self, uses: Uses) -> f64 {
         let of = |time: fn(&Self) -> f64| time(self) / time(reference);
-        let cpu = HASH_SHARE * of(|bare| bare.hash_us) + (1.0 - HASH_SHARE) * of(|bare| bare.zstd_us);
+        let hash_share = if uses.hashes && !self.hashes_with_avx512 { HASH_SHARE } else { 0.0 };
+        let cpu = hash_share * of(|bare| bare.hash_us) + (1.0 - hash_share) * of(|bare| bare.zstd_us);
         let others = [
             (uses.round_trips, of(|bare| bare.round_trip_us)),
             (uses.syncs, DISK_SHARE * of(|bare| bare.sync_us)),
@@ -121,6 +127,15 @@ impl Bare {
     pub fn text(&self) -> String {
         self.times().map(|(name, us)| format!("{name} {}", units::seconds(us / 1e6))).join(", ")
     }
+}
+
+/// Asks the processor and not the node's code, so that a build that has lost its AVX-512 path fails the check.
+fn hashes_with_avx512() -> bool {
+    #[cfg(target_arch = "x86_64")]
+    if !is_x86_feature_detected!("sha") && is_x86_feature_detected!("avx512bw") {
+        return true;
+    }
+    false
 }
 
 fn median_us(mut work: impl FnMut() -> io::Result<()>) -> io::Result<f64> {
@@ -173,8 +188,14 @@ fn round_trip_us() -> io::Result<f64> {
 pub mod tests {
     use super::*;
 
-    pub const REFERENCE: Bare =
-        Bare { hash_us: 100.0, zstd_us: 500.0, sync_us: 200.0, bulk_sync_us: 2_000.0, round_trip_us: 10.0 };
+    pub const REFERENCE: Bare = Bare {
+        hash_us: 100.0,
+        zstd_us: 500.0,
+        sync_us: 200.0,
+        bulk_sync_us: 2_000.0,
+        round_trip_us: 10.0,
+        hashes_with_avx512: false,
+    };
 
     #[test]
     fn a_slow_part_excuses_only_the_figures_that_use_it() {
@@ -182,8 +203,17 @@ pub mod tests {
         let (reads, writes) =
             (Uses { round_trips: true, ..Uses::default() }, Uses { syncs: true, ..Uses::default() });
         assert_eq!([reads, writes].map(|uses| slow_disk.slowdown(&REFERENCE, uses)), [1.0, 7.5]);
-        let without_sha_instructions = Bare { hash_us: 600.0, ..REFERENCE };
-        assert!((without_sha_instructions.slowdown(&REFERENCE, reads) - 2.0).abs() < 1e-9);
+    }
+
+    #[test]
+    fn slow_scalar_hashes_excuse_only_writes_on_a_processor_without_avx512() {
+        for (hashes, hashes_with_avx512, expected) in
+            [(true, true, 2.0), (false, false, 2.0), (true, false, 3.8)]
+        {
+            let without_sha = Bare { hash_us: 1_100.0, zstd_us: 1_000.0, hashes_with_avx512, ..REFERENCE };
+            let slowdown = without_sha.slowdown(&REFERENCE, Uses { hashes, ..Uses::default() });
+            assert!((slowdown - expected).abs() < 1e-9, "{slowdown} instead of {expected}");
+        }
     }
 
     #[test]

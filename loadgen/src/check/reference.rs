@@ -34,7 +34,11 @@ pub struct Around {
 impl Around {
     /// The slowdown by the slower reading, and how many times the faster one it is.
     pub fn slowdown_and_swing(&self, target: &Target, what: What) -> (f64, f64) {
-        let uses = if what == What::CpuUsPerRecord { Uses::default() } else { target.uses() };
+        let uses = if what == What::CpuUsPerRecord {
+            Uses { hashes: true, ..Uses::default() }
+        } else {
+            target.uses()
+        };
         let [before, after] = [self.before, self.after].map(|bare| bare.slowdown(&self.reference, uses));
         (before.max(after), before.max(after) / before.min(after))
     }

@@ -252,6 +252,7 @@ impl Target {
         let is_batched = matches!(self.kind, Kind::Bulk | Kind::Events | Kind::Embedded);
         let is_bulk = is_batched && self.batch.is_none_or(|batch| batch >= BULK_RECORDS);
         Uses {
+            hashes: writes,
             round_trips: self.kind != Kind::Embedded && !is_bulk,
             syncs: writes && !is_bulk,
             bulk_syncs: writes && (is_bulk || self.beside.is_some()),
