@@ -213,9 +213,10 @@ impl<D: Destination> Receiver<D> {
         }
         // Only this reason is shown. That for a request with content may quote an event, which the log would keep.
         let refuses_all = |status, reason: String| {
+            let reason = if reason.is_empty() { reason } else { format!(": {reason:?}") };
             (
                 format!(
-                    "even an envelope without content is refused with {status}: {reason:?}; check --as and the receiver"
+                    "even an envelope without content is refused with {status}{reason}; check --as and the receiver"
                 ),
                 None,
             )
