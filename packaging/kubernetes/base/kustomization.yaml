@@ -14,7 +14,7 @@ labels:
 images:
   - name: scribe-ledger
     # Never `latest`: any restart could then upgrade a pod, and there is no downgrade.
-    newTag: 0.1.3
+    newTag: 0.1.4
 
 replicas:
   - name: scribe-ledger
