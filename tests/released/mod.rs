@@ -11,6 +11,7 @@ mod removals;
 mod retention;
 mod senders;
 mod stored;
+mod stubs;
 mod surface;
 mod types;
 
@@ -18,3 +19,4 @@ mod types;
 const V0_1_1: &str = "30fef74";
 const V0_1_2: &str = "5490d89";
 const V0_1_3: &str = "12fe995";
+const V0_1_4: &str = "09cedf05";

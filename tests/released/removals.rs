@@ -18,16 +18,16 @@ fn read(dir: &Path, name: &str) -> String {
     fs::read_to_string(dir.join(name)).unwrap()
 }
 
-fn run(dir: &Path, arguments: &str, code: i32) -> String {
+pub fn run(dir: &Path, arguments: &str, code: i32) -> String {
     exits_with(&scribe().current_dir(dir).args(arguments.split(' ')).output().unwrap(), code)
 }
 
-fn get(node: &Node, dir: &Path, path: &str) -> Answer {
+pub fn get(node: &Node, dir: &Path, path: &str) -> Answer {
     node.call("GET", path, &[("X-API-Key", read(dir, "admin.key").trim())], b"")
 }
 
-/// Compares the answers that `make-retention` kept.
-fn answers_as_then(node: &Node, dir: &Path) {
+/// Compares the answers that `make-retention` or `make-stubs` kept.
+pub fn answers_as_then(node: &Node, dir: &Path) {
     let get = |path: &str| {
         outwait(CHECKPOINT_WAIT, |answer: &Answer| answer.status == 503, || get(node, dir, path))
     };

@@ -9,9 +9,9 @@ use support::{
     unpacked::file_of,
 };
 
-use crate::released::{V0_1_1, V0_1_2, V0_1_3};
+use crate::released::{V0_1_1, V0_1_2, V0_1_3, V0_1_4};
 
-const RELEASES: [&str; 6] = ["0e96a9c", "a0b798a", "7e6f873", V0_1_1, V0_1_2, V0_1_3];
+const RELEASES: [&str; 7] = ["0e96a9c", "a0b798a", "7e6f873", V0_1_1, V0_1_2, V0_1_3, V0_1_4];
 
 fn text(release: &str, name: &str) -> String {
     std::fs::read_to_string(file_of(release, "surface").join(name)).unwrap()
@@ -146,6 +146,8 @@ fn flags_are_there() {
         ("scribe-node", support::programs::path("scribe-node")),
     ];
     let flags = RELEASES.map(|release| text(release, "flags.txt")).concat();
+    let with_subcommands = flags.lines().filter(|line| *line == "scribe get --help").count();
+    assert_eq!(with_subcommands, RELEASES.len(), "make-surface has missed a release's subcommands");
     for (name, program) in programs {
         let ours = flags.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
         let mut verbs: Vec<(&str, Vec<&str>)> = Vec::new();
