@@ -4,20 +4,21 @@ from __future__ import annotations
 
 import http.client
 import json
-import os
 import resource
-import subprocess
 import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode, urlsplit
 
+from cold_ledger import wait_long
+from local_nodes import output_of
+
 WAIT_SECS = 600
 
 
 class AskedNode:
-    """Raises RuntimeError for whatever fails."""
+    """Raises RuntimeError or OSError for whatever fails."""
 
     def __init__(self, url: str, pid: int) -> None:
         self._url = url
@@ -48,11 +49,7 @@ class AskedNode:
         self._call("PUT", f"/api/v1/streams/{stream}", json.dumps(settings))
 
     def wait_for_filters(self) -> None:
-        deadline = time.monotonic() + WAIT_SECS
-        while self.get("/metrics")["search"]["unfiltered_segments"]:
-            if time.monotonic() > deadline:
-                raise RuntimeError(f"the node has not built its search filters in {WAIT_SECS} s")
-            time.sleep(0.1)
+        wait_long("the search filters are built", lambda: not self.get("/metrics")["search"]["unfiltered_segments"])
 
     def events(self, query: str, order: str = "asc", limit: int = 10_000) -> Iterator[str]:
         """The matches by arrival, in pages of `limit`."""
@@ -71,9 +68,5 @@ class AskedNode:
 
     def export_csv(self, scribe: Path, stream: str, columns: list[str]) -> bytes:
         """With its line of names."""
-        command = [str(scribe), "--server", self._url, "export", "--stream", stream, "--csv", "--columns"]
-        env = {name: value for name, value in os.environ.items() if not name.startswith("SCRIBE_")}
-        ended = subprocess.run([*command, ",".join(columns)], capture_output=True, env=env)
-        if ended.returncode != 0:
-            raise RuntimeError(f"the export failed: {ended.stderr.decode(errors='replace').strip()[-1000:]}")
-        return ended.stdout
+        flags = ["--stream", stream, "--csv", "--columns", ",".join(columns)]
+        return output_of(scribe, "--server", self._url, "export", *flags)

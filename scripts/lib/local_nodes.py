@@ -94,6 +94,14 @@ def old_programs() -> Path:
     return Path(os.environ.get("OLD_BIN") or sys.exit("set OLD_BIN to the directory of the older programs"))
 
 
+def output_of(*command: object) -> bytes:
+    env = {name: value for name, value in os.environ.items() if not name.startswith("SCRIBE_")}
+    ended = subprocess.run([str(word) for word in command], capture_output=True, env=env)
+    if ended.returncode != 0:
+        raise RuntimeError(f"{command[0]} failed: {ended.stderr.decode(errors='replace').strip()[-1000:]}")
+    return ended.stdout
+
+
 def scribe(*arguments: object, programs: Path = BIN, env: dict[str, str] | None = None) -> str:
     """Run the command line without the caller's settings, and return what it prints. It has to succeed."""
     command = [str(programs / "scribe"), *map(str, arguments)]

@@ -20,6 +20,7 @@ from typing import Any
 
 from audit_events import copies
 from cold_ledger import TIERED, Ledger
+from local_nodes import output_of
 from peer_log_stores import (
     HOURS,
     LINES_MAX,
@@ -33,7 +34,6 @@ from peer_log_stores import (
     push_body,
     requests_of,
 )
-from peer_records import output_of
 from peer_systems import started
 
 # With fewer events, the search might find nothing in one half.

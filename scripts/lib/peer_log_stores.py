@@ -21,6 +21,7 @@ from urllib.parse import urlencode, urlsplit
 
 from asked_node import WAIT_SECS, AskedNode
 from audit_events import COLUMNS, HOUR, START, STREAM, TIME_FIELD
+from journeys.protocols import varint
 from local_nodes import Connection, free_port, wait_until
 from peer_systems import READY_SECS, Member, System
 
@@ -113,14 +114,6 @@ LOG_STORES = {
 def requests_of(lines: Iterable[bytes]) -> Iterator[list[bytes]]:
     rest = iter(lines)
     return iter(lambda: list(itertools.islice(rest, REQUEST_EVENTS)), [])
-
-
-def varint(number: int) -> bytes:
-    digits = bytearray()
-    while number > 0x7F:
-        digits.append(number & 0x7F | 0x80)
-        number >>= 7
-    return bytes(digits) + bytes([number])
 
 
 length = cache(varint)

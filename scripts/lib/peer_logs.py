@@ -32,7 +32,7 @@ from audit_events import (
     Events,
     copy_events,
 )
-from local_nodes import kernel_figure
+from local_nodes import kernel_figure, output_of
 from peer_log_stores import (
     HOURS,
     LABEL_SETS,
@@ -51,9 +51,9 @@ from peer_log_stores import (
     push_body,
     requests_of,
 )
-from peer_records import output_of, spread
 from peer_search import NEWEST, Ask, csv_lines, measure
 from peer_systems import OURS, SYSTEMS, System, started
+from rounds import spread
 
 PEER = "peer"
 INGESTION = {

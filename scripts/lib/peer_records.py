@@ -10,7 +10,6 @@ import itertools
 import json
 import os
 import shutil
-import statistics
 import subprocess
 import sys
 import tempfile
@@ -19,7 +18,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from local_nodes import output_of
 from peer_systems import OURS, SYSTEMS, running
+from rounds import spread
 
 CLICKHOUSE = "clickhouse"
 SENDERS = 4
@@ -51,14 +52,6 @@ INPUT_BYTES_DEFAULT = 600 << 20
 MEMORY = Path("/dev/shm")
 
 Figures = dict[str, float]
-
-
-def output_of(*command: object) -> bytes:
-    env = {name: value for name, value in os.environ.items() if not name.startswith("SCRIBE_")}
-    ended = subprocess.run([str(word) for word in command], capture_output=True, env=env)
-    if ended.returncode != 0:
-        raise RuntimeError(f"{command[0]} failed: {ended.stderr.decode(errors='replace').strip()[-1000:]}")
-    return ended.stdout
 
 
 def is_record(line: bytes) -> bool:
@@ -175,17 +168,6 @@ def compare(programs: Path, file: Path, workloads: list[str], rounds: int, count
         "chdb": importlib.metadata.version("chdb") if has_clickhouse else None,
         "results": results,
     }
-
-
-def spread(values: list[float]) -> str:
-    """The median and the range."""
-    if not values:
-        return ""
-    median, least, most = (
-        f"{value / 1000:,.0f}k" if value >= 10_000 else f"{value:,.0f}" if value >= 10 else f"{value:.2f}"
-        for value in (statistics.median(values), min(values), max(values))
-    )
-    return median if least == most else f"{median} ({least} to {most})"
 
 
 def table(document: dict[str, Any]) -> str:

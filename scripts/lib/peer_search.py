@@ -35,9 +35,11 @@ from audit_events import (
     Events,
     copy_events,
 )
+from local_nodes import output_of
 from peer_clickhouse import quoted
-from peer_records import CLICKHOUSE, output_of, spread
+from peer_records import CLICKHOUSE
 from peer_systems import OURS, SYSTEMS, started
+from rounds import spread
 
 WITH_COLUMNS = "clickhouse-columns"
 NEWEST = 100

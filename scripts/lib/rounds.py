@@ -27,3 +27,11 @@ def medians(rounds: Iterable[Sequence[float]]) -> list[float]:
 def ratios(rounds: Iterable[Sequence[float]], side: int = 0, base: int = 1) -> list[float]:
     """Return the ratio of two sides within each round, smallest first."""
     return sorted(figures[side] / figures[base] for figures in rounds)
+
+
+def spread(figures: Iterable[float], decimals: int = 2) -> str:
+    """Format the median and the range, or nothing without figures."""
+    if not (ordered := sorted(figures)):
+        return ""
+    middle, low, high = (f"{at:,.{0 if at >= 100 else decimals}f}" for at in (median(ordered), ordered[0], ordered[-1]))
+    return middle if low == high else f"{middle} ({low} to {high})"

@@ -17,8 +17,9 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from local_nodes import BIN, Node, leader_first, loadgen, new_nodes, wait_until
+from rounds import spread
 
-from measurements.comparing import RATE, Figures, Settings, chosen, compare, judge, judge_rate, rate, spread
+from measurements.comparing import RATE, Figures, Settings, chosen, compare, judge, judge_rate, rate
 
 FAILOVER_MS = {signal.SIGKILL: 1_000, signal.SIGSTOP: 1_500}
 

@@ -6,14 +6,14 @@ import os
 import shutil
 import sys
 import tempfile
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
 from local_nodes import Connection, Node, loadgen, running
-from rounds import Side, in_turn, medians, ratios
+from rounds import Side, in_turn, medians, ratios, spread
 
 Figures = dict[str, float]
 Settings = dict[str, object]
@@ -41,12 +41,6 @@ def chosen(names: Collection[str], known: Collection[str]) -> Collection[str]:
     if not set(names) <= set(known):
         sys.exit(f"choose from {', '.join(known)}")
     return names or known
-
-
-def spread(figures: Iterable[float], decimals: int = 2) -> str:
-    ordered = sorted(figures)
-    middle, low, high = (f"{at:,.{0 if at >= 100 else decimals}f}" for at in (median(ordered), ordered[0], ordered[-1]))
-    return f"{middle} ({low} to {high})"
 
 
 def compare(sides: Mapping[str, Side], count: int, measure: Callable[[Side], Figures]) -> dict[str, dict[str, Result]]:

@@ -17,6 +17,7 @@ from pathlib import Path
 from cold_ledger import Ledger, new_ledger, wait_long
 from local_nodes import BIN, SAMPLE, Node, cpu_seconds, loadgen, node_program, old_programs, running, scribe, wait_until
 from processors import with_processors
+from rounds import spread
 from slow_disk import SlowDisk
 
 from measurements.comparing import (
@@ -30,7 +31,6 @@ from measurements.comparing import (
     load_events,
     rate,
     running_copy,
-    spread,
 )
 
 BULK = "bulk --connections 4 --batch 4096"
