@@ -1,5 +1,7 @@
 //! OTLP JSON, cut into events without printing any value again.
 
+use std::collections::VecDeque;
+
 use proof::error::{Error, Result};
 use serde::de::IgnoredAny;
 
@@ -7,6 +9,9 @@ use super::EVENT_END;
 use super::schema::ENVELOPES;
 use crate::events::json::{DEPTH_MAX, Scanner, is_json};
 use crate::events::split::Emit;
+
+/// The most records whose ends are kept between the two walks, since that memory is not reserved. Later ones are scanned twice.
+pub(super) const RECORD_ENDS_MAX: usize = 8_192;
 
 /// Emits each log record of a request in OTLP JSON. Returns `false`, with nothing emitted, for any other body.
 ///
@@ -24,6 +29,7 @@ pub fn split_json(body: &[u8], emit: &mut Emit<'_>) -> Result<bool> {
         is_checked: false,
         has_late_field: Default::default(),
         has_invalid_value: false,
+        record_ends: VecDeque::new(),
         event: Vec::new(),
         event_end: EVENT_END.to_vec(),
     };
@@ -53,6 +59,8 @@ struct Request<'a> {
     /// By level: some envelope has a field after its list, which the list's events need.
     has_late_field: [bool; ENVELOPES.len()],
     has_invalid_value: bool,
+    /// Offsets in the body, from the first walk. The second walk meets the records in the same order.
+    record_ends: VecDeque<usize>,
     event: Vec<u8>,
     /// What follows each record. The first walk adds the request's unknown fields.
     event_end: Vec<u8>,
@@ -121,10 +129,17 @@ impl<'a> Request<'a> {
     }
 
     fn record(&mut self, emit: &mut Emit<'_>) -> Result<(), Stop> {
-        let record = self.value()?;
         if !self.is_checked {
+            self.value()?;
+            if self.record_ends.len() < RECORD_ENDS_MAX {
+                self.record_ends.push_back(self.scanner.at);
+            }
             return Ok(());
         }
+        let record = match self.record_ends.pop_front() {
+            Some(end) => self.body[std::mem::replace(&mut self.scanner.at, end)..end].trim_ascii_start(),
+            None => self.value()?,
+        };
         self.copy(&[record]);
         self.event.extend_from_slice(&self.event_end);
         // Valid parts make a valid event, unless the envelopes nest it too deep.

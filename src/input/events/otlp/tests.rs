@@ -5,6 +5,7 @@ use proptest::sample::Index;
 use prost::encoding::encode_varint;
 use serde_json::{Value, json};
 
+use super::json::RECORD_ENDS_MAX;
 use super::protobuf::VALUE_DEPTH_MAX;
 use super::{event_bytes_max, split_json, split_protobuf};
 
@@ -137,6 +138,22 @@ fn an_unknown_field_of_the_request_does_not_begin_the_event() {
     let body = b"{\"a\":[\n1],\"resourceLogs\":[{\"scopeLogs\":[{\"logRecords\":[{},{}]}]}],\"b\":2}";
     let event = br#"{"resourceLogs":[{"scopeLogs":[{"logRecords":[{}]}]}],"a":[1],"b":2}"#;
     assert_eq!(from_json(body).unwrap(), [(event.to_vec(), true), (event.to_vec(), true)]);
+}
+
+#[test]
+fn records_are_the_same_whether_or_not_their_ends_are_kept() {
+    let records: Vec<_> = (0..RECORD_ENDS_MAX + 9).map(|number| format!(r#"{{"n":{number}}}"#)).collect();
+    // A field after a list defers that list.
+    let scope = |records: &[String]| format!(r#"{{"logRecords":[ {} ],"x":1}}"#, records.join(" ,\n\t"));
+    let scopes: Vec<_> = records.chunks(7).map(scope).collect();
+    let body = format!(r#"{{"resourceLogs":[{{"scopeLogs":[{}],"y":2}}]}}"#, scopes.join(","));
+    let events = from_json(body.as_bytes()).unwrap();
+    assert_eq!(events.len(), records.len());
+    for (event, record) in events.into_iter().zip(records) {
+        let scope = format!(r#"{{"x":1,"logRecords":[{record}]}}"#);
+        let expected = format!(r#"{{"resourceLogs":[{{"y":2,"scopeLogs":[{scope}]}}]}}"#);
+        assert_eq!(event, (expected.into_bytes(), true));
+    }
 }
 
 #[test]
