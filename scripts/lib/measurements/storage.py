@@ -16,11 +16,11 @@ from typing import Any
 from urllib.parse import quote
 
 import cold_ledger
-from cold_ledger import TIERED, lines_of, new_ledger
-from local_nodes import BIN, SAMPLE, Connection, cpu_seconds, kernel_figure, old_programs, wait_until
+from cold_ledger import TIERED, lines_of
+from local_nodes import BIN, SAMPLE, Connection, kernel_figure, old_programs, wait_until
 from rounds import medians
 
-from measurements.comparing import RATE, Figures, compare, load_events
+from measurements.comparing import RATE, Figures, compare
 
 
 class Ledger(cold_ledger.Ledger):
@@ -72,21 +72,6 @@ def event_bytes(events: Path = SAMPLE) -> None:
         sizes = {"raw": sum(map(len, lines)), "on a member": member, "in the archive": archive}
         sizes["tiered"] = ledger.disk_bytes("segments", "index") - empty
     print(f"{len(lines):,} events:", ", ".join(f"{size / len(lines):.2f} {name}" for name, size in sizes.items()))
-
-
-def event_cpu(events: Path = SAMPLE, *, rounds: int = 3, count: int = 3_000_000) -> None:
-    """The CPU time of an event until it is archived, against OLD_BIN."""
-
-    def measure(programs: Path) -> Figures:
-        with new_ledger(programs=programs) as ledger:
-            before = cpu_seconds(ledger.node)
-            load_events(ledger.node, events, count)
-            ledger.archive()
-            # The index is fed five seconds after a load.
-            time.sleep(7)
-            return {"CPU µs an event": (cpu_seconds(ledger.node) - before) * 1e6 / count}
-
-    compare({"older": old_programs(), "newer": BIN}, rounds, measure)
 
 
 def event_export(events: Path = SAMPLE, *, rounds: int = 3, count: int = 3_000_000) -> None:
