@@ -21,7 +21,7 @@ from measurements.comparing import judge
 LOADS = {
     "events": "events/s, 4,096 a request",
     "events-large": "events/s, 48 MiB a request",
-    "equal": "events/s, hashed and indexed",
+    "equal": "events/s, if it also hashes and indexes",
 }
 COSTS = {
     "cpu_us": "CPU µs to ingest an event",
@@ -51,7 +51,7 @@ def readme(*, rounds: int = 3) -> None:
     rows: dict[tuple[str, str], list[list[float]]] = {}
     for name, sides in peers(f"--file --only {','.join(LOADS)} --rounds {rounds}")["results"].items():
         rows["ClickHouse", LOADS[name]] = [[run["in"] for run in sides.get(side, [])] for side in (OURS, "clickhouse")]
-    sides = peers(f"--only single --peers etcd --seconds 3 --rounds {rounds}")["results"]["single"]
+    sides = peers(f"--only single --peers etcd --seconds 2 --rounds {rounds}")["results"]["single"]
     rows["etcd", "single writes/s, 64 connections"] = [sides.get(side, {}).get("rounds", []) for side in (OURS, "etcd")]
     for peer in peers(f"--logs --megabytes 150 --rounds {rounds}")["peers"].values():
         for name, sides in (peer["ingestion"] | peer["cpu_ms"]).items():
