@@ -45,7 +45,7 @@ pub(super) struct SearchArgs {
     #[arg(long, value_name = "PATHS", value_delimiter = ',', conflicts_with = "values")]
     #[arg(help_heading = "Output")]
     columns: Vec<String>,
-    /// Time between the samples of a metric query, such as 1h. Defaults to the query's range, such as [1h].
+    /// Time between the samples of a metric query, such as 1h. Defaults to the query's range, such as `[1h]`.
     #[arg(long, value_name = "SPAN", requires = "since", value_parser = step, help_heading = "Output")]
     step: Option<Duration>,
 }
