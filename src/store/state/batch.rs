@@ -170,6 +170,12 @@ impl Draft {
         self.clone()
     }
 
+    /// The buffer of the keys and values, for [`EventDraft::reuse`]. None while another draft shares the buffer.
+    #[must_use]
+    pub fn into_buffer(self) -> Option<Vec<u8>> {
+        self.blob.into_buffer()
+    }
+
     /// Does the copy that [`Batch::encode`] would do if this request were its only one.
     pub fn prepare_entry(&mut self) {
         if !self.blob.fits(blob::tables_bytes(self.ops.len())) {

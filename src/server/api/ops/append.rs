@@ -15,10 +15,11 @@ use replication::pipeline::{
     message::Size,
     waiting_room::{Patience, Seat},
 };
-use store::state::batch::{EventDraft, OpHead};
+use store::state::batch::{Draft, EventDraft, OpHead};
 use tokio::time::Instant;
 
 use super::{
+    buffer_pool::{BufferPool, POOLED_BYTES},
     retries::{Dedup, Identity},
     write::{self, Done},
 };
@@ -40,6 +41,8 @@ const UNMEASURED_FACTOR_MAX: usize = 16;
 /// What is allocated for events that may not come is at most one part in so many of the pipeline's room.
 const GUESSED_PARTS: usize = 16;
 
+static POOL: BufferPool = BufferPool::new();
+
 /// A request while its events are gathered.
 pub struct Append<'a> {
     app: &'a App,
@@ -55,6 +58,8 @@ pub struct Append<'a> {
     overhead_bytes: usize,
     /// What the request may expand to.
     bytes_max: usize,
+    /// Whether the draft's buffer goes to [`POOL`] after the write.
+    returns_buffer: bool,
 }
 
 impl<'a> Append<'a> {
@@ -80,6 +85,7 @@ impl<'a> Append<'a> {
             decoder_bytes: Vec::new(),
             overhead_bytes: stream.prefix().len() + SEQ_DIGITS + size_of::<OpHead>(),
             bytes_max: body_bytes_max.saturating_add(body_bytes_max / 4),
+            returns_buffer: false,
         })
     }
 
@@ -161,7 +167,14 @@ impl<'a> Append<'a> {
         split: impl Fn(&mut Emit<'_>) -> Result<()>,
     ) -> Result<()> {
         self.cover(held_bytes).await?;
-        self.draft.reserve((2 * held_bytes).min(RESUBMITTED_BYTES_MAX));
+        let guessed_bytes = (2 * held_bytes).min(RESUBMITTED_BYTES_MAX);
+        self.returns_buffer = POOLED_BYTES.contains(&guessed_bytes);
+        if self.returns_buffer
+            && let Some(buffer) = POOL.take()
+        {
+            self.draft.reuse(buffer);
+        }
+        self.draft.reserve(guessed_bytes);
         let unmeasured_max = self.draft.bytes() + held_bytes.saturating_mul(UNMEASURED_FACTOR_MAX);
         let (mut pushed, mut left_bytes) = (0_usize, 0);
         without_blocking_others(held_bytes, || {
@@ -216,7 +229,7 @@ impl<'a> Append<'a> {
         mut options: WriteOptions,
         mut dedup: Dedup,
     ) -> Result<(Option<Done>, EventCounts), Problem> {
-        let Self { app, scope, mut seat, draft, mut identity, counts, .. } = self;
+        let Self { app, scope, mut seat, draft, mut identity, counts, returns_buffer, .. } = self;
         if let Some(event) = draft.first() {
             identity.confirm_ids(event);
         }
@@ -256,6 +269,9 @@ impl<'a> Append<'a> {
                     match done.written.replayed {
                         true => app.metrics.events.add_replayed(protocol, counts.events),
                         false => app.metrics.events.add(protocol, counts),
+                    }
+                    if returns_buffer && let Some(buffer) = copy.and_then(Draft::into_buffer) {
+                        POOL.put(buffer);
                     }
                     return Ok((Some(done), counts));
                 }

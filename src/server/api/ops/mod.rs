@@ -5,6 +5,7 @@ pub mod access;
 pub(crate) mod append;
 pub mod audit;
 pub mod blocking;
+mod buffer_pool;
 pub mod cursor;
 pub(crate) mod cut_off;
 pub mod key_proofs;

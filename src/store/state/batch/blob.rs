@@ -44,6 +44,18 @@ impl Blob {
         Self { buffer, start, shared: None }
     }
 
+    /// Moves the content into `buffer`, whose own content is dropped.
+    pub(super) fn move_to(&mut self, mut buffer: Vec<u8>) {
+        buffer.clear();
+        buffer.extend_from_slice(self);
+        *self = Self { buffer, ..Self::default() };
+    }
+
+    /// The buffer, unless another blob still shares it.
+    pub(super) fn into_buffer(self) -> Option<Vec<u8>> {
+        self.shared.map_or(Some(self.buffer), |shared| shared.try_into_mut().ok().map(Vec::from))
+    }
+
     /// From now on a clone copies nothing.
     pub(super) fn make_shared(&mut self) {
         let Self { buffer, start, shared } = std::mem::take(self);

@@ -39,6 +39,11 @@ impl EventDraft {
         self.draft.reserve(bytes);
     }
 
+    /// Continues in the buffer of an earlier request.
+    pub fn reuse(&mut self, buffer: Vec<u8>) {
+        self.draft.blob.move_to(buffer);
+    }
+
     /// Makes room for an entry with `value_bytes` in all, in events that are about as large as those so far.
     pub fn reserve_entry(&mut self, value_bytes: usize) {
         let (Draft { ops, blob, .. }, key_bytes) = (&mut self.draft, self.placeholder_key.len());
