@@ -44,8 +44,12 @@ def peers(flags: str) -> Any:
 def readme(*, rounds: int = 3) -> None:
     """README's table, and whether each ratio is within its stated range. Builds the programs unless BIN is set.
 
-    Needs the package chdb, and etcd, victoria-logs and loki on PATH. The rows of a missing peer are not checked.
+    Needs the package chdb, and etcd, victoria-logs and loki on PATH. The rows of a missing peer fail.
     """
+    table = (ROOT / "README.md").read_text().partition("| against |")[2].partition("\n\n")[0]
+    stated = re.findall(r"^\| (\w+) \| (.+?) \|.*\(([\d.]+) to ([\d.]+)\) \|$", table, re.M)
+    if not stated or len(stated) != len(table.splitlines()[2:]):
+        sys.exit("cannot parse README's table: each row must end with a range, such as (0.8 to 1.5)")
     if "BIN" not in os.environ:
         subprocess.run(["cargo", "build", "--release", "--locked", "--target-dir", BIN.parent], cwd=ROOT, check=True)
     rows: dict[tuple[str, str], list[list[float]]] = {}
@@ -56,12 +60,10 @@ def readme(*, rounds: int = 3) -> None:
     for peer in peers(f"--logs --megabytes 150 --rounds {rounds}")["peers"].values():
         for name, sides in (peer["ingestion"] | peer["cpu_ms"]).items():
             rows[peer["title"], COSTS.get(name, name)] = [sides[OURS], sides["peer"]]
-    stated = re.findall(r"^\| (\w+) \| (.+?) \|.*\(([\d.]+) to ([\d.]+)\) \|$", (ROOT / "README.md").read_text(), re.M)
-    judge(bool(stated), f"README states {len(stated)} ratios")
     for peer, figure, low, high in stated:
         ours, theirs = rows.get((peer, figure), [[], []])
         if ratios := [own / other if "/s" in figure else other / own for own, other in zip(ours, theirs)]:
             said = f"{peer}, {figure}: {median(ours):,.1f} against {median(theirs):,.1f}, ratio {spread(ratios, 3)}"
             judge(float(low) <= median(ratios) <= float(high), f"{said}; README says {low} to {high}")
-        elif subprocess.call([ROOT / "scripts/not-checked", f"{figure}, without {peer}"]):
-            judge(False, f"{peer}, {figure}: not measured")
+        else:
+            judge(False, f"{peer}, {figure}: not measured; is {peer} installed?")
