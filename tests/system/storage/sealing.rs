@@ -19,8 +19,9 @@ fn config(data_dir: &Path) -> Config {
     config
 }
 
-fn bytes_in(dir: &Path) -> u64 {
-    fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().metadata().unwrap().len()).sum()
+/// None if a file was removed or renamed during the listing.
+fn bytes_in(dir: &Path) -> Option<u64> {
+    fs::read_dir(dir).unwrap().map(|entry| Some(entry.unwrap().metadata().ok()?.len())).sum()
 }
 
 fn segments_in(data_dir: &Path) -> usize {
@@ -64,7 +65,7 @@ fn the_log_is_given_up_behind_segments_and_a_restart_needs_only_the_rest() {
     }
     wait_until("segments", || segments_in(dir.path()) > 50);
     // 3 MB were written; kept are 16 KiB, what is not sealed, and files that are filled ahead.
-    wait_until("a short log", || bytes_in(&wal) < 600 << 10);
+    wait_until("a short log", || bytes_in(&wal).is_some_and(|bytes| bytes < 600 << 10));
     ledger.close().unwrap();
 
     let ledger = Ledger::open_with(&config(dir.path())).unwrap();
