@@ -59,13 +59,14 @@ def compare(sides: Mapping[str, Side], count: int, measure: Callable[[Side], Fig
 
 def judge_rate(side: str, results: dict[str, dict[str, Result]], share_min: float) -> None:
     share = results[side][RATE].ratio
-    judge(share >= share_min, f"{side}: the load keeps {share:.0%} of its rate (goal: {share_min:.0%})")
+    judge(share >= share_min, f"{side}: the load keeps {share:.0%} of its rate (goal: at least {share_min:.0%})")
 
 
 def judge_ratio(what: str, rounds: Sequence[Sequence[float]], side: int, bound: float, is_speed: bool = False) -> None:
     """Side 0 is the base. A speed is the inverse ratio of two times, and its bound is a minimum."""
     each, figures = ratios(rounds, *((0, side) if is_speed else (side, 0))), medians(rounds)
-    said = f"{what}: {figures[side]:,.1f} against {figures[0]:,.1f}, {spread(each, 3)} times (goal: {bound})"
+    said = f"{what}: {figures[side]:,.1f} against {figures[0]:,.1f}, {spread(each, 3)} times"
+    said += f" (goal: at {'least' if is_speed else 'most'} {bound})"
     judge(median(each) >= bound if is_speed else median(each) <= bound, said)
 
 

@@ -66,4 +66,4 @@ def readme(*, rounds: int = 3) -> None:
             said = f"{peer}, {figure}: {median(ours):,.1f} against {median(theirs):,.1f}, ratio {spread(ratios, 3)}"
             judge(float(low) <= median(ratios) <= float(high), f"{said}; README says {low} to {high}")
         else:
-            judge(False, f"{peer}, {figure}: not measured; is {peer} installed?")
+            judge(False, f"{peer}, {figure}: not measured; --help lists what to install")
