@@ -23,7 +23,11 @@ use proof::{
     types::VALUE_BYTES_MAX,
 };
 
-use super::{json::ESCAPE_STEP_BYTES, split::Emit, time::is_between_millis};
+use super::{
+    json::ESCAPE_STEP_BYTES,
+    split::Emit,
+    time::{EventTimes, is_between_millis},
+};
 
 /// The most labels of a stream, and the most metadata of an entry: sorting takes memory for each. Loki allows 15 and 128.
 const PAIRS_MAX: usize = 4_096;
@@ -34,11 +38,18 @@ const EVENT_START: &[u8] = br#"{"time":"0000-00-00T00:00:00.000000000Z","labels"
 const TIME_AT: usize = br#"{"time":""#.len();
 const NANOS_AT: usize = br#"{"time":"0000-00-00T00:00:00."#.len();
 
-/// Whether an event that [`Encoding::split`] has made has a time that is finer than milliseconds.
+/// The time of an event that [`Encoding::split`] has made.
 #[must_use]
-pub fn has_precise_time(event: &[u8]) -> bool {
-    let nanos = event.get(NANOS_AT..).and_then(|nanos| digits(nanos, 9, 10));
-    nanos.is_some_and(|nanos| event[TIME_AT] == b'2' && is_between_millis(nanos.into()))
+pub fn times_of(event: &[u8]) -> EventTimes {
+    let Some(nanos) = event.get(NANOS_AT..).and_then(|nanos| digits(nanos, 9, 10)) else {
+        return EventTimes::default();
+    };
+    let second = event[TIME_AT..NANOS_AT].iter().filter(|byte| byte.is_ascii_digit());
+    let second = second.fold(0, |number, digit| number * 10 + u64::from(digit - b'0'));
+    EventTimes {
+        fields: [Some(u128::from(second) << 64 | u128::from(nanos)), None],
+        is_precise: event[TIME_AT] == b'2' && is_between_millis(nanos.into()),
+    }
 }
 
 /// How a request is written.

@@ -10,7 +10,7 @@ pub mod loki;
 pub mod otlp;
 mod protobuf;
 pub mod split;
-mod time;
+pub mod time;
 
 pub use base::sender::{Sender, SenderRuns};
 pub use proof::stream_name::{NAME_BYTES_MAX, SEQ_DIGITS, StreamName, seq_digits, seq_in_key};

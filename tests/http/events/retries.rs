@@ -37,13 +37,17 @@ fn a_shippers_retry_is_stored_once_and_coarse_times_are_no_identity() {
         let twice = |query: &str, times: &[u64]| {
             [(); 2].map(|()| added(&node, &format!("{suffix}{query}"), &body(times).to_string()))
         };
-        assert_eq!(twice("", &[FINE]), [1, 0], "{protocol}");
+        // syslog-ng gives all lines of one read the same time, and 21 of its 100 equal lines were stored.
+        assert_eq!(twice("", &[FINE]), [1, 1], "{protocol}");
+        assert_eq!(twice("", &[FINE, FINE]), [2, 2]);
+        assert_eq!(twice("", &[FINE, FINE + 1]), [2, 0]);
+        assert_eq!(twice("", &[FINE, FINE + 1_000_000_000]), [2, 0]);
         assert_eq!(twice("", &[WHOLE_MS, FINE, FINE]), [3, 0], "only a whole request is a retry");
-        assert_eq!(twice("?dedup=off", &[FINE]), [1, 1]);
+        assert_eq!(twice("?dedup=off", &[FINE, FINE + 1]), [2, 2]);
         // A float of seconds is up to 240 ns off.
         assert_eq!(twice("", &[WHOLE_MS, WHOLE_MS + 240, WHOLE_MS - 1_000, 0]), [4, 4]);
         assert_eq!(twice("", &[FINE / 1_000_000_000, WHOLE_MS / 1_000_000]), [2, 2], "in a wrong unit");
-        assert_eq!(node.get("/metrics").json()["events"][protocol]["replayed_total"], 4);
+        assert_eq!(node.get("/metrics").json()["events"][protocol]["replayed_total"], 7);
     }
 }
 
@@ -100,7 +104,7 @@ fn equal_requests_of_two_senders_are_two() {
     let keys = ["the-key-of-one-sender", "the-key-of-another-sender"];
     let listed = format!("one:read-write:{},other:read-write:{}", keys[0], keys[1]);
     let (_home, node) = start(&[("SECURITY_AUTH_ENABLED", "true"), ("SECURITY_AUTH_API_KEYS", &listed)]);
-    let (path, body) = (format!("{STREAM}/loki/api/v1/push"), push(&[FINE]).to_string());
+    let (path, body) = (format!("{STREAM}/loki/api/v1/push"), push(&[FINE, FINE + 1]).to_string());
     let is_replayed = |key| {
         let answer = node.call("POST", &path, &[JSON, ("X-API-Key", key)], body.as_bytes()).is(204);
         answer.header("idempotency-replayed").is_some()
@@ -112,11 +116,11 @@ fn equal_requests_of_two_senders_are_two() {
 fn default_keys_leave_room_for_those_that_clients_send() {
     let (_home, node) = start(&[("LIMITS_IDEMPOTENCY_KEYS_MAX", "16")]);
     for n in 0..40 {
-        node.post(&format!("{STREAM}/loki/api/v1/push"), &push(&[FINE + n])).is(204);
+        node.post(&format!("{STREAM}/loki/api/v1/push"), &push(&[WHOLE_MS, FINE + n])).is(204);
         node.call("POST", STREAM, &[("ce-id", &n.to_string())], b"{}").is(200);
     }
     for n in 0..8 {
         node.call("POST", STREAM, &[("Idempotency-Key", &n.to_string())], b"own").is(200);
     }
-    assert_eq!(values(&node).len(), 88);
+    assert_eq!(values(&node).len(), 128);
 }

@@ -228,6 +228,17 @@ fn only_a_records_own_fine_time_is_precise() {
         (r#"{"attributes":[{"key":"timeUnixNano","value":{"intValue":"1767225600123456789"}}]}"#, false),
         (r#"{"timeUnixNano":"#, false),
     ] {
-        assert_eq!(super::has_precise_time(record.as_bytes()), is_precise, "{record}");
+        assert_eq!(super::times_of(record.as_bytes()).is_precise, is_precise, "{record}");
+    }
+}
+
+#[test]
+fn the_two_times_of_a_record_are_kept_apart() {
+    for (record, fields) in [
+        (r#"{"observedTimeUnixNano":"2","timeUnixNano":"1"}"#, [Some(1), Some(2)]),
+        (r#"{"time_unix_nano":1,"observed_time_unix_nano":2}"#, [Some(1), Some(2)]),
+        (r#"{"timeUnixNano":"0","observedTimeUnixNano":"2"}"#, [None, Some(2)]),
+    ] {
+        assert_eq!(super::times_of(record.as_bytes()).fields, fields, "{record}");
     }
 }

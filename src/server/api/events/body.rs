@@ -268,7 +268,7 @@ impl Format {
                 loki::push(encoding, headers, body, append).await?
             }
             Self::Whole(body) => {
-                append.identity.read_times_by(otlp::has_precise_time);
+                append.identity.read_times_by(otlp::times_of);
                 // Measuring builds one event at a time, so the largest one is covered first.
                 let held = body.len() + without_blocking_others(body.len(), || otlp::event_bytes_max(&body));
                 append.cover(held).await?;

@@ -99,7 +99,7 @@ pub async fn otlp_export(call: Call, messages: Messages) -> Result<Answer, Probl
     let held = message.len() + without_blocking_others(message.len(), || otlp::event_bytes_max(&message));
     append.cover(held).await?;
     drop(room);
-    append.identity.read_times_by(otlp::has_precise_time);
+    append.identity.read_times_by(otlp::times_of);
     append.push_measured(held, move |emit| otlp::split_protobuf(&message, emit)).await?;
     append.commit("otlp", options, Dedup::IfEvident).await?;
     // An empty `ExportLogsServiceResponse` says that no record was rejected.

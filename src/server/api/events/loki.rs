@@ -2,7 +2,7 @@
 
 use base::runtime::without_blocking_others;
 use hyper::{HeaderMap, header::CONTENT_ENCODING};
-use input::events::loki::{Encoding, decompress, decompressed_len, has_precise_time};
+use input::events::loki::{Encoding, decompress, decompressed_len, times_of};
 use proof::error::{Code, Error, Result};
 
 use super::protocol::Protocol;
@@ -40,6 +40,6 @@ pub async fn push(
     append.cover(held).await?;
     let tenant =
         headers.get("x-scope-orgid").map(|tenant| tenant.as_bytes()).filter(|tenant| !tenant.is_empty());
-    append.identity.read_times_by(has_precise_time);
+    append.identity.read_times_by(times_of);
     append.push_measured(held, |emit| encoding.split_for(tenant, &body, emit)).await
 }

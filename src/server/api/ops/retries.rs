@@ -4,7 +4,11 @@
 //! than a copy, so a request gets a key of its content only if something in it cannot repeat by chance.
 
 use base::{access::Scope, runtime::without_blocking_others};
-use input::events::{bulk::Bulk, json::has_event_id};
+use input::events::{
+    bulk::Bulk,
+    json::has_event_id,
+    time::{EventTimes, RequestTimes},
+};
 
 /// Whether a request without an idempotency key is recognised by its content when it comes again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,24 +24,25 @@ pub enum Dedup {
 pub struct Identity {
     /// The format requires ids that are unique among all senders.
     pub has_unique_ids: bool,
-    /// A time is finer than milliseconds, or every item of `_bulk` creates a document by its id.
+    /// The times are unique, or every item of `_bulk` creates a document by its id.
     is_unique_for_sender: bool,
-    /// Finds such a time in an event.
-    has_precise_time: Option<fn(&[u8]) -> bool>,
+    times_of: Option<fn(&[u8]) -> EventTimes>,
+    times: RequestTimes,
     /// Of `_bulk`, whose ids are in no event.
     actions: Option<blake3::Hash>,
 }
 
 impl Identity {
-    /// The events that follow have times, which this function judges.
-    pub fn read_times_by(&mut self, has_precise_time: fn(&[u8]) -> bool) {
-        self.has_precise_time = Some(has_precise_time);
+    /// The events that follow have times, which this function reads.
+    pub fn read_times_by(&mut self, times_of: fn(&[u8]) -> EventTimes) {
+        self.times_of = Some(times_of);
     }
 
     #[inline]
     pub fn add_event(&mut self, event: &[u8]) {
-        if !self.is_unique_for_sender && self.has_precise_time.is_some_and(|has| has(event)) {
-            self.is_unique_for_sender = true;
+        if let Some(times_of) = self.times_of.filter(|_| !self.is_unique_for_sender) {
+            self.times.add(times_of(event));
+            self.is_unique_for_sender = self.times.are_unique();
         }
     }
 
