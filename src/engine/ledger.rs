@@ -17,6 +17,7 @@
 
 mod batch;
 mod events;
+mod finite;
 mod ignored;
 mod key_proof;
 mod proof;
