@@ -230,11 +230,12 @@ impl Head {
     /// The labels and times of the segment. Version 1 has none, and version 2 only the labels.
     #[must_use]
     pub fn outline(&self) -> Option<Outline> {
-        match self.version() {
+        let outline = match self.version() {
             ..3 => outline_v2::decode(&self.outline).map(Outline::of_version_3),
             3 => Outline::decode(&self.outline).map(Outline::of_version_3),
             _ => Outline::decode(&self.outline),
-        }
+        };
+        outline.map(Outline::without_stale_times)
     }
 
     /// Gives a file of this version the number 3. Most events give the same file in both.

@@ -6,7 +6,7 @@ use proof::types::Seq;
 use rkyv::{Archive, Deserialize, Serialize, rancor, with::Skip};
 
 use super::format::{Hash, hash};
-use crate::query::{LabelSet, SettingsTable, StreamSettings};
+use crate::query::{LabelSet, SettingsTable, StreamSettings, TimeField};
 
 /// The labels and own times of one segment. The default says nothing.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
@@ -57,7 +57,7 @@ pub(super) struct Rule {
     pub pattern: String,
     pub time_field: Option<String>,
     pub time_zone: Option<String>,
-    /// The [`TimeField::rules`](crate::query::TimeField::rules) that the times were read by; empty if none were.
+    /// The [rules](TimeField::rules_of) that the times were read by. Empty if none were, or if this version would read others.
     pub time_rules: String,
     pub columns: Vec<String>,
     pub line_field: Option<String>,
@@ -83,10 +83,7 @@ impl Rule {
 
     /// Whether this version would read the same times.
     fn has_current_times(&self) -> bool {
-        match self.settings().reader() {
-            Ok(Some(field)) => field.agrees_with(&self.time_rules),
-            _ => self.time_rules.is_empty(),
-        }
+        matches!(self.settings().reader(), Ok(Some(_))) != self.time_rules.is_empty()
     }
 }
 
@@ -160,6 +157,28 @@ impl Outline {
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         rkyv::from_bytes::<Self, rancor::Failure>(bytes).ok()
+    }
+
+    /// Loses the times that this version's parser or zone rules would read otherwise.
+    pub(super) fn without_stale_times(mut self) -> Self {
+        for (at, rule) in self.rules.iter_mut().enumerate() {
+            let times =
+                self.zones.iter().flat_map(|zone| &zone.times).filter(|times| usize::from(times.rule) == at);
+            let own_ns = times
+                .flat_map(|times| [times.own_ns.clone().map(Some), times.has_unreadable.then_some(None)]);
+            if !TimeField::agrees_with(&rule.time_rules, own_ns.flatten()) {
+                rule.time_rules.clear();
+            }
+        }
+        self
+    }
+
+    /// Names the rules of times as `earlier` does, which has the same [settings](Outline::settings). Another release names equal
+    /// rules otherwise, and the two files could not be compared.
+    pub fn name_rules_as(&mut self, earlier: &Self) {
+        for (rule, earlier) in self.rules.iter_mut().zip(&earlier.rules) {
+            rule.time_rules.clone_from(&earlier.time_rules);
+        }
     }
 
     /// What still holds of an outline of version 3 or earlier. It loses the times that this version may read otherwise. Of an
@@ -281,12 +300,12 @@ impl Outline {
 
     /// The rule that has a stream's times, or `Some(None)` if the stream goes by arrival.
     pub(super) fn rule_of(&self, stream: &str, settings: &SettingsTable) -> Option<Option<usize>> {
-        let now = settings.of(stream).and_then(|(_, now)| Some((now, now.reader().ok()??)));
-        let Some((now, field)) = now else { return Some(None) };
+        let now = settings.of(stream).filter(|(_, now)| matches!(now.reader(), Ok(Some(_))));
+        let Some((_, now)) = now else { return Some(None) };
         let at = self.rule_then(stream)?;
         let then = &self.rules[at];
         let is_same = then.time_field == now.time_field && then.time_zone == now.time_zone;
-        (is_same && field.agrees_with(&then.time_rules)).then_some(Some(at))
+        (is_same && !then.time_rules.is_empty()).then_some(Some(at))
     }
 
     /// The rule that counted for one of the segment's streams.

@@ -93,12 +93,7 @@ impl Readers {
 
     /// See [`Rule::time_rules`].
     fn time_rules(self) -> String {
-        let readers = self.idle.into_inner();
-        let mut fields = readers.iter().filter_map(CellReader::time_field);
-        if fields.clone().any(TimeField::has_read_zone_name) {
-            return TimeField::rules_with_zones();
-        }
-        fields.next().map(TimeField::rules).unwrap_or_default()
+        TimeField::rules_of(self.idle.into_inner().iter().filter_map(CellReader::time_field))
     }
 }
 

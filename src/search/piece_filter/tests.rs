@@ -329,6 +329,7 @@ fn an_outline_is_current_only_under_the_same_settings_and_rules_for_times() {
         assert!(!outline.is_current_for("a", &settings(now)) && !outline.is_current_for("b", &settings(now)));
     }
     outline.rules[0].time_rules = "1".into();
+    outline = outline.without_stale_times();
     assert!(!outline.is_current_for("a", &then) && outline.is_current_for("b", &then));
     assert_eq!((outline.zones(["a"].into_iter(), &then, &(0..9)), outline.settings()), (None, None));
 }

@@ -44,6 +44,7 @@ mod time_text;
 mod time_zone;
 mod windows;
 mod work;
+mod zone_rules;
 
 use proof::error::{Code, Error, Result};
 

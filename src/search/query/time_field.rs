@@ -9,7 +9,8 @@ use super::{
     fields::Path,
     refusal,
     time_text::{Flaw, SECOND_NS, TEXT_BYTES_MAX, TimeReader, first_in_line},
-    time_zone::{self, Zone},
+    time_zone::Zone,
+    zone_rules::{Database, UsedZones},
 };
 
 /// Raise this with any change that gives some text another time. That makes the times of all filters stale, so a change that concerns
@@ -72,29 +73,25 @@ impl TimeField {
         Ok(Self { reader: TimeReader::new(zone.map(parse).transpose()?), ..self })
     }
 
-    /// The version of the parser, and that of the zone rules if the field's zone has a name. Times that were read under
-    /// other rules may be wrong.
-    #[must_use]
-    pub fn rules(&self) -> String {
-        if self.reader.has_named_zone() { Self::rules_with_zones() } else { PARSER_VERSION.to_string() }
+    /// The rules by which these readers have read their times: the version of the parser, and a fingerprint of the named zones that
+    /// they have used. Empty without a reader.
+    pub(crate) fn rules_of<'a>(fields: impl IntoIterator<Item = &'a Self>) -> String {
+        let mut used = None::<UsedZones>;
+        for field in fields {
+            used.get_or_insert_default().merge(&field.reader.used_zones);
+        }
+        used.map_or_else(String::new, |used| match used.fingerprint(&Database::BUNDLED) {
+            Some(zones) => format!("{PARSER_VERSION} {zones}"),
+            None => PARSER_VERSION.to_string(),
+        })
     }
 
-    /// What stands for [`TimeField::rules`] where an event [has named its zone](TimeField::has_read_zone_name).
-    #[must_use]
-    pub fn rules_with_zones() -> String {
-        format!("{PARSER_VERSION} {}", time_zone::rules_version())
-    }
-
-    /// Whether a time so far has depended on the zone rules by itself, as `2026-03-01T09:00[Europe/Berlin]` does.
-    #[must_use]
-    pub const fn has_read_zone_name(&self) -> bool {
-        self.reader.has_read_zone_name
-    }
-
-    /// Whether times that were read from this field under `rules` are those that it gives now.
-    #[must_use]
-    pub fn agrees_with(&self, rules: &str) -> bool {
-        rules == self.rules() || rules == Self::rules_with_zones()
+    /// Whether the times that were read under `rules` are those that this version reads. `own_ns` are their ranges, with `None` for
+    /// an unreadable one.
+    pub(crate) fn agrees_with(rules: &str, own_ns: impl Iterator<Item = Option<Range<i64>>>) -> bool {
+        let (parser, zones) = rules.split_once(' ').unwrap_or((rules, ""));
+        parser.parse() == Ok(PARSER_VERSION)
+            && (zones.is_empty() || Database::BUNDLED.agrees_with(zones, own_ns))
     }
 
     /// Whether a filter of version 3 has the same times for some events, given their range and whether any was unreadable. It knows

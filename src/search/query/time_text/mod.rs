@@ -11,6 +11,7 @@ pub(super) use self::{flaw::Flaw, line::first_in_line};
 use super::{
     OwnTime,
     time_zone::{self, Zone},
+    zone_rules::UsedZones,
 };
 
 pub(super) const SECOND_NS: i128 = 1_000_000_000;
@@ -22,16 +23,21 @@ pub(super) const TEXT_BYTES_MAX: usize = 96;
 pub(super) struct TimeReader {
     /// The zone of times that name none.
     zone: Option<Zone>,
-    pub has_read_zone_name: bool,
+    pub used_zones: UsedZones,
 }
 
 impl TimeReader {
-    pub const fn new(zone: Option<Zone>) -> Self {
-        Self { zone, has_read_zone_name: false }
+    pub fn new(zone: Option<Zone>) -> Self {
+        Self { zone, used_zones: UsedZones::default() }
     }
 
-    pub const fn has_named_zone(&self) -> bool {
-        matches!(self.zone, Some(Zone::Named(_)))
+    /// The zone of times that name none, to read this time in.
+    fn zone_for(&mut self, local_secs: i64) -> Option<&Zone> {
+        let zone = self.zone.as_ref()?;
+        if let Some(name) = zone.name() {
+            self.used_zones.add(Some(name), local_secs);
+        }
+        Some(zone)
     }
 
     pub fn read(&mut self, text: &[u8]) -> Result<OwnTime, Flaw> {
@@ -44,11 +50,13 @@ impl TimeReader {
 
     fn calendar_time(&mut self, text: &[u8]) -> Result<OwnTime, Flaw> {
         let written = calendar::read(text)?;
-        let offset = match (written.zone, &self.zone) {
-            ([], Some(zone)) => zone.offset_at(written.local_secs),
-            ([], None) if written.defaults_to_utc => 0,
-            ([], None) => return Err(Flaw::NoZone),
-            (zone, _) => self.offset(zone, written.local_secs)?,
+        let offset = match written.zone {
+            [] => match self.zone_for(written.local_secs) {
+                Some(zone) => zone.offset_at(written.local_secs),
+                None if written.defaults_to_utc => 0,
+                None => return Err(Flaw::NoZone),
+            },
+            zone => self.offset(zone, written.local_secs)?,
         };
         let secs = written.local_secs - i64::from(offset);
         Ok(OwnTime { ns: i128::from(secs) * SECOND_NS + i128::from(written.fraction_ns) })
@@ -73,7 +81,7 @@ impl TimeReader {
             _ if !(3..=5).contains(&letters) || !name[0].is_ascii_uppercase() => None,
             (_, [b' ', ..]) => time_zone::offset(next),
             (_, []) => {
-                let own = self.zone.as_ref().and_then(|zone| zone.offset_of(name, local_secs));
+                let own = self.zone_for(local_secs).and_then(|zone| zone.offset_of(name, local_secs));
                 let flaw = Flaw::Abbreviation { is_zone_set: self.zone.is_some() };
                 return own.or_else(|| time_zone::offset_of(name)).ok_or(flaw);
             }
@@ -83,9 +91,8 @@ impl TimeReader {
     }
 
     fn offset_in(&mut self, name: &[u8], local_secs: i64) -> Result<i32, Flaw> {
-        // Later rules may know a name that these do not.
-        self.has_read_zone_name = true;
-        let zone = str::from_utf8(name).ok().and_then(Zone::named).ok_or(Flaw::UnknownZone)?;
-        Ok(zone.offset_at(local_secs))
+        let zone = str::from_utf8(name).ok().and_then(Zone::named);
+        self.used_zones.add(zone.as_ref().and_then(Zone::name), local_secs);
+        Ok(zone.ok_or(Flaw::UnknownZone)?.offset_at(local_secs))
     }
 }

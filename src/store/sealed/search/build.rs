@@ -8,7 +8,7 @@ use std::{
 use base::threads::budget;
 use proof::{error::Result, types::Seq};
 use search::{
-    piece_filter::{Builder, Outlined, Outliner, Plan, SegmentTimes, VERSION},
+    piece_filter::{Builder, Outline, Outlined, Outliner, Plan, SegmentTimes, VERSION},
     query::{Needs, SettingsTable},
 };
 
@@ -124,9 +124,19 @@ impl Build {
         records: Arc<Segment>,
         settings: Arc<SettingsTable>,
     ) -> Result<Vec<u8>> {
+        Self::again(segment, records, settings, &Outline::default())
+    }
+
+    /// As [`Build::in_memory`], to compare the result with the file that has the `earlier` outline.
+    pub(super) fn again(
+        segment: Arc<ListedSegment>,
+        records: Arc<Segment>,
+        settings: Arc<SettingsTable>,
+        earlier: &Outline,
+    ) -> Result<Vec<u8>> {
         let mut build = Self::with(settings, segment, EventLines::new(records)?, 0);
         while build.add_next()? {}
-        Ok(build.finish())
+        Ok(build.finish(earlier))
     }
 
     /// Adds the next events, or stores the file and returns `None`.
@@ -144,7 +154,7 @@ impl Build {
         let (segment, free_bytes_min) = (self.segment.clone(), self.free_bytes_min);
         let id = segment.summary().id();
         let replaces = matches!(filters.stored(id), Some(Stored::Whole(_)));
-        filters.store(&segment, &self.finish(), free_bytes_min)?;
+        filters.store(&segment, &self.finish(&Outline::default()), free_bytes_min)?;
         filters.known.lock().replaced.extend(replaces.then_some(id));
         filters.note_built();
         Ok(None)
@@ -165,8 +175,9 @@ impl Build {
         Ok(true)
     }
 
-    fn finish(mut self) -> Vec<u8> {
+    fn finish(mut self, earlier: &Outline) -> Vec<u8> {
         self.builder.outline = self.outliner.finish();
+        self.builder.outline.name_rules_as(earlier);
         self.builder.finish(&self.segment.filter_digest())
     }
 

@@ -44,7 +44,7 @@ impl SearchFilters {
             return Ok(Comparison::Same);
         };
         let Some(settings) = outline.settings() else { return Ok(Comparison::OtherRules) };
-        let mut built = Build::in_memory(segment.clone(), records.clone(), Arc::new(settings))?;
+        let mut built = Build::again(segment.clone(), records.clone(), Arc::new(settings), &outline)?;
         if version == 3 {
             Head::renumber_as_version_3(&mut built);
         }
