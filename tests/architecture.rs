@@ -40,7 +40,7 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
             &["env", "config"],
             &["access"],
             &["memory", "sender"],
-            &["quota", "runtime", "threads", "steps", "planted", "progress", "spelling", "wire"],
+            &["backoff", "quota", "runtime", "threads", "steps", "planted", "progress", "spelling", "wire"],
             &["options", "feature_level", "log_target"],
         ],
     ),

@@ -5,6 +5,7 @@
 
 pub mod access;
 pub mod audit;
+pub mod backoff;
 pub mod config;
 pub mod data_dir;
 pub mod env;

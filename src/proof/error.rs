@@ -163,6 +163,22 @@ pub struct Error {
     cold: Vec<ColdBlock>,
     lost: Option<Lost>,
     gone: Option<Gone>,
+    store_cause: Option<StoreCause>,
+}
+
+/// Why an archive's store has refused a request, where callers act on that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+#[non_exhaustive]
+pub enum StoreCause {
+    /// The object is in a storage class without instant access.
+    Frozen,
+    /// A write-once bucket protects the object.
+    Locked,
+    /// Any other refusal that lasts until an operator acts.
+    Denied,
+    /// The store asks for fewer requests.
+    Throttled,
 }
 
 /// How retention has removed a record that a read has needed.
@@ -201,7 +217,23 @@ impl Error {
             cold: Vec::new(),
             lost: None,
             gone: None,
+            store_cause: None,
         }
+    }
+
+    /// Marks the error as a store's refusal.
+    #[must_use]
+    #[doc(hidden)]
+    pub const fn of_store(mut self, cause: Option<StoreCause>) -> Self {
+        self.store_cause = cause;
+        self
+    }
+
+    /// Why a store has refused, if the error is of a refusal.
+    #[must_use]
+    #[doc(hidden)]
+    pub const fn store_cause(&self) -> Option<StoreCause> {
+        self.store_cause
     }
 
     /// Marks the error as one of a removed record.

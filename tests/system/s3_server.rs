@@ -102,7 +102,7 @@ pub enum Habit {
     ListsNothingFirst,
     /// It has moved all objects to where they have to be restored from first.
     HasFrozen,
-    /// It neither replaces nor deletes an object, and says so with this status and code before it looks at conditions.
+    /// It neither replaces nor deletes an object that is younger than [`LOCK`], and says so with this status and code before it looks at conditions.
     IsWriteOnce(u16, &'static str),
     /// It refuses deletes as MinIO does under Object Lock.
     ProtectsAsMinio,
@@ -142,6 +142,8 @@ struct Plan {
     armed: Vec<(Method, Fault, u64)>,
     fired: BTreeMap<Fault, u64>,
     requests: u64,
+    /// The method and the path of each request.
+    log: Vec<String>,
     /// Requests from this one on are lost: the client has died, or the network.
     dead_from: Option<u64>,
     /// Whether the last one before is done, and its answer lost.
@@ -262,6 +264,11 @@ impl Server {
         self.plan.lock().unwrap().requests
     }
 
+    /// The requests since the last call, as in `PUT /bucket/name`.
+    pub fn take_log(&self) -> Vec<String> {
+        std::mem::take(&mut self.plan.lock().unwrap().log)
+    }
+
     /// Another bucket beside the one there is, and where its objects are.
     pub fn add_bucket(&self, name: &str) -> PathBuf {
         let path = self.home.path().join(name);
@@ -370,6 +377,7 @@ async fn answer(
     let (fault, happens, refuses, is_frozen) = {
         let mut plan = plan.lock().unwrap();
         plan.requests += 1;
+        plan.log.push(format!("{} {}", request.method(), request.uri().path()));
         let requests = plan.requests;
         let happens = plan.at.take_if(|(at, ..)| *at == requests);
         for name in plan.left_out {
@@ -501,13 +509,22 @@ async fn answer(
 }
 
 /// What a server with habits answers to a request that it does not do.
+/// How long a write-once bucket locks each object. A test ends a lock by making the object's file older.
+pub const LOCK: Duration = Duration::from_secs(86_400);
+
+#[expect(clippy::disallowed_methods, reason = "the age of a real file")]
+fn is_locked(path: &Path) -> bool {
+    let written = path.metadata().and_then(|file| file.modified());
+    path.is_file() && written.is_ok_and(|at| std::time::SystemTime::now() < at + LOCK)
+}
+
 fn refused_by_habit(plan: &Plan, request: &Request<Incoming>, path: &Path) -> Option<Response<Body>> {
     let header = |name: &str| request.headers().get(name).and_then(|value| value.to_str().ok());
     let encryption =
         (header("x-amz-server-side-encryption"), header("x-amz-server-side-encryption-aws-kms-key-id"));
     for habit in &plan.habits {
         match (*habit, request.method()) {
-            (Habit::IsWriteOnce(status, code), &Method::PUT | &Method::DELETE) if path.is_file() => {
+            (Habit::IsWriteOnce(status, code), &Method::PUT | &Method::DELETE) if is_locked(path) => {
                 return Some(refused(StatusCode::from_u16(status).unwrap(), code));
             }
             (Habit::ProtectsAsMinio, &Method::DELETE) => {

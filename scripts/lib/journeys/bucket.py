@@ -30,7 +30,7 @@ def error(status: int, code: str) -> Reply:
 
 
 class Bucket(ThreadingTCPServer):
-    """Faults set `delay`, `is_away`, `is_locked` and `refuse`, or change `objects`."""
+    """Faults set `delay`, `is_away`, `is_locked`, `is_write_once` and `refuse`, or change `objects`."""
 
     daemon_threads, request_queue_size = True, 256
 
@@ -39,7 +39,7 @@ class Bucket(ThreadingTCPServer):
         self.objects: dict[str, Object] = {}
         # Earlier versions, by name and id. A version's id is its ETag.
         self.versions: dict[tuple[str, str], bytes] = {}
-        self.is_locked = False
+        self.is_locked, self.is_write_once = False, False
         self.delay, self.is_away = 0.0, False
         # Gives the reply to a request for this name, if that is not to be served. A listing has no name.
         self.refuse: Callable[[str], Reply | None] = lambda _: None
@@ -156,6 +156,8 @@ class Handler(BaseHTTPRequestHandler):
         name = unquote(url.path).removeprefix("/ledger").removeprefix("/")
         if refusal := self.server.refuse(name):
             return refusal
+        if self.server.is_write_once and self.command in ("PUT", "DELETE") and name in self.server.objects:
+            return error(409, "ObjectLockedByBucketPolicy")
         if self.command == "PUT":
             return self.server.put(name, body, self.headers["If-Match"], self.headers["If-None-Match"])
         query = dict(parse_qsl(url.query, keep_blank_values=True))

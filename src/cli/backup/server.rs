@@ -10,7 +10,10 @@
 
 use std::{future::Future, sync::Arc, time::Duration};
 
-use base::env::{Io, real::RealIo};
+use base::{
+    backoff::Backoff,
+    env::{Io, real::RealIo},
+};
 use client::{Client, ClientError, error::TIMED_OUT};
 use engine::node::{BackedUp, Backup};
 use proof::{
@@ -291,15 +294,14 @@ async fn patiently<T, F>(ask: impl Fn() -> F) -> Result<T, Failure>
 where
     F: Future<Output = Result<T, ClientError>>,
 {
-    let mut wait = WAIT_MIN;
+    let mut backoff = Backoff::new(WAIT_MIN, WAIT_MAX);
     for _ in 1..TRIES {
         match ask().await {
             Err(error) if error.is_retryable() => {
-                sleep(error.retry_after().unwrap_or(wait).min(WAIT_MAX)).await;
+                sleep(error.retry_after().unwrap_or(backoff.fail()).min(WAIT_MAX)).await;
             }
             answer => return Ok(answer?),
         }
-        wait *= 2;
     }
     let advice = "run the same command again to resume";
     ask().await.map_err(|error| match Failure::from(error) {

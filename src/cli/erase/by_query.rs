@@ -231,6 +231,9 @@ async fn file(
                 .and(&format!("{left} may not have been submitted for erasure: run the command again"))
         })?;
         request.as_object_mut().map(|fields| fields.shift_remove("seqs"));
+        if filed.is_empty() {
+            crate::cli::retention::warn(&request);
+        }
         filed.push(request);
     }
     Ok(())

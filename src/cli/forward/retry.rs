@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use base::backoff::Backoff;
+
 use crate::cli::bar;
 
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -10,26 +12,28 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 pub(super) struct Retry {
     /// "the ledger" or "the receiver".
     side: &'static str,
-    /// Why the last attempt failed, and the pause after it.
-    failing: Option<(String, Duration)>,
+    /// Why the last attempt failed.
+    failing: Option<String>,
+    backoff: Backoff,
 }
 
 impl Retry {
     pub const fn new(side: &'static str) -> Self {
-        Self { side, failing: None }
+        Self { side, failing: None, backoff: Backoff::new(PAUSE_MIN, PAUSE_MAX) }
     }
 
     /// Reports a failure unless it is the same as the last one. Returns how long to wait; `asked` is from `Retry-After`.
     pub fn failed(&mut self, why: String, asked: Option<Duration>) -> Duration {
-        if self.failing.as_ref().is_none_or(|(last, _)| *last != why) {
+        if self.failing.as_ref() != Some(&why) {
             bar::say(&format!("warning: retrying {}: {why}", self.side));
         }
-        let pause = self.failing.take().map_or(PAUSE_MIN, |(_, pause)| (2 * pause).min(PAUSE_MAX));
-        self.failing = Some((why, pause));
+        self.failing = Some(why);
+        let pause = self.backoff.fail();
         asked.map_or(pause, |asked| asked.max(PAUSE_MIN))
     }
 
     pub fn succeeded(&mut self) {
+        self.backoff.reset();
         if self.failing.take().is_some() {
             bar::say(&format!("{} is available again", self.side));
         }

@@ -28,6 +28,7 @@ mod auditing;
 use std::{mem, path::PathBuf, sync::Arc, time::Duration};
 
 use base::{
+    backoff::Backoff,
     data_dir::files::STAGING_FILE,
     env::{Io, Rng},
     planted::is_planted,
@@ -38,7 +39,7 @@ use proof::{
     proof::{Hash, checkpoint::Checkpoint, key::Signer},
     types::{SegmentId, Seq},
 };
-use replication::{pipeline::gauge::Gauge, raft::Consensus};
+use replication::{cluster::vitals::PeerVitals, pipeline::gauge::Gauge, raft::Consensus};
 use store::{
     archive::{
         Epoch, LedgerId, Manifest, ObjectRef, Progress, Store, Tip,
@@ -57,11 +58,12 @@ use tokio::{
 
 use super::{
     audit::Audit,
-    backoff::Backoff,
     decide::{Seen, Step, decide},
     executor::ArchiveExecutor,
+    failed::is_of_one_segment,
     last_store::LastStore,
     leftovers::is_rewritten,
+    reach::Reach,
     resume::{Followed, Start, read},
     room::Room,
     work::{Added, Staging, Target, add, keep_checkpoint, look, probed, remember},
@@ -84,6 +86,8 @@ const PROPOSAL_RETRY_SEGMENTS: u64 = 16;
 pub struct ArchiveDeps {
     /// Asked who leads; where entries are proposed.
     pub consensus: Consensus,
+    /// Asked who else reaches the store.
+    pub peers: PeerVitals,
     /// What is sealed, attested and archived.
     pub state: Arc<State>,
     /// The archive.
@@ -187,7 +191,7 @@ impl Archive {
         // What a crash has left; before the next segment is packed it is removed otherwise.
         let _ = remove(&*self.deps.io, &self.staging().path);
         let mut backoff = Backoff::new(RETRY_MIN, self.options.retry_max);
-        let mut look_at = Instant::now() + self.options.retry_max;
+        let (mut look_at, mut reach) = (Instant::now() + self.options.retry_max, Reach::default());
         loop {
             let step = match self.next() {
                 Step::Rest if Instant::now() < look_at => {
@@ -203,6 +207,7 @@ impl Archive {
             match done {
                 Ok(()) => {
                     backoff.reset();
+                    reach = Reach::default();
                     look_at = Instant::now() + self.options.retry_max;
                     if self.deps.progress.note_ok() != Condition::Ok {
                         base::info!(archive = self.deps.store.place(), "archive is reachable");
@@ -210,12 +215,25 @@ impl Archive {
                 }
                 Err(error) => {
                     self.fail(step, &error);
+                    self.look_for_successors(&mut reach).await;
                     backoff.wait_unless(self.options.room.is_short()).await;
                     // Where there is nothing else to do, whether it is back is found out by looking.
                     look_at = Instant::now();
                 }
             }
         }
+    }
+
+    /// After a failure, a leader checks the store as followers do. One that refuses only uploads would refuse a successor's, too.
+    async fn look_for_successors(&self, reach: &mut Reach) {
+        let ArchiveDeps { consensus, peers, store, executor, progress, .. } = &self.deps;
+        let reached = peers.archive_reached();
+        let can_hand_over = consensus.is_leader() && consensus.positions().voters.len() > 1;
+        if can_hand_over && executor.run(look(store.clone(), self.store)).await.is_err() {
+            return progress.note_reached_by(reach.fail(Instant::now(), reached));
+        }
+        *reach = Reach::default();
+        progress.note_reached_by(Vec::new());
     }
 
     fn next(&mut self) -> Step {
@@ -335,6 +353,7 @@ impl Archive {
         let has_left = self.deps.state.sealed().segments().iter().any(|segment| segment.stub().is_some());
         let report = executor.run(probed(store.clone(), ledger, rng.clone(), known, has_left)).await?;
         warn(store.place(), &report.warnings);
+        self.deps.progress.note_write_once(store.is_write_once());
         self.remember(report.store).await?;
         self.goes_on_in(report.store);
         Ok(())
@@ -383,21 +402,14 @@ impl Archive {
             false => Start::Behind(self.tip),
         };
         let segments = self.deps.state.sealed().segments();
-        let reading = read(self.target(), manifest.clone(), start, segments.clone());
+        let reading = read(self.target(), manifest, start, segments.clone());
         let Some(Followed { carried, from, tip, objects, has_gap }) = self.deps.executor.run(reading).await?
         else {
             self.other_store();
             return Ok(());
         };
-        let last = tip.next.0.checked_sub(1).and_then(|last| segments.get(usize::try_from(last).ok()?));
-        if let Some(last) = last.filter(|_| !has_gap) {
-            let keep = keep_checkpoint(manifest, self.store, tip.end_seq, self.checkpoint(&*last.open()?)?);
-            let wrong = match self.deps.executor.run(keep).await {
-                Ok(()) => None,
-                Err(error) if error.code() == Code::Corrupt => Some(error),
-                Err(error) => return Err(error),
-            };
-            self.audit.note_checkpoint(wrong, self.deps.store.place());
+        if !has_gap {
+            self.keep_checkpoint(tip).await?;
         }
         let archive = self.deps.store.place();
         match carried {
@@ -436,6 +448,24 @@ impl Archive {
         self.tip = tip;
         self.has_gap = has_gap;
         self.read_at = Some(Instant::now());
+        Ok(())
+    }
+
+    /// Puts the checkpoint of the manifest's end back, if it is missing. No upload waits for one that is damaged or refused.
+    async fn keep_checkpoint(&mut self, tip: Tip) -> Result<()> {
+        let ArchiveDeps { state, store, executor, .. } = &self.deps;
+        let (manifest, mut wrong) = (self.manifest()?, None);
+        if let Some(last) = tip.next.0.checked_sub(1).and_then(|last| state.sealed().segment(SegmentId(last)))
+        {
+            let keep =
+                keep_checkpoint(manifest.clone(), self.store, tip.end_seq, self.checkpoint(&*last.open()?)?);
+            wrong = match executor.run(keep).await {
+                Ok(()) => None,
+                Err(error) if is_of_one_segment(&error, &manifest, executor).await => Some(error),
+                Err(error) => return Err(error),
+            };
+        }
+        self.audit.note_checkpoint(wrong, self.options.retry_max, store.place());
         Ok(())
     }
 

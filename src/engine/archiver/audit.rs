@@ -47,7 +47,13 @@ pub(super) struct Audit {
     wants_leftovers: bool,
     /// When the next objects may be looked for; none for at once.
     not_before: Option<Instant>,
-    wrong_checkpoint: Option<Error>,
+    /// The objects that the store refuses to tell of, each with the reason. They take turns from the segment `refused_turn`
+    /// on, a few after each pause, so that thousands cost no more requests than one.
+    refused: BTreeMap<SegmentId, (ObjectRef, Error)>,
+    refused_turn: u64,
+    refused_not_before: Option<Instant>,
+    /// With the time of the next try.
+    wrong_checkpoint: Option<(Error, Instant)>,
     /// Why objects could not be looked for, until all have been.
     failed: Option<Error>,
 }
@@ -63,6 +69,10 @@ pub(super) enum Piece {
     Bad(Vec<SegmentId>),
     /// Read the next entries of the pass.
     Slice(Vec<SegmentId>),
+    /// Look for these objects again.
+    Refused(Vec<ObjectRef>),
+    /// Write the newest checkpoint again.
+    Checkpoint,
     /// Look for earlier editions.
     Leftovers,
 }
@@ -106,10 +116,19 @@ impl Audit {
         } else if self.is_reading() {
             let count = self.unread.min(SLICE as u64) as usize;
             Some(Piece::Slice((self.place..self.end).take(count).map(SegmentId).collect()))
+        } else if self.wants_leftovers && self.waiting.is_empty() {
+            Some(Piece::Leftovers)
+        } else if self.wrong_checkpoint.as_ref().is_some_and(|(_, again)| *again <= now) {
+            Some(Piece::Checkpoint)
         } else if !bad.is_empty() {
             Some(Piece::Bad(bad))
         } else {
-            (self.wants_leftovers && self.waiting.is_empty()).then_some(Piece::Leftovers)
+            let turn = SegmentId(self.refused_turn);
+            let refused =
+                self.refused.range(turn..).chain(self.refused.range(..turn)).map(|(_, (object, _))| *object);
+            let is_due =
+                !self.refused.is_empty() && self.not_before.max(self.refused_not_before) <= Some(now);
+            is_due.then(|| Piece::Refused(refused.take(REQUESTS).collect()))
         }
     }
 
@@ -136,7 +155,7 @@ impl Audit {
             // Whatever was wrong with it stays so until it is written.
             Ok(None) => drop(self.missing.insert(id)),
             Err(error) => {
-                if self.bad.get(&id).is_none_or(|(before, _)| before.message() != error.message()) {
+                if self.bad.get(&id).is_none_or(|(before, _)| before.code() != error.code()) {
                     base::error!(archive, %error, "cannot confirm an entry of the archive's manifest; new segments are still archived");
                 }
                 self.bad.insert(id, (error, Instant::now() + retry));
@@ -174,6 +193,26 @@ impl Audit {
         self.not_before = Some(Instant::now() + retry);
     }
 
+    /// Records whether the store has told of an object. One that it has refused is asked for again after `retry`.
+    pub(super) fn note_object(
+        &mut self,
+        object: ObjectRef,
+        refusal: Option<Error>,
+        retry: Duration,
+        archive: &str,
+    ) {
+        let was_refused = self.refused.remove(&object.segment).is_some();
+        if let Some(error) = refusal {
+            // A lifecycle rule refuses thousands at once. The status names the next one when this one is back.
+            if !was_refused && self.refused.is_empty() {
+                base::warn!(archive, %error, "cannot check an object of the archive; checking the others, and retrying later");
+            }
+            self.refused.insert(object.segment, (object, error));
+            (self.refused_turn, self.refused_not_before) =
+                (object.segment.0 + 1, Some(Instant::now() + retry));
+        }
+    }
+
     /// Records why objects cannot be looked for although the store answers; none after a look that worked.
     pub(super) fn note_look(&mut self, failed: Option<Error>, archive: &str) {
         match failed {
@@ -189,12 +228,12 @@ impl Audit {
     }
 
     /// What is wrong with the newest checkpoint; nothing where it is there.
-    pub(super) fn note_checkpoint(&mut self, wrong: Option<Error>, archive: &str) {
-        let before = mem::replace(&mut self.wrong_checkpoint, wrong);
-        let message = |error: &Error| error.message().to_owned();
+    pub(super) fn note_checkpoint(&mut self, wrong: Option<Error>, retry: Duration, archive: &str) {
+        let before =
+            mem::replace(&mut self.wrong_checkpoint, wrong.map(|error| (error, Instant::now() + retry)));
         match &self.wrong_checkpoint {
-            Some(error) if before.as_ref().map(message) != Some(message(error)) => {
-                base::error!(archive, %error, "the archive's newest checkpoint is damaged; writes are not affected");
+            Some((error, _)) if before.as_ref().is_none_or(|(before, _)| before.code() != error.code()) => {
+                base::error!(archive, %error, "the archive's newest checkpoint is damaged or unreadable; writes are not affected");
             }
             None if before.is_some() => base::info!(archive, "the archive's newest checkpoint is intact"),
             _ => {}
@@ -203,8 +242,8 @@ impl Audit {
 
     /// What an operator has to put right, before what may pass.
     pub(super) fn wrong(&self) -> Option<&Error> {
-        let bad = self.bad.values().next().map(|(error, _)| error);
-        bad.or(self.wrong_checkpoint.as_ref()).or(self.failed.as_ref())
+        let bad = self.bad.values().next().or(self.wrong_checkpoint.as_ref()).map(|(error, _)| error);
+        bad.or(self.refused.values().next().map(|(_, error)| error)).or(self.failed.as_ref())
     }
 }
 
@@ -255,7 +294,7 @@ pub(super) async fn read_entries(
         .collect())
 }
 
-/// Those of the objects that are gone, or have another size.
+/// For each of the objects whether it is gone or has another size, or why the store does not tell.
 ///
 /// # Errors
 /// Where the archive does not answer, or its place is another store's than the `known` one, or empty: nothing is known of
@@ -264,7 +303,7 @@ pub(super) async fn find_lost(
     store: Arc<dyn Store>,
     known: Option<StoreId>,
     objects: Vec<ObjectRef>,
-) -> Result<Vec<ObjectRef>> {
+) -> Result<Vec<(ObjectRef, Result<bool>)>> {
     let look = |object: ObjectRef| {
         let store = &store;
         async move { (object, store.head(&object.name()).await) }
@@ -275,17 +314,12 @@ pub(super) async fn find_lost(
         // An archive that has gone away meanwhile says nothing of its objects, or that none is there.
         is_same(&*store, known).await?;
     }
-    let mut lost = Vec::new();
-    for (object, size) in looked {
-        match size {
-            Ok(bytes) if bytes == object.bytes => {}
-            Err(error) if !matches!(error.trouble(), Trouble::NotFound | Trouble::Broken) => {
-                return Err(error.into());
-            }
-            _ => lost.push(object),
-        }
-    }
-    Ok(lost)
+    let judged = looked.into_iter().map(|(object, size)| match size {
+        Ok(bytes) => (object, Ok(bytes != object.bytes)),
+        Err(error) if matches!(error.trouble(), Trouble::NotFound | Trouble::Broken) => (object, Ok(true)),
+        Err(error) => (object, Err(error.into())),
+    });
+    Ok(judged.collect())
 }
 
 /// Has retention look again at the segments of which an earlier edition is in the archive, as after a copy of it was played back.
@@ -295,7 +329,9 @@ pub(super) async fn recheck_leftovers(
     sealed: Arc<Sealed>,
 ) -> Result<()> {
     is_same(&**manifest.store(), known).await?;
-    Search::default().find(&manifest, &sealed).await?.into_keys().for_each(|id| sealed.recheck_edition(id));
+    let mut search = Search::default();
+    search.lists_denied = true;
+    search.find(&manifest, &sealed).await?.into_keys().for_each(|id| sealed.recheck_edition(id));
     Ok(())
 }
 
@@ -354,7 +390,7 @@ mod tests {
             let there = probe(&*store, LedgerId([2; 16]), &SimRng::new(1)).await.unwrap().store;
             let error = look(StoreId([7; 16])).await.unwrap_err();
             assert!(error.message().contains("emptied, remounted or replaced"), "{error}");
-            assert_eq!(look(there).await.unwrap(), [object(0)]);
+            assert_eq!(look(there).await.unwrap(), [(object(0), Ok(true))]);
         });
     }
 
@@ -372,7 +408,8 @@ mod tests {
                 }
                 io.arm(Fault { op: Op::Any, nth, failure: Failure::Crash });
                 let lost = find_lost(store.clone(), Some(known), objects).await;
-                assert_eq!(lost.ok(), (!io.is_down()).then(Vec::new), "{nth}");
+                let are_there = lost.ok().map(|lost| lost.iter().all(|(_, is_lost)| *is_lost == Ok(false)));
+                assert_eq!(are_there, (!io.is_down()).then_some(true), "{nth}");
             });
         }
     }

@@ -1,21 +1,25 @@
 //! The archive, as retention uses it: fetches an object, replaces it by a later edition, and deletes the earlier ones.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
 use proof::{
     error::{Code, Error, Result},
     types::{SegmentId, TimestampMs},
 };
+use replication::transfer::install::Incoming;
 use store::{
     archive::{
-        Entry, Manifest, ObjectRef, Progress, Staged, Store,
+        Entry, Manifest, ObjectRef, Progress, Staged, Store, Trouble,
         fence::{self, Claim},
         fetched, layout,
         manifest::{DeletionCache, Fork},
         marker::StoreId,
-        marks, running,
+        marks,
+        object::unpack,
+        running,
+        store::{is_denied, is_locked},
     },
-    sealed::{ListedSegment, Segments},
+    sealed::{ListedSegment, Sealed, Segments},
     segment::{BlockCache, Packing, Segment, SegmentSummary},
 };
 use tokio::sync::Mutex;
@@ -23,9 +27,9 @@ use tokio::sync::Mutex;
 pub(crate) use super::leftovers::is_rewritten;
 use super::{
     executor::ArchiveExecutor,
+    failed::check_mounted,
     ledger::Ledger,
     leftovers::{Search, folders},
-    mend::check_mounted,
     room::Room,
 };
 
@@ -40,6 +44,10 @@ pub struct ArchivedEditions {
     pub(super) packing: Packing,
     pub(super) cache: Arc<DeletionCache>,
     pub(super) room: Room,
+    /// Whether this member has tiered storage.
+    pub(crate) evicts: bool,
+    /// The uploaded editions whose entries the store has refused to replace, each with that entry.
+    pub(super) refused_swaps: parking_lot::Mutex<BTreeMap<SegmentId, (Entry, ObjectRef)>>,
 }
 
 /// What [`ArchivedEditions::find_earlier`] has learned before a failure, so that the next call goes on from there.
@@ -56,6 +64,25 @@ pub(crate) fn check_copy(copy: &Segment, listed: &Arc<ListedSegment>) -> Result<
         ));
     }
     copy.verify(|_| ())
+}
+
+/// Downloads an object, and checks it with [`check_copy`].
+pub(super) async fn fetch_copy(
+    store: Arc<dyn Store>,
+    listed: Arc<ListedSegment>,
+    object: ObjectRef,
+) -> Result<Arc<Segment>> {
+    let path = Path::new(store.place()).join(object.name().as_str());
+    let copy = Segment::from_file(fetched::fetch(&*store, &object).await?, &path, BlockCache::scratch())?;
+    check_copy(&copy, &listed).map(|()| Arc::new(copy))
+}
+
+/// Writes the file of a verified copy, so that it only lacks its name. Blocks.
+pub(crate) fn unpack_copy(sealed: &Sealed, copy: &Segment) -> Result<Incoming> {
+    let incoming = Incoming::create(sealed.io(), sealed.dir(), copy.summary().id())?;
+    incoming
+        .discard_on_error(unpack(copy, incoming.file.clone()).and_then(|()| incoming.verify(|_| Ok(()))))?;
+    Ok(incoming)
 }
 
 /// See [`ArchivedEditions::check_no_fork`].
@@ -119,12 +146,7 @@ impl ArchivedEditions {
     /// Downloads and verifies an object of a segment.
     pub(crate) async fn fetch(&self, listed: &Arc<ListedSegment>, object: ObjectRef) -> Result<Arc<Segment>> {
         let (store, listed) = (self.store.clone(), listed.clone());
-        let fetch = async move {
-            let path = Path::new(store.place()).join(object.name().as_str());
-            let copy =
-                Segment::from_file(fetched::fetch(&*store, &object).await?, &path, BlockCache::scratch())?;
-            check_copy(&copy, &listed).map(|()| Arc::new(copy))
-        };
+        let fetch = fetch_copy(store, listed, object);
         self.executor.run(fetch).await.inspect(|_| self.cache.note_verified(object)).inspect_err(|error| {
             if error.code() == Code::Corrupt {
                 self.progress.suspect(object.segment);
@@ -140,16 +162,52 @@ impl ArchivedEditions {
     ) -> Result<(ObjectRef, Arc<Segment>)> {
         let (manifest, claim, packing, room) =
             (self.manifest()?, self.claim, self.packing, self.room.clone());
-        let replace = async move {
+        let upload = async move {
             let staged = Staged::without_file(edition, packing, manifest.epoch())?;
             room.check_for_retention(staged.object().bytes)?;
-            manifest.replace_object(claim, &old, &staged).await?;
+            manifest.upload_edition(claim, &staged).await?;
             Ok((*staged.object(), Arc::new(staged.open()?)))
         };
-        self.executor.run(replace).await.inspect(|(object, _)| {
-            self.cache.note_verified(*object);
-            self.progress.replace_object(*object);
-        })
+        let (object, copy) = self.executor.run(upload).await?;
+        self.swap(old, object).await?;
+        self.cache.note_verified(object);
+        Ok((object, copy))
+    }
+
+    /// Repeats only the last step of a [`Self::replace`] that the store has refused. True if there was one, and it is done now.
+    pub(crate) async fn finish_replace(&self, id: SegmentId) -> Result<bool> {
+        let Some((old, object)) = self.refused_swaps.lock().get(&id).cloned() else { return Ok(false) };
+        let (manifest, expected) = (self.manifest()?, old.clone());
+        let is_as_left = async move {
+            match manifest.store().head(&object.name()).await {
+                Err(error) if error.trouble() == Trouble::NotFound => Ok(false),
+                bytes => Ok(bytes? == object.bytes && manifest.entry(id).await? == Some(expected)),
+            }
+        };
+        let is_as_left = self.executor.run(is_as_left).await?;
+        if is_as_left {
+            self.swap(old, object).await?;
+        }
+        self.refused_swaps.lock().remove(&id);
+        Ok(is_as_left)
+    }
+
+    async fn swap(&self, old: Entry, object: ObjectRef) -> Result<()> {
+        let (manifest, claim, entry) = (self.manifest()?, self.claim, old.clone());
+        let swapped =
+            self.executor.run(async move { manifest.swap_entry(claim, &entry, object).await }).await;
+        match &swapped {
+            Ok(()) => self.progress.replace_object(object),
+            Err(error) if is_denied(error) => {
+                self.refused_swaps.lock().insert(object.segment, (old, object));
+                // The bucket may have got its lock after the probe.
+                if is_locked(error) {
+                    self.progress.note_write_once(true);
+                }
+            }
+            Err(_) => {}
+        }
+        swapped
     }
 
     /// Fails while an earlier epoch has records that this ledger lacks: restoring that epoch needs the objects as they are.
@@ -188,6 +246,7 @@ impl ArchivedEditions {
                 store.remove_all_unfinished(&dir)?;
             }
             let mut search = search.lock().await;
+            search.lists_denied = true;
             let found = search.find_with_versions(&manifest, &sealed).await?;
             *search = Search::default();
             Ok(found.into_keys().collect())

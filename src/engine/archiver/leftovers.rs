@@ -9,7 +9,7 @@ use std::{
 use futures_util::{StreamExt, future::try_join_all, stream};
 use proof::{error::Result, types::SegmentId};
 use store::{
-    archive::{Epoch, Manifest, ObjectRef, Store, layout, name::Name},
+    archive::{Epoch, Manifest, ObjectRef, Store, layout, name::Name, store::is_denied},
     sealed::{ListedSegment, Sealed},
 };
 
@@ -24,6 +24,9 @@ pub(crate) type Leftovers = BTreeMap<SegmentId, Vec<Name>>;
 /// A search of one store, which can be repeated for less.
 #[derive(Debug, Default)]
 pub(super) struct Search {
+    /// Whether an object counts as found if the store refuses its header, instead of failing the search. For a caller that reads the
+    /// header again before it deletes.
+    pub lists_denied: bool,
     /// The editions that were read before. A name is the hash of its object, so they stay true.
     editions: BTreeMap<Name, u32>,
     /// The groups in which no version of an earlier edition was found.
@@ -124,8 +127,12 @@ impl Search {
                 found.entry(id).or_default().push(name);
             }
         }
+        let lists_denied = self.lists_denied;
         let read = |(name, segment): (Name, Arc<ListedSegment>)| async move {
-            manifest.edition_of(&name).await.map(|edition| (name, segment, edition))
+            match manifest.edition_of(&name).await {
+                Err(error) if lists_denied && is_denied(&error) => Ok((name, segment, None)),
+                edition => edition.map(|edition| (name, segment, edition)),
+            }
         };
         let mut headers = pin!(stream::iter(objects).map(read).buffered(REQUESTS));
         while let Some((name, segment, edition)) = headers.next().await.transpose()? {

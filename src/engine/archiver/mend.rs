@@ -10,7 +10,7 @@
 //! Every member mends what it has found itself. An object's name is the hash of its bytes, so writing those bytes over
 //! whatever has the name destroys nothing, whoever does it.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use proof::{
     error::{Code, Error, Result},
@@ -18,22 +18,20 @@ use proof::{
 };
 use replication::transfer::repair::Repairs;
 use store::{
-    archive::{Manifest, ObjectRef, Staged, Store, damaged::DamagedObjects, fence, fetched, marks, object},
+    archive::{Manifest, ObjectRef, Staged, Store, damaged::DamagedObjects, fence, fetched, object},
     sealed::ListedSegment,
     segment::Packing,
 };
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
-use super::{executor::ArchiveExecutor, ledger::Ledger};
+use super::{
+    executor::ArchiveExecutor,
+    failed::{self, check_mounted, is_of_one_segment},
+    ledger::Ledger,
+};
 
 /// Between two looks at the list.
 const PAUSE: Duration = Duration::from_millis(200);
-
-/// After the first attempt that mends nothing; twice as long after each further one.
-const RETRY_MIN: Duration = Duration::from_secs(1);
-
-/// Each attempt downloads the object, so the pause grows to so many of the archive's usual ones.
-const RETRY_FACTOR_MAX: u32 = 5;
 
 /// The stage.
 #[derive(Debug)]
@@ -59,20 +57,28 @@ enum Found {
 impl Mend {
     /// Goes on until its task is ended.
     pub async fn run(mut self) {
-        let mut retries: BTreeMap<SegmentId, (Instant, Duration)> = BTreeMap::new();
+        let (mut retries, mut unchecked) = (failed::retries(self.retry_max), BTreeSet::new());
         loop {
             sleep(PAUSE).await;
             for id in self.damaged.all() {
-                let (due, pause) = retries.get(&id).copied().unwrap_or((Instant::now(), RETRY_MIN));
-                if due > Instant::now() {
+                if !retries.is_due(&id) {
                     continue;
                 }
                 let found = self.mend(id).await;
+                if let Err(error) = &found
+                    && !unchecked.contains(&id)
+                    && let Ok(Some(manifest)) = self.ledger.manifest(&self.store)
+                    && is_of_one_segment(error, &manifest, &self.executor).await
+                {
+                    unchecked.insert(id);
+                    let archive = self.store.place();
+                    base::warn!(archive, segment = %id, %error, "cannot check an archive object that may be damaged; retrying");
+                }
                 if self.note(id, found) {
-                    retries.remove(&id);
+                    retries.forget(&id);
+                    unchecked.remove(&id);
                 } else {
-                    let pause = pause.min(self.retry_max.saturating_mul(RETRY_FACTOR_MAX));
-                    retries.insert(id, (Instant::now() + pause, pause * 2));
+                    retries.fail(id);
                 }
             }
         }
@@ -157,13 +163,6 @@ async fn check(manifest: Manifest, segment: Arc<ListedSegment>) -> Result<Option
         Err(error) => return Err(error),
     };
     check_mounted(&manifest).await.map(|()| Some((object, what)))
-}
-
-/// A directory where nothing is mounted lacks every object, and must not be written to.
-pub(super) async fn check_mounted(manifest: &Manifest) -> Result<()> {
-    let store = &**manifest.store();
-    let unmounted = || Error::new(Code::Io, format!("{} is not an archive: is it mounted?", store.place()));
-    marks::store_id(store, manifest.ledger()).await?.map(drop).ok_or_else(unmounted)
 }
 
 /// The retention of a later epoch may have deleted the object on purpose.

@@ -15,14 +15,16 @@
 //! ```
 //!
 //! All but `former` do their heavy work on the [`executor`], and none needs free disk: see [`room`].
+//! An item that fails for good delays no other, except that segments are archived in order: see `failed`.
 //! Objects, manifest and stores are [`store::archive`]'s.
 
 pub mod archive;
 mod audit;
-mod backoff;
 mod decide;
 pub mod editions;
+mod evict;
 pub mod executor;
+mod failed;
 mod filter_objects;
 pub mod former;
 mod last_store;
@@ -32,6 +34,7 @@ mod mend;
 mod open;
 mod owner;
 mod places;
+mod reach;
 pub mod reread;
 mod resume;
 pub mod room;

@@ -21,7 +21,9 @@ use proof::{
     error::{Error, Result},
     proof::key::Signer,
 };
-use replication::{pipeline::gauge::Gauge, raft::Consensus, transfer::repair::Repairs};
+use replication::{
+    cluster::vitals::PeerVitals, pipeline::gauge::Gauge, raft::Consensus, transfer::repair::Repairs,
+};
 use store::{
     archive::{
         DirectoryStore, Epoch, LedgerId, Progress, Store, StoreError, Trouble, damaged::DamagedObjects,
@@ -59,6 +61,8 @@ pub struct ArchiverDeps<'a> {
     pub driver: Driver,
     /// Who leads, and where entries are proposed.
     pub consensus: &'a Consensus,
+    /// What the other members say of themselves.
+    pub peers: PeerVitals,
     /// What is sealed and archived.
     pub state: &'a Arc<State>,
     /// Signs the checkpoints beside the segments.
@@ -133,8 +137,18 @@ impl Archiver {
     /// # Errors
     /// [`Code::Io`](proof::error::Code::Io) when the system has no thread left.
     pub fn open(env: &Env, config: &Config, identity: &Identity, deps: ArchiverDeps<'_>) -> Result<Self> {
-        let ArchiverDeps { store, driver, consensus, state, signer, gauge, damaged, repairs, notice_secs } =
-            deps;
+        let ArchiverDeps {
+            store,
+            driver,
+            consensus,
+            peers,
+            state,
+            signer,
+            gauge,
+            damaged,
+            repairs,
+            notice_secs,
+        } = deps;
         let tiering = &config.storage.tiering;
         let (archives, room) = (tiering.enable_auto_archival, Room::new(env.io.clone(), config));
         let evicts = archives && tiering.local_bytes_max > 0;
@@ -236,6 +250,8 @@ impl Archiver {
             progress: progress.clone(),
             packing,
             cache: Arc::default(),
+            evicts,
+            refused_swaps: Default::default(),
             room: room.clone(),
         });
         let tier = evicts.then(|| {
@@ -254,6 +270,7 @@ impl Archiver {
             Tier::new(deps, TierOptions { local_bytes_max: tiering.local_bytes_max, age_min, retry_max })
         });
         let deps = ArchiveDeps {
+            peers,
             consensus: consensus.clone(),
             state: state.clone(),
             store,

@@ -5,12 +5,13 @@
 
 use std::{sync::Arc, time::Duration};
 
+use base::backoff::Backoff;
 use proof::error::Result;
 use store::archive::{
     LedgerId, Marker, Progress, Store, Trouble, layout, manifest::newest_epoch, marks, progress::Owner,
 };
 
-use super::{backoff::Backoff, executor::ArchiveExecutor};
+use super::executor::ArchiveExecutor;
 
 /// After the first look; twice as long after each further one.
 const RETRY_MIN: Duration = Duration::from_secs(1);

@@ -16,7 +16,7 @@ use store::{
 use tokio::time::timeout;
 
 use super::{
-    editions::check_copy, executor::ArchiveExecutor, filter_objects, ledger::Ledger, mend::check_mounted,
+    editions::fetch_copy, executor::ArchiveExecutor, failed::check_mounted, filter_objects, ledger::Ledger,
     room::Room,
 };
 
@@ -56,7 +56,11 @@ impl Reread {
             if fetched.is_err() {
                 check_mounted(&manifest).await.map_err(away)?;
             }
-            fetched
+            // The store answers, so the pass need not wait for this object.
+            fetched.map_err(|error| match error.code() {
+                Code::Unavailable if error.store_cause().is_none() => Error::new(Code::Io, error.message()),
+                _ => error,
+            })
         });
         let fetched = fetched.await;
         if fetched.as_ref().is_ok_and(|object| object.edition() != edition) {
@@ -74,13 +78,7 @@ impl Reread {
         let (store, id) = (self.store.clone(), listed.summary().id());
         let is_local = || Error::new(Code::Unavailable, format!("segment {id} is not in the cold tier"));
         let object = ObjectRef::of_stub(id, listed.stub().ok_or_else(is_local)?);
-        let fetch = async move {
-            let path = Path::new(store.place()).join(object.name().as_str());
-            let copy =
-                Segment::from_file(fetched::fetch(&*store, &object).await?, &path, BlockCache::scratch())?;
-            check_copy(&copy, &listed).map(|()| Arc::new(copy))
-        };
-        self.executor.run(fetch).await
+        self.executor.run(fetch_copy(store, listed, object)).await
     }
 
     /// Whether the archive should have the filter that starts with `own`, and has none or one with another head.

@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use base::backoff::Backoff;
 use futures_util::future::{join, join_all};
 use proof::{
     error::{Code, Error, Result},
@@ -30,8 +31,8 @@ use store::{
 use tokio::time::{Instant, sleep};
 
 use super::{
-    backoff::Backoff,
     executor::ArchiveExecutor,
+    failed::Failed,
     filter_objects::{self, Upload, may_archive, name_of},
     ledger::Ledger,
     room::Room,
@@ -72,8 +73,14 @@ struct Listing {
     /// Their filters there lack times that the heads here have, because the archive has refused to replace them.
     outdated: BTreeSet<SegmentId>,
     at: Instant,
-    /// After this time the archive is asked again for the absent ones: the leader may not have copied them yet.
-    patience: Duration,
+    /// When the archive is asked again for the absent ones: the leader may not have copied them yet.
+    relisting: Backoff,
+}
+
+/// The filters that cannot be copied.
+struct Uncopied {
+    uploads: Failed,
+    downloads: Failed,
 }
 
 impl FilterCopies {
@@ -95,6 +102,13 @@ impl FilterCopies {
     async fn copy(mut self) {
         let (mut backoff, mut listing) = (Backoff::new(PAUSE, self.retry_max), None);
         let (mut done, mut again_at) = (None, Instant::now());
+        let mut uncopied = Uncopied {
+            uploads: Failed::new("cannot archive a search filter; retrying", self.retry_max),
+            downloads: Failed::new(
+                "cannot fetch a search filter, so searches may download its segment; retrying",
+                self.retry_max,
+            ),
+        };
         loop {
             sleep(PAUSE).await;
             let state = &self.ledger.state;
@@ -102,21 +116,22 @@ impl FilterCopies {
             if seen == done && Instant::now() < again_at {
                 continue;
             }
-            match self.round(&mut listing).await {
+            match self.round(&mut listing, &mut uncopied).await {
                 Ok(()) => {
                     backoff.reset();
                     (done, again_at) = (seen, Instant::now() + IDLE_PAUSE);
                 }
                 Err(error) => {
-                    // The archive stage reports a store that fails.
-                    base::debug!(%error, archive = self.store.place(), "search filters cannot be copied now");
+                    if backoff.failures() == 0 {
+                        base::warn!(%error, archive = self.store.place(), "cannot copy search filters; retrying");
+                    }
                     backoff.wait().await;
                 }
             }
         }
     }
 
-    async fn round(&mut self, listing: &mut Option<Listing>) -> Result<()> {
+    async fn round(&mut self, listing: &mut Option<Listing>, uncopied: &mut Uncopied) -> Result<()> {
         let sealed = self.ledger.state.sealed().clone();
         let (to_archive, wanted) = self.sort(&sealed);
         if to_archive.is_empty() && wanted.is_empty() {
@@ -127,8 +142,8 @@ impl FilterCopies {
         if !to_archive.is_empty() {
             listing.there = &listing.there - &sealed.search_filters().take_replaced();
         }
-        let uploaded = self.upload_all(&manifest, to_archive, listing).await;
-        self.download_all(wanted, listing).await.and(uploaded)
+        let uploaded = self.upload_all(&manifest, to_archive, listing, &mut uncopied.uploads).await;
+        self.download_all(&manifest, wanted, listing, &mut uncopied.downloads).await.and(uploaded)
     }
 
     async fn upload_all(
@@ -136,23 +151,31 @@ impl FilterCopies {
         manifest: &Manifest,
         segments: Vec<Arc<ListedSegment>>,
         listing: &mut Listing,
+        failed: &mut Failed,
     ) -> Result<()> {
         for segment in segments {
             let id = segment.summary().id();
-            if !listing.there.contains(&id) {
+            if !listing.there.contains(&id) && failed.is_due(id) {
                 let work = upload(self.ledger.state.clone(), manifest.clone(), self.room.clone(), segment);
-                let is_there = self.executor.run(work).await?;
-                listing.there.extend(is_there.then_some(id));
+                let is_there =
+                    failed.note(id, self.executor.run(work).await, manifest, &self.executor).await?;
+                listing.there.extend((is_there == Some(true)).then_some(id));
             }
         }
         Ok(())
     }
 
-    async fn download_all(&self, mut wanted: Vec<Arc<ListedSegment>>, listing: &mut Listing) -> Result<()> {
+    async fn download_all(
+        &self,
+        manifest: &Manifest,
+        mut wanted: Vec<Arc<ListedSegment>>,
+        listing: &mut Listing,
+        failed: &mut Failed,
+    ) -> Result<()> {
         let sealed = self.ledger.state.sealed();
-        wanted.retain(|segment| !listing.outdated.contains(&segment.summary().id()));
+        let id_of = |segment: &Arc<ListedSegment>| segment.summary().id();
+        wanted.retain(|segment| !listing.outdated.contains(&id_of(segment)) && failed.is_due(id_of(segment)));
         for segments in wanted.chunks(DOWNLOADS_MAX) {
-            let id_of = |segment: &Arc<ListedSegment>| segment.summary().id();
             let (there, absent): (Vec<_>, Vec<_>) =
                 segments.iter().partition(|segment| listing.there.contains(&id_of(segment)));
             listing.absent.extend(absent.into_iter().map(id_of));
@@ -170,7 +193,10 @@ impl FilterCopies {
                         listing.there.remove(&id);
                         listing.absent.insert(id);
                     }
-                    downloaded => listing.outdated.extend((!downloaded?).then_some(id)),
+                    downloaded => {
+                        let is_stored = failed.note(id, downloaded, manifest, &self.executor).await?;
+                        listing.outdated.extend((is_stored == Some(false)).then_some(id));
+                    }
                 }
             }
         }
@@ -211,22 +237,24 @@ impl FilterCopies {
         last: &'a mut Option<Listing>,
         wanted: &[Arc<ListedSegment>],
     ) -> Result<&'a mut Listing> {
-        let (mut patience, mut outdated) = (PAUSE, BTreeSet::new());
+        let (mut relisting, mut outdated) = (Backoff::new(PAUSE, self.audit_every), BTreeSet::new());
         if let Some(listing) = last.take() {
             let mut ids = wanted.iter().map(|segment| segment.summary().id());
             if ids.all(|id| listing.there.contains(&id) || listing.absent.contains(&id)) {
-                let age_max = if listing.absent.is_empty() { self.audit_every } else { listing.patience };
-                if listing.at.elapsed() < age_max {
+                if listing.at.elapsed() < self.audit_every
+                    && (listing.absent.is_empty() || !listing.relisting.is_due())
+                {
                     return Ok(last.insert(listing));
                 }
-                patience = listing.patience.saturating_mul(2).min(self.audit_every);
+                relisting = listing.relisting;
             }
             if listing.at.elapsed() < self.audit_every {
                 outdated = listing.outdated;
             }
         }
         let there = self.executor.run(list(self.ledger.state.sealed().clone(), self.store.clone())).await?;
-        Ok(last.insert(Listing { there, absent: BTreeSet::new(), outdated, at: Instant::now(), patience }))
+        relisting.fail();
+        Ok(last.insert(Listing { there, absent: BTreeSet::new(), outdated, at: Instant::now(), relisting }))
     }
 }
 
@@ -321,40 +349,62 @@ pub(super) fn build_before_eviction(state: &State, room: &Room, segment: &Arc<Li
 }
 
 /// Leaves only the heads of the oldest whole filters of cold segments here, once the archive has the files, until all filters fit
-/// into `bytes_max`. False if there is none. Fails if the archive takes none of them.
+/// into `bytes_max`. False if there is none.
 ///
 /// It ends after a moment, so that no segment waits. The caller goes through all segments before each call, so one filter at a
 /// time would make a backlog quadratic.
 pub(super) async fn evict_pages(
+    state: &Arc<State>,
+    manifest: &Manifest,
+    executor: &ArchiveExecutor,
+    room: &Room,
+    bytes_max: u64,
+    failed: &mut Failed,
+) -> Result<bool> {
+    let (sealed, began) = (state.sealed(), Instant::now());
+    let (filters, mut next, mut has_cut, mut awaits_upgrade) =
+        (sealed.search_filters(), SegmentId(0), false, false);
+    let cold = |id| sealed.segment(id).filter(|segment| segment.stub().is_some());
+    while (!has_cut || filters.bytes() > bytes_max)
+        && began.elapsed() < PAUSE
+        && let Some(segment) =
+            filters.oldest_whole(next, |id| failed.is_due(id) && cold(id).is_some()).and_then(cold)
+    {
+        let id = segment.summary().id();
+        let cut = executor.run(cut_to_head(state.clone(), manifest.clone(), room.clone(), segment)).await;
+        let cut = failed.note(id, cut, manifest, executor).await?;
+        has_cut |= cut == Some(true);
+        awaits_upgrade |= cut == Some(false);
+        next = SegmentId(id.0 + 1);
+    }
+    if awaits_upgrade && !has_cut {
+        return Err(Error::new(
+            Code::Unavailable,
+            "search filters cannot be archived until the rolling upgrade is finished",
+        ));
+    }
+    Ok(has_cut)
+}
+
+/// False if the filter has to wait for the end of a rolling upgrade.
+async fn cut_to_head(
     state: Arc<State>,
     manifest: Manifest,
     room: Room,
-    bytes_max: u64,
+    segment: Arc<ListedSegment>,
 ) -> Result<bool> {
-    let (sealed, began) = (state.sealed(), Instant::now());
-    let (filters, mut next, mut stays, mut has_cut) = (sealed.search_filters(), SegmentId(0), None, false);
-    let cold = |id| sealed.segment(id).filter(|segment| segment.stub().is_some());
-    while (!has_cut || filters.bytes() > bytes_max && began.elapsed() < PAUSE)
-        && let Some(segment) = filters.oldest_whole(next, |id| cold(id).is_some()).and_then(cold)
-    {
-        let id = segment.summary().id();
-        let is_there = upload(state.clone(), manifest.clone(), room.clone(), segment.clone()).await?;
-        let _alone = sealed.lock_file(id).await;
-        if cold(id).is_some_and(|now| now.edition() == segment.edition()) {
-            if is_there {
-                filters.keep_only_head(&segment)?;
-                has_cut = true;
-            } else {
-                stays = Some(id);
-            }
-        }
-        next = SegmentId(id.0 + 1);
+    let (sealed, id) = (state.sealed(), segment.summary().id());
+    let is_there = upload(state.clone(), manifest, room, segment.clone()).await?;
+    let _alone = sealed.lock_file(id).await;
+    if sealed.segment(id).is_none_or(|now| now.stub().is_none() || now.edition() != segment.edition()) {
+        return Ok(true);
     }
-    let why = |id| {
-        format!(
-            "the filter of segment {id} cannot be archived now: a rolling upgrade is not finished, the filter is damaged, or the \
-             segment's object is missing or being rewritten"
-        )
-    };
-    stays.filter(|_| !has_cut).map_or(Ok(has_cut), |id| Err(Error::new(Code::Unavailable, why(id))))
+    if is_there {
+        return sealed.search_filters().keep_only_head(&segment).map(|()| true);
+    }
+    if !may_archive(&state, VERSION) {
+        return Ok(false);
+    }
+    let why = "the filter cannot be archived now: it is damaged, or the segment's object is missing or being rewritten";
+    Err(Error::new(Code::Unavailable, why))
 }

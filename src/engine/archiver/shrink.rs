@@ -5,6 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use base::backoff::{Backoff, Retries};
 use proof::{
     error::{Code, Result},
     types::SegmentId,
@@ -14,8 +15,9 @@ use tokio::time::sleep;
 
 use super::{executor::ArchiveExecutor, room::Room};
 
-/// Between two looks, and after a failure.
+/// Between two looks, and after the first failure.
 const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_MAX: Duration = Duration::from_secs(60);
 
 /// The loop.
 #[derive(Debug)]
@@ -28,42 +30,61 @@ pub(super) struct Shrink {
 impl Shrink {
     /// Goes on until its task is ended.
     pub async fn run(self) {
-        let (mut next, mut looked_at, mut is_failing) = (0, SegmentId(0), false);
+        let (mut next, mut looked_at) = (0, SegmentId(0));
+        let (mut backoff, mut failed) = (Backoff::new(PAUSE, RETRY_MAX), Retries::new(PAUSE, RETRY_MAX));
         loop {
             sleep(PAUSE).await;
             let sealed = self.sealed.next_id();
-            if sealed == looked_at {
+            if !backoff.is_due() || sealed == looked_at && failed.due().next().is_none() {
                 continue;
             }
-            match self.shrink_from(&mut next).await {
-                Ok(()) => (looked_at, is_failing) = (sealed, false),
-                Err(error) if !std::mem::replace(&mut is_failing, true) => {
-                    base::warn!(%error, "cannot drop expired idempotency keys from a stub; retrying");
+            match self.shrink_from(&mut next, &mut failed).await {
+                Ok(()) => {
+                    backoff.reset();
+                    looked_at = sealed;
                 }
-                Err(_) => {}
+                Err(error) => {
+                    if backoff.failures() == 0 {
+                        base::warn!(%error, "cannot drop expired idempotency keys from stubs; retrying");
+                    }
+                    backoff.fail();
+                }
             }
         }
     }
 
-    /// Deals with the segments from `next` on whose outcomes have expired.
-    async fn shrink_from(&self, next: &mut u64) -> Result<()> {
+    /// Deals with the segments from `next` on whose outcomes have expired, and then with those that have `failed` before.
+    async fn shrink_from(&self, next: &mut u64, failed: &mut Retries<SegmentId>) -> Result<()> {
         let end = {
             let segments = self.sealed.segments();
             IdempotencyWindow::behind(&segments)?.expired(&segments) as u64
         };
         let (mut stubs, mut freed) = (0_u64, 0);
-        while *next < end {
-            let flags = self.sealed.segment(SegmentId(*next)).map(|segment| segment.flags());
-            if flags.is_some_and(|flags| flags.has_idempotency && !flags.has_dropped_idempotency) {
-                let shrink = shrink(self.sealed.clone(), self.room.clone(), SegmentId(*next));
-                match self.executor.run(shrink).await {
-                    Ok(bytes) => (stubs, freed) = (stubs + u64::from(bytes > 0), freed + bytes),
-                    // A repair brings the file, whose eviction drops the outcomes.
-                    Err(error) if error.damaged_segment().is_some() => drop(self.sealed.start_repair(&error)),
-                    Err(error) => return Err(error),
+        for id in (*next..end).map(SegmentId).chain(Vec::from_iter(failed.due().copied())) {
+            let flags = self.sealed.segment(id).map(|segment| segment.flags());
+            let shrunk =
+                match flags.is_some_and(|flags| flags.has_idempotency && !flags.has_dropped_idempotency) {
+                    true => self.executor.run(shrink(self.sealed.clone(), self.room.clone(), id)).await,
+                    false => Ok(0),
+                };
+            match shrunk {
+                Ok(bytes) => {
+                    (stubs, freed) = (stubs + u64::from(bytes > 0), freed + bytes);
+                    failed.forget(&id);
+                }
+                // A repair brings the file, whose eviction drops the outcomes.
+                Err(error) if error.damaged_segment().is_some() => {
+                    let _ = self.sealed.start_repair(&error);
+                    failed.forget(&id);
+                }
+                Err(error) if error.code() == Code::DiskFull => return Err(error),
+                Err(error) => {
+                    if failed.fail(id) {
+                        base::warn!(segment = %id, %error, "cannot drop expired idempotency keys from a stub; retrying");
+                    }
                 }
             }
-            *next += 1;
+            *next = (id.0 + 1).max(*next);
         }
         match stubs {
             0 => {}

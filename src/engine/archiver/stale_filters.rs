@@ -11,7 +11,7 @@
 
 use std::{collections::BTreeSet, path::Path, sync::Arc, time::Duration};
 
-use base::threads::behind_others;
+use base::{backoff::Backoff, threads::behind_others};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use proof::{
@@ -31,12 +31,11 @@ use store::{
 use tokio::time::{Instant, sleep};
 
 use super::{
-    backoff::Backoff,
     editions::check_copy,
     executor::ArchiveExecutor,
+    failed::{Failed, check_mounted},
     filter_objects::{self, Upload, may_archive},
     ledger::Ledger,
-    mend::check_mounted,
     room::Room,
 };
 
@@ -61,32 +60,43 @@ pub(super) struct StaleFilters {
 }
 
 /// How far the loop has come under the present settings and leader.
-#[derive(Default)]
 struct Sweep {
     /// The next segments lie before this one. After the oldest, the sweep starts again with the newest.
     before: Option<SegmentId>,
-    /// Segments whose rebuild has failed for a cause of their own, such as a damaged object.
+    /// Segments whose rebuild has failed for a lasting cause, such as a damaged object.
     failed: BTreeSet<SegmentId>,
+    /// Those for which the store has refused a request.
+    refused: Failed,
     /// A filter that is built and not stored yet. A retry needs no second download.
     built: Option<(Arc<ListedSegment>, Bytes)>,
+}
+
+impl Sweep {
+    const fn new(retry_max: Duration) -> Self {
+        let refused = Failed::new(
+            "cannot renew a search filter, so searches by time download its segment; retrying",
+            retry_max,
+        );
+        Self { before: None, failed: BTreeSet::new(), refused, built: None }
+    }
 }
 
 impl StaleFilters {
     /// Goes on until its task is ended.
     pub(super) async fn run(mut self) {
-        let (mut backoff, mut sweep) = (Backoff::new(PAUSE, self.retry_max), Sweep::default());
+        let (mut backoff, mut sweep) = (Backoff::new(PAUSE, self.retry_max), Sweep::new(self.retry_max));
         let (mut seen, mut began) = (None, Instant::now());
-        let (mut patience, mut again_at) = (PAUSE, Instant::now());
+        let mut for_leader = Backoff::new(PAUSE, self.audit_every);
         loop {
             let leader = self.consensus.leader().map(|(id, _)| id);
             let now = Some((self.sealed().search_filters().settings().1, leader));
             if now != seen {
-                (seen, sweep, began) = (now, Sweep::default(), Instant::now());
-                (patience, again_at) = (PAUSE, began);
+                (seen, sweep, began) = (now, Sweep::new(self.retry_max), Instant::now());
+                for_leader.reset();
             } else if began.elapsed() >= self.audit_every {
                 (sweep.failed, began) = (BTreeSet::new(), Instant::now());
             }
-            let is_waiting = Instant::now() < again_at || self.room.is_short();
+            let is_waiting = !for_leader.is_due() || self.room.is_short();
             let segments = if is_waiting { Vec::new() } else { self.next_segments(&sweep) };
             let Some(oldest) = segments.last().map(|segment| segment.summary().id()) else {
                 sweep.before.take_if(|_| !is_waiting);
@@ -98,16 +108,16 @@ impl StaleFilters {
                     backoff.reset();
                     sweep.before = Some(oldest);
                     if has_advanced {
-                        patience = PAUSE;
+                        for_leader.reset();
                     } else {
                         // The leader has not come this far, and may never.
-                        again_at = Instant::now() + patience;
-                        patience = patience.saturating_mul(2).min(self.audit_every);
+                        for_leader.fail();
                     }
                 }
                 Err(error) => {
-                    // The archive stage reports a store that fails.
-                    base::debug!(%error, archive = self.store.place(), "stale search filters cannot be renewed now");
+                    if backoff.failures() == 0 {
+                        base::warn!(%error, archive = self.store.place(), "cannot renew stale search filters; retrying");
+                    }
                     backoff.wait().await;
                 }
             }
@@ -127,7 +137,9 @@ impl StaleFilters {
         let (sealed, before) = (self.sealed(), sweep.before.unwrap_or(SegmentId(u64::MAX)));
         sealed.search_filters().with_times(|times| {
             let stale = times.stale().range(..before.min(sealed.cold_end())).rev();
-            let segments = stale.filter(|id| !sweep.failed.contains(id)).filter_map(|id| sealed.segment(*id));
+            let segments = stale
+                .filter(|id| !sweep.failed.contains(id) && sweep.refused.is_due(**id))
+                .filter_map(|id| sealed.segment(*id));
             segments.filter(|segment| segment.stub().is_some()).take(HEADS_MAX).collect()
         })
     }
@@ -148,9 +160,17 @@ impl StaleFilters {
                 segment.clone(),
             ))
         });
-        let taken = join_all(fetches).await.into_iter().collect::<Result<Vec<_>>>()?;
-        let manifest = self.ledger.manifest(&self.store)?.filter(|_| rebuilds);
-        let Some(manifest) = manifest else { return Ok(taken.contains(&true)) };
+        let taken = join_all(fetches).await;
+        let Some(manifest) = self.ledger.manifest(&self.store)? else { return Ok(false) };
+        let mut has_new_head = false;
+        for (segment, taken) in segments.iter().zip(taken).filter(|(_, taken)| *taken != Ok(false)) {
+            has_new_head |=
+                sweep.refused.note(segment.summary().id(), taken, &manifest, &self.executor).await?.is_some();
+        }
+        if !rebuilds {
+            return Ok(has_new_head);
+        }
+        segments.retain(|segment| sweep.refused.is_due(segment.summary().id()));
         for segment in segments {
             // New records go first.
             while self.rebuilds() && self.ledger.state.archived().end < sealed.next_id().0 {
@@ -170,7 +190,11 @@ impl StaleFilters {
                     self.executor.run(async move { check_mounted(&manifest).await }).await?;
                     base::warn!(segment = %id, %error, "cannot rebuild a search filter; searches by time download the segment");
                 }
-                rebuilt => rebuilt?,
+                rebuilt => {
+                    if sweep.refused.note(id, rebuilt, &manifest, &self.executor).await?.is_none() {
+                        continue;
+                    }
+                }
             }
             sweep.built = None;
             if filters.settings().1 != settings {

@@ -10,17 +10,17 @@
 //! it cannot read back itself stays. In a cluster of several members it stays, too, unless all of them have put their
 //! mark into that very store: a directory that each node has for itself holds nothing for the others. So tiering is
 //! switched on for all members, or for none. Which files leave first is by number; the newest segment never does, nor
-//! one that may hold the link to the epoch before, which has to be read before the archive can be.
+//! one that may hold the link to the epoch before, which has to be read before the archive can be. The segment with the newest
+//! retention record stays or comes back while the disk has room, because a hold must not need the archive. A segment that fails by
+//! itself is set aside, and the next one leaves instead.
 //!
 //! Search filters count towards the bound. Those of cold segments are cut to their heads, oldest first, once the bound cannot
 //! be met by segments alone; `search_filters` brings them back when they fit.
 //!
-//! This module does not own how a file is exchanged for its stub (`sealed`), nor how records are read then
+//! This module does not own how a file is exchanged for its stub (`evict`), nor how records are read then
 //! (`sealed::cold`).
 
 use std::{
-    collections::BTreeSet,
-    path::Path,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -28,26 +28,36 @@ use std::{
     time::Duration,
 };
 
-use base::env::Clock;
+use base::{
+    backoff::{Backoff, Retries},
+    env::Clock,
+};
 use proof::{
     error::{Code, Error, Result},
+    retention::RETENTION_KEY,
     types::{NodeId, SegmentId, TimestampMs},
 };
 use replication::raft::Consensus;
 use store::{
-    archive::{Epoch, Manifest, Progress, Store, fetched, marks},
+    archive::{Epoch, Manifest, Progress, Store, marks},
     sealed::{ListedSegment, Lookup},
-    segment::{BlockCache, Segment},
-    state::{State, idempotency_window::IdempotencyWindow, link::Link},
+    state::link::Link,
 };
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
-use super::{backoff::Backoff, executor::ArchiveExecutor, ledger::Ledger, room::Room, search_filters};
+use super::{
+    evict::{Eviction, bring_back, evict, shared_store},
+    executor::ArchiveExecutor,
+    failed::{self, Failed, is_of_one_segment},
+    ledger::Ledger,
+    room::Room,
+    search_filters,
+};
 
 /// Between two looks.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// After a search filter has failed to leave.
+/// After search filters have failed to leave for a cause that they share.
 const FILTERS_RETRY: Duration = Duration::from_secs(5);
 
 /// What the stage stands on.
@@ -89,13 +99,17 @@ pub(super) struct TierOptions {
 pub struct Tier {
     deps: TierDeps,
     options: TierOptions,
-    /// Whose objects are damaged: all others are tried before them.
-    left: BTreeSet<SegmentId>,
+    /// The segments that have failed by themselves.
+    aside: Retries<SegmentId>,
+    /// Whether the last attempt has set a segment aside. Another has the next turn then, however many wait for a retry.
+    has_set_aside: bool,
     /// What was said last of why nothing leaves.
     last_logged: Option<String>,
     is_marked: bool,
     has_reserve: bool,
-    filters_failed_at: Option<Instant>,
+    filters: Failed,
+    filters_backoff: Backoff,
+    return_backoff: Backoff,
 }
 
 /// A segment, as far as it matters here.
@@ -162,59 +176,81 @@ impl Tier {
         Self {
             deps,
             options,
-            left: BTreeSet::new(),
+            aside: failed::retries(options.retry_max),
+            has_set_aside: false,
             last_logged: None,
             is_marked: false,
             has_reserve: false,
-            filters_failed_at: None,
+            filters: Failed::new("cannot evict a search filter; retrying", options.retry_max),
+            filters_backoff: Backoff::new(FILTERS_RETRY, options.retry_max),
+            return_backoff: Backoff::new(PAUSE, failed::pause_max(options.retry_max)),
         }
     }
 
     /// Goes on until its task is ended.
     pub async fn run(mut self) {
-        let retry_min = PAUSE.min(self.options.retry_max);
-        let mut backoff = Backoff::new(retry_min, self.options.retry_max);
-        let mut forget_at = Instant::now() + self.options.retry_max;
+        let mut backoff = Backoff::new(PAUSE, self.options.retry_max);
         loop {
             let is_short = self.deps.room.is_short();
-            let next = self.due(is_short);
-            let due = if let Due::Segment(id) = next { Some(id) } else { None };
-            self.keep_reserve(!is_short || due.is_some()).await;
-            if due.is_none() && self.left.is_empty() {
+            let kept = self.segment_of_retention().filter(|_| !is_short);
+            let (due, is_held_up) = self.due(is_short, kept.as_ref().map(|kept| kept.summary().id()));
+            let is_evicting = matches!(due, Due::Segment(_));
+            self.keep_reserve(!is_short || is_evicting).await;
+            if is_evicting {
+                self.deps.progress.note_evicting(None);
+            } else if !is_held_up {
                 self.deps.progress.note_evicted();
             }
-            if (due.is_none() || self.last_logged.is_some()) && Instant::now() >= forget_at {
-                // Somebody may have put them right. Not before all others had their turn: one that is damaged for good
-                // would hold them up for good.
-                self.left.clear();
-                forget_at = Instant::now() + self.options.retry_max;
+            if let Some(kept) = kept {
+                self.keep_local(&kept).await;
             }
-            if due.is_some() {
-                self.deps.progress.note_evicting(None);
-            }
-            match self.step(next).await {
-                Ok(has_evicted) => {
+            self.has_set_aside = false;
+            match self.step(due).await {
+                Ok(has_worked) => {
                     backoff.reset();
-                    if !has_evicted {
+                    if !has_worked {
                         sleep(PAUSE).await;
                     }
                 }
                 Err(error) => {
                     self.log_once(&error);
-                    let due = due.inspect(|_| self.deps.progress.note_evicting(Some(&error)));
-                    if let Some(id) = due.filter(|_| self.is_marked && error.code() == Code::Corrupt) {
-                        self.skip_damaged(id, &error);
-                        forget_at = Instant::now() + self.options.retry_max;
-                        sleep(retry_min).await;
-                    } else {
-                        backoff.wait_unless(is_short).await;
+                    if is_evicting {
+                        self.deps.progress.note_evicting(Some(&error));
                     }
+                    backoff.wait_unless(is_short).await;
                 }
             }
         }
     }
 
-    /// Puts this member's mark into its store, as soon as that is the ledger's, and then lets a file go. True if one has left.
+    /// The segment with the newest sealed retention record.
+    fn segment_of_retention(&self) -> Option<Arc<ListedSegment>> {
+        let sealed = self.deps.ledger.state.sealed();
+        // Retention reports a key that cannot be looked up.
+        sealed.segment_of(sealed.newest(RETENTION_KEY).ok()??.0)
+    }
+
+    /// Fetches that segment if a join, a restore or a full disk has left only its stub.
+    async fn keep_local(&mut self, segment: &ListedSegment) {
+        let TierDeps { ledger, store, executor, room, .. } = &self.deps;
+        if segment.stub().is_none()
+            || !self.return_backoff.is_due()
+            || room.for_copies_bytes() < segment.stored_bytes()
+        {
+            return;
+        }
+        let id = segment.summary().id();
+        let Err(error) = executor.run(bring_back(ledger.state.sealed().clone(), store.clone(), id)).await
+        else {
+            return self.return_backoff.reset();
+        };
+        if self.return_backoff.failures() == 0 {
+            base::warn!(segment = %id, %error, "cannot fetch the segment with the newest retention record; retrying");
+        }
+        self.return_backoff.fail();
+    }
+
+    /// Puts this member's mark into its store, as soon as that is the ledger's, and then lets a file go. True if there may be more to do.
     async fn step(&mut self, due: Due) -> Result<bool> {
         let Some(manifest) = self.deps.ledger.manifest(&self.deps.store)? else { return Ok(false) };
         if !self.is_marked {
@@ -234,18 +270,29 @@ impl Tier {
     /// Cuts the oldest filters of cold segments to their heads. True if it did. Failures have a pause of their own, so that they
     /// delay no segment.
     async fn evict_filter_pages(&mut self, manifest: Manifest, bytes_max: u64) -> bool {
-        if self.filters_failed_at.is_some_and(|at| at.elapsed() < FILTERS_RETRY) {
+        if !self.filters_backoff.is_due() {
             return false;
         }
         let TierDeps { ledger, store, executor, room, .. } = &self.deps;
-        let evicted = executor
-            .run(search_filters::evict_pages(ledger.state.clone(), manifest, room.clone(), bytes_max))
-            .await;
-        if let (Err(error), None) = (&evicted, self.filters_failed_at) {
-            let archive = store.place();
-            base::warn!(%error, archive, "cannot evict search filters, although local files exceed storage.tiering.local_bytes_max");
+        let evicted = search_filters::evict_pages(
+            &ledger.state,
+            &manifest,
+            executor,
+            room,
+            bytes_max,
+            &mut self.filters,
+        )
+        .await;
+        match &evicted {
+            Ok(_) => self.filters_backoff.reset(),
+            Err(error) => {
+                if self.filters_backoff.failures() == 0 {
+                    let archive = store.place();
+                    base::warn!(%error, archive, "cannot evict search filters, although local files exceed storage.tiering.local_bytes_max");
+                }
+                self.filters_backoff.fail();
+            }
         }
-        self.filters_failed_at = evicted.is_err().then(Instant::now);
         evicted == Ok(true)
     }
 
@@ -261,17 +308,24 @@ impl Tier {
         }
     }
 
-    /// Has the damage mended that keeps a file from leaving: the file's own, or that of its object.
-    fn skip_damaged(&mut self, id: SegmentId, error: &Error) {
-        self.left.insert(id);
-        if !self.deps.ledger.state.sealed().start_repair(error) {
-            self.deps.progress.suspect(id);
+    /// Lets the next segment leave instead. Damage is mended meanwhile: the file's own, or that of its object.
+    fn set_aside(&mut self, id: SegmentId, error: &Error) {
+        let TierDeps { ledger, store, progress, .. } = &self.deps;
+        self.has_set_aside = true;
+        if self.aside.fail(id) {
+            base::warn!(segment = %id, %error, archive = store.place(), "cannot evict a segment; evicting others, and retrying later");
+        }
+        progress.note_evicting(Some(error));
+        if !ledger.state.sealed().start_repair(error) && error.code() == Code::Corrupt {
+            progress.suspect(id);
         }
     }
 
     /// What is to leave next. On a disk that `is_short` of room, neither bound nor age keeps one. Nor does the log decide
     /// then what is archived, because it may be waiting for that room: the manifest does.
-    fn due(&self, is_short: bool) -> Due {
+    ///
+    /// Also says whether a segment would leave that is set aside.
+    fn due(&self, is_short: bool, kept: Option<SegmentId>) -> (Due, bool) {
         let TierDeps { ledger: Ledger { state, epoch, .. }, clock, .. } = &self.deps;
         let segments = state.sealed().segments();
         let link = (*epoch != Epoch::FIRST).then(|| Lookup::of(&Link::key(epoch.0)));
@@ -282,9 +336,7 @@ impl Tier {
                 local_bytes: segment.local_bytes(),
                 is_stub: segment.stub().is_some(),
                 last_timestamp_ms: summary.last_timestamp_ms,
-                may_go: summary.records() > 0
-                    && !segment.flags().is_salvaged
-                    && !self.left.contains(&summary.id()),
+                may_go: summary.records() > 0 && !segment.flags().is_salvaged && Some(summary.id()) != kept,
             }
         };
         let (mut rows, mut options) = (Vec::new(), self.options);
@@ -299,7 +351,9 @@ impl Tier {
         // Records that were written with a clock ahead of this one grow old by those behind them, or the disk would fill.
         let now_ms = clock.now_ms().max(state.last_time_ms());
         // The margin keeps a filter from coming back only to be cut again.
-        let taken = staying_bytes(&rows, now_ms, &options) + self.options.local_bytes_max / 16;
+        let aside = may_leave(&rows, now_ms, &options).filter(|row| self.aside.has_failed(&row.id));
+        let aside_bytes: u64 = aside.map(|row| row.local_bytes).sum();
+        let taken = staying_bytes(&rows, now_ms, &options) + aside_bytes + self.options.local_bytes_max / 16;
         self.deps.filter_bytes_max.store(options.local_bytes_max.saturating_sub(taken), Relaxed);
         let filter_bytes = state.sealed().search_filters().bytes();
         let with_filters = if is_short { 0 } else { options.local_bytes_max };
@@ -308,31 +362,44 @@ impl Tier {
         if is_short {
             (archived, options.age_min) = (SegmentId(u64::MAX), Duration::ZERO);
         }
+        let mut is_held_up = false;
         while let Some(id) = decide(&rows, archived, now_ms, &options) {
+            let waits = |id| !self.aside.is_due(&id) || self.has_set_aside && self.aside.has_failed(&id);
             // The epoch's link stays. Only the segment that is due is asked for it: an old filter has to be read.
-            if link.is_none_or(|link| !segments[id.0 as usize].may_hold(&link).unwrap_or(true)) {
-                return Due::Segment(id);
+            if !waits(id) && link.is_none_or(|link| !segments[id.0 as usize].may_hold(&link).unwrap_or(true))
+            {
+                return (Due::Segment(id), is_held_up);
             }
-            rows.iter_mut().filter(|row| row.id == id).for_each(|row| row.may_go = false);
+            for row in &mut rows {
+                is_held_up |= waits(row.id);
+                row.may_go &= row.id != id && !waits(row.id);
+            }
         }
         if !must_filters_leave(&rows, now_ms, &options) {
-            return Due::Nothing;
+            return (Due::Nothing, is_held_up);
         }
-        Due::FilterPages(with_filters.saturating_sub(staying_bytes(&rows, now_ms, &options)))
+        (Due::FilterPages(with_filters.saturating_sub(staying_bytes(&rows, now_ms, &options))), is_held_up)
     }
 
+    /// Evicts a segment, or sets it aside. An error means that no other could leave either.
     async fn evict(&mut self, manifest: Manifest, id: SegmentId) -> Result<()> {
         let TierDeps { consensus, ledger, store, node, executor, progress, room, .. } = &self.deps;
-        let members = consensus.positions().members;
-        let others: Vec<NodeId> = members.keys().copied().filter(|member| member != node).collect();
-        let work = evict(ledger.state.clone(), room.clone(), manifest, others, id);
-        let freed = executor.run(work).await;
+        let others = consensus.positions().members.into_keys().filter(|member| member != node).collect();
+        let there = executor.run(shared_store(manifest.clone(), others)).await?;
+        let eviction =
+            executor.run(evict(ledger.state.clone(), room.clone(), manifest.clone(), there, id)).await;
         // The eviction may have used it.
         self.has_reserve = false;
-        let freed = freed?;
-        self.last_logged = None;
-        progress.note_evicted();
-        base::info!(segment = %id, freed, archive = store.place(), "segment moved to the cold tier");
+        match eviction {
+            Ok(Eviction::Done(freed)) => {
+                self.aside.forget(&id);
+                self.last_logged = None;
+                progress.note_evicted();
+                base::info!(segment = %id, freed, archive = store.place(), "segment moved to the cold tier");
+            }
+            Err(error) if is_of_one_segment(&error, &manifest, executor).await => self.set_aside(id, &error),
+            Ok(Eviction::NotArchived(error)) | Err(error) => return Err(error),
+        }
         Ok(())
     }
 
@@ -343,72 +410,6 @@ impl Tier {
             base::warn!(%error, archive, "cannot evict segments, although local files exceed storage.tiering.local_bytes_max");
             self.last_logged = Some(error.message().to_owned());
         }
-    }
-}
-
-/// Reads a segment back and puts a stub in its place; how many bytes that has freed.
-async fn evict(
-    state: Arc<State>,
-    room: Room,
-    manifest: Manifest,
-    others: Vec<NodeId>,
-    id: SegmentId,
-) -> Result<u64> {
-    let sealed = state.sealed();
-    let _alone = sealed.lock_file(id).await;
-    let (store, segments) = (manifest.store(), sealed.segments());
-    let segment = usize::try_from(id.0).ok().and_then(|at| segments.get(at));
-    let segment = segment.ok_or_else(|| Error::new(Code::NotFound, format!("segment {id} not found")))?;
-    let (place, ledger) = (store.place(), manifest.ledger());
-    let unmarked = || Error::new(Code::NotFound, format!("{place} is not an archive, or is still empty"));
-    let there = marks::store_id(&**store, ledger).await?.ok_or_else(unmarked)?;
-    for other in others {
-        marks::check(&**store, ledger, there, other).await?;
-    }
-    let entry = manifest.entry(id).await?;
-    let Some(entry) = entry.filter(|entry| entry.digest == segment.summary().digest) else {
-        let what = format!(
-            "segment {id} is missing from {place}, or differs there; a segment that another node archived elsewhere is \
-             not evicted"
-        );
-        return Err(Error::new(Code::NotFound, what));
-    };
-    let name = entry.object.name();
-    let file = fetched::fetch(&**store, &entry.object).await?;
-    let packed = Segment::from_file(file, Path::new(name.as_str()), BlockCache::scratch())?;
-    if packed.summary().digest != segment.summary().digest {
-        return Err(Error::new(
-            Code::Corrupt,
-            format!("{name} in {place} does not contain the expected segment"),
-        ));
-    }
-    if packed.edition() != segment.edition() {
-        return Err(Error::new(
-            Code::Unavailable,
-            format!(
-                "segment {id} cannot be evicted until retention has rewritten both its file and its object"
-            ),
-        ));
-    }
-    packed.check_blocks()?;
-    // An edition's hashes are not under its digest.
-    if packed.edition() > 0 {
-        super::editions::check_copy(&packed, segment)?;
-    }
-    search_filters::build_before_eviction(&state, &room, segment);
-    if marks::store_id(&**store, ledger).await? != Some(there) {
-        return Err(Error::new(
-            Code::NotFound,
-            format!(
-                "the storage at {place} changed (emptied, remounted or replaced) while local files were being evicted"
-            ),
-        ));
-    }
-    let idempotency = IdempotencyWindow::behind(&sealed.segments())?.of(packed.summary())?;
-    let evict = || sealed.evict(id, &packed, &entry.object.for_stub(), idempotency);
-    match evict() {
-        Err(error) if error.code() == Code::DiskFull && room.release_reserve() => evict(),
-        freed => freed,
     }
 }
 

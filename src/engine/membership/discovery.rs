@@ -25,6 +25,7 @@ use std::{
 };
 
 use base::{
+    backoff::LogThrottle,
     config::{ClusterConfig, value::parse_host_port},
     env::{Clock, Env, Rng},
     tls::ClusterSecrets,
@@ -44,7 +45,7 @@ use super::announcement::{ANNOUNCEMENT_BYTES_MAX, Announcement, AnnouncementKey,
 
 mod peer_table;
 
-use peer_table::{Ignored, LogThrottle, Now, forget, hear};
+use peer_table::{Ignored, Now, forget, hear};
 pub use peer_table::{PeerTable, Seen};
 
 /// Ports that nodes of one machine share among them.
@@ -148,8 +149,8 @@ impl Discovery {
             presence,
             called,
             seen: seen_by,
-            said: LogThrottle::at_most(SAID_MAX),
-            said_of_anybody: LogThrottle::at_most(SAID_OF_ANYBODY_MAX),
+            said: LogThrottle::new(SAID_MAX, Duration::MAX),
+            said_of_anybody: LogThrottle::new(SAID_OF_ANYBODY_MAX, Duration::MAX),
             started_ms: env.clock.now_ms(),
             sequence: 0,
             clock: env.clock.clone(),
@@ -296,7 +297,7 @@ impl Running {
         let announcement =
             Announcement { presence, timestamp_ms: self.clock.now_ms(), sequence: self.sequence };
         let Some(datagram) = announcement.encode(&AnnouncementKey::of(&self.secrets.own())) else {
-            if self.said.is_new("unsound".into()) {
+            if self.said.is_new("unsound") {
                 base::warn!(?announcement.presence, "discovery: cannot announce this node");
             }
             return;
@@ -306,7 +307,7 @@ impl Running {
             for port in host.port()..=last {
                 let target = SocketAddr::new(host.ip(), port);
                 let Err(error) = self.socket.send_to(&datagram, target).await else { continue };
-                if self.said.is_new(format!("unsent {host}")) {
+                if self.said.is_new(&format!("unsent {host}")) {
                     base::info!(to = %host.ip(), %error, "discovery: failed to send an announcement");
                 }
                 break;
@@ -342,7 +343,7 @@ impl Running {
         });
         match (ignored, twice) {
             (Some(why), _) => self.log_ignored(from, &why),
-            (None, Some(raft_addr)) if self.said.is_new(format!("twice {node_id}")) => {
+            (None, Some(raft_addr)) if self.said.is_new(&format!("twice {node_id}")) => {
                 base::warn!(node_id, %from, raft_addr, "discovery: two processes announce the same node id");
             }
             (None, _) => {}
@@ -361,7 +362,7 @@ impl Running {
             Ignored::Unreadable(_) => &mut self.said_of_anybody,
             _ => &mut self.said,
         };
-        if said.is_new(format!("{from} {reason}")) {
+        if said.is_new(&format!("{from} {reason}")) {
             base::warn!(%from, %why, "discovery: ignoring an announcement (logged only once)");
         }
     }

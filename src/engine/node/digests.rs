@@ -10,7 +10,7 @@
 
 use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::Duration};
 
-use base::{access::Scope, memory::Meter};
+use base::{access::Scope, backoff::Backoff, memory::Meter};
 use proof::{
     error::{Code, Error, Result},
     proof::stream::Digest,
@@ -21,7 +21,10 @@ use proof::{
 use replication::pipeline::ingest::Ingest;
 use search::query::{LogQuery, Selector};
 use serde::{Deserialize, Serialize};
-use store::state::batch::{Condition, Draft};
+use store::{
+    archive::store::is_denied,
+    state::batch::{Condition, Draft},
+};
 use tokio::time::sleep;
 
 use super::NodeInfo;
@@ -116,7 +119,7 @@ struct Mark {
 struct Finished {
     size: Seq,
     time_ms: TimestampMs,
-    /// None if the next round has to go through all segments, because of a loss.
+    /// None if the next round has to go through all segments, because this one has left a stream out.
     covered: Option<Seq>,
     has_streams: bool,
     idle_due_ms: Idle<TimestampMs>,
@@ -153,6 +156,8 @@ pub(super) struct Rounds {
     finished: Option<Finished>,
     /// No event that needs a round lies before this position.
     idle_end: Seq,
+    /// Why the newest round has left a stream out.
+    denied: Option<Error>,
 }
 
 impl Rounds {
@@ -164,16 +169,23 @@ impl Rounds {
         every_secs: Option<u64>,
     ) -> Self {
         let searcher = Searcher::for_digests(reader, node.repairs.clone());
-        Self { node, proofs, retainer, searcher, every_secs, finished: None, idle_end: Seq(0) }
+        Self { node, proofs, retainer, searcher, every_secs, finished: None, idle_end: Seq(0), denied: None }
     }
 
     pub(super) async fn run(mut self) {
-        let mut wait = LOOK_EVERY;
+        let (mut backoff, mut wait) = (Backoff::new(2 * LOOK_EVERY, BACKOFF_MAX), LOOK_EVERY);
         while self.every_secs != Some(0) {
             sleep(wait).await;
-            let error = self.step_within_room().await.err().filter(|_| self.node.consensus.can_commit());
+            let error = self.step_within_room().await.err();
+            let leads = self.node.consensus.can_commit();
+            wait = if error.is_some() && leads {
+                backoff.fail()
+            } else {
+                backoff.reset();
+                LOOK_EVERY
+            };
+            let error = error.or_else(|| self.denied.clone()).filter(|_| leads);
             let was_failing = self.node.digests_fail.swap(error.is_some(), Relaxed);
-            wait = if error.is_some() { (2 * wait).min(BACKOFF_MAX) } else { LOOK_EVERY };
             match error {
                 Some(error) if !was_failing => {
                     base::warn!(%error, "digest round delayed; writes are not affected")
@@ -221,7 +233,9 @@ impl Rounds {
             reader.barrier(Consistency::Linearizable).await?;
             self.searcher.advance(Scope::Open);
             match record(&self.searcher, mark).await {
-                Err(error) if error.loss().is_some() => self.finished = Some(Finished::empty(mark, 0)),
+                Err(error) if error.loss().is_some() || is_denied(&error) => {
+                    self.finished = Some(Finished::empty(mark, 0))
+                }
                 record => return self.finish(ingest, record?).await,
             }
         }
@@ -288,6 +302,7 @@ impl Rounds {
         let digests = Digests::new(self.searcher.clone()).with_tree(self.node.tree.clone());
         let (template, size) = (digests.template(&mark).await?, mark.seq);
         let (mut round, time_ms) = (Finished::empty(size, mark.timestamp_ms), mark.timestamp_ms);
+        let mut denied = None;
         if start == template.start {
             let is_witnessed = !self.node.witnesses.is_empty();
             let wanted =
@@ -297,7 +312,9 @@ impl Rounds {
                 let pass = digests.of_round(&template, (Seq(from), wanted), after).await?;
                 (quiet, dormant) = (quiet + pass.idle.quiet, dormant + pass.idle.dormant);
                 round.has_streams |= !pass.links.is_empty() || quiet + dormant > 0;
-                is_complete &= self.put_digests(ingest, &digests, &template, &pass.links).await?;
+                denied = denied.or(pass.denied);
+                is_complete &=
+                    self.put_digests(ingest, &digests, &template, &pass.links, &mut denied).await?;
                 after = pass.last;
                 if after.is_none() {
                     break;
@@ -313,16 +330,21 @@ impl Rounds {
             }
         }
         self.finished = Some(round);
+        self.denied = denied.map(|(stream, error)| {
+            Error::new(error.code(), format!("the stream {stream} gets no digest: {error}"))
+        });
         self.keep_cosignatures(ingest, WITNESSES_TIMEOUT).await
     }
 
-    /// False if a stream gets no digest, because the mark's own segment has lost some of its events since.
+    /// False if a stream gets no digest, because the mark's own segment has lost some of its events since, or because the
+    /// archive has `denied` an object.
     async fn put_digests(
         &self,
         ingest: &Ingest,
         digests: &Digests,
         template: &Digest,
         links: &BTreeMap<StreamName, Option<Chain>>,
+        denied: &mut Option<(StreamName, Error)>,
     ) -> Result<bool> {
         let mut is_complete = true;
         let streams: Vec<_> = links.keys().cloned().collect();
@@ -337,7 +359,14 @@ impl Rounds {
                 if self.searcher.reader().expired_part(&stream, Seq(template.size))?.is_some() {
                     continue;
                 }
-                let Some(digest) = self.node.state.sealed().unless_lost(digest)? else {
+                let digest = match digest {
+                    Err(error) if is_denied(&error) => {
+                        denied.get_or_insert((stream, error));
+                        None
+                    }
+                    digest => self.node.state.sealed().unless_lost(digest)?,
+                };
+                let Some(digest) = digest else {
                     is_complete = false;
                     continue;
                 };

@@ -568,6 +568,8 @@ pub(super) fn vitals(
             no_writes.map(|refused| Trouble { what: refused.reason.slug().into(), why: refused.why });
         let archive = serving.get().map(NodeInfo::own_archive_condition);
         let no_archive = archive.and_then(|(what, why)| Some(Trouble { what: what.into(), why: why? }));
+        let reached_at =
+            serving.get().and_then(|node| node.archive.ok_at().filter(|_| node.archive.failure().is_none()));
         let disk_free_bytes = wal.disk().map(|disk| disk.free);
         let leads = serving.get().filter(|node| node.consensus.is_leader());
         let cosigned = leads.map(|node| node.witnesses.cosigned.all()).unwrap_or_default();
@@ -582,6 +584,7 @@ pub(super) fn vitals(
             clock_ms,
             no_writes,
             no_archive,
+            archive_reached_ms_ago: reached_at.and_then(|at| at.elapsed().as_millis().try_into().ok()),
             disk_free_bytes,
             cosigned,
             authentication,

@@ -20,7 +20,7 @@ use std::{
 
 use base::{
     config::{Config, ExtraConfig, S3Config},
-    data_dir::{Lock, files::WAL_DIR, signing_key},
+    data_dir::{Lock, signing_key},
     env::Env,
     planted::is_planted,
     runtime::Task,
@@ -206,8 +206,8 @@ async fn attempt(
     if let (Some(Ok(store)), Some(bucket)) = (&store, &options.bucket) {
         store.follow_credentials(bucket.clone());
     }
-    // Only log, segments and high-water mark are watched: a hanging archive stops no write.
-    let disk = WatchedDisk::new(env.io.clone(), &config.node.data_dir.join(WAL_DIR));
+    // Only log, segments and high-water mark are watched: a hanging archive or search filter stops no write.
+    let disk = WatchedDisk::new(env.io.clone(), &config.node.data_dir);
     let watched = Env { io: Arc::new(disk.clone()), ..env.clone() };
     let start = Start { env, config, bootstrap, options, began, identity, store, witnesses, disk };
     let wal = WalOptions { tail_weight, ..options.wal.clone() };
@@ -565,7 +565,7 @@ impl Start<'_> {
         archiver: Archiver,
     ) -> Result<Node> {
         let Self { env, config, .. } = *self;
-        let pipeline = self.start_pipeline(&storage, &mut joined).await;
+        let pipeline = self.start_pipeline(&storage, &mut joined, &archiver).await;
         let Storage { background, signer, mark, wal, state, tree, gauges, .. } = storage;
         let (checkpoints, cosigned) = (background.checkpoint.subscribe(), self.witnesses.cosigned.clone());
         let archive = archiver.progress.clone();
@@ -636,6 +636,7 @@ impl Start<'_> {
             shutdown_timeout: config.limits.shutdown_timeout,
             _lock: lock,
         };
+        Box::pin(node.retainer().withhold_at_start()).await;
         self.start_tasks(&mut node, archiver, signer);
         node.start_key_map(config, self.options.wal.driver);
         Ok(node)
@@ -646,6 +647,7 @@ impl Start<'_> {
             store: self.store.clone(),
             driver: self.options.wal.driver,
             consensus: &joined.consensus,
+            peers: joined.peers.clone(),
             damaged: joined.damaged.clone(),
             repairs: joined.repairs.clone(),
             state: &storage.state,
@@ -656,10 +658,11 @@ impl Start<'_> {
         Archiver::open(self.env, self.config, &self.identity, deps)
     }
 
-    async fn start_pipeline(&self, storage: &Storage, joined: &mut Joined) -> Pipeline {
+    async fn start_pipeline(&self, storage: &Storage, joined: &mut Joined, archiver: &Archiver) -> Pipeline {
         let Env { network, tasks, rng, .. } = self.env;
         let consensus = &joined.consensus;
         let deps = PipelineDeps {
+            archive: archiver.progress.clone(),
             wal: storage.wal.clone(),
             consensus: consensus.clone(),
             state: storage.state.clone(),

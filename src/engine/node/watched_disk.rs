@@ -1,4 +1,5 @@
-//! A disk that knows which calls have not returned yet. Only calls that change the disk are tracked.
+//! A disk that knows which calls have not returned yet. Only calls that change a file which writes wait for are tracked:
+//! a late search filter or cache is no stall.
 
 use std::{
     collections::BTreeMap,
@@ -11,9 +12,15 @@ use std::{
     time::Duration,
 };
 
-use base::env::{File, Inodes, Io, OpenMode};
+use base::{
+    data_dir::files::{HIGH_WATER_FILE, REMOVALS_CHECKPOINT_FILE, SEGMENTS_DIR, WAL_DIR},
+    env::{File, Inodes, Io, OpenMode},
+};
 use parking_lot::Mutex;
 use tokio::time::Instant;
+
+/// What the log and the seal write in the data directory. Temporary files begin with these names, too.
+const WATCHED: [&str; 4] = [WAL_DIR, SEGMENTS_DIR, HIGH_WATER_FILE, REMOVALS_CHECKPOINT_FILE];
 
 /// The time of a smaller call says more about the disk's latency than about its rate.
 const MEASURED_BYTES_MIN: u64 = 128 << 10;
@@ -29,6 +36,7 @@ const ALLOWANCE_MAX: Duration = Duration::from_secs(55);
 #[derive(Clone, Debug)]
 pub struct WatchedDisk {
     io: Arc<dyn Io>,
+    data_dir: Arc<Path>,
     log_dir: Arc<Path>,
     calls: Arc<Mutex<Calls>>,
 }
@@ -45,8 +53,15 @@ struct Calls {
 }
 
 impl WatchedDisk {
-    pub fn new(io: Arc<dyn Io>, log_dir: &Path) -> Self {
-        Self { io, log_dir: log_dir.into(), calls: Arc::default() }
+    pub fn new(io: Arc<dyn Io>, data_dir: &Path) -> Self {
+        Self { io, data_dir: data_dir.into(), log_dir: data_dir.join(WAL_DIR).into(), calls: Arc::default() }
+    }
+
+    fn is_watched(&self, path: &Path) -> bool {
+        path.strip_prefix(&self.data_dir).is_ok_and(|below| {
+            let below = below.as_os_str().as_encoded_bytes();
+            below.is_empty() || WATCHED.iter().any(|name| below.starts_with(name.as_bytes()))
+        })
     }
 
     /// The oldest call that has not returned: its number, and what it does to which file.
@@ -69,7 +84,7 @@ impl WatchedDisk {
     }
 
     fn track<T>(&self, doing: &'static str, path: Arc<Path>, call: impl FnOnce() -> T) -> T {
-        self.track_bytes(doing, path, 0, call)
+        if self.is_watched(&path) { self.track_bytes(doing, path, 0, call) } else { call() }
     }
 
     fn track_bytes<T>(
@@ -115,7 +130,7 @@ impl Io for WatchedDisk {
     }
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        if matches!(mode, OpenMode::Read | OpenMode::ReadDirect) {
+        if matches!(mode, OpenMode::Read | OpenMode::ReadDirect) || !self.is_watched(path) {
             return self.io.open(path, mode);
         }
         let file = self.track("opening", path.into(), || self.io.open(path, mode))?;
@@ -219,7 +234,7 @@ mod tests {
 
     #[test]
     fn a_call_is_the_oldest_until_it_returns_whatever_passes_it() {
-        let disk = WatchedDisk::new(Arc::new(SimIo::new(1)), Path::new("/wal"));
+        let disk = WatchedDisk::new(Arc::new(SimIo::new(1)), Path::new("/"));
         disk.track("syncing", Path::new("/segments/1").into(), || {
             disk.open(Path::new("/wal/1"), OpenMode::Buffered).unwrap().sync().unwrap();
             assert_eq!(disk.oldest_call(), Some((1, "syncing /segments/1".to_owned())));
@@ -227,10 +242,24 @@ mod tests {
         assert_eq!((disk.oldest_call(), disk.log_calls()), (None, 2));
     }
 
+    /// One late sync of a search filter, on a thread of the lowest priority, made a node refuse writes and reads.
+    #[test]
+    fn only_the_files_that_writes_wait_for_are_watched() {
+        for (name, calls) in
+            [("search/a", 0), ("cold.cache", 0), ("segments/a", 4), ("wal/a", 4), ("proven.new", 4)]
+        {
+            let disk = WatchedDisk::new(Arc::new(SimIo::new(1)), Path::new("/data"));
+            let path = Path::new("/data").join(name);
+            let file = disk.open(&path, OpenMode::Buffered).unwrap();
+            file.write_at(b"bytes", 0).and_then(|()| file.sync()).and_then(|()| disk.remove(&path)).unwrap();
+            assert_eq!(disk.calls.lock().begun, calls, "{name}");
+        }
+    }
+
     /// Writes of 4 MiB to a disk of 1 MiB/s were taken for stalls, and everything in flight got 504.
     #[test]
     fn large_calls_to_a_slow_disk_get_the_time_that_their_bytes_need() {
-        let disk = WatchedDisk::new(Arc::new(SimIo::new(1)), Path::new("/wal"));
+        let disk = WatchedDisk::new(Arc::new(SimIo::new(1)), Path::new("/"));
         let allowed = |secs_per_mib: f64, bytes| {
             disk.calls.lock().secs_per_byte = secs_per_mib / f64::from(1 << 20);
             disk.track_bytes("writing", Path::new("/wal/1").into(), bytes, || disk.allowance().as_secs())

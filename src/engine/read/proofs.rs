@@ -323,7 +323,7 @@ impl Proofs {
         while !left.is_empty() && items.len() < items_max && leaves_left > 0 {
             let (at, segment) = (left.start, self.state.sealed().open_at(left.start)?);
             let is_expired = |seq: Seq| {
-                let removed = segment.as_ref().map(|segment| segment.removed(seq)).transpose()?.flatten();
+                let removed = segment.as_ref().map(|segment| segment.lacks(seq)).transpose()?.flatten();
                 Ok::<_, Error>(removed == Some(Removed::Expired))
             };
             if let Some(segment) = &segment

@@ -35,6 +35,8 @@ pub(super) struct Erasures {
     pub last_cancel: Option<u64>,
     /// For each erased position, the first version that erased it, and the request.
     erased: BTreeMap<Seq, (u64, u64)>,
+    /// The requests by the versions that carried them out.
+    by_erasure: BTreeMap<u64, u64>,
     read: BTreeSet<u64>,
     /// The versions that are named and not read, each with its last failure.
     unread: BTreeMap<u64, Option<Failure>>,
@@ -93,6 +95,7 @@ impl Erasures {
             _ => (erasure.is_cancelled, self.last_cancel) = (true, self.last_cancel.max(Some(seq))),
         }
         if let Some((request, erased_at)) = erasure.request.as_ref().zip(erasure.erased_at) {
+            self.by_erasure.insert(erased_at, id);
             for position in &request.seqs {
                 let first = self.erased.entry(Seq(*position)).or_insert((erased_at, id));
                 *first = (erased_at, id).min(*first);
@@ -172,6 +175,11 @@ impl Erasures {
     pub fn erased_in(&self, positions: Range<Seq>, state: &Retention) -> impl Iterator<Item = (Seq, u64)> {
         let erased = self.erased.range(positions).filter(|(_, (erased_at, _))| Some(*erased_at) <= state.seq);
         erased.map(|(seq, (_, id))| (*seq, *id))
+    }
+
+    /// The requests that were carried out by the versions at these positions.
+    pub fn carried_out_within(&self, versions: Range<u64>) -> impl Iterator<Item = u64> {
+        self.by_erasure.range(versions.start..versions.end.max(versions.start)).map(|(_, id)| *id)
     }
 
     /// The request with this id, if it is known to have been carried out as of `state`.

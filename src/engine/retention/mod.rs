@@ -25,6 +25,7 @@ mod reserve;
 mod segment;
 mod status;
 mod warnings;
+mod withhold;
 
 use std::{
     fmt,
@@ -71,6 +72,7 @@ pub(crate) struct Shared {
     state: Mutex<Arc<Retention>>,
     erasures: Mutex<Arc<erasures::Erasures>>,
     searched: Mutex<pieces::Searched>,
+    withheld: Mutex<withhold::Told>,
     /// After a restore, the time of the first record that a running node has written.
     first_start_ms: OnceLock<TimestampMs>,
     /// When the oldest record that is still there was due, or will be.
@@ -93,6 +95,7 @@ impl Shared {
             due_ms,
             report,
             tally: Mutex::default(),
+            withheld: Mutex::default(),
             round_error: Mutex::default(),
         })
     }
@@ -172,6 +175,10 @@ impl Retainer {
     #[must_use]
     pub fn is_in_use(&self) -> bool {
         self.shared().is_in_use()
+    }
+
+    fn has_write_once_archive(&self) -> bool {
+        self.node.archive.is_write_once() == Some(true)
     }
 
     /// Between two steps of a task.

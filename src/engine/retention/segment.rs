@@ -4,6 +4,8 @@
 //! a file   ─► next edition, verified ─► in its place ─► the leader uploads it
 //! a stub   ─► the leader: download, next edition, verified, upload ─► each member: download, verified ─► a new stub and filter
 //! ```
+//!
+//! A file that is ahead of its object cannot be evicted. So with tiered storage in a write-once bucket, files go the way of stubs.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -22,7 +24,7 @@ use store::{
 
 use super::{Retainer, records::Records};
 use crate::archiver::{
-    editions::{ArchivedEditions, check_copy},
+    editions::{ArchivedEditions, check_copy, unpack_copy},
     former::FormerPlaces,
     room::Room,
 };
@@ -52,7 +54,12 @@ impl Rewriter {
 
     /// Removes what `goal` demands from this member's copy, and from the object if it `uploads`. Gives the copy's edition.
     pub async fn bring_in_line(&self, id: SegmentId, goal: &Records, uploads: bool) -> Result<u32> {
-        if self.listed(id)?.flags().is_salvaged {
+        let listed = self.listed(id)?;
+        let erased =
+            goal.erasures.erased_in(listed.summary().head.first_seq..listed.summary().end_seq, &goal.state);
+        let stop_withholding = || self.sealed().withheld().remove(erased.map(|(seq, _)| seq));
+        if listed.flags().is_salvaged {
+            stop_withholding();
             return Ok(0);
         }
         let own = self.retainer.read(|| self.listed(id)?.open()).await?;
@@ -68,6 +75,7 @@ impl Rewriter {
                 }
             })?;
         }
+        stop_withholding();
         let listed = self.listed(id)?;
         if listed.edition() > 0 {
             self.retainer.node.state.forget_recent(listed.summary().end_seq);
@@ -78,6 +86,21 @@ impl Rewriter {
             self.upload(&listed).await?;
         }
         Ok(listed.edition())
+    }
+
+    /// Rewrites a file that need not wait for its object. True if [`Rewriter::bring_in_line`] then replaces nothing in the archive.
+    pub async fn rewrite_unlocked(&self, id: SegmentId, goal: &Records, uploads: bool) -> Result<bool> {
+        if self.listed(id)?.flags().is_salvaged {
+            return Ok(true);
+        }
+        if self.listed(id)?.stub().is_none() && !self.files_wait_for_archive() {
+            self.bring_in_line(id, goal, false).await?;
+        }
+        let (listed, own) = (self.listed(id)?, self.retainer.read(|| self.listed(id)?.open()).await?);
+        if own.holds_any(&goal.demand(&own)?)? {
+            return Ok(false);
+        }
+        Ok(!uploads || self.archive()?.entry(&listed).await?.1 == Some(own.edition()))
     }
 
     /// The damage of a segment that lacks more than the newest records allow.
@@ -101,10 +124,14 @@ impl Rewriter {
         let idempotency = window.of(own.summary())?;
         let _alone = self.sealed().lock_file(id).await;
         let listed = self.listed(id)?;
-        match listed.stub() {
-            None => self.rewrite_file(listed, demand, pins, idempotency).await,
-            Some(_) => self.rewrite_stub(listed, demand, uploads.then_some(pins), idempotency).await,
+        if listed.stub().is_some() || self.files_wait_for_archive() {
+            return self.rewrite_by_archive(listed, demand, uploads.then_some(pins), idempotency).await;
         }
+        self.rewrite_file(listed, demand, pins, idempotency).await
+    }
+
+    fn files_wait_for_archive(&self) -> bool {
+        self.archive.as_ref().is_some_and(|archive| archive.evicts) && self.retainer.has_write_once_archive()
     }
 
     async fn rewrite_file(
@@ -130,7 +157,7 @@ impl Rewriter {
     }
 
     /// Only the leader has `pins`, and makes the edition.
-    async fn rewrite_stub(
+    async fn rewrite_by_archive(
         &self,
         listed: Arc<ListedSegment>,
         demand: ToRemove,
@@ -164,11 +191,31 @@ impl Rewriter {
             });
             (object, copy) = archive.replace(entry, written.await??).await?;
         }
+        if listed.stub().is_some() {
+            self.install_stub(&listed, copy, object, idempotency).await?;
+        } else {
+            let source = sealed.clone();
+            let incoming = behind_others(move || unpack_copy(&source, &copy)).await??;
+            sealed.expect_edition(&listed)?;
+            incoming.install()?;
+            sealed.replace(id)?;
+        }
+        if is_behind { Err(not_yet()) } else { Ok(()) }
+    }
+
+    async fn install_stub(
+        &self,
+        listed: &ListedSegment,
+        copy: Arc<Segment>,
+        object: ObjectRef,
+        idempotency: Idempotency,
+    ) -> Result<()> {
+        let (sealed, id) = (self.sealed().clone(), listed.summary().id());
         let (incoming, _) = self
             .retainer
             .read(|| Incoming::stub(sealed.io(), sealed.dir(), &copy, &object, idempotency))
             .await?;
-        sealed.expect_edition(&listed)?;
+        sealed.expect_edition(listed)?;
         incoming.install()?;
         sealed.replace_stub(id)?;
         let (listed, free_bytes_min) = (self.listed(id)?, self.room.short_below_bytes());
@@ -181,7 +228,7 @@ impl Rewriter {
         if let Err(error) = behind_others(build).await? {
             base::warn!(segment = %id, %error, "a rewritten segment has no search filter");
         }
-        if is_behind { Err(not_yet()) } else { Ok(()) }
+        Ok(())
     }
 
     /// Makes sure that the manifest names this member's edition, or a later lawful one.

@@ -96,6 +96,7 @@ impl Retainer {
             let why = report.waits_for.filter(|_| is_pending || report.is_failing);
             waiting_for.extend(why.map(|why| format!("member {id}: {why}")));
         }
+        waiting_for.extend(self.warning_of_removal().filter(|_| is_pending));
         if waiting_for.is_empty() && is_pending {
             waiting_for.push("not all members have reported that their files are rewritten".to_owned());
         }

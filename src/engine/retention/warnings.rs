@@ -13,6 +13,10 @@ use super::{Retainer, erasures::Erasures, records::Records};
 /// So many streams or requests are named in a warning.
 const NAMED_MAX: usize = 8;
 
+const WRITE_ONCE: &str = "the archive is write-once, so a removal stays pending until the locks of its objects end. Until then \
+     the records stay in the bucket, and with tiered storage also on the members and in new backups. No read returns an erased value, \
+     but expired events may still be read";
+
 impl Retainer {
     /// What to tell whoever has made the change at this position. It never fails, because the change is made.
     pub async fn warnings_after_change(&self, seq: u64) -> Vec<String> {
@@ -22,8 +26,18 @@ impl Retainer {
             let has_expired = |pattern: &str| self.has_expired_events(&before, pattern);
             warnings.extend(too_late(&before, &policy, &records.erasures, has_expired));
             warnings.extend(delays(&before, &policy, &records.erasures));
+            let earlier = before.policy().map(|binding| &binding.policy.rules[..]).unwrap_or_default();
+            if !policy.rules.is_empty() && policy.rules != earlier {
+                warnings.extend(self.warning_of_removal());
+            }
         }
         warnings
+    }
+
+    /// What to tell whoever files a request or sets an age.
+    #[must_use]
+    pub fn warning_of_removal(&self) -> Option<String> {
+        self.has_write_once_archive().then(|| WRITE_ONCE.to_owned())
     }
 
     /// Warns while a restore from the archive would lack the newest policy or cancellation.

@@ -14,6 +14,7 @@ mod findings;
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use base::{
+    backoff::Backoff,
     data_dir::SmallFile,
     env::Env,
     runtime::{HEAVY_BYTES, without_blocking_others},
@@ -117,26 +118,22 @@ impl Scrub {
         if let Place::Local(repairs, ..) = &place {
             self.report().damaged.into_iter().for_each(|id| repairs.note_scrubbed(id, true));
         }
-        let (now, mut retry) = (Instant::now(), RETRY_MIN);
-        let mut runner = Runner { scrub: &self, state, place, saved_at: now, recheck: (now, RETRY_MIN) };
+        let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX.min(self.interval));
+        let now = Instant::now();
+        let mut runner =
+            Runner { scrub: &self, state, place, saved_at: now, recheck_at: now, rechecks: backoff };
         loop {
             let error = runner.step().await.err();
-            let before =
-                std::mem::replace(&mut *self.waits_for.lock(), error.as_ref().map(ToString::to_string));
+            *self.waits_for.lock() = error.as_ref().map(ToString::to_string);
             let Some(error) = error else {
-                retry = RETRY_MIN;
+                backoff.reset();
                 continue;
             };
-            if before.is_none() {
+            if backoff.failures() == 0 {
                 base::info!(place = runner.place.name(), %error, "scrub postponed");
             }
-            sleep(retry).await;
-            retry = self.next_retry(retry);
+            backoff.wait().await;
         }
-    }
-
-    fn next_retry(&self, last: Duration) -> Duration {
-        (2 * last).min(RETRY_MAX).min(self.interval)
     }
 }
 
@@ -150,14 +147,15 @@ struct Runner<'a> {
     state: Arc<State>,
     place: Place,
     saved_at: Instant,
-    /// When faults are checked again, and the pause after that.
-    recheck: (Instant, Duration),
+    /// When faults are checked again.
+    recheck_at: Instant,
+    rechecks: Backoff,
 }
 
 impl Runner<'_> {
     async fn step(&mut self) -> Result<()> {
         let Scrub { env, findings, interval, started, .. } = self.scrub;
-        if self.recheck.0 <= Instant::now() {
+        if self.recheck_at <= Instant::now() {
             self.check_faults().await?;
         }
         let Findings { began_ms, pass, .. } = *findings.lock();
@@ -188,14 +186,17 @@ impl Runner<'_> {
 
     async fn check_faults(&mut self) -> Result<()> {
         let faults: Vec<_> = self.scrub.findings.lock().faults.keys().copied().map(SegmentId).collect();
-        let (began, pause) = (Instant::now(), if faults.is_empty() { RETRY_MIN } else { self.recheck.1 });
+        let began = Instant::now();
+        if faults.is_empty() {
+            self.rechecks.reset();
+        }
         for id in faults {
             if !self.place.is_being_mended(id) {
                 self.check(id).await?;
             }
         }
         // However many faults there are, the pass gets half of the time.
-        self.recheck = (Instant::now() + pause.max(began.elapsed()), self.scrub.next_retry(pause));
+        self.recheck_at = Instant::now() + self.rechecks.fail().max(began.elapsed());
         Ok(())
     }
 

@@ -12,6 +12,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use base::backoff::Backoff;
 use futures_util::future::{join, join_all};
 use proof::proof::note::{Note, NoteSignature};
 use replication::{raft::Consensus, transfer::repair::Repairs};
@@ -96,6 +97,7 @@ async fn ask(
     repairs: &Repairs,
     add: impl Fn(&Signed, NoteSignature),
 ) {
+    let mut backoff = Backoff::new(ROUND_EVERY, REST_MAX);
     loop {
         let Some(signed) = rounds.borrow_and_update().clone() else {
             if rounds.changed().await.is_err() {
@@ -106,8 +108,8 @@ async fn ask(
         let outcome = witness.cosign(&signed, proofs, repairs).await.map(|line| add(&signed, line));
         match witness.note(outcome) {
             0 if rounds.changed().await.is_err() => return,
-            0 => {}
-            failures => sleep((ROUND_EVERY * (1 << (failures - 1).min(10))).min(REST_MAX)).await,
+            0 => backoff.reset(),
+            _ => backoff.wait().await,
         }
     }
 }

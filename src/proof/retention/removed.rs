@@ -24,6 +24,14 @@ pub struct Erased {
 }
 
 impl Erased {
+    /// The error of a read that needs the value at `seq`.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn error(seq: Seq, request: u64) -> Error {
+        let what = format!("the value at position {seq} was erased by request {request}");
+        Error::new(Code::Conflict, what).of_removal(Gone::Erased)
+    }
+
     /// Appends the mark as a field of a JSON object, with the comma before it.
     pub fn write_field(&self, out: &mut Vec<u8>) {
         let Self { request, value_sha256 } = self;
@@ -55,15 +63,13 @@ impl Removed {
     /// The error of a read that needs the record at `seq`.
     #[must_use]
     pub fn error(self, seq: Seq) -> Error {
-        let (gone, what) = match self {
+        match self {
             Self::Expired => {
-                (Gone::Expired, format!("the event at position {seq} has expired under the retention policy"))
+                let what = format!("the event at position {seq} has expired under the retention policy");
+                Error::new(Code::Conflict, what).of_removal(Gone::Expired)
             }
-            Self::Erased(Erased { request, .. }) => {
-                (Gone::Erased, format!("the value at position {seq} was erased by request {request}"))
-            }
-        };
-        Error::new(Code::Conflict, what).of_removal(gone)
+            Self::Erased(mark) => Erased::error(seq, mark.request),
+        }
     }
 }
 

@@ -20,7 +20,7 @@ use std::{
     time::Duration,
 };
 
-use base::env::Network;
+use base::{backoff::Backoff, env::Network};
 use futures_util::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use proof::{
     error::Result,
@@ -52,15 +52,22 @@ const REST_MAX: Duration = Duration::from_secs(2);
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// What is known of another member.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Progress {
     is_asked: bool,
     /// When it may be asked again; none before the first question.
     rests_until: Option<Instant>,
-    /// Questions in a row without an answer.
-    failures: u32,
+    /// After questions without an answer.
+    backoff: Backoff,
     /// Whether the member's differing tree has been logged.
     is_disputed: bool,
+}
+
+impl Default for Progress {
+    fn default() -> Self {
+        let backoff = Backoff::new(2 * ASK_EVERY, REST_MAX);
+        Self { is_asked: false, rests_until: None, backoff, is_disputed: false }
+    }
 }
 
 impl Progress {
@@ -69,7 +76,8 @@ impl Progress {
         self.is_asked = false;
         let rest = match verdict {
             Ok(Verdict::Agreed) => {
-                (self.failures, self.is_disputed) = (0, false);
+                self.backoff.reset();
+                self.is_disputed = false;
                 return;
             }
             Ok(Verdict::Disputed) => {
@@ -85,8 +93,7 @@ impl Progress {
             }
             Err(error) => {
                 base::debug!(%error, member = id, "a member did not sign a checkpoint");
-                self.failures = self.failures.saturating_add(1);
-                (ASK_EVERY * (1 << self.failures.min(10))).min(REST_MAX)
+                self.backoff.fail()
             }
         };
         self.rests_until = Some(Instant::now() + rest);

@@ -84,6 +84,8 @@ pub struct Vitals {
     pub no_writes: Option<Trouble>,
     /// Why it cannot archive; nothing while it can, or is not to.
     pub no_archive: Option<Trouble>,
+    /// How long ago its archive last answered; nothing while that fails, and from a version that does not tell.
+    pub archive_reached_ms_ago: Option<u64>,
     /// What is free on the disk of its log; nothing from a version or a system that does not tell.
     pub disk_free_bytes: Option<u64>,
     /// While it leads: the newest checkpoints that witnesses have cosigned.
@@ -180,6 +182,21 @@ impl PeerVitals {
     pub fn newest(&self, id: NodeId) -> Option<Vitals> {
         let others = self.0.lock();
         others.get(&id).filter(|heard| heard.at.elapsed() < SILENCE_MAX)?.vitals.clone()
+    }
+
+    /// The members that answer and whose archives work, each with the time at which its archive last answered.
+    #[must_use]
+    pub fn archive_reached(&self) -> Vec<(NodeId, Instant)> {
+        let reached = |(id, heard): (&NodeId, &LastReport)| {
+            let ago = Duration::from_millis(heard.vitals.as_ref()?.archive_reached_ms_ago?);
+            Some((*id, heard.at.checked_sub(ago)?))
+        };
+        self.0
+            .lock()
+            .iter()
+            .filter(|(_, heard)| heard.at.elapsed() < SILENCE_MAX)
+            .filter_map(reached)
+            .collect()
     }
 
     /// The version that a member runs; `None` while it does not answer, since it may come back as another.
@@ -305,7 +322,7 @@ mod tests {
             let cosigned = trouble.clone().into_iter().collect();
             let vitals = Vitals {
                 trouble, applied, lag_ms: clock_ms, catching_up, clock_ms, no_writes, no_archive, disk_free_bytes, cosigned,
-                authentication: Some(true), records: applied, grpc_port: Some(2379), ledger_offset_ms: Some(-1),
+                archive_reached_ms_ago: clock_ms, authentication: Some(true), records: applied, grpc_port: Some(2379), ledger_offset_ms: Some(-1),
                 version: Some("0.1.1".into()), segment_bytes_offer: disk_free_bytes,
                 retention: Some(RetentionReport { cleared: Some(applied), ..RetentionReport::default() }),
             };

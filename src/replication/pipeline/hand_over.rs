@@ -1,6 +1,6 @@
 //! Hands leadership to a member that does better: one whose disk has room while this one's is full or stalled, for writes
 //! then go on there; one whose clock is right while this one's is far off, for entries get the leader's time; one that
-//! keeps up with the load while this one is [slow](super::slowness).
+//! keeps up with the load while this one is [slow](super::slowness); one that reaches the archive while this one cannot.
 //!
 //! ```text
 //!  leads, and lacks something ─► look, look, look, look ─► ask the voters ─► one does better, and has the log ─► it leads
@@ -8,11 +8,12 @@
 //!                                    └ another leads ─► begin anew
 //! ```
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use base::planted::is_planted;
 use futures_util::future::join_all;
 use proof::{error::Code, types::NodeId};
+use store::archive::Progress;
 use tokio::time::sleep;
 
 use super::{
@@ -59,6 +60,7 @@ pub async fn hand_over_to_better(
     consensus: Consensus,
     room: DiskSpace,
     slowness: Slowness,
+    archive: Arc<Progress>,
     forward: Forward,
 ) {
     let (mut looks, mut told) = (0, false);
@@ -70,6 +72,10 @@ pub async fn hand_over_to_better(
             true => (Fitness::STALLED, consensus.can_commit()),
             false => (own_fitness(&consensus, &room, &slowness), consensus.is_leader()),
         };
+        // A leader without the archive hands over as a slow one does, so that its successor keeps the lead for a while.
+        let with_archive = Some(archive.reached_by())
+            .filter(|members| !members.is_empty() && mine == Fitness::WHOLE && slowness.may_hand_over());
+        let mine = if with_archive.is_some() { Fitness::SLOW } else { mine };
         if !leads || mine == Fitness::WHOLE {
             (looks, told) = (0, false);
             continue;
@@ -81,8 +87,12 @@ pub async fn hand_over_to_better(
         }
         // A try that fails is not repeated sooner.
         looks = 0;
-        let why = if is_stalled { "storage is stalled" } else { mine.what_is_lacking() };
-        let Some(heir) = find_heir(&consensus, &forward, mine).await else {
+        let why = match with_archive {
+            Some(_) => "the archive is unreachable from this member",
+            None if is_stalled => "storage is stalled",
+            None => mine.what_is_lacking(),
+        };
+        let Some(heir) = find_heir(&consensus, &forward, mine, with_archive).await else {
             let others = consensus.positions().voters.len() > 1;
             if others && !std::mem::replace(&mut told, true) {
                 base::warn!(why, "no healthier voter to transfer leadership to; retrying");
@@ -116,8 +126,14 @@ fn own_fitness(consensus: &Consensus, room: &DiskSpace, slowness: &Slowness) -> 
     if fitness == Fitness::WHOLE && is_slow { Fitness::SLOW } else { fitness }
 }
 
-async fn find_heir(consensus: &Consensus, forward: &Forward, mine: Fitness) -> Option<NodeId> {
-    let heirs = heirs(&consensus.positions());
+async fn find_heir(
+    consensus: &Consensus,
+    forward: &Forward,
+    mine: Fitness,
+    among: Option<Vec<NodeId>>,
+) -> Option<NodeId> {
+    let mut heirs = heirs(&consensus.positions());
+    heirs.retain(|heir| among.as_ref().is_none_or(|among| among.contains(heir)));
     let offer = if mine.keeps_up { Offer::Plain } else { Offer::FromSlowLeader };
     let asked = heirs.iter().map(|heir| forward.is_accepted_by(*heir, offer));
     let answers = join_all(asked).await;

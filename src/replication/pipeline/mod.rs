@@ -64,7 +64,7 @@ use base::{
     trace::Timeline,
 };
 use hdrhistogram::Histogram;
-use store::{state::State, wal::Wal};
+use store::{archive::Progress, state::State, wal::Wal};
 use tokio::sync::watch;
 
 use self::{
@@ -166,6 +166,8 @@ pub struct PipelineDeps {
     pub tasks: Tasks,
     /// Whether the next segment has no room on the disk.
     pub disk_is_full: Arc<AtomicBool>,
+    /// Asked whether other members reach the archive while this one cannot.
+    pub archive: Arc<Progress>,
     /// Tells this life of the member's process from all others.
     pub life: u64,
     /// When entries are packed.
@@ -203,7 +205,8 @@ impl Pipeline {
         };
         let numbers = Numbers::new(consensus.id(), life, state.clone());
         let forward = Forward::new(network, proposer, numbers, bounds);
-        let hand_over = hand_over::hand_over_to_better(consensus.clone(), room, slowness, forward.clone());
+        let hand_over =
+            hand_over::hand_over_to_better(consensus.clone(), room, slowness, deps.archive, forward.clone());
         let hand_over = tasks.spawn("hand-over", hand_over);
         let end_segment = EndSegment::new(
             consensus.clone(),

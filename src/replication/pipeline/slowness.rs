@@ -8,6 +8,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use base::backoff::Backoff;
 use parking_lot::Mutex;
 use store::wal::Wal;
 use tokio::time::Instant;
@@ -72,20 +73,31 @@ impl Slowness {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct History {
     /// A bit for each look, the newest lowest: whether the storage was behind.
     behind: u32,
     offered: Option<Instant>,
     keeps_until: Option<Instant>,
-    retry_pause: Duration,
+    transfers: Backoff,
+}
+
+impl Default for History {
+    fn default() -> Self {
+        Self {
+            behind: 0,
+            offered: None,
+            keeps_until: None,
+            transfers: Backoff::new(RETRY_PAUSE_MIN, KEEP_FOR),
+        }
+    }
 }
 
 impl History {
     fn note(&mut self, is_behind: bool, leads: bool, now: Instant) {
         self.behind = (self.behind << 1 | u32::from(is_behind)) & ((1 << LOOKS) - 1);
         if !leads {
-            self.retry_pause = Duration::ZERO;
+            self.transfers.reset();
         } else if self.offered.take().is_some_and(|at| now - at < OFFER_LASTS) {
             self.keeps_until = Some(now + KEEP_FOR);
         }
@@ -100,8 +112,7 @@ impl History {
     }
 
     fn note_failure(&mut self, now: Instant) {
-        self.retry_pause = (self.retry_pause * 2).clamp(RETRY_PAUSE_MIN, KEEP_FOR);
-        self.keeps_until = Some(now + self.retry_pause);
+        self.keeps_until = Some(now + self.transfers.fail_at(now));
     }
 }
 

@@ -4,14 +4,14 @@
 //! segments are in place. Whatever breaks off the fetching, what is in place stays, and is worth a restart: the next
 //! attempt, of the same leader or another, goes on from there.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
-use base::runtime::{Task, Tasks};
-use proof::error::{Code, Error};
-use tokio::{
-    sync::watch,
-    time::{Instant, sleep},
+use base::{
+    backoff::LogThrottle,
+    runtime::{Task, Tasks},
 };
+use proof::error::{Code, Error};
+use tokio::{sync::watch, time::sleep};
 
 use super::fetch::Fetcher;
 use crate::raft::{Ahead, TooFarAhead};
@@ -54,11 +54,11 @@ impl CatchUp {
 }
 
 async fn run(fetcher: Fetcher, mut ahead: TooFarAhead, wish: watch::Sender<Option<String>>) {
-    let mut said = LogThrottle::default();
+    let mut said = LogThrottle::new(usize::MAX, SAID_AGAIN_AFTER);
     while ahead.changed().await.is_ok() {
         let Some(leader) = ahead.borrow_and_update().clone() else { continue };
         let Ahead { leader: id, boundary, .. } = &leader;
-        if said.is_news(&format!("begins behind {id}")) {
+        if said.is_new(&format!("begins behind {id}")) {
             let entry = boundary.index.0;
             base::info!(leader = id, entry, "too far behind the leader's log: fetching segments");
         }
@@ -69,7 +69,7 @@ async fn run(fetcher: Fetcher, mut ahead: TooFarAhead, wish: watch::Sender<Optio
             fetched = fetcher.fetch_all(&leader, &mut installed) => fetched,
         };
         if let Err(error) = fetched
-            && said.is_news(error.message())
+            && said.is_new(error.message())
         {
             base::warn!(%error, installed, leader = id, "fetching segments failed; retrying");
         }
@@ -85,39 +85,11 @@ async fn run(fetcher: Fetcher, mut ahead: TooFarAhead, wish: watch::Sender<Optio
     }
 }
 
-/// What was said lately: attempts that fail alike, again and again, are not told each time.
-#[derive(Default)]
-struct LogThrottle(BTreeMap<String, Instant>);
-
-impl LogThrottle {
-    fn is_news(&mut self, what: &str) -> bool {
-        self.0.retain(|_, said| said.elapsed() < SAID_AGAIN_AFTER);
-        let is_news = !self.0.contains_key(what);
-        if is_news {
-            self.0.insert(what.to_owned(), Instant::now());
-        }
-        is_news
-    }
-}
-
 /// Waits until another member says that it is ahead.
 async fn another_leads(ahead: &mut TooFarAhead, than: &Ahead) {
     let another =
         ahead.wait_for(|now| now.as_ref().is_some_and(|now| now.leader != than.leader)).await.is_ok();
     if !another {
         std::future::pending().await
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn the_same_is_said_once_in_a_while() {
-        let mut said = LogThrottle::default();
-        assert!(said.is_news("no room") && !said.is_news("no room") && said.is_news("no answer"));
-        tokio::time::advance(SAID_AGAIN_AFTER).await;
-        assert!(said.is_news("no room") && !said.is_news("no room"));
     }
 }

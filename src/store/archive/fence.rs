@@ -16,11 +16,12 @@
 //! they ask again: the later epoch has it then, or the last of two that are equal. In a write-once bucket the first claim stays.
 
 use bytes::Bytes;
+use proof::error::StoreCause;
 
 use super::{
     layout::{self, Epoch},
     marker::LedgerId,
-    store::{Object, Result, Store, StoreError, Swap, Trouble, is_locked},
+    store::{Object, Result, Store, StoreError, Swap, Trouble},
 };
 
 /// An epoch, and the cluster whose it is.
@@ -122,7 +123,7 @@ pub async fn claim(store: &dyn Store, own: Claim) -> Result<()> {
         let version = there.as_ref().map(|(_, object)| &object.version);
         let swapped = store.compare_and_set(&layout::fence(), version, Bytes::from(own.encode())).await;
         match (swapped, there) {
-            (Err(error), Some((holder, _))) if is_locked(&error) => {
+            (Err(error), Some((holder, _))) if error.store_cause() == Some(StoreCause::Locked) => {
                 return if holder == own { Ok(()) } else { Err(locked(store, own, holder)) };
             }
             // Whatever comes of it, the next look tells: also where two were let through.

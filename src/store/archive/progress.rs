@@ -16,7 +16,7 @@ use std::{
 use parking_lot::Mutex;
 use proof::{
     error::{Code, Error},
-    types::SegmentId,
+    types::{NodeId, SegmentId},
 };
 use tokio::{sync::watch, time::Instant};
 
@@ -132,6 +132,10 @@ struct Now {
     wrong: Option<(Failure, String)>,
     /// When the piece of work with the store began that is under way.
     busy_since: Option<Instant>,
+    /// None until the store has been probed.
+    is_write_once: Option<bool>,
+    /// The members that reach the store while this one cannot.
+    reached_by: Vec<NodeId>,
     /// Since when a file is to leave and none has, and the last failure.
     evicting: Option<(Instant, Option<String>)>,
 }
@@ -234,6 +238,28 @@ impl Progress {
         self.now.lock().evicting.clone()?.1
     }
 
+    /// Records whether the store is write-once.
+    pub fn note_write_once(&self, is_write_once: bool) {
+        self.now.lock().is_write_once = Some(is_write_once);
+    }
+
+    /// Whether the store is write-once; none until it has been probed.
+    #[must_use]
+    pub fn is_write_once(&self) -> Option<bool> {
+        self.now.lock().is_write_once
+    }
+
+    /// Records which members reach the store while this one cannot.
+    pub fn note_reached_by(&self, members: Vec<NodeId>) {
+        self.now.lock().reached_by = members;
+    }
+
+    /// The members that reach the store while this one cannot. One of them should lead.
+    #[must_use]
+    pub fn reached_by(&self) -> Vec<NodeId> {
+        self.now.lock().reached_by.clone()
+    }
+
     /// Records whose ledger the archive holds.
     pub fn note_owner(&self, owner: Owner) {
         self.owner.send_replace(owner);
@@ -295,6 +321,7 @@ impl Progress {
     pub fn note_ok(&self) -> Condition {
         let mut now = self.now.lock();
         now.why = None;
+        now.reached_by.clear();
         now.ok_at = Some(Instant::now());
         std::mem::replace(&mut now.condition, Condition::Ok)
     }

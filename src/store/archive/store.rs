@@ -13,7 +13,7 @@ use base::{
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use proof::error::{Code, Error};
+use proof::error::{Code, Error, StoreCause};
 use tokio::sync::watch;
 
 use super::name::Name;
@@ -318,24 +318,22 @@ pub fn unreadable(name: &Name, error: &io::Error) -> StoreError {
     StoreError::new(Trouble::Away, format!("cannot read the local data to upload as {name}: {error}"))
 }
 
-/// The advice for an object in a storage class that cannot be read at once.
-pub(super) const FROZEN: &str = "a lifecycle rule has moved the object to Glacier or another storage class without instant access. Restore the \
-     object, and exclude the archive from that rule";
-
 /// Whether a read has failed because the object is in a cold storage class.
 #[must_use]
 pub fn is_frozen(error: &Error) -> bool {
-    error.message().contains(FROZEN)
+    error.store_cause() == Some(StoreCause::Frozen)
 }
-
-/// The advice for an object that a write-once bucket protects.
-pub(super) const LOCKED: &str = "the bucket is write-once: its retention policy or lock rule forbids replacing or deleting the object until \
-     the lock ends";
 
 /// Whether a write or a delete has failed because the bucket is write-once.
 #[must_use]
-pub fn is_locked(error: &impl fmt::Display) -> bool {
-    error.to_string().contains(LOCKED)
+pub fn is_locked(error: &Error) -> bool {
+    error.store_cause() == Some(StoreCause::Locked)
+}
+
+/// Whether the store has answered, and will refuse the request until an operator acts or a lock ends.
+#[must_use]
+pub fn is_denied(error: &Error) -> bool {
+    error.store_cause().is_some_and(|cause| cause != StoreCause::Throttled)
 }
 
 /// What is the matter with a store, by what can be done about it.
@@ -357,6 +355,7 @@ pub enum Trouble {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreError {
     trouble: Trouble,
+    cause: Option<StoreCause>,
     message: String,
 }
 
@@ -367,7 +366,23 @@ impl StoreError {
     /// An error of this kind; `message` is a lower-case sentence that says what to do.
     #[must_use]
     pub fn new(trouble: Trouble, message: impl Into<String>) -> Self {
-        Self { trouble, message: message.into() }
+        Self {
+            trouble,
+            cause: (trouble == Trouble::Denied).then_some(StoreCause::Denied),
+            message: message.into(),
+        }
+    }
+
+    /// The same error with a more exact cause, if there is one.
+    #[must_use]
+    pub fn caused_by(self, cause: Option<StoreCause>) -> Self {
+        Self { cause: cause.or(self.cause), ..self }
+    }
+
+    /// Why the store has refused, if it has.
+    #[must_use]
+    pub const fn store_cause(&self) -> Option<StoreCause> {
+        self.cause
     }
 
     /// What is the matter.
@@ -394,7 +409,7 @@ impl From<StoreError> for Error {
             Trouble::Broken => Code::Corrupt,
             Trouble::Full => Code::DiskFull,
         };
-        Self::new(code, error.message)
+        Self::new(code, error.message).of_store(error.cause)
     }
 }
 

@@ -13,7 +13,7 @@ use proof::{
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use super::{ListedSegment, Sealed};
-use crate::segment::{Segment, file_name, remove, stub_name};
+use crate::segment::{Segment, Withheld, file_name, remove, stub_name};
 
 #[derive(Debug, Default)]
 pub(super) struct Editions {
@@ -94,6 +94,12 @@ impl Sealed {
         let mut editions = self.editions.lock();
         (editions.last_removal, editions.horizons) =
             (state.last_removal.map(Seq), Arc::new(state.expired.clone()));
+    }
+
+    /// The erased values that the segments still hold.
+    #[must_use]
+    pub fn withheld(&self) -> &Withheld {
+        &self.opener.withheld
     }
 
     /// How far events have expired. Files may still have them.

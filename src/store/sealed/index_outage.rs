@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use base::backoff::Backoff;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -25,19 +26,21 @@ pub(super) struct Outage(Mutex<Option<Failed>>);
 struct Failed {
     /// Why; nothing once the index works again.
     why: Option<String>,
-    at: Instant,
-    pause: Duration,
+    /// Until when another failure belongs to this outage.
+    calm_at: Instant,
+    backoff: Backoff,
 }
 
 impl Outage {
     /// Notes a failure. Whether it is the first of its story, and so news.
     pub fn note(&self, why: String) -> bool {
         let mut failed = self.0.lock();
-        let at = Instant::now();
-        let last = failed.as_ref().filter(|failed| failed.at.elapsed() < failed.pause + CALM);
-        let pause = last.map_or(Duration::ZERO, |last| (last.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX));
+        let now = Instant::now();
+        let last = failed.take().filter(|failed| now < failed.calm_at);
         let is_news = last.is_none();
-        *failed = Some(Failed { why: Some(why), at, pause });
+        let mut backoff = last.map_or(Backoff::new(PAUSE_MIN, PAUSE_MAX), |last| last.backoff);
+        let pause = if is_news { Duration::ZERO } else { backoff.fail_at(now) };
+        *failed = Some(Failed { why: Some(why), calm_at: now + pause + CALM, backoff });
         is_news
     }
 
@@ -53,9 +56,7 @@ impl Outage {
 
     /// How long it is to be left alone from now on; nothing while it works, or once it is to be tried.
     pub fn rest(&self) -> Option<Duration> {
-        let failed = self.0.lock();
-        let Failed { at, pause, .. } = failed.as_ref().filter(|failed| failed.why.is_some())?;
-        pause.checked_sub(at.elapsed()).filter(|rest| !rest.is_zero())
+        self.0.lock().as_ref().filter(|failed| failed.why.is_some())?.backoff.left_at(Instant::now())
     }
 }
 

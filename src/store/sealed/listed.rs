@@ -17,7 +17,8 @@ use proof::{
 };
 
 use crate::segment::{
-    BlockCache, Caching, KeyHash, OpenFiles, Segment, SegmentSummary, StoredKeys, StubObject, file_name,
+    BlockCache, Caching, KeyHash, OpenFiles, Segment, SegmentSummary, StoredKeys, StubObject, Withheld,
+    file_name,
 };
 
 /// The first key behind the ledger's own.
@@ -132,6 +133,12 @@ impl ListedSegment {
         self.row.edition
     }
 
+    /// Whether the segment has a [`Withheld`] value. Its filter's labels and columns then say too much.
+    #[must_use]
+    pub fn withholds_any(&self) -> bool {
+        self.opener.withheld.has_any(self.summary().head.first_seq..self.summary().end_seq)
+    }
+
     /// Whether all of its events have expired; `true` is certain. With keys of clients, the row cannot tell.
     #[must_use]
     pub fn has_wholly_expired(&self) -> bool {
@@ -241,7 +248,7 @@ impl ListedSegment {
     }
 
     pub(super) fn keep_open(self: &Arc<Self>, segment: Segment) -> Arc<Segment> {
-        let segment = Arc::new(self.opener.files.manage(segment));
+        let segment = Arc::new(self.opener.files.manage(segment.withholding(&self.opener.withheld)));
         if self.open.swap(Some(Arc::clone(&segment))).is_none() {
             self.opener.note_opened(self, segment.footer_bytes());
         }
@@ -294,6 +301,7 @@ pub(super) struct Opener {
     files: Arc<OpenFiles>,
     bytes_max: u64,
     opened: Mutex<Opened>,
+    pub withheld: Arc<Withheld>,
 }
 
 /// The open segments with their sizes, the oldest first.
@@ -312,6 +320,7 @@ impl Opener {
             cache,
             bytes_max,
             opened: Mutex::default(),
+            withheld: Arc::default(),
         })
     }
 

@@ -69,7 +69,9 @@ impl Sealed {
     pub fn version_below(&self, key: &[u8], position: Seq, meter: Meter<'_>) -> Result<Option<Record>> {
         let segments = self.segments.load();
         if end_of(&segments) <= position {
-            if let Some(record) = self.hot.get(key, &segments) {
+            if let Some(record) = self.hot.get(key, &segments)
+                && !self.withheld().has_any(record.seq..record.seq.plus(1))
+            {
                 return Ok(Some(record));
             }
             match self.newest(key)? {

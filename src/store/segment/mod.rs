@@ -76,7 +76,7 @@ mod writer;
 
 pub use cache::{BlockCache, Caching, ColdBlocks};
 pub use codec::Packing;
-pub use edition::ToRemove;
+pub use edition::{ToRemove, Withheld};
 #[doc(hidden)]
 pub use events::EventLines;
 pub use events::{

@@ -28,7 +28,7 @@ use proof::{
 
 use super::{
     BlockCache, Caching, HIGH_SUBTREE_LEAVES, KeptBlocks, Keys, LEAF_HASH_BYTES, SUBTREE_LEAVES, SegmentHead,
-    SegmentSummary, Version,
+    SegmentSummary, Version, Withheld,
     block_index::{Block, BlockIndex},
     cache::{BlockKey, Part},
     codec::Codec,
@@ -77,6 +77,8 @@ pub struct Segment {
     pub(super) stub: Option<StubObject>,
     /// The blocks that an object leaves out, by their numbers, once [`Segment::verify`] has made them.
     pub(super) derived: OnceLock<BTreeMap<u32, Bytes>>,
+    /// None unless this is one of a running node's segments.
+    pub(super) withheld: Option<Arc<Withheld>>,
 }
 
 /// Both ends of a segment, read and checked.
@@ -219,6 +221,7 @@ impl Segment {
             local_bytes,
             stub,
             derived: OnceLock::new(),
+            withheld: None,
         };
         Ok((segment, rows))
     }
@@ -299,7 +302,7 @@ impl Segment {
     /// As [`Segment::record`], charging large values to `meter`.
     pub(crate) fn record_with(&self, seq: Seq, meter: Meter<'_>) -> Result<StoredRecord> {
         self.check_kept(seq)?;
-        self.remains_of(seq, meter)
+        self.as_stored(seq, meter)
     }
 
     /// The record at a position, with an empty value if it was removed.
@@ -307,6 +310,14 @@ impl Segment {
     /// # Errors
     /// As [`Segment::record`].
     pub fn remains_of(&self, seq: Seq, meter: Meter<'_>) -> Result<StoredRecord> {
+        let mut stored = self.as_stored(seq, meter)?;
+        if self.unless_withheld(seq, &stored.record.value).is_empty() {
+            stored.record.value = Bytes::new();
+        }
+        Ok(stored)
+    }
+
+    pub(super) fn as_stored(&self, seq: Seq, meter: Meter<'_>) -> Result<StoredRecord> {
         let (number, mut kept) = (self.number_of(seq)?, KeptBlocks::default());
         let run = kept.first_run(self, &(number..number + 1))?;
         if !run.is_keyed() {

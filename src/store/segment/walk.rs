@@ -16,7 +16,7 @@ use proof::{
 };
 
 use super::{
-    Caching, KeptBlocks, Segment, StreamPart,
+    Caching, KeptBlocks, Segment, StreamPart, Withheld,
     events::{KeptSenders, Run},
     record_block::{RecordBlockView, Row, ValuePlace},
 };
@@ -68,6 +68,7 @@ pub struct RecordWalk<'a> {
     /// None if the visitor does not want senders.
     senders: Option<KeptSenders>,
     lends_removed: bool,
+    withholds: bool,
     pub(super) meter: Meter<'a>,
 }
 
@@ -91,6 +92,7 @@ impl<'a> RecordWalk<'a> {
             key: Vec::new(),
             senders: None,
             lends_removed: false,
+            withholds: true,
             meter: Meter::NONE,
         }
     }
@@ -105,6 +107,12 @@ impl<'a> RecordWalk<'a> {
     /// a time.
     pub const fn lend_removed(&mut self) -> &mut Self {
         self.lends_removed = true;
+        self
+    }
+
+    /// Makes the walk show [`Withheld`] values, for what is derived from an edition's bytes alone.
+    pub(crate) const fn lend_withheld(&mut self) -> &mut Self {
+        self.withholds = false;
         self
     }
 
@@ -179,6 +187,11 @@ impl<'a> RecordWalk<'a> {
         Ok(())
     }
 
+    #[inline]
+    fn withheld_in(&self, run: Run) -> Option<&'a Withheld> {
+        self.segment.withheld_among(run.first..run.end()).filter(|_| self.withholds)
+    }
+
     /// Visits a run of keyless events of the kept stripe. The walk goes on up to `end`, in one `stream` or in all.
     pub(super) fn visit_events(
         &mut self,
@@ -186,6 +199,7 @@ impl<'a> RecordWalk<'a> {
         (stream, end): (Option<u32>, u32),
         visit: &mut impl FnMut(&LentRecord<'_>) -> ControlFlow<()>,
     ) -> Visited {
+        let withheld = self.withheld_in(run);
         let Self { segment, kept, key, event_caching, senders, lends_removed, .. } = self;
         key.clear();
         key.extend_from_slice(kept.prefix(segment, run.stream)?);
@@ -227,9 +241,11 @@ impl<'a> RecordWalk<'a> {
             for (seq, ordinal) in (first_seq.0..).map(Seq).zip(left.start..left.end.min(ordinals.end)) {
                 let (timestamp_ms, value) = block.event(ordinal - ordinals.start);
                 key[digits_at..].copy_from_slice(&seq_digits(seq));
-                let share_value = &|| block.share(value);
                 let number = run.first + (ordinal - run.ordinal);
-                let removed = lent(removals.value(number).map(|value| value.removed()), seq, *lends_removed)?;
+                let removed = removals.value(number).map(|value| value.removed());
+                let removed = lent(removed.or_else(|| withheld?.mark(seq, value)), seq, *lends_removed)?;
+                let value = if removed.is_some() { &value[..0] } else { value };
+                let share_value = &|| block.share(value);
                 let sender = match senders {
                     Some(senders) => senders.of(segment, number)?,
                     None => Sender::None,
@@ -263,7 +279,7 @@ impl<'a> RecordWalk<'a> {
         visit: &mut impl FnMut(&LentRecord<'_>) -> ControlFlow<()>,
     ) -> Visited {
         let (segment, caching, removals) = (self.segment, self.caching, self.segment.removals()?);
-        let mut left = run.first..run.end();
+        let (mut left, withheld) = (run.first..run.end(), self.withheld_in(run));
         while !left.is_empty() {
             let ordinal = run.ordinal + (left.start - run.first);
             let (number, first_slot, slots) = segment.record_block(ordinal)?;
@@ -280,8 +296,7 @@ impl<'a> RecordWalk<'a> {
                 let seq = segment.summary().head.first_seq.plus(u64::from(record));
                 let Row { op, timestamp_ms, key, value, .. } =
                     view.row(slot).ok_or_else(|| damaged("a record points outside its block"))?;
-                let removed =
-                    lent(removals.value(record).map(|value| value.removed()), seq, self.lends_removed)?;
+                let removed = removals.value(record).map(|value| value.removed());
                 let large;
                 let (owner, value) = match value {
                     ValuePlace::Inline(value) => (block, value),
@@ -290,6 +305,8 @@ impl<'a> RecordWalk<'a> {
                         (&large, &large[..])
                     }
                 };
+                let removed = lent(removed.or_else(|| withheld?.mark(seq, value)), seq, self.lends_removed)?;
+                let value = if removed.is_some() { &value[..0] } else { value };
                 let (share_value, ends_block) = (&|| owner.slice_ref(value), slot + 1 == slots);
                 let sender = match &mut self.senders {
                     Some(senders) if is_event(op, key, seq) => senders.of(segment, record)?,

@@ -88,6 +88,7 @@ PLAIN = {
 }
 WITH_NAMESPACES = {
     "archive-outage": Scene(volume.archive_outage, "a disk fills without the archive, and writes resume with it"),
+    "write-once": Scene(volume.write_once, "tiering goes on while a write-once bucket holds up removals"),
     "outgrown": Scene(volume.outgrown, "a ledger that is larger than its disks is joined and restored"),
     "cut-off-tails": Scene(cut_off.tails_end, "a member that is cut off ends its tails"),
     "cache-gives-way": Scene(volume.cache_gives_way, "the cache of cold blocks gives way to writes"),

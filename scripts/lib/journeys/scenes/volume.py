@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import shutil
+from collections import Counter
 from functools import partial
+from typing import Any
 
 from journeys.cluster import Member, Run
 from journeys.events import new_id
+from journeys.removals import DONE_SECS, RETENTION
 from journeys.report import expect, wait_for
 from journeys.scenes.cold import ColdLedger
 from journeys.scenes.scrub import ARCHIVE, check_exit, with_bucket
@@ -45,6 +48,35 @@ def archive_outage(run: Run) -> None:
     run.report.within(60, "the archive is back, and writes resume", append)
     ledger.cluster.archive_all()
     ledger.export()
+
+
+def write_once(run: Run) -> None:
+    settings = SMALL_SEGMENTS | RETENTION | {"storage.tiering.local_bytes_max": "8MiB", "ledger.digest_secs": 1}
+    ledger = ColdLedger(run, settings, DISK_MIB)
+    cluster, node, bucket = ledger.cluster, ledger.node, ledger.bucket
+    bucket.is_write_once = True
+    ledger.restart(0)
+    erased, _ = (node.door().call(f"/api/v1/events/{name}", b"secret").json()["first_seq"] for name in ("kept", "logs"))
+    cluster.archive_all()
+    for change in (["erase", erased], ["retention", "set", "logs", "1s"]):
+        done = cluster.scribe(cluster.admin, [node], *change, "--reason", "journey")
+        check_exit(cluster, done, 0, "write-once", f"scribe {change[0]}")
+
+    def retention() -> Any:
+        return node.door().call("/api/v1/retention").json()
+
+    wait_for(DONE_SECS, "events expire", lambda: retention()["expired"], retention)
+    while sum(len(content) for content, _ in list(bucket.objects.values())) < 3 * DISK_MIB << 20:
+        node.door().call("/api/v1/events/logs", b"expires")
+        ledger.add_segments(5, 1_800)
+        cluster.archive_all()
+    editions = Counter(name.rpartition("-")[0] for name in list(bucket.objects) if name.endswith(".seg"))
+    run.report.check(editions.total() == len(editions) + 1, "three disks later, one edition waits", editions.total())
+    answer = node.door().call(f"/api/v1/records/{erased}")
+    run.report.check(b"was erased" in answer.body, "the erased value is not served", answer.status)
+    ledger.export()
+    bucket.is_write_once = False
+    run.report.within(DONE_SECS, "the locks end, and the removals", lambda: retention()["state"] == "done", retention)
 
 
 def outgrown(run: Run) -> None:

@@ -1,13 +1,17 @@
 //! How the archive stage carries out the pieces of its [audit](crate::archiver::audit), and keeps the audit's place.
 
-use base::data_dir::{SmallFile, files::AUDIT_PLACE_FILE};
+use base::{
+    backoff::Backoff,
+    data_dir::{SmallFile, files::AUDIT_PLACE_FILE},
+};
 use proof::{error::Result, types::SegmentId};
-use store::archive::{Tip, layout, progress::Failure};
+use store::archive::{ObjectRef, Tip, layout, progress::Failure};
 use tokio::time::timeout;
 
 use super::Archive;
 use crate::archiver::{
     audit::{Audit, Piece, find_lost, read_entries, recheck_leftovers},
+    failed::is_of_one_segment,
     leftovers::is_rewritten,
 };
 
@@ -20,7 +24,12 @@ impl Archive {
         match self.audit.due() {
             None => {}
             Some(Piece::Missing(id)) => self.write_again(id).await?,
-            Some(Piece::Objects) => self.look_for_objects().await?,
+            Some(Piece::Objects) => {
+                let objects = self.audit.next();
+                self.look_for_objects(objects).await?;
+            }
+            Some(Piece::Refused(objects)) => self.look_for_objects(objects).await?,
+            Some(Piece::Checkpoint) => self.keep_checkpoint(self.tip).await?,
             Some(Piece::Bad(ids)) => drop(self.read_entries(ids).await?),
             Some(Piece::Slice(ids)) => {
                 let read = self.read_entries(ids).await?;
@@ -71,6 +80,9 @@ impl Archive {
                 let _ = self.deps.state.sealed().start_repair(&error);
                 Err(error)
             }
+            Err(error) if is_of_one_segment(&error, &self.manifest()?, &self.deps.executor).await => {
+                Err(error)
+            }
             Err(error) => return Err(error),
         };
         self.audit.note_entry(id, written, self.options.retry_max, self.deps.store.place());
@@ -90,11 +102,21 @@ impl Archive {
         Ok(Tip { next: id, end_seq: summary.end_seq, digest: digest.unwrap_or(summary.digest) })
     }
 
-    async fn look_for_objects(&mut self) -> Result<()> {
-        let (objects, sealed) = (self.audit.next(), self.deps.state.sealed());
+    async fn look_for_objects(&mut self, objects: Vec<ObjectRef>) -> Result<()> {
+        let sealed = self.deps.state.sealed();
         let lost =
             self.deps.executor.run(find_lost(self.deps.store.clone(), self.store, objects.clone())).await;
-        for id in lost.iter().flatten().map(|object| object.segment) {
+        for (object, is_lost) in lost.iter().flatten() {
+            self.audit.note_object(
+                *object,
+                is_lost.clone().err(),
+                self.options.retry_max,
+                self.deps.store.place(),
+            );
+            if *is_lost != Ok(true) {
+                continue;
+            }
+            let id = object.segment;
             self.deps.progress.suspect(id);
             // An archive that is used again may name an earlier edition, which only retention can replace.
             if sealed.segment(id).is_some_and(|segment| is_rewritten(&segment) && segment.stub().is_none()) {
@@ -113,20 +135,22 @@ impl Archive {
     /// Lists the archive for earlier editions whenever an audit asks. It runs beside the uploads, since it cannot be sliced.
     pub(super) fn look_for_leftovers(&self) -> impl Future<Output = ()> + use<> {
         let (executor, sealed) = (self.deps.executor.clone(), self.deps.state.sealed().clone());
-        let (mut asked, retry) = (self.leftovers.subscribe(), self.options.retry_max);
+        let mut asked = self.leftovers.subscribe();
+        let mut backoff = Backoff::new(self.options.retry_max, self.options.audit_every);
         async move {
             while asked.changed().await.is_ok() {
-                for tries in 0_u64.. {
+                backoff.reset();
+                loop {
                     let Some((manifest, store)) = asked.borrow_and_update().clone() else { break };
                     let archive = manifest.store().place().to_owned();
                     let Err(error) = executor.run(recheck_leftovers(manifest, store, sealed.clone())).await
                     else {
                         break;
                     };
-                    if tries == 0 {
+                    if backoff.failures() == 0 {
                         base::warn!(archive, %error, "cannot check the archive for objects with removed records; retrying");
                     }
-                    let _ = timeout(retry, asked.changed()).await;
+                    let _ = timeout(backoff.fail(), asked.changed()).await;
                 }
             }
         }

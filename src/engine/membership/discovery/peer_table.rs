@@ -3,12 +3,7 @@
 //! Takes announcements whose MAC is right and keeps the newest of every other node, for a while. Plain functions of
 //! what is given: no socket, no clock. What is not taken is an [`Ignored`] with its reason.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt,
-    net::SocketAddr,
-    time::Duration,
-};
+use std::{collections::BTreeMap, fmt, net::SocketAddr, time::Duration};
 
 use proof::types::{NodeId, TimestampMs};
 use tokio::time::Instant;
@@ -169,26 +164,6 @@ impl PeerTable {
     #[must_use]
     pub fn is_twice(&self, announced: &Presence) -> bool {
         self.former == Some(announced.incarnation)
-    }
-}
-
-/// What has been said already, so that it is said once.
-#[derive(Debug)]
-pub struct LogThrottle {
-    said: BTreeSet<String>,
-    max: usize,
-}
-
-impl LogThrottle {
-    /// Nothing yet. After `max` different things nothing is said any more: senders can be forged, so that their
-    /// number has no bound of its own.
-    pub const fn at_most(max: usize) -> Self {
-        Self { said: BTreeSet::new(), max }
-    }
-
-    /// Whether this is to be said now.
-    pub fn is_new(&mut self, what: String) -> bool {
-        self.said.len() < self.max && self.said.insert(what)
     }
 }
 

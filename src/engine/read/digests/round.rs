@@ -4,12 +4,13 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use base::memory::Meter;
 use proof::{
-    error::Result,
+    error::{Error, Result},
     proof::stream::Digest,
     stream_name::StreamName,
     types::{Seq, TimestampMs},
 };
 use serde::{Deserialize, Serialize};
+use store::archive::store::is_denied;
 
 use super::{
     Digests, Start,
@@ -65,7 +66,7 @@ impl Digests {
     /// on, and the chosen kinds of `idle` ones. Every earlier event is under a digest already.
     ///
     /// # Errors
-    /// Those of a search, but for a loss.
+    /// Those of a search, but for a loss, and for an object that the archive refuses.
     pub async fn of_round(
         &self,
         template: &Digest,
@@ -82,7 +83,7 @@ impl Digests {
             let new = next..segment.end.min(round.size);
             next = segment.end;
             match self.pieces(segment, round.size, Streams::After(after.clone())).await {
-                Err(error) if error.loss().is_some() => lost.push(new),
+                Err(error) if error.loss().is_some() || is_denied(&error) => lost.push(new),
                 pieces => self.add_pieces(&mut pass, round, pieces?).await?,
             }
         }
@@ -108,14 +109,12 @@ impl Digests {
                     covered.extend(wanted.of(&row, template.time_ms).then_some(row.stream));
                 }
             }
-            let covered: Arc<[_]> = covered.into();
-            let read = move |reader: &Reader, meter: Meter<'_>| {
-                covered
-                    .iter()
-                    .map(|stream| Ok((stream.clone(), round.chain(reader, stream, meter)?)))
-                    .collect()
+            let covered = covered.into_iter().map(|stream| (stream, ())).collect();
+            let read = move |reader: &Reader, stream: &StreamName, (): &(), meter: Meter<'_>| {
+                round.chain(reader, stream, meter)
             };
-            pass.add(self.read(read).await?);
+            // An idle stream can be left out, because its events are under a digest already.
+            self.add_chains(&mut pass, covered, read).await?;
         }
         Ok(pass)
     }
@@ -134,19 +133,57 @@ impl Digests {
         pieces.retain(|(_, piece)| round.from <= piece.last_seq);
         let mut pieces = pieces.into_iter().peekable();
         while pieces.peek().is_some_and(|(stream, _)| pass.has_room(stream)) {
-            let known = |(stream, piece)| (pass.links.get(&stream).copied(), stream, piece);
-            let some: Arc<[_]> = pieces.by_ref().take(STREAMS_AT_ONCE).map(known).collect();
-            let read = move |reader: &Reader, meter: Meter<'_>| {
-                let extend = |(known, stream, piece): &(Option<Option<Chain>>, StreamName, _)| {
-                    let chain = known.map_or_else(|| round.chain(reader, stream, meter), Ok)?;
-                    let extended = chain.map(|chain| reader.extend(stream, chain, piece)).transpose();
-                    Ok((stream.clone(), reader.state.sealed().unless_lost(extended)?.flatten()))
-                };
-                some.iter().map(extend).collect()
+            let known = |(stream, piece)| {
+                let known = pass.links.get(&stream).copied();
+                (stream, (known, piece))
             };
-            pass.add(self.read(read).await?);
+            let some = pieces.by_ref().take(STREAMS_AT_ONCE).map(known).collect();
+            let read = move |reader: &Reader,
+                             stream: &StreamName,
+                             (known, piece): &(Option<_>, StreamPiece),
+                             meter: Meter<'_>| {
+                let chain = known.map_or_else(|| round.chain(reader, stream, meter), Ok)?;
+                let extended = chain.map(|chain| reader.extend(stream, chain, piece)).transpose();
+                Ok(reader.state.sealed().unless_lost(extended)?.flatten())
+            };
+            let denied = self.add_chains(pass, some, read).await?;
+            pass.add(denied.into_iter().map(|stream| (stream, None)).collect());
         }
         Ok(())
+    }
+
+    /// Reads the chains of some streams at once. If the archive refuses an object, halves them until it has found the streams
+    /// that need that object, and gives those.
+    async fn add_chains<T: Send + Sync + 'static>(
+        &self,
+        pass: &mut Pass,
+        streams: Arc<[(StreamName, T)]>,
+        chain_of: impl Fn(&Reader, &StreamName, &T, Meter<'_>) -> Result<Option<Chain>>
+        + Copy
+        + Send
+        + Sync
+        + 'static,
+    ) -> Result<Vec<StreamName>> {
+        let (mut left, mut denied) = (vec![(0, streams.len())], Vec::new());
+        while let Some((start, end)) = left.pop() {
+            let all = streams.clone();
+            let read = move |reader: &Reader, meter: Meter<'_>| {
+                let some = all[start..end].iter();
+                some.map(|(stream, with)| Ok((stream.clone(), chain_of(reader, stream, with, meter)?)))
+                    .collect()
+            };
+            match self.read(read).await {
+                Err(error) if is_denied(&error) && end - start > 1 => {
+                    left.extend([(start.midpoint(end), end), (start, start.midpoint(end))]);
+                }
+                Err(error) if is_denied(&error) => {
+                    denied.push(streams[start].0.clone());
+                    pass.denied.get_or_insert((streams[start].0.clone(), error));
+                }
+                chains => pass.add(chains?),
+            }
+        }
+        Ok(denied)
     }
 
     /// Those of some streams that have no digest of this size yet.
@@ -169,13 +206,15 @@ impl Digests {
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Pass {
-    /// By stream; none where a loss is in the way, which [`Digests::of_stream`] goes around.
+    /// By stream; none where a loss or a refused object is in the way, which [`Digests::of_stream`] may go around.
     pub links: BTreeMap<StreamName, Option<Chain>>,
     /// The name behind which the next pass goes on; none in the last pass. It only gets smaller, so a stream that was dropped
     /// never comes back.
     pub last: Option<StreamName>,
     /// How many streams without new events were seen, covered or not.
     pub idle: Idle<u64>,
+    /// A stream that needs an object which the archive refuses.
+    pub denied: Option<(StreamName, Error)>,
 }
 
 impl Pass {

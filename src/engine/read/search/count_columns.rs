@@ -236,6 +236,7 @@ impl Plan {
         // Other streams can take a zone's room for columns, and must not decide whether a search fails.
         if !flags.has_streams
             || flags.is_salvaged
+            || listed.withholds_any()
             || self.stretches_at(&(summary.head.first_seq..summary.end_seq)).is_empty()
             || Unfiltered::of(&self.searcher).has(listed)
         {

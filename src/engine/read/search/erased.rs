@@ -21,7 +21,7 @@ impl Searcher {
     async fn has_erased(&self, selector: &Selector, positions: Range<Seq>) -> Result<bool> {
         let (source, (mut segments, _)) =
             (Source::of(selector, &self.scope), self.segments_within(&positions));
-        segments.retain(|listed| listed.edition() > 0);
+        segments.retain(|listed| listed.edition() > 0 || listed.withholds_any());
         for some in self.unexpired(&source, segments).await?.chunks(STEP_SEGMENTS).map(<[_]>::to_vec) {
             let (source, positions) = (source.clone(), positions.clone());
             let has_erased = self.read(move |_| {

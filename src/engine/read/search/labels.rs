@@ -38,7 +38,8 @@ fn listed_labels(
     source: &Source,
     needs_otlp_labels: impl FnOnce(&Outline) -> bool,
 ) -> Result<(Vec<StreamLabels>, bool)> {
-    let outline = sealed.search_filters().head(listed).and_then(|head| head.outline()).unwrap_or_default();
+    let head = sealed.search_filters().head(listed).filter(|_| !listed.withholds_any());
+    let outline = head.and_then(|head| head.outline()).unwrap_or_default();
     let outline = if needs_otlp_labels(&outline) { outline.for_otlp_labels() } else { outline };
     let mut wanted = Vec::new();
     for stream in outline.streams {

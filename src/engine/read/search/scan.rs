@@ -373,7 +373,8 @@ impl Scan<dyn Sink> {
         });
         let Some(any) = wanted.runs.first().map(|run| run.first) else { return Ok(true) };
         let segment = open_at(self.reader.state.sealed(), any)?;
-        segment.drop_removed(wanted, self.reader.on_removed.erased == OnErased::Mark)?;
+        let keeps_erased = self.reader.on_removed.erased == OnErased::Mark;
+        segment.drop_removed(wanted, keeps_erased)?;
         let mut skipped = Stats::default();
         let block = match &self.prefilter {
             Some(prefilter) => segment.load_events_if(wanted, |block, runs| {
@@ -411,8 +412,9 @@ impl Scan<dyn Sink> {
                 let (timestamp_ms, rank) = block.time(left.start);
                 let rank = u64::from(rank) + if timestamp_ms == first_ms { earlier } else { 0 };
                 let sender = self.senders.as_ref().map_or(&[][..], |senders| senders.of(seq));
-                let event =
-                    Event { stream, seq: seq.0, sender, line: block.values(left.start..left.start + 1) };
+                let line = block.values(left.start..left.start + 1);
+                let line = if keeps_erased { segment.unless_withheld(seq, line) } else { line };
+                let event = Event { stream, seq: seq.0, sender, line };
                 let time_ns = time_ns(timestamp_ms, rank);
                 self.audited.note(stream);
                 self.sink.take(&Candidate { event, timestamp_ms, time_ns, record: None })?;

@@ -111,6 +111,7 @@ impl SegmentPlan {
         if self.counts_only
             && left == (summary.head.first_seq..summary.end_seq)
             && segment.all_removed()?.erased.is_empty()
+            && !segment.withholds_any(left.clone())
         {
             let units = streams.parts.iter().map(|part| count(&part.prefix, part.events.into()));
             return Ok(Window::new(left, units.collect()));
@@ -127,7 +128,8 @@ impl SegmentPlan {
             let units = runs.map(|run| count(&streams.prefixes[&run.stream], run.slots.len() as u64));
             let mut units = Vec::from_iter(units);
             for (seq, prefix) in large {
-                units.extend(segment.removed(*seq)?.is_none().then(|| count(prefix, 1)));
+                let is_kept = segment.lacks(*seq)?.is_none() && !segment.withholds_any(*seq..seq.plus(1));
+                units.extend(is_kept.then(|| count(prefix, 1)));
             }
             return Ok(Window::new(positions, units));
         }

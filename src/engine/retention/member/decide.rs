@@ -6,22 +6,30 @@
 //! all segments:  drop the copies ─► report ─► on the leader, once all members have: done
 //! ```
 //!
-//! Each segment has its own progress and its own pause after a failure, so none holds up another.
+//! Each segment has its own progress and its own pause after a failure, so none holds up another. Only in a write-once bucket do
+//! rewrites wait for each other: each attempt leaves a locked object there, so the entry whose lock ends first stands for all.
 
 use std::{
+    cell::LazyCell,
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
-use base::planted::is_planted;
-use proof::{error::Error, types::SegmentId};
+use base::{backoff::Backoff, planted::is_planted};
+use proof::{
+    error::{Code, Error},
+    types::SegmentId,
+};
 use replication::{cluster::vitals::RetentionReport, raft::Sabotage};
+use store::archive::store::is_locked;
 use tokio::time::Instant;
 
 /// The first pause before a failed step is tried again. It doubles.
 const RETRY_MIN: Duration = Duration::from_millis(200);
 /// The longest pause of a step that is cheap, or that waits for another member.
 const RETRY_MAX: Duration = Duration::from_secs(30);
+/// The longest pause of a rewrite that an operator has to make possible. Each attempt may download the segment.
+const REWRITE_RETRY_MAX: Duration = Duration::from_secs(300);
 /// How long a look at the earlier epochs allows deletions.
 const EPOCHS_CHECK_LASTS: Duration = Duration::from_secs(5);
 /// A report names unfinished segments in at most so many ranges.
@@ -34,6 +42,8 @@ pub(super) enum Step {
     NameArchive,
     /// Bring a segment in line with the goal, and its object if this member `uploads`.
     Rewrite { id: SegmentId, uploads: bool },
+    /// In a write-once bucket, do as much of a segment's rewrite as needs no lock to end.
+    RewriteUnlocked(SegmentId),
     /// Make sure that no earlier epoch needs the old objects.
     CheckEpochs,
     /// Find the segments of which the archive has old objects, although an earlier epoch recorded their removal as done.
@@ -52,11 +62,21 @@ pub(super) enum Step {
     Rest,
 }
 
+/// Whether the archive lets objects be replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Archive {
+    /// The probe has not told yet. Only a member with tiered storage waits for it through an outage.
+    Unprobed,
+    Rewritable,
+    WriteOnce,
+}
+
 /// What the task sees before each step. Positions are those of versions that removed records.
 #[derive(Clone, Debug)]
 pub(super) struct Seen {
     pub now: Instant,
     pub is_archive_named: bool,
+    pub archive: Archive,
     pub log_cleared: Option<u64>,
     /// Whether all that the goal demands is known.
     pub knows_demand: bool,
@@ -86,8 +106,7 @@ enum Stage {
 #[derive(Debug)]
 struct Failure {
     error: Error,
-    pause: Duration,
-    retry_at: Instant,
+    backoff: Backoff,
 }
 
 /// How far a member is.
@@ -102,6 +121,10 @@ pub(super) struct Knowledge {
     segments: BTreeMap<SegmentId, Stage>,
     /// Those of them that were found out of line while no removal was pending.
     found: BTreeSet<SegmentId>,
+    /// Those of them that have not had their [`Step::RewriteUnlocked`].
+    unexamined: BTreeSet<SegmentId>,
+    /// The entries that this member has replaced in a write-once bucket, each with the next segment at that time.
+    locked_anew: BTreeMap<SegmentId, SegmentId>,
     /// Segments take turns, from this one on.
     turn: u64,
     failed: BTreeMap<Step, Failure>,
@@ -113,7 +136,9 @@ pub(super) struct Knowledge {
 
 /// What comes next.
 pub(super) fn decide(known: &Knowledge, seen: &Seen) -> Step {
-    let is_over = |failure: &Failure| failure.retry_at <= seen.now && !is_planted(seen.sabotage.never_retry);
+    let is_over = |failure: &Failure| {
+        failure.backoff.left_at(seen.now).is_none() && !is_planted(seen.sabotage.never_retry)
+    };
     let may_try = |step: &Step| known.failed.get(step).is_none_or(is_over);
     let skips_deletion = is_planted(seen.sabotage.done_before_deletion);
     if !seen.is_archive_named && may_try(&Step::NameArchive) {
@@ -123,11 +148,31 @@ pub(super) fn decide(known: &Knowledge, seen: &Seen) -> Step {
         Some(if Some(seen.now) < known.epochs_checked_until { step } else { Step::CheckEpochs })
             .filter(may_try)
     };
+    if seen.archive == Archive::WriteOnce
+        && let Some(step) = known.unexamined.iter().map(|id| Step::RewriteUnlocked(*id)).find(may_try)
+    {
+        return step;
+    }
+    let next_to_unlock = LazyCell::new(|| known.next_to_unlock(may_try));
+    let may_rewrite = |id: SegmentId, uploads: bool| match seen.archive {
+        Archive::Unprobed => false,
+        Archive::Rewritable => true,
+        Archive::WriteOnce if uploads => *next_to_unlock == Some(id),
+        // A follower asks the bucket only for what another member has found there.
+        Archive::WriteOnce => {
+            known.leads
+                || known.goal <= seen.done
+                || seen.others.iter().flatten().any(|report| has_left(report, id, known.goal))
+        }
+    };
     let turn = SegmentId(known.turn);
     let segments = known.segments.range(turn..).chain(known.segments.range(..turn));
     let mut of_segments = segments.filter_map(|(&id, &stage)| {
         let step = Some(step_of(id, stage)).filter(may_try)?;
-        let Stage::Delete { removal, .. } = stage else { return Some(step) };
+        let removal = match stage {
+            Stage::Rewrite { uploads } => return may_rewrite(id, uploads).then_some(step),
+            Stage::Delete { removal, .. } => removal,
+        };
         let is_left =
             |report: &Option<_>| report.as_ref().is_some_and(|report| has_left(report, id, removal));
         if seen.is_newly_restored
@@ -184,12 +229,37 @@ impl Knowledge {
         self.leads
     }
 
+    /// Whether this member is to bring the segment's object in line, too.
+    pub fn uploads(&self, id: SegmentId) -> bool {
+        self.segments.get(&id) == Some(&Stage::Rewrite { uploads: true })
+    }
+
     pub fn is_idle(&self) -> bool {
         self.segments.is_empty()
     }
 
+    fn rewrites_left(&self) -> usize {
+        self.segments.values().filter(|stage| matches!(stage, Stage::Rewrite { .. })).count()
+    }
+
     fn has_rewrites(&self) -> bool {
         self.segments.values().any(|stage| matches!(stage, Stage::Rewrite { .. }))
+    }
+
+    /// The waiting segment with the oldest entry. One that fails for another cause than a lock holds up no other.
+    fn next_to_unlock(&self, may_try: impl Fn(&Step) -> bool) -> Option<SegmentId> {
+        let is_in_line =
+            |step| may_try(&step) || self.failed.get(&step).is_some_and(|failure| is_locked(&failure.error));
+        let waiting = self.segments.iter().filter(|(id, stage)| {
+            **stage == Stage::Rewrite { uploads: true } && is_in_line(step_of(**id, **stage))
+        });
+        waiting.map(|(id, _)| *id).min_by_key(|id| *self.locked_anew.get(id).unwrap_or(id))
+    }
+
+    /// Notes that a segment's entry was replaced just before `next_id` was sealed. It is locked as long as that segment's, so a
+    /// segment with frequent erasures does not starve the others.
+    pub fn note_locked_anew(&mut self, id: SegmentId, next_id: SegmentId) {
+        self.locked_anew.insert(id, next_id);
     }
 
     /// Sets the removal to reach. The segments that it changes are enqueued before the next decision or report.
@@ -220,6 +290,12 @@ impl Knowledge {
     }
 
     fn set(&mut self, id: SegmentId, stage: Option<Stage>) {
+        if matches!(stage, Some(Stage::Rewrite { .. })) {
+            self.unexamined.insert(id);
+        } else {
+            self.unexamined.remove(&id);
+            self.failed.remove(&Step::RewriteUnlocked(id));
+        }
         let before = match stage {
             Some(stage) => self.segments.insert(id, stage),
             None => {
@@ -261,6 +337,9 @@ impl Knowledge {
                 self.turn = id.0 + 1;
                 self.set(id, None);
             }
+            Step::RewriteUnlocked(id) => {
+                self.unexamined.remove(&id);
+            }
             Step::CheckEpochs => self.epochs_checked_until = Some(seen.now + EPOCHS_CHECK_LASTS),
             Step::SearchArchive => self.must_search = false,
             Step::DropCopies => {
@@ -294,10 +373,20 @@ impl Knowledge {
         let pause_max = match step {
             Step::NameArchive => Duration::from_secs(1),
             Step::Delete { .. } | Step::SearchArchive | Step::ReadHistory => check_interval,
+            Step::Rewrite { .. } if is_locked(&error) => check_interval,
+            Step::Rewrite { .. } if matches!(error.code(), Code::Io | Code::Corrupt) => {
+                check_interval.min(REWRITE_RETRY_MAX)
+            }
             _ => check_interval.min(RETRY_MAX),
         };
-        let pause = self.failed.get(&step).map_or(RETRY_MIN, |failure| (2 * failure.pause).min(pause_max));
-        self.failed.insert(step, Failure { error, pause, retry_at: now + pause });
+        let mut backoff = match self.failed.get(&step) {
+            // Locks last for days.
+            _ if is_locked(&error) => Backoff::new(pause_max, pause_max),
+            Some(failure) => failure.backoff.up_to(pause_max),
+            None => Backoff::new(RETRY_MIN, pause_max),
+        };
+        backoff.fail_at(now);
+        self.failed.insert(step, Failure { error, backoff });
     }
 
     /// Writes how far this member is into its report.
@@ -316,15 +405,13 @@ impl Knowledge {
 
     /// What has failed and holds up `done`, with the first error.
     pub fn trouble(&self) -> Option<String> {
-        let count = |is_kind: fn(&Step) -> bool| self.failed.keys().filter(|step| is_kind(step)).count();
         self.failed.iter().find_map(|(step, Failure { error, .. })| match step {
-            Step::Rewrite { .. } => Some(format!(
-                "failed while rewriting segments ({} left): {error}",
-                count(|step| matches!(step, Step::Rewrite { .. }))
-            )),
+            Step::Rewrite { .. } | Step::RewriteUnlocked(_) => {
+                Some(format!("failed while rewriting segments ({} left): {error}", self.rewrites_left()))
+            }
             Step::Delete { .. } => Some(format!(
                 "failed while deleting old objects ({} left): {error}",
-                count(|step| matches!(step, Step::Delete { .. }))
+                self.failed.keys().filter(|step| matches!(step, Step::Delete { .. })).count()
             )),
             Step::CheckEpochs if !self.segments.is_empty() => {
                 Some(format!("failed while deleting old objects ({} left): {error}", self.segments.len()))
@@ -357,8 +444,7 @@ impl Knowledge {
         if let Some(failure) = self.failed.get(&Step::NameArchive) {
             return Some(failure.error.to_string());
         }
-        let rewrites = self.segments.values().filter(|stage| matches!(stage, Stage::Rewrite { .. })).count();
-        match (rewrites, self.segments.len()) {
+        match (self.rewrites_left(), self.segments.len()) {
             (_, 0) => self.must_search.then(|| "looking for old objects from before the restore".into()),
             (0, left) => Some(format!("deleting old objects ({left} left)")),
             (left, _) => Some(format!("rewriting segments ({left} left)")),

@@ -13,7 +13,7 @@ use proof::{
 };
 use tokio::time::{Instant, sleep};
 
-use self::decide::{Knowledge, Seen, Step, decide};
+use self::decide::{Archive, Knowledge, Seen, Step, decide};
 use super::{
     Retainer,
     blocking::on_one_thread,
@@ -118,7 +118,9 @@ impl Member {
         // A log that cannot be rotated on a full disk must not hold up the rewrites that make room.
         let logged = self.log.step(&node.wal, &newest.state).await;
         purge_retired_log(&node);
-        self.follow_records(&newest)?;
+        let followed = self.follow_records(&newest);
+        retainer.withhold_erased(&newest);
+        followed?;
         if !self.known.leads() && node.consensus.is_leader() && self.goal.state.seq.is_some() {
             self.begin_to_lead(&newest.state).await?;
         }
@@ -130,6 +132,13 @@ impl Member {
             now: Instant::now(),
             others: others.map(|(_, report)| report).collect(),
             is_archive_named: retainer.shared().report.lock().archive.is_some(),
+            archive: match (&self.rewriter.archive, node.archive.is_write_once()) {
+                (Some(archive), None) if archive.evicts || node.archive.failure().is_none() => {
+                    Archive::Unprobed
+                }
+                (Some(_), Some(true)) => Archive::WriteOnce,
+                _ => Archive::Rewritable,
+            },
             log_cleared: self.log.cleared,
             knows_demand,
             lacks_history: !newest.erasures.is_whole(),
@@ -215,6 +224,13 @@ impl Member {
         match step {
             Step::NameArchive => self.name_archive().await,
             Step::Rewrite { id, uploads } => self.rewrite(id, uploads).await,
+            Step::RewriteUnlocked(id) => {
+                let uploads = self.known.uploads(id);
+                if self.rewriter.rewrite_unlocked(id, &self.goal, uploads).await? {
+                    self.rewrite(id, uploads).await?;
+                }
+                Ok(())
+            }
             Step::CheckEpochs => self.check_epochs().await,
             Step::SearchArchive => {
                 let found = self.rewriter.archive()?.find_earlier(&self.search).await?;
@@ -252,7 +268,15 @@ impl Member {
 
     async fn rewrite(&mut self, id: SegmentId, uploads: bool) -> Result<()> {
         let uploads = uploads && self.rewriter.archive.is_some();
+        let next_id = self.retainer.node.state.sealed().next_id();
+        if uploads && self.rewriter.archive()?.finish_replace(id).await? {
+            self.known.note_locked_anew(id, next_id);
+        }
+        let before = self.retainer.node.archive.object(id);
         let edition = self.rewriter.bring_in_line(id, &self.goal, uploads).await?;
+        if self.retainer.has_write_once_archive() && self.retainer.node.archive.object(id) != before {
+            self.known.note_locked_anew(id, next_id);
+        }
         // This edition may be ahead of the goal, but never of the newest records.
         let removal = self.retainer.state().await?.last_removal;
         self.known.note_rewritten(id, uploads.then_some((edition, removal)));

@@ -13,6 +13,7 @@ mod mapping;
 
 use std::{cmp::min, collections::VecDeque, path::PathBuf, sync::Arc, time::Duration};
 
+use base::backoff::Backoff;
 use proof::{
     error::{Code, Error, Result},
     proof::key_map::{HEAD_STEP, Head},
@@ -87,7 +88,7 @@ pub struct MapKeys {
     verdict: Verdict,
     next_proposal: Instant,
     /// When the last error came, and how long the map stays closed for it.
-    backoff: Option<(Instant, Duration)>,
+    backoff: Backoff,
 }
 
 impl MapKeys {
@@ -102,7 +103,7 @@ impl MapKeys {
             newest: None,
             verdict: Verdict::default(),
             next_proposal: Instant::now(),
-            backoff: None,
+            backoff: Backoff::new(BACKOFF_MIN, BACKOFF_MAX),
         }
     }
 
@@ -210,12 +211,9 @@ impl MapKeys {
     }
 
     fn back_off(&mut self, error: &Error) -> Next {
-        let wait = match self.backoff {
-            Some((since, wait)) if since.elapsed() < BACKOFF_RESET => min(2 * wait, BACKOFF_MAX),
-            _ => BACKOFF_MIN,
-        };
+        self.backoff.reset_after(BACKOFF_RESET);
+        let wait = self.backoff.fail();
         base::warn!(%error, ?wait, "the key map has failed; reopening it without blocking writes");
-        self.backoff = Some((Instant::now(), wait));
         // A snapshot stays true on a full disk, and goes on to serve the records that it has.
         if error.code() != Code::DiskFull {
             self.deps.mapping.withdraw();
@@ -240,9 +238,9 @@ impl Worker for MapKeys {
                 self.unchecked.extend(heads);
                 Ok(map)
             }
-            None => match self.backoff.and_then(|(since, wait)| wait.checked_sub(since.elapsed())) {
-                Some(left) if !left.is_zero() => return Ok(Next::In(left)),
-                _ => self.open_newest(),
+            None => match self.backoff.left_at(Instant::now()) {
+                Some(left) => return Ok(Next::In(left)),
+                None => self.open_newest(),
             },
         };
         let next = map.and_then(|mut map| {

@@ -121,7 +121,11 @@ pub async fn request_erasure(
     let request =
         retainer.request_erasure(seqs.into_iter().collect(), retainer.origin(scope.name(), reason.clone()));
     let id = change(&app, &scope, ("request erasure", reason), request).await?;
-    let mut response = ok(&describe_erasure(&retainer.erasure(id).await?))?;
+    let mut answer = describe_erasure(&retainer.erasure(id).await?);
+    if let Some(warning) = retainer.warning_of_removal() {
+        answer["warnings"] = json!([warning]);
+    }
+    let mut response = ok(&answer)?;
     *response.status_mut() = StatusCode::ACCEPTED;
     Ok(response)
 }

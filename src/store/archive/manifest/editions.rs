@@ -58,13 +58,19 @@ impl Manifest {
         (fence::holder(&*self.store).await? == Some(own)).then_some(()).ok_or_else(taken)
     }
 
-    /// Uploads an edition, and makes the segment's entry name it, if that entry is still `old`.
+    /// Uploads an edition, which no entry names yet.
     #[doc(hidden)]
-    pub async fn replace_object(&self, own: Claim, old: &Entry, edition: &Staged) -> Result<()> {
+    pub async fn upload_edition(&self, own: Claim, edition: &Staged) -> Result<()> {
         self.check_fence(own).await?;
-        edition.upload(&*self.store).await?;
+        edition.upload(&*self.store).await
+    }
+
+    /// Makes a segment's entry name an uploaded edition, if that entry is still `old`.
+    #[doc(hidden)]
+    pub async fn swap_entry(&self, own: Claim, old: &Entry, object: ObjectRef) -> Result<()> {
+        self.check_fence(own).await?;
         let name = layout::entry(self.epoch, old.object.segment);
-        let new = Bytes::copy_from_slice(&Entry { object: *edition.object(), ..old.clone() }.encode());
+        let new = Bytes::copy_from_slice(&Entry { object, ..old.clone() }.encode());
         let there = self.store.get(&name).await?;
         if there.bytes == old.encode()[..]
             && let Swap::Done(_) = self.store.compare_and_set(&name, Some(&there.version), new).await?

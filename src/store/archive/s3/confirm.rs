@@ -5,10 +5,12 @@
 
 use std::{future::Future, time::Duration};
 
+use base::backoff::Backoff;
 use bytes::Bytes;
-use tokio::time::{Instant, sleep};
+use proof::error::StoreCause;
+use tokio::time::Instant;
 
-use super::{S3Store, judge::is_throttled};
+use super::S3Store;
 use crate::archive::{
     layout,
     name::Name,
@@ -18,9 +20,8 @@ use crate::archive::{
 /// Reads of an object about which the store contradicts itself.
 const READS_MAX: u32 = 6;
 
-/// The first pause between two reads; each further one is twice as long.
-const PAUSE_MIN: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// Between two reads.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 
 /// An empty directory has an empty listing, so a 404 is about the bucket or the way there.
 pub(super) fn of_listing(error: StoreError) -> StoreError {
@@ -43,15 +44,16 @@ impl S3Store {
         &self,
         read: impl Fn() -> F,
     ) -> Result<T> {
-        let (deadline, mut pause) = (Instant::now() + 2 * self.options.attempt_timeout, PAUSE_MIN);
+        let (deadline, mut backoff) = (Instant::now() + 2 * self.options.attempt_timeout, BACKOFF);
         loop {
             match Box::pin(read()).await {
                 Err(error)
-                    if is_throttled(&error) && !self.options.tells_silence && Instant::now() < deadline => {}
+                    if error.store_cause() == Some(StoreCause::Throttled)
+                        && !self.options.tells_silence
+                        && Instant::now() < deadline => {}
                 result => return result,
             }
-            sleep(pause).await;
-            pause = (2 * pause).min(PAUSE_MAX);
+            backoff.wait().await;
         }
     }
 
@@ -61,7 +63,7 @@ impl S3Store {
         name: &Name,
         read: impl Fn() -> F,
     ) -> Result<T> {
-        let mut reads = 0;
+        let mut backoff = BACKOFF;
         loop {
             let missing = match self.despite_throttling(&read).await {
                 // A search does without its filter.
@@ -79,11 +81,10 @@ impl S3Store {
                 Err(error) if error.trouble() == Trouble::NotFound => of_listing(error),
                 Err(error) => return Err(error),
             };
-            if reads + 1 == READS_MAX {
+            if backoff.failures() + 1 == READS_MAX {
                 return Err(doubt);
             }
-            sleep(PAUSE_MIN * (1 << reads)).await;
-            reads += 1;
+            backoff.wait().await;
         }
     }
 

@@ -11,9 +11,10 @@ use aws_sdk_s3::{
     config::http::HttpResponse,
     error::{ProvideErrorMetadata, SdkError},
 };
+use proof::error::StoreCause;
 
 use super::options::NO_CREDENTIALS;
-use crate::archive::store::{FROZEN, LOCKED, StoreError, Trouble};
+use crate::archive::store::{StoreError, Trouble};
 
 /// How write-once buckets refuse to replace or delete an object: Google Cloud Storage with 403, under a retention policy or a
 /// hold, and Cloudflare R2 with 409.
@@ -42,6 +43,7 @@ pub(super) fn is_unknown<E: ProvideErrorMetadata>(error: &SdkError<E, HttpRespon
 /// An object is there, and cannot be read.
 pub(super) fn moved_away(doing: &str, place: &str) -> StoreError {
     StoreError::new(Trouble::Denied, format!("{doing} in {place} failed: {FROZEN}"))
+        .caused_by(Some(StoreCause::Frozen))
 }
 
 /// Puts an error into our words.
@@ -78,7 +80,10 @@ where
         }
         _ => chain(error),
     };
-    StoreError::new(trouble, format!("{doing} in {place} failed: {advice} ({why})"))
+    let answer = error.raw_response().zip(error.as_service_error());
+    let cause =
+        answer.and_then(|(raw, error)| cause_of(raw.status().as_u16(), error.code().unwrap_or_default()));
+    StoreError::new(trouble, format!("{doing} in {place} failed: {advice} ({why})")).caused_by(cause)
 }
 
 /// An error and what caused it, in a line.
@@ -107,25 +112,35 @@ const AWAY: &str = "no response from the object store. Check the store, storage.
 
 const THROTTLED: &str = "the object store is throttling requests; try again later";
 
-/// Whether the store has asked for fewer requests.
-pub(super) fn is_throttled(error: &StoreError) -> bool {
-    error.to_string().contains(THROTTLED)
+const FROZEN: &str = "a lifecycle rule has moved the object to Glacier or another storage class without instant access. Restore the \
+     object, and exclude the archive from that rule";
+
+const LOCKED: &str = "the bucket is write-once: its retention policy or lock rule forbids replacing or deleting the object until \
+     the lock ends";
+
+fn cause_of(status: u16, code: &str) -> Option<StoreCause> {
+    match (status, code) {
+        (429, _) | (503, "") | (_, "SlowDown" | "ThrottlingException" | "KMS.ThrottlingException") => {
+            Some(StoreCause::Throttled)
+        }
+        (_, "InvalidObjectState") => Some(StoreCause::Frozen),
+        _ => LOCK_CODES.contains(&code).then_some(StoreCause::Locked),
+    }
 }
 
 fn verdict(status: u16, code: &str) -> (Trouble, &'static str) {
+    let cause = cause_of(status, code);
     match (status, code) {
         (_, "NoSuchBucket") => (Trouble::Denied, "bucket not found; create it, or correct storage.s3.bucket"),
         (_, "BadDigest" | "IncompleteBody" | "XAmzContentSHA256Mismatch") => {
             (Trouble::Away, "the upload was corrupted in transit and will be retried")
         }
-        (429, _) | (503, "") | (_, "SlowDown" | "ThrottlingException" | "KMS.ThrottlingException") => {
-            (Trouble::Away, THROTTLED)
-        }
+        _ if cause == Some(StoreCause::Throttled) => (Trouble::Away, THROTTLED),
         (..500, kms) if kms.starts_with("KMS.") => {
             (Trouble::Denied, "enable the bucket's KMS key, and allow this access key to use it")
         }
-        (_, "InvalidObjectState") => (Trouble::Denied, FROZEN),
-        (_, lock) if LOCK_CODES.contains(&lock) => (Trouble::Denied, LOCKED),
+        _ if cause == Some(StoreCause::Frozen) => (Trouble::Denied, FROZEN),
+        _ if cause == Some(StoreCause::Locked) => (Trouble::Denied, LOCKED),
         (_, "RequestTimeTooSkewed") => (
             Trouble::Denied,
             "this machine's clock differs too much from the object store's; correct the clock",

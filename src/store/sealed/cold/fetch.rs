@@ -605,7 +605,7 @@ impl Inner {
         }) {
             base::warn!("{describe}; further errors are not logged until a download succeeds");
         }
-        Error::new(Code::Unavailable, describe).retry_after(REST)
+        Error::new(Code::Unavailable, describe).retry_after(REST).of_store(error.store_cause())
     }
 
     /// What a reader is told.

@@ -189,7 +189,7 @@ impl Build {
             first.plus(STEP_POSITIONS)
         };
         self.unoutlined.start = end;
-        RecordWalk::new(segment, Caching::Bypass).lend_removed().visit(first..end, |record| {
+        RecordWalk::new(segment, Caching::Bypass).lend_removed().lend_withheld().visit(first..end, |record| {
             if record.removed.is_some() {
                 return ControlFlow::Continue(());
             }

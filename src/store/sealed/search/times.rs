@@ -149,7 +149,7 @@ fn times_of(
 
 /// Whether all events of a stream have expired or are erased. No filter has times for such a stream, not even a new one.
 fn has_lost_all(segment: &Segment, part: &StreamPart) -> Result<bool> {
-    if segment.removed(part.first)?.is_none() {
+    if segment.lacks(part.first)?.is_none() {
         return Ok(false);
     }
     if segment.has_expired(part)? {

@@ -15,6 +15,7 @@ mod gaps;
 mod removals;
 #[cfg(test)]
 mod tests;
+mod withheld;
 mod write;
 
 use std::{
@@ -26,11 +27,12 @@ use base::memory::Meter;
 use bytes::Bytes;
 use proof::{
     error::Result,
-    retention::Removed,
+    retention::{Erased, Removed},
     stream_name::{StreamName, own_prefix},
     types::Seq,
 };
 
+pub use self::withheld::Withheld;
 pub(super) use self::{gaps::Gaps, removals::Removals};
 use super::{
     KeptBlocks, Segment, StreamPart,
@@ -95,15 +97,21 @@ impl Segment {
             .ok_or_else(|| self.corrupt_block(removals, "cannot decode the list of removed records"))
     }
 
-    /// Whether the events of one of the segment's streams have expired. Never needs the archive, like the next three.
+    /// Whether the events of one of the segment's streams have expired. Never needs the archive.
     #[doc(hidden)]
     pub fn has_expired(&self, part: &StreamPart) -> Result<bool> {
         Ok(self.removals()?.has_stream(part.number))
     }
 
-    /// How the record at a position was removed, if it was.
+    /// How the record at a position was removed, if it was. The mark of a [`Withheld`] value may need the archive.
     #[doc(hidden)]
     pub fn removed(&self, seq: Seq) -> Result<Option<Removed>> {
+        self.lacks(seq)?.map_or_else(|| self.withheld_mark(seq), |removed| Ok(Some(removed)))
+    }
+
+    /// Why this edition lacks the record at a position, if it does. Never needs the archive.
+    #[doc(hidden)]
+    pub fn lacks(&self, seq: Seq) -> Result<Option<Removed>> {
         if self.edition() == 0 {
             return Ok(None);
         }
@@ -140,9 +148,10 @@ impl Segment {
     #[doc(hidden)]
     pub fn streams_with_erased(&self, positions: Range<Seq>) -> Result<BTreeSet<Vec<u8>>> {
         let (removals, mut kept, mut prefixes) = (self.removals()?, KeptBlocks::default(), BTreeSet::new());
-        for value in removals.values(self.numbers(positions)).filter(|value| value.request.is_some()) {
-            let (run, seq) =
-                (kept.first_run(self, &(value.number..value.number + 1))?, self.seq_of(value.number));
+        let numbers = self.numbers(positions);
+        let erased = removals.values(numbers.clone()).filter(|value| value.request.is_some());
+        for number in erased.map(|value| value.number).chain(self.withheld_numbers(numbers)) {
+            let (run, seq) = (kept.first_run(self, &(number..number + 1))?, self.seq_of(number));
             if run.is_keyed() {
                 prefixes.extend(own_prefix(&self.key_of_removed(seq)?, seq).map(<[u8]>::to_vec));
             } else {
@@ -156,7 +165,7 @@ impl Segment {
     #[doc(hidden)]
     pub fn holds_any(&self, records: &ToRemove) -> Result<bool> {
         for seq in records.erased.keys() {
-            if self.removed(*seq)?.is_none() {
+            if self.lacks(*seq)?.is_none() {
                 return Ok(true);
             }
         }
@@ -164,7 +173,8 @@ impl Segment {
     }
 
     pub(super) fn check_kept(&self, seq: Seq) -> Result<()> {
-        self.removed(seq)?.map_or(Ok(()), |removed| Err(removed.error(seq)))
+        self.lacks(seq)?.map_or(Ok(()), |removed| Err(removed.error(seq)))?;
+        self.withheld_by(seq).map_or(Ok(()), |(request, _)| Err(Erased::error(seq, request)))
     }
 
     /// The number of an edition with these removals.

@@ -1,6 +1,6 @@
 //! Which blocks of events a search has to read, and where its events lie in them.
 
-use std::{ops::Range, sync::Arc};
+use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use proof::{
@@ -113,16 +113,21 @@ impl Segment {
 
     /// Takes the expired events out of the wanted runs of a block, and the erased ones unless it `keeps_erased`.
     pub fn drop_removed(&self, wanted: &mut BlockRuns, keeps_erased: bool) -> Result<()> {
-        if self.edition() == 0 {
+        if self.edition() == 0 && !self.withholds_any(Seq(0)..Seq(u64::MAX)) {
             return Ok(());
         }
         let removals = self.removals()?;
         for run in std::mem::take(&mut wanted.runs).into_iter().filter(|run| !removals.has_stream(run.stream))
         {
             let mut left = run.first..run.first.plus(run.slots.len() as u64);
-            for value in removals.values(self.numbers(left.clone())).filter(|_| !keeps_erased) {
-                wanted.runs.push(run.within(&(left.start..self.seq_of(value.number))));
-                left.start = self.seq_of(value.number + 1);
+            let numbers = self.numbers(left.clone());
+            let erased = removals
+                .values(numbers.clone())
+                .map(|value| value.number)
+                .chain(self.withheld_numbers(numbers));
+            for number in BTreeSet::from_iter(erased.filter(|_| !keeps_erased)) {
+                wanted.runs.push(run.within(&(left.start..self.seq_of(number))));
+                left.start = self.seq_of(number + 1);
             }
             wanted.runs.push(run.within(&left));
         }

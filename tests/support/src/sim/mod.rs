@@ -4,12 +4,14 @@
 
 mod cable;
 mod cluster;
+mod log;
 mod machine;
 mod seeds;
 
 pub use self::{
     cable::{Cable, MARK, Spoiling},
     cluster::Cluster,
+    log::Warnings,
     machine::{Machine, MemberClock, address, config, processors_of},
     seeds::{fault_points, for_all_seeds, for_each_seed, seed_count, seed_range, seeds},
 };

@@ -130,7 +130,7 @@ fn what_the_bucket_does_not_give_back_is_uploaded_again_before_it_leaves() {
     let state = |id: usize| node.get("/api/v1/segments").is(200).json()[id]["state"].clone();
     wait_until("all have left", || (0..objects.len() - 1).all(|id| state(id) == "archived"));
     wait_until("all of it has happened", || faults.iter().all(|fault| server.fired(*fault) == 1));
-    node.wait_says("cannot evict segments");
+    node.wait_says("cannot evict a segment");
     node.wait_says(&objects[damaged]);
     assert_eq!(std::fs::read(object(missing)).unwrap(), lost);
     assert_eq!(std::fs::read(object(damaged)).unwrap(), whole);

@@ -29,6 +29,9 @@ pub struct Route {
     /// The route is cut when so many more entries have been read; 0 = never.
     pub is_cut_after_entries: AtomicU64,
     pub asked: Mutex<Asked>,
+    /// The objects whose paths contain this text fail in this way, and how many calls have.
+    pub refuses: Mutex<Option<(String, io::ErrorKind)>>,
+    pub refusals: AtomicU64,
 }
 
 /// What a member has asked of the archive.
@@ -98,6 +101,12 @@ impl Way for Disks {
         }
         if self.own.is_down() || self.route.is_cut.load(Relaxed) {
             return Err(io::Error::new(io::ErrorKind::TimedOut, "the archive is not reached"));
+        }
+        if let Some((text, kind)) = &*self.route.refuses.lock()
+            && path.to_string_lossy().contains(text)
+        {
+            self.route.refusals.fetch_add(1, Relaxed);
+            return Err((*kind).into());
         }
         self.route.count(call, path);
         make()

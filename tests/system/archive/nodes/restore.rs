@@ -24,9 +24,9 @@ pub struct Source {
     pub local_bytes_max: u64,
 }
 
-fn restore(env: &Env, config: &Config, saved: &SimIo, source: Source, cluster: &str) -> Result<Restored> {
+pub fn restore(env: &Env, config: &Config, saved: &SimIo, source: Source, cluster: &str) -> Result<Restored> {
     let (runtime, progress, dir) = (sim::runtime(0), Progress::default(), Path::new(source.dir));
-    let begin = |origin| Restore::begin(env, &config.node.data_dir, 1, origin);
+    let begin = |origin| Restore::begin(env, &config.node.data_dir, config.node.id, origin);
     let (report, restore) = if source.is_backup {
         let backup = Plan::open(Arc::new(saved.clone()), dir)?;
         let restore = begin(Origin::of_copy(&backup, LedgerId::parse(cluster))?)?;
@@ -44,7 +44,7 @@ fn restore(env: &Env, config: &Config, saved: &SimIo, source: Source, cluster: &
 }
 
 /// Puts one restored machine, not yet started, in the place of a stopped group. From a backup it gets an empty archive.
-pub fn replace_with_restored(group: &mut Group, saved: SimIo, source: Source) -> Restored {
+pub(super) fn replace_with_restored(group: &mut Group, saved: SimIo, source: Source) -> Restored {
     let rng = group.rng.fork();
     let (old, cluster, disk) = (&group.machines[0], &group.cluster_id, SimIo::new(rng.next_u64()));
     let (clock, config) = (Arc::new(SimClock::new(old.clock.right_ms())), &old.config);

@@ -243,7 +243,7 @@ impl World {
         self.verify(0).unwrap();
     }
 
-    fn verify(&self, at: usize) -> scribe_ledger::Result<()> {
+    pub fn verify(&self, at: usize) -> scribe_ledger::Result<()> {
         Plan::open(Arc::new(self.group.machines[at].disk.clone()), Path::new("/ledger"))?
             .verify(&[], 1, &Progress::default())
             .map(drop)

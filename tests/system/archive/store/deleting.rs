@@ -87,7 +87,8 @@ impl Leader {
         .unwrap();
         let edition = Segment::from_file(file, segment.path(), BlockCache::scratch()).unwrap();
         let staged = Staged::without_file(Arc::new(edition), Packing::None, self.claim.epoch).unwrap();
-        self.manifest.replace_object(self.claim, &old, &staged).await.unwrap();
+        self.manifest.upload_edition(self.claim, &staged).await.unwrap();
+        self.manifest.swap_entry(self.claim, &old, *staged.object()).await.unwrap();
         old.object.name()
     }
 

@@ -132,10 +132,3 @@ fn the_list_does_not_grow_without_bound() {
     assert_eq!(ear.hear(at(presence(2, "a"), NOW_MS + 1)), Ok(false), "those who are known stay known");
     assert_eq!(ear.seen.nodes.len(), NODES_MAX);
 }
-
-#[test]
-fn everything_is_said_once_and_not_for_ever() {
-    let mut said = LogThrottle::at_most(2);
-    assert!(said.is_new("a".into()) && !said.is_new("a".into()) && said.is_new("b".into()));
-    assert!(!said.is_new("c".into()), "enough");
-}

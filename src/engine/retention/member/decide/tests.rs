@@ -1,4 +1,4 @@
-use proof::error::Code;
+use proof::error::StoreCause;
 
 use super::*;
 
@@ -14,6 +14,7 @@ fn seen() -> Seen {
     Seen {
         now: Instant::now(),
         is_archive_named: true,
+        archive: Archive::Rewritable,
         log_cleared: GOAL,
         knows_demand: true,
         lacks_history: false,
@@ -35,10 +36,11 @@ fn member(leads: bool) -> Knowledge {
     known
 }
 
-/// A word for a step: `r` rewrites, `u` also uploads, `d` deletes.
+/// A word for a step: `r` rewrites, `u` also uploads, `f` does what is free of locks, `d` deletes.
 fn word(step: Step) -> String {
     match step {
         Step::Rewrite { id, uploads } => format!("{}{}", if uploads { 'u' } else { 'r' }, id.0),
+        Step::RewriteUnlocked(id) => format!("f{}", id.0),
         Step::Delete { id, .. } => format!("d{}", id.0),
         Step::RecordDone(_) => "done".into(),
         Step::NameArchive => "name".into(),
@@ -51,14 +53,17 @@ fn word(step: Step) -> String {
     }
 }
 
-/// The steps up to the next rest. The one named `fails` fails.
+/// The steps up to the next rest. The one named `fails` fails, and with `locked ` before its name because of a lock.
 fn play(known: &mut Knowledge, seen: &Seen, fails: &str) -> String {
+    let error =
+        Error::new(Code::Io, "no").of_store(fails.starts_with("locked ").then_some(StoreCause::Locked));
+    let fails = fails.trim_start_matches("locked ");
     let (mut seen, mut words) = (seen.clone(), Vec::new());
     loop {
         let step = decide(known, &seen);
         match step {
             Step::Rest => return words.join(" "),
-            _ if word(step) == fails => known.note_failure(step, Error::new(Code::Io, "no"), seen.now, HOUR),
+            _ if word(step) == fails => known.note_failure(step, error.clone(), seen.now, HOUR),
             Step::Rewrite { id, uploads } => known.note_rewritten(id, uploads.then_some((2, GOAL))),
             Step::RecordDone(removal) => seen.done = Some(removal),
             Step::NameArchive => seen.is_archive_named = true,
@@ -113,6 +118,27 @@ fn a_failed_step_is_named_and_tried_again_later_and_later() {
     seen.now += RETRY_MAX;
     assert_eq!(play(&mut known, &seen, ""), "u1 epochs d1 drop done");
     assert_eq!((known.trouble(), known.work_left()), (None, None));
+}
+
+#[test]
+fn in_a_write_once_bucket_the_oldest_entry_stands_for_all() {
+    for (leads, archive, unfinished, fails, steps) in [
+        (true, Archive::Unprobed, [1, 3], "", ""),
+        (true, Archive::WriteOnce, [1, 3], "locked u1", "f1 f2 u1"),
+        (true, Archive::WriteOnce, [1, 3], "u1", "f1 f2 u1 u2 cache"),
+        (false, Archive::WriteOnce, [1, 3], "", "f1 f2"),
+        (false, Archive::WriteOnce, [2, 3], "", "f1 f2 r1 cache"),
+    ] {
+        let seen = Seen { archive, ..beside(report(None, GOAL, &[unfinished])) };
+        assert_eq!(play(&mut member(leads), &seen, fails), steps, "{archive:?}");
+    }
+    let (mut known, mut seen) = (member(true), Seen { archive: Archive::WriteOnce, ..seen() });
+    for steps in ["f1 f2 u1", "", "u1", ""] {
+        assert_eq!(play(&mut known, &seen, "locked u1"), steps, "once an hour");
+        seen.now += HOUR / 2;
+    }
+    known.note_locked_anew(SegmentId(1), SegmentId(9));
+    assert_eq!(play(&mut known, &seen, "locked u1"), "u2 u1 epochs d2 cache");
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Buckets that neither replace nor delete an object, and keep no versions.
 
+mod removals;
+
 use std::{fs, path::Path, process::Command, time::Duration};
 
 use bytes::Bytes;
@@ -116,7 +118,7 @@ async fn a_repeated_write_succeeds_and_another_one_names_the_lock() {
             store.compare_and_set(&name, Some(&version), Bytes::from("two")).await.unwrap_err(),
             store.destroy(&name).await.unwrap_err(),
         ] {
-            assert!(is_locked(&error), "{error}");
+            assert!(is_locked(&error.clone().into()), "{error}");
         }
 
         // A fence of an older build stays without its checksum.
