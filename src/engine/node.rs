@@ -7,6 +7,7 @@ mod backup;
 mod claim;
 mod consistency;
 mod digests;
+mod epoch_link;
 mod info;
 mod key_map;
 mod key_store;
@@ -52,7 +53,7 @@ use replication::{
 
 pub use self::{
     backup::{BackedUp, Backup, FromObject, RemainsOf, backup, backup_remains, records_known},
-    claim::{ExistingLedger, abandon, claim, claim_to_join, inspect},
+    claim::{ExistingLedger, abandon, claim, claim_to_join, finish_abandoning, inspect},
     digests::ask_for_digest,
     info::{ArchiveLag, NodeInfo, Unarchived},
     key_store::{KeySpec, KeyStore, NewKey},

@@ -56,6 +56,8 @@ pub const CATCHING_UP_FILE: &str = "catching-up";
 pub const RESTORING_FILE: &str = "restoring";
 /// Exists while one member's data becomes a cluster of its own.
 pub const RECOVERING_FILE: &str = "recovering";
+/// Exists while a node empties its directory to join a cluster.
+pub const ABANDONING_FILE: &str = "abandoning";
 
 /// The API key of the first admin, on the leader that made it. The node never reads it.
 pub const ADMIN_KEY_FILE: &str = "admin.key";

@@ -41,7 +41,10 @@ pub(super) async fn part_from_the_removed(
 }
 
 /// Whether a node that says this of itself may talk with this member.
-pub(super) fn admit(consensus: &Consensus, hello: &PeerHello) -> std::result::Result<(), Refusal> {
+///
+/// # Errors
+/// Why it may not.
+pub fn admit(consensus: &Consensus, hello: &PeerHello) -> std::result::Result<(), Refusal> {
     let id = hello.node_id;
     let refused = |why| Err(Refusal::new(Objection::NotAdmitted, why));
     if consensus.was_removed(id) {

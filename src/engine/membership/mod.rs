@@ -14,8 +14,9 @@
 //! ```
 
 pub mod admin;
-mod admission;
+pub mod admission;
 pub mod announcement;
+mod asker;
 pub mod bootstrap;
 pub mod control;
 mod control_server;
@@ -28,8 +29,8 @@ use std::{collections::BTreeMap, future::Future, net::SocketAddr, path::Path, sy
 
 use base::{
     config::Config,
-    data_dir::identity::incarnation,
-    env::{Env, Network},
+    data_dir::{identity::incarnation, last_address::last_address},
+    env::{ANYBODY, Env},
     threads::behind_others,
     tls::ClusterSecrets,
 };
@@ -38,27 +39,33 @@ use proof::{
     types::NodeId,
 };
 use replication::{
-    cluster::{
-        peer::ANSWER_TIMEOUT,
-        transport::{Bounds, Identity as TransportIdentity, PeerStatus, Setup, Transport},
-    },
+    cluster::transport::{Bounds, Identity as TransportIdentity, PeerStatus, Setup, Transport},
     raft::Member,
 };
 use store::state::settings::{FEATURE_LEVEL, LEVEL_MEMBER_TLS};
-use tokio::{net::TcpListener, sync::watch, task::JoinSet, time::sleep};
+use tokio::{
+    net::TcpListener,
+    sync::watch,
+    task::{AbortHandle, JoinSet},
+    time::sleep,
+};
 
 use self::{
     admin::{Admin, promote_who_caught_up},
     admission::{admit, part_from_the_removed},
     announcement::Presence,
+    asker::Asker,
     bootstrap::{Addresses, BootstrapOptions, ClusterClaim, Decision, Me, Report},
-    control::{ChangeRequest, ControlReply, ControlRequest, ask},
+    control::ChangeRequest,
     control_server::{ControlServer, Intent},
     discovery::{Discovery, DiscoverySettings},
     moved::{keep_in_touch, update_own_address},
     peer_survey::PeerSurvey,
 };
-use crate::node::{Bootstrap, ExistingLedger, NodeInfo, StartNote, abandon, claim, claim_to_join, inspect};
+use crate::node::{
+    Bootstrap, ExistingLedger, Identity, NodeInfo, StartNote, abandon, claim, claim_to_join,
+    finish_abandoning, inspect,
+};
 
 /// Between two tries to be added, and two looks at what the node has become.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -77,6 +84,8 @@ pub struct Membership {
     attached: JoinSet<Option<()>>,
     /// What asks to be counted in, and for those who have moved.
     asking: JoinSet<Option<()>>,
+    /// The request to be counted in, which is among those.
+    joining: Option<AbortHandle>,
     refused: watch::Sender<Option<Error>>,
 }
 
@@ -155,6 +164,7 @@ impl Membership {
             discovery: None,
             attached: JoinSet::new(),
             asking: JoinSet::new(),
+            joining: None,
             refused: watch::Sender::new(None),
         }
     }
@@ -163,6 +173,12 @@ impl Membership {
     #[must_use]
     pub fn raft_addr(&self) -> String {
         self.control.report().addresses.raft_addr
+    }
+
+    /// What this node says of itself to others.
+    #[must_use]
+    pub fn presence(&self) -> watch::Receiver<Presence> {
+        self.presence.subscribe()
     }
 
     /// The seams, with the way to the members.
@@ -184,7 +200,7 @@ impl Membership {
             .as_ref()
             .filter(|found| self.config.node.rejoin && found.identity.node_id != self.config.node.id)
         {
-            self.leave_as(old.identity.node_id, note).await?;
+            self.leave_as(&old.identity, note).await?;
             abandon(&self.env, &data_dir)?;
             found = None;
         }
@@ -195,11 +211,17 @@ impl Membership {
             };
             claim(&self.env, &self.config, &bootstrap)?;
             self.keep_in_touch();
-            if found.has_log {
-                self.belongs(&found.identity.cluster_id, true);
-                return Ok(bootstrap);
+            let Identity { cluster_id, joined, .. } = found.identity;
+            self.belongs(&cluster_id, found.has_log);
+            // A log begins before the cluster has answered. The address is noted once the node has found itself a member.
+            if joined && !(found.has_log && last_address(&self.env, &data_dir).is_some()) {
+                let asker = Asker {
+                    announced: self.discovery.as_ref().map(Discovery::seen),
+                    ..self.asker(Vec::new())
+                };
+                self.ask_to_join(asker, note);
             }
-            return self.join(found.identity.cluster_id, Vec::new(), note).await;
+            return Ok(bootstrap);
         }
         let options = BootstrapOptions {
             bootstrap: self.config.node.bootstrap,
@@ -226,7 +248,7 @@ impl Membership {
             (Intent::Joins(cluster_id), _) => {
                 let is_as_decided = intent == Intent::Joins(cluster_id.clone());
                 let members = if is_as_decided { members.into_iter().collect() } else { Vec::new() };
-                self.join(cluster_id, members, note).await
+                self.join(cluster_id, members, note)
             }
             (Intent::Founds, None) => {
                 let bootstrap = self.alone();
@@ -285,7 +307,7 @@ impl Membership {
 
     /// Makes the directory a joining node's and asks members to be added, where any are known; a leader that wanted
     /// the node adds it by itself.
-    async fn join(
+    fn join(
         &mut self,
         cluster_id: String,
         members: Vec<(NodeId, Addresses)>,
@@ -296,23 +318,29 @@ impl Membership {
         self.belongs(&cluster_id, false);
         let bootstrap = Bootstrap::Join { cluster_id: cluster_id.clone(), incarnation: Some(incarnation) };
         base::info!(cluster_id, "joining a cluster");
-        let members: Vec<(NodeId, String)> = match members.is_empty() {
-            true => self.config.cluster.peers.iter().map(|peer| (base::env::ANYBODY, peer.clone())).collect(),
-            false => members.into_iter().map(|(id, member)| (id, member.raft_addr)).collect(),
-        };
-        // Meanwhile the node starts: the cluster may need its vote to have a leader who can count it in.
-        let change_request = ChangeRequest::Add { node: self.control.report(), stays_learner: false };
-        let (asker, refused, note) = (self.asker(), self.refused.clone(), note.clone());
-        self.asking.spawn(self.env.tasks.named("ask-to-join", async move {
-            if let Err(error) = asker.ask(&members, change_request, &note).await {
-                refused.send_replace(Some(error));
-            }
-        }));
+        self.ask_to_join(self.asker(members), note);
         Ok(bootstrap)
     }
 
-    fn asker(&self) -> Asker {
-        Asker { network: self.env.network.clone(), me: self.control.report().addresses.raft_addr }
+    /// Meanwhile the node starts: the cluster may need its vote to have a leader who can count it in.
+    fn ask_to_join(&mut self, asker: Asker, note: &StartNote) {
+        let change_request = ChangeRequest::Add { node: self.control.report(), stays_learner: false };
+        let (refused, note) = (self.refused.clone(), note.clone());
+        self.joining = Some(self.asking.spawn(self.env.tasks.named("ask-to-join", async move {
+            if let Err(error) = asker.ask(change_request, &note).await {
+                refused.send_replace(Some(error));
+            }
+        })));
+    }
+
+    /// Asks these members, or else the listed peers.
+    fn asker(&self, members: Vec<(NodeId, Addresses)>) -> Asker {
+        let mut members: Vec<_> = match members.is_empty() {
+            true => self.config.cluster.peers.iter().map(|peer| (ANYBODY, peer.clone())).collect(),
+            false => members.into_iter().map(|(id, member)| (id, member.raft_addr)).collect(),
+        };
+        members.retain(|(_, address)| *address != self.raft_addr());
+        Asker { network: self.env.network.clone(), members, announced: None }
     }
 
     /// Waits until the cluster has refused this node, and says why: it was not counted in, or it was removed, or its id
@@ -345,20 +373,28 @@ impl Membership {
     }
 
     /// Has the cluster take the member out that this directory was.
-    async fn leave_as(&self, old: NodeId, note: &StartNote) -> Result<()> {
-        base::info!(
-            old,
-            new = self.config.node.id,
-            "rejoining with a new node ID; removing the old ID first"
-        );
-        let peers: Vec<_> =
-            self.config.cluster.peers.iter().map(|peer| (base::env::ANYBODY, peer.clone())).collect();
-        self.asker().ask(&peers, ChangeRequest::Remove(vec![old]), note).await
+    async fn leave_as(&self, old: &Identity, note: &StartNote) -> Result<()> {
+        let (asker, new) = (self.asker(Vec::new()), self.config.node.id);
+        // After a restore or recovery the old id may be a new member's.
+        if asker.cluster_id(note).await.is_some_and(|cluster_id| cluster_id != old.cluster_id) {
+            base::info!(
+                old = old.node_id,
+                new,
+                "rejoining with a new node ID; the old ID was used in another cluster"
+            );
+            return Ok(());
+        }
+        base::info!(old = old.node_id, new, "rejoining with a new node ID; removing the old ID first");
+        asker.ask(ChangeRequest::Remove(vec![old.node_id]), note).await
     }
 
     /// The started node takes part in the cluster from here on.
     pub fn attach(&mut self, info: &NodeInfo) -> Admin {
         let consensus = info.consensus().clone();
+        // A follower does not pass on the request of a member, so that might never end.
+        if let Some(joining) = self.joining.take_if(|_| consensus.member(consensus.id()).is_some()) {
+            joining.abort();
+        }
         let cluster_id = info.identity.cluster_id.clone();
         let patience = self.config.consensus.leader_patience;
         let (network, stay) = (self.env.network.clone(), Arc::new(self.control.clone()));
@@ -468,50 +504,6 @@ impl Membership {
     }
 }
 
-/// Asks members for something.
-struct Asker {
-    network: Arc<dyn Network>,
-    /// Where this node itself is reached.
-    me: String,
-}
-
-impl Asker {
-    /// Asks one member after the other until one has fulfilled the wish; done at once when none is known.
-    async fn ask(
-        &self,
-        members: &[(NodeId, String)],
-        change_request: ChangeRequest,
-        note: &StartNote,
-    ) -> Result<()> {
-        let others: Vec<_> = members.iter().filter(|(_, address)| *address != self.me).collect();
-        let mut said = String::new();
-        while !others.is_empty() {
-            for (id, address) in &others {
-                let question = ControlRequest::Change(change_request.clone());
-                let why = match ask(&*self.network, *id, address, &question, ANSWER_TIMEOUT).await {
-                    Ok(ControlReply::Done) => return Ok(()),
-                    Ok(ControlReply::Refused { retry: false, why }) => {
-                        return Err(Error::new(
-                            Code::Conflict,
-                            format!("the cluster refused the request: {why}"),
-                        ));
-                    }
-                    Ok(ControlReply::Refused { why, .. }) => why,
-                    Ok(_) => format!("the node at {address} knows of no leader"),
-                    Err(unanswered) => unanswered.error.message().to_owned(),
-                };
-                if why != said {
-                    base::info!(why, "waiting for the cluster");
-                    note.set(format!("waiting for the cluster: {why}"));
-                    said = why;
-                }
-            }
-            sleep(PAUSE).await;
-        }
-        Ok(())
-    }
-}
-
 /// A ledger of its own is what a node founds that was told of nobody else, and three such nodes are three ledgers.
 fn log_standalone(Report { id, addresses, .. }: &Report) {
     let address = &addresses.raft_addr;
@@ -543,10 +535,10 @@ fn presence_of(report: &Report) -> Presence {
     }
 }
 
-/// As [`inspect`], where a disk that takes its time holds up nobody else, not even the task that waits: it hears signals, too.
+/// As [`finish_abandoning`] and [`inspect`], where a disk that takes its time holds up nobody else, not even the task that waits: it hears signals, too.
 async fn inspect_in_background(env: &Env, data_dir: &Path) -> Result<Option<ExistingLedger>> {
     let (env, data_dir) = (env.clone(), data_dir.to_path_buf());
-    behind_others(move || inspect(&env, &data_dir)).await?
+    behind_others(move || finish_abandoning(&env, &data_dir).and_then(|()| inspect(&env, &data_dir))).await?
 }
 
 /// Binds the configured address. A node that nobody was told to look for takes another port where the usual one is taken,

@@ -7,11 +7,11 @@ use std::path::Path;
 use base::{
     config::Config,
     data_dir::{
-        Lock, create,
+        Lock, SmallFile, create,
         files::{
-            ADMIN_KEY_FILE, CATCHING_UP_FILE, HIGH_WATER_FILE, IDENTITY_FILE, KEY_MAP_DIR, LAST_ADDRESS_FILE,
-            LAST_BACKUP_FILE, REMOVALS_CHECKPOINT_FILE, SEARCH_DIR, SEGMENTS_DIR, SIGNING_KEY_FILE,
-            STAGING_FILE, WAL_DIR,
+            ABANDONING_FILE, ADMIN_KEY_FILE, CATCHING_UP_FILE, HIGH_WATER_FILE, IDENTITY_FILE, KEY_MAP_DIR,
+            LAST_ADDRESS_FILE, LAST_BACKUP_FILE, REMOVALS_CHECKPOINT_FILE, SEARCH_DIR, SEGMENTS_DIR,
+            SIGNING_KEY_FILE, STAGING_FILE, WAL_DIR,
         },
         identity, lock,
     },
@@ -92,8 +92,7 @@ pub fn claim_to_join(env: &Env, config: &Config, cluster_id: &str, incarnation: 
     Ok(identity)
 }
 
-/// Empties the data directory of a node that gives its ledger up. The identity goes last: until then a crash leaves a
-/// ledger without records, or without a log, and the same node begins anew with either.
+/// Empties the data directory of a node that gives its ledger up. After a crash, [`finish_abandoning`] goes on.
 ///
 /// # Errors
 /// [`Code::Io`] when the disk fails or another process uses the directory.
@@ -101,7 +100,8 @@ pub fn abandon(env: &Env, data_dir: &Path) -> Result<()> {
     let _lock = lock(&*env.io, data_dir)?;
     let io = &*env.io;
     let failed = |e| Error::io(format!("emptying {}", data_dir.display()), &e);
-    // Without the log first: a directory with a log and no identity is taken for a damaged one.
+    let marker = SmallFile::new(io, data_dir, ABANDONING_FILE);
+    marker.replace(&SmallFile::new(io, data_dir, IDENTITY_FILE).read()?.unwrap_or_default())?;
     for dir in [WAL_DIR, SEGMENTS_DIR, KEY_MAP_DIR, SEARCH_DIR] {
         remove_files(io, &data_dir.join(dir)).map_err(failed)?;
     }
@@ -114,12 +114,25 @@ pub fn abandon(env: &Env, data_dir: &Path) -> Result<()> {
         REMOVALS_CHECKPOINT_FILE,
         SIGNING_KEY_FILE,
         STAGING_FILE,
-        IDENTITY_FILE,
     ] {
         remove_file(io, &data_dir.join(name)).map_err(failed)?;
     }
     io.sync_dir(data_dir).map_err(failed)?;
-    Ok(())
+    SmallFile::new(io, data_dir, IDENTITY_FILE).remove()?;
+    marker.remove()
+}
+
+/// Finishes an interrupted [`abandon`]. The marker is a copy of the identity, so it never applies to a ledger that came later.
+///
+/// # Errors
+/// As [`abandon`].
+pub fn finish_abandoning(env: &Env, data_dir: &Path) -> Result<()> {
+    let marker = SmallFile::new(&*env.io, data_dir, ABANDONING_FILE);
+    match marker.read()? {
+        None => Ok(()),
+        owner if owner == SmallFile::new(&*env.io, data_dir, IDENTITY_FILE).read()? => abandon(env, data_dir),
+        Some(_) => marker.remove(),
+    }
 }
 
 pub(super) fn remove_files(io: &dyn Io, dir: &Path) -> std::io::Result<()> {

@@ -66,6 +66,7 @@ use tokio::{
 use super::{
     Identity,
     consistency::{CheckedFiles, check_files},
+    epoch_link::has_link,
     next_epoch::{NextEpoch, Restored, next_identity, remove_behind},
     options::{origin_of, state_options},
 };
@@ -231,6 +232,16 @@ Some(bytes) => Some(Plan::decode(&bytes).ok_or_else(|| {
     /// member is the only voter.
     pub async fn look(&self, options: WalOptions) -> Result<Survey> {
         let Opened { sealed, log, .. } = self.find(options).await?;
+        let refused = |why: &str| {
+            let dir = self.data_dir().display();
+            Err(Error::new(Code::InvalidConfig, format!("{dir} {why}; nothing was changed")))
+        };
+        if !has_link(&sealed, &self.identity)? {
+            return refused(
+                "holds only a part of the ledger, because its node had not finished joining: use another member, or restore \
+                 the archive",
+            );
+        }
         let wal = log.begin()?;
         let (state, newest) = self.state(&sealed)?;
         let (_boundaries, boundaries) = watch::channel(newest);
@@ -250,10 +261,6 @@ Some(bytes) => Some(Plan::decode(&bytes).ok_or_else(|| {
         };
         drop(log);
         close(&wal)?;
-        let refused = |why: &str| {
-            let dir = self.data_dir().display();
-            Err(Error::new(Code::InvalidConfig, format!("{dir} {why}; nothing was changed")))
-        };
         if survey.records == Seq(0) {
             return refused("holds no records to recover: start a node on an empty directory");
         }

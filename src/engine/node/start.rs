@@ -80,6 +80,7 @@ use super::{
     claim::lock_and_identify,
     consistency::{self, CheckedFiles, check_files},
     digests::Rounds,
+    epoch_link::{self, EpochLink},
     info::vitals,
     last_backup::LastBackup,
     lease_expiry::expire_leases,
@@ -259,6 +260,7 @@ struct Storage {
     tree: Arc<Tree>,
     gauges: Gauges,
     own_entries: OwnEntries,
+    link: EpochLink,
     /// Segments that `check_files` had to fetch again.
     repaired: u64,
 }
@@ -350,7 +352,12 @@ impl Start<'_> {
             tasks: &env.tasks,
         };
         let background = Background::start(deps, &gauges)?;
+        let link = match is_planted(options.sabotage.inherit_membership) {
+            true => EpochLink::Reached,
+            false => EpochLink::find(state.sealed(), &self.identity)?,
+        };
         Ok(Storage {
+            link,
             background,
             signer,
             mark,
@@ -375,6 +382,7 @@ impl Start<'_> {
             config.storage.unsealed_bytes_max,
             storage.own_entries.clone(),
         );
+        let apply = apply.before_epoch(storage.link != EpochLink::Reached);
         let apply = Arc::new(apply.with_timeline(gauges.timeline.clone()));
         let founders = match self.bootstrap {
             // A node that has joined a cluster never bootstraps one, whatever it is told now.
@@ -387,6 +395,7 @@ impl Start<'_> {
         let newest = boundaries.borrow().as_ref().map(|newest| newest.log);
         let log_reset = self.log_reset();
         log_reset.finish(wal, state.sealed().dir(), newest).await?;
+        storage.link.check_not_forked(wal, newest, &config.node.data_dir)?;
         let consensus =
             Consensus::start(env, config, founders, wal.clone(), apply, boundaries, options.sabotage).await?;
         log_reset.end()?;
@@ -472,11 +481,17 @@ impl Start<'_> {
 
     async fn wait_for_log(&self, storage: &Storage, joined: &Joined) -> Result<Waited> {
         self.options.note.set("waiting to catch up with the cluster's leader");
-        let has_records = storage.state.settings().is_some();
+        let may_serve = storage.link == EpochLink::Reached;
+        let has_records = may_serve && storage.state.settings().is_some();
+        let repaired = epoch_link::until_readable(storage.state.sealed(), &self.identity, &joined.repairs);
         let patience = self.config.consensus.leader_patience;
         tokio::select! {
             biased;
-            recovered = joined.consensus.recovered() => recovered.map(|()| Waited::Recovered),
+            recovered = joined.consensus.recovered(), if may_serve => recovered.map(|()| Waited::Recovered),
+            why = joined.consensus.stopped(), if !may_serve => Err(consensus_stopped(why)),
+            () = repaired, if storage.link == EpochLink::Unreadable => {
+                Ok(Waited::FetchedSegments("a damaged segment was repaired".into()))
+            }
             why = storage.wal.poisoned() => Err(Error::new(Code::Io, why)),
             panicked = self.env.tasks.panicked() => Err(Error::new(Code::Internal, panicked.to_string())),
             why = joined.catch_up.wants_restart() => Ok(Waited::FetchedSegments(why)),
@@ -515,10 +530,7 @@ impl Start<'_> {
         match state.settings() {
             None => tokio::select! {
                 biased;
-                why = consensus.stopped() => {
-                    let why = why.unwrap_or_else(|| "shutdown was requested".into());
-                    return Err(Error::new(Code::Internal, format!("consensus stopped: {why}")));
-                }
+                why = consensus.stopped() => return Err(consensus_stopped(why)),
                 agreed = self.propose_settings(settings, state, consensus) => agreed?,
             },
             Some(in_force) => {
@@ -744,6 +756,13 @@ impl Start<'_> {
         let room = Room::new(self.env.io.clone(), self.config);
         node.start_retention(archiver.editions, former, room, signer);
     }
+}
+
+fn consensus_stopped(why: Option<String>) -> Error {
+    Error::new(
+        Code::Internal,
+        format!("consensus stopped: {}", why.as_deref().unwrap_or("shutdown was requested")),
+    )
 }
 
 /// Stops what an attempt has started, so that the next one can open the files.

@@ -42,6 +42,7 @@ pub struct Apply {
     unsealed_bytes_max: u64,
     own_entries: OwnEntries,
     timeline: Timeline,
+    is_before_epoch: bool,
 }
 
 impl Apply {
@@ -64,6 +65,7 @@ impl Apply {
             unsealed_bytes_max,
             own_entries,
             timeline: Timeline::default(),
+            is_before_epoch: false,
         }
     }
 
@@ -71,6 +73,12 @@ impl Apply {
     #[must_use]
     pub fn with_timeline(self, timeline: Timeline) -> Self {
         Self { timeline, ..self }
+    }
+
+    /// See [`Replica::is_before_epoch`].
+    #[must_use]
+    pub fn before_epoch(self, is_before_epoch: bool) -> Self {
+        Self { is_before_epoch, ..self }
     }
 
     fn apply_by_kind(&self, entry: Bytes) -> Result<Outcome> {
@@ -124,6 +132,10 @@ impl Replica for Apply {
         let outcome = self.apply_by_kind(entry);
         timer.applied(first..self.state.applied());
         outcome
+    }
+
+    fn is_before_epoch(&self) -> bool {
+        self.is_before_epoch
     }
 
     fn timeline(&self) -> Timeline {

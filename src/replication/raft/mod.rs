@@ -194,7 +194,8 @@ impl Consensus {
         let offer = Offer::new(boundaries.clone(), wal.clone());
         let mut state_machine = StateMachine::from_boundary(replica.clone(), boundaries.clone(), offer)?;
         // A lone voter has nobody to fetch from: apply stops it if an entry needs what is missing.
-        let needs_segments = replica.needs_segments() && !state_machine.membership().voter_ids().eq([me]);
+        let lacks_outcomes = replica.needs_segments() && !state_machine.membership().voter_ids().eq([me]);
+        let needs_segments = lacks_outcomes || replica.is_before_epoch();
         if needs_segments {
             log = log.without_replay();
         } else {
@@ -256,7 +257,7 @@ impl Consensus {
         let _ = metrics.set(raft.metrics());
         let (behind, too_far_ahead) = Behind::new(wal.clone());
         let newest = boundaries.borrow().as_ref().map(|newest| newest.log);
-        if let Some(newest) = newest.filter(|_| needs_segments) {
+        if let Some(newest) = newest.filter(|_| lacks_outcomes) {
             env.tasks
                 .let_run("ask-for-segments", behind.clone().ask_for_segments(raft.metrics(), me, newest));
         }

@@ -47,6 +47,8 @@ pub struct Sabotage {
     pub ignore_dropped_answers: Planted,
     /// A leader reads the whole manifest before it archives anything.
     pub read_whole_manifest: Planted,
+    /// A joiner whose segments end before its epoch's link takes the membership of the cluster before.
+    pub inherit_membership: Planted,
     /// Fetched segments are put in place as they came.
     pub skip_verification: Planted,
     /// Retention is refused on a full disk as clients are.

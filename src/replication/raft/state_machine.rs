@@ -45,6 +45,11 @@ pub trait Replica: Send + Sync + 'static {
     /// Whether it lacks state that only later segments can replace, so that it must apply nothing.
     fn needs_segments(&self) -> bool;
 
+    /// Whether its segments may end in an earlier epoch, whose members were those of another cluster. It must apply nothing.
+    fn is_before_epoch(&self) -> bool {
+        false
+    }
+
     /// Where the log notes its syncs, beside what the replica notes of the same entries.
     fn timeline(&self) -> Timeline {
         Timeline::default()
@@ -88,6 +93,10 @@ impl StateMachine {
         let newest = boundaries.borrow().clone();
         let (applied, (membership, removed)) = match newest {
             None => (None, Default::default()),
+            // By that membership the node could elect itself, or refuse the members of its own cluster.
+            Some(Boundary { log, .. }) if replica.is_before_epoch() => {
+                (Some(codec::to_raft_id(log)), Default::default())
+            }
             Some(Boundary { log, membership }) => {
                 (Some(codec::to_raft_id(log)), codec::decode_stored_membership(&membership)?)
             }

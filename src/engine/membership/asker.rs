@@ -1,0 +1,90 @@
+//! How a node that is no member yet asks for a change: one member after the other, until one answers.
+
+use std::{sync::Arc, time::Duration};
+
+use base::{backoff::LogThrottle, env::Network};
+use proof::{
+    error::{Code, Error, Result},
+    types::NodeId,
+};
+use replication::cluster::peer::ANSWER_TIMEOUT;
+use tokio::{sync::watch, time::sleep};
+
+use super::{
+    PAUSE,
+    bootstrap::Report,
+    control::{ChangeRequest, ControlReply, ControlRequest, ask},
+    discovery::Seen,
+};
+use crate::node::StartNote;
+
+const LOG_AGAIN_AFTER: Duration = Duration::from_secs(300);
+
+pub(super) struct Asker {
+    pub network: Arc<dyn Network>,
+    pub members: Vec<(NodeId, String)>,
+    /// Where further members announce themselves.
+    pub announced: Option<watch::Receiver<Seen>>,
+}
+
+impl Asker {
+    /// Asks until a member has made the change; done at once when there is nobody to ask.
+    pub async fn ask(&self, change_request: ChangeRequest, note: &StartNote) -> Result<()> {
+        let judge = |reply, address: &str| match reply {
+            ControlReply::Done => Ok(Ok(())),
+            ControlReply::Refused { retry: false, why } => {
+                Ok(Err(Error::new(Code::Conflict, format!("the cluster refused the request: {why}"))))
+            }
+            ControlReply::Refused { why, .. } => Err(why),
+            _ => Err(format!("the node at {address} knows of no leader")),
+        };
+        self.until_answered(ControlRequest::Change(change_request), note, judge).await.unwrap_or(Ok(()))
+    }
+
+    /// The cluster of the first member that answers; none when there is nobody to ask.
+    pub async fn cluster_id(&self, note: &StartNote) -> Option<String> {
+        let judge = |reply, address: &str| match reply {
+            ControlReply::Me(Report { cluster: Some(cluster), .. }) => Ok(cluster.cluster_id),
+            _ => Err(format!("the node at {address} belongs to no cluster")),
+        };
+        self.until_answered(ControlRequest::Who, note, judge).await
+    }
+
+    /// `judge` gives the answer, or why a reply is none.
+    async fn until_answered<T>(
+        &self,
+        question: ControlRequest,
+        note: &StartNote,
+        judge: impl Fn(ControlReply, &str) -> Result<T, String>,
+    ) -> Option<T> {
+        let mut log = LogThrottle::new(usize::MAX, LOG_AGAIN_AFTER);
+        while !self.members.is_empty() || self.announced.is_some() {
+            for (id, address) in self.known_members() {
+                let reply = ask(&*self.network, id, &address, &question, ANSWER_TIMEOUT).await;
+                let reply = reply.map_err(|unanswered| unanswered.error.message().to_owned());
+                match reply.and_then(|reply| judge(reply, &address)) {
+                    Ok(answer) => return Some(answer),
+                    Err(why) if log.is_new(&why) => {
+                        base::info!(why, "waiting for the cluster");
+                        note.set(format!("waiting for the cluster: {why}"));
+                    }
+                    Err(_) => {}
+                }
+            }
+            sleep(PAUSE).await;
+        }
+        None
+    }
+
+    fn known_members(&self) -> Vec<(NodeId, String)> {
+        let mut members = self.members.clone();
+        if let Some(seen) = &self.announced {
+            let seen = seen.borrow();
+            let nodes = seen.nodes.values().map(|heard| &heard.announcement.presence);
+            members.extend(
+                nodes.filter(|node| node.has_state).map(|node| (node.node_id, node.raft_addr.clone())),
+            );
+        }
+        members
+    }
+}
