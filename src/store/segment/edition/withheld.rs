@@ -103,13 +103,13 @@ impl Segment {
     #[doc(hidden)]
     pub fn unless_withheld<'a>(&self, seq: Seq, value: &'a [u8]) -> &'a [u8] {
         // An edition's empty value is not the one that the mark's hash is of.
-        let withheld = self.withheld_among(self.numbers(seq..seq.plus(1))).filter(|_| !value.is_empty());
+        let withheld = self.withheld_among(self.numbers(only(seq))).filter(|_| !value.is_empty());
         if withheld.is_some_and(|withheld| withheld.mark(seq, value).is_some()) { &[] } else { value }
     }
 
     /// The request that has erased a withheld value, and the value's hash if that is known.
     pub(super) fn withheld_by(&self, seq: Seq) -> Option<(u64, Option<Hash>)> {
-        self.withheld_among(self.numbers(seq..seq.plus(1)))?.get(seq)
+        self.withheld_among(self.numbers(only(seq)))?.get(seq)
     }
 
     /// The mark of a withheld value. The first call reads the value, which may be in the archive.
@@ -125,4 +125,9 @@ impl Segment {
         };
         Ok(Some(Removed::Erased(Erased { request, value_sha256 })))
     }
+}
+
+/// A caller may ask for any position, also the largest.
+const fn only(seq: Seq) -> Range<Seq> {
+    seq..Seq(seq.0.saturating_add(1))
 }
