@@ -8,7 +8,7 @@ use proof::{
     error::{Code, Error, Result},
     types::SegmentId,
 };
-use store::archive::{Manifest, marks};
+use store::archive::{Manifest, layout, marks};
 
 use super::executor::ArchiveExecutor;
 
@@ -41,7 +41,14 @@ pub(super) async fn is_of_one_segment(
         && executor.run(async move { check_mounted(&manifest).await }).await.is_ok()
 }
 
-/// The segments for which one job has failed.
+/// Whether the store answers for search filters. A policy may treat their folder differently.
+async fn reaches_filters(manifest: &Manifest, executor: &ArchiveExecutor) -> bool {
+    let (store, absent) = (manifest.store().clone(), layout::search_filter(SegmentId(u64::MAX), &[0; 32], 1));
+    let answer = executor.run(async move { Ok(store.head(&absent).await?) }).await;
+    answer.err().is_none_or(|error| error.code() == Code::NotFound)
+}
+
+/// The segments for which one job on search filters has failed.
 #[derive(Debug)]
 pub(super) struct Failed {
     /// What the warning says.
@@ -74,7 +81,10 @@ impl Failed {
                 self.retries.forget(&id);
                 Ok(Some(done))
             }
-            Err(error) if is_of_one_segment(&error, manifest, executor).await => {
+            Err(error)
+                if is_of_one_segment(&error, manifest, executor).await
+                    && reaches_filters(manifest, executor).await =>
+            {
                 if self.retries.fail(id) {
                     base::warn!(segment = %id, %error, archive = manifest.store().place(), "{}", self.warning);
                 }

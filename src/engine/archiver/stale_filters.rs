@@ -9,7 +9,12 @@
 //! The filters themselves keep the place: one that has the times is not stale, whoever has built it. So no restart and no new
 //! leader downloads an object again. Columns alone make no filter stale: they are not worth a download of all history.
 
-use std::{collections::BTreeSet, path::Path, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
 
 use base::{backoff::Backoff, threads::behind_others};
 use bytes::Bytes;
@@ -45,6 +50,11 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// Heads that are fetched at once. Objects are downloaded one at a time.
 const HEADS_MAX: usize = 16;
 
+/// With so many filters that the store has not taken, it probably takes none, and no further object is downloaded.
+const BUILT_MAX: usize = 4;
+
+type Built = BTreeMap<SegmentId, (Arc<ListedSegment>, Bytes)>;
+
 /// The loop that runs on every member.
 pub(super) struct StaleFilters {
     pub(super) consensus: Consensus,
@@ -67,8 +77,8 @@ struct Sweep {
     failed: BTreeSet<SegmentId>,
     /// Those for which the store has refused a request.
     refused: Failed,
-    /// A filter that is built and not stored yet. A retry needs no second download.
-    built: Option<(Arc<ListedSegment>, Bytes)>,
+    /// Filters that are built and not stored yet. A retry needs no second download.
+    built: Built,
 }
 
 impl Sweep {
@@ -77,7 +87,12 @@ impl Sweep {
             "cannot renew a search filter, so searches by time download its segment; retrying",
             retry_max,
         );
-        Self { before: None, failed: BTreeSet::new(), refused, built: None }
+        Self { before: None, failed: BTreeSet::new(), refused, built: Built::new() }
+    }
+
+    fn is_due(&self, id: SegmentId) -> bool {
+        let has_room = self.built.len() < BUILT_MAX || self.built.contains_key(&id);
+        has_room && !self.failed.contains(&id) && self.refused.is_due(id)
     }
 }
 
@@ -96,6 +111,7 @@ impl StaleFilters {
             } else if began.elapsed() >= self.audit_every {
                 (sweep.failed, began) = (BTreeSet::new(), Instant::now());
             }
+            sweep.built.retain(|id, _| self.sealed().search_filters().is_stale(*id));
             let is_waiting = !for_leader.is_due() || self.room.is_short();
             let segments = if is_waiting { Vec::new() } else { self.next_segments(&sweep) };
             let Some(oldest) = segments.last().map(|segment| segment.summary().id()) else {
@@ -137,9 +153,7 @@ impl StaleFilters {
         let (sealed, before) = (self.sealed(), sweep.before.unwrap_or(SegmentId(u64::MAX)));
         sealed.search_filters().with_times(|times| {
             let stale = times.stale().range(..before.min(sealed.cold_end())).rev();
-            let segments = stale
-                .filter(|id| !sweep.failed.contains(id) && sweep.refused.is_due(**id))
-                .filter_map(|id| sealed.segment(*id));
+            let segments = stale.filter(|id| sweep.is_due(**id)).filter_map(|id| sealed.segment(*id));
             segments.filter(|segment| segment.stub().is_some()).take(HEADS_MAX).collect()
         })
     }
@@ -170,7 +184,6 @@ impl StaleFilters {
         if !rebuilds {
             return Ok(has_new_head);
         }
-        segments.retain(|segment| sweep.refused.is_due(segment.summary().id()));
         for segment in segments {
             // New records go first.
             while self.rebuilds() && self.ledger.state.archived().end < sealed.next_id().0 {
@@ -180,7 +193,7 @@ impl StaleFilters {
             let id = segment.summary().id();
             drop(sealed.lock_file(id).await);
             let is_listed = sealed.segment(id).is_some_and(|now| Arc::ptr_eq(&now, &segment));
-            if !self.rebuilds() || !is_listed || !filters.is_stale(id) {
+            if !self.rebuilds() || !is_listed || !filters.is_stale(id) || !sweep.is_due(id) {
                 continue;
             }
             let settings = filters.settings().1;
@@ -196,7 +209,7 @@ impl StaleFilters {
                     }
                 }
             }
-            sweep.built = None;
+            sweep.built.remove(&id);
             if filters.settings().1 != settings {
                 break;
             }
@@ -210,13 +223,13 @@ impl StaleFilters {
         &mut self,
         manifest: &Manifest,
         segment: Arc<ListedSegment>,
-        built: &mut Option<(Arc<ListedSegment>, Bytes)>,
+        built: &mut Built,
     ) -> Result<()> {
-        let file = match built.take().filter(|(of, _)| Arc::ptr_eq(of, &segment)) {
+        let file = match built.remove(&segment.summary().id()).filter(|(of, _)| Arc::ptr_eq(of, &segment)) {
             Some((_, file)) => file,
             None => self.build(segment.clone()).await?,
         };
-        *built = Some((segment.clone(), file.clone()));
+        built.insert(segment.summary().id(), (segment.clone(), file.clone()));
         let (state, room) = (self.ledger.state.clone(), self.room.clone());
         let put = filter_objects::put(state, manifest.clone(), room, segment.clone(), file.clone());
         match self.executor.run(put).await? {

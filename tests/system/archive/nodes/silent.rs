@@ -67,5 +67,5 @@ fn objects_that_cannot_be_looked_for_are_not_lost() {
     node.stop();
     let said = node.said();
     assert!(!said.contains("archive object is missing or incomplete") && !said.contains("ERROR"), "{said}");
-    assert_eq!(said.matches("cannot check the archive's objects").count(), 1, "{said}");
+    assert_eq!(said.matches("cannot check an object of the archive").count(), 1, "{said}");
 }

@@ -143,6 +143,15 @@ impl Site {
         process.disks.own.restart();
     }
 
+    /// Frees the nodes, each of which refers to the site.
+    pub fn close(&self) {
+        for process in std::mem::take(&mut *self.processes.lock()).into_iter().flatten() {
+            process.serving.lock().take();
+            process.admission.lock().take();
+        }
+        (1..=HOSTS as NodeId + 1).for_each(|id| self.network.unplug(id));
+    }
+
     /// The seams of a new process on a host.
     pub fn launch(self: &Arc<Self>, at: usize, id: NodeId, disk: &SimIo) -> Env {
         self.stop(at, false);

@@ -49,6 +49,12 @@ pub struct Operator {
     roots: BTreeMap<(String, Seq), Hash>,
 }
 
+impl Drop for Operator {
+    fn drop(&mut self) {
+        self.site.close();
+    }
+}
+
 impl Operator {
     pub fn new(site: Arc<Site>, has_archive: bool) -> Self {
         Self {

@@ -45,6 +45,7 @@ struct Traffic {
     filter_calls: AtomicUsize,
     is_write_once: AtomicBool,
     takes_no_segments: AtomicBool,
+    takes_no_filters: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -61,6 +62,9 @@ impl Way for Watched {
         if is_in("search") {
             traffic.filter_calls.fetch_add(1, Relaxed);
             if (1..=traffic.downloads.lock().unwrap().len()).contains(&traffic.outage_after.load(Relaxed)) {
+                return Err(io::ErrorKind::TimedOut.into());
+            }
+            if call.changes() && traffic.takes_no_filters.load(Relaxed) {
                 return Err(io::ErrorKind::TimedOut.into());
             }
             if call == Call::Rename && traffic.is_write_once.load(Relaxed) {
@@ -194,6 +198,20 @@ fn each_object_is_downloaded_once_newest_first_through_outages_and_restarts() {
         assert_eq!(all.len(), SEGMENTS + 1, "{all:?}");
         all.dedup();
         assert_eq!(all, Vec::from_iter((0..SEGMENTS).rev()));
+    });
+}
+
+#[test]
+fn an_archive_that_fails_every_upload_of_a_filter_costs_few_downloads() {
+    sim::runtime(0).block_on(async {
+        let (mut group, traffic) = cold_group(1).await;
+        traffic.takes_no_filters.store(true, Relaxed);
+        set_time_field(&group).await;
+        sleep(Duration::from_mins(1)).await;
+        assert_eq!(traffic.downloads.lock().unwrap().len(), 4);
+        traffic.takes_no_filters.store(false, Relaxed);
+        group.tend_until("all filters are renewed", |it| timed_heads(&it.machines[0].disk) >= SEGMENTS).await;
+        assert!(traffic.downloads.lock().unwrap().len() <= SEGMENTS);
     });
 }
 

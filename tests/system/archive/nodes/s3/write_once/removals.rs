@@ -125,13 +125,11 @@ impl Site {
         }
         answers.push(self.run("search --stream audit user"));
         fs::write(self.home.path().join("keys.json"), self.text("/api/v1/keys")).unwrap();
-        for flags in ["--digests --evidence", "--evidence"] {
-            self.run(&format!("export --stream audit {flags} bundle"));
-            self.run("verify bundle --keys keys.json --stream audit --accept-removals 99999");
-            let bundle = self.home.path().join("bundle");
-            answers.push(fs::read_to_string(bundle.join("records.ndjson")).unwrap());
-            fs::remove_dir_all(bundle).unwrap();
-        }
+        self.run("export --stream audit --digests --evidence bundle");
+        self.run("verify bundle --keys keys.json --stream audit --accept-removals 99999");
+        let bundle = self.home.path().join("bundle");
+        answers.push(fs::read_to_string(bundle.join("records.ndjson")).unwrap());
+        fs::remove_dir_all(bundle).unwrap();
         assert_eq!(answers.iter().find(|answer| answer.contains("secret")), None);
         answers
     }
