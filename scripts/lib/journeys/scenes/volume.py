@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shutil
-from collections import Counter
 from functools import partial
 from typing import Any
 
@@ -72,8 +71,8 @@ def write_once(run: Run) -> None:
         node.door().call("/api/v1/events/logs", b"expires")
         ledger.add_segments(5, 1_800)
         cluster.archive_all()
-    editions = Counter(name.rpartition("-")[0] for name in list(bucket.objects) if name.endswith(".seg"))
-    run.report.check(editions.total() == len(editions) + 1, "three disks later, one edition waits", editions.total())
+    editions = [name.rpartition("-")[0] for name in list(bucket.objects) if name.endswith(".seg")]
+    run.report.check(len(editions) == len(set(editions)) + 1, "three disks later, one edition waits", len(editions))
     answer = node.door().call(f"/api/v1/records/{erased}")
     run.report.check(b"was erased" in answer.body, "the erased value is not served", answer.status)
     ledger.export()
