@@ -9,11 +9,47 @@ count_cpu() {
   cpu=$(awk -F '[ms ]' 'NR == 2 { printf "%d", ($1 + $4) * 60 + $2 + $5 }' "$STEPS/cpu")
 }
 
-# step NAME: ends the step before, and begins this one.
-step() {
-  end_step
-  step_name=$1 step_began=$SECONDS step_cpu=$cpu
-  printf '\n== %s (at %s)\n' "$1" "$(clock $SECONDS)" >&2
+# `selected` has the steps that are still to run.
+step_names=() selected=() step_name=
+declare -A titles=()
+
+# add_step NAME TITLE: the step is the function step_NAME, with underscores for dashes.
+add_step() {
+  step_names+=("$1")
+  titles[$1]=$2
+}
+
+list_steps() {
+  local name
+  for name in "$@"; do printf '%-12s %s\n' "$name" "${titles[$name]}"; done
+}
+
+# select_steps [--only NAME,… | --from NAME]
+select_steps() {
+  local name names=("${@:2}")
+  [ "${1:-}" != --only ] || IFS=, read -ra names <<<"$2"
+  for name in "${names[@]}"; do
+    [[ -z $name || -z ${titles[$name]:-} ]] || continue
+    { echo "unknown step \"$name\"; the steps are:"; list_steps "${step_names[@]}"; } >&2
+    exit 2
+  done
+  for name in "${step_names[@]}"; do
+    if [[ $# == 0 || ,$2, == *,"$name",* || ($1 == --from && ${#selected[@]} != 0) ]]; then selected+=("$name"); fi
+  done
+}
+
+is_selected() { [[ " ${selected[*]} " == *" $1 "* ]]; }
+
+run_steps() {
+  while ((${#selected[@]})); do
+    count_cpu
+    step_name=${selected[0]} step_began=$SECONDS step_cpu=$cpu
+    selected=("${selected[@]:1}")
+    check_background
+    printf '\n== %s: %s (at %s)\n' "$step_name" "${titles[$step_name]}" "$(clock $SECONDS)" >&2
+    "step_${step_name//-/_}"
+    end_step
+  done
 }
 
 end_step() {
@@ -28,13 +64,28 @@ declare -A background=()
 # in_background NAME COMMAND...: runs the command in a process group of its own, and keeps its output for `await`.
 in_background() {
   set -m
-  "${@:2}" >"$STEPS/$1.log" 2>&1 </dev/null &
+  # Not `&&`, which would switch `set -e` off in the command.
+  { "${@:2}"; touch "$STEPS/$1.passed"; } >"$STEPS/$1.log" 2>&1 </dev/null &
   background[$1]=$!
   set +m
 }
 
-# await NAME: waits for that command, prints its output, and fails if it did.
+is_started() { [ -n "${background[$1]:-}" ]; }
+
+# Fails if a command in the background has failed already.
+check_background() {
+  local name
+  for name in "${!background[@]}"; do
+    if ! kill -0 "${background[$name]}" 2>/dev/null && [ ! -e "$STEPS/$name.passed" ]; then
+      printf '\n== %s failed in the background\n' "$name" >&2
+      await "$name"
+    fi
+  done
+}
+
+# await NAME: if that command was started, waits for it, prints its output, and fails if it did.
 await() {
+  is_started "$1" || return 0
   local status=0
   wait "${background[$1]}" || status=$?
   unset "background[$1]"
@@ -59,7 +110,7 @@ slow_test_programs() {
 report_times() {
   end_step
   printf '\n== where the time went (a background job counts in the step in which it ends)\n%7s %7s\n' wall CPU
-  cat "$STEPS/times"
+  [ ! -e "$STEPS/times" ] || cat "$STEPS/times"
   printf '%7s %7s  in all\n' "$(clock $SECONDS)" "$(clock "$cpu")"
   [ -e "$STEPS/tests" ] || return 0
   printf '\n== test programs\n'
