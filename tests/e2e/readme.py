@@ -1,17 +1,20 @@
 """Runs the quick start of README.md on free ports, with the programs in BIN (default target/debug).
 
 A command has to exit with 0, unless it ends in `# exit code N`. Comment lines after it are what it has to print, with
-`…` for any text. `cargo run` becomes the node that is built already, and `cargo test` is left to scripts/verify.
+`…` for any text. The programs are built already, so the commands of cargo are left to scripts/verify.
 """
 
 import re
+import shlex
 import sys
 import tempfile
 from pathlib import Path
 
-from getting_started import ROOT, free_port_prefixes, run
+from cluster import free_ports
+from getting_started import ROOT, run
 
 START, TEST = "cargo run --release\n", "cargo test --workspace\n"
+BUILD = 'cargo build --release && export PATH="$PWD/target/release:$PATH"\n'
 SEPARATOR = "== next command"
 # A command, which may go on after a pipe, and the comment lines that follow it.
 STEP = re.compile(r"^((?:.*\|\n)*[^#\n].*)\n((?:# .*\n)*)", re.MULTILINE)
@@ -20,26 +23,31 @@ STEP = re.compile(r"^((?:.*\|\n)*[^#\n].*)\n((?:# .*\n)*)", re.MULTILINE)
 def steps() -> list[tuple[str, str]]:
     """The commands of the quick start that use the node, each with its comment lines."""
     page = (ROOT / "README.md").read_text(encoding="utf-8")
-    section = page.partition("\n## Quick start\n")[2].partition("\n## ")[0]
-    blocks: list[str] = re.findall(r"^```sh\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)
-    if blocks[:1] != [START] or blocks[-1:] != [TEST]:
-        sys.exit(f"the quick start has to begin with {START!r} and end with {TEST!r}")
-    return STEP.findall("".join(blocks[1:-1]))
+    blocks: list[str] = re.findall(r"^```sh\n(.*?)^```$", page, re.MULTILINE | re.DOTALL)
+    if blocks[:3] != [START, TEST, BUILD]:
+        sys.exit(f"the commands have to begin with {START!r}, {TEST!r} and {BUILD!r}")
+    return STEP.findall("".join(blocks[3:]))
 
 
 def script(commands: list[str]) -> str:
     """Starts a node, and runs the commands until one has an unexpected exit code."""
-    http, raft = (f"{prefix}1" for prefix in free_port_prefixes())
+    base = free_ports()
+    http, raft = base + 1, base + 1001
     lines = [
+        f"ln -s {shlex.quote(str(ROOT / 'scripts'))} scripts",
+        f'export PORT_BASE={base} CLUSTER_DIR="$PWD" BIN="$(dirname "$(command -v scribe)")" WAIT_SECS=30',
+        "trap scripts/stop-cluster.sh EXIT",
         f"scribe-node --http-port {http} --raft-addr 127.0.0.1:{raft} > node.log 2>&1 &",
         f"export SCRIBE_SERVER=http://127.0.0.1:{http}",
         "until scribe health > /dev/null 2>&1; do kill -0 $!; sleep 0.1; done",
     ]
     for command in commands:
         expected = re.search(r"# exit code (\d+)$", command)
+        if command == "scripts/start-cluster.sh":
+            lines.append("kill $!; wait $!")
         lines += [
             f"echo; echo '{SEPARATOR}'; set +e",
-            command.replace("127.0.0.1:8001", f"127.0.0.1:{http}"),
+            re.sub(r":800(\d)", lambda port: f":{base + int(port[1])}", command),
             f"status=$?; set -e; [ $status = {expected[1] if expected else 0} ]",
         ]
     return "\n".join(lines)

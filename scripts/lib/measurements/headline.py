@@ -17,7 +17,7 @@ from rounds import spread
 
 from measurements.comparing import judge
 
-# The rows of README's table, by their names in the results of scripts/peers.
+# The rows of the table of ratios, by their names in the results of scripts/peers.
 LOADS = {
     "events": "events/s, 4,096 a request",
     "events-large": "events/s, 48 MiB a request",
@@ -42,14 +42,15 @@ def peers(flags: str) -> Any:
 
 
 def readme(*, rounds: int = 3) -> None:
-    """README's table, and whether each ratio is within its stated range. Builds the programs unless BIN is set.
+    """The ratios behind README, and whether each is within its stated range. Builds the programs unless BIN is set.
 
     Needs the package chdb, and etcd, victoria-logs and loki on PATH. The rows of a missing peer fail.
     """
-    table = (ROOT / "README.md").read_text().partition("| against |")[2].partition("\n\n")[0]
+    page = (ROOT / "docs/internals/performance.md").read_text().partition("### Ratios to repeat")[2]
+    table = page.partition("| against |")[2].partition("\n\n")[0]
     stated = re.findall(r"^\| (\w+) \| (.+?) \|.*\(([\d.]+) to ([\d.]+)\) \|$", table, re.M)
     if not stated or len(stated) != len(table.splitlines()[2:]):
-        sys.exit("cannot parse README's table: each row must end with a range, such as (0.8 to 1.5)")
+        sys.exit("cannot parse the table of ratios: each row must end with a range, such as (0.8 to 1.5)")
     if "BIN" not in os.environ:
         subprocess.run(["cargo", "build", "--release", "--locked", "--target-dir", BIN.parent], cwd=ROOT, check=True)
     rows: dict[tuple[str, str], list[list[float]]] = {}
@@ -64,6 +65,6 @@ def readme(*, rounds: int = 3) -> None:
         ours, theirs = rows.get((peer, figure), [[], []])
         if ratios := [own / other if "/s" in figure else other / own for own, other in zip(ours, theirs)]:
             said = f"{peer}, {figure}: {median(ours):,.1f} against {median(theirs):,.1f}, ratio {spread(ratios, 3)}"
-            judge(float(low) <= median(ratios) <= float(high), f"{said}; README says {low} to {high}")
+            judge(float(low) <= median(ratios) <= float(high), f"{said}; expected {low} to {high}")
         else:
             judge(False, f"{peer}, {figure}: not measured; --help lists what to install")
