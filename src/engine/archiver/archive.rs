@@ -136,6 +136,8 @@ pub struct Archive {
     manifest: Option<Manifest>,
     /// Whether the store has been seen to answer, while it may not be written to.
     is_seen: bool,
+    /// The warnings of that first look, which the probe does not repeat.
+    warned: Vec<String>,
     /// Which store was probed.
     store: Option<StoreId>,
     /// Whether the data directory names that store.
@@ -168,6 +170,7 @@ impl Archive {
             options,
             manifest,
             is_seen: false,
+            warned: Vec::new(),
             store: None,
             is_remembered: false,
             tip: Tip::default(),
@@ -300,7 +303,7 @@ impl Archive {
                 let (own, rng) = (store.clone(), rng.clone());
                 let warnings = executor.run(async move { Ok(try_out(&*own, &*rng).await?) }).await?;
                 warn(store.place(), &warnings);
-                self.is_seen = true;
+                (self.is_seen, self.warned) = (true, warnings);
                 Ok(())
             }
             Step::Look => self.look().await,
@@ -351,7 +354,9 @@ impl Archive {
         let ledger = self.manifest()?.ledger();
         let (ArchiveDeps { store, rng, executor, .. }, known) = (&self.deps, self.last_store());
         let has_left = self.deps.state.sealed().segments().iter().any(|segment| segment.stub().is_some());
-        let report = executor.run(probed(store.clone(), ledger, rng.clone(), known, has_left)).await?;
+        let mut report = executor.run(probed(store.clone(), ledger, rng.clone(), known, has_left)).await?;
+        let warned = mem::take(&mut self.warned);
+        report.warnings.retain(|warning| !warned.contains(warning));
         warn(store.place(), &report.warnings);
         self.deps.progress.note_write_once(store.is_write_once());
         self.remember(report.store).await?;

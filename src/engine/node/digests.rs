@@ -21,10 +21,7 @@ use proof::{
 use replication::pipeline::ingest::Ingest;
 use search::query::{LogQuery, Selector};
 use serde::{Deserialize, Serialize};
-use store::{
-    archive::store::is_denied,
-    state::batch::{Condition, Draft},
-};
+use store::state::batch::{Condition, Draft};
 use tokio::time::sleep;
 
 use super::NodeInfo;
@@ -45,6 +42,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 /// The longest wait after errors.
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
+
+/// After so many failures in a row, a round leaves out the streams that need an unreadable object.
+const FAILURES_MAX: u32 = 3;
 
 /// How long a round waits for all witnesses, before it keeps the cosignatures that it has.
 const WITNESSES_TIMEOUT: Duration = Duration::from_secs(10);
@@ -158,6 +158,7 @@ pub(super) struct Rounds {
     idle_end: Seq,
     /// Why the newest round has left a stream out.
     denied: Option<Error>,
+    backoff: Backoff,
 }
 
 impl Rounds {
@@ -169,19 +170,38 @@ impl Rounds {
         every_secs: Option<u64>,
     ) -> Self {
         let searcher = Searcher::for_digests(reader, node.repairs.clone());
-        Self { node, proofs, retainer, searcher, every_secs, finished: None, idle_end: Seq(0), denied: None }
+        let backoff = Backoff::new(2 * LOOK_EVERY, BACKOFF_MAX);
+        Self {
+            node,
+            proofs,
+            retainer,
+            searcher,
+            every_secs,
+            finished: None,
+            idle_end: Seq(0),
+            denied: None,
+            backoff,
+        }
+    }
+
+    fn digests(&self) -> Digests {
+        let digests = Digests::new(self.searcher.clone()).with_tree(self.node.tree.clone());
+        match self.backoff.failures() {
+            ..FAILURES_MAX => digests,
+            _ => digests.skipping_unreadable(self.node.remote_blocks.clone()),
+        }
     }
 
     pub(super) async fn run(mut self) {
-        let (mut backoff, mut wait) = (Backoff::new(2 * LOOK_EVERY, BACKOFF_MAX), LOOK_EVERY);
+        let mut wait = LOOK_EVERY;
         while self.every_secs != Some(0) {
             sleep(wait).await;
             let error = self.step_within_room().await.err();
             let leads = self.node.consensus.can_commit();
             wait = if error.is_some() && leads {
-                backoff.fail()
+                self.backoff.fail()
             } else {
-                backoff.reset();
+                self.backoff.reset();
                 LOOK_EVERY
             };
             let error = error.or_else(|| self.denied.clone()).filter(|_| leads);
@@ -233,7 +253,7 @@ impl Rounds {
             reader.barrier(Consistency::Linearizable).await?;
             self.searcher.advance(Scope::Open);
             match record(&self.searcher, mark).await {
-                Err(error) if error.loss().is_some() || is_denied(&error) => {
+                Err(error) if error.loss().is_some() || self.digests().is_refused(&error).await => {
                     self.finished = Some(Finished::empty(mark, 0))
                 }
                 record => return self.finish(ingest, record?).await,
@@ -299,7 +319,7 @@ impl Rounds {
             )
         };
         let Mark { from, start, idle_due_ms: due } = serde_json::from_slice(&mark.value).map_err(damaged)?;
-        let digests = Digests::new(self.searcher.clone()).with_tree(self.node.tree.clone());
+        let digests = self.digests();
         let (template, size) = (digests.template(&mark).await?, mark.seq);
         let (mut round, time_ms) = (Finished::empty(size, mark.timestamp_ms), mark.timestamp_ms);
         let mut denied = None;
@@ -360,7 +380,7 @@ impl Rounds {
                     continue;
                 }
                 let digest = match digest {
-                    Err(error) if is_denied(&error) => {
+                    Err(error) if digests.is_refused(&error).await => {
                         denied.get_or_insert((stream, error));
                         None
                     }

@@ -11,6 +11,8 @@
 //! assemble            the pipeline takes writes, and the long-lived tasks run
 //! ```
 
+mod assemble;
+
 use std::{
     collections::BTreeMap,
     mem,
@@ -20,7 +22,7 @@ use std::{
 
 use base::{
     config::{Config, ExtraConfig, S3Config},
-    data_dir::{Lock, signing_key},
+    data_dir::signing_key,
     env::Env,
     planted::is_planted,
     runtime::Task,
@@ -35,24 +37,17 @@ use proof::{
 use replication::{
     cluster::{
         answer::{self, VitalsSource},
-        attest::attest_what_is_sealed,
-        cosign::collect_signatures,
         cosigner::Cosigner,
-        enrol::enrol_own_key,
         leases::LeaseKeeper,
-        level::raise_feature_level,
-        segment_size::raise_segment_size,
         vitals::{PeerVitals, keep_asking},
     },
     pipeline::{
-        Gauges, Pipeline, PipelineDeps,
+        Gauges,
         apply::Apply,
         background::{Background, BackgroundDeps},
-        founding::Founding,
         packing::OwnEntries,
-        search_filters::BuildFilters,
     },
-    raft::{Consensus, Consistency, Member, Positions, Sabotage, finish_changes, replace_who_is_gone},
+    raft::{Consensus, Consistency, Member, Sabotage},
     transfer::{
         catch_up::CatchUp,
         fetch::{FetchOptions, Fetcher, Progress as FetchProgress, Tiering},
@@ -79,30 +74,16 @@ use super::{
     Bootstrap, Identity, Node, NodeInfo, StartNote,
     claim::lock_and_identify,
     consistency::{self, CheckedFiles, check_files},
-    digests::Rounds,
     epoch_link::{self, EpochLink},
     info::vitals,
-    last_backup::LastBackup,
-    lease_expiry::expire_leases,
-    ledger_time,
     options::{origin_of, state_options, wanted_settings},
-    scrubs::Scrubs,
     segment_size,
-    stalls::watch_storage,
     watched_disk::WatchedDisk,
-    witnessed::{self, Witnessed},
-    writes,
 };
 use crate::{
-    archiver::{
-        Archiver, ArchiverDeps, OpenedStore, cold_store, former::FormerPlaces, open_store, room::Room,
-    },
-    read::{KeyProofs, LiveKeys, Proofs, Reader},
-    witness::{Witnesses, have_cosigned},
+    archiver::{Archiver, ArchiverDeps, OpenedStore, cold_store, open_store, room::Room},
+    witness::Witnesses,
 };
-
-/// How long a member that starts waits for the clocks of a majority before it gives entries their time.
-const CLOCKS_PATIENCE: Duration = Duration::from_secs(1);
 
 /// Between two tries to agree on the first settings.
 const SETTINGS_RETRY: Duration = Duration::from_millis(10);
@@ -569,91 +550,6 @@ impl Start<'_> {
         Ok(())
     }
 
-    async fn assemble(
-        &self,
-        lock: Lock,
-        storage: Storage,
-        mut joined: Joined,
-        archiver: Archiver,
-    ) -> Result<Node> {
-        let Self { env, config, .. } = *self;
-        let pipeline = self.start_pipeline(&storage, &mut joined, &archiver).await;
-        let Storage { background, signer, mark, wal, state, tree, gauges, .. } = storage;
-        let (checkpoints, cosigned) = (background.checkpoint.subscribe(), self.witnesses.cosigned.clone());
-        let archive = archiver.progress.clone();
-        pipeline.ingest().guard_first_record(Founding::new(state.clone(), archive.clone()));
-        let proofs = Proofs::new(
-            state.clone(),
-            tree.clone(),
-            checkpoints,
-            signer.clone(),
-            archive.clone(),
-            cosigned,
-            background.notifier.clone(),
-        );
-        let info = NodeInfo {
-            digests_fail: Arc::default(),
-            retention: crate::retention::Shared::new(&self.options.extra),
-            scrubs: Scrubs::open(env, config, &self.options.extra, archiver.reread.is_some()),
-            witnessed: Witnessed::new(self.options.extra.digest_secs),
-            identity: self.identity.clone(),
-            profile: config.profile.clone(),
-            consensus: joined.consensus.clone(),
-            state: state.clone(),
-            wal,
-            gauges,
-            live_keys: LiveKeys::of(state.clone(), env.tasks.clone()),
-            tree,
-            key_proofs: KeyProofs::new(state.clone(), self.options.extra.key_proofs.then(Arc::default)),
-            others: joined.peers,
-            fetching: joined.fetching,
-            network: env.network.clone(),
-            disputes: joined.disputes,
-            repairs: joined.repairs,
-            remote_blocks: joined.remote_blocks,
-            archive,
-            ingest: pipeline.ingest(),
-            mark,
-            witnesses: self.witnesses.clone(),
-            lost_records: state.sealed().lost_records(),
-            clock: env.clock.clone(),
-            entry_clock: pipeline.clock(),
-            last_backup: Arc::new(LastBackup::open(env, config.node.data_dir.clone())),
-            started: self.began,
-            authentication: Arc::new(config.security.auth.enabled.into()),
-            lacks_keys: Arc::default(),
-            grpc_port: config.network.grpc_port_advertised(),
-            feature_level_max: self.options.feature_level,
-            segment_bytes_offer: segment_size::offer(config, &self.options.extra),
-        };
-        joined.serving.get_or_init(|| info.clone());
-        let free_bytes_min = Room::new(env.io.clone(), config).short_below_bytes();
-        let search_filters =
-            BuildFilters::spawn(state.clone(), free_bytes_min, self.options.wal.driver, &env.tasks);
-        let mut node = Node {
-            info,
-            pipeline,
-            background,
-            key_map: None,
-            search_filters,
-            catch_up: joined.catch_up,
-            tasks: joined.tasks,
-            watch: env.tasks.clone(),
-            archiving: archiver.executor.clone(),
-            _vitals: joined.vitals,
-            _cosigner: joined.cosigner,
-            leases: joined.leases,
-            reader: Reader::new(joined.consensus, state),
-            proofs,
-            shutdown_timeout: config.limits.shutdown_timeout,
-            _lock: lock,
-        };
-        Box::pin(node.retainer().withhold_at_start()).await;
-        self.start_tasks(&mut node, archiver, signer);
-        node.start_key_map(config, self.options.wal.driver);
-        Ok(node)
-    }
-
     fn open_archiver(&self, storage: &Storage, joined: &Joined) -> Result<Archiver> {
         let deps = ArchiverDeps {
             store: self.store.clone(),
@@ -668,93 +564,6 @@ impl Start<'_> {
             notice_secs: self.options.extra.retention_notice_secs,
         };
         Archiver::open(self.env, self.config, &self.identity, deps)
-    }
-
-    async fn start_pipeline(&self, storage: &Storage, joined: &mut Joined, archiver: &Archiver) -> Pipeline {
-        let Env { network, tasks, rng, .. } = self.env;
-        let consensus = &joined.consensus;
-        let deps = PipelineDeps {
-            archive: archiver.progress.clone(),
-            wal: storage.wal.clone(),
-            consensus: consensus.clone(),
-            state: storage.state.clone(),
-            boundaries: storage.background.boundaries.clone(),
-            network: network.clone(),
-            tasks: tasks.clone(),
-            disk_is_full: storage.background.disk_is_full.clone(),
-            life: rng.next_u64(),
-            compression: self.options.extra.wal_compression,
-            processors: self.options.processors,
-            set_limits: self.options.extra.set_limits,
-            own_entries: storage.own_entries.clone(),
-        };
-        joined.tasks.extend([
-            tasks.spawn("finish-changes", finish_changes(consensus.clone())),
-            tasks.spawn("replace-the-gone", replace_who_is_gone(consensus.clone(), network.clone())),
-        ]);
-        // A new ledger had no voters yet when the members were first asked for their clocks.
-        let Positions { voters, members, .. } = consensus.positions();
-        consensus.clocks().follow(consensus.id(), &voters, |id| members.contains_key(&id));
-        // A follower waits too, because it may be elected before the members are asked again.
-        if voters.len() > 1 {
-            consensus.clocks().compared(CLOCKS_PATIENCE).await;
-        }
-        ledger_time::warn_of_long_gap(consensus.clocks(), storage.state.last_time_ms());
-        Pipeline::start(self.config, deps, &storage.gauges)
-    }
-
-    fn start_tasks(&self, node: &mut Node, archiver: Archiver, signer: Option<Signer>) {
-        let retainer = node.retainer();
-        let Node { info, tasks, watch, background, proofs, leases, reader, .. } = node;
-        let consensus = || info.consensus.clone();
-        let state = || info.state.clone();
-        let network = || info.network.clone();
-        let level = self.options.feature_level;
-        tasks.push(watch.spawn("feature-level", raise_feature_level(consensus(), state(), network(), level)));
-        tasks.extend(info.segment_bytes_offer.map(|offer| {
-            watch.spawn("segment-size", raise_segment_size(consensus(), state(), network(), level, offer))
-        }));
-        let attest = attest_what_is_sealed(consensus(), state(), network(), info.disputes.clone());
-        tasks.push(watch.spawn("attest", attest));
-        tasks.push(watch.spawn("expire-leases", expire_leases(leases.clone(), info.ingest.clone())));
-        if let Some(signer) = &signer {
-            let Identity { node_id, incarnation, .. } = self.identity;
-            let key = signer.verifier_key().clone();
-            let enrol = enrol_own_key(consensus(), state(), network(), node_id, incarnation, key);
-            tasks.push(watch.spawn("enrol-key", enrol));
-            let shown = background.checkpoint.clone();
-            if !self.witnesses.is_empty() {
-                let (witnesses, renews) = (self.witnesses.clone(), self.options.extra.key_proofs);
-                let ask = have_cosigned(
-                    witnesses,
-                    consensus(),
-                    proofs.clone(),
-                    info.repairs.clone(),
-                    shown.clone(),
-                    renews,
-                );
-                tasks.push(watch.spawn("witnesses", ask));
-                tasks.push(watch.spawn("witnessed", witnessed::follow(info.clone())));
-            }
-            let rounds = Rounds::new(
-                info.clone(),
-                reader.clone(),
-                proofs.clone(),
-                retainer,
-                self.options.extra.digest_secs,
-            );
-            tasks.push(watch.spawn("digests", rounds.run()));
-            let collect = collect_signatures(consensus(), state(), network(), shown, info.disputes.clone());
-            tasks.push(watch.spawn("cosign", collect));
-        }
-        tasks.extend(archiver.stage.map(|stage| watch.spawn("archive", stage.run())));
-        let stalls = watch_storage(info.clone(), self.disk.clone(), self.config.storage.unsealed_bytes_max);
-        tasks.push(watch.spawn("stalls", stalls));
-        tasks.push(watch.spawn("writes", writes::log_changes(info.clone())));
-        let former = FormerPlaces::new(self.env, self.config, &self.options.extra, &self.identity, state());
-        node.start_scrubs(archiver.reread);
-        let room = Room::new(self.env.io.clone(), self.config);
-        node.start_retention(archiver.editions, former, room, signer);
     }
 }
 

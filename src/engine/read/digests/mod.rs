@@ -27,7 +27,7 @@ use ::proof::{
 use base::memory::Meter;
 use replication::pipeline::ingest::Ingest;
 use store::{
-    sealed::may_have_keyed_events,
+    sealed::{cold::fetch::RemoteBlocks, may_have_keyed_events},
     segment::{SegmentSummary, format::LEVEL_STREAMS},
     tree::Tree,
 };
@@ -131,13 +131,15 @@ pub struct Digests {
     /// With retention, where the checkpoints of proofs are pinned.
     pins: Option<Ingest>,
     tree: Option<Arc<Tree>>,
+    /// Set once a round gives up on objects that time out.
+    archive: Option<RemoteBlocks>,
 }
 
 impl Digests {
     /// Reads with the searcher's threads and memory.
     #[must_use]
     pub fn new(searcher: Searcher) -> Self {
-        Self { searcher: searcher.with_erased(), pins: None, tree: None }
+        Self { searcher: searcher.with_erased(), pins: None, tree: None, archive: None }
     }
 
     /// Takes the leaf hashes of unsealed events from the tree, instead of hashing the events again.

@@ -4,13 +4,13 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use base::memory::Meter;
 use proof::{
-    error::{Error, Result},
+    error::{Code, Error, Result},
     proof::stream::Digest,
     stream_name::StreamName,
     types::{Seq, TimestampMs},
 };
 use serde::{Deserialize, Serialize};
-use store::archive::store::is_denied;
+use store::{archive::store::is_denied, sealed::cold::fetch::RemoteBlocks};
 
 use super::{
     Digests, Start,
@@ -62,6 +62,23 @@ impl Round {
 }
 
 impl Digests {
+    /// Also counts an object as refused that cannot be read while the archive answers for others.
+    #[must_use]
+    pub fn skipping_unreadable(self, archive: RemoteBlocks) -> Self {
+        Self { archive: Some(archive), ..self }
+    }
+
+    /// Whether a round goes on without the streams that need what has failed.
+    pub async fn is_refused(&self, error: &Error) -> bool {
+        match &self.archive {
+            _ if is_denied(error) => true,
+            Some(archive) if error.code() == Code::Unavailable && error.loss().is_none() => {
+                archive.is_archive_reachable().await
+            }
+            _ => false,
+        }
+    }
+
     /// The links of a round, for the next streams behind `after`. The round covers the streams with events from position `from`
     /// on, and the chosen kinds of `idle` ones. Every earlier event is under a digest already.
     ///
@@ -83,7 +100,7 @@ impl Digests {
             let new = next..segment.end.min(round.size);
             next = segment.end;
             match self.pieces(segment, round.size, Streams::After(after.clone())).await {
-                Err(error) if error.loss().is_some() || is_denied(&error) => lost.push(new),
+                Err(error) if error.loss().is_some() || self.is_refused(&error).await => lost.push(new),
                 pieces => self.add_pieces(&mut pass, round, pieces?).await?,
             }
         }
@@ -173,14 +190,15 @@ impl Digests {
                     .collect()
             };
             match self.read(read).await {
-                Err(error) if is_denied(&error) && end - start > 1 => {
+                Err(error) if !self.is_refused(&error).await => return Err(error),
+                Err(_) if end - start > 1 => {
                     left.extend([(start.midpoint(end), end), (start, start.midpoint(end))]);
                 }
-                Err(error) if is_denied(&error) => {
+                Err(error) => {
                     denied.push(streams[start].0.clone());
                     pass.denied.get_or_insert((streams[start].0.clone(), error));
                 }
-                chains => pass.add(chains?),
+                Ok(chains) => pass.add(chains),
             }
         }
         Ok(denied)

@@ -93,6 +93,11 @@ impl Breaker {
         self.last.replace(failed).is_none()
     }
 
+    /// The archive has answered for another object than the one that failed.
+    pub(super) const fn close(&mut self) {
+        (self.away, self.tried_at) = (0, None);
+    }
+
     /// The archive gave what was asked for.
     pub(super) fn note_success(&mut self) {
         *self = Self::default();

@@ -57,7 +57,7 @@ use super::{
 };
 use crate::{
     archive::{
-        Epoch, ObjectRef, Store, StoreError,
+        Epoch, ObjectRef, Store, StoreError, layout,
         name::Name,
         object::{check_archive_is_there, read},
         progress::Failure,
@@ -225,6 +225,16 @@ impl RemoteBlocks {
     #[must_use]
     pub fn is_failing(&self) -> bool {
         self.0.away().is_some() || self.0.breaker.lock().last().is_some()
+    }
+
+    /// Whether the archive gives its marker. If so, a download has failed for its own object, and others may begin at once.
+    pub async fn is_archive_reachable(&self) -> bool {
+        let Ok(store) = &self.0.store else { return false };
+        let is_reachable = matches!(timeout(PATIENCE, store.get(&layout::marker())).await, Ok(Ok(_)));
+        if is_reachable {
+            self.0.breaker.lock().close();
+        }
+        is_reachable
     }
 
     /// Ends what is under way.

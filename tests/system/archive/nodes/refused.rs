@@ -249,9 +249,8 @@ fn an_erasure_goes_on_beside_a_refused_entry_and_no_read_returns_its_value() {
 }
 
 #[test]
-fn other_streams_get_digests_beside_one_whose_last_digest_is_denied() {
-    sim::runtime(3).block_on(async {
-        let mut scene = Scene::start(3).await;
+fn other_streams_get_digests_beside_one_whose_last_digest_is_refused() {
+    play(async |mut scene, kind| {
         let newest = |scene: &Scene, stream: &str| {
             let key = |size| Digest::key_at(stream, size);
             let (repairs, applied) = (scene.node().repairs(), scene.node().info().applied());
@@ -262,16 +261,20 @@ fn other_streams_get_digests_beside_one_whose_last_digest_is_denied() {
         scene.restart(1).await;
         let before = ["audit", "log-kept"].map(|stream| newest(&scene, stream));
         let refused = scene.node().repairs().sealed().segment_of(before[0]).unwrap().summary().id();
-        scene.refuse(name("segments", refused), PermissionDenied);
+        scene.refuse(name("segments", refused), kind);
         scene.restart(1).await;
         scene.world.append("audit").await;
         scene.add_segments("log-kept", 2).await;
+        sleep(MINUTE).await;
+        scene.add_segments("log-kept", 1).await;
         assert!(newest(&scene, "audit") == before[0] && newest(&scene, "log-kept") > before[1]);
         assert!(scene.node().info().digests_fail());
         scene.world.group.machines[0].extra.digest_secs = Some(300);
         scene.warnings.take();
         scene.restart(1).await;
-        scene.check_is_cheap_and_named("the stream audit gets no digest").await;
+        let warning =
+            if kind == TimedOut { "digest round delayed" } else { "the stream audit gets no digest" };
+        scene.check_is_cheap_and_named(warning).await;
         assert!(newest(&scene, "audit") > before[0] && !scene.node().info().digests_fail());
         scene.world.verify(0).unwrap();
     });

@@ -13,9 +13,10 @@ use scribe_ledger::{
     config::Config,
     env::Env,
     error::Result,
-    node::Recovery,
+    node::{Recovery, backup},
     raft::Sabotage,
     sim,
+    types::Seq,
     wal::{Driver, WalOptions},
 };
 use support::sim::for_each_seed;
@@ -32,6 +33,7 @@ use crate::archive::nodes::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Procedure {
     RestoreArchive,
+    RestoreBackup,
     Recover,
     Join,
     Rejoin,
@@ -39,9 +41,14 @@ enum Procedure {
 }
 
 /// A ledger that begins on node 1 alone, and grows to the nodes 1 to 3 on the first three hosts. Node 4 has come and gone in some.
-async fn grown_cluster(seed: u64, needs_archive: bool, sabotage: Sabotage) -> Operator {
+async fn grown_cluster(seed: u64, procedure: Procedure, sabotage: Sabotage) -> Operator {
     let site = Site::new(seed, sabotage);
-    let mut operator = Operator::new(site.clone(), needs_archive || site.rng.one_in(2));
+    let has_archive = match procedure {
+        Procedure::RestoreArchive => true,
+        Procedure::RestoreBackup => false,
+        _ => site.rng.one_in(2),
+    };
+    let mut operator = Operator::new(site.clone(), has_archive);
     operator.start(0, operator.config(1, &[]));
     operator.wait_for_writes([1, 50][site.rng.below(2) as usize]).await;
     let hosts = 3 + usize::from(site.rng.one_in(3));
@@ -85,21 +92,41 @@ async fn recover(env: &Env, config: &Config) -> Result<()> {
     Recovery::open(env, config)?.run(None, WalOptions::new(config.wal.clone(), Driver::Task)).await.map(drop)
 }
 
+/// `scribe seal`, and then `scribe backup` of a member's directory to the disk that has no archive.
+async fn back_up(operator: &mut Operator, at: usize, config: &Config) {
+    let node = operator.site.serving(at).unwrap();
+    let end = node.info.applied();
+    node.ingest.end_segment().await.unwrap();
+    operator.has_clients = false;
+    operator
+        .wait_until("all is sealed", |_| node.repairs.sealed().segment_of(Seq(end.0 - 1)).is_some())
+        .await;
+    operator.has_clients = true;
+    operator.stop(at);
+    operator.interrupt(at);
+    let copy = async |env: &Env| backup(&env.io, &config.node.data_dir, ARCHIVE.as_ref(), None).map(drop);
+    operator.run(at, config, copy).await;
+}
+
 /// Loses the cluster, and starts the first node of the next epoch on a host.
 async fn begin_epoch(operator: &mut Operator, at: usize, procedure: Procedure) {
     let (config, archive) = (operator.config(at as u64 + 1, &[0, 1, 2]), operator.site.archive.clone());
+    let (cluster, is_backup) =
+        (operator.serving()[0].info.identity.cluster_id.clone(), procedure == Procedure::RestoreBackup);
+    if is_backup {
+        back_up(operator, at, &config).await;
+    }
     operator.stop(at);
     (0..HOSTS)
         .filter(|other| *other != at || procedure != Procedure::Recover)
         .for_each(|at| operator.lose(at));
     operator.interrupt(at);
-    let source =
-        Source { dir: ARCHIVE, is_backup: false, local_bytes_max: config.storage.tiering.local_bytes_max };
+    let source = Source { dir: ARCHIVE, is_backup, local_bytes_max: config.storage.tiering.local_bytes_max };
     let command = async |env: &Env| match procedure {
         Procedure::Recover => recover(env, &config).await,
         // A restore has a runtime of its own.
         _ => std::thread::scope(|scope| {
-            scope.spawn(|| restore(env, &config, &archive, source, "")).join().unwrap()
+            scope.spawn(|| restore(env, &config, &archive, source, &cluster)).join().unwrap()
         })
         .map(drop),
     };
@@ -111,12 +138,12 @@ async fn begin_epoch(operator: &mut Operator, at: usize, procedure: Procedure) {
 /// Gives the number of interruptions.
 fn play(seed: u64, procedure: Procedure, sabotage: Sabotage) -> u64 {
     sim::runtime(seed).block_on(async {
-        let operator = &mut grown_cluster(seed, procedure == Procedure::RestoreArchive, sabotage).await;
+        let operator = &mut grown_cluster(seed, procedure, sabotage).await;
         let rng = operator.site.rng.fork();
         let at = rng.below(3) as usize;
         let others = [(at + 1) % 3, (at + 2) % 3];
         match procedure {
-            Procedure::RestoreArchive | Procedure::Recover => {
+            Procedure::RestoreArchive | Procedure::RestoreBackup | Procedure::Recover => {
                 begin_epoch(operator, at, procedure).await;
                 // The old ids are used again, also one that the old cluster may have removed.
                 for other in others.into_iter().chain(rng.one_in(3).then_some(3)) {
@@ -172,6 +199,11 @@ fn a_restore_survives_interruptions() {
 }
 
 #[test]
+fn a_backup_and_its_restore_survive_interruptions() {
+    survives_interruptions(Procedure::RestoreBackup);
+}
+
+#[test]
 fn a_recovery_survives_interruptions() {
     survives_interruptions(Procedure::Recover);
 }
@@ -212,7 +244,7 @@ fn a_joiner_that_inherits_the_old_membership_is_found() {
 #[test]
 fn a_half_copied_joiner_serves_nothing_and_cannot_be_recovered() {
     sim::runtime(1).block_on(async {
-        let operator = &mut grown_cluster(1, false, Sabotage::default()).await;
+        let operator = &mut grown_cluster(1, Procedure::Recover, Sabotage::default()).await;
         begin_epoch(operator, 1, Procedure::Recover).await;
         operator.settle().await;
         let config = operator.config(1, &[1]);
@@ -269,7 +301,7 @@ fn a_new_node_that_stops_while_it_empties_its_directory_starts_again() {
 #[test]
 fn a_rejoin_with_a_directory_of_the_old_cluster_removes_no_member() {
     sim::runtime(2).block_on(async {
-        let operator = &mut grown_cluster(2, false, Sabotage::default()).await;
+        let operator = &mut grown_cluster(2, Procedure::Recover, Sabotage::default()).await;
         let old_disk = operator.disks[0].clone();
         begin_epoch(operator, 1, Procedure::Recover).await;
         add(operator, (0, 1), 1).await;
