@@ -139,6 +139,19 @@ impl<'a> Check<'a> {
         (unbounded.since_ms, unbounded.until_ms) = (None, None);
         let event = self.newest(unbounded).await??;
         let own_ns = self.time_field(&event).and_then(|mut field| field.read(&event.value)?.usable_ns());
+        if self.selection.is_by_arrival()
+            && self
+                .selection
+                .settings
+                .of(stream_of(&event)?)
+                .is_some_and(|(_, of)| of.reader().is_ok_and(|field| field.is_some()))
+        {
+            let mut by_time = self.by_clock(None);
+            by_time.by_time = true;
+            let cause = "the period selects by time of arrival, but the stream's time field has matches in it: omit --arrival \
+                 (with scribe export: use --by time)";
+            return Some((self.newest(by_time).await.flatten().map(|_| cause.to_owned()), None));
+        }
         for hint in TimeHint::all_of(&event.value).iter().filter(|_| own_ns.is_none()) {
             if let Some(Some(_)) = self.newest(self.by_clock(Some(hint))).await {
                 return Some((Some(self.other_field(hint)), None));

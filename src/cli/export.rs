@@ -249,11 +249,12 @@ pub(super) fn run<W: Write>(
     if export(args, &selection, asking, printer)? == 0 {
         printer.flush()?;
         let why = match args.is_records() || args.evidence.is_some() {
-            true => runtime()?.block_on(empty::explain(
-                &asking.client()?,
-                &selection,
-                args.question().ok().as_ref(),
-            ))?,
+            true => runtime()?.block_on(async {
+                let client = asking.client()?;
+                let settings = defaults::stream_settings(&client).await.unwrap_or_default().into();
+                empty::explain(&client, &Selection { settings, ..selection }, args.question().ok().as_ref())
+                    .await
+            })?,
             false => "no keys match".to_owned(),
         };
         bar::say(&format!("warning: {why}"));

@@ -22,6 +22,7 @@ mod import_etcd;
 mod lag;
 mod ledger_time;
 mod listener;
+mod listing;
 mod lost;
 mod manual;
 mod member;
@@ -211,9 +212,9 @@ enum Call {
     /// Delete one or more keys by appending tombstones; older versions stay readable.
     Delete(records::DeleteArgs),
     /// List keys and their values, sorted by key.
-    List(records::ListArgs),
+    List(listing::ListArgs),
     /// Show the versions of a key, newest first.
-    History(records::HistoryArgs),
+    History(listing::HistoryArgs),
     /// Stream changes, one line per record; resumes after a reconnect.
     Watch(watch::WatchArgs),
     /// Search events by text or LogQL, follow the matches, or count them.
@@ -327,8 +328,8 @@ async fn ask<W: Write>(client: &Client, printer: &mut Printer<W>, call: Call) ->
         Call::Put(args) => records::put(client, printer, args).await,
         Call::Get(args) => records::get(client, printer, args).await,
         Call::Delete(args) => records::delete(client, printer, args).await,
-        Call::List(args) => records::list(client, printer, args).await,
-        Call::History(args) => records::history(client, printer, args).await,
+        Call::List(args) => listing::list(client, printer, args).await,
+        Call::History(args) => listing::history(client, printer, args).await,
         Call::Watch(args) => watch::run(client, printer, args).await,
         Call::Search(args) => search::run(client, printer, args).await,
         Call::Streams { command: Some(command) } => stream_settings::run(client, printer, command).await,

@@ -19,8 +19,9 @@ use proof::{
 use self::session::{Session, Until};
 use super::{
     Asking, Failure,
+    listing::{HistoryArgs, show_history},
     print::{Format, Printer, printable},
-    records::{GetArgs, HistoryArgs, show_value},
+    records::{GetArgs, show_value},
 };
 
 #[derive(Debug, Args)]
@@ -128,15 +129,16 @@ pub(super) async fn history<W: Write>(
             Some(moment) => session.until_before(moment, key).await?,
             None => Until::Newest,
         };
-        session.versions(key, until, args.limit).await
+        session.history(key, until, args.limit()).await
     };
     let is_told = printer.format() == Format::Table;
-    let (versions, to) = session::run(asking, &args.consistency, &args.proof, is_told, read).await?;
+    let (versions, to, has_more) =
+        session::run(asking, &args.consistency, &args.proof, is_told, read).await?;
     // With `--before`, the proof says nothing of later versions: the key may exist.
     if versions.is_empty() && args.before.is_none() {
         return Err(not_found(&never_written(to)));
     }
-    Ok(printer.history(key, &versions)?)
+    show_history(printer, key, &versions, has_more)
 }
 
 fn age(text: &str) -> Result<Duration, &'static str> {

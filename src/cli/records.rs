@@ -1,4 +1,4 @@
-//! The commands that write and read records.
+//! The commands that write, read and delete keys.
 
 use std::{
     ffi::OsString,
@@ -6,32 +6,32 @@ use std::{
     io::{self, IsTerminal, Read, Write},
     os::unix::{ffi::OsStringExt, fs::OpenOptionsExt},
     path::{Path, PathBuf},
+    time::Duration,
 };
 
-use base::wire::ERASED;
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
-use client::{BatchBody, Client, Frames, ReadOptions, ScanQuery, WriteOptions};
+use client::{BatchBody, Client, Frames, ReadOptions, WriteOptions};
 use engine::read::Consistency;
 use futures_util::{StreamExt, stream};
-use proof::{terminal, types::VALUE_BYTES_MAX};
+use proof::{stream_name::StreamName, terminal, types::VALUE_BYTES_MAX};
 use store::state::batch::Condition;
+use tokio::time::timeout;
 
 use super::{
     bar,
     failure::Failure,
     idempotency_key,
-    moment::{Moment, under, warn_if_beyond_end},
-    positive,
+    moment::Moment,
     print::{Format, Printer, printable, printable_lines},
     prove::ProofArgs,
 };
 
-/// Keys that one request of `list` asks for at most: the server's own maximum.
-const PAGE_KEYS_MAX: usize = 10_000;
-
 /// Keys that one `get` asks for at a time.
 const READS_AT_ONCE: usize = 16;
+
+/// How long `delete` waits for the list of streams.
+const STREAMS_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Freshness {
@@ -136,52 +136,6 @@ pub(super) struct DeleteArgs {
     /// Idempotency key: a retry with the same content returns the original result.
     #[arg(long, value_name = "TEXT", value_parser = idempotency_key)]
     idempotency_key: Option<String>,
-}
-
-#[derive(Debug, Args)]
-pub(super) struct ListArgs {
-    /// Only keys with this prefix.
-    #[arg(long)]
-    prefix: Option<OsString>,
-    /// Start at this key, inclusive.
-    #[arg(long)]
-    start: Option<OsString>,
-    /// End at this key, exclusive.
-    #[arg(long)]
-    end: Option<OsString>,
-    /// Maximum number of keys.
-    #[arg(long, default_value_t = 1_000, value_parser = positive)]
-    limit: usize,
-    /// List all keys, without a limit.
-    #[arg(long, conflicts_with = "limit")]
-    all: bool,
-    /// Print keys without their values.
-    #[arg(long)]
-    keys_only: bool,
-    /// List the keys as of this position or time, inclusive.
-    #[arg(long, value_name = "SEQ|TIME")]
-    at: Option<Moment>,
-    /// Pagination cursor from an earlier list.
-    #[arg(long, conflicts_with = "at")]
-    cursor: Option<String>,
-    #[command(flatten)]
-    consistency: ConsistencyArg,
-}
-
-#[derive(Debug, Args)]
-pub(super) struct HistoryArgs {
-    /// The key whose versions to show.
-    pub key: OsString,
-    /// Maximum number of versions.
-    #[arg(long, default_value_t = 100, value_parser = positive)]
-    pub limit: usize,
-    /// Only versions before this position or time.
-    #[arg(long, value_name = "SEQ|TIME")]
-    pub before: Option<Moment>,
-    #[command(flatten)]
-    pub consistency: ConsistencyArg,
-    #[command(flatten)]
-    pub proof: ProofArgs,
 }
 
 pub(super) async fn put<W: Write>(
@@ -327,7 +281,8 @@ pub(super) async fn delete<W: Write>(
     if let [key] = &args.key[..] {
         let options = WriteOptions { condition, idempotency_key: args.idempotency_key };
         let written = client.delete(key.as_encoded_bytes(), &options).await?;
-        return Ok(printer.written(key.as_encoded_bytes(), written)?);
+        printer.written(key.as_encoded_bytes(), written)?;
+        return warn_of_streams(client, printer, &args.key).await;
     }
     if condition.is_some() {
         return Err(Failure::Usage("--if-present and --if-seq require a single key".to_owned()));
@@ -338,85 +293,30 @@ pub(super) async fn delete<W: Write>(
     }
     let written =
         client.batch(BatchBody::Frames(frames.into_bytes()), args.idempotency_key.as_deref()).await?;
-    Ok(printer.batch(written)?)
+    printer.batch(written)?;
+    warn_of_streams(client, printer, &args.key).await
 }
 
-pub(super) async fn list<W: Write>(
+/// Says so where a deleted key has the name of a stream. A server that cannot tell costs only the warning.
+async fn warn_of_streams<W: Write>(
     client: &Client,
     printer: &mut Printer<W>,
-    args: ListArgs,
+    keys: &[OsString],
 ) -> Result<(), Failure> {
-    let client = args.consistency.of(client);
-    let mut at = match args.at {
-        None => None,
-        Some(moment) => Some(
-            moment.last_by(&client, args.prefix.as_deref().unwrap_or_default().as_encoded_bytes()).await?,
-        ),
-    };
-    let mut left = if args.all { usize::MAX } else { args.limit };
-    let mut query = ScanQuery {
-        prefix: args.prefix.map(OsString::into_vec).unwrap_or_default(),
-        start: args.start.map(OsString::into_vec),
-        end: args.end.map(OsString::into_vec),
-        limit: None,
-        cursor: args.cursor,
-        keys_only: args.keys_only,
-    };
-    printer.begin_items(args.keys_only)?;
-    loop {
-        query.limit = Some(left.min(PAGE_KEYS_MAX));
-        let page = client.scan_at(&query, at.take()).await?;
-        for item in page.items.iter().take(left) {
-            printer.list_item(item)?;
-        }
-        left = left.saturating_sub(page.items.len());
-        query.cursor = page.next_cursor;
-        if query.cursor.is_none() || left == 0 {
-            break;
-        }
+    printer.flush()?;
+    let names: Vec<StreamName> =
+        keys.iter().filter_map(|key| key.to_str()?.trim_end_matches(['/', '*']).parse().ok()).collect();
+    if names.is_empty() {
+        return Ok(());
     }
-    printer.end_items(query.cursor.as_deref())?;
-    if printer.format() == Format::Table
-        && let Some(cursor) = query.cursor
-    {
-        let _ = writeln!(
-            io::stderr().lock(),
-            "scribe: there are more keys; continue with --cursor '{cursor}', or use --all"
-        );
+    let Ok(Ok(streams)) = timeout(STREAMS_TIMEOUT, client.streams()).await else { return Ok(()) };
+    for name in streams.iter().map(|info| &info.stream).filter(|name| names.contains(name)) {
+        bar::say(&format!(
+            "warning: the stream {name} keeps its events, because delete applies only to keys. To remove events, see \
+             scribe retention and scribe erase"
+        ));
     }
     Ok(())
-}
-
-pub(super) async fn history<W: Write>(
-    client: &Client,
-    printer: &mut Printer<W>,
-    args: HistoryArgs,
-) -> Result<(), Failure> {
-    let client = args.consistency.of(client);
-    warn_if_beyond_end(&client, &under(args.key.as_encoded_bytes()), [args.before]).await;
-    let mut before = match args.before {
-        None => None,
-        Some(moment) => Some(moment.first_from(&client, args.key.as_encoded_bytes()).await?),
-    };
-    let key = args.key.into_vec();
-    let mut versions = Vec::new();
-    // A page ends early before an erased value.
-    while versions.len() < args.limit {
-        match client.history(&key, Some(args.limit - versions.len()), before).await {
-            Ok(page) if page.is_empty() => break,
-            Ok(page) => {
-                before = page.last().map(|version| version.seq);
-                versions.extend(page);
-            }
-            Err(error) if error.slug() == ERASED => {
-                before = Some(client.erased_version(&key, before).await?);
-                bar::say(&format!("warning: {error}"));
-            }
-            Err(error) => return Err(error.into()),
-        }
-    }
-    versions.truncate(args.limit);
-    Ok(printer.history(&key, &versions)?)
 }
 
 #[cfg(test)]

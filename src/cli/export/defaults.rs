@@ -18,6 +18,10 @@ const ASK_WITHIN: Duration = Duration::from_secs(5);
 const BY_ARRIVAL: &str = "warning: export applies --since and --until to the arrival time, but scribe search uses a stream's time field. Use \
      --by time to match the search, or --by arrival to silence this warning";
 
+pub(super) async fn stream_settings(client: &Client) -> Option<SettingsTable> {
+    timeout(ASK_WITHIN, client.stream_settings()).await.ok()?.ok().map(SettingsTable)
+}
+
 /// A server that cannot tell costs only the warnings.
 pub(super) async fn warn_of_defaults(args: &ExportArgs, selection: &Selection, client: &Client) {
     let Some(selector) = selection.selector.as_ref().filter(|_| args.evidence.is_none()) else { return };
@@ -31,8 +35,7 @@ pub(super) async fn warn_of_defaults(args: &ExportArgs, selection: &Selection, c
     if !may_differ_in_time && question.is_none() {
         return;
     }
-    let Ok(Ok(settings)) = timeout(ASK_WITHIN, client.stream_settings()).await else { return };
-    let settings = SettingsTable(settings);
+    let Some(settings) = stream_settings(client).await else { return };
     if may_differ_in_time && settings.has_times_for(selector) {
         bar::say(BY_ARRIVAL);
     }

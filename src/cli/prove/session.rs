@@ -141,6 +141,23 @@ impl Session<'_> {
         until: Until,
         limit: usize,
     ) -> Result<(Vec<Version>, u64), Trouble> {
+        let (leaves, to) = self.leaves(key, until, limit).await?;
+        Ok((values::versions(self.client, key, &leaves, self.is_stale).await?, to))
+    }
+
+    /// As [`Session::versions`], and whether the key has older ones.
+    pub(super) async fn history(
+        &mut self,
+        key: &[u8],
+        until: Until,
+        limit: usize,
+    ) -> Result<(Vec<Version>, u64, bool), Trouble> {
+        let (leaves, to) = self.leaves(key, until, limit.saturating_add(1)).await?;
+        let (shown, older) = leaves.split_at(limit.min(leaves.len()));
+        Ok((values::versions(self.client, key, shown, self.is_stale).await?, to, !older.is_empty()))
+    }
+
+    async fn leaves(&mut self, key: &[u8], until: Until, limit: usize) -> Result<(Vec<Leaf>, u64), Trouble> {
         let key_hash = Hash::of(key);
         let end = match until {
             Until::Exactly(to) => Some(to),
@@ -160,7 +177,7 @@ impl Session<'_> {
             from = older_from;
         }
         leaves.truncate(limit);
-        Ok((values::versions(self.client, key, &leaves, self.is_stale).await?, to))
+        Ok((leaves, to))
     }
 
     /// All of a key's leaves in a range that ends at `to`, newest first, and that range's ends.

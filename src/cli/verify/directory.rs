@@ -1,14 +1,21 @@
 //! `scribe verify DIR`: reads notes, shows how far the check is, prints what was verified.
 
-use std::{io::Write, iter, path::Path, sync::Arc, time::Duration};
+use std::{
+    fs,
+    io::Write,
+    iter,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use base::{
     data_dir::files::{ARCHIVE_DIR, REMOVALS_CHECKPOINT_FILE},
     env::real::RealIo,
 };
 use proof::{
-    error::Error,
-    evidence::{CHECKPOINT_FILE, RECORDS_FILE, Rejection, Trust},
+    error::{Code, Error},
+    evidence::{CHECKPOINT_FILE, Directory, RECORDS_FILE, Rejection, Trust, is_bundle},
     plural::counted,
 };
 use verify::{Archived, Note, Plan, Progress, Report, digests::DigestCheck};
@@ -19,13 +26,26 @@ use super::{
 };
 use crate::cli::{
     Failure, bar, place,
-    print::{Printer, Terms},
+    print::{Printer, Terms, printable},
     runtime, runtime_beside,
 };
 
 /// How often, and at what interval, a data directory's checkpoint is read again while it is behind the segments.
 const SIGNATURE_POLLS: usize = 50;
 const SIGNATURE_POLL_EVERY: Duration = Duration::from_millis(20);
+
+/// Where `dir` is no ledger, names a bundle inside it: unpacking an archive often adds a folder.
+fn with_bundle_below(dir: &Path, error: Error) -> Error {
+    let below = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    let is_meant =
+        |path: &PathBuf| error.code() == Code::Malformed && path.is_dir() && is_bundle(&Directory::new(path));
+    let Some(bundle) = below.filter(is_meant).min() else { return error };
+    let bundle = printable(bundle.as_os_str().as_encoded_bytes(), usize::MAX);
+    Error::new(
+        error.code(),
+        format!("{} is not an evidence bundle, but {bundle} is: verify that folder", dir.display()),
+    )
+}
 
 pub(super) fn verify<W: Write>(
     dir: &Path,
@@ -117,7 +137,8 @@ pub(super) fn verify<W: Write>(
 
 /// Lists the segments, and reads the member's checkpoint of them. A running node writes the two one after the other.
 fn open(dir: &Path, trust: &Trust) -> Result<(Plan, Option<Note>), Failure> {
-    let list = || Plan::open(Arc::new(RealIo::new()), dir).map_err(failure);
+    let list =
+        || Plan::open(Arc::new(RealIo::new()), dir).map_err(|error| failure(with_bundle_below(dir, error)));
     let mut plan = list()?;
     let signatures = Signatures::new(trust, plan.boundary());
     if !signatures.is_pinned() && !plan.has_editions() {

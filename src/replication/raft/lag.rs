@@ -118,8 +118,16 @@ impl Consensus {
     pub fn describe_lag(&self, id: NodeId) -> String {
         match self.positions().replicated.get(&id) {
             None | Some(0) => format!("member {id} has not confirmed any entry to this leader"),
-            Some(has) => format!("member {id} is at least {:.1} s behind", self.lag_at(*has).as_secs_f64()),
+            Some(has) => describe(id, self.lag_at(*has)),
         }
+    }
+}
+
+/// The lag is a lower bound from samples, so a short one says nothing.
+fn describe(id: NodeId, lag: Duration) -> String {
+    match lag.as_secs() {
+        0 => format!("member {id} has not confirmed the newest entries in time"),
+        secs => format!("member {id} is at least {secs} s behind"),
     }
 }
 
@@ -146,5 +154,14 @@ mod tests {
             let lag = times.lag(100_000 - behind, start + secs(100_001)).as_secs();
             assert!((behind * 9 / 10..=behind).contains(&lag), "{lag} for {behind}");
         }
+    }
+
+    #[test]
+    fn no_member_is_zero_seconds_behind() {
+        assert_eq!(
+            describe(3, Duration::from_millis(40)),
+            "member 3 has not confirmed the newest entries in time"
+        );
+        assert_eq!(describe(3, Duration::from_millis(2_900)), "member 3 is at least 2 s behind");
     }
 }

@@ -456,3 +456,39 @@ fn following_survives_the_death_of_the_leader() {
     assert_eq!(take(&from_start.out, 3), numbered("hit", 6..9));
     assert_eq!(take(&from_now.out, 6), numbered("hit", 3..9));
 }
+
+#[test]
+fn keys_are_listed_beside_events_and_no_limit_is_silent() {
+    let site = Site::start();
+    append(&site.node, "audit", &numbered("event", 0..30));
+    site.scribe(&["put", "audit/0000000000000007x", "1", "b", "2", "c", "3"], 0);
+    site.says(&["list", "--limit", "5"], 0, "use --no-events");
+    let list = |more: &[&str]| {
+        let (page, _) =
+            site.scribe(&[&["list", "--no-events", "--limit", "2", "--format", "json"], more].concat(), 0);
+        let page: Json = serde_json::from_str(&page).unwrap();
+        let keys = page["items"].as_array().unwrap().iter().map(|item| item["key"].clone());
+        (Json::from_iter(keys), page["next_cursor"].clone())
+    };
+    let (keys, cursor) = list(&[]);
+    assert_eq!(keys, json!(["audit/0000000000000007x", "b"]));
+    assert_eq!(list(&["--cursor", cursor.as_str().unwrap()]), (json!(["c"]), Json::Null));
+
+    site.scribe(&[vec!["put"], ["plan", "free"].repeat(150)].concat(), 0);
+    let more = "scribe: there are more versions; continue with --before 83, or use --all\n";
+    for (options, versions, notice) in
+        [("", 100, more), ("--before 83", 50, ""), ("--limit 150", 150, ""), ("--all", 150, "")]
+    {
+        let (table, said) =
+            site.scribe(&Vec::from_iter(format!("history plan {options}").split_whitespace()), 0);
+        assert_eq!((table.matches("free").count(), &*said), (versions, notice), "{options}");
+    }
+
+    site.says(&["delete", "audit"], 0, "the stream audit keeps its events");
+    site.says(&["delete", "b", "audit/*"], 0, "the stream audit keeps its events");
+    assert_eq!(site.scribe(&["delete", "plan"], 0).1, "");
+
+    fs::create_dir(site.home.path().join("unpacked")).unwrap();
+    site.scribe(&["export", "--stream", "audit", "--evidence", "unpacked/march"], 0);
+    site.says(&["verify", "unpacked"], 2, "unpacked/march is: verify that folder");
+}

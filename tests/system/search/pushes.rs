@@ -150,6 +150,11 @@ fn a_client_at_a_wrong_path_is_told_the_right_one() {
         ("POST", "/api/prom/push", 404, "{stream}/loki/api/v1/push"),
         ("POST", "/v1/logs", 400, "Scribe-Stream"),
         ("GET", "/loki/api/v1/labels?start=1", 400, "under /api"),
+        ("GET", "/loki/api/v1/labels", 404, "under /api"),
+        ("POST", "/loki/api/v1/query", 405, "under /api"),
+        ("POST", "/api/v1/events", 405, "name their stream"),
+        ("POST", "/api/v1/events/", 405, "name their stream"),
+        ("PUT", "/health", 405, "for a key of this name"),
         ("PUT", "/_bulk", 201, ""),
     ] {
         let said = String::from_utf8(node.call(method, path, &AS_ROOT, b"").is(status).body).unwrap();

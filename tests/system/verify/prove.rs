@@ -40,6 +40,7 @@ fn proven_answers_are_the_plain_ones() {
         "history door".to_owned(),
         "history gate".to_owned(),
         "history door --limit 1".to_owned(),
+        "history door --all".to_owned(),
         format!("history door --before {time}"),
         format!("history door --before {first}"),
         "history door --before 99999".to_owned(),

@@ -91,6 +91,11 @@ impl Parser<'_> {
             Ok(Stage::Decolorize)
         } else if self.eat("line_format") {
             self.template().map(Stage::LineFormat)
+        } else if self.is_any(&["stats", "count", "summarize", "timechart"]) && self.ahead(1).text != "." {
+            Err(self.error(format_args!(
+                "{} is not a LogQL stage: to count, write sum by (FIELD) (count_over_time({{stream=\"NAME\"}} | json [1h]))",
+                self.shown()
+            )))
         } else if self.is("distinct") {
             Err(self.error(format_args!("`distinct` is not supported: expected {STAGES}")))
         } else if self.peek().kind == Kind::Name || self.is("@") {

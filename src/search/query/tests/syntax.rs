@@ -55,6 +55,8 @@ fn a_refusal_names_the_construct_and_its_column() {
         ("rate({}§)", "a range such as [5m]"),
         ("rate({}[§0s])", "a duration"),
         ("topk(§0, rate({}[1m]))", "above 0"),
+        ("{} | §stats count()", "count_over_time"),
+        ("{} | json | §count", "count_over_time"),
         ("§error", "a stream selector"),
         ("§", "found the end of the query"),
     ] {

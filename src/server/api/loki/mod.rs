@@ -58,9 +58,7 @@ pub(crate) fn no_such_route(path: &str) -> Problem {
 
 /// Explains why a path of Loki's without `/api` was refused as a key.
 pub(crate) fn lacking_api(problem: Problem) -> Problem {
-    if problem.slug() != Code::Malformed.slug() {
-        return problem;
-    }
     let advice = "Loki's routes are under /api: end the URL of logcli or Grafana with /api";
-    Problem::new(Code::Malformed, format!("{advice}. This path was treated as a key: {}", problem.detail()))
+    let detail = format!("{advice}. This path was treated as a key: {}", problem.detail());
+    if matches!(problem.status().as_u16(), 400 | 404 | 405) { problem.with_detail(detail) } else { problem }
 }

@@ -62,9 +62,7 @@ impl Problem {
     /// 405, with the methods that the path does have.
     #[must_use]
     pub fn method_not_allowed(allow: &str) -> Self {
-        let detail = format!(
-            "this path allows only {allow}; for a key of this name, use /api/v1/kv/ followed by the name"
-        );
+        let detail = format!("this path allows only {allow}");
         let mut problem =
             Self::http("method-not-allowed", "Method not allowed", StatusCode::METHOD_NOT_ALLOWED, detail);
         problem.0.headers.extend(HeaderValue::from_str(allow).ok().map(|allow| (ALLOW, allow)));
@@ -73,11 +71,15 @@ impl Problem {
 
     /// 405 on a key's path, with the routes that a client who posts data there is looking for.
     pub(crate) fn method_not_allowed_on_key(allow: &str) -> Self {
-        let mut problem = Self::method_not_allowed(allow);
-        problem.0.detail = format!(
+        Self::method_not_allowed(allow).with_detail(format!(
             "a key allows only {allow}; POST batches of records to /api/v1/batch, and events to /api/v1/events/{{stream}}"
-        );
-        problem
+        ))
+    }
+
+    /// The same problem in other words.
+    pub(crate) fn with_detail(mut self, detail: String) -> Self {
+        self.0.detail = detail;
+        self
     }
 
     /// 415: the body's type is not one the path takes; these are.

@@ -222,12 +222,12 @@ impl Server {
             request.extensions_mut().insert(caller.scope.clone());
             // Boxed by axum anyway; nothing of it weighs on the raw path's future.
             let response = self.router.call(request.map(route::boxed)).await;
-            return response.map_or_else(|never| match never {}, route::finish);
+            return response.map_or_else(|never| match never {}, |response| route::finish(response, route));
         }
         if let Some(redirect) = ui::redirect_home(&request) {
             return redirect;
         }
-        let lacks_api = request.uri().path().starts_with("/loki/api/v1/") && request.uri().query().is_some();
+        let lacks_api = request.uri().path().starts_with("/loki/api/v1/");
         let answer = keys::call(&self.app, &caller.scope, request).await;
         answer.unwrap_or_else(|problem| {
             if lacks_api { loki::lacking_api(problem) } else { problem }.into_response()
