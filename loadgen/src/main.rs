@@ -131,6 +131,13 @@ fn main() -> ExitCode {
         note(&why);
         return ExitCode::from(Failure::Usage(why).exit_code());
     }
+    let measures = !matches!(
+        cli.command,
+        Command::Verify(_) | Command::Compare(_) | Command::Events(EventsArgs { print: true, .. })
+    );
+    if cfg!(debug_assertions) && measures {
+        note("this is an unoptimized build, unfit for measurements: build with --release");
+    }
     let outcome = match cli.command {
         Command::Load(args) => load(args),
         Command::Verify(args) => match args.journal.clone() {

@@ -105,6 +105,12 @@ fn main() -> ExitCode {
     let ended = configure(&args).and_then(|settings| {
         let Some(settings) = settings else { return Ok(()) };
         let log_filter = logging::init(&settings.config.logging, &log)?;
+        if cfg!(debug_assertions) {
+            tracing::event!(
+                tracing::Level::WARN,
+                "this is an unoptimized build, unfit for measurements and production: build with --release"
+            );
+        }
         for note in &settings.notes {
             tracing::event!(tracing::Level::WARN, "configuration: {note}");
         }

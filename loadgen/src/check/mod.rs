@@ -125,9 +125,6 @@ pub fn check(args: &CheckArgs) -> Result<ExitCode, Failure> {
             .map_err(|error| Failure::Usage(format!("target {:?}: {error}", target.name)))?;
     }
     let (nodes, _stop_all) = nodes::supervised(args.node_binary.as_deref(), args.profile.as_deref())?;
-    if cfg!(debug_assertions) && !args.quick {
-        note("this is a debug build; build with --release to check performance");
-    }
 
     let bare = reference.as_ref().map(|_| Bare::measure()).transpose().map_err(Failure::Failed)?;
     let mut checks = Checks { args, nodes, ledger: Vec::new(), machines: reference.clone().zip(bare) };

@@ -70,6 +70,8 @@ async fn keys_take_a_prefix_and_a_ledger_in_use_gets_one_warning() {
     let journal = dir.path().join("journal").display().to_string();
     let first = run(&format!("put --count 9 --prefix load/ --json --journal {journal}"), &node.url()).await;
     assert_eq!((json(&first)["prefix"].as_str(), stderr(&first)), (Some("load/"), ""));
+    assert_eq!(first.stderr == crate::tool::UNOPTIMIZED.as_bytes(), cfg!(debug_assertions));
+    assert_eq!(node.said().contains("unfit for measurements"), cfg!(debug_assertions));
     let has = |path| node.try_call("GET", path, &[], b"").unwrap().status == 200;
     assert!(has("/load/0000000000000008") && !has("/0000000000000008"));
     assert_eq!(json(&loadgen(&["verify", "--json", "--journal", &journal]).await)["good"], true);

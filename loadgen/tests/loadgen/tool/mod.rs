@@ -30,8 +30,12 @@ pub fn stdout(output: &Output) -> &str {
     std::str::from_utf8(&output.stdout).unwrap()
 }
 
+pub const UNOPTIMIZED: &str =
+    "scribe-loadgen: this is an unoptimized build, unfit for measurements: build with --release\n";
+
+/// Without [`UNOPTIMIZED`].
 pub fn stderr(output: &Output) -> &str {
-    std::str::from_utf8(&output.stderr).unwrap()
+    std::str::from_utf8(&output.stderr).unwrap().trim_start_matches(UNOPTIMIZED)
 }
 
 pub fn json(output: &Output) -> Value {

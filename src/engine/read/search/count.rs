@@ -6,6 +6,7 @@ use base::{
     memory::{Reservation, Share},
     planted::is_planted,
 };
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use proof::{
     error::{Code, Error, Result},
@@ -219,24 +220,26 @@ impl Searcher {
     ///
     /// # Errors
     /// [`Code::Malformed`] past a limit of steps, series, work or memory; else as [`Hits::next`](super::Hits::next).
-    pub async fn count(
-        &self,
-        query: &MetricQuery,
+    pub fn count<'a>(
+        &'a self,
+        query: &'a MetricQuery,
         steps: Steps,
-        clock: Option<&Clock>,
-    ) -> Result<(Counted, Reservation)> {
-        let mut memory =
-            self.caller.reserve(Share::Searches, SCAN_BYTES + STEP_BYTES * steps.count()?).await?;
-        let counted = match self.count_within(query, steps, clock, &mut memory).await {
-            // Nothing is held during the wait, and it is all counted again.
-            Err(error) if error.code() == Code::Overloaded => {
-                memory.wait_for(self.count_bytes_max()).await?;
-                self.count_within(query, steps, clock, &mut memory).await?
-            }
-            counted => counted?,
-        };
-        let memory = memory.split(counted.series.iter().map(Series::memory_bytes).sum());
-        Ok((counted, memory))
+        clock: Option<&'a Clock>,
+    ) -> BoxFuture<'a, Result<(Counted, Reservation)>> {
+        Box::pin(async move {
+            let mut memory =
+                self.caller.reserve(Share::Searches, SCAN_BYTES + STEP_BYTES * steps.count()?).await?;
+            let counted = match self.count_within(query, steps, clock, &mut memory).await {
+                // Nothing is held during the wait, and it is all counted again.
+                Err(error) if error.code() == Code::Overloaded => {
+                    memory.wait_for(self.count_bytes_max()).await?;
+                    self.count_within(query, steps, clock, &mut memory).await?
+                }
+                counted => counted?,
+            };
+            let memory = memory.split(counted.series.iter().map(Series::memory_bytes).sum());
+            Ok((counted, memory))
+        })
     }
 
     fn count_bytes_max(&self) -> usize {

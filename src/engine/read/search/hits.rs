@@ -8,6 +8,7 @@ use std::{
 };
 
 use base::memory::{LARGE_VALUE_BYTES, Share, attach};
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use proof::{error::Result, types::Seq};
 use search::query::{Clock, Columns, Matcher, Unreadable};
@@ -216,11 +217,13 @@ impl Hits {
     /// [`Unavailable`](proof::error::Code::Unavailable) while the archive or a repair is needed and fails;
     /// [`Malformed`](proof::error::Code::Malformed) for an event that costs the query too much;
     /// [`Corrupt`](proof::error::Code::Corrupt) for lost records; [`Overloaded`](proof::error::Code::Overloaded).
-    pub async fn next(&mut self, limit: usize) -> Result<Vec<Hit>> {
-        let hits = self.find(limit).await?;
-        self.found.lines += hits.len() as u64;
-        self.found.bytes += hits.iter().map(|hit| hit.record.value.len() as u64).sum::<u64>();
-        Ok(hits)
+    pub fn next(&mut self, limit: usize) -> BoxFuture<'_, Result<Vec<Hit>>> {
+        Box::pin(async move {
+            let hits = self.find(limit).await?;
+            self.found.lines += hits.len() as u64;
+            self.found.bytes += hits.iter().map(|hit| hit.record.value.len() as u64).sum::<u64>();
+            Ok(hits)
+        })
     }
 
     async fn find(&mut self, limit: usize) -> Result<Vec<Hit>> {

@@ -6,6 +6,7 @@ use std::{
 };
 
 use base::memory::{Reservation, Share};
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use proof::{
     error::{Code, Error, Result},
@@ -181,40 +182,47 @@ impl Searcher {
     ///
     /// # Errors
     /// [`Code::Malformed`] for too many sets; else as [`Hits::next`](super::Hits::next).
-    pub async fn label_sets(&self, selector: &Selector, since_ns: i64) -> Result<(LabelSets, Reservation)> {
-        let (source, (mut segments, unsealed)) =
-            (Source::of(selector, &self.scope), self.segments_within(&(Seq(0)..self.end)));
-        let bytes_max = self.caller.budget.size(Share::Searches) / 2;
-        let sink = LabelSets { bytes_max, since_ns, ..LabelSets::default() };
-        segments.retain(|listed| sink.is_recent(listed.summary().last_timestamp_ms));
-        let segments = self.unexpired(&source, segments).await?;
-        let earlier = segments.partition_point(|listed| !sink.is_recent(listed.summary().first_timestamp_ms));
-        let scan = Arc::new(Mutex::new(Scan::new(self, Wants::of(source.clone()), None, sink)));
-        let mut memory = self.caller.reserve(Share::Searches, SCAN_BYTES).await?;
-        self.tally(&scan, unsealed, &mut memory).await?;
-        // The segment that began earlier comes last, when all other sets are known.
-        let (earlier, recent) = segments.split_at(earlier);
-        for some in recent.chunks(STEP_SEGMENTS).chain([earlier]).map(<[_]>::to_vec) {
-            let (sealed, source, shared) =
-                (Arc::clone(self.reader.state.sealed()), source.clone(), Arc::clone(&scan));
-            let to_scan = self.read(move |_| {
-                let (sets, mut to_scan) = (&mut shared.lock().sink, Vec::new());
-                for listed in &some {
-                    let has_more = sets.add_outlined(&sealed, listed, &source);
-                    source.end_step();
-                    to_scan.extend(has_more?.then(|| Arc::clone(listed)));
+    pub fn label_sets<'a>(
+        &'a self,
+        selector: &'a Selector,
+        since_ns: i64,
+    ) -> BoxFuture<'a, Result<(LabelSets, Reservation)>> {
+        Box::pin(async move {
+            let (source, (mut segments, unsealed)) =
+                (Source::of(selector, &self.scope), self.segments_within(&(Seq(0)..self.end)));
+            let bytes_max = self.caller.budget.size(Share::Searches) / 2;
+            let sink = LabelSets { bytes_max, since_ns, ..LabelSets::default() };
+            segments.retain(|listed| sink.is_recent(listed.summary().last_timestamp_ms));
+            let segments = self.unexpired(&source, segments).await?;
+            let earlier =
+                segments.partition_point(|listed| !sink.is_recent(listed.summary().first_timestamp_ms));
+            let scan = Arc::new(Mutex::new(Scan::new(self, Wants::of(source.clone()), None, sink)));
+            let mut memory = self.caller.reserve(Share::Searches, SCAN_BYTES).await?;
+            self.tally(&scan, unsealed, &mut memory).await?;
+            // The segment that began earlier comes last, when all other sets are known.
+            let (earlier, recent) = segments.split_at(earlier);
+            for some in recent.chunks(STEP_SEGMENTS).chain([earlier]).map(<[_]>::to_vec) {
+                let (sealed, source, shared) =
+                    (Arc::clone(self.reader.state.sealed()), source.clone(), Arc::clone(&scan));
+                let to_scan = self.read(move |_| {
+                    let (sets, mut to_scan) = (&mut shared.lock().sink, Vec::new());
+                    for listed in &some {
+                        let has_more = sets.add_outlined(&sealed, listed, &source);
+                        source.end_step();
+                        to_scan.extend(has_more?.then(|| Arc::clone(listed)));
+                    }
+                    Ok(to_scan)
+                });
+                let to_scan = to_scan.await?;
+                let bytes = scan.lock().sink.bytes;
+                memory.cover(bytes).await?;
+                for listed in to_scan {
+                    self.scan_labels(&scan, &listed, &mut memory).await?;
                 }
-                Ok(to_scan)
-            });
-            let to_scan = to_scan.await?;
-            let bytes = scan.lock().sink.bytes;
-            memory.cover(bytes).await?;
-            for listed in to_scan {
-                self.scan_labels(&scan, &listed, &mut memory).await?;
             }
-        }
-        let sets = std::mem::take(&mut scan.lock().sink);
-        Ok((sets, memory))
+            let sets = std::mem::take(&mut scan.lock().sink);
+            Ok((sets, memory))
+        })
     }
 
     async fn scan_labels(
