@@ -23,6 +23,9 @@ const CHECK_WITHIN: Duration = Duration::from_secs(3);
 
 const BY_ARRIVAL: &str = ". Times mean arrival unless a time field is set or given with --time-field";
 
+const BY_STREAMS_FIELD: &str = "the period selects by time of arrival, but the stream's time field has matches in it: omit --arrival \
+     (with scribe export: use --by time)";
+
 /// `sender="ann"`, where the name lacks its id.
 static SENDER: LazyLock<Option<Regex>> =
     LazyLock::new(|| Regex::new(r#"\bsender\s*=\s*["`]([\w.@-]+)["`]"#).ok());
@@ -63,12 +66,20 @@ pub(super) async fn cause(
     let (other_clock, outside) = check.period().await.unwrap_or_default();
     if other_clock.is_some() || listed.is_some() || outside.is_some() {
         // The events may have times that no check could read, such as those without a year.
-        let by_arrival = if outside.is_some() && selection.is_by_arrival() { BY_ARRIVAL } else { "" };
+        let by_arrival = if outside.is_some() && selection.is_by_arrival() && !has_time_field(selection) {
+            BY_ARRIVAL
+        } else {
+            ""
+        };
         return other_clock.or_else(|| Some(listed.or(outside)? + by_arrival));
     }
     let changes = check.changes(question.text.as_ref());
     let found = join_all(changes.iter().map(|(query, _)| check.newest(query.clone()))).await;
     changes.into_iter().zip(found).find_map(|((_, cause), found)| found.flatten().map(|_| cause))
+}
+
+fn has_time_field(selection: &Selection) -> bool {
+    selection.selector.as_ref().is_some_and(|selector| selection.settings.has_times_for(selector))
 }
 
 /// Asks a search again with one thing changed.
@@ -139,20 +150,15 @@ impl<'a> Check<'a> {
         (unbounded.since_ms, unbounded.until_ms) = (None, None);
         let event = self.newest(unbounded).await??;
         let own_ns = self.time_field(&event).and_then(|mut field| field.read(&event.value)?.usable_ns());
-        if self.selection.is_by_arrival()
-            && self
-                .selection
-                .settings
-                .of(stream_of(&event)?)
-                .is_some_and(|(_, of)| of.reader().is_ok_and(|field| field.is_some()))
-        {
+        let has_field = self.selection.is_by_arrival() && has_time_field(self.selection);
+        if has_field {
             let mut by_time = self.by_clock(None);
             by_time.by_time = true;
-            let cause = "the period selects by time of arrival, but the stream's time field has matches in it: omit --arrival \
-                 (with scribe export: use --by time)";
-            return Some((self.newest(by_time).await.flatten().map(|_| cause.to_owned()), None));
+            if let Some(Some(_)) = self.newest(by_time).await {
+                return Some((Some(BY_STREAMS_FIELD.to_owned()), None));
+            }
         }
-        for hint in TimeHint::all_of(&event.value).iter().filter(|_| own_ns.is_none()) {
+        for hint in TimeHint::all_of(&event.value).iter().filter(|_| own_ns.is_none() && !has_field) {
             if let Some(Some(_)) = self.newest(self.by_clock(Some(hint))).await {
                 return Some((Some(self.other_field(hint)), None));
             }

@@ -48,6 +48,10 @@ fn proven_answers_are_the_plain_ones() {
         let command = format!("{command} --format json");
         assert_eq!(stdout(&prove(&command, 0)), stdout(&site.scribe(&command, 0)), "{command}");
     }
+    for (limit, has_more) in [(1, true), (2, false)] {
+        let said = prove(&format!("history door --limit {limit}"), 0).stderr;
+        assert_eq!(String::from_utf8(said).unwrap().contains("there are more versions"), has_more);
+    }
     assert!(absent("get gate").contains("proven absent, deleted"));
     assert!(absent("history window").contains("proven absent"));
     assert!(absent(&format!("get gate --at {first}")).contains("never written"));
