@@ -13,6 +13,9 @@ use super::{Finding, size};
 
 const WHAT: &str = "memory";
 
+/// With TLS and full buffers. Those few that get large buffers are not counted.
+const THOUSAND_CONNECTIONS_BYTES: u64 = 100 << 20;
+
 pub(super) fn examine(config: &Config, limit: Limit) -> Finding {
     match machine_bytes().into_iter().chain((limit.0 > 0).then_some(limit.0)).min() {
         Some(there) => judge(config, ledger_segment_bytes(&config.node.data_dir), there, limit),
@@ -32,10 +35,12 @@ fn judge(config: &Config, stored: Option<u64>, there: u64, limit: Limit) -> Find
         }
     };
     let found = format!(
-        "{} in total. Under full load a node uses up to {} with {segments}; hundreds of large concurrent reads can add {}",
+        "{} in total. Under full load a node uses up to {} with {segments}; hundreds of large concurrent reads can add {}, and \
+         each 1,000 connections up to {}",
         size(there),
         size(needed),
-        size(readers)
+        size(readers),
+        size(THOUSAND_CONNECTIONS_BYTES)
     );
     if there < needed {
         Finding::bad(

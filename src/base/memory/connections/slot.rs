@@ -1,7 +1,8 @@
 //! Whose a connection is: it counts for the key that it has shown last.
 //!
 //! A key gets a part of the connections, and fewer of them get large buffers. Its other connections are *narrow*: they
-//! read and write in small steps, so they hold little however much their client sends ahead or leaves unread.
+//! read and write in small steps, so they hold little however much their client sends ahead or leaves unread. Callers without
+//! a limit may have any number of connections, and together get one key's part of the large buffers.
 
 use std::{
     collections::BTreeMap,
@@ -115,7 +116,7 @@ impl Slot {
         Arc::new(Self {
             budget: Arc::clone(budget),
             state: Mutex::new(State { holder, counted: None, wide: None }),
-            is_narrow: asks.into(),
+            is_narrow: true.into(),
             refusals: Notify::new(),
         })
     }
@@ -139,7 +140,6 @@ impl Slot {
             state.counted =
                 holder.is_limited().then(|| self.count(holder, stream, count_max())).transpose()?;
             state.holder = holder;
-            self.is_narrow.store(holder.is_limited() && state.wide.is_none(), Relaxed);
         }
         stream.zip(state.counted.as_ref()).map_or(Ok(()), |(stream, counted)| stream.admit(&counted.0))
     }
@@ -181,8 +181,10 @@ impl Slot {
     /// Lets the connection have large buffers from now on, if its key has room for them. Returns whether it may.
     pub fn widen(&self) -> bool {
         let mut state = self.state.lock();
-        if self.is_narrow() && state.counted.is_some() {
-            state.wide = self.budget.connections.slots.wide.try_take(state.holder, 1);
+        if self.is_narrow() && state.holder != Holder::STRANGERS {
+            // Strangers get no large buffers, so their part is free.
+            let holder = if state.holder.is_limited() { state.holder } else { Holder::STRANGERS };
+            state.wide = self.budget.connections.slots.wide.try_take(holder, 1);
             self.is_narrow.store(state.wide.is_none(), Relaxed);
         }
         !self.is_narrow()
@@ -207,7 +209,7 @@ mod tests {
         assert_eq!((flood.len(), flood.iter().filter(|slot| slot.widen()).count()), (1_024, 32));
         assert!(connect(&budget, Holder::named("other")).unwrap().widen());
         assert!(!connect(&budget, Holder::STRANGERS).unwrap().widen());
-        assert!(!connect(&budget, Holder::UNLIMITED).unwrap().is_narrow());
+        assert!(connect(&budget, Holder::UNLIMITED).unwrap().widen());
         drop(flood);
         let Slots { keys, wide, .. } = &budget.connections.slots;
         assert_eq!((keys.lock().len(), wide.used()), (0, 0));
@@ -222,5 +224,20 @@ mod tests {
         assert!(!admits(&second, key) && second.is_unclaimed() && second.refused().now_or_never().is_some());
         assert!(admits(&proxy, other) && admits(&second, key));
         assert!(!admits(&proxy, key) && !admits(&second, other));
+    }
+
+    #[test]
+    fn callers_without_a_limit_get_all_connections_and_few_large_buffers() {
+        let budget = Arc::new(Budget::within(Limit(512 << 20)));
+        for asks in [false, true] {
+            let fleet = Vec::from_iter((0..3_000).map(|_| Slot::open(&budget, asks)));
+            assert!(
+                fleet
+                    .iter()
+                    .all(|slot| slot.admit(Holder::UNLIMITED, None, || 20_000).is_ok() && slot.is_narrow())
+            );
+            assert_eq!(fleet.iter().filter(|slot| slot.widen()).count(), 32);
+            assert!(connect(&budget, Holder::named("key")).unwrap().widen());
+        }
     }
 }
