@@ -6,7 +6,10 @@
 const ROOT: &str = "scribe_ledger";
 
 /// Modules that have moved since a release, with the targets that they keep.
-const MOVED: [(&str, &str); 4] = [
+const MOVED: [(&str, &str); 7] = [
+    ("scribe_ledger_replication::cluster::raise", "scribe_ledger::cluster::segment_size"),
+    ("scribe_ledger_engine::node::sizes", "scribe_ledger::node::segment_size"),
+    ("scribe_ledger_engine::archiver::archive::adding", "scribe_ledger::archiver::archive"),
     ("scribe_ledger_engine::archiver::resume", "scribe_ledger::archiver::work"),
     ("scribe_ledger_verify", "scribe_ledger::verify"),
     ("scribe_ledger_engine::retention", "scribe_ledger::node::retention"),

@@ -21,7 +21,7 @@ mod reindex;
 mod restore;
 mod retainer;
 mod scrubs;
-mod segment_size;
+mod sizes;
 mod stalls;
 mod start;
 mod start_note;

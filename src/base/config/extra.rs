@@ -70,6 +70,8 @@ pub struct SetLimits {
     pub batch_ops: bool,
     /// `storage.segment_size`, whose default never changes an existing ledger.
     pub segment_size: bool,
+    /// `limits.idempotency_keys_max`, likewise.
+    pub idempotency_keys: bool,
 }
 
 impl Default for ExtraConfig {

@@ -81,6 +81,7 @@ impl Settings {
             batch_bytes: is_set("pipeline.batch_bytes_max"),
             batch_ops: is_set("pipeline.batch_ops_max"),
             segment_size: is_set("storage.segment_size"),
+            idempotency_keys: is_set("limits.idempotency_keys_max"),
         };
         check(&settings)?;
         Ok(settings)

@@ -24,6 +24,7 @@ use proof::{
 use replication::{
     cluster::{
         answer::VitalsSource,
+        raise::{Offers, Size},
         timings,
         vitals::{PeerVitals, Trouble, Vitals},
     },
@@ -99,7 +100,7 @@ pub struct NodeInfo {
     pub(super) witnessed: Arc<super::witnessed::Witnessed>,
     pub(super) grpc_port: Option<u16>,
     pub(super) feature_level_max: u32,
-    pub(super) segment_bytes_offer: Option<u64>,
+    pub(super) offers: Arc<Offers>,
 }
 
 /// Whether a node can do its work, reads at least.
@@ -592,7 +593,10 @@ pub(super) fn vitals(
             ledger_offset_ms: leads.map(NodeInfo::ledger_offset_ms),
             grpc_port: serving.get().and_then(|node| node.grpc_port),
             version: Some(env!("CARGO_PKG_VERSION").into()),
-            segment_bytes_offer: serving.get().and_then(|node| node.segment_bytes_offer),
+            segment_bytes_offer: serving.get().and_then(|node| node.offers.get(&Size::SegmentBytes).copied()),
+            idempotency_keys_offer: serving
+                .get()
+                .and_then(|node| node.offers.get(&Size::IdempotencyKeys).copied()),
             retention: serving.get().and_then(|node| node.retention.report()),
         }
     })

@@ -77,7 +77,7 @@ use super::{
     epoch_link::{self, EpochLink},
     info::vitals,
     options::{origin_of, state_options, wanted_settings},
-    segment_size,
+    sizes,
     watched_disk::WatchedDisk,
 };
 use crate::{
@@ -515,10 +515,9 @@ impl Start<'_> {
                 agreed = self.propose_settings(settings, state, consensus) => agreed?,
             },
             Some(in_force) => {
-                segment_size::warn_of_difference(self.config, &self.options.extra, in_force.segment_bytes);
-                // The feature level and the segment size follow the members.
-                if (Settings { feature_level, segment_bytes: settings.segment_bytes, ..in_force }) != settings
-                {
+                sizes::warn_of_differences(self.config, &self.options.extra, &in_force);
+                // The feature level and the sizes follow the members.
+                if in_force.idempotency_window_ms != settings.idempotency_window_ms {
                     base::warn!(
                         ?in_force,
                         configured = ?settings,

@@ -26,7 +26,7 @@ pub mod leases;
 pub mod level;
 pub mod message;
 pub mod peer;
-pub mod segment_size;
+pub mod raise;
 pub mod timings;
 pub mod transport;
 pub mod vitals;

@@ -100,9 +100,12 @@ pub struct Vitals {
     pub ledger_offset_ms: Option<i64>,
     /// The version of its program; nothing from 0.1.0.
     pub version: Option<String>,
-    /// The [segment size](super::segment_size) that it would have the ledger raised to, if any.
+    /// The [segment size](super::raise) that it would have the ledger raised to, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub segment_bytes_offer: Option<u64>,
+    /// The same for the table of idempotency keys.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub idempotency_keys_offer: Option<u64>,
     /// How far it is with retention; nothing where that is not in use.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retention: Option<RetentionReport>,
@@ -323,7 +326,7 @@ mod tests {
             let vitals = Vitals {
                 trouble, applied, lag_ms: clock_ms, catching_up, clock_ms, no_writes, no_archive, disk_free_bytes, cosigned,
                 archive_reached_ms_ago: clock_ms, authentication: Some(true), records: applied, grpc_port: Some(2379), ledger_offset_ms: Some(-1),
-                version: Some("0.1.1".into()), segment_bytes_offer: disk_free_bytes,
+                version: Some("0.1.1".into()), segment_bytes_offer: disk_free_bytes, idempotency_keys_offer: clock_ms,
                 retention: Some(RetentionReport { cleared: Some(applied), ..RetentionReport::default() }),
             };
             prop_assert_eq!(Vitals::decode(&vitals.encode().unwrap()), Some(vitals));

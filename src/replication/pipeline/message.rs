@@ -256,7 +256,7 @@ fn to_answer((outcome, replayed): (RequestOutcome, bool), proposed: Instant) -> 
         Err(Why::IdempotencyFull) => Err(Error::new(
             Code::IdempotencyFull,
             "the table of idempotency keys, or this identity's share of it, is full (limits.idempotency_keys_max); \
-             nothing was written; retry when older keys have expired",
+             nothing was written; retry when older keys have expired, or raise that setting on every member",
         )
         .retry_after(Duration::from_secs(5))),
         Err(Why::Replayed(answer)) => to_answer((Ok(answer), true), proposed),

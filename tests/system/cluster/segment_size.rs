@@ -1,4 +1,4 @@
-//! The segments of an existing ledger grow when every member asks for that and has the memory.
+//! The segments of an existing ledger grow when every member asks for that and has the memory. So does the table of retries.
 
 use support::{
     process::{Node, Spec},
@@ -74,4 +74,43 @@ fn the_default_size_raises_nothing() {
     restart_with(&mut node, "64MiB", "2GiB");
     node.wait_says("segment size raised to 64MiB");
     assert_eq!(segments_of_a_load(&node), 1);
+}
+
+#[test]
+fn the_table_of_retries_rises_to_the_smallest_offer_and_keeps_its_keys() {
+    let mut trio =
+        Trio::start(&[("LIMITS_IDEMPOTENCY_KEYS_MAX", "2"), ("LIMITS_IDEMPOTENCY_WINDOW_SECS", "3600")]);
+    let restart = |node: &mut Node, keys: &str| {
+        node.stop();
+        node.spec = node
+            .spec
+            .clone()
+            .with(&[("LIMITS_IDEMPOTENCY_KEYS_MAX", keys), ("LIMITS_IDEMPOTENCY_WINDOW_SECS", "1")]);
+        node.restart();
+    };
+    // The positions of the first writes with a key, up to the one that finds the table full.
+    let accepted = |node: &Node| {
+        let put = |n: u32| {
+            wait_for("a leader answers", || {
+                let answer =
+                    node.call("PUT", "/key", &[("Idempotency-Key", &n.to_string())], b"value").json();
+                (answer["seq"].is_u64() || answer.to_string().contains("idempotency-full"))
+                    .then(|| answer["seq"].as_u64())
+            })
+        };
+        Vec::from_iter((0..20).map_while(put))
+    };
+    restart(&mut trio.nodes[0], "9");
+    restart(&mut trio.nodes[1], "9");
+    let first = accepted(&trio.nodes[0]);
+    assert_eq!(first.len(), 2);
+    restart(&mut trio.nodes[2], "5");
+    wait_until("the limit is raised", || {
+        trio.nodes.iter().any(|node| node.said().contains("keys_max raised to 5"))
+    });
+    let more = accepted(&trio.nodes[0]);
+    assert!(more.len() == 5 && more.starts_with(&first), "{more:?}");
+    restart(&mut trio.nodes[0], "2");
+    trio.nodes[0].wait_says("the limit cannot be lowered");
+    assert!(trio.nodes.iter().all(|node| accepted(node) == more));
 }

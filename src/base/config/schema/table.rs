@@ -600,10 +600,11 @@ pub static KEYS: &[Key] = &[
         "How long, in seconds, the cluster remembers an idempotency key to detect retries of a write."
     ),
     key!(
-        Ledger,
+        Restart,
         limits.idempotency_keys_max,
         int(1, 100_000_000),
-        "Maximum number of idempotency keys that the cluster remembers."
+        "Maximum number of idempotency keys that the cluster remembers. An existing ledger adopts a larger number once \
+         every member has it set, and never a smaller one."
     ),
     key!(
         Restart,

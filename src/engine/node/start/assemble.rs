@@ -7,7 +7,7 @@ use proof::{error::Result, proof::key::Signer};
 use replication::{
     cluster::{
         attest::attest_what_is_sealed, cosign::collect_signatures, enrol::enrol_own_key,
-        level::raise_feature_level, segment_size::raise_segment_size,
+        level::raise_feature_level, raise::raise_sizes,
     },
     pipeline::{Pipeline, PipelineDeps, founding::Founding, search_filters::BuildFilters},
     raft::{Positions, finish_changes, replace_who_is_gone},
@@ -23,7 +23,7 @@ use crate::{
         lease_expiry::expire_leases,
         ledger_time,
         scrubs::Scrubs,
-        segment_size,
+        sizes,
         stalls::watch_storage,
         witnessed::{self, Witnessed},
         writes,
@@ -91,7 +91,7 @@ impl Start<'_> {
             lacks_keys: Arc::default(),
             grpc_port: config.network.grpc_port_advertised(),
             feature_level_max: self.options.feature_level,
-            segment_bytes_offer: segment_size::offer(config, &self.options.extra),
+            offers: Arc::new(sizes::offers(config, &self.options.extra)),
         };
         joined.serving.get_or_init(|| info.clone());
         let free_bytes_min = Room::new(env.io.clone(), config).short_below_bytes();
@@ -162,9 +162,14 @@ impl Start<'_> {
         let network = || info.network.clone();
         let level = self.options.feature_level;
         tasks.push(watch.spawn("feature-level", raise_feature_level(consensus(), state(), network(), level)));
-        tasks.extend(info.segment_bytes_offer.map(|offer| {
-            watch.spawn("segment-size", raise_segment_size(consensus(), state(), network(), level, offer))
-        }));
+        if !info.offers.is_empty() {
+            tasks.push(
+                watch.spawn(
+                    "sizes",
+                    raise_sizes(consensus(), state(), network(), level, (*info.offers).clone()),
+                ),
+            );
+        }
         let attest = attest_what_is_sealed(consensus(), state(), network(), info.disputes.clone());
         tasks.push(watch.spawn("attest", attest));
         tasks.push(watch.spawn("expire-leases", expire_leases(leases.clone(), info.ingest.clone())));
