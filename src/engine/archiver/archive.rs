@@ -23,6 +23,7 @@
 //! Memory is tens of megabytes. This module does not own objects, names and their order in the store ([`store::archive`]),
 //! nor when files leave ([`super::tier`]).
 
+mod adding;
 mod auditing;
 
 use std::{mem, path::PathBuf, sync::Arc, time::Duration};
@@ -42,7 +43,7 @@ use proof::{
 use replication::{cluster::vitals::PeerVitals, pipeline::gauge::Gauge, raft::Consensus};
 use store::{
     archive::{
-        Epoch, LedgerId, Manifest, ObjectRef, Progress, Store, Tip,
+        Epoch, LedgerId, Manifest, Progress, Store, Tip,
         fence::Claim,
         marker::StoreId,
         probe::try_out,
@@ -59,14 +60,14 @@ use tokio::{
 use super::{
     audit::Audit,
     decide::{Seen, Step, decide},
-    executor::ArchiveExecutor,
+    executor::{ArchiveExecutor, Backlog},
     failed::is_of_one_segment,
     last_store::LastStore,
     leftovers::is_rewritten,
     reach::Reach,
     resume::{Followed, Start, read},
     room::Room,
-    work::{Added, Staging, Target, add, keep_checkpoint, look, probed, remember},
+    work::{Target, keep_checkpoint, look, probed, remember},
 };
 
 /// Between two looks.
@@ -77,9 +78,6 @@ const RETRY_MIN: Duration = Duration::from_secs(1);
 
 /// How long the stage waits for the log before it goes on with the next segment.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// So many segments are archived between two proposals to a log that stands still.
-const PROPOSAL_RETRY_SEGMENTS: u64 = 16;
 
 /// What the stage stands on.
 #[derive(Debug)]
@@ -156,6 +154,8 @@ pub struct Archive {
     leftovers: watch::Sender<Option<(Manifest, Option<StoreId>)>>,
     /// Whether the log took the last proposal in time.
     log_moves: bool,
+    /// The object of the segment behind the tip, if that is uploaded already.
+    ahead: Option<adding::Ahead>,
 }
 
 impl Archive {
@@ -180,6 +180,7 @@ impl Archive {
             saved_place: 0,
             leftovers: watch::Sender::new(None),
             log_moves: true,
+            ahead: None,
         }
     }
 
@@ -192,11 +193,13 @@ impl Archive {
 
     async fn archive(&mut self) {
         // What a crash has left; before the next segment is packed it is removed otherwise.
-        let _ = remove(&*self.deps.io, &self.staging().path);
+        let _ = remove(&*self.deps.io, &self.options.data_dir.join(STAGING_FILE));
         let mut backoff = Backoff::new(RETRY_MIN, self.options.retry_max);
         let (mut look_at, mut reach) = (Instant::now() + self.options.retry_max, Reach::default());
         loop {
-            let step = match self.next() {
+            let step = self.next();
+            self.ahead.take_if(|_| !matches!(step, Step::Add(_) | Step::Propose(_)));
+            let step = match step {
                 Step::Rest if Instant::now() < look_at => {
                     sleep(PAUSE).await;
                     continue;
@@ -217,6 +220,7 @@ impl Archive {
                     }
                 }
                 Err(error) => {
+                    self.ahead = None;
                     self.fail(step, &error);
                     self.look_for_successors(&mut reach).await;
                     backoff.wait_unless(self.options.room.is_short()).await;
@@ -267,12 +271,11 @@ impl Archive {
         }
         let stays =
             self.store.is_some() || state.applied() > Seq(0) || consensus.positions().members.len() > 1;
-        let sealed = state.sealed().next_id().0;
-        let ready = match leads && consensus.positions().voters.len() > 1 {
-            // One copy that has diverged must not become everybody's.
-            true => state.unattested().start.0.min(sealed),
-            false => sealed,
-        };
+        let (ready, sealed) = (self.ready(), state.sealed().next_id().0);
+        self.deps.executor.note_backlog(
+            Backlog::Uploads,
+            self.read_at.map_or(0, |_| ready.saturating_sub(self.tip.next.0)),
+        );
         decide(&Seen {
             epoch: self.deps.epoch,
             stays,
@@ -288,6 +291,14 @@ impl Archive {
             is_audit_due: self.audit.due().is_some(),
             log_moves: self.log_moves,
         })
+    }
+
+    /// One past the newest segment that a leader may archive.
+    fn ready(&self) -> u64 {
+        let ArchiveDeps { consensus, state, .. } = &self.deps;
+        let sealed = state.sealed().next_id().0;
+        // One copy that has diverged must not become everybody's.
+        if consensus.positions().voters.len() > 1 { state.unattested().start.0.min(sealed) } else { sealed }
     }
 
     async fn act(&mut self, step: Step) -> Result<()> {
@@ -482,60 +493,6 @@ impl Archive {
             sleep(PAUSE).await;
         }
         Ok(())
-    }
-
-    async fn add_next(&mut self) -> Result<()> {
-        let id = self.tip.next;
-        let Some((tip, object)) = self.add(self.tip).await? else { return Ok(()) };
-        self.deps.progress.note_objects(id, [object]);
-        self.tip = tip;
-        self.log_moves |= id.0.is_multiple_of(PROPOSAL_RETRY_SEGMENTS);
-        if mem::take(&mut self.has_gap) {
-            // What is behind it is read now.
-            self.read_at = None;
-        }
-        Ok(())
-    }
-
-    /// Archives the segment behind `tip`. Gives the tip behind it and its object; nothing where the store is another one now.
-    async fn add(&mut self, tip: Tip) -> Result<Option<(Tip, ObjectRef)>> {
-        let (id, sealed) = (tip.next, self.deps.state.sealed());
-        let Some(segment) = sealed.segment(id).map(|segment| segment.open()).transpose()? else {
-            return Ok(None);
-        };
-        let before = id.0.checked_sub(1).and_then(|before| sealed.segment(SegmentId(before)));
-        let bytes = segment.summary().file_bytes;
-        let _stay = self.deps.gauge.enter(1, bytes);
-        let retention_waits = sealed.has_removal_from(segment.summary().head.first_seq);
-        let add = add(
-            self.target(),
-            self.manifest()?,
-            tip,
-            segment.clone(),
-            before,
-            self.checkpoint(&segment)?,
-            Staging { retention_waits, ..self.staging() },
-        );
-        let Added::Archived { tip, object, is_new } = self.deps.executor.run(add).await? else {
-            self.other_store();
-            return Ok(None);
-        };
-        if is_new {
-            self.deps.progress.note_uploaded(&object, bytes);
-        }
-        base::debug!(%id, object = %object.name(), bytes = object.bytes, "segment archived");
-        Ok(Some((tip, object)))
-    }
-
-    fn staging(&self) -> Staging {
-        Staging {
-            io: self.deps.io.clone(),
-            path: self.options.data_dir.join(STAGING_FILE),
-            packing: self.options.packing,
-            room: self.options.room.clone(),
-            archive_dir: self.options.archive_dir.clone(),
-            retention_waits: false,
-        }
     }
 
     /// What this member vouches for at a segment's end. Only where the segment itself names its key: who has the archive

@@ -12,6 +12,7 @@ use store::{
     segment::{BlockCache, Segment},
     state::{State, idempotency_window::IdempotencyWindow},
 };
+use tokio::sync::Semaphore;
 
 use super::{
     editions::{check_copy, fetch_copy, unpack_copy},
@@ -25,6 +26,23 @@ pub(super) enum Eviction {
     Done(u64),
     /// The archive has not come to the segment yet, nor to any later one.
     NotArchived(Error),
+}
+
+/// Bounds the bytes that evictions download at once. A larger object is downloaded alone.
+#[derive(Clone)]
+pub(super) struct Memory {
+    free: Arc<Semaphore>,
+    bytes: u32,
+}
+
+impl Memory {
+    /// Half a segment, since a single object may take a whole one.
+    pub(super) fn of(state: &State) -> Self {
+        let bytes =
+            state.settings().map_or(0, |settings| settings.segment_bytes / 2).clamp(10 << 20, 64 << 20)
+                as u32;
+        Self { free: Arc::new(Semaphore::new(bytes as usize)), bytes }
+    }
 }
 
 /// The store, if it is this ledger's and all `others` have marked it. No file leaves otherwise.
@@ -46,6 +64,7 @@ pub(super) async fn evict(
     manifest: Manifest,
     there: StoreId,
     id: SegmentId,
+    memory: Memory,
 ) -> Result<Eviction> {
     let sealed = state.sealed();
     let _alone = sealed.lock_file(id).await;
@@ -54,6 +73,10 @@ pub(super) async fn evict(
     let segment = segment.ok_or_else(|| Error::new(Code::NotFound, format!("segment {id} not found")))?;
     let (place, ledger) = (store.place(), manifest.ledger());
     let entry = manifest.entry(id).await?;
+    if entry.is_none() && id.0 >= state.archived().end {
+        let what = format!("the archive is behind: segment {id} has not been uploaded to {place} yet");
+        return Ok(Eviction::NotArchived(Error::new(Code::NotFound, what)));
+    }
     let Some(entry) = entry.filter(|entry| entry.digest == segment.summary().digest) else {
         let what = format!(
             "segment {id} is missing from {place}, or differs there; a segment that another node archived elsewhere is \
@@ -75,6 +98,7 @@ pub(super) async fn evict(
     {
         return other_edition();
     }
+    let _reserved = memory.free.acquire_many(entry.object.bytes.min(memory.bytes.into()) as u32).await;
     let file = fetched::fetch(&**store, &entry.object).await?;
     let packed = Segment::from_file(file, Path::new(name.as_str()), BlockCache::scratch())?;
     if packed.summary().digest != segment.summary().digest {
@@ -86,7 +110,7 @@ pub(super) async fn evict(
     if packed.edition() != segment.edition() {
         return other_edition();
     }
-    packed.check_blocks()?;
+    packed.check_blocks_beside(segment.open().ok().as_deref())?;
     // An edition's hashes are not under its digest.
     if packed.edition() > 0 {
         check_copy(&packed, segment)?;

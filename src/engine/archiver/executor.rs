@@ -1,13 +1,19 @@
 //! Where the work of archiving is done: packing, hashing, and waiting for the store.
 //!
-//! In a node on a thread of its own, which rests while many clients wait; in a simulation where the caller is.
+//! In a node on a thread of its own, which rests while many clients wait unless it has a backlog; in a simulation where the caller is.
 
-use std::{future::Future, thread::JoinHandle, time::Duration};
+use std::{
+    future::Future,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    thread::JoinHandle,
+    time::Duration,
+};
 
 use base::{
     runtime::Tasks,
-    threads::{Priority, give_way_to_others},
+    threads::{Priority, budget::set_urgent, give_way_to_others},
 };
+use futures_util::future::{FutureExt, lazy};
 use parking_lot::Mutex;
 use proof::error::{Code, Error, Result};
 use store::wal::Driver;
@@ -21,6 +27,16 @@ use tokio::{
 /// How long a stop waits for the piece of work that is under way: a store on a dead disk may hold it for ever.
 const STOP_PATIENCE: Duration = Duration::from_secs(5);
 
+/// So many waiting segments are normal.
+const BACKLOG_MAX: u64 = 2;
+
+/// What segments wait for.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Backlog {
+    Uploads,
+    Evictions,
+}
+
 /// Runs the archiver's heavy work: on a thread of its own, or in place in a simulation.
 #[derive(Debug)]
 pub struct ArchiveExecutor(Option<Thread>);
@@ -30,6 +46,8 @@ struct Thread {
     runtime: Handle,
     tasks: Tasks,
     running: Mutex<Option<Running>>,
+    /// By [`Backlog`].
+    is_behind: [AtomicBool; 2],
 }
 
 #[derive(Debug)]
@@ -62,7 +80,19 @@ impl ArchiveExecutor {
         };
         let thread = tasks.thread("archive", run).map_err(failed)?;
         let running = Mutex::new(Some(Running { stop, ended, thread }));
-        Ok(Self(Some(Thread { runtime: handle, tasks: tasks.clone(), running })))
+        Ok(Self(Some(Thread {
+            runtime: handle,
+            tasks: tasks.clone(),
+            running,
+            is_behind: Default::default(),
+        })))
+    }
+
+    /// Notes how many segments wait. A thread that rested beside a backlog would let the disk fill.
+    pub(super) fn note_backlog(&self, backlog: Backlog, segments: u64) {
+        if let Some(thread) = &self.0 {
+            thread.is_behind[backlog as usize].store(segments > BACKLOG_MAX, Relaxed);
+        }
     }
 
     /// Does the work there. It ends at its next wait when this is dropped.
@@ -73,7 +103,10 @@ impl ArchiveExecutor {
         &self,
         work: impl Future<Output = Result<T>> + Send + 'static,
     ) -> Result<T> {
-        let Some(Thread { runtime, tasks, .. }) = &self.0 else { return work.await };
+        let Some(Thread { runtime, tasks, is_behind, .. }) = &self.0 else { return work.await };
+        let is_urgent = is_behind.iter().any(|is_behind| is_behind.load(Relaxed));
+        // Boxed, so that the runtime's code is compiled once for each kind of result.
+        let work = lazy(move |_| set_urgent(is_urgent)).then(|()| work).boxed();
         let work = runtime.spawn(tasks.named("archive", work));
         let _ends_with_this = EndOnDrop(work.abort_handle());
         match work.await {

@@ -48,6 +48,9 @@ const IDLE_PAUSE: Duration = Duration::from_secs(5);
 /// Filters that are fetched at once.
 const DOWNLOADS_MAX: usize = 16;
 
+/// Filters that are uploaded at once.
+const UPLOADS_MAX: usize = 4;
+
 /// The loop that runs on every member.
 #[derive(Debug)]
 pub(super) struct FilterCopies {
@@ -149,17 +152,24 @@ impl FilterCopies {
     async fn upload_all(
         &self,
         manifest: &Manifest,
-        segments: Vec<Arc<ListedSegment>>,
+        mut segments: Vec<Arc<ListedSegment>>,
         listing: &mut Listing,
         failed: &mut Failed,
     ) -> Result<()> {
-        for segment in segments {
-            let id = segment.summary().id();
-            if !listing.there.contains(&id) && failed.is_due(id) {
-                let work = upload(self.ledger.state.clone(), manifest.clone(), self.room.clone(), segment);
-                let is_there =
-                    failed.note(id, self.executor.run(work).await, manifest, &self.executor).await?;
-                listing.there.extend((is_there == Some(true)).then_some(id));
+        let id_of = |segment: &Arc<ListedSegment>| segment.summary().id();
+        segments.retain(|segment| !listing.there.contains(&id_of(segment)) && failed.is_due(id_of(segment)));
+        for segments in segments.chunks(UPLOADS_MAX) {
+            let uploads = segments.iter().map(|segment| {
+                self.executor.run(upload(
+                    self.ledger.state.clone(),
+                    manifest.clone(),
+                    self.room.clone(),
+                    segment.clone(),
+                ))
+            });
+            for (uploaded, segment) in join_all(uploads).await.into_iter().zip(segments) {
+                let is_there = failed.note(id_of(segment), uploaded, manifest, &self.executor).await?;
+                listing.there.extend((is_there == Some(true)).then_some(id_of(segment)));
             }
         }
         Ok(())
@@ -365,17 +375,25 @@ pub(super) async fn evict_pages(
     let (filters, mut next, mut has_cut, mut awaits_upgrade) =
         (sealed.search_filters(), SegmentId(0), false, false);
     let cold = |id| sealed.segment(id).filter(|segment| segment.stub().is_some());
-    while (!has_cut || filters.bytes() > bytes_max)
-        && began.elapsed() < PAUSE
-        && let Some(segment) =
-            filters.oldest_whole(next, |id| failed.is_due(id) && cold(id).is_some()).and_then(cold)
-    {
-        let id = segment.summary().id();
-        let cut = executor.run(cut_to_head(state.clone(), manifest.clone(), room.clone(), segment)).await;
-        let cut = failed.note(id, cut, manifest, executor).await?;
-        has_cut |= cut == Some(true);
-        awaits_upgrade |= cut == Some(false);
-        next = SegmentId(id.0 + 1);
+    while (!has_cut || filters.bytes() > bytes_max) && began.elapsed() < PAUSE {
+        let (mut ids, mut cuts, mut bytes) = (Vec::new(), Vec::new(), filters.bytes());
+        while (ids.is_empty() || bytes > bytes_max && ids.len() < UPLOADS_MAX && !room.is_short())
+            && let Some(segment) =
+                filters.oldest_whole(next, |id| failed.is_due(id) && cold(id).is_some()).and_then(cold)
+        {
+            ids.push(segment.summary().id());
+            next = SegmentId(segment.summary().id().0 + 1);
+            bytes = bytes.saturating_sub(filters.whole_bytes(&segment).unwrap_or(0));
+            cuts.push(executor.run(cut_to_head(state.clone(), manifest.clone(), room.clone(), segment)));
+        }
+        if ids.is_empty() {
+            break;
+        }
+        for (cut, id) in join_all(cuts).await.into_iter().zip(ids) {
+            let cut = failed.note(id, cut, manifest, executor).await?;
+            has_cut |= cut == Some(true);
+            awaits_upgrade |= cut == Some(false);
+        }
     }
     if awaits_upgrade && !has_cut {
         return Err(Error::new(

@@ -32,6 +32,7 @@ use base::{
     backoff::{Backoff, Retries},
     env::Clock,
 };
+use futures_util::future::join_all;
 use proof::{
     error::{Code, Error, Result},
     retention::RETENTION_KEY,
@@ -46,8 +47,8 @@ use store::{
 use tokio::time::sleep;
 
 use super::{
-    evict::{Eviction, bring_back, evict, shared_store},
-    executor::ArchiveExecutor,
+    evict::{Eviction, Memory, bring_back, evict, shared_store},
+    executor::{ArchiveExecutor, Backlog},
     failed::{self, Failed, is_of_one_segment},
     ledger::Ledger,
     room::Room,
@@ -56,6 +57,9 @@ use super::{
 
 /// Between two looks.
 const PAUSE: Duration = Duration::from_millis(500);
+
+/// Segments that leave at once. On a full disk they leave singly, because each stub may need the reserve.
+const EVICTIONS_MAX: usize = 4;
 
 /// After search filters have failed to leave for a cause that they share.
 const FILTERS_RETRY: Duration = Duration::from_secs(5);
@@ -130,11 +134,22 @@ fn decide(
     now_ms: TimestampMs,
     options: &TierOptions,
 ) -> Option<SegmentId> {
-    let local: u64 = rows.iter().map(|row| row.local_bytes).sum();
-    if local <= options.local_bytes_max {
-        return None;
-    }
-    may_leave(rows, now_ms, options).find(|row| row.id < archived).map(|row| row.id)
+    all_due(rows, archived, now_ms, options).next()
+}
+
+/// The segments whose files have to leave until the rest fit, oldest first.
+fn all_due(
+    rows: &[Row],
+    archived: SegmentId,
+    now_ms: TimestampMs,
+    options: &TierOptions,
+) -> impl Iterator<Item = SegmentId> {
+    let mut local: u64 = rows.iter().map(|row| row.local_bytes).sum();
+    may_leave(rows, now_ms, options).map_while(move |row| {
+        let is_due = local > options.local_bytes_max && row.id < archived;
+        local -= row.local_bytes;
+        is_due.then_some(row.id)
+    })
 }
 
 /// The segments whose files may leave once they are archived.
@@ -162,10 +177,10 @@ fn staying_bytes(rows: &[Row], now_ms: TimestampMs, options: &TierOptions) -> u6
 }
 
 /// What is to leave next.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 enum Due {
     Nothing,
-    Segment(SegmentId),
+    Segments(Vec<SegmentId>),
     /// Until the filters take no more than this.
     FilterPages(u64),
 }
@@ -194,7 +209,7 @@ impl Tier {
             let is_short = self.deps.room.is_short();
             let kept = self.segment_of_retention().filter(|_| !is_short);
             let (due, is_held_up) = self.due(is_short, kept.as_ref().map(|kept| kept.summary().id()));
-            let is_evicting = matches!(due, Due::Segment(_));
+            let is_evicting = matches!(due, Due::Segments(_));
             self.keep_reserve(!is_short || is_evicting).await;
             if is_evicting {
                 self.deps.progress.note_evicting(None);
@@ -259,7 +274,7 @@ impl Tier {
             self.is_marked = self.deps.executor.run(mark).await?;
         }
         match due {
-            Due::Segment(id) if self.is_marked => self.evict(manifest, id).await.map(|()| true),
+            Due::Segments(ids) if self.is_marked => self.evict(manifest, ids).await.map(|()| true),
             Due::FilterPages(bytes_max) if self.is_marked => {
                 Ok(self.evict_filter_pages(manifest, bytes_max).await)
             }
@@ -362,18 +377,31 @@ impl Tier {
         if is_short {
             (archived, options.age_min) = (SegmentId(u64::MAX), Duration::ZERO);
         }
-        let mut is_held_up = false;
-        while let Some(id) = decide(&rows, archived, now_ms, &options) {
-            let waits = |id| !self.aside.is_due(&id) || self.has_set_aside && self.aside.has_failed(&id);
+        let (mut ids, mut is_held_up, mut has_retry) = (Vec::new(), false, self.has_set_aside);
+        while ids.len() < if is_short { 1 } else { EVICTIONS_MAX }
+            && let Some(id) = decide(&rows, archived, now_ms, &options)
+        {
+            let waits = |id| !self.aside.is_due(&id) || has_retry && self.aside.has_failed(&id);
             // The epoch's link stays. Only the segment that is due is asked for it: an old filter has to be read.
             if !waits(id) && link.is_none_or(|link| !segments[id.0 as usize].may_hold(&link).unwrap_or(true))
             {
-                return (Due::Segment(id), is_held_up);
+                ids.push(id);
+                has_retry |= self.aside.has_failed(&id);
+                rows.retain(|row| row.id != id);
+                continue;
             }
             for row in &mut rows {
                 is_held_up |= waits(row.id);
                 row.may_go &= row.id != id && !waits(row.id);
             }
+        }
+        let lag =
+            if ids.is_empty() { 0 } else { ids.len() + all_due(&rows, archived, now_ms, &options).count() }
+                as u64;
+        self.deps.progress.note_eviction_lag(lag);
+        self.deps.executor.note_backlog(Backlog::Evictions, lag);
+        if !ids.is_empty() {
+            return (Due::Segments(ids), is_held_up);
         }
         if !must_filters_leave(&rows, now_ms, &options) {
             return (Due::Nothing, is_held_up);
@@ -381,15 +409,33 @@ impl Tier {
         (Due::FilterPages(with_filters.saturating_sub(staying_bytes(&rows, now_ms, &options))), is_held_up)
     }
 
-    /// Evicts a segment, or sets it aside. An error means that no other could leave either.
-    async fn evict(&mut self, manifest: Manifest, id: SegmentId) -> Result<()> {
-        let TierDeps { consensus, ledger, store, node, executor, progress, room, .. } = &self.deps;
+    /// Evicts segments, or sets them aside. An error means that no other could leave either.
+    async fn evict(&mut self, manifest: Manifest, ids: Vec<SegmentId>) -> Result<()> {
+        let TierDeps { consensus, ledger: Ledger { state, .. }, node, executor, room, .. } = &self.deps;
         let others = consensus.positions().members.into_keys().filter(|member| member != node).collect();
-        let there = executor.run(shared_store(manifest.clone(), others)).await?;
-        let eviction =
-            executor.run(evict(ledger.state.clone(), room.clone(), manifest.clone(), there, id)).await;
-        // The eviction may have used it.
+        let (there, memory) =
+            (executor.run(shared_store(manifest.clone(), others)).await?, Memory::of(state));
+        let each = |&id| {
+            executor.run(evict(state.clone(), room.clone(), manifest.clone(), there, id, memory.clone()))
+        };
+        let mut evictions = Vec::from_iter(join_all(ids.iter().map(each)).await.into_iter().zip(ids));
+        // An eviction may have used it.
         self.has_reserve = false;
+        // Successes first, since they clear the status.
+        evictions.sort_by_key(|(eviction, _)| !matches!(eviction, Ok(Eviction::Done(_))));
+        for (eviction, id) in evictions {
+            self.note_eviction(&manifest, id, eviction).await?;
+        }
+        Ok(())
+    }
+
+    async fn note_eviction(
+        &mut self,
+        manifest: &Manifest,
+        id: SegmentId,
+        eviction: Result<Eviction>,
+    ) -> Result<()> {
+        let TierDeps { store, executor, progress, .. } = &self.deps;
         match eviction {
             Ok(Eviction::Done(freed)) => {
                 self.aside.forget(&id);
@@ -397,7 +443,7 @@ impl Tier {
                 progress.note_evicted();
                 base::info!(segment = %id, freed, archive = store.place(), "segment moved to the cold tier");
             }
-            Err(error) if is_of_one_segment(&error, &manifest, executor).await => self.set_aside(id, &error),
+            Err(error) if is_of_one_segment(&error, manifest, executor).await => self.set_aside(id, &error),
             Ok(Eviction::NotArchived(error)) | Err(error) => return Err(error),
         }
         Ok(())

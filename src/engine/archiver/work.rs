@@ -4,6 +4,7 @@ use std::{path::PathBuf, sync::Arc};
 
 use base::env::{Io, Rng};
 use bytes::Bytes;
+use futures_util::future::join;
 use proof::{
     error::{Code, Error, Result},
     types::{SegmentId, Seq},
@@ -11,8 +12,9 @@ use proof::{
 use store::{
     archive::{
         Epoch, LedgerId, Manifest, Marker, ObjectRef, Staged, Store, Tip,
-        fence::{Claim, claim},
+        fence::{Claim, claim, holder},
         layout,
+        manifest::{Source, Uploaded},
         marker::StoreId,
         probe::{Report, probe},
         store::Trouble,
@@ -53,6 +55,24 @@ impl Target {
         claim(&*self.store, self.claim).await?;
         Ok(true)
     }
+
+    /// Whether the store is the probed one and this cluster's. It writes nothing, so both are asked at once.
+    async fn is_claimed(&self) -> bool {
+        let (there, holder) = join(marker(&*self.store), holder(&*self.store)).await;
+        there.is_ok_and(|there| self.probed == Some(there)) && holder == Ok(Some(self.claim))
+    }
+}
+
+/// A segment that is to be archived.
+pub(super) struct Upload {
+    pub(super) segment: Arc<Segment>,
+    pub(super) before: Option<Arc<ListedSegment>>,
+    pub(super) checkpoints: Vec<Bytes>,
+    pub(super) staging: Staging,
+    /// Its object, if that was put a moment ago.
+    pub(super) ahead: Option<Uploaded>,
+    /// The segment behind it, if that waits already.
+    pub(super) next: Option<(Arc<Segment>, Staging)>,
 }
 
 /// What became of a segment that was to be archived.
@@ -65,6 +85,8 @@ pub(super) enum Added {
         object: ObjectRef,
         /// Whether this node has uploaded it; else it was there.
         is_new: bool,
+        /// The object of the next segment.
+        ahead: Option<Uploaded>,
     },
     /// The store is not the one that it was.
     OtherStore,
@@ -156,34 +178,32 @@ pub(super) fn other_ledger(id: SegmentId) -> Error {
 
 /// Archives a segment, which follows `before`. One whose file has left is in the store already: it has lost its
 /// entry, and gets it again.
-pub(super) async fn add(
-    target: Target,
-    manifest: Manifest,
-    mut tip: Tip,
-    segment: Arc<Segment>,
-    before: Option<Arc<ListedSegment>>,
-    checkpoints: Vec<Bytes>,
-    staging: Staging,
-) -> Result<Added> {
+pub(super) async fn add(target: Target, manifest: Manifest, mut tip: Tip, upload: Upload) -> Result<Added> {
+    let Upload { segment, before, checkpoints, staging, ahead, next } = upload;
     let id = segment.summary().id();
     // A cluster that claims the archive after this has an epoch of its own, which this upload does not touch.
-    if !target.claim().await? {
+    if ahead.is_none() && !target.claim().await? {
         return Ok(Added::OtherStore);
     }
     // What a leader before has archived may have been sealed here since it was read.
     if !before.map_or(tip.digest == [0; 32], |before| before.is_known_as(&tip.digest)) {
         return Err(other_ledger(SegmentId(id.0.saturating_sub(1))));
     }
-    let mut is_new = false;
+    let mut is_new = ahead.is_some();
     let stage = || {
         is_new = true;
         staging.pack(&segment, manifest.epoch())
     };
-    let entry = match segment.stub().map(|stub| ObjectRef::of_stub(id, stub)) {
-        Some(object) => manifest.enter(&mut tip, segment.summary(), &checkpoints, object).await?,
-        None => manifest.add(&mut tip, segment.summary(), &checkpoints, stage).await?,
+    let source = match (segment.stub(), ahead) {
+        (Some(stub), _) => Source::There(ObjectRef::of_stub(id, stub)),
+        (None, Some(uploaded)) => Source::Ahead(uploaded),
+        (None, None) => Source::Pack(stage),
     };
-    Ok(Added::Archived { tip, object: entry.object, is_new })
+    let pack_next = || next.and_then(|(next, staging)| staging.pack(&next, manifest.epoch()).ok());
+    let (entry, ahead) = manifest
+        .add_before(&mut tip, segment.summary(), &checkpoints, source, pack_next, target.is_claimed())
+        .await?;
+    Ok(Added::Archived { tip, object: entry.object, is_new, ahead })
 }
 
 /// Which store it is, by its marker.

@@ -1,16 +1,14 @@
 //! The manifest: which objects are the ledger's segments, in order.
 //!
 //! ```text
-//! add      entry there? ─► its object is checked, nothing is uploaded
-//!          not there:      object: put, read back ─► checkpoint: put ─► entry: put          a crash between any two
-//!                                                                                           leaves the ledger before
-//! enter    as add, where the object is known to be there and the file is not here any more
+//! add      object ─► checkpoint ─► entry; a crash between any two leaves the ledger before
 //! follow   list entries ─► get each ─► it continues the one before ─► the caller; up to a gap, which a writer fills
 //! ```
 //!
 //! Two leaders may add the same segment at once: one entry wins, and both go on from it. This module does not own which
 //! node archives, nor the tree: that a root is right is for whoever verifies segments to say.
 
+mod add;
 mod carry;
 mod deletion_cache;
 mod derive;
@@ -29,6 +27,7 @@ use proof::{
 };
 
 pub use self::{
+    add::{Source, Uploaded},
     deletion_cache::DeletionCache,
     fork::{Fork, Own},
 };
@@ -38,8 +37,8 @@ use super::{
     layout::{self, Epoch},
     marker::LedgerId,
     name::Name,
-    object::{self, Cold, ObjectRef, Staged},
-    store::{Put, Store, Trouble},
+    object::{self, ObjectRef},
+    store::{Store, Trouble},
 };
 use crate::segment::SegmentSummary;
 
@@ -57,23 +56,6 @@ pub struct Manifest {
     epoch: Epoch,
     /// The entries that were derived; none where a lost entry is an error.
     derived: Option<derive::Derived>,
-}
-
-/// Where a segment's object comes from.
-enum Source {
-    /// The object is to be uploaded.
-    Staged(Staged),
-    /// The object is in the store already.
-    There(ObjectRef),
-}
-
-impl Source {
-    const fn object(&self) -> &ObjectRef {
-        match self {
-            Self::Staged(staged) => staged.object(),
-            Self::There(object) => object,
-        }
-    }
 }
 
 /// Where the entries so far end, and the next one has to begin.
@@ -253,90 +235,6 @@ impl Manifest {
         }
     }
 
-    /// Archives the segment behind `tip`: uploads it unless it has an entry already, reads it back, puts the signed
-    /// checkpoints and at last the entry. Everything is in the store when this returns; it can be called again
-    /// after any failure.
-    ///
-    /// `stage` packs the segment; it is called when there is something to upload. A checkpoint covers records up to
-    /// the segment's end, not beyond.
-    ///
-    /// # Errors
-    /// As the store's and those of `stage`; [`Code::Corrupt`] when the store has another segment in its place, or
-    /// keeps other bytes than it was given; [`Code::Internal`] for a segment or a checkpoint that does not belong.
-    pub async fn add(
-        &self,
-        tip: &mut Tip,
-        segment: &SegmentSummary,
-        checkpoints: &[Bytes],
-        stage: impl FnOnce() -> Result<Staged>,
-    ) -> Result<Entry> {
-        self.add_from(tip, segment, checkpoints, || stage().map(Source::Staged)).await
-    }
-
-    /// As [`Manifest::add`], of a segment whose file has left this node: its object, which is known, has to be there, and
-    /// is read back. So entries come again that were lost.
-    ///
-    /// # Errors
-    /// As [`Manifest::add`]; [`Code::Corrupt`] when the object is not there, or another.
-    pub async fn enter(
-        &self,
-        tip: &mut Tip,
-        segment: &SegmentSummary,
-        checkpoints: &[Bytes],
-        object: ObjectRef,
-    ) -> Result<Entry> {
-        self.add_from(tip, segment, checkpoints, || Ok(Source::There(object))).await
-    }
-
-    async fn add_from(
-        &self,
-        tip: &mut Tip,
-        segment: &SegmentSummary,
-        checkpoints: &[Bytes],
-        source: impl FnOnce() -> Result<Source>,
-    ) -> Result<Entry> {
-        let name = layout::entry(self.epoch, segment.id());
-        let wrong = |what: String| Error::new(Code::Internal, format!("{name} cannot be added: {what}"));
-        if let Some(entry) = self.entry(segment.id()).await? {
-            return self.adopt(tip, segment, entry).await;
-        }
-        let sizes = checkpoints.iter().map(|note| checkpoint_size(note));
-        let sizes = sizes.collect::<Result<Vec<_>, _>>().map_err(wrong)?;
-        if let Some(size) = sizes.iter().find(|size| **size > segment.end_seq.0) {
-            return Err(wrong(format!("checkpoint size {size} is past the end of the segment")));
-        }
-        let source = source()?;
-        let object = *source.object();
-        let entry = self.entry_of(segment, object, tip.digest);
-        let mut after = *tip;
-        after.follow(&entry).map_err(|what| wrong(what.into()))?;
-        if object.segment != segment.id() {
-            return Err(wrong("the packed object contains a different segment".into()));
-        }
-        match source {
-            Source::Staged(staged) if *staged.digest() != segment.digest => {
-                return Err(wrong("the packed object contains a different segment".into()));
-            }
-            Source::Staged(staged) => staged.upload(&*self.store).await?,
-            Source::There(object) => {
-                self.is_there(segment, &object).await.map_err(|error| self.cannot_enter(&object, error))?;
-            }
-        }
-        // From here on the object is there, and nothing names it.
-        self.put_notes(checkpoints).await?;
-        let put = self.store.put_once(&name, Bytes::copy_from_slice(&entry.encode()).into()).await?;
-        // From here on the ledger in the store ends with this segment, or with what another leader has made of it.
-        let there = self.entry(segment.id()).await?;
-        let Some(there) = there else {
-            return Err(self.damaged(&name, "the file was not found right after it was written"));
-        };
-        if put != Put::Conflict && there == entry {
-            *tip = after;
-            return Ok(entry);
-        }
-        self.adopt(tip, segment, there).await
-    }
-
     const fn entry_of(&self, segment: &SegmentSummary, object: ObjectRef, digest_before: [u8; 32]) -> Entry {
         Entry {
             ledger: self.ledger,
@@ -349,44 +247,6 @@ impl Manifest {
             root_after: segment.root_after,
             object,
         }
-    }
-
-    /// Reads an object back that is to be the segment's.
-    async fn is_there(&self, segment: &SegmentSummary, object: &ObjectRef) -> Result<()> {
-        object::check(&*self.store, object).await?;
-        Cold::open(self.store.clone(), object, &segment.digest).await.map(|_| ())
-    }
-
-    /// Why an entry that was lost cannot be written again.
-    fn cannot_enter(&self, object: &ObjectRef, error: Error) -> Error {
-        if !matches!(error.code(), Code::NotFound | Code::Corrupt) {
-            return error;
-        }
-        let what = format!(
-            "the manifest in {} has no entry for segment {}, and the entry cannot be rebuilt. This node no longer has \
-             the segment's file, and object {} is unreadable: {}. Restore the object, transfer leadership to a member \
-             that has the file, or set storage.archive_dir or storage.s3 to the archive that has the object",
-            self.store.place(),
-            object.segment,
-            object.name(),
-            error.message()
-        );
-        Error::new(Code::Corrupt, what)
-    }
-
-    /// Goes on from an entry that is there, if it is of the same segment and its object is sound.
-    async fn adopt(&self, tip: &mut Tip, segment: &SegmentSummary, entry: Entry) -> Result<Entry> {
-        let name = layout::entry(self.epoch, segment.id());
-        let mut after = *tip;
-        after.follow(&entry).map_err(|what| self.damaged(&name, what))?;
-        let same = (entry.digest, entry.end_seq, entry.root_after, entry.last_log)
-            == (segment.digest, segment.end_seq, segment.root_after, segment.last_log);
-        if !same {
-            return Err(self.damaged(&name, "the entry does not match the segment that this node sealed"));
-        }
-        object::check(&*self.store, &entry.object).await?;
-        *tip = after;
-        Ok(entry)
     }
 
     /// The signed checkpoints of the largest size that is not beyond `end`; none signed, none given. Their

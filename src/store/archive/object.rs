@@ -27,7 +27,7 @@ use base::{
     threads::{budget, write_behind},
 };
 use bytes::{Bytes, BytesMut};
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::{Stream, StreamExt, future::join, stream};
 use proof::{
     error::{Code, Error, Result},
     types::SegmentId,
@@ -192,12 +192,20 @@ impl Staged {
     /// # Errors
     /// As the store's, and [`Code::Corrupt`] when what is there is not what was sent.
     pub async fn upload(&self, store: &dyn Store) -> Result<()> {
+        self.put(store, false).await?;
+        check(store, &self.object).await
+    }
+
+    /// Puts it into the store, where a look may have found that it `is_absent`.
+    pub(super) async fn put(&self, store: &dyn Store, is_absent: bool) -> Result<()> {
         let name = self.object.name();
-        match store.put_once(&name, self.body()).await? {
-            // An earlier upload was damaged, on its way or since.
-            Put::Conflict => self.upload_again(store).await,
-            _ => check(store, &self.object).await,
+        let put =
+            if is_absent { store.put_absent(&name, self.body()) } else { store.put_once(&name, self.body()) };
+        // An earlier upload was damaged, on its way or since.
+        if put.await? == Put::Conflict {
+            store.put_again(&name, self.body()).await?;
         }
+        Ok(())
     }
 
     /// As [`Staged::upload`], over a damaged object of the same name.
@@ -229,7 +237,20 @@ impl Drop for Staged {
 /// # Errors
 /// As the store's, and [`Code::Corrupt`] when it has other bytes.
 pub async fn check(store: &dyn Store, object: &ObjectRef) -> Result<()> {
-    read_twice(|| check_once(store, object)).await
+    read_twice(|| async {
+        check_size(store, object).await?;
+        check_bytes(store, object).await
+    })
+    .await
+}
+
+/// As [`check`], with both requests at once, since the object was just written.
+pub(super) async fn check_new(store: &dyn Store, object: &ObjectRef) -> Result<()> {
+    read_twice(|| async {
+        let (size, bytes) = join(check_size(store, object), check_bytes(store, object)).await;
+        size.and(bytes)
+    })
+    .await
 }
 
 /// Repeats a read that finds damage: a byte may have been spoiled on its way.
@@ -262,11 +283,13 @@ pub async fn check_archive_is_there(store: &dyn Store, error: &Error) -> Result<
     }
 }
 
-async fn check_once(store: &dyn Store, object: &ObjectRef) -> Result<()> {
+async fn check_size(store: &dyn Store, object: &ObjectRef) -> Result<()> {
     let name = object.name();
-    if store.head(&name).await? != object.bytes {
-        return Err(not_itself(store, &name));
-    }
+    if store.head(&name).await? == object.bytes { Ok(()) } else { Err(not_itself(store, &name)) }
+}
+
+async fn check_bytes(store: &dyn Store, object: &ObjectRef) -> Result<()> {
+    let name = object.name();
     let mut hasher = blake3::Hasher::new();
     let mut pieces = pin!(pieces(store, &name, object.bytes));
     while let Some(piece) = pieces.next().await {

@@ -138,6 +138,8 @@ struct Now {
     reached_by: Vec<NodeId>,
     /// Since when a file is to leave and none has, and the last failure.
     evicting: Option<(Instant, Option<String>)>,
+    /// Archived segments whose files are due to leave; none without tiered storage.
+    eviction_lag: Option<u64>,
 }
 
 /// What has been uploaded by this node since its start.
@@ -216,6 +218,17 @@ impl Progress {
         if let Some(error) = error {
             *why = Some(error.message().to_owned());
         }
+    }
+
+    /// Records how many files are due to leave.
+    pub fn note_eviction_lag(&self, segments: u64) {
+        self.now.lock().eviction_lag = Some(segments);
+    }
+
+    /// How many files are due to leave; none without tiered storage.
+    #[must_use]
+    pub fn eviction_lag(&self) -> Option<u64> {
+        self.now.lock().eviction_lag
     }
 
     /// Records that a file has left, or that none has to.

@@ -65,6 +65,19 @@ pub trait Store: fmt::Debug + Send + Sync {
     /// Any but [`Trouble::NotFound`]. The object may be there after all.
     fn put_once<'a>(&'a self, name: &'a Name, body: Body) -> BoxFuture<'a, Result<Put>>;
 
+    /// As [`Store::put_once`], for a caller who has just found the name absent.
+    ///
+    /// # Errors
+    /// As [`Store::put_once`].
+    fn put_absent<'a>(&'a self, name: &'a Name, body: Body) -> BoxFuture<'a, Result<Put>> {
+        self.put_once(name, body)
+    }
+
+    /// Whether [`Store::put_once`] first looks for an object of this size, which [`Store::put_absent`] spares it.
+    fn looks_before_put(&self, _bytes: u64) -> bool {
+        false
+    }
+
     /// Writes an object over whatever has its name. Only where what is there is known to be the same, or damaged: for a
     /// name that is the hash of `body`, or an entry that fails its checksum.
     ///

@@ -61,13 +61,34 @@ impl Segment {
     /// # Errors
     /// [`Code::Io`], [`Code::Corrupt`].
     pub fn check_blocks(&self) -> Result<()> {
-        let blocks = (0..).zip(self.entries()?);
-        blocks.filter(|(_, at)| at.codec != Codec::Derived && !self.is_lost(at)).try_for_each(
-            |(number, _)| {
-                budget::pause();
-                self.load(number).map(drop)
-            },
-        )
+        self.check_blocks_beside(None)
+    }
+
+    /// As [`Segment::check_blocks`], of a copy. A compressed block that the `original` stores in the same bytes only has to pass its
+    /// checksum.
+    ///
+    /// # Errors
+    /// As [`Segment::check_blocks`]; none of the original's.
+    pub fn check_blocks_beside(&self, original: Option<&Self>) -> Result<()> {
+        let stored =
+            |segment: &Self, at: &Block| segment.source().read(at.offset, at.stored_bytes as usize).ok();
+        let is_same = |number, at: &Block| {
+            let original =
+                original.filter(|original| at.codec == Codec::Zstd && original.stub().is_none())?;
+            let there = original
+                .entry(number)
+                .ok()
+                .filter(|there| (there.codec, there.hash) == (at.codec, at.hash))?;
+            let bytes = stored(self, at)?;
+            Some(has_checksum(&bytes, &at.hash) && bytes == stored(original, &there)?)
+        };
+        for (number, at) in (0..).zip(&self.entries()?) {
+            budget::pause();
+            if at.codec != Codec::Derived && !self.is_lost(at) && is_same(number, at) != Some(true) {
+                self.load(number)?;
+            }
+        }
+        Ok(())
     }
 
     fn copy(&self, source: Source<'_>, layout: Layout, out: &mut impl Write) -> Result<()> {

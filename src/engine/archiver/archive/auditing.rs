@@ -70,7 +70,7 @@ impl Archive {
 
     async fn write_again(&mut self, id: SegmentId) -> Result<()> {
         let tip = self.tip_before(id).await?;
-        let written = match self.add(tip).await {
+        let written = match self.add(tip, None).await {
             Ok(None) => return Ok(()),
             Ok(Some((_, object))) => {
                 self.deps.progress.replace_object(object);

@@ -315,8 +315,21 @@ impl Store for S3Store {
 
     fn put_once<'a>(&'a self, name: &'a Name, body: Body) -> BoxFuture<'a, Result<Put>> {
         // Writing, and reading back to compare.
+        let (bytes, looks_first) = (2 * body.len(), self.looks_before_put(body.len()));
+        Box::pin(async move {
+            self.in_time(&format!("writing {name}"), bytes, self.put(name, body, looks_first)).await
+        })
+    }
+
+    fn put_absent<'a>(&'a self, name: &'a Name, body: Body) -> BoxFuture<'a, Result<Put>> {
         let bytes = 2 * body.len();
-        Box::pin(async move { self.in_time(&format!("writing {name}"), bytes, self.put(name, body)).await })
+        Box::pin(
+            async move { self.in_time(&format!("writing {name}"), bytes, self.put(name, body, false)).await },
+        )
+    }
+
+    fn looks_before_put(&self, bytes: u64) -> bool {
+        bytes > write::LOOK_FIRST_BYTES
     }
 
     fn put_again<'a>(&'a self, name: &'a Name, body: Body) -> BoxFuture<'a, Result<()>> {

@@ -32,7 +32,7 @@ use crate::archive::{
 
 /// Before a larger object is sent it is looked for: a store that has it may refuse it and hang up while it is still coming,
 /// and then the connection's failure is all that is heard of that.
-const LOOK_FIRST_BYTES: u64 = 64 << 10;
+pub(super) const LOOK_FIRST_BYTES: u64 = 64 << 10;
 
 /// The conditions that a store has said not to know.
 #[derive(Debug, Default)]
@@ -133,10 +133,10 @@ impl S3Store {
         }
     }
 
-    pub(super) async fn put(&self, name: &Name, body: Body) -> Result<Put> {
+    pub(super) async fn put(&self, name: &Name, body: Body, looks_first: bool) -> Result<Put> {
         loop {
             let is_unknown_here = self.unknown.has(Condition::IfNoneMatch);
-            if is_unknown_here || body.len() > LOOK_FIRST_BYTES {
+            if is_unknown_here || looks_first {
                 match is_same(self, name, &body).await {
                     Err(gone) if gone.trouble() == Trouble::NotFound => {}
                     there => return there.map(Put::already_there),

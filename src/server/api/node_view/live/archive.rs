@@ -135,6 +135,10 @@ fn trouble(node: &NodeInfo) -> Vec<Stat> {
             ),
         ],
     );
+    if let Some(segments) = archive.eviction_lag() {
+        let help = "Archived segments that wait for eviction; only with tiered storage.";
+        stats.extend(plain("archive", [("eviction_lag_segments", help, segments as f64)]));
+    }
     let (state, _) = node.own_archive_condition();
     stats.extend(Failure::ALL.map(|failure| Stat {
         group: "archive",
