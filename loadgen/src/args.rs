@@ -313,6 +313,10 @@ pub struct Footprint {
     /// Requires a node on this machine.
     #[arg(long, conflicts_with_all = ["sweep", "warmup"])]
     pub storage: bool,
+    /// At the end, seal the ledger, and also report the rate until all is sealed; with tiered storage, until all is archived and
+    /// evicted. Requires an admin's key. Implied by --storage.
+    #[arg(long, conflicts_with = "sweep")]
+    pub lasting: bool,
 }
 
 #[derive(Debug, Args)]
@@ -327,7 +331,7 @@ pub struct EventsArgs {
     /// Simulate a fleet of 64 busy senders (batches of audit events) and a quarter as many quiet senders (single events).
     /// Quiet senders write to the stream NAME-quiet. --connections, --batch, --shape and --rate apply to the busy senders.
     /// With --rate or --count, every sender makes the same number of requests.
-    #[arg(long, conflicts_with_all = ["keyed", "print", "storage", "sweep"])]
+    #[arg(long, conflicts_with_all = ["keyed", "print", "storage", "lasting", "sweep"])]
     pub fleet: bool,
     /// Ingestion protocol to send the events with.
     #[arg(long, value_enum, default_value_t, conflicts_with_all = ["keyed", "print"])]
@@ -337,7 +341,7 @@ pub struct EventsArgs {
     #[command(flatten)]
     pub footprint: Footprint,
     /// Print the events instead of sending them: one pass over the input, or --count events.
-    #[arg(long, conflicts_with_all = ["duration", "verify", "storage", "json", "report", "sweep"])]
+    #[arg(long, conflicts_with_all = ["duration", "verify", "storage", "lasting", "json", "report", "sweep"])]
     pub print: bool,
     /// At the end, read the stream back and report the read rate; exits 1 when an event is lost or wrong.
     #[arg(long, conflicts_with = "keyed")]

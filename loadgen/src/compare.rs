@@ -33,6 +33,7 @@ const MICROS: Shown = |us| units::seconds(us / 1e6);
 const BYTES: Shown = |bytes| units::bytes(bytes as u64);
 const FIGURES: &[(&str, &str, Shown)] = &[
     ("records/s", "/records_per_sec", units::rate),
+    ("lasting records/s", "/lasting_records_per_sec", units::rate),
     ("requests/s", "/requests_per_sec", units::rate),
     ("write p50", "/write_latency_us/p50", MICROS),
     ("write p99", "/write_latency_us/p99", MICROS),

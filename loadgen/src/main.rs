@@ -17,6 +17,7 @@ mod event_file;
 mod fleet;
 mod http;
 mod journal;
+mod lasting;
 mod ledger;
 mod lines;
 mod load;
@@ -280,10 +281,10 @@ fn judge(measured: &Measured, failure: Option<Failure>) -> Result<ExitCode, Fail
         None if measured.nothing_written() => {
             Err(Failure::Failed("in the measured time, not one write was acknowledged".to_owned()))
         }
-        None if measured.is_limited_by_generator() => Err(Failure::Failed(
-            "most requests were not sent, so the rate was not measured: raise --connections or --threads"
-                .to_owned(),
-        )),
+        None if measured.misses_its_rate() => Err(Failure::Failed(format!(
+            "most requests were not sent, so the rate was not measured; {}",
+            report::why_not_sent(measured)
+        ))),
         None if answered && !broken => Ok(ExitCode::SUCCESS),
         None => Ok(ExitCode::FAILURE),
     }
@@ -328,16 +329,16 @@ fn carry_out_alone(task: &Task, observer: &mut dyn Observer) -> Result<(Measured
         failure.get_or_insert(Failure::Interrupted(signal, "the report shows partial results"));
         measured.plan.insert("interrupted".to_owned(), true.into());
     }
+    if task.lasting && failure.is_none() {
+        let rate = lasting::rate(&task.plan, measured.began_unix_ms, acknowledged);
+        match unless_interrupted(rate, "the lasting rate was not measured") {
+            Ok(rate) => measured.lasting_per_sec = Some(rate),
+            Err(why) => failure = Some(why),
+        }
+    }
     if let Some((watch, server)) = storage.filter(|_| failure.is_none()).zip(measured.servers.first_mut()) {
-        let finished = block_on(async {
-            let failed = |error| Failure::Failed(format!("failed to catch signals: {error}"));
-            let mut signals = Signals::listen().map_err(failed)?;
-            tokio::select! {
-                storage = watch.finish(acknowledged, task.plan.stall) => storage.map_err(Failure::Failed),
-                signal = signals.next() => Err(Failure::Interrupted(signal, "the storage was not measured")),
-            }
-        });
-        match finished {
+        match unless_interrupted(watch.finish(acknowledged, task.plan.stall), "the storage was not measured")
+        {
             Ok(storage) => server.storage = Some(storage),
             Err(why) => failure = Some(why),
         }
@@ -378,6 +379,21 @@ fn carry_out_alone(task: &Task, observer: &mut dyn Observer) -> Result<(Measured
         }
     }
     Ok((measured, failure))
+}
+
+/// Waits for some work, or for a signal. `undone` says what is then missing.
+fn unless_interrupted<T>(
+    work: impl Future<Output = Result<T, String>>,
+    undone: &'static str,
+) -> Result<T, Failure> {
+    block_on(async {
+        let failed = |error| Failure::Failed(format!("failed to catch signals: {error}"));
+        let mut signals = Signals::listen().map_err(failed)?;
+        tokio::select! {
+            done = work => done.map_err(Failure::Failed),
+            signal = signals.next() => Err(Failure::Interrupted(signal, undone)),
+        }
+    })
 }
 
 /// How many records there are.

@@ -10,6 +10,9 @@ use serde_json::{Map, Value as Json};
 /// The kind of failure under which [`Measured::not_sent`] is counted.
 pub const NOT_SENT: &str = "not sent: more was offered than was taken";
 
+/// How the kinds of [`Measured::not_connected`] begin.
+pub const NOT_CONNECTED: &str = "connect: ";
+
 /// A finished run.
 #[derive(Clone, Debug)]
 pub struct Measured {
@@ -54,6 +57,8 @@ pub struct Measured {
     pub truth: Option<Result<Truth, String>>,
     /// The run of a fleet's quiet senders.
     pub quiet: Option<Box<Measured>>,
+    /// Records a second until the node's buffers were empty, where the run was asked to wait for that.
+    pub lasting_per_sec: Option<f64>,
 }
 
 /// One kind of operation.
@@ -270,10 +275,18 @@ impl Measured {
         self.refused.values().chain(self.unknown.values()).sum::<u64>() + self.not_sent
     }
 
-    /// Whether most requests were not sent although the servers answered all others.
+    /// Requests that found no server to connect to.
     #[must_use]
-    pub fn is_limited_by_generator(&self) -> bool {
-        self.not_sent > self.requests() + self.precondition_failed && self.not_sent == self.failed()
+    pub fn not_connected(&self) -> u64 {
+        self.refused.iter().filter(|(kind, _)| kind.starts_with(NOT_CONNECTED)).map(|(_, count)| count).sum()
+    }
+
+    /// Whether a run at a fixed rate has sent under half of its requests.
+    #[must_use]
+    pub fn misses_its_rate(&self) -> bool {
+        self.plan.get("rate").is_some_and(Json::is_number)
+            && 2 * (self.not_sent + self.not_connected())
+                > self.requests() + self.precondition_failed + self.failed()
     }
 
     /// The latency that this share of the reads and of the writes did not exceed, whichever is longer.
@@ -498,5 +511,15 @@ mod tests {
     fn nothing_is_divided_by_nothing() {
         let idle = ServerCost { disk_bytes: Some(5), records: Some(0), syncs: Some(0), ..Default::default() };
         assert_eq!((idle.disk_bytes_per_record(), idle.records_per_sync()), (None, None));
+    }
+
+    #[test]
+    fn a_server_that_dies_early_fails_a_run_at_a_fixed_rate_and_is_named() {
+        let mut run = crate::report::tests::measured();
+        run.plan.insert("rate".to_owned(), 100.into());
+        run.refused.insert(format!("{NOT_CONNECTED}connection refused"), 50);
+        assert!(!run.misses_its_rate());
+        run.not_sent = run.requests() + run.precondition_failed;
+        assert!(run.misses_its_rate() && !crate::report::why_not_sent(&run).contains("generator"));
     }
 }

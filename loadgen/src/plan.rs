@@ -53,6 +53,8 @@ pub struct Task {
     pub counted: bool,
     /// Measure afterwards what the records take on disk.
     pub storage: bool,
+    /// Wait afterwards until the buffers are empty, for the lasting rate.
+    pub lasting: bool,
     pub sweep: Option<Search>,
     /// What runs beside it in a fleet.
     pub quiet_senders: Option<Box<Task>>,
@@ -131,7 +133,7 @@ fn bulk(args: &BulkArgs) -> Result<Task, String> {
     let workload = Workload::Bulk { records, format: args.format.unwrap_or(Format::Binary) };
     let parts = Parts { name: "bulk", workload, values, reads: None, truthful, fill: false };
     let mut task = batch_task(common, parts, args.file.as_deref())?;
-    task.storage = args.footprint.storage;
+    (task.storage, task.lasting) = (args.footprint.storage, args.footprint.storage || args.footprint.lasting);
     if let Some(batches) = args.append {
         if common.protocol != Protocol::Grpc {
             return Err("--append needs --protocol grpc".to_owned());
@@ -202,7 +204,7 @@ pub fn events(args: &EventsArgs) -> Result<Task, String> {
         task.plan.stream = Some(args.stream.clone());
         task.about.insert("stream".to_owned(), args.stream.to_string().into());
     }
-    task.storage = args.footprint.storage;
+    (task.storage, task.lasting) = (args.footprint.storage, args.footprint.storage || args.footprint.lasting);
     if args.fleet {
         task.plan.connections = common.connections.map_or(fleet::BUSY_SENDERS, usize::from);
         task.about.insert("connections".to_owned(), task.plan.connections.into());
@@ -316,6 +318,7 @@ fn task(common: &Common, parts: &Parts<'_>) -> Result<Task, String> {
         verify,
         counted: false,
         storage: false,
+        lasting: false,
         sweep,
         quiet_senders: None,
         json: common.output.json,

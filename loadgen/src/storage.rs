@@ -103,13 +103,7 @@ async fn wait_for_filters(client: &Client, stall: Duration) -> Result<(), Client
 /// The node does not answer, or makes no progress for `stall`.
 pub async fn settle(client: &Client, stall: Duration) -> Result<u64, String> {
     let failed = |error: ClientError| error.to_string();
-    // Digests, heads of the key map and other clients' writes may follow the seal, and stay in the open segment.
-    let applied = Progress::ask(client).await.map_err(failed)?.applied;
-    // A seal that times out behind a slow compressor goes on all the same.
-    match client.seal().await {
-        Err(error) if !error.is_retryable() && error.status() != Some(504) => return Err(failed(error)),
-        _ => {}
-    }
+    let applied = crate::lasting::seal(client).await.map_err(failed)?;
     let (mut seen, mut since) = (Progress::default(), Instant::now());
     loop {
         let progress = Progress::ask(client).await.map_err(failed)?;

@@ -8,6 +8,7 @@ use crate::report::units;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum What {
     RecordsPerSec,
+    LastingPerSec,
     RecordsPerSync,
     P50Ms,
     P99Ms,
@@ -85,6 +86,7 @@ impl What {
     pub const fn key(self) -> &'static str {
         match self {
             Self::RecordsPerSec => "records_per_sec_min",
+            Self::LastingPerSec => "lasting_records_per_sec_min",
             Self::RecordsPerSync => "records_per_sync_min",
             Self::P50Ms => "p50_ms_max",
             Self::P99Ms => "p99_ms_max",
@@ -127,9 +129,22 @@ impl What {
         if is_timed { BoundKind::Speed } else { BoundKind::Count }
     }
 
+    /// Whether a change of the machine's speed during a run changes the value: a speed, or a ratio of two.
+    pub fn is_timed(self) -> bool {
+        self.kind() == BoundKind::Speed
+            || self.key().contains("_rate_")
+            || matches!(self, Self::AgedStart | Self::AgedRead | Self::AgedHistory)
+    }
+
+    /// The bound for a machine that is so many times slower.
+    pub fn slowed(self, bound: f64, slowdown: f64) -> f64 {
+        if self.side() == Side::AtLeast { bound / slowdown } else { bound * slowdown }
+    }
+
     const fn side(self) -> Side {
         match self {
             Self::RecordsPerSec
+            | Self::LastingPerSec
             | Self::RecordsPerSync
             | Self::LastTenthRate
             | Self::BesideRate
@@ -177,7 +192,7 @@ impl What {
 
     fn amount(self, value: f64) -> String {
         match self {
-            Self::RecordsPerSec | Self::RecordsPerSync => units::rate(value),
+            Self::RecordsPerSec | Self::LastingPerSec | Self::RecordsPerSync => units::rate(value),
             Self::P50Ms
             | Self::P99Ms
             | Self::QuietP99Ms
@@ -216,6 +231,7 @@ impl What {
         let amount = self.amount(value);
         match self {
             Self::RecordsPerSec => format!("{amount} records/s"),
+            Self::LastingPerSec => format!("lasting {amount}/s"),
             Self::RecordsPerSync => format!("{amount} records a sync"),
             Self::P50Ms => format!("median {amount}"),
             Self::P99Ms => format!("p99 {amount}"),

@@ -35,6 +35,9 @@ pub struct Finding {
     pub kind: BoundKind,
     /// False where the machine was too slow or too unsteady to say.
     pub is_judged: bool,
+    /// How many times slower than the reference the machine was, and by what factor its readings varied.
+    pub slowdown: Option<f64>,
+    pub spread: f64,
 }
 
 impl Outcome {
@@ -44,11 +47,6 @@ impl Outcome {
 
     pub fn is_missed(&self) -> bool {
         self.findings().iter().any(Finding::fails)
-    }
-
-    /// Whether the bare work swung too far for a speed to be judged.
-    pub fn has_swung(&self) -> bool {
-        self.findings().iter().any(|finding| finding.kind == BoundKind::Speed && !finding.is_judged)
     }
 
     pub fn verdict(&self) -> &'static str {
@@ -65,7 +63,12 @@ impl Outcome {
 
 impl Finding {
     pub fn new(what: What, measured: f64, bound: f64, then: Option<f64>) -> Self {
-        Self { what, measured, bound, then, kind: what.kind(), is_judged: true }
+        Self { what, measured, bound, then, kind: what.kind(), is_judged: true, slowdown: None, spread: 1.0 }
+    }
+
+    /// Whether it misses its bound by less than the machine's own speed varied.
+    pub fn is_within_spread(&self) -> bool {
+        !self.reached() && self.reaches(self.what.slowed(self.bound, self.spread))
     }
 
     /// Whether it fails the check.
@@ -170,6 +173,7 @@ fn value(what: What, measured: &Measured, beside: Option<&Beside>) -> Option<f64
     let tenths = &measured.growth;
     match what {
         What::RecordsPerSec => Some(rate(measured)),
+        What::LastingPerSec => measured.lasting_per_sec,
         What::RecordsPerSync => {
             measured.servers.iter().filter_map(ServerCost::records_per_sync).reduce(f64::min)
         }

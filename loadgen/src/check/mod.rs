@@ -14,6 +14,7 @@ mod engine;
 mod growth;
 mod judge;
 mod reference;
+mod repeats;
 mod search;
 mod show;
 mod targets;
@@ -28,7 +29,7 @@ use self::{
     bounds::What,
     growth::Growth,
     judge::Outcome,
-    reference::{Around, Reference},
+    reference::{Calibration, Reference},
     show::Summary,
     targets::{Kind, Target},
 };
@@ -44,8 +45,8 @@ use clap::Args;
 
 const TARGETS: &str = "configs/targets.toml";
 
-/// Noise only slows a run, so a target is missed if so many runs in a row miss it.
-const ATTEMPTS_MAX: u32 = 3;
+/// Readings of the bare work before the first target.
+const FIRST_READINGS: usize = 5;
 
 #[derive(Debug, Args)]
 pub struct CheckArgs {
@@ -88,8 +89,9 @@ struct Checked {
     measured: Option<Measured>,
     beside: Option<Beside>,
     aged: Option<Aged>,
-    around: Option<Around>,
-    attempts: u32,
+    /// The bare work before and after.
+    around: Option<[Bare; 2]>,
+    attempts: usize,
 }
 
 impl Checked {
@@ -126,11 +128,15 @@ pub fn check(args: &CheckArgs) -> Result<ExitCode, Failure> {
     }
     let (nodes, _stop_all) = nodes::supervised(args.node_binary.as_deref(), args.profile.as_deref())?;
 
-    let bare = reference.as_ref().map(|_| Bare::measure()).transpose().map_err(Failure::Failed)?;
-    let mut checks = Checks { args, nodes, ledger: Vec::new(), machines: reference.clone().zip(bare) };
+    let calibrate = |reference| {
+        let readings = (0..FIRST_READINGS).map(|_| Bare::measure()).collect::<Result<_, _>>()?;
+        Ok(Calibration { reference, readings })
+    };
+    let calibration = reference.clone().map(calibrate).transpose().map_err(Failure::Failed)?;
+    let mut checks = Checks { args, nodes, ledger: Vec::new(), calibration };
     let mut all: Vec<Checked> = Vec::new();
     if !args.json {
-        print(&show::heading(checks.machines.as_ref()))?;
+        print(&show::heading(checks.calibration.as_ref()))?;
     }
     let mut targets = targets.into_iter();
     while let Some(target) = targets.next() {
@@ -170,40 +176,44 @@ struct Checks<'a> {
     args: &'a CheckArgs,
     nodes: Nodes,
     ledger: Vec<Node>,
-    /// The reference machine, and the latest bare work of this one.
-    machines: Option<(Reference, Bare)>,
+    calibration: Option<Calibration>,
 }
 
 impl Checks<'_> {
-    /// Runs a target between two readings of the bare work, and again if it is missed or the readings differ too much.
+    /// Runs a target between two readings of the bare work, and again until `repeats` has enough.
     fn judge(&mut self, target: Target, keep_node: bool) -> Result<Checked, String> {
         if let Some(why) = missing(&target, self.args) {
             return Ok(Checked::new(target, Outcome::NotYet(why)));
         }
-        let (mut missed, mut attempts) = (None, 0);
+        let mut runs = Vec::new();
         loop {
-            let Some((Reference { bare: reference, .. }, before)) = self.machines.clone() else {
-                return Ok(self.run(target, keep_node));
-            };
-            let mut checked = self.run(target.slowed(before.slowdown(&reference, target.uses())), keep_node);
-            let around = Around { reference, before, after: Bare::measure()? };
-            self.machines.iter_mut().for_each(|(_, latest)| *latest = around.after);
-            if let Outcome::Judged(findings) = &mut checked.outcome {
-                findings.iter_mut().for_each(|finding| around.apply(&target, finding));
+            let Some(calibration) = self.calibration.clone() else { return Ok(self.run(target, keep_node)) };
+            let mut checked =
+                self.run(target.slowed(calibration.slowdown_and_spread(target.uses()).0), keep_node);
+            let after = Bare::measure()?;
+            self.calibration.iter_mut().for_each(|calibration| calibration.readings.push(after));
+            (checked.around, checked.attempts) = (Some([calibration.latest(), after]), runs.len() + 1);
+            let Outcome::Judged(findings) = &mut checked.outcome else { return Ok(checked) };
+            findings.iter_mut().for_each(|finding| calibration.apply(&target, &after, finding));
+            runs.push(checked);
+            let all = Vec::from_iter(runs.iter().map(|run| run.outcome.findings()));
+            if target.long || repeats::is_settled(&all) {
+                let medians = repeats::median_runs(&all);
+                let outcome = Outcome::Judged(
+                    medians.iter().enumerate().map(|(bound, run)| all[*run][bound].clone()).collect(),
+                );
+                return Ok(Checked {
+                    outcome,
+                    attempts: runs.len(),
+                    ..runs.swap_remove(medians.first().copied().unwrap_or(0))
+                });
             }
-            attempts += 1;
-            checked.around = Some(around);
-            let (is_missed, has_swung) = (checked.outcome.is_missed(), checked.outcome.has_swung());
-            if !is_missed && !has_swung {
-                return Ok(Checked { attempts, ..checked });
-            }
-            if attempts == ATTEMPTS_MAX || target.long {
-                // A run that was not judged does not undo a miss.
-                return Ok(Checked { attempts, ..missed.filter(|_| !is_missed).unwrap_or(checked) });
-            }
-            note(&format!("{}: {}; measuring it again", target.name, show::why_again(&checked)));
-            if is_missed {
-                missed = Some(checked);
+            if let [first] = all[..] {
+                note(&format!(
+                    "{}: {}; measuring it again for a median",
+                    target.name,
+                    show::why_again(first)
+                ));
             }
         }
     }

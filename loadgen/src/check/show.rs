@@ -8,11 +8,11 @@ use serde_json::{Map, Value as Json, json};
 use super::{
     Checked,
     age::Aged,
-    bare::Bare,
     beside::BEFORE,
     bounds::BoundKind,
     judge::{Finding, Outcome},
-    reference::Reference,
+    reference::{Calibration, Reference},
+    repeats::is_in_doubt,
     targets::Kind,
 };
 use crate::{
@@ -25,12 +25,13 @@ use crate::{
 const INDENT: &str = "            ";
 
 /// Over the lines of [`lines`]: the reference machine and this one's bare work, if bounds are scaled, and the columns.
-pub fn heading(machines: Option<&(Reference, Bare)>) -> String {
+pub fn heading(calibration: Option<&Calibration>) -> String {
     let columns = format!(
         "{:<12}{:<20}{:<24}{:<16}{:>8}   {:<16}{}",
         "verdict", "target", "measured", "bound", "margin", "kind", "goal"
     );
-    let Some((reference, bare)) = machines else { return columns };
+    let Some(calibration) = calibration else { return columns };
+    let (reference, bare) = (&calibration.reference, calibration.latest());
     format!(
         "this machine:      {}\nreference machine: {} ({})\n\nCount targets apply on every machine. Speed targets are \
          scaled by a calibration run: at ×2.00, half the reference\nmachine's rate passes. Promise targets are \
@@ -42,29 +43,27 @@ pub fn heading(machines: Option<&(Reference, Bare)>) -> String {
 }
 
 /// Why a run does not settle its target.
-pub fn why_again(checked: &Checked) -> String {
-    match checked.outcome.findings().iter().find(|finding| finding.fails()) {
-        Some(Finding { what, measured, bound, .. }) => {
-            format!("{} is not {}", what.shown(*measured), what.bound(*bound))
-        }
-        None => "the machine's speed changed".to_owned(),
-    }
+pub fn why_again(findings: &[Finding]) -> String {
+    let each = findings.iter().filter(|finding| is_in_doubt(finding));
+    let each = each.map(|Finding { what, measured, bound, .. }| {
+        format!("{} is not {}", what.shown(*measured), what.bound(*bound))
+    });
+    Vec::from_iter(each).join(", ")
 }
 
 /// A bound's kind, with what the bare work says about it.
-fn kind(checked: &Checked, finding: &Finding) -> String {
+fn kind(finding: &Finding) -> String {
     let name = finding.kind.name();
-    let Some(around) = checked.around.filter(|_| finding.kind != BoundKind::Count) else {
-        return name.to_owned();
-    };
-    format!("{name} ×{:.2}", around.slowdown_and_swing(&checked.target, finding.what).0)
+    finding.slowdown.map_or_else(|| name.to_owned(), |slowdown| format!("{name} ×{slowdown:.2}"))
 }
 
-fn why_not_judged(outcome: &Outcome) -> &'static str {
-    if outcome.has_swung() {
-        "the calibration runs before and after the target differ by more than half"
-    } else {
-        "this machine is slower than the reference"
+fn why_not_judged(outcome: &Outcome) -> String {
+    match outcome.findings().iter().find(|finding| finding.is_within_spread()) {
+        Some(finding) => format!(
+            "the difference is within the calibration's own spread of {:.0}%",
+            (finding.spread - 1.0) * 100.0
+        ),
+        None => "this machine is slower than the reference".to_owned(),
     }
 }
 
@@ -107,7 +106,7 @@ pub fn lines(checked: &Checked) -> String {
                     finding.what.shown(finding.measured),
                     finding.what.bound(finding.bound),
                     percent(finding.margin(finding.bound)),
-                    kind(checked, finding),
+                    kind(finding),
                 );
                 let _ = writeln!(out, "{}", line.trim_end());
             }
@@ -228,7 +227,7 @@ fn target(checked: &Checked, machine: &Machine) -> Json {
     put("name", checked.target.name.clone().into());
     put("what", checked.target.what.clone().into());
     let why = match &checked.outcome {
-        Outcome::NotYet(why) | Outcome::Broken(why) => Some(why.as_str()),
+        Outcome::NotYet(why) | Outcome::Broken(why) => Some(why.clone()),
         outcome if outcome.findings().iter().any(|finding| !finding.is_judged) => {
             Some(why_not_judged(outcome))
         }
@@ -238,17 +237,16 @@ fn target(checked: &Checked, machine: &Machine) -> Json {
     put("why", why.into());
     for finding in checked.outcome.findings() {
         let (name, bound) = finding.what.name_and_side();
-        let around = checked.around.filter(|_| finding.kind != BoundKind::Count);
         let value = json!({
             "measured": finding.measured, bound: finding.bound, "reached": finding.reached(),
             "margin": finding.margin(finding.bound), "and_then": finding.then,
             "goal_reached": finding.reaches_goal(), "kind": finding.kind.name(), "judged": finding.is_judged,
-            "slowdown": around.map(|around| around.slowdown_and_swing(&checked.target, finding.what).0),
+            "slowdown": finding.slowdown, "spread": finding.spread - 1.0, "within_spread": finding.is_within_spread(),
         });
         put(&format!("{}{name}", if finding.kind == BoundKind::Promise { "promised_" } else { "" }), value);
     }
     put("attempts", checked.attempts.into());
-    put("bare", json!(checked.around.map(|around| json!({"before": around.before, "after": around.after}))));
+    put("bare", json!(checked.around.map(|[before, after]| json!({"before": before, "after": after}))));
     put("run", checked.measured.as_ref().map(|measured| report::json(measured, machine)).into());
     let more = checked.beside.iter().flat_map(|beside| beside.runs());
     let more = more.map(|run| (run.key.to_owned(), report::json(run.measured, machine)));
@@ -283,7 +281,7 @@ pub fn verdicts(checked: &Checked) -> Vec<Verdict> {
                         .then
                         .map_or_else(String::new, |goal| format!(" (goal {})", finding.what.bound(goal))),
                 margin: percent(finding.margin(finding.bound)),
-                about: format!("{} ({})", target.what, kind(checked, finding)),
+                about: format!("{} ({})", target.what, kind(finding)),
                 ..plain(
                     if finding.fails() {
                         "bad"

@@ -45,6 +45,7 @@ pub struct Target {
     pub beside: Option<String>,
 
     records_per_sec_min: Option<f64>,
+    lasting_records_per_sec_min: Option<f64>,
     records_per_sync_min: Option<f64>,
     p99_ms_max: Option<f64>,
     quiet_p99_ms_max: Option<f64>,
@@ -206,6 +207,7 @@ impl Target {
         let then = self.and_then;
         let bounds = [
             (What::RecordsPerSec, self.records_per_sec_min, then.records_per_sec_min),
+            (What::LastingPerSec, self.lasting_records_per_sec_min, None),
             (What::P99Ms, self.p99_ms_max, then.p99_ms_max),
             (What::QuietP99Ms, self.quiet_p99_ms_max, None),
             (What::RecordsPerSync, self.records_per_sync_min, None),
@@ -354,6 +356,9 @@ impl Target {
         }
         if !quick && self.needs_storage() {
             arguments.push("--storage".to_owned());
+        }
+        if !quick && self.lasting_records_per_sec_min.is_some() {
+            arguments.push("--lasting".to_owned());
         }
         if quick && self.writes() {
             arguments.push("--verify".to_owned());

@@ -140,6 +140,7 @@ impl Count {
             servers: Vec::new(),
             growth: Vec::new(),
             quiet: None,
+            lasting_per_sec: None,
             truth: None,
         }
     }

@@ -33,6 +33,7 @@ const MORE_CORES: &str = "give the node more cores of its own, or send larger re
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
+    Archive,
     Disk,
     Link,
     Cpu,
@@ -44,6 +45,7 @@ pub enum Part {
 impl Part {
     pub const fn name(self) -> &'static str {
         match self {
+            Self::Archive => "archive",
             Self::Disk => "disk",
             Self::Link => "link",
             Self::Cpu => "CPU",
@@ -111,7 +113,8 @@ fn limit(part: Part, evidence: String, advice: &'static str) -> Option<Limit> {
 }
 
 pub fn name(offer: &Offer, nodes: &[NodeLoad]) -> Limit {
-    let found = by_refusal(offer)
+    let found = by_archive(nodes)
+        .or_else(|| by_refusal(offer))
         .or_else(|| by_leaders_log(nodes))
         .or_else(|| by_busy_part(offer, nodes))
         .or_else(|| by_incident(offer, nodes))
@@ -126,6 +129,14 @@ pub fn name(offer: &Offer, nodes: &[NodeLoad]) -> Limit {
         .to_owned(),
         advice: "run `scribe health`, and set --url to the members' addresses instead of a load balancer",
     })
+}
+
+/// An archive that falls behind takes less than the node has acknowledged, so no other limit is lower.
+pub fn by_archive(nodes: &[NodeLoad]) -> Option<Limit> {
+    let evidence = nodes.iter().filter(|node| node.backlogs.is_tiered).find_map(NodeLoad::archive_backlog)?;
+    let advice = "see `scribe status` for errors of the archive. Without any, raise storage.segment_size on every member, or use a \
+         nearer or faster store";
+    limit(Part::Archive, evidence, advice)
 }
 
 fn by_refusal(offer: &Offer) -> Option<Limit> {

@@ -1,13 +1,17 @@
 //! The members of a running cluster, and what their metrics say about a stretch of time.
 
 use std::{
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    sync::{
+        atomic::{AtomicBool, Ordering::Relaxed},
+        mpsc::{Receiver, RecvTimeoutError::Timeout},
+    },
     time::{Duration, Instant},
 };
 
 use serde::Serialize;
 use serde_json::Value as Json;
 
+use super::backlog::Backlogs;
 use crate::{
     http::Target,
     report::units,
@@ -17,6 +21,10 @@ use crate::{
 
 /// An overloaded node is slow to answer, and its metrics matter most.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// How often the backlogs are read during a load.
+const READINGS: u32 = 16;
+const INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// A worker that waits for a core counts as busy. One that is less busy than this loses nothing to a busy machine.
 const CONTENDING: f64 = 0.4;
@@ -74,6 +82,7 @@ pub struct NodeLoad {
     pub batch_secs: f64,
     pub replicate_secs: f64,
     pub entries_in_flight: f64,
+    pub backlogs: Backlogs,
 }
 
 impl Members {
@@ -111,26 +120,49 @@ impl Members {
     }
 
     pub fn read(&self) -> Vec<Option<Reading>> {
+        self.read_within(ANSWER_TIME_MAX)
+    }
+
+    fn read_within(&self, timeout: Duration) -> Vec<Option<Reading>> {
         all_at_once(self.all.iter().collect(), |member| {
-            let (status, text) = ask(&member.url, "/metrics/prometheus", ANSWER_TIME_MAX)?;
+            let (status, text) = ask(&member.url, "/metrics/prometheus", timeout)?;
             self.is_rate_limited.fetch_or(status == 429, Relaxed);
             (status == 200).then(|| Reading(Instant::now(), Scrape::parse(&text)))
         })
     }
 
-    /// Of the members that answered both times.
-    pub fn loads_since(&self, before: Vec<Option<Reading>>) -> Vec<NodeLoad> {
+    /// Reads the metrics now and then for the `duration` of a load, or until it `has_ended`, and then once more while it still lasts.
+    /// Gives the members that answered `before` and that last time.
+    pub fn watch(
+        &self,
+        before: Vec<Option<Reading>>,
+        duration: Duration,
+        has_ended: &Receiver<()>,
+    ) -> Vec<NodeLoad> {
+        let (end, interval) = (Instant::now() + duration, (duration / READINGS).max(INTERVAL_MIN));
+        let mut series = Vec::from_iter(self.all.iter().map(|_| Vec::new()));
+        let left = || end.saturating_duration_since(Instant::now());
+        while has_ended.recv_timeout(interval.min(left())) == Err(Timeout) && !left().is_zero() {
+            for (series, reading) in series.iter_mut().zip(self.read_within(left().min(ANSWER_TIME_MAX))) {
+                series.extend(reading.map(|Reading(_, scrape)| scrape));
+            }
+        }
         let after = self.read();
-        let readings = self.all.iter().zip(before).zip(&after);
-        let load = |((member, before), own): ((&Member, Option<Reading>), &Option<Reading>)| {
-            let load = NodeLoad::between(member, &before?, own.as_ref()?)?;
-            // The leader knows of a lag that the member has not heard of yet.
-            let id = member.id.map(|id| id.to_string()).unwrap_or_default();
-            let lags = after.iter().flatten().map(|Reading(_, scrape)| scrape);
-            let lags =
-                lags.filter_map(|scrape| scrape.value("scribe_members_lag_seconds", Some(("member", &id))));
-            Some(NodeLoad { lag_secs: lags.fold(0.0, f64::max), ..load })
-        };
+        let readings = self
+            .all
+            .iter()
+            .zip(before)
+            .zip(after.iter().zip(series.iter().map(|series| Backlogs::of(series))));
+        let load =
+            |((member, before), (own, backlogs)): ((&Member, Option<Reading>), (&Option<Reading>, _))| {
+                let load = NodeLoad::between(member, &before?, own.as_ref()?)?;
+                // The leader knows of a lag that the member has not heard of yet.
+                let id = member.id.map(|id| id.to_string()).unwrap_or_default();
+                let lags = after.iter().flatten().map(|Reading(_, scrape)| scrape);
+                let lags = lags
+                    .filter_map(|scrape| scrape.value("scribe_members_lag_seconds", Some(("member", &id))));
+                Some(NodeLoad { lag_secs: lags.fold(0.0, f64::max), backlogs, ..load })
+            };
         readings.filter_map(load).collect()
     }
 
@@ -207,6 +239,7 @@ impl NodeLoad {
             batch_secs: mean(STAGES, Some(("stage", "batch"))),
             replicate_secs: mean(STAGES, Some(("stage", "replicate"))),
             entries_in_flight: sum(STAGES, Some(("stage", "replicate"))) / secs,
+            backlogs: Backlogs::default(),
         })
     }
 
@@ -227,9 +260,17 @@ impl NodeLoad {
             Some(format!("the log of {name} was {} behind its writes", units::seconds(self.log_behind_secs)))
         } else if self.lag_secs >= BEHIND_SECS {
             Some(format!("{name} was {} behind the cluster", units::seconds(self.lag_secs)))
+        } else if self.backlogs.sealing.is_some() && !self.has_backpressure {
+            Some(format!("sealing on {name} was further and further behind"))
         } else {
             self.has_backpressure.then(|| format!("sealing on {name} was behind, and its memory nearly full"))
         }
+    }
+
+    /// How the member's archive fell behind, if it did.
+    pub fn archive_backlog(&self) -> Option<String> {
+        let [first, last] = self.backlogs.archive?;
+        Some(format!("the archive's backlog on {} grew from {first} to {last} segments", self.name()))
     }
 
     /// The figures under [`NodeLoad::HEAD`].
@@ -253,6 +294,11 @@ pub fn warnings(loads: &[NodeLoad]) -> Vec<String> {
     let behind = loads.iter().filter_map(NodeLoad::backlog);
     let mut warnings: Vec<String> =
         behind.map(|backlog| format!("{backlog} at the end: it does not keep up")).collect();
+    let untiered = loads.iter().filter(|load| !load.backlogs.is_tiered).find_map(NodeLoad::archive_backlog);
+    warnings.extend(
+        untiered
+            .map(|backlog| format!("{backlog}: at this rate, a restore would lack more and more records")),
+    );
     let name = |leads: fn(&NodeLoad) -> bool| {
         loads
             .iter()

@@ -2,6 +2,7 @@
 //!
 //! This file offers the load and prints the verdict. `members` reads the nodes' metrics, and `limit` names the limit.
 
+mod backlog;
 mod limit;
 mod members;
 
@@ -170,11 +171,7 @@ pub fn check(args: &NeedArgs, as_json: bool, page: Option<&Path>) -> Result<Exit
     let (ran, loads) = thread::scope(|scope| {
         let (before, (ended, has_ended)) = (members.read(), mpsc::channel::<()>());
         let members = &members;
-        // The second reading is taken while the load still lasts.
-        let watch = scope.spawn(move || {
-            let _ = has_ended.recv_timeout(need.duration);
-            members.loads_since(before)
-        });
+        let watch = scope.spawn(move || members.watch(before, need.duration, &has_ended));
         let ran = crate::carry_out(&task, &mut Bar::new(as_json));
         drop(ended);
         (ran, watch.join().unwrap_or_default())
@@ -188,7 +185,11 @@ pub fn check(args: &NeedArgs, as_json: bool, page: Option<&Path>) -> Result<Exit
     let miss = failure
         .map(|why| why.to_string())
         .or_else(|| miss(need, &measured))
-        .or_else(|| leaders_backlog(&loads));
+        .or_else(|| leaders_backlog(&loads))
+        .or_else(|| {
+            limit::by_archive(&loads)
+                .map(|_| "the archive cannot keep this rate up, so the disks will fill".to_owned())
+        });
     let limit = miss
         .is_some()
         .then(|| limit::name(&Offer::of(&task.plan, &measured, p99_max, members.is_rate_limited()), &loads));

@@ -180,6 +180,7 @@ pub fn task_of(args: &PeerArgs) -> Result<Task, String> {
         verify: false,
         counted: true,
         storage: false,
+        lasting: false,
         sweep: None,
         quiet_senders: None,
         json: *json,

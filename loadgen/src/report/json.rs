@@ -27,6 +27,7 @@ pub fn json(measured: &Measured, machine: &Machine) -> Json {
         "records": measured.records(),
         "requests": measured.requests(),
         "records_per_sec": measured.per_sec(measured.records()),
+        "lasting_records_per_sec": measured.lasting_per_sec,
         "requests_per_sec": measured.per_sec(measured.requests()),
         "read_latency_us": measured.reads.as_ref().and_then(latency),
         "write_latency_us": measured.writes.as_ref().and_then(latency),

@@ -48,6 +48,12 @@ fn percentiles(histogram: &Histogram<u64>) -> Option<[u64; 5]> {
 /// Why an open loop did not send all of its requests, and what lifts that limit.
 pub fn why_not_sent(measured: &Measured) -> String {
     let number = |name: &str| measured.plan.get(name).and_then(serde_json::Value::as_u64).unwrap_or(1);
+    if measured.not_connected() > 0 || measured.servers.iter().any(|server| server.ended) {
+        return "a server exited or could not be reached during the run: see its log".to_owned();
+    }
+    if measured.refused.values().chain(measured.unknown.values()).sum::<u64>() > measured.requests() {
+        return "the server refused most requests, or did not answer them in time".to_owned();
+    }
     if measured.client_cpu_cores.is_some_and(|cores| cores > 0.85 * number("threads") as f64) {
         return "the generator was the limit, with its threads busy: raise --threads".to_owned();
     }
@@ -172,6 +178,7 @@ pub mod tests {
             }],
             growth: vec![tenth(1), tenth(2)],
             quiet: None,
+            lasting_per_sec: None,
             truth: Some(Ok(Truth { acknowledged: 4_000, ..Truth::default() })),
         }
     }

@@ -76,6 +76,9 @@ fn cards(out: &mut String, measured: &Measured, machine: &Machine) {
         let _ = write!(out, "<div class=\"card {class}\"><b>{value}</b><span>{name}</span></div>");
     };
     card("", &units::short(measured.per_sec(measured.records())), "records/s");
+    if let Some(rate) = measured.lasting_per_sec {
+        card("", &units::short(rate), "lasting records/s");
+    }
     for (name, operations) in measured.kinds() {
         if let Some([p50, _, p99, ..]) = percentiles(&operations.latency_us) {
             card("", &units::micros(p50), &format!("{name} p50"));

@@ -306,6 +306,7 @@ impl Collector {
             servers: self.cost.servers,
             growth: Vec::new(),
             quiet: None,
+            lasting_per_sec: None,
             truth: None,
         };
         (measured, late_us)

@@ -19,6 +19,7 @@ use super::{
 use crate::{
     http::Head,
     journal::{Entry, writer::Fate},
+    measured::NOT_CONNECTED,
     peer::{Reply, Said},
 };
 
@@ -121,7 +122,7 @@ impl Desk {
     /// No connection could be made.
     pub fn unreachable(&self, error: &std::io::Error) {
         if self.shared.measures(Instant::now()) {
-            self.tally().refused(format!("connect: {}", error.kind()), 1);
+            self.tally().refused(format!("{NOT_CONNECTED}{}", error.kind()), 1);
         }
         if let Some(leader) = &self.shared.leader {
             leader.doubt();

@@ -120,6 +120,8 @@ fn candidates(goal: Goal, members: u16) -> Vec<String> {
             "pipeline.batch_bytes_max=8MiB pipeline.batch_ops_max=65536 wal.group_bytes_max=32MiB",
             "pipeline.inflight_entries_max=16",
             compression,
+            "wal.io=uring",
+            "wal.io=buffered",
         ],
         Goal::Latency => &[
             "pipeline.batch_bytes_max=64KiB",
@@ -128,6 +130,8 @@ fn candidates(goal: Goal, members: u16) -> Vec<String> {
             compression,
             "storage.compression=off",
             &workers,
+            "wal.io=uring",
+            "wal.io=buffered",
         ],
         Goal::Disk => &["storage.compression=best"],
         Goal::Memory => {
@@ -175,7 +179,9 @@ impl Bench for OnNodes<'_> {
         self.trials += 1;
         let name = if settings.is_empty() { self.profile.to_owned() } else { name(settings) };
         note(&match &figures {
-            Ok(figures) => format!("{name}: {} {}", units::short(figures[0]), self.trial.goal.figures()[0]),
+            Ok(figures) => {
+                format!("{name}: {} {}", units::short(self.trial.goal.own(figures)), self.trial.goal.figure())
+            }
             Err(why) => format!("{name}: {why}"),
         });
         figures
@@ -230,7 +236,7 @@ pub fn tune(args: &TuneArgs) -> Result<ExitCode, Failure> {
     let confirmed =
         found.together.as_ref().and_then(|all| Some((all, all.gain(goal).filter(|gain| gain.is_real())?)));
     if let Some((all, gain)) = confirmed {
-        let (figure, rounds) = (goal.figures()[0], all.rounds.len());
+        let (figure, rounds) = (goal.figure(), all.rounds.len());
         let head =
             format!("# By scribe-loadgen tune. Gain in {figure}: {}, in {rounds} rounds.\n", gain.text());
         create(output, &(head + &config(profile, &all.settings))).map_err(Failure::Failed)?;
@@ -301,12 +307,18 @@ fn table(goal: Goal, found: &Found) -> String {
             None => "too few rounds".to_owned(),
         };
         let rounds = candidate.rounds.iter();
-        let own = spread_text(rounds.clone().map(|(own, _)| own[0]));
-        vec![title, rounds.len().to_string(), own, spread_text(rounds.map(|(_, baseline)| baseline[0])), gain]
+        let own = spread_text(rounds.clone().map(|(own, _)| goal.own(own)));
+        vec![
+            title,
+            rounds.len().to_string(),
+            own,
+            spread_text(rounds.map(|(_, baseline)| goal.own(baseline))),
+            gain,
+        ]
     };
     let tried = found.tried.iter().map(|candidate| row(name(&candidate.settings), candidate));
     let together = found.together.iter().map(|all| row("the winners together".to_owned(), all));
-    let head = ["setting", "rounds", goal.figures()[0], "baseline", "gain (95% interval)"];
+    let head = ["setting", "rounds", goal.figure(), "baseline", "gain (95% interval)"];
     Grid { title: String::new(), head: head.map(str::to_owned).into(), rows: tried.chain(together).collect() }
         .text("")
 }

@@ -24,13 +24,14 @@ use crate::{
 };
 
 /// Each profile, what it is to be better at, and the senders and the batch of its load.
-const WORKLOADS: [(&str, Goal, u16, u32); 4] = [
+const WORKLOADS: [(&str, Goal, u16, u32); 5] = [
     ("low-latency", Goal::Latency, 32, 100),
     ("high-throughput", Goal::Throughput, 32, 1000),
     ("low-disk", Goal::Disk, 4, 4096),
     ("small-machine", Goal::Memory, 4, 4096),
+    (HIGH_DURABILITY, Goal::Throughput, 4, 4096),
 ];
-/// This profile is measured by how long a write to a quiet node stays out of the archive.
+/// This profile is also measured by how long a write to a quiet node stays out of the archive.
 const HIGH_DURABILITY: &str = "high-durability";
 /// How long that is waited for: somewhat longer than the profile's `storage.tiering.max_lag_secs`.
 const LAG_MAX: Duration = Duration::from_secs(75);
@@ -94,11 +95,9 @@ pub fn compare(args: &ProfilesArgs) -> Result<ExitCode, Failure> {
             secs.map_or(format!("over {}", LAG_MAX.as_secs()), |secs| format!("{secs:.0}"))
         };
         let figure = "seconds until a write is archived";
-        rows.push(vec![HIGH_DURABILITY.to_owned(), figure.to_owned(), text(own), text(baseline)]);
-        documents.insert(
-            HIGH_DURABILITY.to_owned(),
-            json!({"archived_secs": own, "baseline_archived_secs": baseline}),
-        );
+        rows.push(vec![String::new(), figure.to_owned(), text(own), text(baseline)]);
+        let document = documents.entry(HIGH_DURABILITY).or_insert_with(|| json!({}));
+        (document["archived_secs"], document["baseline_archived_secs"]) = (json!(own), json!(baseline));
     }
     if args.trials.json {
         print(&json!({"command": "profiles", "profiles": documents}).to_string())?;
@@ -109,10 +108,10 @@ pub fn compare(args: &ProfilesArgs) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// A row for each figure; the first has the profile's name and its gain.
+/// A row for each figure; the goal's own comes first, with the profile's name and its gain.
 fn rows_of(name: &str, goal: Goal, candidate: &Candidate) -> Vec<Vec<String>> {
     let row = |(at, figure): (usize, &str)| {
-        let (name, gain) = if at == 0 { (name, candidate.gain(goal)) } else { ("", None) };
+        let (name, gain) = if figure == goal.figure() { (name, candidate.gain(goal)) } else { ("", None) };
         vec![
             name.to_owned(),
             figure.to_owned(),
@@ -121,7 +120,9 @@ fn rows_of(name: &str, goal: Goal, candidate: &Candidate) -> Vec<Vec<String>> {
             gain.map(|gain| gain.text()).unwrap_or_default(),
         ]
     };
-    goal.figures().into_iter().enumerate().map(row).collect()
+    let mut figures = Vec::from_iter(goal.figures().into_iter().enumerate());
+    figures.sort_by_key(|(_, figure)| *figure != goal.figure());
+    figures.into_iter().map(row).collect()
 }
 
 /// The archive's lag in seconds with `high-durability` and with `balanced`; `None` beyond [`LAG_MAX`].
@@ -161,7 +162,7 @@ mod tests {
     fn every_profile_has_a_workload() {
         for name in profile::ALL {
             let known = WORKLOADS.iter().any(|(own, ..)| own == name);
-            assert!(known || [profile::BALANCED, HIGH_DURABILITY].contains(name), "{name}");
+            assert!(known || *name == profile::BALANCED, "{name}");
         }
     }
 }

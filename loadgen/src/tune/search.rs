@@ -241,7 +241,7 @@ mod tests {
             for setting in settings {
                 rate *= setting.value.parse::<f64>().map_err(|_| "the node did not start")? / 100.0;
             }
-            Ok([rate; 3])
+            Ok([rate; 4])
         }
 
         fn has_time(&self, share: f64) -> bool {

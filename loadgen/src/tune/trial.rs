@@ -34,7 +34,7 @@ const MEMORY_INPUT_BYTES: u64 = 512 << 20;
 /// What is to get better.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Goal {
-    /// Records written per second.
+    /// Records written per second, until they are sealed.
     Throughput,
     /// Median latency of single writes during a bulk load.
     Latency,
@@ -45,24 +45,38 @@ pub enum Goal {
 }
 
 impl Goal {
-    /// What a trial reports: first the goal's own figure, then what else changes with it.
-    pub const fn figures(self) -> [&'static str; 3] {
+    /// What a trial reports.
+    pub const fn figures(self) -> [&'static str; 4] {
+        const LASTING: &str = "lasting records/s";
         match self {
-            Self::Throughput => ["records/s", "p99 ms", "peak MiB"],
-            Self::Latency => ["single writes, p50 ms", "single writes, p99 ms", "records/s of the load"],
-            Self::Disk => ["bytes kept a record", "with the log", "records/s"],
-            Self::Memory => ["peak MiB", "records/s", "p99 ms"],
+            Self::Throughput => ["records/s", "p99 ms", "peak MiB", LASTING],
+            Self::Latency => {
+                ["single writes, p50 ms", "single writes, p99 ms", "records/s of the load", LASTING]
+            }
+            Self::Disk => ["bytes kept a record", "with the log", "records/s", LASTING],
+            Self::Memory => ["peak MiB", "records/s", "p99 ms", LASTING],
         }
     }
 
-    /// How many times better the first figures are than the baseline's.
+    /// The goal's own one among the figures, or among their names.
+    pub const fn own<T: Copy>(self, figures: &[T; 4]) -> T {
+        figures[if matches!(self, Self::Throughput) { 3 } else { 0 }]
+    }
+
+    /// The name of the goal's own figure.
+    pub const fn figure(self) -> &'static str {
+        self.own(&self.figures())
+    }
+
+    /// How many times better the goal's own figure is than the baseline's.
     pub fn ratio(self, figures: &Figures, baseline: &Figures) -> f64 {
-        if self == Self::Throughput { figures[0] / baseline[0] } else { baseline[0] / figures[0] }
+        let ratio = self.own(figures) / self.own(baseline);
+        if self == Self::Throughput { ratio } else { ratio.recip() }
     }
 }
 
 /// The values of [`Goal::figures`].
-pub type Figures = [f64; 3];
+pub type Figures = [f64; 4];
 
 /// A median with the range of its values.
 pub fn spread_text(values: impl Iterator<Item = f64>) -> String {
@@ -124,7 +138,7 @@ impl Trial {
             Goal::Disk => count(DISK_INPUT_BYTES),
             Goal::Memory => count(MEMORY_INPUT_BYTES),
         };
-        task.storage = goal == Goal::Disk;
+        (task.storage, task.lasting) = (goal == Goal::Disk, true);
         for plan in [&mut task.plan, &mut singles.plan] {
             plan.last_answers = plan.timeout;
         }
@@ -144,7 +158,7 @@ impl Trial {
         nodes.discard(&group).and(figures)
     }
 
-    /// Loads the node until its rate is steady, and returns how long a request then takes.
+    /// Loads the node until its rate is steady, and returns how long a request then takes. Each load ends with a seal.
     fn warm_up(&self, node: &Node, time: Duration) -> Result<Duration, String> {
         let (mut rate, mut latency) = (0.0, Duration::ZERO);
         for _ in 0..WARMUPS_MAX {
@@ -182,12 +196,13 @@ fn figures(goal: Goal, load: &Measured, singles: Option<&Measured>) -> Option<Fi
     };
     let (rate, server) = (load.per_sec(load.records()), load.servers.first()?);
     let peak_mib = server.peak_rss_bytes.map(|bytes| bytes as f64 / f64::from(1 << 20));
-    Some(match goal {
+    let [first, second, third] = match goal {
         Goal::Throughput => [rate, ms(load, 0.99)?, peak_mib?],
         Goal::Latency => [ms(singles?, 0.5)?, ms(singles?, 0.99)?, rate],
         Goal::Disk => [server.storage?.kept(), server.storage?.data_dir, rate],
         Goal::Memory => [peak_mib?, rate, ms(load, 0.99)?],
-    })
+    };
+    Some([first, second, third, load.lasting_per_sec?])
 }
 
 /// A command without a server yet: [`run`] gives it one.
@@ -213,5 +228,23 @@ fn run(task: &Task, limit: Limit, node: &Node) -> Result<Measured, String> {
     match measured.most_frequent_failure().filter(|_| !is_overloaded || matches!(limit, Limit::Count(_))) {
         Some(why) => Err(format!("{} failed, most with {why}", counted(measured.failed(), "request"))),
         None => Ok(measured),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_larger_buffer_is_no_gain() {
+        let run = |secs| {
+            let run = Measured {
+                elapsed: Duration::from_secs(secs),
+                lasting_per_sec: Some(500.0),
+                ..crate::report::tests::measured()
+            };
+            figures(Goal::Throughput, &run, None).unwrap()
+        };
+        assert_eq!((run(1)[0] / run(2)[0], Goal::Throughput.ratio(&run(1), &run(2))), (2.0, 1.0));
     }
 }

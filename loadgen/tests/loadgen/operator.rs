@@ -60,7 +60,7 @@ async fn requests_that_found_no_connection_are_not_called_refused() {
     let text = stdout(&output);
     assert!(text.contains("the generator was the limit") && text.contains("--connections"), "{text}");
     assert!(!text.contains("refused"), "{text}");
-    assert_eq!(output.status.success(), text.contains("unknown"), "{text}");
+    assert_eq!(output.status.code(), Some(1), "{text}");
 }
 
 #[tokio::test]
@@ -112,4 +112,26 @@ fn the_targets_are_found_outside_a_checkout() {
     let mut command = Command::new("sh");
     command.args(["-c", copy_and_run]).arg(support::programs::path("scribe-loadgen")).current_dir(&dir);
     assert!(stderr(&command.output().unwrap()).contains("there are events, "));
+}
+
+#[tokio::test]
+async fn a_lasting_rate_waits_for_the_eviction_and_a_plain_run_seals_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let tiered = [
+        ("STORAGE_SEGMENT_SIZE", "1MiB"),
+        ("STORAGE_TIERING_LOCAL_BYTES_MAX", "1"),
+        ("STORAGE_TIERING_AGE_THRESHOLD_SECS", "0"),
+    ];
+    let node = node(dir.path(), &tiered);
+    assert!(json(&run("events --count 10 --json", &node.url()).await)["lasting_records_per_sec"].is_null());
+    assert_eq!(node.status().unwrap()["records"]["sealed"], 0);
+    let report = json(&run("events --count 10000 --lasting --json", &node.url()).await);
+    let status = node.status().unwrap();
+    assert!(
+        report["lasting_records_per_sec"].as_f64().unwrap() < report["records_per_sec"].as_f64().unwrap()
+    );
+    assert!(
+        status["records"]["archived"] == 10_010 && status["archive"]["cold_segments"].as_u64() > Some(0),
+        "{status}"
+    );
 }

@@ -37,7 +37,7 @@ async fn a_page_is_written_beside_the_table() {
     let page = dir.path().join("page.html");
     let path = page.to_str().unwrap();
     let output = loadgen(&["put", "--url", &url, "--count", "300", "--quiet", "--report", path]).await;
-    assert!(output.status.success() && stderr(&output).is_empty());
+    assert!(output.status.success() && crate::tool::stderr(&output).is_empty());
     let table = String::from_utf8(output.stdout).unwrap();
     for line in ["throughput   ", "  writes ", "300 requests", "server       http://127.0.0.1:", "    apply "]
     {

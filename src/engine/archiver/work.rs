@@ -75,21 +75,16 @@ pub(super) struct Upload {
     pub(super) next: Option<(Arc<Segment>, Staging)>,
 }
 
-/// What became of a segment that was to be archived.
+/// A segment that is in the archive.
 #[derive(Debug)]
-pub(super) enum Added {
-    /// The segment is in the archive.
-    Archived {
-        /// Where the manifest ends now.
-        tip: Tip,
-        object: ObjectRef,
-        /// Whether this node has uploaded it; else it was there.
-        is_new: bool,
-        /// The object of the next segment.
-        ahead: Option<Uploaded>,
-    },
-    /// The store is not the one that it was.
-    OtherStore,
+pub(super) struct Added {
+    /// Where the manifest ends now.
+    pub(super) tip: Tip,
+    pub(super) object: ObjectRef,
+    /// Whether this node has uploaded it; else it was there.
+    pub(super) is_new: bool,
+    /// The object of the next segment.
+    pub(super) ahead: Option<Uploaded>,
 }
 
 /// Finds out what a store is. Where this node has archived before it begins no archive a second time; `has_left` is whether
@@ -177,13 +172,18 @@ pub(super) fn other_ledger(id: SegmentId) -> Error {
 }
 
 /// Archives a segment, which follows `before`. One whose file has left is in the store already: it has lost its
-/// entry, and gets it again.
-pub(super) async fn add(target: Target, manifest: Manifest, mut tip: Tip, upload: Upload) -> Result<Added> {
+/// entry, and gets it again. None if the store is not the one that it was.
+pub(super) async fn add(
+    target: Target,
+    manifest: Manifest,
+    mut tip: Tip,
+    upload: Upload,
+) -> Result<Option<Added>> {
     let Upload { segment, before, checkpoints, staging, ahead, next } = upload;
     let id = segment.summary().id();
     // A cluster that claims the archive after this has an epoch of its own, which this upload does not touch.
     if ahead.is_none() && !target.claim().await? {
-        return Ok(Added::OtherStore);
+        return Ok(None);
     }
     // What a leader before has archived may have been sealed here since it was read.
     if !before.map_or(tip.digest == [0; 32], |before| before.is_known_as(&tip.digest)) {
@@ -203,7 +203,7 @@ pub(super) async fn add(target: Target, manifest: Manifest, mut tip: Tip, upload
     let (entry, ahead) = manifest
         .add_before(&mut tip, segment.summary(), &checkpoints, source, pack_next, target.is_claimed())
         .await?;
-    Ok(Added::Archived { tip, object: entry.object, is_new, ahead })
+    Ok(Some(Added { tip, object: entry.object, is_new, ahead }))
 }
 
 /// Which store it is, by its marker.

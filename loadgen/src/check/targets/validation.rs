@@ -44,6 +44,12 @@ impl Target {
                     .to_owned(),
             );
         }
+        if self.lasting_records_per_sec_min.is_some()
+            && (self.fleet || !matches!(self.kind, Kind::Events | Kind::Bulk))
+        {
+            return Err("lasting_records_per_sec_min: expected kind = \"events\" or \"bulk\", without fleet"
+                .to_owned());
+        }
         if self.quiet_p99_ms_max.is_some() && !self.fleet {
             return Err("quiet_p99_ms_max: expected kind = \"events\" and fleet = true".to_owned());
         }

@@ -82,7 +82,7 @@ impl Archive {
             segment,
         };
         let add = add(self.target(), self.manifest()?, tip, upload);
-        let Added::Archived { tip, object, is_new, ahead } = self.deps.executor.run(add).await? else {
+        let Some(Added { tip, object, is_new, ahead }) = self.deps.executor.run(add).await? else {
             self.other_store();
             return Ok(None);
         };

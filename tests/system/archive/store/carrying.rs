@@ -176,13 +176,13 @@ fn a_store_without_earlier_epochs_has_nothing_to_carry() {
     });
 }
 
-const ROUND_TRIP: Duration = Duration::from_millis(30);
+pub const ROUND_TRIP: Duration = Duration::from_millis(30);
 
 /// A bucket that is far away, lists in short pages, and answers only so many more requests.
 #[derive(Debug)]
-struct Distant {
-    store: Arc<dyn Store>,
-    answers_left: AtomicU64,
+pub struct Distant {
+    pub store: Arc<dyn Store>,
+    pub answers_left: AtomicU64,
 }
 
 impl Distant {

@@ -13,6 +13,7 @@ mod forked;
 mod ledger;
 mod links;
 mod objects;
+mod overlap;
 mod proxy;
 mod recovering;
 mod restoring;

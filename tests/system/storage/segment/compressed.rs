@@ -114,6 +114,25 @@ fn segments_of_older_feature_levels_are_stored_as_their_release_stores_them() {
     assert!(object == copy_of(&file, Packing::Lz4) && copy_of(&object, Packing::AsSealed) == file);
 }
 
+/// Eviction decodes only the blocks that differ from the local file's.
+#[test]
+fn an_original_hides_no_damage_of_its_copy_and_adds_none() {
+    let model: Model = (0..40).map(|n| put(&format!("stream/{n:016x}"), &[b'a'; 50])).collect();
+    let file = sealed(&model, Packing::Fast);
+    let (whole, mut found) = (open_bytes(file.clone()).unwrap(), 0);
+    for at in 0..file.len() {
+        let mut bytes = file.clone();
+        bytes[at] ^= 1;
+        let Ok(damaged) = open_bytes(bytes) else { continue };
+        whole.check_blocks_beside(Some(&damaged)).unwrap();
+        for original in [&whole, &damaged] {
+            assert_eq!(damaged.check_blocks_beside(Some(original)), damaged.check_blocks(), "byte {at}");
+        }
+        found += u32::from(damaged.check_blocks().is_err());
+    }
+    assert!(found > 100, "{found}");
+}
+
 #[test]
 fn a_flip_of_any_bit_of_a_compressed_file_or_its_stub_is_named() {
     let model: Model = (0..40).map(|n| put(&format!("stream/{n:016x}"), &[b'a'; 50])).collect();
