@@ -275,7 +275,7 @@ impl Measured {
         self.refused.values().chain(self.unknown.values()).sum::<u64>() + self.not_sent
     }
 
-    /// Requests that found no server to connect to.
+    /// Attempts to connect that have failed. They are no requests: another connection may have sent those.
     #[must_use]
     pub fn not_connected(&self) -> u64 {
         self.refused.iter().filter(|(kind, _)| kind.starts_with(NOT_CONNECTED)).map(|(_, count)| count).sum()
@@ -284,9 +284,8 @@ impl Measured {
     /// Whether a run at a fixed rate has sent under half of its requests.
     #[must_use]
     pub fn misses_its_rate(&self) -> bool {
-        self.plan.get("rate").is_some_and(Json::is_number)
-            && 2 * (self.not_sent + self.not_connected())
-                > self.requests() + self.precondition_failed + self.failed()
+        let failed = self.failed() - self.not_sent - self.not_connected();
+        self.not_sent > self.requests() + self.precondition_failed + failed
     }
 
     /// The latency that this share of the reads and of the writes did not exceed, whichever is longer.
@@ -516,10 +515,9 @@ mod tests {
     #[test]
     fn a_server_that_dies_early_fails_a_run_at_a_fixed_rate_and_is_named() {
         let mut run = crate::report::tests::measured();
-        run.plan.insert("rate".to_owned(), 100.into());
-        run.refused.insert(format!("{NOT_CONNECTED}connection refused"), 50);
+        run.refused.insert(format!("{NOT_CONNECTED}connection refused"), 1_000_000);
         assert!(!run.misses_its_rate());
-        run.not_sent = run.requests() + run.precondition_failed;
+        run.not_sent = 2 * run.requests();
         assert!(run.misses_its_rate() && !crate::report::why_not_sent(&run).contains("generator"));
     }
 }

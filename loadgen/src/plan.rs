@@ -10,8 +10,8 @@ use serde_json::{Map, Value as Json};
 
 use crate::{
     args::{
-        BulkArgs, CasArgs, Command, Common, Consistency, EventsArgs, GetArgs, MixedArgs, PutArgs, Reads,
-        Truthful, Values,
+        BulkArgs, CasArgs, Command, Common, Consistency, EventsArgs, Footprint, GetArgs, MixedArgs, PutArgs,
+        Reads, Truthful, Values,
     },
     corpus::{Corpus, Input},
     fleet,
@@ -133,7 +133,7 @@ fn bulk(args: &BulkArgs) -> Result<Task, String> {
     let workload = Workload::Bulk { records, format: args.format.unwrap_or(Format::Binary) };
     let parts = Parts { name: "bulk", workload, values, reads: None, truthful, fill: false };
     let mut task = batch_task(common, parts, args.file.as_deref())?;
-    (task.storage, task.lasting) = (args.footprint.storage, args.footprint.storage || args.footprint.lasting);
+    add_footprint(&mut task, &args.footprint);
     if let Some(batches) = args.append {
         if common.protocol != Protocol::Grpc {
             return Err("--append needs --protocol grpc".to_owned());
@@ -204,7 +204,7 @@ pub fn events(args: &EventsArgs) -> Result<Task, String> {
         task.plan.stream = Some(args.stream.clone());
         task.about.insert("stream".to_owned(), args.stream.to_string().into());
     }
-    (task.storage, task.lasting) = (args.footprint.storage, args.footprint.storage || args.footprint.lasting);
+    add_footprint(&mut task, &args.footprint);
     if args.fleet {
         task.plan.connections = common.connections.map_or(fleet::BUSY_SENDERS, usize::from);
         task.about.insert("connections".to_owned(), task.plan.connections.into());
@@ -444,6 +444,14 @@ pub fn filling(plan: &Plan) -> Plan {
         keep: false,
         journal: None,
         ..plan.clone()
+    }
+}
+
+fn add_footprint(task: &mut Task, footprint: &Footprint) {
+    (task.storage, task.lasting) = (footprint.storage, footprint.storage || footprint.lasting);
+    // The seal has to follow all of the run's writes.
+    if task.lasting {
+        task.plan.last_answers = task.plan.timeout;
     }
 }
 

@@ -23,8 +23,8 @@ const CHECK_WITHIN: Duration = Duration::from_secs(3);
 
 const BY_ARRIVAL: &str = ". Times mean arrival unless a time field is set or given with --time-field";
 
-const BY_STREAMS_FIELD: &str = "the period selects by time of arrival, but the stream's time field has matches in it: omit --arrival \
-     (with scribe export: use --by time)";
+const BY_STREAMS_FIELD: &str = "the period selects by time of arrival, but the stream's time field has matches in it: use --by time \
+     with scribe export, or omit --arrival with scribe search";
 
 /// `sender="ann"`, where the name lacks its id.
 static SENDER: LazyLock<Option<Regex>> =

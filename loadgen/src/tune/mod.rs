@@ -180,7 +180,11 @@ impl Bench for OnNodes<'_> {
         let name = if settings.is_empty() { self.profile.to_owned() } else { name(settings) };
         note(&match &figures {
             Ok(figures) => {
-                format!("{name}: {} {}", units::short(self.trial.goal.own(figures)), self.trial.goal.figure())
+                format!(
+                    "{name}: {} ({})",
+                    units::short(self.trial.goal.own(figures)),
+                    self.trial.goal.figure()
+                )
             }
             Err(why) => format!("{name}: {why}"),
         });

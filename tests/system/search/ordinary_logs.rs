@@ -136,7 +136,7 @@ fn a_users_day_is_found_in_nginx_postgresql_and_dotted_json() {
         assert_eq!(site.scribe(&["streams", "set", stream, "--time-field", field], 0).1, "");
         assert_eq!(site.scribe(&question, 0), (count.to_owned(), String::new()));
         let (_, said) = site.scribe(&[&["export", "--stream", stream][..], &day[..4]].concat(), 0);
-        assert!(said.contains("use --by time)") && !said.contains("--time-field"), "{said}");
+        assert!(said.contains("use --by time with") && !said.contains("--time-field"), "{said}");
     }
     assert!(
         search(&site, &["--stream", "app", "-n", "1", "--columns", "user.name,__line__"], true)

@@ -220,9 +220,10 @@ impl Server {
         }
         if !is_key {
             request.extensions_mut().insert(caller.scope.clone());
+            let advice = route::advice_for(request.uri().path());
             // Boxed by axum anyway; nothing of it weighs on the raw path's future.
             let response = self.router.call(request.map(route::boxed)).await;
-            return response.map_or_else(|never| match never {}, |response| route::finish(response, route));
+            return response.map_or_else(|never| match never {}, |response| route::finish(response, advice));
         }
         if let Some(redirect) = ui::redirect_home(&request) {
             return redirect;

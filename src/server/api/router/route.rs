@@ -248,21 +248,25 @@ fn keep_connection(from: &Response, to: &mut Response) {
     }
 }
 
+/// What a client may have meant who gets 405 at this path.
+pub(crate) fn advice_for(path: &str) -> &'static str {
+    match path {
+        "/api/v1/events" | "/api/v1/events/" => {
+            "; to send events, name their stream: POST /api/v1/events/{stream}"
+        }
+        _ if path.starts_with("/api/") => "",
+        _ => "; for a key of this name, use /api/v1/kv/ followed by the name",
+    }
+}
+
 /// Gives the router's own 405 a document.
-pub(crate) fn finish(response: Response, route: &str) -> Response {
+pub(crate) fn finish(response: Response, advice: &str) -> Response {
     if response.status() != hyper::StatusCode::METHOD_NOT_ALLOWED
         || response.headers().contains_key("content-type")
     {
         return response;
     }
     let allow = response.headers().get(ALLOW).and_then(|allow| allow.to_str().ok()).unwrap_or_default();
-    let advice = match route {
-        "/api/v1/events" | "/api/v1/events/" => {
-            "; to send events, name their stream: POST /api/v1/events/{stream}"
-        }
-        _ if route.starts_with("/api/") => "",
-        _ => "; for a key of this name, use /api/v1/kv/ followed by the name",
-    };
     let problem = Problem::method_not_allowed(&allow.replace(',', ", "));
     let detail = format!("{}{advice}", problem.detail());
     let mut answer = problem.with_detail(detail).into_response();
