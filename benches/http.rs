@@ -2,7 +2,7 @@
 //!
 //! Why: `path` measures what a record costs, and adds nothing up; here hops between tasks and threads, the
 //! HTTP server and the disk's sync are in the figure. One connection and one request at a time, so nothing
-//! is hidden by batching. Run with `cargo bench --bench http`; the disk is that of `TMPDIR`.
+//! is hidden by batching. Run with `cargo bench --bench http_api`; the disk is that of `TMPDIR`.
 
 use std::{
     io::{Read, Write},

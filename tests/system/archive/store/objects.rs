@@ -24,7 +24,7 @@ use super::{
 
 const PACKINGS: [Packing; 4] = [Packing::None, Packing::Lz4, Packing::Zstd(1), Packing::Zstd(9)];
 
-fn stage(ledger: &Ledger, segment: &Segment, packing: Packing, epoch: Epoch) -> Result<Staged> {
+pub fn stage(ledger: &Ledger, segment: &Segment, packing: Packing, epoch: Epoch) -> Result<Staged> {
     let path = Path::new("/staging/segment.pack");
     Staged::pack(Arc::new(ledger.io.clone()), segment, packing, epoch, path)
 }
