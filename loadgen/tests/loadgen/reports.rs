@@ -24,7 +24,7 @@ async fn a_report_says_what_the_server_counted_from_the_first_request_on() {
         assert_eq!((&server["syncs"], &server["stages"][0]["count"]), (&50.into(), &5_000.into()));
         assert_eq!(server["pid"], std::process::id());
         // Later runs warn of the records of the earlier ones.
-        let said = String::from_utf8_lossy(&output.stderr);
+        let said = crate::tool::stderr(&output);
         assert_eq!(said.lines().count(), usize::from(run > 0), "{said}");
     }
 }
