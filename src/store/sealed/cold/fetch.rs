@@ -28,6 +28,7 @@ use std::{
 };
 
 use base::{
+    backoff::LogThrottle,
     memory::Limit,
     quota::{Claim, Holder, Quota, Resource},
     runtime::{Tasks, without_blocking_others},
@@ -109,6 +110,8 @@ struct Inner {
     downloaded_bytes: AtomicU64,
     errors: AtomicU64,
     breaker: Mutex<Breaker>,
+    /// One object may keep failing between downloads that succeed.
+    logged: Mutex<LogThrottle>,
 }
 
 #[derive(Default)]
@@ -187,6 +190,7 @@ impl RemoteBlocks {
             downloaded_bytes,
             errors,
             breaker: Mutex::default(),
+            logged: Mutex::new(LogThrottle::new(64, Duration::from_secs(3_600))),
         });
         Self(inner, Holder::UNLIMITED)
     }
@@ -612,7 +616,8 @@ impl Inner {
             why,
             describe: describe.clone(),
             is_silence,
-        }) {
+        }) && self.logged.lock().is_new(&describe)
+        {
             base::warn!("{describe}; further errors are not logged until a download succeeds");
         }
         Error::new(Code::Unavailable, describe).retry_after(REST).of_store(error.store_cause())
