@@ -8,12 +8,20 @@ use proof::types::TimestampMs;
 use serde_json::Value;
 
 use super::{
-    Grants, Identity, TokenRules, TokenVerifier,
+    Grants, Identity, Source, TokenRules, TokenVerifier,
     key::KeyHash,
     subjects::{Subjects, is_subject},
     token::{Mapping, claim, texts, unverified_claims},
 };
 
+/// What the names of people begin with.
+pub(super) const NAME_PREFIX: &str = "oidc:";
+
+/// The claims that name the application a token was issued to: OpenID Connect's, Entra ID's in version 1, Okta's, and RFC 9068's.
+const CLIENT_CLAIMS: [&str; 4] = ["azp", "appid", "cid", "client_id"];
+
+const UNVERIFIED: &str =
+    "the identity provider marks the token's email address as unverified (email_verified)";
 const NO_CLAIM: &str = "the token has no groups claim. Have the identity provider send the groups, or correct \
                         security.oidc.groups_claim";
 const NO_GROUP: &str = "none of the token's groups is listed in security.oidc.groups";
@@ -50,8 +58,31 @@ impl OidcRules {
         &self.token.issuer
     }
 
+    /// An audience alone does not show that: a provider may add ours to the access tokens of any application that a person uses.
+    pub(super) fn check_issued_to_us(&self, header: &Value, claims: &Value) -> Result<(), &'static str> {
+        let kind = header["typ"].as_str().unwrap_or_default().to_ascii_lowercase();
+        if matches!(kind.trim_start_matches("application/"), "at+jwt" | "logout+jwt") {
+            return Err("this token is not an ID token (typ): have the sign-in proxy pass the ID token");
+        }
+        let ours = self.token.audience.as_str();
+        if CLIENT_CLAIMS.iter().any(|name| !claims[name].is_null() && claims[name] != ours) {
+            return Err(
+                "this token was issued to another application (azp, appid, cid or client_id is not security.oidc.audience)",
+            );
+        }
+        if claims["azp"].is_null() && texts(&claims["aud"]).any(|audience| audience != ours) {
+            return Err(
+                "this token has several audiences (aud), and does not name the application that it was issued to (azp)",
+            );
+        }
+        Ok(())
+    }
+
     /// The grants of all listed groups in a claim. A group's own name grants nothing.
-    pub(super) fn grants(&self, groups: Option<&Value>) -> Grants {
+    pub(super) fn grants(&self, claims: &Value, groups: Option<&Value>) -> Grants {
+        if is_unverified(claims, &self.token.roles_claim) {
+            return Grants::none(UNVERIFIED);
+        }
         let Some(groups) = groups.filter(|groups| !groups.is_null()) else { return Grants::none(NO_CLAIM) };
         let roles = BTreeSet::from_iter(texts(groups).filter_map(|group| self.groups.role_of(group)));
         if roles.is_empty() { Grants::none(NO_GROUP) } else { Grants::among(roles.into_iter()) }
@@ -59,11 +90,23 @@ impl OidcRules {
 
     /// The value of the name's claim, or else the subject.
     pub(super) fn name<'a>(&self, claims: &'a Value, subject: &'a str) -> &'a str {
-        // Some providers send the flag as a string.
-        let verified = &claims["email_verified"];
-        let is_doubtful = self.name_claim == "email" && (*verified == false || *verified == "false");
         let name = claim(claims, &self.name_claim).and_then(Value::as_str);
-        name.filter(|name| is_subject(name) && !is_doubtful).unwrap_or(subject)
+        name.filter(|name| is_subject(name) && !is_unverified(claims, &self.name_claim)).unwrap_or(subject)
+    }
+}
+
+/// Whether the claim with this name is an address that anybody may have typed in.
+fn is_unverified(claims: &Value, name: &str) -> bool {
+    // Some providers send the flag as a string.
+    name == "email" && (claims["email_verified"] == false || claims["email_verified"] == "false")
+}
+
+impl Identity {
+    /// Whether this is a person with a token of `[security.oidc]`, which a proxy adds to every request of their browser.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_signed_in(&self) -> bool {
+        matches!(self.source, Source::Token(_)) && self.name.starts_with(NAME_PREFIX)
     }
 }
 
@@ -203,6 +246,93 @@ mod tests {
         for (claims, why) in [(json!({}), NO_CLAIM), (json!({"groups": "x ledger-admins"}), NO_GROUP)] {
             let refusal = Scope::Of(identity(&claims)).admit(Need::Identity).unwrap_err();
             assert_eq!(refusal.message(), format!("oidc:ann has no grants: {why}"));
+        }
+    }
+
+    /// The shapes follow each provider's documentation. Our client ID is "ledger", and another application's is "wiki".
+    #[test]
+    fn only_a_token_that_was_issued_to_the_ledger_has_a_persons_rights() {
+        let file = TokenVerifier::new(&jwks("one"), rules("idp", "sub").token).unwrap();
+        for (shape, typ, is_ours, claims) in [
+            ("Entra ID, ID token 2.0", Some("JWT"), true, json!({"ver": "2.0", "tid": "t", "nonce": "n"})),
+            ("Entra ID, ID token 1.0", Some("JWT"), true, json!({"ver": "1.0", "unique_name": "u17"})),
+            (
+                "Entra ID, access token 2.0",
+                Some("JWT"),
+                false,
+                json!({"azp": "wiki", "azpacr": "1", "scp": "read"}),
+            ),
+            (
+                "Entra ID, access token 1.0",
+                Some("JWT"),
+                false,
+                json!({"appid": "wiki", "appidacr": "1", "scp": "read"}),
+            ),
+            ("Okta, ID token", None, true, json!({"ver": 1, "jti": "ID.1", "amr": ["pwd"], "at_hash": "h"})),
+            (
+                "Okta, access token",
+                None,
+                false,
+                json!({"ver": 1, "jti": "AT.1", "cid": "wiki", "scp": ["openid"]}),
+            ),
+            ("Google, ID token", Some("JWT"), true, json!({"azp": "ledger", "hd": "example.com"})),
+            ("Google, ID token of another client", Some("JWT"), false, json!({"azp": "wiki"})),
+            ("Keycloak, ID token", Some("JWT"), true, json!({"typ": "ID", "azp": "ledger"})),
+            (
+                "Keycloak, ID token with an audience mapper",
+                Some("JWT"),
+                true,
+                json!({"aud": ["ledger", "api"], "azp": "ledger"}),
+            ),
+            (
+                "Keycloak, access token",
+                Some("JWT"),
+                false,
+                json!({"typ": "Bearer", "aud": ["ledger", "account"], "azp": "wiki"}),
+            ),
+            ("Keycloak, logout token", Some("logout+jwt"), false, json!({"typ": "Logout"})),
+            ("Auth0, ID token", Some("JWT"), true, json!({"sid": "s", "nonce": "n"})),
+            (
+                "Auth0, access token",
+                Some("JWT"),
+                false,
+                json!({"aud": ["ledger", "idp/userinfo"], "azp": "wiki"}),
+            ),
+            ("Auth0, access token of RFC 9068", Some("at+jwt"), false, json!({"client_id": "ledger"})),
+            ("Cognito, ID token", None, true, json!({"token_use": "id", "cognito:username": "u17"})),
+            (
+                "Cognito, access token for a resource",
+                None,
+                false,
+                json!({"token_use": "access", "client_id": "wiki"}),
+            ),
+            ("one audience in a list", None, true, json!({"aud": ["ledger"]})),
+            ("several audiences without azp", None, false, json!({"aud": ["wiki", "ledger"]})),
+            ("a full media type", Some("application/AT+JWT"), false, json!({})),
+        ] {
+            let token = token(&json!({"alg": "EdDSA", "typ": typ}), &claims);
+            let (token, hash) = (token.as_bytes(), &key::hash(token.as_bytes()));
+            let verdict = provider().verify((token, hash), Some(&file), 0).unwrap();
+            assert_eq!(verdict.is_ok_and(|person| person.has_signed_in()), is_ours, "{shape}");
+            assert!(
+                !file.verify(token, hash, 0).unwrap().has_signed_in(),
+                "jwks_path takes access tokens: {shape}"
+            );
+        }
+    }
+
+    #[test]
+    fn an_unverified_address_is_no_group() {
+        let mut rules = rules("idp", "sub");
+        rules.token.roles_claim = "email".into();
+        rules.groups.add("u17@example.com:admin").unwrap();
+        let provider = Provider::new(rules, None).with_keys(&jwks("one")).unwrap();
+        for (flag, is_admin) in
+            [(json!(null), true), (json!(true), true), (json!(false), false), (json!("false"), false)]
+        {
+            let person =
+                verdict(&provider, None, &json!({"email": "u17@example.com", "email_verified": flag}));
+            assert_eq!(person.unwrap().unwrap().grants.fulfil(Need::Write), is_admin, "{flag}");
         }
     }
 

@@ -14,7 +14,7 @@ use super::{
     Grants, Identity, Source,
     jwk::{PublicKey, no_key_for},
     key::{self, KeyHash},
-    oidc::{OidcRules, Refusal},
+    oidc::{NAME_PREFIX, OidcRules, Refusal},
     subjects::{Subjects, is_subject},
 };
 
@@ -162,12 +162,13 @@ impl TokenVerifier {
         let signer = self.signers.iter().find(has_signed);
         let signer = signer
             .ok_or(Refusal::UnknownKey("this token is not signed by any key in security.auth.jwks_path"))?;
-        Ok(self.rules.identity(
-            &decode_json(claims)?,
-            &self.mapping,
-            Source::Token(signer.fingerprint),
-            now_ms,
-        )?)
+        let claims = decode_json(claims)?;
+        let identity =
+            self.rules.identity(&claims, &self.mapping, Source::Token(signer.fingerprint), now_ms)?;
+        if let Mapping::Groups(rules) = &self.mapping {
+            rules.check_issued_to_us(&header, &claims)?;
+        }
+        Ok(identity)
     }
 
     /// The issuer whose tokens it accepts.
@@ -180,8 +181,9 @@ impl TokenVerifier {
 /// Verifiers are equal if they accept the same tokens.
 impl PartialEq for TokenVerifier {
     fn eq(&self, other: &Self) -> bool {
-        let fingerprint = |signer: &Signer| signer.fingerprint;
-        self.signers.iter().map(fingerprint).eq(other.signers.iter().map(fingerprint))
+        let covers =
+            |one: &Self, other: &Self| other.signers.iter().all(|signer| one.trusts(&signer.fingerprint));
+        covers(self, other) && covers(other, self)
     }
 }
 
@@ -220,7 +222,9 @@ impl TokenRules {
         let roles = claim(claims, &self.roles_claim);
         // No key's name has a colon, so no subject can pass for one.
         let (name, grants) = match mapping {
-            Mapping::Groups(rules) => (format!("oidc:{}", rules.name(claims, subject)), rules.grants(roles)),
+            Mapping::Groups(rules) => {
+                (format!("{NAME_PREFIX}{}", rules.name(claims, subject)), rules.grants(claims, roles))
+            }
             Mapping::Roles(subjects) => {
                 let listed = subjects.role_of(subject);
                 let grants = match roles {
@@ -338,6 +342,17 @@ pub(super) mod tests {
         ] {
             assert!(verdict(&verifier(), &token(&header, &json!({})), NOW_SECS).contains(says), "{header}");
         }
+    }
+
+    #[test]
+    fn the_order_of_keys_is_no_change() {
+        let of = |kids: &[&str]| {
+            let keys =
+                Vec::from_iter(kids.iter().map(|kid| jwks(kid).parse::<Value>().unwrap()["keys"][1].take()));
+            TokenVerifier::new(&json!({ "keys": keys }).to_string(), rules()).unwrap()
+        };
+        assert!(of(&["a", "b"]) == of(&["b", "a"]));
+        assert!(of(&["a", "b"]) != of(&["a"]) && of(&["a"]) != of(&["a", "b"]));
     }
 
     #[test]

@@ -119,3 +119,37 @@ fn an_outage_of_the_provider_stops_neither_the_node_nor_its_keys() {
     me(&node, &person).is(401);
     wait_for_gauge(0);
 }
+
+#[test]
+fn a_listed_page_writes_with_its_own_key_but_not_as_the_person_who_visits_it() {
+    const WIKI: (&str, &str) = ("Origin", "https://wiki.example.com");
+    const OWN: (&str, &str) = ("Origin", "https://ledger.example.com");
+    let (home, idp) = (tempfile::tempdir().unwrap(), provider(&Arc::new(Mutex::new(Some(jwks(1))))));
+    let spec = configured(home.path(), &settings(&idp.url, "admin", ""));
+    let node = spec.with(&[("SECURITY_CORS_ORIGINS", &format!("{},{}", WIKI.1, OWN.1))]).start_ready();
+    let (person, key) = (token(1, &idp.url), first_admin(&node));
+    for (credentials, headers, status) in [
+        (&person, &[WIKI, ("Sec-Fetch-Site", "same-site")][..], 403),
+        (&person, &[WIKI, ("X-Forwarded-Host", "ledger.example.com")], 403),
+        (&key, &[WIKI, ("Sec-Fetch-Site", "same-site")], 200),
+        (&person, &[OWN, ("Sec-Fetch-Site", "same-origin")], 200),
+        (&person, &[OWN, ("X-Forwarded-Host", "ledger.example.com")], 200),
+        (&person, &[], 200),
+    ] {
+        let bearer = format!("Bearer {credentials}");
+        node.call(
+            "POST",
+            "/api/v1/events/notes",
+            &[headers, &[("Authorization", &bearer)]].concat(),
+            b"note",
+        )
+        .is(status);
+    }
+
+    wait_until("a digest has to wait", || {
+        call(&node, &key, "POST", "/api/v1/proofs/streams/notes", "").status == 429
+    });
+    let _ = node.try_call("GET", "/ui", &[("X-Forwarded-Groups", &"group,".repeat(6_000))], b"");
+    node.wait_says("--oidc-groups-claim none");
+    assert!(!node.said().contains("rate_limit_exceeded"));
+}

@@ -15,6 +15,8 @@ export const ACCOUNTS = {
   operator: ['ledger-admins'],
   'wiki-admin': ['admin', 'read-only', 'Security', 'security team'],
   guest: undefined,
+  // Entra ID sends up to 200 groups, each as a UUID.
+  'many-groups': [...Array.from({ length: 199 }, () => randomUUID()), 'Security Team'],
 };
 
 const LOGIN = `<!doctype html><title>Test provider</title><link rel="icon" href="data:,">

@@ -34,6 +34,11 @@ describe('sign-in', { concurrency: true }, () => {
     assert.deepEqual((await fetchIn(auditor, ME)).body.grants.split('+').sort(), ['monitor', 'read-only']);
     assert.equal((await fetchIn(auditor, STREAM, EVENT)).status, 403);
 
+    const inManyGroups = await signIn('many-groups');
+    await says(inManyGroups, '#state', 'Healthy');
+    assert.equal((await fetchIn(inManyGroups, ME)).body.name, 'oidc:many-groups@example.com');
+    await inManyGroups.close();
+
     for (const [account, reason] of [['wiki-admin', /none of/], ['guest', /no groups claim/]]) {
       const page = await signIn(account);
       await says(page, '#trouble', 'Access denied');

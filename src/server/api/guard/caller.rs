@@ -29,6 +29,9 @@ use crate::api::{
     timing::slow::Asked,
 };
 
+const NOT_OWN_PAGE: &str = "cross-origin write rejected: a signed-in person can write only from the ledger's own pages. If this is such a \
+                            page, have the reverse proxy forward the Host header with its port, or set X-Forwarded-Host";
+
 /// Who has made a request.
 #[derive(Debug)]
 pub(in crate::api) struct Caller {
@@ -41,6 +44,7 @@ pub(in crate::api) struct Caller {
     allowance: Option<Allowance>,
     /// Set once the request is admitted: refusals are free.
     meter: Option<Meter>,
+    is_admitted: bool,
 }
 
 impl Caller {
@@ -82,6 +86,7 @@ impl Guard {
             is_local: peer.to_canonical().is_loopback(),
             allowance: None,
             meter: None,
+            is_admitted: false,
         }
     }
 
@@ -90,6 +95,11 @@ impl Guard {
     /// # Errors
     /// 403 for a write that the page of another site has made; 429.
     pub(in crate::api) fn admit<B>(&self, caller: &mut Caller, request: &Request<B>) -> Result<(), Problem> {
+        // A listed page may use a key of its own, but not the token that a proxy adds for its visitor.
+        if matches!(&caller.scope, Scope::Of(identity) if identity.has_signed_in()) {
+            origin::check_strictly(request.method(), request.uri(), request.headers())
+                .map_err(|_| Problem::new(Code::Forbidden, NOT_OWN_PAGE))?;
+        }
         if !caller.sharing.is_allowed() {
             origin::check(request.method(), request.uri(), request.headers())?;
             if caller.is_local && matches!(caller.scope, Scope::Open) {
@@ -110,6 +120,7 @@ impl Guard {
             allowance.take(&caller.scope)?;
             caller.meter = allowance.meter();
         }
+        caller.is_admitted = true;
         Ok(())
     }
 
@@ -177,6 +188,12 @@ impl Guard {
         let kind = match status {
             StatusCode::UNAUTHORIZED => AuditEvent::AuthFailure,
             StatusCode::FORBIDDEN => AuditEvent::AuthzFailure,
+            // An export that follows another within a second waits for its digest. No configured limit was exceeded.
+            StatusCode::TOO_MANY_REQUESTS
+                if caller.is_admitted && asked.route.contains("/proofs/streams") =>
+            {
+                return;
+            }
             StatusCode::TOO_MANY_REQUESTS => AuditEvent::RateLimitExceeded,
             _ => return,
         };

@@ -19,6 +19,7 @@ use std::{
 
 use axum::response::IntoResponse;
 use base::{
+    backoff::LogThrottle,
     memory::{Slot, StreamAccount},
     tls::Stream,
 };
@@ -29,6 +30,7 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use proof::error::Code;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf},
@@ -234,6 +236,8 @@ async fn run_http1(
                     Box::pin(websocket::run(&shared, stream, &signs, messages, stop)).await;
                 } else if draining && ended.is_ok() {
                     conn.into_parts().io.into_inner().stream.close(SEES_THE_END_WITHIN).await;
+                } else if ended.is_err_and(|error| error.is_parse_too_large()) {
+                    warn_of_large_head(peer);
                 }
                 return;
             }
@@ -272,6 +276,19 @@ async fn run_http1(
         let problem = Problem::new(Code::Timeout, "timed out waiting for the request headers");
         shared.server.app.metrics.error(problem.slug());
         say_and_close(conn.into_parts().io.into_inner().stream, &problem).await;
+    }
+}
+
+/// hyper refuses such a request with an empty response, so only the log can say why.
+fn warn_of_large_head(peer: IpAddr) {
+    static LOGGED: Mutex<LogThrottle> = Mutex::new(LogThrottle::new(8, Duration::from_secs(60)));
+    if LOGGED.lock().is_new(&peer.to_string()) {
+        base::warn!(
+            %peer,
+            "refused a request with 431: its headers exceed {} KiB or {HEADERS_MAX} fields. If a person in many groups signs in, start \
+             oauth2-proxy with --oidc-groups-claim none, or have the identity provider send fewer groups",
+            HEAD_BYTES_MAX >> 10
+        );
     }
 }
 
