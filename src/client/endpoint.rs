@@ -1,4 +1,4 @@
-//! One URL of somebody else's service, such as a SIEM or an identity provider.
+//! One URL of somebody else's service, such as a SIEM, an identity provider, a witness or a collector of traces.
 //!
 //! It gets none of a ledger's keys, certificates or CAs. No redirect is followed, and no message has the URL's path or query,
 //! which can hold secrets. https goes through the proxy of `HTTPS_PROXY`, unless `NO_PROXY` names the host.
@@ -32,11 +32,12 @@ pub struct Endpoint {
     is_loopback: bool,
     /// `HOST:PORT`.
     proxy: Option<String>,
+    is_proxy_supported: bool,
 }
 
 impl Endpoint {
     /// # Errors
-    /// [`BAD_CALL`] for a URL that is not http or https, and for a proxy that is not http.
+    /// [`BAD_CALL`] for a URL that is not http or https.
     pub fn new(url: &str, timeout: Duration) -> Result<Self, ClientError> {
         let bad = |why: &str| ClientError::local(BAD_CALL, why);
         let invalid = || bad("invalid URL: expected https://HOST[:PORT]/PATH");
@@ -50,10 +51,8 @@ impl Endpoint {
         let mut client =
             Client::new(&format!("{scheme}://{authority}")).map_err(|_| invalid())?.with_timeout(timeout);
         let proxy = Matcher::from_env().intercept(&uri).filter(|_| scheme == "https");
-        if let Some(proxy) = &proxy {
-            if proxy.uri().scheme_str() != Some("http") {
-                return Err(bad("unsupported proxy: HTTPS_PROXY must be http://HOST:PORT"));
-            }
+        let is_proxy_supported = proxy.as_ref().is_none_or(|proxy| proxy.uri().scheme_str() == Some("http"));
+        if let Some(proxy) = proxy.as_ref().filter(|_| is_proxy_supported) {
             client.http = pool(&ClientTls::default(), false, Some(proxy))?;
         }
         Ok(Self {
@@ -63,7 +62,17 @@ impl Endpoint {
                 .map_or_else(|| uri.path().to_owned(), |query| format!("{}?{query}", uri.path())),
             is_loopback: is_loopback(authority.host().trim_matches(['[', ']'])),
             proxy: proxy.and_then(|proxy| proxy.uri().authority().map(ToString::to_string)),
+            is_proxy_supported,
         })
+    }
+
+    /// Every call checks this, so that such a proxy keeps no node from starting.
+    ///
+    /// # Errors
+    /// [`BAD_CALL`] for a proxy that is not http.
+    pub fn check_proxy(&self) -> Result<(), ClientError> {
+        let why = "unsupported proxy: HTTPS_PROXY must be http://HOST:PORT, or NO_PROXY must name this host";
+        if self.is_proxy_supported { Ok(()) } else { Err(ClientError::local(BAD_CALL, why)) }
     }
 
     #[must_use]
@@ -87,6 +96,7 @@ impl Endpoint {
         body: Bytes,
         bytes_max: usize,
     ) -> Result<(response::Parts, Bytes), ClientError> {
+        self.check_proxy()?;
         // Web application firewalls refuse requests without one.
         let agent = HeaderValue::from_static(concat!("scribe-ledger/", env!("CARGO_PKG_VERSION")));
         headers.entry(USER_AGENT).or_insert(agent);
@@ -94,6 +104,15 @@ impl Endpoint {
             .ask(method, &self.path, headers, body, bytes_max)
             .await
             .map_err(|error| self.reworded(error))
+    }
+
+    /// A POST without headers of its own. Gives the status and the body.
+    ///
+    /// # Errors
+    /// As [`Endpoint::call`].
+    pub async fn post(&self, body: Bytes, bytes_max: usize) -> Result<(u16, Bytes), ClientError> {
+        let (head, body) = self.call(Method::POST, HeaderMap::new(), body, bytes_max).await?;
+        Ok((head.status.as_u16(), body))
     }
 
     /// The error without advice that is about nodes and their clients' flags.
@@ -104,8 +123,10 @@ impl Endpoint {
                 ClientError::local(TIMED_OUT, format!("no response from {self} within {secs} s"))
             }
             UNREACHABLE => {
-                let why =
-                    error.without_node_hint().detail().replace("--cacert or SCRIBE_CACERT", "SSL_CERT_FILE");
+                let why = error.without_node_hint().detail().replace(
+                    "specify its CA with --cacert or SCRIBE_CACERT",
+                    "add its CA to the system's trust store (scribe forward also takes SSL_CERT_FILE)",
+                );
                 let why =
                     why.replace("pass --cert and --cert-key", "that is not supported for this connection");
                 ClientError::local(UNREACHABLE, why)
@@ -122,6 +143,12 @@ impl Endpoint {
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}://{}", self.client.scheme, self.client.authority)
+    }
+}
+
+impl fmt::Debug for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
     }
 }
 

@@ -585,20 +585,11 @@ impl Client {
     /// # Errors
     /// Only where nothing is answered, or more than `bytes_max`.
     pub async fn post(&self, path: &str, body: Bytes, bytes_max: usize) -> Result<(u16, Bytes), ClientError> {
-        let (parts, body) = self.post_with(path, HeaderMap::new(), body, bytes_max).await?;
+        let (parts, body) = self
+            .ask(Method::POST, path, HeaderMap::new(), body, bytes_max)
+            .await
+            .map_err(ClientError::without_node_hint)?;
         Ok((parts.status.as_u16(), body))
-    }
-
-    /// [`Client::post`] with headers.
-    #[doc(hidden)]
-    pub async fn post_with(
-        &self,
-        path: &str,
-        headers: HeaderMap,
-        body: Bytes,
-        bytes_max: usize,
-    ) -> Result<(response::Parts, Bytes), ClientError> {
-        self.ask(Method::POST, path, headers, body, bytes_max).await.map_err(ClientError::without_node_hint)
     }
 
     /// A GET with headers; gives whatever the server answers.

@@ -161,6 +161,33 @@ def proxy(site: Site) -> None:
             (site.refused, tunnels),
             f"with NO_PROXY={no_proxy}, the tunnels are {sorted(seen)}",
         )
+    node_behind_proxy(site, port)
+
+
+def node_behind_proxy(site: Site, port: int) -> None:
+    """The proxy refuses these tunnels, which lead to closed ports."""
+    witness, collector = (f"localhost:{free_port()}" for _ in range(2))
+    key = site.sh("scribe witness --dir witness --name notary.example/w1 --print-key").strip()
+    site.sh(
+        f"scribe-node --data-dir proxied --http-port {(own := free_port())} --raft-addr 127.0.0.1:0 &",
+        HTTPS_PROXY=f"http://127.0.0.1:{port}",
+        SCRIBE_LEDGER_WITNESSES=f"{key} https://{witness}",
+        SCRIBE_TRACING_ENDPOINT=f"https://{collector}",
+        SCRIBE_TRACING_SAMPLE_ONE_IN="1",
+    )
+    site.sh(f"until scribe --server http://127.0.0.1:{own} put key value; do sleep 0.1; done")
+    wait_for(lambda: all(f"CONNECT {each} " in Path("proxy.log").read_text() for each in (witness, collector)))
+    print("ok     a node calls its witness and its collector of traces through the proxy")
+
+
+def self_signed(site: Site) -> None:
+    port, forward = free_port(), site.block("webhook").replace("hook.state", "self-signed.state")
+    site.sh("openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=siem -keyout key.pem -out cert.pem")
+    site.sh(f"webhook -hooks hooks.yaml -ip 127.0.0.1 -port {port} -secure -cert cert.pem -key key.pem &")
+    wait_for(lambda: is_listening(port))
+    forward = forward.replace(f"http://127.0.0.1:{site.hook_port}", f"https://127.0.0.1:{port}")
+    site.sh(forward.replace(" &\n", " --once"), SSL_CERT_FILE="cert.pem")
+    print("ok     SSL_CERT_FILE may name a receiver's own certificate")
 
 
 def service(site: Site) -> None:
@@ -206,6 +233,8 @@ def play(site: Site) -> None:
         arrays(site)
     if has_webhook and can("the query for repeats", "duckdb"):
         repeats(site)
+    if has_webhook and can("a self-signed receiver", "openssl"):
+        self_signed(site)
     if can("forwarding through a proxy", "tinyproxy"):
         proxy(site)
     service(site)

@@ -118,10 +118,12 @@ pub fn server_name(authority: &str) -> io::Result<ServerName<'static>> {
 }
 
 /// Loaded at the first handshake that needs them, so that plain HTTP never pays for it.
-static SYSTEM_ROOTS: LazyLock<RootCertStore> = LazyLock::new(|| {
+/// `SSL_CERT_FILE` and `SSL_CERT_DIR` replace the system's store. The file may name a server's own certificate, as `--cacert` may.
+static SYSTEM_TRUST: LazyLock<Trust> = LazyLock::new(|| {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    roots
+    let file = std::env::var_os("SSL_CERT_FILE").and_then(|path| PemFile::read("SSL_CERT_FILE", path).ok());
+    Trust::File { roots, pinned: file.and_then(|file| file.certificates().ok()).unwrap_or_default() }
 });
 
 #[derive(Debug, Default)]
@@ -168,7 +170,9 @@ impl ServerCertVerifier for Trust {
             verify_server_name(&leaf, name)
         };
         match self {
-            Self::System => verify_chain(&SYSTEM_ROOTS)?,
+            Self::System => {
+                return SYSTEM_TRUST.verify_server_cert(leaf, intermediates, name, &[], now);
+            }
             Self::File { pinned, .. } if pinned.contains(leaf) => verify_pinned(leaf, name, now)?,
             Self::File { roots, .. } => verify_chain(roots)?,
             Self::Anybody => {}

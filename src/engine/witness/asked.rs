@@ -10,7 +10,7 @@ use base::{
     runtime::{HEAVY_BYTES, without_blocking_others},
 };
 use bytes::Bytes;
-use client::{Client, ClientError, split_url};
+use client::{ClientError, endpoint::Endpoint};
 use parking_lot::Mutex;
 use proof::{
     error::{Code, Error, Result},
@@ -96,8 +96,7 @@ struct Known {
 #[derive(Debug)]
 pub(super) struct Asked {
     address: WitnessAddress,
-    client: Client,
-    path: String,
+    endpoint: Endpoint,
     known: Mutex<Known>,
 }
 
@@ -106,9 +105,8 @@ const SAID_AFTER_FAILURES: u32 = 3;
 
 impl Asked {
     fn new(address: WitnessAddress) -> std::result::Result<Self, ClientError> {
-        let (server, prefix) = split_url(&address.url);
-        let client = Client::new(&server)?.with_timeout(ANSWER_PATIENCE);
-        Ok(Self { client, path: prefix + "/add-checkpoint", address, known: Mutex::default() })
+        let url = format!("{}/add-checkpoint", address.url.trim_end_matches('/'));
+        Ok(Self { endpoint: Endpoint::new(&url, ANSWER_PATIENCE)?, address, known: Mutex::default() })
     }
 
     /// Has a checkpoint cosigned.
@@ -146,8 +144,7 @@ impl Asked {
                 })?
                 .hashes;
             let submission = Submission { old_size, proof, checkpoint: note.clone() }.to_string();
-            let (status, body) =
-                self.client.post(&self.path, Bytes::from(submission), ANSWER_BYTES_MAX).await?;
+            let (status, body) = self.endpoint.post(Bytes::from(submission), ANSWER_BYTES_MAX).await?;
             let text = String::from_utf8_lossy(&body);
             match status {
                 200 => {

@@ -17,11 +17,14 @@ use base::{
     },
 };
 use bytes::Bytes;
-use client::{Client, endpoint::retry_after, split_url};
+use client::{
+    endpoint::{Endpoint, retry_after},
+    split_url,
+};
 use engine::node::NodeInfo;
 use futures_util::future::join;
 use hyper::{
-    HeaderMap,
+    HeaderMap, Method,
     header::{CONTENT_TYPE, HeaderValue},
 };
 use proof::error::{Code, Error, Result};
@@ -47,7 +50,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub(super) struct Exporter {
     pub tracer: Arc<Tracer>,
-    client: Client,
+    endpoint: Arc<Endpoint>,
     path: String,
     headers: HeaderMap,
     clock: Arc<dyn Clock>,
@@ -65,18 +68,12 @@ impl Exporter {
     pub fn new(env: &Env, config: &Config) -> Result<Option<Self>> {
         let Some(url) = config.tracing.url()? else { return Ok(None) };
         let (server, path) = split_url(&url);
-        let client = Client::new(&server)
+        let endpoint = Endpoint::new(&(server + &path), POST_TIMEOUT)
             .map_err(|error| Error::new(Code::InvalidConfig, format!("tracing.endpoint: {error}")))?;
         let mut headers = config.tracing.header_map()?;
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         let tracer = Arc::new(Tracer::new(env, config.tracing.sample_one_in));
-        Ok(Some(Self {
-            tracer,
-            client: client.with_timeout(POST_TIMEOUT),
-            path,
-            headers,
-            clock: env.clock.clone(),
-        }))
+        Ok(Some(Self { tracer, endpoint: Arc::new(endpoint), path, headers, clock: env.clock.clone() }))
     }
 
     pub fn start(self, node: NodeInfo, tasks: &Tasks) -> Exporting {
@@ -147,8 +144,7 @@ impl Exporter {
         let mut pauses = RETRY_PAUSES.into_iter();
         loop {
             sleep_until(*not_before).await;
-            let post =
-                self.client.post_with(&self.path, self.headers.clone(), body.clone(), ANSWER_BYTES_MAX);
+            let post = self.endpoint.call(Method::POST, self.headers.clone(), body.clone(), ANSWER_BYTES_MAX);
             let why = match post.await.map(|(parts, body)| (parts.status.as_u16(), parts.headers, body)) {
                 Ok((200..300, _, body)) => return Ok(body),
                 Ok((status @ (429 | 502..=504), headers, _)) => {
