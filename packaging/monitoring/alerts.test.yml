@@ -764,7 +764,11 @@ tests:
       - {series: 'vmalert_execution_errors_total{job="scribe-vmalert", instance="failing"}', values: '0 1x4 2x4 3x4 4x4'}
       - {series: 'vmalert_execution_errors_total{job="scribe-vmalert", instance="once"}', values: '0 1x19'}
     promql_expr_test:
-      - {expr: 'ALERTS{alertname="ScribeEventRulesFail", alertstate="firing"}', eval_time: 9m}
+      - {expr: 'ALERTS{alertname="ScribeEventRulesFail", alertstate="firing"}', eval_time: 1m}
+      - expr: 'ALERTS{alertname="ScribeEventRulesFail", alertstate="firing"}'
+        eval_time: 3m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeEventRulesFail", alertstate="firing", instance="down", job="scribe-vmalert", severity="warning"}', value: 1}
       - expr: 'ALERTS{alertname="ScribeEventRulesFail", alertstate="firing"}'
         eval_time: 12m
         exp_samples:

@@ -500,9 +500,10 @@ groups:
           summary: "No node answers /api/v1/metrics/streams, so a silent stream would go unnoticed"
           runbook: "Prometheus's page of targets has the error. 401, 403: use a key with the grant monitor. 400: there are over 10,000 streams, so scrape by prefix. 404: use the client port, not network.monitor_addr."
 
+      # The example rules look back five minutes, so a longer outage hides events. A single failure hides none.
       - alert: ScribeEventRulesFail
-        expr: up{job="scribe-vmalert"} == 0 or increase(vmalert_execution_errors_total{job="scribe-vmalert"}[6m]) > 0
-        for: 10m
+        expr: up{job="scribe-vmalert"} == 0 or changes(vmalert_execution_errors_total{job="scribe-vmalert"}[11m]) >= 2
+        for: 2m
         labels:
           severity: warning
         annotations:

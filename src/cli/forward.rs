@@ -1,12 +1,13 @@
 //! `scribe forward`: every matching event reaches a receiver in order, at least once, or the receiver is told why not.
 //!
 //! ```text
-//! ledger ─► source: search, gaps ─► a page of envelopes ─► receiver: send, halve, retry ─► state: the next position
+//! ledger ─► source: search, gaps ─► a page of envelopes ─► receiver, as `decision` says ─► state: the next position
 //! ```
 //!
 //! The ledger is the queue. At most three pages are read ahead of the one that is sent, so memory does not grow with the backlog. A position is saved
 //! only after the receiver has accepted everything before it.
 
+mod decision;
 mod envelope;
 mod gaps;
 mod headers;
@@ -102,8 +103,9 @@ impl ForwardArgs {
     }
 
     fn endpoint(&self, timeout: Duration) -> Result<Endpoint, Failure> {
-        let endpoint =
-            Endpoint::new(&self.to, timeout).map_err(|error| Failure::Usage(format!("--to: {error}")))?;
+        let endpoint = Endpoint::new(&self.to, timeout)
+            .and_then(|endpoint| endpoint.check_proxy().map(|()| endpoint))
+            .map_err(|error| Failure::Usage(format!("--to: {error}")))?;
         if !(endpoint.is_https() || endpoint.is_loopback() || self.plain) {
             let why = format!("--to: {endpoint} would get the events unencrypted: use https, or add --plain");
             return Err(Failure::Usage(why));

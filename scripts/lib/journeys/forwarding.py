@@ -147,8 +147,10 @@ class Handler(BaseHTTPRequestHandler):
             self.close_connection = True
             return
         self.send_response_only(status)
-        for name, value in {"Retry-After": "1", "Location": "/moved", "Content-Length": "0"}.items():
+        for name, value in {"Location": "/moved", "Content-Length": "0"}.items():
             self.send_header(name, value)
+        if status not in (403, 500):
+            self.send_header("Retry-After", "1")
         self.end_headers()
 
 

@@ -75,7 +75,7 @@ impl Envelopes {
                 // An event that cannot fit is not copied.
                 Some(event) if count > 0 && start + event.value.len() > REQUEST_BYTES_MAX => break,
                 Some(event) => {
-                    body.begin_event(event);
+                    body.begin_event(event, "");
                     write_content(&mut body.text, &event.value);
                 }
                 None => body.begin_gap(&self.gaps[at]),
@@ -91,10 +91,11 @@ impl Envelopes {
         (body.finish(), count)
     }
 
-    /// The request that says that an event was refused with this status.
+    /// The request that says that an event was refused with this status. Its id is its own, or a receiver that drops repeats would
+    /// drop the event if that arrives after all.
     pub fn refusal(&self, event: &Record, status: u16) -> Bytes {
         let mut body = Body::new(self, 0);
-        body.begin_event(event);
+        body.begin_event(event, &format!("-refused-{status}"));
         let _ = write!(body.text, r#","refused":{status}"#);
         body.text.extend_from_slice(self.layout.end());
         body.finish()
@@ -132,7 +133,7 @@ impl<'a> Body<'a> {
     }
 
     /// Writes all members but the content.
-    fn begin_event(&mut self, event: &Record) {
+    fn begin_event(&mut self, event: &Record, id_suffix: &str) {
         let (stream, ms, mut digits) =
             (stream_of(event).unwrap_or_default(), event.timestamp_ms, itoa::Buffer::new());
         if self.page.layout == Layout::Splunk {
@@ -145,7 +146,18 @@ impl<'a> Body<'a> {
         }
         self.begin_id();
         let (seq, time) = (digits.format(event.seq.0), self.time.text(ms));
-        for part in ["-", seq, r#"","stream":""#, stream, r#"","seq":"#, seq, r#","arrived":""#, time, "\""] {
+        for part in [
+            "-",
+            seq,
+            id_suffix,
+            r#"","stream":""#,
+            stream,
+            r#"","seq":"#,
+            seq,
+            r#","arrived":""#,
+            time,
+            "\"",
+        ] {
             self.text.extend_from_slice(part.as_bytes());
         }
         self.page.senders.of(event.seq).write_field(&mut self.text);
@@ -225,6 +237,7 @@ pub(super) mod tests {
             r#""arrived":"2026-03-01T12:00:00.023Z","sender":"web#1","#
         );
         assert_eq!(page.request(0, 9).0, format!("{gap}\n{head}\"event\":{{\"id\":  1e400}}}}}}\n"));
+        let head = head.replace("c-32", "c-32-refused-413");
         assert_eq!(page.refusal(page.event(1).unwrap(), 413), format!("{head}\"refused\":413}}}}\n"));
     }
 

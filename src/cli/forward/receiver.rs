@@ -6,16 +6,24 @@ use base::env::real::real_env;
 use bytes::Bytes;
 use client::{
     endpoint::{Endpoint, retry_after},
-    error::UNREACHABLE,
+    error::{BROKEN, TIMED_OUT},
 };
-use hyper::{Method, StatusCode};
+use hyper::Method;
+use proof::types::Record;
 use tokio::{
     sync::{mpsc, watch},
     time::{Instant, timeout},
 };
 
-use super::{envelope::Envelopes, headers::Headers, metrics::Metrics, retry::Retry, state::Position};
-use crate::cli::bar;
+use super::{
+    decision::{Attempts, HUNG_UP, Response, Sent, Step},
+    envelope::Envelopes,
+    headers::Headers,
+    metrics::Metrics,
+    retry::Retry,
+    state::Position,
+};
+use crate::cli::{bar, print::stream_of};
 
 /// Some receivers repeat the request in their response.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
@@ -23,8 +31,11 @@ const RESPONSE_BYTES_MAX: usize = 256 << 20;
 /// How much of a response is looked at for its reason.
 const REASON_BYTES_MAX: usize = 4 << 10;
 
-/// After a pause, an older page is read again, because its events may have been erased or have expired meanwhile.
+/// An older page is read again, because its events may have been erased or have expired meanwhile.
 const PAGE_AGE_MAX: Duration = Duration::from_secs(60);
+
+/// The pause within a run of attempts.
+const RUN_PAUSE: Duration = Duration::from_millis(100);
 
 /// The matches of a range of positions.
 pub(super) struct Page {
@@ -46,14 +57,20 @@ pub(super) enum Ended {
 
 /// What became of a request.
 #[derive(Debug)]
-pub(super) enum Outcome {
-    Accepted,
-    /// The receiver objects to the body: 400, 413 or 422, with the reason in its response.
-    Refused(StatusCode, String),
-    /// The receiver may have hung up or timed out because of the body's size.
-    Unanswered(String),
-    /// With the pause that the receiver asks for.
-    Failed(String, Option<Duration>),
+pub(super) struct Outcome {
+    response: Response,
+    /// For the log.
+    why: String,
+    /// What the receiver says of a body that it refuses. That may quote an event.
+    reason: String,
+    /// The pause that the receiver asks for.
+    asked: Option<Duration>,
+}
+
+impl Outcome {
+    const fn of(response: Response) -> Self {
+        Self { response, why: String::new(), reason: String::new(), asked: None }
+    }
 }
 
 /// Where requests go.
@@ -73,27 +90,37 @@ pub(super) struct Http {
 
 impl Destination for Http {
     async fn post(&self, body: Bytes) -> Outcome {
-        match self.endpoint.call(Method::POST, self.headers.for_request(), body, RESPONSE_BYTES_MAX).await {
-            Ok((head, _)) if head.status.is_success() => Outcome::Accepted,
-            Ok((head, body)) if matches!(head.status.as_u16(), 400 | 413 | 422) => Outcome::Refused(
-                head.status,
-                self.headers.without_secrets(&body[..body.len().min(REASON_BYTES_MAX)], &self.url),
-            ),
-            // The response's body is not shown: it often repeats the path or a token.
-            Ok((head, _)) => {
-                let advice = match head.status.as_u16() {
-                    300..=399 => "; redirects are not followed, so correct --to",
-                    401 | 403 => "; check the credentials in --header-file",
-                    404 | 405 => "; check the path in --to",
-                    415 => "; check --as",
-                    _ => "",
+        let (head, body) = match self
+            .endpoint
+            .call(Method::POST, self.headers.for_request(), body, RESPONSE_BYTES_MAX)
+            .await
+        {
+            Ok(answer) => answer,
+            Err(error) => {
+                let response = match error.slug() {
+                    BROKEN => Response::Refused(HUNG_UP),
+                    TIMED_OUT => Response::TimedOut,
+                    _ => Response::Unavailable,
                 };
-                let asked = retry_after(&head.headers, real_env().clock.now_ms());
-                Outcome::Failed(format!("{} returned {}{advice}", self.endpoint, head.status), asked)
+                return Outcome { why: error.to_string(), ..Outcome::of(response) };
             }
-            Err(error) if error.slug() == UNREACHABLE => Outcome::Failed(error.to_string(), None),
-            Err(error) => Outcome::Unanswered(error.to_string()),
-        }
+        };
+        let (status, why) = (head.status.as_u16(), format!("{} returned {}", self.endpoint, head.status));
+        let outcome = Outcome::of(Response::of_status(status));
+        let advice = match status {
+            // No other body is shown: those often repeat the path or a token.
+            400 | 413 | 422 => {
+                let reason =
+                    self.headers.without_secrets(&body[..body.len().min(REASON_BYTES_MAX)], &self.url);
+                return Outcome { why, reason, ..outcome };
+            }
+            300..=399 => "; redirects are not followed, so correct --to",
+            401 => "; check the credentials in --header-file",
+            404 | 405 => "; check the path in --to",
+            415 => "; check --as",
+            _ => "",
+        };
+        Outcome { why: why + advice, asked: retry_after(&head.headers, real_env().clock.now_ms()), ..outcome }
     }
 
     fn refresh(&mut self) {
@@ -110,8 +137,9 @@ pub(super) struct Receiver<D = Http> {
     positions: std::sync::mpsc::Sender<Position>,
     metrics: Arc<Metrics>,
     retry: Retry,
-    /// The most envelopes of the next request. A refusal halves it, and a success doubles it.
-    count_max: usize,
+    attempts: Attempts,
+    /// Whether no request has followed since the pages were read again. One is sent however old they are by then.
+    is_reread: bool,
 }
 
 impl Receiver {
@@ -128,7 +156,14 @@ impl Receiver {
 
 impl<D: Destination> Receiver<D> {
     const fn of(destination: D, positions: std::sync::mpsc::Sender<Position>, metrics: Arc<Metrics>) -> Self {
-        Self { destination, positions, metrics, retry: Retry::new("the receiver"), count_max: usize::MAX }
+        Self {
+            destination,
+            positions,
+            metrics,
+            retry: Retry::new("the receiver"),
+            attempts: Attempts::NONE,
+            is_reread: false,
+        }
     }
 
     /// Sends pages in turn. No request is cut off.
@@ -158,21 +193,19 @@ impl<D: Destination> Receiver<D> {
             if *stop.borrow() {
                 return Err(Ended::Finally);
             }
-            match self.attempt(envelopes, sent).await {
-                Ok(0) => {}
+            self.is_reread = !self.is_reread && page.read_at.elapsed() > PAGE_AGE_MAX;
+            if self.is_reread {
+                return Err(Ended::Stale(next));
+            }
+            match self.attempt(envelopes, sent, next).await {
                 Ok(count) => {
                     sent += count;
                     next = envelopes.event(sent - 1).map_or(next, |event| event.seq.0 + 1);
-                    self.retry.succeeded();
-                    self.metrics.note_progress();
                     self.save(page, next)?;
                 }
-                Err((why, asked)) => {
-                    let _ = timeout(self.retry.failed(why, asked), stop.wait_for(|is_set| *is_set)).await;
+                Err(pause) => {
+                    let _ = timeout(pause, stop.wait_for(|is_set| *is_set)).await;
                     self.destination.refresh();
-                    if page.read_at.elapsed() > PAGE_AGE_MAX {
-                        return Err(Ended::Stale(next));
-                    }
                 }
             }
         }
@@ -183,58 +216,49 @@ impl<D: Destination> Receiver<D> {
         self.save(page, page.range.end)
     }
 
-    /// Tries to send from the envelope `first` on. Returns how many are done, which is 0 if a smaller request is due at once; or
-    /// else why to pause, and for how long if the receiver says so.
-    async fn attempt(
-        &mut self,
-        envelopes: &Envelopes,
-        first: usize,
-    ) -> Result<usize, (String, Option<Duration>)> {
-        let (body, count) = envelopes.request(first, self.count_max);
-        let (status, reason) = match self.destination.post(body).await {
-            Outcome::Accepted => {
+    /// Makes one request, from the envelope `first` on; `next` is the first position that is not delivered. Returns how many envelopes
+    /// are done, or else how long to wait.
+    async fn attempt(&mut self, envelopes: &Envelopes, first: usize, next: u64) -> Result<usize, Duration> {
+        let event = envelopes.event(first);
+        let (body, sent) = match event.and_then(|event| Some((event, self.attempts.notice_due(event.seq.0)?)))
+        {
+            Some((event, status)) => (envelopes.refusal(event, status), Sent::Notice),
+            None => {
+                let (body, count) = envelopes.request(first, self.attempts.count_max);
+                (
+                    body,
+                    event.filter(|_| count == 1).map_or(Sent::Batch(count), |event| Sent::Event(event.seq.0)),
+                )
+            }
+        };
+        let outcome = self.destination.post(body).await;
+        if outcome.response == Response::Accepted {
+            self.retry.succeeded();
+            self.metrics.note_progress();
+        }
+        match self.attempts.decide(sent, outcome.response) {
+            Step::Advance(count) => {
                 let gaps = envelopes.gaps.iter().skip(first).take(count).inspect(|gap| gap.warn()).count();
                 let mut counts = self.metrics.counts();
                 counts.events += (count - gaps) as u64;
                 counts.gaps += gaps as u64;
-                self.count_max = self.count_max.saturating_mul(2);
-                return Ok(count);
+                Ok(count)
             }
-            Outcome::Failed(why, asked) => return Err((why, asked)),
-            Outcome::Unanswered(why) => {
-                self.count_max = count.div_ceil(2);
-                return Err((why, None));
-            }
-            Outcome::Refused(status, reason) => (status, reason),
-        };
-        self.count_max = count.div_ceil(2);
-        if count > 1 {
-            return Ok(0);
-        }
-        // Only this reason is shown. That for a request with content may quote an event, which the log would keep.
-        let refuses_all = |status, reason: String| {
-            let reason = if reason.is_empty() { reason } else { format!(": {reason:?}") };
-            (
-                format!(
-                    "even an envelope without content is refused with {status}{reason}; check --as and the receiver"
-                ),
-                None,
-            )
-        };
-        let event = envelopes.event(first).ok_or_else(|| refuses_all(status, reason))?;
-        match self.destination.post(envelopes.refusal(event, status.as_u16())).await {
-            Outcome::Accepted => {
-                let seq = event.seq;
-                bar::say(&format!(
-                    "warning: the receiver refused the event at position {seq} with {status}, and got only its envelope"
-                ));
+            Step::GiveUp => {
+                event.inspect(|event| bar::say(&given_up(event, &outcome)));
                 self.metrics.counts().refused += 1;
+                self.metrics.note_progress();
                 Ok(1)
             }
-            // The event is not the cause, so it must not be given up.
-            Outcome::Refused(status, reason) => Err(refuses_all(status, reason)),
-            Outcome::Unanswered(why) => Err((why, None)),
-            Outcome::Failed(why, asked) => Err((why, asked)),
+            Step::RetryNow => Err(outcome.asked.unwrap_or_default()),
+            Step::RetrySoon => Err(outcome.asked.unwrap_or_default().max(RUN_PAUSE)),
+            Step::Pause => {
+                let position = event.map_or(next, |event| event.seq.0);
+                Err(self.retry.failed(
+                    format!("{}; the feed waits at position {position}", cause_of_pause(&outcome)),
+                    outcome.asked,
+                ))
+            }
         }
     }
 
@@ -243,6 +267,28 @@ impl<D: Destination> Receiver<D> {
             .send(Position::new(page.envelopes.cluster_id.clone(), next))
             .map_err(|_| Ended::Finally)
     }
+}
+
+/// A refusal pauses the feed only if the request had no content, so its reason quotes no event.
+fn cause_of_pause(Outcome { response, why, reason, .. }: &Outcome) -> String {
+    let advice = match response {
+        Response::Refused(403) => {
+            "check the credentials in --header-file, and whether a firewall accepts the format of --as"
+        }
+        Response::Refused(400..500) => "check --as and the receiver",
+        _ => return why.clone(),
+    };
+    let reason = if reason.is_empty() { String::new() } else { format!(": {reason:?}") };
+    format!("even an envelope without content is refused: {why}{reason}; {advice}")
+}
+
+fn given_up(event: &Record, last: &Outcome) -> String {
+    let (seq, stream) = (event.seq, stream_of(event).unwrap_or_default());
+    let why = if last.response == Response::Accepted { String::new() } else { format!(" ({})", last.why) };
+    format!(
+        "warning: the receiver refused the event at position {seq}{why}, and got only its envelope. To send the event again, add your \
+         --to and other options to: scribe forward '{{stream=\"{stream}\"}} | seq={seq}' --since {seq} --once --state resend-{seq}.state"
+    )
 }
 
 #[cfg(test)]
@@ -279,21 +325,17 @@ mod tests {
                 .map_or(32, |seq| seq + 1);
             self.is_ahead.set(self.is_ahead.get() || self.saved.try_iter().any(|saved| saved.next > end));
             let envelopes = opened(Layout::Ndjson, &body);
-            match self.script.borrow_mut().pop() {
-                Some(0) if self.hides_failures => Outcome::Accepted,
-                Some(0) => Outcome::Failed("503".into(), None),
-                _ if envelopes.iter().any(|envelope| envelope["line"] == "poison") => {
-                    Outcome::Refused(StatusCode::BAD_REQUEST, String::new())
-                }
+            Outcome::of(match self.script.borrow_mut().pop() {
+                Some(0) if self.hides_failures => Response::Accepted,
+                Some(0) => Response::Unavailable,
+                _ if envelopes.iter().any(|envelope| envelope["line"] == "poison") => Response::Refused(400),
                 // Only the notices are refused, as by a receiver that is misconfigured for a while.
-                Some(1) if envelopes[0]["refused"] == 400 => {
-                    Outcome::Refused(StatusCode::BAD_REQUEST, String::new())
-                }
+                Some(1) if envelopes[0]["refused"] == 400 => Response::Refused(400),
                 step => {
                     received.extend(envelopes);
-                    if step == Some(2) { Outcome::Unanswered("lost".into()) } else { Outcome::Accepted }
+                    if step == Some(2) { Response::TimedOut } else { Response::Accepted }
                 }
-            }
+            })
         }
     }
 
@@ -343,7 +385,7 @@ mod tests {
         #[test]
         fn every_event_arrives_in_order_or_is_reported(
             poisoned in prop::collection::vec(prop::bool::weighted(0.15), 1..40),
-            script in prop::collection::vec(0..6u8, 0..30),
+            script in prop::collection::vec(0..6u8, 0..90),
         ) {
             prop_assert!(keeps_the_promise(&poisoned, script, false));
         }
@@ -353,6 +395,26 @@ mod tests {
     fn events_are_read_again_during_a_long_outage() {
         assert_eq!([5, 6].map(|failures| forward(&[false], vec![0; failures], false).1), [1, 2]);
         assert!(keeps_the_promise(&[false, true, false], [vec![0; 9], vec![5; 3]].concat(), false));
+    }
+
+    /// Takes 8 s for each request.
+    struct Slow;
+
+    impl Destination for Slow {
+        async fn post(&self, _: Bytes) -> Outcome {
+            tokio::time::sleep(Duration::from_secs(8)).await;
+            Outcome::of(Response::Accepted)
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_receiver_gets_no_old_page_but_one_request_after_each_read() {
+        let ((positions, _saved), (_stop, mut stopped)) = (std::sync::mpsc::channel(), watch::channel(false));
+        let mut receiver = Receiver::of(Slow, positions, Arc::new(Metrics::new()));
+        let envelopes = envelopes(Layout::Ndjson, &[], &vec![vec![b'x'; 300 << 10]; 12]);
+        let page = Page { envelopes, range: 32..44, read_at: Instant::now(), caught_up_at: None };
+        assert_eq!(receiver.send_page(&page, &mut stopped).await, Err(Ended::Stale(40)));
+        assert_eq!(receiver.send_page(&page, &mut stopped).await, Err(Ended::Stale(33)));
     }
 
     #[test]

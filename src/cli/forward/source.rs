@@ -68,12 +68,15 @@ impl Source<'_> {
         let read = async |mut search: Search| {
             let began = Instant::now();
             search.read_ahead();
+            // Each page is requested when the one before it arrives.
+            let mut requested_at = began;
             loop {
                 let events = match answered(async || search.next(PAGE_EVENTS).await).await {
                     Ok(Some(events)) => events,
                     Ok(None) => return Ok((!self.args.once).then_some(Seq(next))),
                     Err(failure) => return Err(self.explain(failure, &cluster_id).await),
                 };
+                let read_at = std::mem::replace(&mut requested_at, Instant::now());
                 self.check_cluster(search.cluster_id().ok_or_else(too_old)?, &cluster_id)?;
                 warnings.say(search.warnings());
                 let rest = search.remaining().unwrap_or(Seq(next)..Seq(next));
@@ -86,12 +89,7 @@ impl Source<'_> {
                 let (cluster_id, senders) = (cluster_id.clone(), search.senders().clone());
                 let envelopes = Envelopes { layout, cluster_id, gaps: missing, events, senders };
                 next = range.end;
-                let page = Page {
-                    envelopes,
-                    range,
-                    read_at: Instant::now(),
-                    caught_up_at: rest.is_empty().then_some(began),
-                };
+                let page = Page { envelopes, range, read_at, caught_up_at: rest.is_empty().then_some(began) };
                 if pages.send(page).await.is_err() {
                     return Ok(None);
                 }

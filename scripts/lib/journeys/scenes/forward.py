@@ -113,7 +113,7 @@ def kills(story: Story) -> None:
 
 
 def refusals(story: Story) -> None:
-    poisons = {b"poison-%d" % status: status for status in (400, 413, 422)}
+    poisons = {b"poison-%d" % status: status for status in (400, 403, 500)}
     story.receiver.answer = lambda body: next((status for word, status in poisons.items() if word in body), 200)
     first = story.post(APP, [value for poison in poisons for value in (b"before", poison, b"after")])
     for seq in range(first + 1, first + 9, 3):
@@ -122,11 +122,18 @@ def refusals(story: Story) -> None:
     statuses = [envelope["refused"] for envelope in map(json.loads, story.receiver.lines) if "refused" in envelope]
     expect(statuses == list(poisons.values()), "that each notice has the receiver's status", statuses)
 
-    # Both events, the first alone, and its notice; then a redirect.
-    answers = iter([400, 400, 400, 307])
+    # Both events, 20 attempts of the first alone, and 20 of its notice; then a redirect.
+    answers = iter([400] * 41 + [307])
     story.receiver.answer = lambda _: next(answers, 200)
     story.post(APP)
     story.check("a receiver that refuses everything for a while loses nothing")
+
+    in_turn = itertools.cycle([400, 200])
+    story.receiver.answer = lambda _: next(in_turn)
+    for _ in range(3):
+        story.post(APP, [b"alone"])
+        story.check("a sick collector beside a healthy one loses nothing")
+    story.receiver.answer = lambda _: 200
 
 
 def removals(story: Story) -> None:

@@ -1,0 +1,155 @@
+//! What to send next, and when to give an event up. Pure: no I/O and no clock.
+//!
+//! ```text
+//! batch ── refused ─► half of it … ─► the event alone, 20 times ─► its notice ── accepted ─► the event, 20 times ─► given up
+//!                                            ▲                          │ 20 failures
+//!                                            └────────── pause ─────────┘
+//! ```
+//!
+//! One URL may be several receivers, of which some refuse everything. So no single response says anything about an event, and neither
+//! does a refused event beside an accepted notice: a balancer may have sent them to different receivers. Only a run of attempts
+//! reaches them all. The notice, an envelope without content, shows that the feed works just before the second run.
+
+/// Attempts in a run. If half of the receivers refuse everything, two runs miss the others once in 10^12 events.
+const RUN: u32 = 20;
+
+/// The status of a request that the receiver has hung up on.
+pub(super) const HUNG_UP: u16 = 0;
+
+/// What a request has carried.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Sent {
+    /// So many envelopes: several, or a gap alone.
+    Batch(usize),
+    /// The event at this position, alone.
+    Event(u64),
+    Notice,
+}
+
+/// What became of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Response {
+    Accepted,
+    /// The body may be the cause. With the status, or [`HUNG_UP`].
+    Refused(u16),
+    /// A smaller request may be in time, but no event is given up for that.
+    TimedOut,
+    Unavailable,
+}
+
+impl Response {
+    pub const fn of_status(status: u16) -> Self {
+        match status {
+            200..=299 => Self::Accepted,
+            400 | 403 | 413 | 422 | 500 => Self::Refused(status),
+            _ => Self::Unavailable,
+        }
+    }
+}
+
+/// What follows a response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    /// So many envelopes are delivered.
+    Advance(usize),
+    /// The receiver has the event's notice, and will not get the event.
+    GiveUp,
+    RetryNow,
+    /// Within a run.
+    RetrySoon,
+    /// Nothing tells an event from an outage: wait, longer each time.
+    Pause,
+}
+
+/// An event that has been refused alone.
+#[derive(Clone, Copy, Debug)]
+struct Suspect {
+    seq: u64,
+    /// That of the refusal which has ended the first run, so that all notices are equal.
+    status: u16,
+    refusals: u32,
+    /// While a notice is due: how often it has failed.
+    notice_failures: Option<u32>,
+    /// Whether a notice was accepted, with no outage since. Otherwise the healthy receivers may be the ones that are away.
+    feed_works: bool,
+}
+
+/// What earlier responses have shown.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Attempts {
+    /// The most envelopes of the next request. A refusal halves it, and a success doubles it.
+    pub count_max: usize,
+    suspect: Option<Suspect>,
+}
+
+impl Attempts {
+    pub const NONE: Self = Self { count_max: usize::MAX, suspect: None };
+
+    /// The status for the notice, if that is the next request for the event at this position.
+    pub fn notice_due(&self, seq: u64) -> Option<u16> {
+        self.suspect
+            .filter(|suspect| suspect.seq == seq && suspect.notice_failures.is_some())
+            .map(|suspect| suspect.status)
+    }
+
+    pub fn decide(&mut self, sent: Sent, response: Response) -> Step {
+        let count = if let Sent::Batch(count) = sent { count } else { 1 };
+        if matches!(response, Response::Refused(_) | Response::TimedOut) {
+            self.count_max = count.div_ceil(2);
+        }
+        match (sent, response) {
+            (Sent::Notice, _) => self.after_notice(response),
+            (_, Response::Accepted) => {
+                self.count_max = self.count_max.saturating_mul(2);
+                Step::Advance(count)
+            }
+            (Sent::Event(seq), Response::Refused(status)) => self.after_refusal(seq, status),
+            (Sent::Batch(2..), Response::Refused(_)) => Step::RetryNow,
+            _ => {
+                self.suspect.iter_mut().for_each(|suspect| suspect.feed_works = false);
+                Step::Pause
+            }
+        }
+    }
+
+    fn after_refusal(&mut self, seq: u64, status: u16) -> Step {
+        self.suspect.take_if(|suspect| suspect.seq != seq);
+        let suspect = self.suspect.get_or_insert(Suspect {
+            seq,
+            status,
+            refusals: 0,
+            notice_failures: None,
+            feed_works: false,
+        });
+        suspect.refusals += 1;
+        if suspect.refusals == RUN {
+            suspect.status = status;
+        }
+        if suspect.refusals >= RUN && !suspect.feed_works {
+            suspect.notice_failures = Some(0);
+        } else if suspect.refusals >= 2 * RUN {
+            self.suspect = None;
+            return Step::GiveUp;
+        }
+        Step::RetrySoon
+    }
+
+    fn after_notice(&mut self, response: Response) -> Step {
+        let Some(mut suspect) = self.suspect.take() else { return Step::Pause };
+        suspect.feed_works = response == Response::Accepted;
+        suspect.notice_failures =
+            suspect.notice_failures.filter(|_| !suspect.feed_works).map(|failures| failures + 1);
+        let step = match response {
+            // Short outages have broken up the second run, and an accepted notice has followed each.
+            Response::Accepted if suspect.refusals >= 3 * RUN => return Step::GiveUp,
+            _ if suspect.notice_failures == Some(RUN) => return Step::Pause,
+            Response::Accepted | Response::Refused(_) => Step::RetrySoon,
+            Response::TimedOut | Response::Unavailable => Step::Pause,
+        };
+        self.suspect = Some(suspect);
+        step
+    }
+}
+
+#[cfg(test)]
+mod tests;
