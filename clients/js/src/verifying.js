@@ -15,6 +15,7 @@
 
 import { Erasures } from './erasures.js';
 import { Expired, Removed, ServerError, Undecided, UnknownSigner, VerificationError } from './errors.js';
+import { isForeignBody, isForeignError } from './foreign.js';
 import { earlierOrigins, Memory } from './memory.js';
 import { TooFewWitnesses } from './proof/cosignature.js';
 import { toBase64, toHex, toUtf8 } from './proof/hash.js';
@@ -223,6 +224,8 @@ export class Verifier {
       const signed = await receipt.verify(this.#keys, record.key, record.value).catch(async (error) => {
         if (!(error instanceof UnknownSigner)) throw error;
         await this.#checkUnsigned(answers, memory, receipt.note);
+        const later = await this.#continuing(answers, memory, Checkpoint.hearsay(receipt.note));
+        if (later) return later;
         throw Object.assign(new DigestNotSigned(error.why), { signers: error.signers });
       });
       if (this.#quorum) await this.#checkLine(answers, signed, await this.#cover(answers, memory, signed.size));
@@ -575,6 +578,30 @@ export class Verifier {
   }
 
   /**
+   * A trusted checkpoint that continues one which the ledger has kept for its cosignatures. The key that signed that one may be retired by now.
+   *
+   * @param {Answers} answers
+   * @param {Memory} memory
+   * @param {Checkpoint} old
+   * @returns {Promise<Checkpoint | undefined>}
+   */
+  async #continuing(answers, memory, old) {
+    if (parseNote(old.note).signatures.every(({ name }) => name === old.origin)) return undefined;
+    for (const note of await this.#cosignedNotes(answers)) {
+      try {
+        const signed = await Checkpoint.open(note, this.#keys);
+        await this.#quorum?.check(note);
+        if (signed.size < old.size) continue;
+        await this.#checkLine(answers, old, await this.#believe(memory, signed, answers));
+        return signed;
+      } catch (error) {
+        if (!isPassing(error)) throw error;
+      }
+    }
+    return undefined;
+  }
+
+  /**
    * The checkpoints to choose from, the newest first.
    *
    * @param {Answers} answers
@@ -582,6 +609,14 @@ export class Verifier {
    */
   async #notes(answers) {
     if (!this.#quorum) return [toText(await this.#show(answers, '/checkpoint'))];
+    return this.#cosignedNotes(answers);
+  }
+
+  /**
+   * @param {Answers} answers
+   * @returns {Promise<string[]>}
+   */
+  async #cosignedNotes(answers) {
     const { checkpoints } = await this.#document(answers, '/api/v1/checkpoints/cosigned');
     return (Array.isArray(checkpoints) ? checkpoints : []).map(String);
   }
@@ -707,8 +742,10 @@ export class Verifier {
     for (const earlier of origins.slice(1)) remembered ??= await new Memory(this.#storage, this.#storage.place(Memory.fileName(earlier))).newest();
     let keys = this.#given.length > 0 ? this.#given : remembered?.keys;
     if (!keys) {
-      const named = (await this.#document(answers, '/api/v1/keys')).keys;
-      keys = (Array.isArray(named) ? named : []).map((key) => VerifierKey.parse(String(key)));
+      const listed = await this.#document(answers, '/api/v1/keys');
+      const [named, retired] = [listed.keys, listed.retired].map((each) => (Array.isArray(each) ? each : []));
+      // Whoever has a retired key can still sign.
+      keys = named.filter((key) => !retired.includes(key)).map((key) => VerifierKey.parse(String(key)));
     }
     const isTrusted = remembered && !this.#quorum && (await isSignedBy(remembered.checkpoint, keys));
     // Another call may have begun meanwhile.
@@ -756,17 +793,18 @@ export class Verifier {
   async #show(answers, path, headers) {
     const wait = this.patience();
     for (;;) {
+      let failure;
       try {
         const body = await this.#get(path, headers);
         answers[path] = path.startsWith('/tile/') ? toBase64(body) : toText(body);
-        return body;
+        if (!isForeignBody(path, body)) return body;
+        failure = notFromNode(path, JSON.stringify(toText(body.subarray(0, 60))));
       } catch (error) {
-        if (!(error instanceof ServerError && [400, 404].includes(error.status))) throw error;
-        if (!(await wait())) {
-          answers[path] = error.message;
-          throw new NotShown(`the server did not return data that it signed: ${error.message}`);
-        }
+        if (!(error instanceof ServerError && (isForeignError(error) || [400, 404].includes(error.status)))) throw error;
+        answers[path] = error.message;
+        failure = isForeignError(error) ? notFromNode(path, `status ${error.status}`) : new NotShown(`the server did not return data that it signed: ${error.message}`);
       }
+      if (!(await wait())) throw failure;
     }
   }
 
@@ -816,6 +854,12 @@ const isSignedBy = ({ note }, keys) => Checkpoint.open(note, keys).then(() => tr
 
 /** @param {Checkpoint} checkpoint */
 const signerIds = ({ origin, note }) => parseNote(note).signatures.filter(({ name }) => name === origin).map(({ id }) => id);
+
+/**
+ * @param {string} path
+ * @param {string} what
+ */
+const notFromNode = (path, what) => new Undecided(`the response to ${path} is not from a node, and may be a proxy's page: ${what}`);
 
 /** @param {Uint8Array} body */
 const toText = (body) => new TextDecoder('utf-8', { ignoreBOM: true }).decode(body);

@@ -34,6 +34,10 @@ test('another record than the one asked for is red, and what cannot be told is a
     assert.ok(await page.locator('#record-actions').isHidden());
   }
 
+  lie = (_, text) => text;
+  await visit();
+  await verify(page);
+  await says(page, '#record-verdict [data-state=well]', /./);
   const { origin, keys } = await (await fetch(`${node.url}/api/v1/keys`)).json();
   lie = (path, text) => (path === '/api/v1/keys' ? JSON.stringify({ origin, keys, retired: keys }) : text);
   await visit();

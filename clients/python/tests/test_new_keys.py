@@ -1,4 +1,4 @@
-"""Both clients after a lost signing key and after a restore, against real nodes."""
+"""Both clients after a lost signing key, after a restore and behind a proxy, against real nodes."""
 
 import json
 import shutil
@@ -7,10 +7,13 @@ from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 from typing import Callable, Dict, Iterator, List
+from urllib.request import Request, urlopen
 
 import pytest
+from lies.answers import Answer
 from lies.players import JavaScript, Outcome, Player, python
-from nodes import PROGRAM, Node
+from lies.relay import Relay
+from nodes import PROGRAM, Node, free_ports, wait_for
 
 from scribe_ledger import Client, Receipt, Undecided, UnknownSigner, VerificationError
 
@@ -136,3 +139,66 @@ def test_a_receipts_hashes_are_checked_before_its_signer(node: Node, tmp_path: P
         with pytest.raises(VerificationError) as caught:
             forged.verify([], b"signed", value)
         assert not isinstance(caught.value, Undecided)
+
+
+def _read_through(player: Player, node: Node, route: str, answer: Answer, home: Path) -> Outcome:
+    """Reads a history through a proxy that answers one route itself."""
+    with Relay() as relay:
+        relay.script = lambda request: answer if request.path.startswith(route) else request.send(node)
+        call = {"url": relay.url, "home": str(home), "patient": False, "client": {"verify": True}}
+        outcome = player({**call, "method": "history", "args": ["key"]})
+        relay.shutdown()
+        return outcome
+
+
+@pytest.mark.parametrize("route", ["/checkpoint", "/api/v1/keys", "/api/v1/proofs", "/tile"])
+def test_a_proxys_response_decides_nothing(ledgers: Ledgers, player: Player, tmp_path: Path, route: str) -> None:
+    for status, body in [(200, "<h1>Back soon</h1>"), (200, '{"status":"maintenance"}'), (302, ""), (404, "<h1>404")]:
+        page = Answer(status, "text/html", {"headers": {}, "body": body})
+        outcome = _read_through(player, ledgers["original"], route, page, tmp_path)
+        assert (outcome.error, outcome.evidence, outcome.items) == ("Undecided", None, []), outcome.message
+
+
+def test_first_use_trusts_no_retired_key(ledgers: Ledgers, player: Player, tmp_path: Path) -> None:
+    listed = Answer(200, "application/json", {"headers": {}, "body": ledgers["rekeyed"].json("/api/v1/keys")})
+    assert _read_through(player, ledgers["original"], "/api/v1/keys", listed, tmp_path).error == "Undecided"
+    assert not _read_through(player, ledgers["rekeyed"], "/api/v1/keys", listed, tmp_path).error
+
+
+def test_a_new_customer_reads_by_a_receipt_that_a_retired_key_has_signed(player: Player, tmp_path: Path) -> None:
+    admin, customer, (port,) = "the-long-key-of-the-admin", "the-long-key-of-the-customer", free_ports(1)
+    witness = [str(PROGRAM.with_name("scribe")), "witness", "--dir", str(tmp_path / "witness")]
+    key = subprocess.check_output([*witness, "--name", "example.com/w", "--print-key"], text=True).strip()
+    environment = {
+        "SCRIBE_LEDGER_WITNESSES": f"{key} http://127.0.0.1:{port}",
+        "SCRIBE_LEDGER_DIGEST_SECS": "1",
+        "SCRIBE_SECURITY_AUTH_ENABLED": "true",
+        "SCRIBE_SECURITY_AUTH_API_KEYS": f"ops:admin:{admin},customer:evidence@audit/:{customer}",
+    }
+
+    def text(path: str) -> str:
+        with urlopen(Request(node.url + path, headers={"X-API-Key": admin}), timeout=10) as response:
+            return str(response.read().decode())
+
+    with ExitStack() as stack:
+        node = Node(tmp_path, environment=environment)
+        stack.callback(node.kill)
+        witness += ["--listen", f"127.0.0.1:{port}", "--log", node.ready().url]
+        stack.callback(stack.enter_context(subprocess.Popen(witness, env={"SCRIBE_API_KEY": admin})).kill)
+        ledger = stack.enter_context(Client(node.url, api_key=admin))
+        end = ledger.append("audit", ["one", "two"]).seq + 1
+        proof = f"/api/v1/proofs/streams/audit?to={end}"
+        # The receipt stops changing once the ledger has kept a cosigned checkpoint for it.
+        wait_for(lambda: int(text("/checkpoint").split()[1]) > end + 9)
+        kept = text(proof)
+        node.stop()
+        (node.data / "signing.key").unlink()
+        node.start()
+        node.ready()
+        wait_for(lambda: json.loads(text("/api/v1/keys"))["retired"])
+        wait_for(lambda: json.loads(text("/api/v1/checkpoints/cosigned"))["checkpoints"])
+        assert text(proof) == kept
+        call = {"url": node.url, "home": str(tmp_path), "patient": True, "method": "events", "args": ["audit"]}
+        client = {"verify": True, "digests": True, "api_key": customer}
+        outcome = player({**call, "client": client, "options": {"end": end}})
+        assert (outcome.error, len(outcome.items)) == (None, 1), outcome.message

@@ -37,6 +37,7 @@ from typing import (
 
 from .erasures import Erasures, Given
 from .errors import Expired, Removed, ScribeError, ServerError, Undecided, UnknownSigner, VerificationError
+from .foreign import is_foreign_body, is_foreign_error
 from .memory import Memory, Remembered, earlier_origins
 from .proof import Checkpoint, Leaf, Quorum, Receipt, VerifierKey, verify_consistency, verify_inclusion, verify_run
 from .proof.cosignature import TooFewWitnesses
@@ -185,6 +186,8 @@ class Verifier:
                     signed = receipt.verify(self._keys, record.key, record.value)
                 except UnknownSigner as error:
                     await self._check_unsigned(answers, memory, receipt.note)
+                    if await self._is_continued(answers, memory, Checkpoint.hearsay(receipt.note)):
+                        return
                     unsigned = DigestNotSigned(error.why)
                     unsigned.signers = error.signers
                     raise unsigned from error
@@ -447,10 +450,30 @@ class Verifier:
             with suppress(_NotShown, ServerError, Undecided):
                 await self._check_kept(answers, kept, seen)
 
+    async def _is_continued(self, answers: Dict[str, Any], memory: Memory, old: Checkpoint) -> bool:
+        """Whether a trusted checkpoint continues one that the ledger has kept for its cosignatures.
+
+        The key that signed such a checkpoint may be retired by now.
+        """
+        if all(name == old.origin for name, _, _ in parse_note(old.note)[1]):
+            return False
+        for note in await self._cosigned_notes(answers):
+            with suppress(UnknownSigner, TooFewWitnesses):
+                signed = Checkpoint.open(note, self._keys)
+                if self._quorum:
+                    self._quorum.check(note)
+                if signed.size >= old.size:
+                    await self._check_line(answers, old, await self._believe(answers, memory, signed))
+                    return True
+        return False
+
     async def _notes(self, answers: Dict[str, Any]) -> List[str]:
         """The checkpoints to choose from, the newest first."""
         if not self._quorum:
             return [_text(await self._show(answers, "/checkpoint"))]
+        return await self._cosigned_notes(answers)
+
+    async def _cosigned_notes(self, answers: Dict[str, Any]) -> List[str]:
         notes = (await self._document(answers, "/api/v1/checkpoints/cosigned")).get("checkpoints")
         return [str(note) for note in notes] if isinstance(notes, list) else []
 
@@ -536,8 +559,7 @@ class Verifier:
                 remembered = remembered or Memory(Memory.default_path(earlier)).newest()
             keys = self._given or (remembered.keys if remembered else ())
             if not (keys or remembered):
-                named = (await self._document(answers, "/api/v1/keys")).get("keys")
-                keys = tuple(VerifierKey.parse(str(key)) for key in (named if isinstance(named, list) else []))
+                keys = _current_keys(await self._document(answers, "/api/v1/keys"))
             # Another call may have begun meanwhile.
             if self._memory is None:
                 self._newest = remembered.checkpoint if remembered else None
@@ -581,13 +603,19 @@ class Verifier:
             try:
                 body = await self._get(path, headers)
                 answers[path] = _base64(body) if path.startswith("/tile/") else body.decode(errors="replace")
-                return body
+                if not is_foreign_body(path, body):
+                    return body
+                failure: VerificationError = _not_from_node(path, repr(body[:60]))
             except ServerError as error:
-                if error.status not in (400, 404):
+                if is_foreign_error(error):
+                    failure = _not_from_node(path, f"status {error.status}")
+                elif error.status in (400, 404):
+                    failure = _NotShown(f"the server did not return data that it signed: {error}")
+                else:
                     raise
-                if not await wait():
-                    answers[path] = str(error)
-                    raise _NotShown(f"the server did not return data that it signed: {error}") from error
+                answers[path] = str(error)
+            if not await wait():
+                raise failure
 
     @contextmanager
     def _evidence(self) -> Iterator[Dict[str, Any]]:
@@ -604,6 +632,16 @@ class Verifier:
             with suppress(ScribeError):
                 evidence = self._memory.keep_evidence(error.why, answers)
             raise VerificationError(error.why, evidence) from error
+
+
+def _not_from_node(path: str, what: str) -> Undecided:
+    return Undecided(f"the response to {path} is not from a node, and may be a proxy's page: {what}")
+
+
+def _current_keys(listed: Dict[str, Any]) -> Tuple[VerifierKey, ...]:
+    """The keys to trust on first use. Whoever has a retired one can still sign."""
+    keys, retired = (each if isinstance(each, list) else [] for each in map(listed.get, ("keys", "retired")))
+    return tuple(VerifierKey.parse(str(key)) for key in keys if key not in retired)
 
 
 def _signer_ids(checkpoint: Checkpoint) -> Set[bytes]:

@@ -98,6 +98,7 @@ const FILES: &[File] = files![
     "src/digest-reads.js",
     "src/erasures.js",
     "src/errors.js",
+    "src/foreign.js",
     "src/key-proofs.js",
     "src/logql.js",
     "src/memory.js",
