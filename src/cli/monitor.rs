@@ -49,7 +49,10 @@ use super::{
     Asking, Failure,
     print::{Hit, Monitored, Printer},
     runtime, seconds,
-    visitor::keyring::{SIGNER_PATIENCE, name_new_origin},
+    visitor::{
+        foreign::is_foreign,
+        keyring::{SIGNER_PATIENCE, name_new_origin},
+    },
 };
 
 /// Entries that are fetched, checked and remembered at a time: bundles of 256.
@@ -157,8 +160,12 @@ impl From<ClientError> for Trouble {
     fn from(error: ClientError) -> Self {
         // Exit code 1 accuses the log, and an HTTP status is no evidence.
         let undecided = Failure::Undecided(format!("cannot tell: {error}"));
-        let failure = Failure::from(error);
-        Self::Failure(if failure.exit_code() == 1 { undecided } else { failure })
+        let (is_foreign, failure) = (is_foreign(&error), Failure::from(error));
+        Self::Failure(if is_foreign && failure.exit_code() != 4 || failure.exit_code() == 1 {
+            undecided
+        } else {
+            failure
+        })
     }
 }
 

@@ -195,6 +195,7 @@ fn done<W: Write>(
     printer: &mut Printer<W>,
 ) -> std::io::Result<()> {
     let Recovered { restored, agreed } = recovered;
+    super::restore::warn_of_clock(restored.start_ms);
     let (identity, link, dir) = (&restored.identity, &restored.link, args.data_dir.display());
     let (id, cluster, records) = (identity.node_id, &identity.cluster_id, link.size);
     if printer.format() == Format::Json {

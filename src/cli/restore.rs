@@ -1,8 +1,10 @@
 //! `scribe restore`: an archive, or a copy of `scribe backup` → a node's directory.
 
+mod pinned;
 mod signed;
 
 use std::{
+    collections::BTreeSet,
     fs,
     io::Write,
     path::{Path, PathBuf},
@@ -22,7 +24,8 @@ use proof::{
     plural::counted,
     proof::key::{VerifierKey, check_key_name},
     retention::Excused,
-    types::NodeId,
+    time::{Iso, apart_in_words},
+    types::{NodeId, TimestampMs},
 };
 use replication::transfer::{from_archive, room::KeyedShare};
 use scribe_verify::trust_of;
@@ -34,14 +37,14 @@ use store::{
     wal::{Driver, WalOptions},
 };
 use tokio::runtime::Runtime;
-use verify::{Archived, LookOnly, Plan, Progress, Report};
+use verify::{Archived, LookOnly, Plan, Progress, Report, digests::DigestCheck};
 
-use self::signed::LeftOut;
+use self::{pinned::Checking, signed::LeftOut};
 use super::{
     Failure, bar, lost, place,
-    print::{Format, Printer, Terms, left_behind_json},
+    print::{Format, Printer, Terms, left_behind_json, printable},
     runtime_beside,
-    verify::{Signatures, cannot_tell, failure},
+    verify::{Signatures, cannot_tell, failure, keys_named_by, unsigned_state},
 };
 
 /// A ledger that was written to within this time may be alive.
@@ -112,6 +115,10 @@ struct Done {
     stubs: usize,
     losses: Vec<Loss>,
     left_out: Option<LeftOut>,
+    /// What the pinned keys do not prove.
+    unproven: Vec<String>,
+    /// The signing keys that the source lists.
+    listed_keys: Vec<VerifierKey>,
 }
 
 pub(super) fn run<W: Write>(
@@ -121,13 +128,20 @@ pub(super) fn run<W: Write>(
 ) -> Result<(), Failure> {
     let ledger = ledger(args)?;
     let trust = trust_of(&args.key, args.keys.as_deref(), None)?;
-    let Done { restored, report, named, stubs, losses, left_out } = match is_copy(Path::new(&args.from)) {
-        true => from_copy(args, &trust, &ledger)?,
-        false => from_archive(args, &trust, &ledger, timeout)?,
-    };
-    let mut excused = unjudged_removals(&args.data_dir);
+    let Done { restored, report, named, stubs, losses, left_out, unproven, listed_keys } =
+        match is_copy(Path::new(&args.from)) {
+            true => from_copy(args, &trust, &ledger)?,
+            false => from_archive(args, &trust, &ledger, timeout)?,
+        };
+    let there = Plan::open(real_env().io, &args.data_dir).ok();
+    let mut excused = unjudged_removals(there.as_ref());
+    excused.unchecked.extend(unproven);
+    let (inherited, mut dropped_keys) = (there.map(|there| keys_named_by(there.boundary())), listed_keys);
+    dropped_keys.retain(|key| inherited.as_ref().is_some_and(|inherited| !inherited.contains(key)));
+    let dropped_keys = BTreeSet::from_iter(dropped_keys.iter().map(ToString::to_string));
+    warn_of_clock(restored.start_ms);
     excused.unchecked.extend((!losses.is_empty()).then(|| LOSS_UNCHECKED.to_owned()));
-    let Restored { identity, link, key } = restored;
+    let Restored { identity, link, key, .. } = restored;
     let (dir, id, cluster, epoch) =
         (args.data_dir.display().to_string(), identity.node_id, &identity.cluster_id, link.epoch);
     match printer.format() {
@@ -154,6 +168,7 @@ pub(super) fn run<W: Write>(
                 "first_segment": segments.start,
                 "unknown_keys": unsigned.unknown_keys,
             })),
+            "dropped_keys": dropped_keys,
             "unchecked": excused.unchecked,
         }))?,
         Format::Table => {
@@ -164,6 +179,7 @@ pub(super) fn run<W: Write>(
                     &Terms {
                         named: &named,
                         unsigned: None,
+                        unlinked: 0,
                         is_held,
                         doubt: None,
                         archive: None,
@@ -175,8 +191,9 @@ pub(super) fn run<W: Write>(
                 )?;
             } else {
                 let (segments, lost) = (counted(report.segments, "segment"), lost::to_text(&losses));
+                let unproven = Vec::from_iter(excused.unchecked).join("\n  ");
                 printer.text(&format!(
-                    "checked {segments} and found damage:\n{lost}Not proven:\n  {LOSS_UNCHECKED}\n"
+                    "checked {segments} and found damage:\n{lost}Not proven:\n  {unproven}\n"
                 ))?;
             }
             let proven = match report.checkpoints.iter().max_by_key(|note| note.size) {
@@ -199,6 +216,10 @@ pub(super) fn run<W: Write>(
                 link.origin,
                 args.config.flag().map_or_else(String::new, |path| format!("--config {} ", path.display())),
             ))?;
+            for key in &dropped_keys {
+                let key = printable(key.as_bytes(), usize::MAX);
+                printer.text(&format!("  not inherited: the unverified signing key {key}; if it is yours, keep it to verify old receipts\n"))?;
+            }
             if stubs > 0 {
                 let (stubs, from) = (counted(stubs, "segment"), &args.from);
                 printer.text(&format!(
@@ -225,9 +246,20 @@ pub(super) fn run<W: Write>(
     }
 }
 
+/// Warns if a new epoch has begun ahead of this machine's clock.
+pub(super) fn warn_of_clock(start_ms: TimestampMs) {
+    if let Some(lead) = unsigned_state::lead_ms(start_ms, 0) {
+        bar::say(&format!(
+            "warning: the ledger's clock is {} this machine's, so no new record is dated before {}. Check this machine's clock before you start the node",
+            apart_in_words(lead),
+            Iso(start_ms)
+        ));
+    }
+}
+
 /// Says that a restored ledger's removals were not judged, if it has any.
-fn unjudged_removals(dir: &Path) -> Excused {
-    if Plan::open(real_env().io, dir).is_ok_and(|plan| !plan.has_editions()) {
+fn unjudged_removals(restored: Option<&Plan>) -> Excused {
+    if restored.is_some_and(|plan| !plan.has_editions()) {
         return Excused::default();
     }
     Excused { is_in_use: true, unchecked: [REMOVALS_UNCHECKED.to_owned()].into(), ..Excused::default() }
@@ -316,7 +348,8 @@ fn from_archive(
         };
         bar::beside(archived.records(), check).map(drop).map_err(failure)
     })?;
-    let is_all_signed = signatures.is_pinned() && left_out.is_none();
+    let (signers, digests) =
+        (signatures.pinned_signers(archived.boundary()), signatures.is_pinned().then(DigestCheck::default));
     let Signatures { named, notes, .. } = signatures;
     if let Some(left_out) = &left_out {
         archived.truncate(left_out.segments.start);
@@ -328,26 +361,24 @@ fn from_archive(
     let tiering = process_environment()
         .and_then(|environment| TieringConfig::load(args.config.file().as_deref(), environment.into_iter()))
         .map_err(|error| Failure::Usage(error.to_string()))?;
-    let restore = begin(&env, args, origin)?;
+    let restore = begin(&env, args, origin.with_signers(&signers))?;
     let share = runtime.block_on(from_archive::sample(&store, archived.entries()));
     plan_room(&restore, &archived, share, args.local_bytes_max.unwrap_or(tiering.local_bytes_max), &tiering)?;
     let check = |threads, progress: &Progress| {
-        archived.verify_remains(runtime.handle(), &notes, threads, progress, &restore)
+        archived.verify_remains(
+            runtime.handle(),
+            &notes,
+            threads,
+            progress,
+            &Checking(&restore, digests.as_ref()),
+        )
     };
     let (report, losses) = bar::beside(archived.records(), check).map_err(|error| damaged(args, error))?;
     accept_verified(args, &report, &losses)?;
     let stubs = restore.stubs().map_err(failed)?;
-    if is_all_signed && losses.is_empty() {
-        let there = Plan::open(env.io.clone(), &restore.segments()).map_err(failed)?;
-        if there.has_editions() {
-            signed::check_removals(|check| {
-                bar::beside(there.records(), |threads, progress: &Progress| match stubs {
-                    0 => there.verify_with(&[], threads, progress, check),
-                    _ => archived.verify(runtime.handle(), &[], threads, progress, check),
-                })
-            })?;
-        }
-    }
+    let is_whole = left_out.is_none() && losses.is_empty();
+    let unproven =
+        digests.map_or(Ok(Vec::new()), |digests| pinned::check(&restore, &report, digests, is_whole))?;
     Ok(Done {
         restored: finish(&runtime, &restore, &report, ledger)?,
         report,
@@ -355,6 +386,8 @@ fn from_archive(
         stubs,
         losses,
         left_out,
+        unproven,
+        listed_keys: keys_named_by(archived.boundary()),
     })
 }
 
@@ -392,37 +425,35 @@ fn from_copy(args: &RestoreArgs, trust: &Trust, ledger: &LedgerConfig) -> Result
     }
     let (runtime, env) = (runtime_beside()?, real_env());
     let mut copy = Plan::open(env.io.clone(), Path::new(&args.from)).map_err(failure)?;
-    let mut origin = Origin::of_copy(&copy, args.cluster_id).map_err(failed)?;
     let mut signatures = Signatures::new(trust, copy.boundary());
     signatures.add_files(&args.checkpoint, copy.checkpoint())?;
     if signatures.is_pinned() {
         let sealed = signatures.sealed_in(Path::new(&args.from))?;
         signatures.notes.extend(sealed);
     }
+    let signers = signatures.pinned_signers(copy.boundary());
+    let mut origin = Origin::of_copy(&copy, args.cluster_id, &signers).map_err(failed)?;
     let left_out = signed::select(args, &mut signatures, &copy.ends(), |Signatures { notes, .. }| {
         let check = |threads, progress: &Progress| copy.verify_remains(notes, threads, progress);
         bar::beside(copy.records(), check).map(drop).map_err(failure)
     })?;
-    let is_all_signed = signatures.is_pinned() && left_out.is_none();
+    let digests = signatures.is_pinned().then(DigestCheck::default);
     let Signatures { named, notes, .. } = signatures;
     if let Some(left_out) = &left_out {
         copy = copy.truncated(left_out.segments.start).map_err(failure)?;
-        origin = Origin::of_copy(&copy, args.cluster_id).map_err(failed)?;
+        origin = Origin::of_copy(&copy, args.cluster_id, &signers).map_err(failed)?;
     }
     accept(args, copy.losses())?;
-    let restore = begin(&env, args, origin)?.skipping_damage(args.skip_damaged);
+    let restore = begin(&env, args, origin.with_signers(&signers))?.skipping_damage(args.skip_damaged);
     restore.copy(&copy).map_err(|error| damaged(args, error))?;
     let there = Plan::open(env.io.clone(), &restore.segments()).map_err(failed)?;
-    let check = |threads, progress: &Progress| there.verify_remains(&notes, threads, progress);
+    let check =
+        |threads, progress: &Progress| there.verify_remains_with(&notes, threads, progress, digests.as_ref());
     let (report, losses) = bar::beside(there.records(), check).map_err(failed)?;
     accept_verified(args, &report, &losses)?;
-    if is_all_signed && losses.is_empty() && there.has_editions() {
-        signed::check_removals(|check| {
-            bar::beside(there.records(), |threads, progress: &Progress| {
-                there.verify_with(&[], threads, progress, check)
-            })
-        })?;
-    }
+    let is_whole = left_out.is_none() && losses.is_empty();
+    let unproven =
+        digests.map_or(Ok(Vec::new()), |digests| pinned::check(&restore, &report, digests, is_whole))?;
     Ok(Done {
         restored: finish(&runtime, &restore, &report, ledger)?,
         report,
@@ -430,6 +461,8 @@ fn from_copy(args: &RestoreArgs, trust: &Trust, ledger: &LedgerConfig) -> Result
         stubs: 0,
         losses,
         left_out,
+        unproven,
+        listed_keys: keys_named_by(copy.boundary()),
     })
 }
 

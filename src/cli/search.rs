@@ -13,6 +13,7 @@ use client::{Client, RecordFilter};
 use proof::duration::parse_span;
 use search::query::Query;
 
+pub(super) use self::counts::number_json;
 use super::{
     Failure,
     patience::within_rate_limit,

@@ -6,10 +6,12 @@ mod all;
 mod archive;
 mod directory;
 mod heads;
+mod query;
 mod removals;
 mod samples;
 mod server;
 mod signatures;
+pub(super) mod unsigned_state;
 
 use std::{
     io::Write,
@@ -28,10 +30,13 @@ use proof::{
 };
 use scribe_verify::{ExpectedArgs, Request, check_exists, document_of, quorum_of, read_checkpoint, trust_of};
 
-use self::removals::Witnessed;
 pub(super) use self::{
     directory::{cannot_tell, failure},
     signatures::{Signatures, Unsigned, keys_named_by},
+};
+use self::{
+    query::{QueryArgs, Question},
+    removals::Witnessed,
 };
 use super::{
     Asking, Failure, place,
@@ -101,6 +106,8 @@ pub(super) struct VerifyArgs {
     accept_head: Vec<u64>,
     #[command(flatten)]
     expected: ExpectedArgs,
+    #[command(flatten)]
+    query: QueryArgs,
 }
 
 pub(super) fn run<W: Write>(
@@ -111,7 +118,9 @@ pub(super) fn run<W: Write>(
     let quorum = quorum_of(&args.witness, args.quorum)?;
     args.dir.as_deref().map_or(Ok(()), check_exists)?;
     let is_receipt = args.dir.as_deref().is_some_and(|path| !path.is_dir());
+    let question = args.query.parse(args.dir.as_deref())?;
     let is_evidence = args.expected.is_given()
+        || question.is_some()
         // Exported events without their proofs must not pass as the backup that lies beside them.
         || (args.keys.is_some() && args.dir.as_deref().is_some_and(|dir| dir.join(RECORDS_FILE).exists()))
         || args.dir.as_deref().is_some_and(|dir| is_bundle(&Directory::new(dir)));
@@ -138,7 +147,7 @@ pub(super) fn run<W: Write>(
         (Some(path), _) if is_receipt || is_evidence => {
             let request =
                 Request { path, trust: &trust, expected: &args.expected, checkpoints: &args.checkpoint };
-            verify_offline(&request, printer)
+            verify_offline(&request, question.as_ref(), printer)
         }
         (Some(dir), _) => directory::verify(dir, args, &trust, &witnessed, printer),
         (None, Some(place)) => archive::verify(place, args, &trust, &witnessed, asking.timeout, printer),
@@ -164,15 +173,26 @@ pub(super) fn run<W: Write>(
     outcome
 }
 
-fn verify_offline<W: Write>(request: &Request<'_>, printer: &mut Printer<W>) -> Result<(), Failure> {
-    let report = match scribe_verify::verify(request) {
+fn verify_offline<W: Write>(
+    request: &Request<'_>,
+    question: Option<&Question>,
+    printer: &mut Printer<W>,
+) -> Result<(), Failure> {
+    let outcome = match question {
+        Some(question) => question
+            .verify_and_answer(request, printer.format())
+            .map(|(report, answer)| (report, Some(answer))),
+        None => scribe_verify::verify(request).map(|report| (report, None)),
+    };
+    let (report, answer) = match outcome {
         Err(Rejection::Removed { why, document, .. }) if printer.format() == Format::Json => {
             printer.document(&document)?;
             return Err(Failure::Doubted(why));
         }
-        report => report?,
+        outcome => outcome?,
     };
     match printer.format() {
+        _ if let Some(answer) = answer => Ok(answer.print(report, printer)?),
         Format::Json => Ok(printer.document(&report.document)?),
         Format::Table => Ok(printer.text(&report.text())?),
     }

@@ -3,6 +3,7 @@
 //! The calls are here, the judgement is `verify`'s. What cannot be asked (no connection, an overloaded
 //! server) is a failure and no verdict; what is answered and does not hold is, and both notes are kept.
 
+pub(super) mod foreign;
 pub(super) mod keyring;
 
 use std::{
@@ -13,7 +14,7 @@ use std::{
 
 use base::env::{Env, real::real_env};
 use bytes::Bytes;
-use client::{Client, ClientError, error::BAD_ANSWER};
+use client::{Client, ClientError};
 use proof::{
     error::Error,
     evidence::Trust,
@@ -22,7 +23,7 @@ use proof::{
 use serde_json::Value as Json;
 use tokio::time::{Instant, sleep};
 use verify::{
-    ConsistencyAnswer, CosignedCheckpoint, Distrust, Evidence, Remembered, Visit, keep_evidence_of, keys,
+    ConsistencyAnswer, CosignedCheckpoint, Distrust, Evidence, Remembered, Visit, keep_evidence_of,
 };
 
 use self::keyring::{Keyring, SIGNER_ASK_EVERY, SIGNER_PATIENCE, name_new_origin};
@@ -73,7 +74,7 @@ impl From<ClientError> for Trouble {
         // A missing key or grant says nothing about the ledger.
         let refused =
             error.status().is_some_and(|status| (400..500).contains(&status) && !matches!(status, 401 | 403));
-        if error.slug() == BAD_ANSWER || (refused && !error.is_retryable()) {
+        if refused && !error.is_retryable() && !foreign::is_foreign(&error) {
             // The server has signed for what it was asked about.
             return Self::Distrust(Distrust(format!(
                 "the server failed to return data that it has signed: {error}"
@@ -120,7 +121,7 @@ impl<'a> Visitor<'a> {
 
     /// The keys whose signatures count.
     pub async fn keyring(&self) -> Result<Keyring, Trouble> {
-        let listed = async || Ok(keys(get(self.client, "/api/v1/keys").await?)?);
+        let listed = async || Ok::<_, Trouble>(get(self.client, "/api/v1/keys").await?);
         Keyring::new(self.pinned, None, self.remembered.as_ref(), listed).await
     }
 
@@ -343,14 +344,23 @@ fn consistency_path(from: u64, to: u64) -> String {
 }
 
 pub(super) async fn checkpoint(client: &Client) -> Result<Bytes, Failure> {
-    within_rate_limit(|| client.get_bytes("/checkpoint")).await.map_err(no_verdict)
+    get_bytes(client, "/checkpoint").await.map_err(no_verdict)
 }
 
 pub(super) async fn get(client: &Client, path: &str) -> Result<Json, ClientError> {
-    despite_lag(|| client.get_json(path)).await
+    let document = || async {
+        let document = client.get_json(path).await?;
+        foreign::check_document(path, &document).map(|()| document)
+    };
+    despite_lag(document).await
 }
 
-/// Retries a refusal briefly: behind a load balancer, the member that answers may lag the one that served the checkpoint.
+pub(super) async fn get_bytes(client: &Client, path: &str) -> Result<Bytes, ClientError> {
+    despite_lag(|| async { foreign::check(path, client.get_bytes(path).await?) }).await
+}
+
+/// Retries a refusal briefly: behind a load balancer, the member that answers may lag the one that served the checkpoint,
+/// and the balancer may answer itself.
 pub(super) async fn despite_lag<T, F>(call: impl Fn() -> F) -> Result<T, ClientError>
 where
     F: Future<Output = Result<T, ClientError>>,
@@ -358,7 +368,10 @@ where
     let deadline = Instant::now() + LAG_PATIENCE;
     loop {
         match within_rate_limit(&call).await {
-            Err(error) if matches!(error.status(), Some(400 | 404)) && Instant::now() < deadline => {
+            Err(error)
+                if (matches!(error.status(), Some(400 | 404)) || foreign::is_foreign(&error))
+                    && Instant::now() < deadline =>
+            {
                 sleep(LOOK_EVERY).await;
             }
             answer => return answer,

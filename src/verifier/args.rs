@@ -40,7 +40,7 @@ pub struct ExpectedArgs {
     pub(crate) report: Option<PathBuf>,
     /// Write the events as CSV for a spreadsheet, if they are verified.
     #[arg(long, value_name = "FILE", requires = "dir", help_heading = "Evidence options")]
-    pub(crate) csv: Option<PathBuf>,
+    pub csv: Option<PathBuf>,
 }
 
 fn span(text: &str) -> Result<Duration, &'static str> {
@@ -64,7 +64,9 @@ impl ExpectedArgs {
             || self.csv.is_some()
     }
 
-    pub(crate) fn expected(&self) -> Expected {
+    /// What the flags require.
+    #[must_use]
+    pub fn expected(&self) -> Expected {
         let mut expected = Expected::default();
         expected.stream = self.stream.clone();
         expected.accept_removals = self.accept_removals;

@@ -4,8 +4,7 @@ use std::{
     cmp::Reverse,
     collections::BTreeMap,
     fs::File,
-    io::{self, BufRead, BufReader, Write},
-    path::Path,
+    io::{self, BufRead, BufReader, Seek, Write},
 };
 
 use serde_json::{Value as Json, value::RawValue};
@@ -32,7 +31,11 @@ const PATH_BYTES_MAX: usize = 200;
 
 type Fields = BTreeMap<String, String>;
 
-pub fn write_csv(records: &Path, out: &mut dyn Write) -> io::Result<()> {
+/// Writes the lines of `records`, a file such as a bundle has, as a table with a header.
+///
+/// # Errors
+/// Those of the two files.
+pub fn write_csv(records: &File, out: &mut dyn Write) -> io::Result<()> {
     let mut counts = BTreeMap::<String, u64>::new();
     each_record(records, |_, fields| {
         for path in fields.into_keys().filter(|path| path.len() <= PATH_BYTES_MAX) {
@@ -46,7 +49,7 @@ pub fn write_csv(records: &Path, out: &mut dyn Write) -> io::Result<()> {
     paths.sort_by_key(|path| (![UNPARSED, ERASED].contains(path), Reverse(counts[*path])));
     paths.truncate(COLUMNS_MAX);
     let names = FIRST.into_iter().map(|(name, _)| name).chain(paths.iter().copied()).chain(LAST);
-    write!(out, "{}{}", sheet::BYTE_ORDER_MARK, sheet::row(names, ','))?;
+    out.write_all(sheet::row(names, ',').as_bytes())?;
     each_record(records, |record, mut fields| {
         let own = |name: &str| match &record[name] {
             Json::Number(number) => number.to_string(),
@@ -61,8 +64,9 @@ pub fn write_csv(records: &Path, out: &mut dyn Write) -> io::Result<()> {
     })
 }
 
-fn each_record(path: &Path, mut visit: impl FnMut(&Json, Fields) -> io::Result<()>) -> io::Result<()> {
-    BufReader::new(File::open(path)?).lines().try_for_each(|line| {
+fn each_record(mut records: &File, mut visit: impl FnMut(&Json, Fields) -> io::Result<()>) -> io::Result<()> {
+    records.rewind()?;
+    BufReader::new(records).lines().try_for_each(|line| {
         let (record, mut fields): (Json, _) = (serde_json::from_str(&line?)?, Fields::new());
         flatten(
             record["value"].as_str().unwrap_or_default().trim_start(),

@@ -11,12 +11,12 @@ pub mod sheet;
 
 use std::{
     fs::{self, File},
-    io::Read,
+    io::{self, Read, Write},
     path::{Path, PathBuf},
 };
 
 use proof::{
-    evidence::{self, Directory, KeptCheckpoint, MANIFEST_FILE, Rejection, Trust},
+    evidence::{self, Bundle, Directory, KeptCheckpoint, MANIFEST_FILE, Rejection, Trust},
     proof::{
         cosignature::{Quorum, WitnessKey},
         key::VerifierKey,
@@ -27,6 +27,7 @@ use serde_json::{Value as Json, json};
 
 pub use crate::{
     args::ExpectedArgs,
+    events::write_csv,
     moment::{parse_bound, started_ms},
 };
 
@@ -47,6 +48,18 @@ pub struct Request<'a> {
     pub expected: &'a ExpectedArgs,
     /// Files with checkpoints that the auditor has kept.
     pub checkpoints: &'a [PathBuf],
+}
+
+/// What a caller has computed from verified events, for the files of `--report` and `--csv`.
+pub trait Answer {
+    /// The first rows of the report: a heading and its lines.
+    fn rows(&self) -> Vec<(&'static str, Vec<String>)>;
+
+    /// Writes what the CSV has instead of all events.
+    ///
+    /// # Errors
+    /// Those of `out`, or of a temporary file.
+    fn write_csv(&self, out: &mut dyn Write) -> io::Result<()>;
 }
 
 /// What is printed for something that was verified.
@@ -103,19 +116,41 @@ pub fn verify(request: &Request<'_>) -> Result<Report, Rejection> {
     if !request.path.is_dir() {
         return receipt::verify(request);
     }
-    let outcome = verify_bundle(request);
-    let written = output::write(request, &outcome);
+    write_files(request, verify_bundle(request, &Directory::new(request.path)), None)
+}
+
+/// Verifies the bundle of a request, as `bundle` reads it. Calls `answer` only if the bundle is verified.
+///
+/// # Errors
+/// As [`verify`], and those of `answer`.
+pub fn verify_and_answer<A: Answer>(
+    request: &Request<'_>,
+    bundle: &dyn Bundle,
+    answer: impl FnOnce(&Report) -> Result<A, Rejection>,
+) -> Result<(Report, A), Rejection> {
+    output::check_paths(request)?;
+    match verify_bundle(request, bundle).and_then(|report| Ok((answer(&report)?, report))) {
+        Ok((answer, report)) => Ok((write_files(request, Ok(report), Some(&answer))?, answer)),
+        Err(rejection) => write_files(request, Err(rejection.clone()), None).and(Err(rejection)),
+    }
+}
+
+fn write_files(
+    request: &Request<'_>,
+    outcome: Result<Report, Rejection>,
+    answer: Option<&dyn Answer>,
+) -> Result<Report, Rejection> {
+    let written = output::write(request, &outcome, answer);
     // A rejection keeps its exit code, whatever becomes of the files.
     outcome.and_then(|report| written.map(|()| report))
 }
 
-fn verify_bundle(request: &Request<'_>) -> Result<Report, Rejection> {
+fn verify_bundle(request: &Request<'_>, bundle: &dyn Bundle) -> Result<Report, Rejection> {
     // An export is private to its owner, and another account would see no file in it.
     fs::read_dir(request.path).map_err(|error| {
         Rejection::Undecided(format!("cannot tell: failed to list {}: {error}", request.path.display()))
     })?;
-    let bundle = Directory::new(request.path);
-    if !evidence::is_bundle(&bundle) {
+    if !evidence::is_bundle(bundle) {
         return Err(Rejection::Usage(format!(
             "{} is not evidence: it has no {MANIFEST_FILE}. Pass the directory that `scribe export --evidence` wrote. \
              For a backup or a data directory, use `scribe verify` without a stream or range",
@@ -129,7 +164,7 @@ fn verify_bundle(request: &Request<'_>) -> Result<Report, Rejection> {
             .map_err(|error| Rejection::Usage(format!("{name} is not a saved checkpoint: {error}")))?;
         expected.checkpoints.push(kept);
     }
-    let verdict = evidence::verify(&bundle, request.trust, &expected, started_ms())?;
+    let verdict = evidence::verify(bundle, request.trust, &expected, started_ms())?;
     Ok(Report { lines: verdict.lines, document: verdict.document })
 }
 

@@ -8,7 +8,7 @@ use std::{
 
 use proof::evidence::{RECORDS_FILE, Rejection};
 
-use crate::{Report, Request, events, page};
+use crate::{Answer, Report, Request, events, page, sheet};
 
 /// Refuses files that would change the evidence, or replace keys, a kept checkpoint or each other.
 pub fn check_paths(Request { path: bundle, expected, .. }: &Request<'_>) -> Result<(), Rejection> {
@@ -35,12 +35,22 @@ fn has_content(path: &Path) -> bool {
     path.metadata().is_ok_and(|file| file.is_file() && file.len() > 0)
 }
 
-pub fn write(request: &Request<'_>, outcome: &Result<Report, Rejection>) -> Result<(), Rejection> {
+pub fn write(
+    request: &Request<'_>,
+    outcome: &Result<Report, Rejection>,
+    answer: Option<&dyn Answer>,
+) -> Result<(), Rejection> {
     if let Some(path) = &request.expected.report {
-        create(path, |out| out.write_all(page::render(request, outcome).as_bytes()))?;
+        create(path, |out| out.write_all(page::render(request, outcome, answer).as_bytes()))?;
     }
     match (&request.expected.csv, outcome) {
-        (Some(path), Ok(_)) => create(path, |out| events::write_csv(&request.path.join(RECORDS_FILE), out)),
+        (Some(path), Ok(_)) => create(path, |out| {
+            out.write_all(sheet::BYTE_ORDER_MARK.as_bytes())?;
+            match answer {
+                Some(answer) => answer.write_csv(out),
+                None => events::write_csv(&File::open(request.path.join(RECORDS_FILE))?, out),
+            }
+        }),
         // The events of an earlier run must not pass for these.
         (Some(path), Err(rejection)) if !matches!(rejection, Rejection::Usage(_)) && has_content(path) => {
             create(path, |_| Ok(()))

@@ -3,7 +3,7 @@
 use proof::{evidence::Rejection, terminal::printable, time::Iso};
 use serde_json::Value as Json;
 
-use crate::{Report, Request, started_ms};
+use crate::{Answer, Report, Request, started_ms};
 
 /// The details of a verdict that have rows of their own.
 const SHOWN_APART: [&str; 3] = ["signed by ", "cosigned by ", "removed under "];
@@ -17,7 +17,11 @@ fn escaped(text: &str) -> String {
     printable(text.as_bytes(), usize::MAX).replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
-pub fn render(request: &Request<'_>, outcome: &Result<Report, Rejection>) -> String {
+pub fn render(
+    request: &Request<'_>,
+    outcome: &Result<Report, Rejection>,
+    answer: Option<&dyn Answer>,
+) -> String {
     let (head, mut rows) = match outcome {
         Ok(report) => (top_of(report), rows_of(report)),
         Err(Rejection::Wrong(problem)) => {
@@ -28,6 +32,7 @@ pub fn render(request: &Request<'_>, outcome: &Result<Report, Rejection>) -> Str
             rows_of_undecided(other),
         ),
     };
+    rows.splice(0..0, answer.map(Answer::rows).unwrap_or_default());
     let expected = request.expected.expected();
     let asked = [
         expected.stream.map(|name| format!("stream {name}")),

@@ -76,6 +76,12 @@ pub trait Keeper: Sync {
     /// # Errors
     /// Whatever ends the walk.
     fn keep(&self, entry: &Entry, segment: &Segment) -> Result<()>;
+
+    /// A segment that was at hand and has been verified.
+    #[doc(hidden)]
+    fn reuse(&self, _: &Segment) -> Result<()> {
+        Ok(())
+    }
 }
 
 /// Keeps nothing.

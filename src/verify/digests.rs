@@ -42,6 +42,8 @@ pub struct DigestTally {
     pub unchecked: u64,
     /// The positions of the first and the last of those.
     pub unchecked_between: Option<(u64, u64)>,
+    /// The events that are here, and that no checked digest covers. Only digests commit to senders.
+    pub uncovered_events: u64,
     /// What retention has removed. Only digests show that an expired position held an event.
     pub removed: Removed,
 }
@@ -63,7 +65,8 @@ struct Queue {
 
 impl DigestCheck {
     /// Takes a segment that has been verified. Fails only if the segment cannot be read.
-    pub(crate) fn push(&self, segment: &Segment) -> Result<()> {
+    #[doc(hidden)]
+    pub fn push(&self, segment: &Segment) -> Result<()> {
         let found = (Found::of(segment)?, removals::Found::of(segment)?);
         let Queue { next, waiting, removals, ledger, fault } = &mut *self.0.lock();
         waiting.insert(segment.summary().id().0, found);
@@ -74,6 +77,13 @@ impl DigestCheck {
             }
         }
         Ok(())
+    }
+
+    /// The verdict on the digests alone, for a ledger that may lack the records which account for its removals.
+    #[doc(hidden)]
+    pub fn finish_without_removals(self) -> Result<DigestTally> {
+        let Queue { ledger, fault, .. } = self.0.into_inner();
+        fault.map_or(Ok(ledger.tally), Err)
     }
 
     /// Adds the verdict on the digests to that on the records. Damage is told first, then a false digest, then any doubt.
@@ -146,6 +156,7 @@ impl Ledger {
     fn follow(&mut self, mut found: Found, missing: &mut Missing) -> Result<()> {
         let first = found.positions.start;
         self.note_segment(&found);
+        self.tally.uncovered_events += found.events;
         for (seq, stream, time_ms) in mem::take(&mut found.marks) {
             let restore = found.restores.range(..seq).next_back();
             let mark = Mark { time_ms, restored: restore.map_or(self.restored, |(_, ms)| Restored::At(*ms)) };
@@ -191,6 +202,8 @@ impl Ledger {
             missing.add_digest(record, (stream, digest), has_all_events.then_some(computed_from));
             if is_checked {
                 self.tally.checked += 1;
+                let covered = self.chain(stream).0.cover(digest.link.as_ref());
+                self.tally.uncovered_events = self.tally.uncovered_events.saturating_sub(covered);
             } else {
                 self.tally.unchecked += 1;
                 self.tally.unchecked_between.get_or_insert((seq, seq)).1 = seq;

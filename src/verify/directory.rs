@@ -9,8 +9,9 @@
 //! the log, or sealed since a copy was made. The report says so, and what is there is verified all the same.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt,
+    ops::Range,
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -125,6 +126,8 @@ struct Part {
     digest: [u8; 32],
     edition: u32,
     is_cold: bool,
+    /// Whether it is a stub that has the roots of its tiles, but not their leaves.
+    lacks_leaves: bool,
 }
 
 impl Part {
@@ -210,7 +213,14 @@ impl Plan {
             plan.boundary.clone_from(&summary.boundary);
             let (digest, is_cold) = (summary.digest, segment.stub().is_some());
             plan.losses.extend(segment.loss()?);
-            plan.parts.push(Part { end_seq, root_after, digest, edition: segment.edition(), is_cold });
+            plan.parts.push(Part {
+                end_seq,
+                root_after,
+                digest,
+                edition: segment.edition(),
+                is_cold,
+                lacks_leaves: is_cold && segment.has_streams(),
+            });
         }
         Ok(plan)
     }
@@ -237,6 +247,24 @@ impl Plan {
     #[doc(hidden)]
     pub fn losses(&self) -> &[Loss] {
         &self.losses
+    }
+
+    /// The records that are here, and that no later root depends on. A stub states the root of the tile in which it begins, and
+    /// lacks the leaves to recompute it. So only a checkpoint before the stub, of a size in `signed`, proves the start of that tile.
+    #[doc(hidden)]
+    pub fn unlinked(&self, signed: &BTreeSet<u64>) -> Vec<Range<u64>> {
+        let (mut unlinked, mut in_open_tile, mut first) = (Vec::new(), Vec::<Range<u64>>::new(), 0);
+        for part in &self.parts {
+            let (end, open_tile) = (part.end_seq.0, part.end_seq.0 / SUBTREE_LEAVES * SUBTREE_LEAVES);
+            if first < open_tile {
+                let proven = signed.range(..=first).next_back().copied().unwrap_or(0);
+                let before = in_open_tile.drain(..).map(|records| records.start.max(proven)..records.end);
+                unlinked.extend(before.filter(|records| part.lacks_leaves && !records.is_empty()));
+            }
+            in_open_tile.extend((!part.is_cold).then_some(first.max(open_tile)..end));
+            first = end;
+        }
+        unlinked
     }
 
     /// Whether retention has removed records from a segment.
@@ -316,6 +344,18 @@ impl Plan {
         digests: &DigestCheck,
     ) -> Result<Report> {
         whole(self.verify_behind(Passed::default(), notes, threads, progress, Some(digests))?)
+    }
+
+    /// As [`Plan::verify_remains`], and gives each verified segment to `digests`.
+    #[doc(hidden)]
+    pub fn verify_remains_with(
+        &self,
+        notes: &[Note],
+        threads: usize,
+        progress: &Progress,
+        digests: Option<&DigestCheck>,
+    ) -> Result<(Report, Vec<Loss>)> {
+        self.verify_behind(Passed::default(), notes, threads, progress, digests)
     }
 
     fn verify_behind(

@@ -1,8 +1,8 @@
 //! Chooses the checkpoint that a look goes by: not behind the remembered one, signed by a trusted key, covered by witnesses.
 
-use proof::proof::{checkpoint::Checkpoint, key::VerifierKey, note::Note};
+use proof::proof::{checkpoint::Checkpoint, note::Note};
 use tokio::time::{Instant, sleep};
-use verify::{Remembered, Tiles, Visit, keys};
+use verify::{Remembered, Tiles, Visit};
 
 use super::{ASK_EVERY, Monitor, Trouble};
 use crate::cli::{
@@ -40,9 +40,9 @@ impl Monitor<'_> {
         Ok(keyring)
     }
 
-    async fn listed_keys(&self, origin: &str) -> Result<Vec<VerifierKey>, Trouble> {
+    async fn listed_keys(&self, origin: &str) -> Result<serde_json::Value, Trouble> {
         match self.source.get("/api/v1/keys").await {
-            Ok(named) => Ok(keys(serde_json::from_slice(&named).unwrap_or_default())?),
+            Ok(named) => Ok(serde_json::from_slice(&named).unwrap_or_default()),
             Err(error) if error.is_not_found() => {
                 let what = format!("cannot get the verifier keys of {origin} from the server: pass --key");
                 Err(Failure::Usage(what).into())

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use url::{Position, Url};
 
 use super::ASK_EVERY;
-use crate::cli::{Asking, Failure, Protocol, patience::within_rate_limit};
+use crate::cli::{Asking, Failure, Protocol, patience::within_rate_limit, visitor::foreign};
 
 /// Most bytes of an answer: a bundle of the longest entries.
 const ANSWER_BYTES_MAX: usize = 256 * (2 + 65_535);
@@ -76,10 +76,16 @@ impl Source {
         let mut asked = 1;
         loop {
             let server = self.server();
-            let path = format!("{}{path}", server.prefix);
-            let answer = within_rate_limit(|| self.fetch(server, &path)).await;
-            match answer {
-                Err(error) if error.is_retryable() && asked < self.count() => {
+            let whole_path = format!("{}{path}", server.prefix);
+            let answer = within_rate_limit(|| self.fetch(server, &whole_path)).await;
+            // A static log has no problem documents, so only the checkpoint is certain to exist.
+            let is_away = |error: &ClientError| {
+                error.is_retryable()
+                    || error.slug() == BAD_ANSWER
+                    || path == "/checkpoint" && foreign::is_foreign(error)
+            };
+            match answer.and_then(|body| foreign::check(path, body)) {
+                Err(error) if is_away(&error) && asked < self.count() => {
                     self.turn();
                     asked += 1;
                 }

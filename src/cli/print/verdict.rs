@@ -68,6 +68,8 @@ pub(in crate::cli) struct Terms<'a> {
     pub(in crate::cli) named: &'a [VerifierKey],
     /// Why the signatures do not prove all records.
     pub(in crate::cli) unsigned: Option<&'a Unsigned>,
+    /// How many records before stubs no signed root depends on.
+    pub(in crate::cli) unlinked: u64,
     /// Whether a checkpoint was there to hold the end against: one that lies in an archive may be taken away with the
     /// records, and counts not.
     pub(in crate::cli) is_held: bool,
@@ -108,6 +110,9 @@ impl<W: Write> Printer<W> {
             if let Some(Unsigned { from, unknown_keys, .. }) = terms.unsigned {
                 document["not_covered"]["unsigned"] = json!({ "from": from, "end": report.records.0 });
                 document["unknown_keys"] = json!(unknown_keys);
+            }
+            if terms.unlinked > 0 {
+                document["not_covered"]["unlinked_records"] = terms.unlinked.into();
             }
             if let Some(archive) = archive {
                 document["not_covered"]["archive"] = archive.display().to_string().into();
@@ -326,6 +331,7 @@ fn headline_of_files(report: &Report, terms: &Terms<'_>) -> String {
         if_any(expired, "event has expired", "events have expired"),
         if_any(erased, "value is erased", "values are erased"),
         if_any(cold.len() as u64, "segment is only in the archive", "segments are only in the archive"),
+        if_any(terms.unlinked, "other record is not proven", "other records are not proven"),
         is_unjudged.then(|| "some records were removed and the removals were not checked".to_owned()),
         excused
             .problem(terms.accepted)

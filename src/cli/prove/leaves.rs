@@ -15,7 +15,7 @@ use proof::proof::{
 };
 use verify::{Distrust, InclusionAnswer};
 
-use crate::cli::visitor::{Trouble, despite_lag, get};
+use crate::cli::visitor::{Trouble, get, get_bytes};
 
 /// Requests in flight.
 const FETCHED_AT_ONCE: usize = 8;
@@ -56,7 +56,7 @@ async fn in_one_tile(
     let tile =
         Tile::of_tree(0, first / width, tree.size()).filter(|_| last < tree.size()).ok_or_else(outside)?;
     let path = format!("/tile/{}", TilePath::Entries(tile));
-    let bundle = match despite_lag(|| client.get_bytes(&path)).await {
+    let bundle = match get_bytes(client, &path).await {
         Err(error) if error.is_removed() => {
             return stream::iter(positions).then(|seq| single(client, tree, *seq)).try_collect().await;
         }

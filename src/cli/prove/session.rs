@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use client::{Client, ClientError, Version, error::BAD_ANSWER};
+use client::{Client, ClientError, Version};
 use proof::{
     proof::{
         Hash,
@@ -30,6 +30,7 @@ use crate::cli::{
     records::ConsistencyArg,
     visitor::{
         LOOK_EVERY, Trouble, Visitor, check_growth, checkpoint,
+        foreign::is_foreign,
         keyring::{Keyring, SIGNER_ASK_EVERY, SIGNER_PATIENCE},
         look_for_cosigned, no_verdict,
     },
@@ -288,7 +289,7 @@ impl Session<'_> {
 /// Why there is no key proof. `is_beyond`: the user has asked for a position that is not known to exist.
 fn refusal(error: ClientError, is_beyond: bool) -> Trouble {
     match error.status() {
-        None if error.slug() == BAD_ANSWER => Distrust(error.to_string()).into(),
+        _ if is_foreign(&error) => no_verdict(error).into(),
         Some(400) if is_beyond => Failure::Call(error).into(),
         // A release without the route answers 404.
         Some(404) => {

@@ -2,10 +2,7 @@
 
 use std::ops::Range;
 
-use proof::error::{Code, Result};
-use verify::{Report, digests::DigestCheck};
-
-use super::{RestoreArgs, failed};
+use super::RestoreArgs;
 use crate::cli::{
     Failure, bar,
     lost::numbered,
@@ -55,24 +52,4 @@ pub(super) fn select(
     );
     verify(signatures)?;
     Err(Failure::Undecided(format!("{}. Nothing was restored{way_out}", unsigned.why)))
-}
-
-/// Fails if records are missing that no retention record covers. Anybody can drop records from a segment and keep its signed root.
-pub(super) fn check_removals(verify: impl FnOnce(&DigestCheck) -> Result<Report>) -> Result<(), Failure> {
-    bar::say(
-        "the source has removed records; reading it again to check the removals against its retention records",
-    );
-    let check = DigestCheck::default();
-    let report = verify(&check).map_err(failed)?;
-    let doubt = match check.finish(Ok(())) {
-        // Whether a removal came too early, or was intended, is left to `scribe verify`.
-        Ok(((), tally)) => tally.removed.judge(report.records.0, report.last_timestamp_ms).doubt,
-        Err(error) if error.code() == Code::Unavailable => Some(error.to_string()),
-        Err(error) => return Err(failed(error)),
-    };
-    doubt.map_or(Ok(()), |doubt| {
-        Err(Failure::Undecided(format!(
-            "{doubt}. The restore was not finished. To skip this check, restore without --key or --keys"
-        )))
-    })
 }

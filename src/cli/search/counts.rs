@@ -140,11 +140,15 @@ fn sample_times(since: TimestampMs, until: TimestampMs, step: Duration) -> (Time
     (since.saturating_add(step_ms), since.saturating_add(steps.saturating_mul(step_ms)))
 }
 
+/// A whole number has no fraction.
+pub(in crate::cli) fn number_json(value: f64) -> Json {
+    if value.fract() == 0.0 && value.abs() < 1e15 { json!(value as i64) } else { json!(value) }
+}
+
 /// A sample's `time` is the end of its step, and `start` is where its window begins.
 fn document(series: &[Series], window_ms: u64) -> Json {
     let sample = |&(time, value): &(TimestampMs, f64)| {
-        let is_whole = value.fract() == 0.0 && value.abs() < 1e15;
-        let value = if is_whole { json!(value as i64) } else { json!(value) };
+        let value = number_json(value);
         json!({ "start": Iso(time.saturating_sub(window_ms)).to_string(), "time": Iso(time).to_string(), "value": value })
     };
     let series = series.iter().map(|series| {

@@ -9,6 +9,7 @@ use verify::{Archived, Progress, Report, Walked, digests::DigestCheck};
 use super::{
     Signatures, VerifyArgs, cannot_tell, failure, heads, keys_named_by,
     removals::{self, Witnessed},
+    unsigned_state,
 };
 use crate::cli::{
     Failure, bar, place,
@@ -66,10 +67,18 @@ pub(super) fn verify<W: Write>(
     let unsigned = signatures.judge(&report, witnessed).filter(|_| report.segments > 0);
     let doubt =
         doubt(&report, &if unsigned.is_none() { keys_named_by(archived.boundary()) } else { Vec::new() });
-    let excused = removals::judge(&digests.removed, &report, args, witnessed);
+    let mut excused = removals::judge(&digests.removed, &report, args, witnessed);
+    excused.unchecked.extend(unsigned_state::of_copy(
+        archived.boundary(),
+        signatures.is_pinned(),
+        &report,
+        &digests,
+        witnessed,
+    ));
     let terms = Terms {
         named: &signatures.named,
         unsigned: unsigned.as_ref(),
+        unlinked: 0,
         is_held: !args.checkpoint.is_empty(),
         doubt: doubt.as_deref(),
         archive: None,

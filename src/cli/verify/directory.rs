@@ -23,6 +23,7 @@ use verify::{Archived, Note, Plan, Progress, Report, digests::DigestCheck};
 use super::{
     Signatures, VerifyArgs, heads,
     removals::{self, Witnessed},
+    unsigned_state,
 };
 use crate::cli::{
     Failure, bar, place,
@@ -113,6 +114,15 @@ pub(super) fn verify<W: Write>(
     }
     let unsigned = signatures.judge(&report, witnessed);
     let mut excused = removals::judge(&digests.removed, &report, args, witnessed);
+    excused.unchecked.extend(unsigned_state::of_copy(
+        plan.boundary(),
+        signatures.is_pinned(),
+        &report,
+        &digests,
+        witnessed,
+    ));
+    let unlinked = plan.unlinked(&signatures.signed_sizes(witnessed));
+    excused.unchecked.extend(unlinked.iter().cloned().map(unsigned_state::of_unlinked));
     if dir.join(RECORDS_FILE).exists() {
         excused.unchecked.insert(format!(
             "that {RECORDS_FILE} is authentic; it is not verified because the directory has no proof for it"
@@ -123,6 +133,7 @@ pub(super) fn verify<W: Write>(
     let terms = Terms {
         named: &signatures.named,
         unsigned: unsigned.as_ref(),
+        unlinked: unlinked.iter().map(|records| records.end - records.start).sum(),
         is_held,
         doubt: doubt.as_deref(),
         archive: archive.as_deref(),

@@ -57,6 +57,15 @@ impl<'a> Signatures<'a> {
         if self.is_pinned() { &self.trust.keys } else { &self.named }
     }
 
+    /// The pinned keys that belong to this ledger: those that `boundary` lists, and last those that have signed a checkpoint.
+    pub fn pinned_signers(&self, boundary: &[u8]) -> Vec<VerifierKey> {
+        let has_signed = |key: &&VerifierKey| self.notes.iter().any(|note| note.is_signed_by(key));
+        let mut keys = keys_named_by(boundary);
+        keys.retain(|key| self.trust.keys.contains(key) && !has_signed(&key));
+        keys.extend(self.trust.keys.iter().filter(has_signed).cloned());
+        keys
+    }
+
     pub fn read(&self, name: &str, bytes: &[u8]) -> Result<Note, Failure> {
         Note::read_any(name, bytes, self.keys()).map_err(|error| Failure::Failed(format!("{name}: {error}")))
     }

@@ -41,18 +41,18 @@ pub(in crate::cli) struct Served<'k> {
 
 impl Keyring {
     /// Pinned keys replace the remembered ones. `listed` asks the server for its keys, which count on first use only.
-    pub async fn new<E>(
+    pub async fn new<E: From<ProofError>>(
         pinned: &Trust,
         origin: Option<&str>,
         remembered: Option<&Remembered>,
-        listed: impl AsyncFnOnce() -> Result<Vec<VerifierKey>, E>,
+        listed: impl AsyncFnOnce() -> Result<serde_json::Value, E>,
     ) -> Result<Self, E> {
         let mut trust = pinned.clone();
         if trust.keys.is_empty() {
-            trust.keys = match remembered {
-                Some(remembered) => remembered.keys().to_vec(),
-                None => listed().await?,
-            };
+            match remembered {
+                Some(remembered) => trust.keys = remembered.keys().to_vec(),
+                None => trust.add_listed_keys(listed().await?)?,
+            }
         }
         Ok(Self { trust, origin: origin.map(str::to_owned) })
     }

@@ -43,9 +43,10 @@ use store::{
     state::{
         archived::Archived,
         boundary::Boundary,
+        forwarded::Forwarded,
         link::Link,
         settings::Settings,
-        signers::{Enrolment, enrol},
+        signers::{Enrolment, enrol, inherited},
     },
     tree::SealedCheckpoint,
     wal::{Wal, WalOptions},
@@ -63,6 +64,8 @@ pub struct Restored {
     pub link: Link,
     /// What it signs with, for whoever verifies the new log.
     pub key: VerifierKey,
+    /// The time of the link. No later record has an earlier one.
+    pub start_ms: TimestampMs,
 }
 
 /// Who a node is that begins an epoch: nobody before it was of that cluster.
@@ -92,15 +95,17 @@ pub(super) fn remove_behind(io: &dyn Io, segments: &Path, last: SegmentId) -> Re
     io.sync_dir(segments).map_err(|e| failed("syncing", e))
 }
 
-/// `now_ms`, or the later time at which all idempotency outcomes have expired that the segments up to `last` have dropped. The
-/// ledger has been at that time before, so only a clock that is behind is corrected here.
-fn behind_dropped_outcomes(
-    io: &dyn Io,
+/// The time at which the epoch behind segment `last` begins: now, the ledger's own time, or the time at which all idempotency outcomes
+/// have expired that its segments have dropped. An honest ledger has been at that time before, so only a clock that is behind is
+/// corrected here. Nobody has signed the footers that it comes from.
+pub(super) fn start_ms(
+    env: &Env,
     data_dir: &Path,
     last: SegmentId,
-    now_ms: TimestampMs,
-    settings: &Settings,
+    boundary: &Boundary,
 ) -> Result<TimestampMs> {
+    let (io, settings) = (&*env.io, boundary.settings.unwrap_or(Settings::BUILT_IN));
+    let now_ms = env.clock.now_ms().max(boundary.last_time_ms);
     for id in (0..=last.0).rev().map(SegmentId) {
         let segment = Segment::open_ends_in(io, &data_dir.join(SEGMENTS_DIR), id, BlockCache::scratch())?;
         let end_ms = Boundary::decode(&segment.summary().boundary)?.last_time_ms;
@@ -145,6 +150,10 @@ impl NextEpoch<'_> {
         self.boundary.membership = membership;
         // The archive of the new cluster may be another one: how far that goes is for itself to say.
         self.boundary.archived = Archived::default();
+        self.boundary.forwarded = Forwarded::default();
+        self.boundary.attested_end = self.boundary.attested_end.min(self.last.summary().id().0 + 1);
+        let old_keys = Vec::from_iter(self.boundary.signers.drain(..).map(|signer| signer.key));
+        self.boundary.signers = inherited(&old_keys);
         let signer = signing_key::open(self.env, self.data_dir, &origin_of(ledger, &self.identity))?;
         let key = signer.verifier_key().clone();
         let enrolment = Enrolment { member: node_id, incarnation, key: key.clone() };
@@ -157,7 +166,7 @@ impl NextEpoch<'_> {
         synced.map_err(|e| Error::io(format!("syncing {}", self.data_dir.display()), &e))?;
         identity::write(self.env, self.data_dir, &self.identity)?;
         // From here on it is a node's.
-        Ok(Restored { identity: self.identity, link: self.link, key })
+        Ok(Restored { identity: self.identity, link: self.link, key, start_ms: self.boundary.last_time_ms })
     }
 
     /// Writes and signs the segment of the link: its record, and the state that a node begins from.
@@ -171,8 +180,7 @@ impl NextEpoch<'_> {
         if frontier.root() != link.root {
             return Err(corrupt("its leaves do not match its root"));
         }
-        let now_ms = env.clock.now_ms().max(boundary.last_time_ms);
-        let timestamp_ms = behind_dropped_outcomes(&*env.io, data_dir, summary.id(), now_ms, &settings)?;
+        let timestamp_ms = start_ms(env, data_dir, summary.id(), boundary)?;
         boundary.last_time_ms = timestamp_ms;
         let mut records = vec![(Link::key(link.epoch), link.encode()?)];
         if *revokes_access {

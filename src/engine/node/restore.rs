@@ -34,7 +34,7 @@ use base::{
 use parking_lot::Mutex;
 use proof::{
     error::{Code, Error, Result},
-    types::{ACCESS_KEY_PREFIX, NodeId, SegmentId},
+    types::{ACCESS_KEY_PREFIX, NodeId, SegmentId, TimestampMs},
 };
 use replication::transfer::{
     install::{Incoming, free_bytes, has_key_under},
@@ -44,13 +44,13 @@ use store::{
     archive::{Entry, Epoch, fetched, object::unpack},
     sealed::cold::access_records::AccessRecords,
     segment::{BlockCache, Segment, file_name, parse_stub_name, remove, stub_name},
-    state::{boundary::Boundary, link::Link},
+    state::{boundary::Boundary, link::Link, signers::inherited},
     wal::WalOptions,
 };
 use verify::{Keeper, Report};
 
 pub use self::origin::Origin;
-use super::next_epoch::{NextEpoch, Restored, next_identity, remove_behind};
+use super::next_epoch::{NextEpoch, Restored, next_identity, remove_behind, start_ms};
 
 const HEADER: &str = "scribe restoring 1\n";
 
@@ -216,6 +216,16 @@ impl Restore {
         self.data_dir.join(SEGMENTS_DIR)
     }
 
+    /// The time that the new epoch would begin with, once all segments are in place.
+    ///
+    /// # Errors
+    /// [`Code::Corrupt`], [`Code::Io`].
+    pub fn start_ms(&self) -> Result<TimestampMs> {
+        let last =
+            Segment::open_ends_in(&*self.env.io, &self.segments(), self.origin.last, self.cache.clone())?;
+        start_ms(&self.env, &self.data_dir, self.origin.last, &Boundary::decode(&last.summary().boundary)?)
+    }
+
     /// Ends it, when all segments are in place: makes the directory a node's. `report` is of their verification,
     /// `ledger` what the node will be told of its ledger.
     ///
@@ -230,7 +240,11 @@ impl Restore {
         if !is_it || summary.end_seq != report.records {
             return Err(Error::new(Code::Internal, "the last segment is not the one that was verified"));
         }
-        let boundary = Boundary::decode(&summary.boundary)?;
+        let mut boundary = Boundary::decode(&summary.boundary)?;
+        boundary.last_time_ms = boundary.last_time_ms.max(report.last_timestamp_ms);
+        if let Some(keys) = &self.origin.trusted_signers {
+            boundary.signers = inherited(keys);
+        }
         let Plan { epoch, cluster, node_id, incarnation, .. } = &self.plan;
         let identity = next_identity(cluster, *epoch, *node_id, *incarnation);
         let link = Link {

@@ -63,8 +63,8 @@ pub use self::{
     },
     leaves::verify_leaves,
     line::{
-        LINE_BYTES_MAX, mark_of_line, parse_line, text_fields, write_erased_line, write_line,
-        write_line_with_sender,
+        LINE_BYTES_MAX, mark_of_line, parse_line, parse_line_with_sender, text_fields, write_erased_line,
+        write_line, write_line_with_sender,
     },
     trust::{Cosigned, cosigned},
 };

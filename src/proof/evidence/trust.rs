@@ -53,6 +53,18 @@ impl Trust {
         Ok(())
     }
 
+    /// As [`Trust::add_saved_keys`], for what a server lists on first use. That may be a bare list, or an empty one.
+    #[doc(hidden)]
+    pub fn add_listed_keys(&mut self, answer: Json) -> Result<(), ProofError> {
+        if !answer["retired"].is_null() {
+            self.retired
+                .get_or_insert_default()
+                .extend(keys(answer["retired"].clone())?.iter().map(ToString::to_string));
+        }
+        self.keys.extend(keys(answer)?);
+        Ok(())
+    }
+
     /// Fails unless a trusted key has signed the bundle's checkpoint.
     pub(super) fn check_signed(&self, found: &Findings) -> Result<(), Rejection> {
         let signed_by = match &found.signers.unknown {

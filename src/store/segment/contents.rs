@@ -24,7 +24,7 @@ use super::{
 /// What a block holds. Blocks of one kind stand in the order of their records or keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub(super) enum Kind {
+pub enum Kind {
     /// Records, an rkyv archive.
     Records = 1,
     /// One value, raw, too large to stand among records. Before the block of its record.
@@ -66,7 +66,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    pub(super) const fn from_byte(byte: u8) -> Option<Self> {
+    pub const fn from_byte(byte: u8) -> Option<Self> {
         match byte {
             1 => Some(Self::Records),
             2 => Some(Self::Value),
@@ -151,19 +151,19 @@ impl Kind {
 
 /// What the log says about a segment besides its records.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
-pub(super) struct Facts {
-    pub(super) records: u32,
-    pub(super) keys: u32,
-    pub(super) deletes: u32,
-    pub(super) raw_bytes: u64,
-    pub(super) first_log: LogPlace,
-    pub(super) last_log: LogPlace,
-    pub(super) first_timestamp_ms: u64,
-    pub(super) last_timestamp_ms: u64,
-    pub(super) root_after: [u8; 32],
-    pub(super) frontier_before: Vec<u8>,
-    pub(super) high_subtrees: Vec<[u8; 32]>,
-    pub(super) boundary: Vec<u8>,
+pub struct Facts {
+    pub records: u32,
+    pub keys: u32,
+    pub deletes: u32,
+    pub raw_bytes: u64,
+    pub first_log: LogPlace,
+    pub last_log: LogPlace,
+    pub first_timestamp_ms: u64,
+    pub last_timestamp_ms: u64,
+    pub root_after: [u8; 32],
+    pub frontier_before: Vec<u8>,
+    pub high_subtrees: Vec<[u8; 32]>,
+    pub boundary: Vec<u8>,
 }
 
 impl Facts {
@@ -191,9 +191,9 @@ impl Facts {
 
 /// A [`LogId`] at rest.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct LogPlace {
-    term: u64,
-    index: u64,
+pub struct LogPlace {
+    pub term: u64,
+    pub index: u64,
 }
 
 impl From<LogId> for LogPlace {
@@ -210,15 +210,15 @@ impl From<LogPlace> for LogId {
 
 /// A block as the log decided it.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct BlockSum {
-    pub(super) kind: u8,
+pub struct BlockSum {
+    pub kind: u8,
     /// Of notes, runs and senders: the first record's number within the segment. Of records, leaves and events: the first
     /// one's ordinal. Of streams and pieces: the rows before. Else zero.
-    pub(super) first: u32,
+    pub first: u32,
     /// Its size, decoded.
-    pub(super) bytes: u32,
+    pub bytes: u32,
     /// BLAKE3 of its decoded bytes.
-    pub(super) hash: [u8; 32],
+    pub hash: [u8; 32],
 }
 
 impl BlockSum {
@@ -230,21 +230,21 @@ impl BlockSum {
 
 /// A block as this file stores it.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
-    pub(super) offset: u64,
-    pub(super) stored_bytes: u32,
-    pub(super) codec: u8,
+pub struct Place {
+    pub offset: u64,
+    pub stored_bytes: u32,
+    pub codec: u8,
 }
 
 /// The canonical half of the footer.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
-pub(super) struct Contents {
-    pub(super) facts: Facts,
-    pub(super) blocks: Vec<BlockSum>,
+pub struct Contents {
+    pub facts: Facts,
+    pub blocks: Vec<BlockSum>,
 }
 
 /// The other half.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
-pub(super) struct Places {
-    pub(super) blocks: Vec<Place>,
+pub struct Places {
+    pub blocks: Vec<Place>,
 }

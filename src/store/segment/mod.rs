@@ -39,7 +39,8 @@ mod block_index;
 mod cache;
 mod codec;
 mod cold_blocks;
-mod contents;
+#[doc(hidden)]
+pub mod contents;
 mod directory;
 mod edition;
 mod events;
@@ -76,7 +77,7 @@ mod writer;
 
 pub use cache::{BlockCache, Caching, ColdBlocks};
 pub use codec::Packing;
-pub use edition::{ToRemove, Withheld};
+pub use edition::{RemovedValue, ToRemove, Withheld};
 #[doc(hidden)]
 pub use events::EventLines;
 pub use events::{
@@ -94,7 +95,7 @@ pub use notes::Note;
 pub use open_files::OpenFiles;
 pub use reader::{Segment, StoredRecord};
 pub use scan::{KeyEntry, Records, StoredKeys, Versions};
-pub use stub::StubObject;
+pub use stub::{StubObject, Tail as StubTail};
 pub use walk::{LentRecord, RecordWalk};
 pub use writer::{FinishInfo, SegmentWriter};
 

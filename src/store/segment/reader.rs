@@ -475,7 +475,8 @@ impl Segment {
     }
 
     /// A block from the file: the only way in, and where it is checked.
-    pub(super) fn load(&self, number: u32) -> Result<Bytes> {
+    #[doc(hidden)]
+    pub fn load(&self, number: u32) -> Result<Bytes> {
         self.load_at(self.source(), number, &self.entry(number)?)
     }
 

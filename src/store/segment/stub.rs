@@ -66,23 +66,25 @@ struct InObject {
 
 /// The tail of a stub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Tail {
+#[doc(hidden)]
+pub struct Tail {
     /// From version 2 on: there are places of the blocks that stay.
-    has_own_places: bool,
+    pub has_own_places: bool,
     /// Version 3.
-    lacks_idempotency: bool,
-    object: StubObject,
-    contents_offset: u64,
-    contents_bytes: u32,
-    places_bytes: u32,
-    file_bytes: u64,
-    object_contents_at: u64,
-    digest: [u8; 32],
-    places_hash: [u8; 32],
+    pub lacks_idempotency: bool,
+    pub object: StubObject,
+    pub contents_offset: u64,
+    pub contents_bytes: u32,
+    pub places_bytes: u32,
+    pub file_bytes: u64,
+    pub object_contents_at: u64,
+    pub digest: [u8; 32],
+    pub places_hash: [u8; 32],
 }
 
+#[doc(hidden)]
 impl Tail {
-    fn encode(&self) -> [u8; TAIL_BYTES] {
+    pub fn encode(&self) -> [u8; TAIL_BYTES] {
         let mut out = [0; TAIL_BYTES];
         let mut put = |at: usize, bytes: &[u8]| out[at..at + bytes.len()].copy_from_slice(bytes);
         put(0, &MAGIC);
@@ -103,7 +105,7 @@ impl Tail {
     }
 
     /// Reads the tail of a stub of `stub_bytes` bytes.
-    fn decode(bytes: &[u8; TAIL_BYTES], stub_bytes: u64) -> Result<Self, &'static str> {
+    pub fn decode(bytes: &[u8; TAIL_BYTES], stub_bytes: u64) -> Result<Self, &'static str> {
         if bytes[..8] != MAGIC {
             return Err("invalid stub trailer (the file was truncated or overwritten)");
         }

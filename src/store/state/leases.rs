@@ -6,7 +6,7 @@
 //! A segment in which the table changed has a block of leases, an rkyv archive: the changes, or the whole table once the
 //! changes since the last whole one outnumber its rows. So a start reads about twice the table, however old the ledger is.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{borrow::Borrow, collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use proof::{
@@ -21,7 +21,7 @@ use super::{
     shares::{Owner, Shares},
     txn::Write,
 };
-use crate::sealed::ListedSegment;
+use crate::{sealed::ListedSegment, segment::Segment};
 
 /// The most leases at one time.
 pub const LEASES_MAX: usize = 100_000;
@@ -101,12 +101,21 @@ pub struct Leases {
 impl Leases {
     /// The table at the end of the newest sealed segment.
     pub(crate) fn open(segments: &[Arc<ListedSegment>]) -> Result<Self> {
+        Self::behind(
+            segments.iter().rev().filter(|segment| segment.flags().has_leases).map(|segment| segment.open()),
+        )
+    }
+
+    /// The table at the end of these segments, of which the newest comes first. Takes only as many as it needs.
+    ///
+    /// # Errors
+    /// [`Code::Corrupt`], [`Code::Io`].
+    pub fn behind(mut segments: impl Iterator<Item = Result<impl Borrow<Segment>>>) -> Result<Self> {
         let mut blocks: Vec<Block> = Vec::new();
-        for segment in segments.iter().rev().filter(|segment| segment.flags().has_leases) {
-            if blocks.last().is_some_and(|block| block.is_whole) {
-                break;
-            }
-            let segment = segment.open()?;
+        while !blocks.last().is_some_and(|block| block.is_whole)
+            && let Some(segment) = segments.next().transpose()?
+        {
+            let segment = segment.borrow();
             let Some(bytes) = segment.leases()? else { continue };
             blocks.push(rkyv::from_bytes::<Block, rancor::Error>(&bytes).map_err(|error| {
                 Error::new(
@@ -141,6 +150,11 @@ impl Leases {
         let keys = &self.by_id.get(&id)?.keys;
         let (first, last) = (keys.first_key_value()?.0, keys.last_key_value()?.0);
         Some(first.slice(..first.iter().zip(last.iter()).take_while(|(a, b)| a == b).count()))
+    }
+
+    /// The keys of all leases, in order.
+    pub fn all_keys(&self) -> impl Iterator<Item = &Bytes> {
+        self.by_key.keys()
     }
 
     /// Whether a key takes room in the table.

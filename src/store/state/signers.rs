@@ -21,6 +21,8 @@ use super::entry::{self, KIND_SIGNER};
 /// The most keys of a ledger; verifiers believe no more. Whoever would be the next signs, and is not known.
 pub const SIGNERS_MAX: usize = 1_000;
 
+const INHERITED_MAX: usize = SIGNERS_MAX - 100;
+
 /// The longest key, as text: its name is the log's origin.
 pub const VERIFIER_KEY_BYTES_MAX: usize = 4 << 10;
 
@@ -131,6 +133,17 @@ pub fn enrol(signers: &mut Vec<Enrolment>, enrolment: Enrolment) {
     }
 }
 
+/// The list that a new epoch begins with. No member has the id 0, so all of `keys` are retired. The oldest give way where the new
+/// members would have no room for theirs.
+#[must_use]
+pub fn inherited(keys: &[VerifierKey]) -> Vec<Enrolment> {
+    let mut signers = Vec::new();
+    for key in &keys[keys.len().saturating_sub(INHERITED_MAX)..] {
+        enrol(&mut signers, Enrolment { member: 0, incarnation: 0, key: key.clone() });
+    }
+    signers
+}
+
 /// The keys that no member signs with any more: their member has left, or has enrolled another key since.
 #[must_use]
 pub fn retired<'a>(signers: &'a [Enrolment], members: &[NodeId]) -> Vec<&'a VerifierKey> {
@@ -226,5 +239,14 @@ mod tests {
     fn a_name_that_is_too_long_is_refused() {
         let enrolment = Enrolment { member: 1, incarnation: 1, key: key(&"x".repeat(5_000), [1; 32]) };
         assert_eq!(enrolment.encode().unwrap_err().code(), Code::InvalidConfig);
+    }
+
+    #[test]
+    fn inherited_keys_are_retired_and_leave_room() {
+        let keys = Vec::from_iter((0..SIGNERS_MAX).map(|n| key(&format!("log{n}"), [1; 32])));
+        let (mut signers, own) = (inherited(&keys), key("own", [2; 32]));
+        enrol(&mut signers, Enrolment { member: 1, incarnation: 7, key: own.clone() });
+        assert!(is_enrolled(&signers, 1, &own));
+        assert_eq!(retired(&signers, &[1, 2, 3]), Vec::from_iter(&keys[100..]));
     }
 }

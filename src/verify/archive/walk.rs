@@ -116,7 +116,10 @@ impl<K: Keeper> Walk<'_, K> {
                 Err(error) if error.code() == Code::Corrupt => {
                     base::warn!(%error, "local segment is damaged; fetching it again");
                 }
-                outcome => return Ok((outcome?, false)),
+                outcome => {
+                    return outcome
+                        .and_then(|verified| self.keeper.reuse(&segment).map(|()| (verified, false)));
+                }
             }
         }
         let (entry, segment) = match self.follows_editions {

@@ -32,6 +32,8 @@ pub(super) struct Chain {
     pub asked: Marks,
     /// The events under the newest link.
     count: u64,
+    /// How many of them are taken on trust, or under a digest that was checked.
+    settled: u64,
     /// From which size on the link has this hash, ascending; none where events are missing. A round copies nothing: a link
     /// stays here if a mark came while it was the newest.
     hashes: Vec<(u64, Option<Hash>)>,
@@ -50,6 +52,7 @@ impl Chain {
         Self {
             asked: Marks::new(),
             count: 0,
+            settled: 0,
             hashes: vec![(0, lost_at.is_none().then(|| link_hash(None)))],
             later_start: (None, 0),
             computed_from: 0,
@@ -73,12 +76,20 @@ impl Chain {
                 link_hash(link.as_ref()),
             ));
         }
+        self.settled = self.count;
         self.push(first, (self.recent_from <= start).then(|| link_hash(link.as_ref())), rounds);
     }
 
     /// The hash of the link at a mark, if it is known.
     pub(super) fn hash_at(&self, size: u64) -> Option<Hash> {
         self.hashes[..self.hashes.partition_point(|(from, _)| *from <= size)].last()?.1
+    }
+
+    /// Notes a digest that was checked, and gives the number of events that it is the first to cover.
+    pub(super) fn cover(&mut self, link: Option<&StreamLink>) -> u64 {
+        let covered = link.map_or(0, |link| link.count).saturating_sub(self.settled);
+        self.settled += covered;
+        covered
     }
 
     pub(super) fn is_lost(&self) -> bool {
@@ -101,7 +112,7 @@ impl Chain {
             }
             _ => (link.map_or(0, |link| link.count), link_hash(link)),
         };
-        self.count = count;
+        (self.count, self.settled) = (count, count);
         // A link within this segment has given the count before its piece, so any count of that piece would fit.
         self.computed_from = first + u64::from(link.is_some_and(|link| first <= link.last_seq));
         self.push(first, Some(hash), rounds);

@@ -47,6 +47,8 @@ pub(super) struct Found {
     pub may_have_pieces: bool,
     /// The last event of a segment without pieces.
     pub last_keyed_event: Option<u64>,
+    /// How many events it has, with or without pieces.
+    pub events: u64,
     /// Position, stream and time. A round's mark has no stream.
     pub marks: Vec<(u64, Option<StreamName>, TimestampMs)>,
     /// The times of restores, by position.
@@ -74,7 +76,9 @@ impl Found {
         } else {
             found.read_records(segment)?;
             found.read_pieces(segment)?;
-            found.last_keyed_event = if segment.has_streams() { None } else { last_event(segment)? };
+            if !segment.has_streams() {
+                (found.events, found.last_keyed_event) = keyed_events(segment)?;
+            }
         }
         Ok(found)
     }
@@ -109,6 +113,7 @@ impl Found {
                 let mut cuts = cuts.remove(&part.prefix[..]).map_or(Vec::new(), Hashing::finish);
                 cuts.pop_if(|cut| cut.root.is_none() && cut.last_seq == last_seq);
                 cuts.push(Cut { events, last_seq, last_ms, root: Some(hashes.root) });
+                self.events += events;
                 self.pieces.insert(stream, cuts);
             }
         }
@@ -196,19 +201,23 @@ impl Hashing {
     }
 }
 
-/// The position of the last event in a segment's key table.
-fn last_event(segment: &Segment) -> Result<Option<u64>> {
-    let (first, mut last) = (segment.summary().head.first_seq, None);
+/// The number of events in a segment's key table, and the position of the last.
+fn keyed_events(segment: &Segment) -> Result<(u64, Option<u64>)> {
+    let (first, mut count, mut last) = (segment.summary().head.first_seq, 0, None);
     for entry in segment.keys_from_with(b"", Caching::Bypass)? {
         let entry = entry?;
-        let is_later = |seq: &Seq| (first..=entry.newest.seq).contains(seq) && last < Some(seq.0);
-        let Some(seq) = seq_in_key(&entry.key).filter(is_later) else { continue };
-        let own = segment.versions(&entry.key, seq.plus(1)).next().transpose()?;
+        let Some(seq) = seq_in_key(&entry.key).filter(|seq| (first..=entry.newest.seq).contains(seq)) else {
+            continue;
+        };
+        let own = match entry.newest.seq == seq {
+            true => Some(entry.newest),
+            false => segment.versions(&entry.key, seq.plus(1)).next().transpose()?,
+        };
         if own.is_some_and(|own| is_event(own.op, &entry.key, own.seq)) {
-            last = Some(seq.0);
+            (count, last) = (count + 1, last.max(Some(seq.0)));
         }
     }
-    Ok(last)
+    Ok((count, last))
 }
 
 /// All records whose keys begin with `prefix`, by position.

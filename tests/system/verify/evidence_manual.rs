@@ -10,6 +10,8 @@ use std::{
     time::Duration,
 };
 
+use axum::Router;
+use bytes::Bytes;
 use scribe_ledger::wire::time::Iso;
 use serde_json::Value as Json;
 use support::{
@@ -19,9 +21,15 @@ use support::{
     trio::Trio,
     wait::{PATIENCE, wait_for},
 };
+use tokio::{net::TcpListener, runtime::Runtime};
 
 const ROOT: &str = "the-long-key-of-the-admin";
 const MONTHS: [&str; 3] = ["2026-02-01T00:00Z", "2026-03-01T00:00Z", "2026-04-01T00:00Z"];
+
+const NEW_AUTHORITY: &str = r"
+    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout tsa.key -out tsa.pem -subj /CN=tsa.example \
+        -addext extendedKeyUsage=critical,timeStamping
+    printf '%s\n' [tsa] serial=tsa.serial signer_digest=sha256 digests=sha256 default_policy=1.2.3.4 > tsa.cnf";
 
 struct Witness(Child);
 
@@ -56,6 +64,26 @@ impl Manual<'_> {
         shell.envs([("SCRIBE_SERVER", &*urls.join(",")), ("URL", &urls[0]), ("WITNESS", self.witness)]);
         shell.envs([("SCRIBE_API_KEY", ROOT), ("PYTHONDONTWRITEBYTECODE", "1"), ("no_proxy", "127.0.0.1")]);
         exits_with(&shell.output().unwrap(), code)
+    }
+
+    /// Runs a block against a time-stamping authority that OpenSSL stands in for.
+    fn stamp(&self, block: &str) {
+        if !skip::require("openssl") {
+            return;
+        }
+        self.run(NEW_AUTHORITY, 0);
+        let home = self.home.to_owned();
+        let reply = async move |query: Bytes| {
+            fs::write(home.join("received.tsq"), query).unwrap();
+            let arguments = "ts -reply -config tsa.cnf -section tsa -queryfile received.tsq -signer tsa.pem -inkey tsa.key";
+            Command::new("openssl").args(arguments.split(' ')).current_dir(home).output().unwrap().stdout
+        };
+        let runtime = Runtime::new().unwrap();
+        let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
+        let block = format!("TSA=http://{}\n{block}", listener.local_addr().unwrap());
+        runtime.spawn(axum::serve(listener, Router::new().fallback(reply)).into_future());
+        assert!(self.run(&block, 0).contains("Verification: OK"));
+        self.run(&block.replace("-verify -data march", "-verify -data february"), 1);
     }
 
     /// Begins the next month once the stream has 20 more events.
@@ -93,8 +121,18 @@ fn an_operator_and_an_auditor_get_through_two_months() {
     let page = include_str!("../../../docs/evidence.md");
     let blocks: Vec<_> =
         page.split("```sh\n").skip(1).map(|rest| rest.split_once("```").unwrap().0).collect();
-    let [setup, export_february, verify_february, export_march, verify_march, alone, in_python, version_1] =
-        blocks[..]
+    let [
+        setup,
+        export_february,
+        verify_february,
+        export_march,
+        verify_march,
+        alone,
+        in_python,
+        questions,
+        time_stamp,
+        version_1,
+    ] = blocks[..]
     else {
         panic!("the page has {} blocks", blocks.len());
     };
@@ -141,6 +179,13 @@ fn an_operator_and_an_auditor_get_through_two_months() {
     manual.run(export_march, 0);
     let alone = format!("{}\n{alone}", verify_march.lines().next().unwrap());
     assert_eq!(manual.run(verify_march, 0), manual.run(&alone, 0));
+    let answers = manual.run(questions, 0);
+    assert!(answers.contains("  sender=\"shipper#") && !answers.contains("outside the window"), "{answers}");
+    assert_eq!(
+        read("logins.csv").matches(",\"login\",").count(),
+        read("march/records.ndjson").matches("login").count()
+    );
+    manual.stamp(time_stamp);
     manual.run(version_1, 0);
     let up_to_now = r#"for version in "" --digests; do
         scribe export --stream audit --evidence now $version

@@ -2,10 +2,14 @@
 
 use std::fs;
 
+use scribe_ledger::{env::real::real_env, proof::note::Note};
 use serde_json::json;
 use support::{process::Node, wait::wait_until};
 
-use super::site::{Site, says, send};
+use super::{
+    mock_ledger::witness,
+    site::{Site, says, send},
+};
 
 /// A node that writes no records of its own.
 fn start(site: &Site, dir: &str, archive: &str) -> Node {
@@ -119,4 +123,23 @@ fn a_fetched_checkpoint_covers_an_unsigned_archive_and_a_badly_saved_one_accuses
             site.run(&format!("{command} --key {key} --checkpoint saved"), code);
         }
     }
+}
+
+#[test]
+fn records_that_no_witness_has_seen_and_keys_that_are_not_inherited_are_named() {
+    let site = Site::new();
+    let old_key = write(&site, "node", "archive", "early");
+    let mut note = Note::parse(&fs::read(site.home().join("early/checkpoint")).unwrap()).unwrap();
+    note.add(witness(1).cosign(note.text(), real_env().clock.now_ms() / 1_000));
+    fs::write(site.home().join("cosigned"), note.to_string()).unwrap();
+    fs::remove_file(site.home().join("node/signing.key")).unwrap();
+    let key = write(&site, "node", "archive", "backup");
+    let witnessed =
+        format!("--key {old_key} --key {key} --checkpoint cosigned --witness {}", witness(1).key());
+    assert!(!site.run(&format!("verify early {witnessed}"), 0).contains("witnesses have seen"));
+    says(&site.run(&format!("verify backup {witnessed}"), 0), "that witnesses have seen records");
+    assert_eq!(
+        site.json(&format!("restore --from backup --data-dir restored --key {key}"), 0)["dropped_keys"],
+        json!([old_key])
+    );
 }

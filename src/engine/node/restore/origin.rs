@@ -7,7 +7,7 @@
 
 use proof::{
     error::{Code, Error, Result},
-    proof::Hash,
+    proof::{Hash, key::VerifierKey},
     types::SegmentId,
 };
 use store::{
@@ -37,6 +37,8 @@ pub struct Origin {
     pub(super) signed_as: Option<String>,
     /// Which stubs need no idempotency outcomes.
     pub(super) window: IdempotencyWindow,
+    /// Replaces the footer's list of signers, which nobody has signed.
+    pub(super) trusted_signers: Option<Vec<VerifierKey>>,
 }
 
 impl Origin {
@@ -58,6 +60,7 @@ impl Origin {
             last: last.object.segment,
             digest: last.digest,
             signed_as: None,
+            trusted_signers: None,
             window: IdempotencyWindow::at(archived.boundary()).unwrap_or_default(),
         })
     }
@@ -71,12 +74,19 @@ impl Origin {
         Self { from, signed_as, window: IdempotencyWindow::default(), ..self }
     }
 
+    /// Lets the new epoch inherit these signing keys alone, if there are any.
+    #[must_use]
+    pub fn with_signers(self, trusted: &[VerifierKey]) -> Self {
+        Self { trusted_signers: (!trusted.is_empty()).then(|| trusted.to_vec()), ..self }
+    }
+
     /// A copy of a ledger's segments, which all have to be there. `cluster` is whose it is, where somebody knows.
+    /// Otherwise the names of the `trusted` keys tell, or else those of the keys that the copy lists.
     ///
     /// # Errors
     /// [`Code::Malformed`] for one without records; [`Code::InvalidConfig`] for one that is none, or where nobody says
     /// whose ledger it is; [`Code::Corrupt`], [`Code::Io`].
-    pub fn of_copy(copy: &Plan, cluster: Option<LedgerId>) -> Result<Self> {
+    pub fn of_copy(copy: &Plan, cluster: Option<LedgerId>, trusted: &[VerifierKey]) -> Result<Self> {
         let listing = copy.listing();
         let dir = listing.segments_dir.display();
         if listing.wal.is_some() {
@@ -95,7 +105,7 @@ impl Origin {
         let digest = copy.segment(last)?.summary().digest;
         let link = copy.newest_link()?;
         let epoch = Epoch(link.as_ref().map_or(Epoch::FIRST.0, |link| link.epoch));
-        let cluster = cluster.or_else(|| signing_cluster(copy.boundary(), epoch));
+        let cluster = cluster.or_else(|| signing_cluster(copy.boundary(), trusted, epoch));
         let ledger = match &link {
             Some(link) => LedgerId::parse(&link.ledger),
             None => cluster,
@@ -117,6 +127,7 @@ impl Origin {
             last: SegmentId(last),
             digest,
             signed_as: None,
+            trusted_signers: None,
             window: IdempotencyWindow::default(),
         })
     }
@@ -127,10 +138,10 @@ fn nothing(what: &str) -> Error {
 }
 
 /// The cluster whose members sign in this epoch, where its log has the name that a node gives it by default.
-fn signing_cluster(boundary: &[u8], epoch: Epoch) -> Option<LedgerId> {
+fn signing_cluster(boundary: &[u8], trusted: &[VerifierKey], epoch: Epoch) -> Option<LedgerId> {
     let boundary = Boundary::decode(boundary).ok()?;
-    boundary.signers.iter().rev().find_map(|signer| {
-        let (cluster, of) = signer.key.name().strip_prefix("scribe/")?.split_once('/')?;
+    boundary.signers.iter().map(|signer| &signer.key).chain(trusted).rev().find_map(|key| {
+        let (cluster, of) = key.name().strip_prefix("scribe/")?.split_once('/')?;
         LedgerId::parse(cluster).filter(|_| of == epoch.0.to_string())
     })
 }

@@ -32,8 +32,8 @@ use proof::{
     types::Seq,
 };
 
-pub use self::withheld::Withheld;
 pub(super) use self::{gaps::Gaps, removals::Removals};
+pub use self::{removals::RemovedValue, withheld::Withheld};
 use super::{
     KeptBlocks, Segment, StreamPart,
     block_index::Block,

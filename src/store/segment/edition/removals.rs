@@ -23,6 +23,7 @@ const ROW_BYTES: usize = 44;
 
 /// A value that has left its hash.
 #[derive(Clone, Copy, Debug)]
+#[doc(hidden)]
 pub struct RemovedValue {
     pub number: u32,
     /// None if the event has expired.
@@ -30,6 +31,7 @@ pub struct RemovedValue {
     pub hash: Hash,
 }
 
+#[doc(hidden)]
 impl RemovedValue {
     fn decode(row: &[u8; ROW_BYTES]) -> Self {
         let mut fields = &row[..];

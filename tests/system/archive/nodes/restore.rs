@@ -29,7 +29,7 @@ pub fn restore(env: &Env, config: &Config, saved: &SimIo, source: Source, cluste
     let begin = |origin| Restore::begin(env, &config.node.data_dir, config.node.id, origin);
     let (report, restore) = if source.is_backup {
         let backup = Plan::open(Arc::new(saved.clone()), dir)?;
-        let restore = begin(Origin::of_copy(&backup, LedgerId::parse(cluster))?)?;
+        let restore = begin(Origin::of_copy(&backup, LedgerId::parse(cluster), &[])?)?;
         restore.copy(&backup)?;
         (Plan::open(env.io.clone(), &restore.segments())?.verify(&[], 1, &progress)?, restore)
     } else {

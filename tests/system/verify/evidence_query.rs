@@ -1,0 +1,169 @@
+//! `scribe verify BUNDLE --query`: the server's answers, and none from a bundle that was changed.
+
+use std::{collections::BTreeMap, fs, io};
+
+use flate2::read::MultiGzDecoder;
+use scribe_ledger::{env::Rng, sim::SimRng};
+use serde_json::{Value, json};
+use support::{
+    process::Node,
+    programs::{exits_with, scribe},
+};
+
+use super::site::{Site, erase, says, send, wait_until_gone};
+
+const SAMPLE: &[u8] = include_bytes!("../../../clients/js/test/kubernetes-audit.ndjson.gz");
+const AT: &str = "2040-01-01T00:00Z";
+
+fn export(site: &Site, node: &Node, flags: &str) {
+    fs::write(site.home().join("keys.json"), node.get("/api/v1/keys").body).unwrap();
+    site.ask(node, &format!("export {flags}"));
+}
+
+#[track_caller]
+fn verify(site: &Site, arguments: &str, query: &str, code: i32) -> String {
+    let mut command = scribe();
+    command.current_dir(site.home()).args(["verify", "--keys", "keys.json", "--query", query]);
+    exits_with(&command.args(arguments.split_whitespace()).output().unwrap(), code)
+}
+
+/// A log query with values from the events, and a metric query around it.
+fn generate(rng: &SimRng, events: &[Value]) -> [String; 2] {
+    let draw = |count: usize| (rng.next_u64() % count as u64) as usize;
+    let field =
+        || ["/verb", "/user/username", "/objectRef/resource", "/objectRef/namespace", "/stage"][draw(5)];
+    let label = |field: &str| field[1..].replace('/', "_");
+    let value = |field: &str| {
+        json!(events[draw(events.len())].pointer(field).and_then(Value::as_str).unwrap_or("none"))
+    };
+    let mut log = r#"{stream="k8s"} | json"#.to_owned();
+    for _ in 0..=draw(2) {
+        let field = field();
+        log += &match draw(4) {
+            0 => format!(" {} {}", ["|=", "!=", "|~"][draw(3)], value(field)),
+            1 => format!(" | responseStatus_code {} {}", ["<", ">="][draw(2)], [201, 400][draw(2)]),
+            _ => format!(" | {}{}{}", label(field), ["=", "!=", "=~"][draw(3)], value(field)),
+        };
+    }
+    let by = label(field());
+    let metric = match draw(4) {
+        0 => format!("sum by ({by}) (bytes_over_time({log} [9000d]))"),
+        1 => format!("max by ({by}) (max_over_time({log} | unwrap responseStatus_code [9000d]))"),
+        2 => {
+            format!(r#"sum(count_over_time({log} [9000d])) / sum(count_over_time({{stream="k8s"}} [9000d]))"#)
+        }
+        _ => format!("sum by ({by}) (count_over_time({log} [9000d]))"),
+    };
+    [log, metric]
+}
+
+#[test]
+fn generated_queries_get_the_servers_answers_and_a_changed_bundle_gets_none() {
+    let (site, rng) = (Site::new(), SimRng::new(103));
+    let (node, is_long) = (site.spec("node").start_ready(), std::env::var_os("ALL_SEEDS").is_some());
+    let whole =
+        is_long.then(|| fs::read(support::checkout().join("tests/data/kubernetes-audit.ndjson.gz")).unwrap());
+    let sample = io::read_to_string(MultiGzDecoder::new(whole.as_deref().unwrap_or(SAMPLE))).unwrap();
+    node.call("POST", "/api/v1/events/k8s", &[], sample.as_bytes()).is(200);
+    send(&node, "other", 3);
+    export(&site, &node, "--stream k8s --digests --evidence digests");
+    export(&site, &node, "--records --evidence leaves");
+    let events = Vec::from_iter(sample.lines().map(|line| line.parse::<Value>().unwrap()));
+    let search = |query: &str, flags: &str| -> Vec<Value> {
+        let output = scribe()
+            .args(["--server", &node.url(), "--format", "json", "search", query])
+            .args(flags.split_whitespace())
+            .output()
+            .unwrap();
+        assert!(matches!(output.status.code(), Some(0 | 1)), "{output:?}");
+        serde_json::Deserializer::from_slice(&output.stdout).into_iter().map(Result::unwrap).collect()
+    };
+    let positions =
+        |events: &[Value]| Vec::from_iter(events.iter().filter_map(|event| event["seq"].as_u64()));
+    let values = |series: &Value, at: &str| {
+        BTreeMap::from_iter(
+            series
+                .as_array()
+                .into_iter()
+                .flatten()
+                .map(|series| (series["labels"].to_string(), series.pointer(at).cloned())),
+        )
+    };
+    let (rounds, mut found) = (if is_long { 100 } else { 8 }, 0);
+    for round in 0..rounds {
+        let ([log, metric], bundle) = (generate(&rng, &events), ["digests", "leaves"][round % 2]);
+        let listed: Value = verify(&site, &format!("{bundle} --format json"), &log, 0).parse().unwrap();
+        assert_eq!(positions(listed["matches"].as_array().unwrap()), positions(&search(&log, "")), "{log}");
+        found += usize::from(listed["answer"]["count"] != 0);
+        let own_time = events[events.len() / 2]["stageTimestamp"].as_str().unwrap();
+        let when =
+            if round % 3 == 0 { format!("{own_time} --time-field stageTimestamp") } else { AT.to_owned() };
+        let counted: Value =
+            verify(&site, &format!("{bundle} --format json --at {when}"), &metric, 0).parse().unwrap();
+        let served = search(&metric, &format!("--until {when}")).pop().unwrap_or_default();
+        assert_eq!(
+            values(&counted["answer"]["series"], "/value"),
+            values(&served["series"], "/samples/0/value"),
+            "{metric} {when}"
+        );
+
+        let path = site.home().join(bundle).join("records.ndjson");
+        let honest = fs::read_to_string(&path).unwrap();
+        let line = honest.split_inclusive('\n').nth(rng.next_u64() as usize % events.len()).unwrap();
+        let forged =
+            if round % 4 < 2 { String::new() } else { line.replacen(r#""value":""#, r#""value":" "#, 1) };
+        fs::write(&path, honest.replacen(line, &forged, 1)).unwrap();
+        let said = verify(&site, &format!("{bundle} --csv none.csv --report none.html"), &log, 1);
+        assert!(!(said + &fs::read_to_string(site.home().join("none.html")).unwrap()).contains("Answer"));
+        assert!(!site.home().join("none.csv").exists());
+        fs::write(&path, honest).unwrap();
+    }
+    assert!(2 * found >= rounds, "only {found} queries match anything");
+    says(&verify(&site, "digests", r#"{stream="other"}"#, 2), "the evidence is of k8s");
+    says(&verify(&site, "leaves", r#"{stream="k8s"} | sender="ops""#, 2), "--digests");
+}
+
+#[test]
+fn an_answer_names_its_range_and_what_could_not_be_judged() {
+    let site = Site::new();
+    let node = site.spec("node").start_ready();
+    let old = send(&node, "audit", 4);
+    site.ask(&node, "seal");
+    site.ask(&node, "retention set audit 1s --reason test");
+    wait_until_gone(&node, old);
+    site.ask(&node, "retention set audit 1d --reason test");
+    let events = r#"{"log":"user=<u17> action=refund"}"#.to_owned() + "\n";
+    let first =
+        node.call("POST", "/api/v1/events/audit", &[], events.repeat(3).as_bytes()).json()["first_seq"]
+            .as_u64()
+            .unwrap();
+    erase(&node, first);
+    export(&site, &node, "--stream audit --digests --evidence bundle");
+
+    let refunds = r#"{stream="audit"} | logfmt | user="<u17>""#;
+    assert!(!verify(&site, "bundle --line-field log", refunds, 3).contains("Answer"));
+    let accepted = "bundle --line-field log --accept-removals 9999";
+    let said = verify(&site, &format!("{accepted} --since 0 --report a.html --csv a.csv"), refunds, 0);
+    let [page, sheet] = ["a.html", "a.csv"].map(|name| fs::read_to_string(site.home().join(name)).unwrap());
+    for text in [&said, &page, &sheet] {
+        for part in [
+            "| logfmt |",
+            "2 of 2 events matched",
+            "stream audit that arrived from position 0",
+            "1 erased event could",
+            "4 expired events could",
+            "action=refund",
+        ] {
+            says(text, part);
+        }
+    }
+    assert!(said.starts_with("verified") && !page.contains("<u17>"));
+    says(&verify(&site, &format!("{accepted} --since {}", first + 2), refunds, 0), "1 of 1 event matched");
+    let count = format!("sum by (user) (count_over_time({refunds} [1h]))");
+    says(&verify(&site, accepted, &count, 0), "  2  user=\"<u17>\"");
+    says(&verify(&site, &format!("{accepted} --at {AT}"), &count, 0), "2 events outside the window");
+    says(
+        &verify(&site, &format!("{accepted} --time-field at"), &count, 0),
+        "2 events without a readable time",
+    );
+}
