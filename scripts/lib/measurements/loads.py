@@ -215,6 +215,27 @@ def fleet(*setups: str, rounds: int = 3) -> None:
         compare({"older": old_programs(), "newer": BIN}, rounds, partial(measure, *FLEET_SETUPS[name]))
 
 
+def on_disk(place: Path, setup: str) -> list[str]:
+    """The flags that put the generator's nodes on a setup's slow disk, if it has one."""
+    if setup not in TUNED_DISKS:
+        return []
+    # io_uring would pass the slow disk by.
+    launcher = [*SlowDisk(place, "disk", *TUNED_DISKS[setup]).launcher, "SCRIBE_WAL_IO=direct"]
+    return ["--node-binary", str(node_program(place / "node", launcher))]
+
+
+def profiles(*words: str) -> None:
+    """`scribe-loadgen profiles` on a fast and on a slow disk. That needs a C compiler.
+
+    The first word is local, network-disk or slow-syncs, and the others are flags of `profiles`. No word runs all.
+    """
+    for setup in chosen(words[:1], ["local", *TUNED_DISKS]):
+        with tempfile.TemporaryDirectory() as directory:
+            flags = [*words[1:], *on_disk(Path(directory), setup)]
+            if code := subprocess.call([str(BIN / "scribe-loadgen"), "profiles", *flags]):
+                judge(False, f"profiles exits with {code} for {setup}")
+
+
 def tuning(*words: str) -> None:
     """`scribe-loadgen tune` on the disks and distances of tuning.md. The slow disks need a C compiler.
 
@@ -222,11 +243,8 @@ def tuning(*words: str) -> None:
     """
     for setup in chosen(words[:1], [*TUNED_FLAGS, *TUNED_DISKS]):
         with tempfile.TemporaryDirectory() as directory:
-            place, flags = Path(directory), [*TUNED_FLAGS.get(setup, []), *words[1:]]
-            if setup in TUNED_DISKS:
-                # io_uring would pass the slow disk by.
-                launcher = [*SlowDisk(place, "disk", *TUNED_DISKS[setup]).launcher, "SCRIBE_WAL_IO=direct"]
-                flags += ["--node-binary", str(node_program(place / "node", launcher))]
+            place = Path(directory)
+            flags = [*TUNED_FLAGS.get(setup, []), *words[1:], *on_disk(place, setup)]
             tune = [str(BIN / "scribe-loadgen"), "tune", "--connections", "24", "--output", str(place / "tuned.toml")]
             if code := subprocess.call([*tune, *flags]):
                 judge(False, f"tune exits with {code} for {setup}")
