@@ -50,7 +50,7 @@ use super::{
     print::{Hit, Monitored, Printer},
     runtime, seconds,
     visitor::{
-        foreign::is_foreign,
+        foreign::{cannot_tell, is_foreign},
         keyring::{SIGNER_PATIENCE, name_new_origin},
     },
 };
@@ -159,7 +159,7 @@ impl From<ProofError> for Trouble {
 impl From<ClientError> for Trouble {
     fn from(error: ClientError) -> Self {
         // Exit code 1 accuses the log, and an HTTP status is no evidence.
-        let undecided = Failure::Undecided(format!("cannot tell: {error}"));
+        let undecided = Failure::Undecided(cannot_tell(&error));
         let (is_foreign, failure) = (is_foreign(&error), Failure::from(error));
         Self::Failure(if is_foreign && failure.exit_code() != 4 || failure.exit_code() == 1 {
             undecided

@@ -55,6 +55,9 @@ const KEYED_LOSS: &str = "The lost records may include key-value writes, so a ke
 const LOSS_UNCHECKED: &str =
     "that the records in and before a damaged segment are authentic: a later checkpoint does not prove them";
 
+const UNPINNED: &str =
+    "the senders, the clock and other unsigned metadata; to check them, restore with --key or --keys";
+
 const REMOVALS_UNCHECKED: &str =
     "that the removals were authorized; to check, run scribe verify on the source of this restore";
 
@@ -377,8 +380,9 @@ fn from_archive(
     accept_verified(args, &report, &losses)?;
     let stubs = restore.stubs().map_err(failed)?;
     let is_whole = left_out.is_none() && losses.is_empty();
-    let unproven =
-        digests.map_or(Ok(Vec::new()), |digests| pinned::check(&restore, &report, digests, is_whole))?;
+    let unproven = digests.map_or(Ok(vec![UNPINNED.to_owned()]), |digests| {
+        pinned::check(&restore, &report, digests, is_whole)
+    })?;
     Ok(Done {
         restored: finish(&runtime, &restore, &report, ledger)?,
         report,
@@ -452,8 +456,9 @@ fn from_copy(args: &RestoreArgs, trust: &Trust, ledger: &LedgerConfig) -> Result
     let (report, losses) = bar::beside(there.records(), check).map_err(failed)?;
     accept_verified(args, &report, &losses)?;
     let is_whole = left_out.is_none() && losses.is_empty();
-    let unproven =
-        digests.map_or(Ok(Vec::new()), |digests| pinned::check(&restore, &report, digests, is_whole))?;
+    let unproven = digests.map_or(Ok(vec![UNPINNED.to_owned()]), |digests| {
+        pinned::check(&restore, &report, digests, is_whole)
+    })?;
     Ok(Done {
         restored: finish(&runtime, &restore, &report, ledger)?,
         report,

@@ -382,7 +382,7 @@ where
 /// A server that does not answer is no liar.
 pub(super) fn no_verdict(error: ClientError) -> Failure {
     match error.into() {
-        Failure::Call(error) => Failure::Undecided(format!("cannot tell: {error}")),
+        Failure::Call(error) => Failure::Undecided(foreign::cannot_tell(&error)),
         usage => usage,
     }
 }

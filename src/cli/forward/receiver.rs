@@ -283,11 +283,13 @@ fn cause_of_pause(Outcome { response, why, reason, .. }: &Outcome) -> String {
 }
 
 fn given_up(event: &Record, last: &Outcome) -> String {
+    // An earlier attempt has left its state behind the event.
+    let now_ms = real_env().clock.now_ms();
     let (seq, stream) = (event.seq, stream_of(event).unwrap_or_default());
     let why = if last.response == Response::Accepted { String::new() } else { format!(" ({})", last.why) };
     format!(
         "warning: the receiver refused the event at position {seq}{why}, and got only its envelope. To send the event again, add your \
-         --to and other options to: scribe forward '{{stream=\"{stream}\"}} | seq={seq}' --since {seq} --once --state resend-{seq}.state"
+         --to and other options to: scribe forward '{{stream=\"{stream}\"}} | seq={seq}' --since {seq} --once --state resend-{seq}-{now_ms}.state"
     )
 }
 

@@ -86,7 +86,11 @@ impl QueryArgs {
             ));
         }
         let query = Query::parse(text)
-            .map_err(|error| Failure::Usage(format!("--query: {error}")))?
+            .map_err(|error| {
+                Failure::Usage(format!(
+                    "--query takes LogQL, such as '{{stream=\"audit\"}} |= \"login\"': {error}"
+                ))
+            })?
             .with_view(View::Line);
         if self.at.is_some() && matches!(query, Query::Log(_)) {
             return Err(Failure::Usage(

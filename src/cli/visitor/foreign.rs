@@ -33,9 +33,7 @@ pub(super) fn check_document(path: &str, document: &Json) -> Result<(), ClientEr
 
 fn not_of_log(path: &str, body: &[u8]) -> ClientError {
     let start = printable(body.trim_ascii(), 60);
-    let why = format!(
-        "the response to {path} is not from a log, and may be a proxy's sign-in or maintenance page: \"{start}\""
-    );
+    let why = format!("the response to {path} is not from a log: \"{start}\"");
     ClientError::local(BAD_ANSWER, why)
 }
 
@@ -45,6 +43,16 @@ pub(in crate::cli) fn is_foreign(error: &ClientError) -> bool {
         || error.slug().starts_with("http-")
             && !error.is_retryable()
             && !matches!(error.status(), Some(401 | 403))
+}
+
+/// What a verifier says of a failure that decides nothing.
+pub(in crate::cli) fn cannot_tell(error: &ClientError) -> String {
+    let hint = if is_foreign(error) {
+        "; a proxy may have answered instead of the server, with a sign-in or maintenance page"
+    } else {
+        ""
+    };
+    format!("cannot tell: {error}{hint}")
 }
 
 fn is_of_log(path: &str, body: &[u8]) -> bool {

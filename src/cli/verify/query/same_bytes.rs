@@ -9,7 +9,7 @@ use proof::evidence::{Bundle, RECORDS_FILE};
 
 pub(super) struct SameBytes<B> {
     bundle: B,
-    /// The hash of all that each reader of the records was given.
+    /// The hash of all that each reader of the records was given, if it came to their end. Others only look at the line ends.
     hashes: RefCell<Vec<blake3::Hash>>,
 }
 
@@ -37,7 +37,8 @@ impl<B: Bundle> Bundle for SameBytes<B> {
     fn open(&self, name: &str) -> io::Result<Option<Box<dyn BufRead + '_>>> {
         Ok(self.bundle.open(name)?.map(|file| match name {
             RECORDS_FILE => {
-                let hashed = Hashed { file, hasher: blake3::Hasher::new(), hashes: &self.hashes };
+                let hashed =
+                    Hashed { file, hasher: blake3::Hasher::new(), has_ended: false, hashes: &self.hashes };
                 Box::new(BufReader::with_capacity(1 << 18, hashed))
             }
             _ => file,
@@ -48,6 +49,7 @@ impl<B: Bundle> Bundle for SameBytes<B> {
 struct Hashed<'a> {
     file: Box<dyn BufRead + 'a>,
     hasher: blake3::Hasher,
+    has_ended: bool,
     hashes: &'a RefCell<Vec<blake3::Hash>>,
 }
 
@@ -55,13 +57,14 @@ impl Read for Hashed<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.file.read(buffer)?;
         self.hasher.update(&buffer[..count]);
+        self.has_ended |= count == 0;
         Ok(count)
     }
 }
 
 impl Drop for Hashed<'_> {
     fn drop(&mut self) {
-        self.hashes.borrow_mut().push(self.hasher.finalize());
+        self.hashes.borrow_mut().extend(self.has_ended.then(|| self.hasher.finalize()));
     }
 }
 
@@ -79,6 +82,7 @@ mod tests {
             for text in ["a\nb\n", second] {
                 assert!(!bundle.is_unchanged());
                 std::fs::write(dir.path().join(RECORDS_FILE), text).unwrap();
+                drop(bundle.open(RECORDS_FILE));
                 assert_eq!(io::read_to_string(bundle.open(RECORDS_FILE).unwrap().unwrap()).unwrap(), text);
             }
             assert_eq!(bundle.is_unchanged(), second == "a\nb\n");
