@@ -162,7 +162,7 @@ def planted_bugs(story: Story) -> None:
     foreign = json.dumps({"id": "another", "stream": RIVALS, "seq": max(story.owed) + 1})
     bugs = {
         "a dropped gap": ("missing", [line for line in lines if '"gap"' not in line]),
-        "a dropped notice": ("missing", [line for line in lines if '"refused":413' not in line]),
+        "a dropped notice": ("missing", [line for line in lines if '"refused":403' not in line]),
         "another tenant's gap": ("a gap", [*lines, json.dumps(json.loads(gap) | {"id": "a", "stream": RIVALS})]),
         "another tenant's event": ("not owed", [*lines, foreign]),
         "two swapped events": ("out of order", [lines[1], lines[0], *lines[2:]]),
