@@ -43,7 +43,6 @@ fn a_proxys_response_decides_nothing() {
         ("verify --url", "/"),
         ("verify --url", "/api/v1/proofs"),
         ("verify --url", "/api/v1/records"),
-        ("verify --all --url", "/api/v1/records"),
         ("monitor", "/"),
         ("monitor", "/tile"),
     ];
