@@ -331,3 +331,20 @@ fn stubs_and_the_records_before_them() {
     says(&said, "the contents of records 0 to 127");
     assert_eq!(ledger.pinned("verify edited --checkpoint first"), Err(1));
 }
+
+/// Without removals, nothing else makes a restore look at the digests.
+#[test]
+fn a_sender_that_a_digest_contradicts_stops_every_pinned_restore() {
+    let site = Site::new();
+    let node = quiet(&site, "node").start_ready();
+    send(&node, "audit", 5);
+    node.call("POST", "/api/v1/proofs/streams/audit", &[], b"").is(200);
+    let key = site.back_up(&node, "backup");
+    node.stop();
+    rewrite(&site.home().join("backup").join(file_name(SegmentId(0))), b"forged", |_| ());
+    let restore = "restore --from backup --data-dir restored";
+    for flag in ["", " --signed-only", " --skip-damaged"] {
+        says(&site.run(&format!("{restore} --key {key}{flag}"), 1), "the digest of stream audit");
+    }
+    site.run(restore, 0);
+}
