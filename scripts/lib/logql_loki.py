@@ -188,7 +188,11 @@ class RealLoki:
 
         for second, name in enumerate(["observed_timestamp", "array", "level"], ODD_SECOND + 1):
             ours, theirs = both(ALL, start=second * SECOND_NS - SECOND_NS // 2, end=second + 1)
-            differs(f"OTLP gives no field {name}", ours, theirs, without(theirs, name))
+            if name == "array":
+                joined = [(at, text, labels | {name: "a,b"}) for at, text, labels in theirs]
+                differs("an array's elements are joined by commas", ours, theirs, joined)
+            else:
+                differs(f"OTLP gives no field {name}", ours, theirs, without(theirs, name))
         ours, theirs = both('{job="cron"} |= "user=bob" | trace_id="abc" | logfmt')
         kept = [(at, text, labels | {"user": "eve", "user_extracted": "bob"}) for at, text, labels in theirs]
         differs("a field of the line does not replace metadata", ours, theirs, kept)

@@ -15,4 +15,5 @@
 /// | 9 | records of retention, and segments of version 3: `LEVEL_RETENTION` |
 /// | 10 | packed entries in the log: `LEVEL_PACKED`; a follower says where its log ends: `HINT_LEVEL` |
 /// | 11 | stubs of version 3, and editions without idempotency outcomes: `LEVEL_DROPPED_IDEMPOTENCY`; search filters of version 4 in the archive; `LEVEL_TIME_IN_LINE` |
-pub const FEATURE_LEVEL: u32 = 11;
+/// | 12 | search filters of version 5 in the archive; `LEVEL_DATES` |
+pub const FEATURE_LEVEL: u32 = 12;

@@ -129,7 +129,7 @@ impl<'a> Check<'a> {
         let mut query = self.asked(self.logql);
         (query.from, query.by_time) = (Some(self.sample.start), false);
         query.time_field = hint.map(|hint| hint.field.clone());
-        query.time_zone = hint.filter(|hint| hint.needs_zone).map(|_| "UTC".to_owned());
+        query.time_zone = hint.filter(|hint| hint.needs.time_zone).map(|_| "UTC".to_owned());
         query
     }
 
@@ -149,7 +149,9 @@ impl<'a> Check<'a> {
         let mut unbounded = Some(self.by_clock(None)).filter(|_| self.selection.has_time())?;
         (unbounded.since_ms, unbounded.until_ms) = (None, None);
         let event = self.newest(unbounded).await??;
-        let own_ns = self.time_field(&event).and_then(|mut field| field.read(&event.value)?.usable_ns());
+        let own_ns = self
+            .time_field(&event)
+            .and_then(|mut field| field.read(&event.value, event.timestamp_ms)?.usable_ns());
         let has_field = self.selection.is_by_arrival() && has_time_field(self.selection);
         if has_field {
             let mut by_time = self.by_clock(None);
@@ -179,7 +181,18 @@ impl<'a> Check<'a> {
             None if self.selection.time_field.is_some() => return None,
             None => format!("arrived at {}", Iso(event.timestamp_ms)),
         };
-        let remedy = if is_implied { "; to count another period, use --since and --until" } else { "" };
+        // No query can try these settings.
+        let hint = TimeHint::all_of(&event.value)
+            .into_iter()
+            .find(|hint| hint.needs.date_order || hint.needs.infer_year);
+        let remedy = match hint.filter(|_| !has_time_field(self.selection)).zip(stream_of(&event)) {
+            _ if is_implied => "; to count another period, use --since and --until",
+            Some((hint, stream)) => &format!(
+                "; to select by the events' own times, run scribe streams set {stream} {}",
+                options_of(&hint)
+            ),
+            None => "",
+        };
         Some((None, Some(format!("events match outside this period; the last of them {when}{remedy}"))))
     }
 
@@ -265,8 +278,12 @@ fn other_readings(typed: &str) -> Vec<(String, View, &'static str)> {
 
 /// The options that take an event's time as a hint says.
 pub(super) fn options_of(hint: &TimeHint) -> String {
-    let zone = if hint.needs_zone { " with --time-zone, such as UTC" } else { "" };
-    format!("--time-field {}{zone}", shell_word(&hint.field))
+    let others = match hint.needs {
+        needs if needs.date_order || needs.infer_year => &needs.options(),
+        needs if needs.time_zone => " with --time-zone, such as UTC",
+        _ => "",
+    };
+    format!("--time-field {}{others}", shell_word(&hint.field))
 }
 
 /// The text as one argument of a shell's command.

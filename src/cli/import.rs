@@ -11,13 +11,16 @@
 
 mod args;
 mod backfill;
+mod batch_shape;
 mod chunks;
 mod columns;
 mod csv;
 mod decoder;
 mod destination;
+mod events;
 mod header_row;
 mod journal;
+mod xml;
 
 use std::{
     io::{self, Write},

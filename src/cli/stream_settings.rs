@@ -1,12 +1,13 @@
 //! `scribe streams set`, `unset` and `settings`.
 
-use std::{io::Write, sync::Arc, time::Duration};
+use std::{cmp::Reverse, io::Write, sync::Arc, time::Duration};
 
 use clap::{ArgGroup, Subcommand};
 use client::{Client, SearchQuery, StreamSettings};
 use proof::{plural::counted, types::Record};
 use search::query::{
-    Columns, Event, LogQuery, OwnTime, Selector, SettingsTable, TimeHint, Unreadable, View, quote,
+    Columns, DateOrder, Event, FieldPath, LogQuery, OwnTime, Selector, SettingsTable, TimeHint, Unreadable,
+    View, quote,
 };
 use serde_json::json;
 use tokio::time::timeout;
@@ -36,6 +37,13 @@ pub(super) enum Command {
         /// Time zone for timestamps without a UTC offset, such as Europe/Berlin or +02:00.
         #[arg(long, value_name = "ZONE", group = "setting", allow_hyphen_values = true)]
         time_zone: Option<String>,
+        /// Which part comes first in a date such as 3/5/2026: day-first, month-first or year-first.
+        #[arg(long, value_name = "ORDER", group = "setting")]
+        date_order: Option<String>,
+        /// Take a missing year, as in syslog, from the event's arrival. This misdates events that were over a year old when
+        /// they arrived. Clear it with --infer-year=false.
+        #[arg(long, value_name = "BOOL", group = "setting", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+        infer_year: Option<bool>,
         /// The JSON field that holds the log line for LogQL queries, such as log, or body for OpenTelemetry.
         #[arg(long, value_name = "PATH", group = "setting")]
         line_field: Option<String>,
@@ -71,14 +79,24 @@ pub(super) async fn run<W: Write>(
                 table.0.remove(&pattern);
             }
         }
-        Command::Set { streams, time_field, time_zone, line_field, columns } => {
+        Command::Set { streams, time_field, time_zone, date_order, infer_year, line_field, columns } => {
+            let order = date_order
+                .as_deref()
+                .filter(|name| !name.is_empty())
+                .map(str::parse::<DateOrder>)
+                .transpose();
+            let order = order.map_err(|error| Failure::Usage(error.message().to_owned()))?;
             for pattern in streams {
                 let mut settings =
                     table.of(&pattern).map(|(_, settings)| settings.clone()).unwrap_or_default();
                 settings.time_field =
                     time_field.clone().or(settings.time_field).filter(|path| !path.is_empty());
-                let kept_zone = settings.time_zone.filter(|_| settings.time_field.is_some());
-                settings.time_zone = time_zone.clone().or(kept_zone).filter(|zone| !zone.is_empty());
+                if settings.time_field.is_none() {
+                    (settings.time_zone, settings.date_order, settings.infer_year) = Default::default();
+                }
+                settings.date_order = if date_order.is_some() { order } else { settings.date_order };
+                settings.infer_year = infer_year.unwrap_or(settings.infer_year);
+                settings.time_zone = time_zone.clone().or(settings.time_zone).filter(|zone| !zone.is_empty());
                 settings.line_field =
                     line_field.clone().or(settings.line_field).filter(|path| !path.is_empty());
                 settings.columns = columns.clone().unwrap_or(settings.columns);
@@ -112,12 +130,18 @@ async fn sample(client: &Client, pattern: &str, table: &SettingsTable) -> Option
     Some(events)
 }
 
-/// Tries the time field on the newest event.
+/// Tries the time field on the event that needs the most settings, or else on the newest.
 fn unreadable_time(events: &[Record], settings: &StreamSettings) -> Option<String> {
-    let (event, mut field) = (events.first()?, settings.reader().ok()??);
-    field.read(&event.value).and_then(OwnTime::usable_ns).is_none().then_some(())?;
+    let mut field = settings.reader().ok()??;
+    let event = events.iter().min_by_key(|event| {
+        field.read(&event.value, event.timestamp_ms);
+        Reverse(field.settings_to_change())
+    })?;
+    field.read(&event.value, event.timestamp_ms).and_then(OwnTime::usable_ns).is_none().then_some(())?;
     let warning = Unreadable::of(event.seq.0, &field).warning(false)?;
-    let is_other = |hint: &TimeHint| Some(&hint.field) != settings.time_field.as_ref();
+    let is_other = |hint: &TimeHint| {
+        FieldPath::parse(&hint.field) != settings.time_field.as_deref().and_then(FieldPath::parse)
+    };
     Some(match TimeHint::all_of(&event.value).first().filter(|hint| is_other(hint)) {
         Some(hint) => format!("{warning}; to read its time, use {}", empty::options_of(hint)),
         None => warning,
@@ -160,21 +184,21 @@ fn missing_fields(
 fn print<W: Write>(printer: &mut Printer<W>, SettingsTable(all): &SettingsTable) -> std::io::Result<()> {
     if printer.format() == Format::Json {
         let rows = all.iter().map(|(pattern, own)| {
-            json!({
-                "pattern": pattern,
-                "time_field": own.time_field,
-                "time_zone": own.time_zone,
-                "line_field": own.line_field,
-                "columns": own.columns,
-            })
+            let mut row = json!(own);
+            (row["pattern"], row["line_field"]) = (json!(pattern), json!(own.line_field));
+            row
         });
         return printer.document(&json!({ "settings": rows.collect::<Vec<_>>() }));
     }
     let mut rows = vec![["STREAMS", "TIME_FIELD", "TIME_ZONE", "LINE_FIELD", "COLUMNS"].map(String::from)];
     for (pattern, own) in all.clone() {
+        let dates = Vec::from_iter(
+            own.date_order.map(DateOrder::name).into_iter().chain(own.infer_year.then_some("infer-year")),
+        );
         let cells = [
             Some(pattern),
-            own.time_field,
+            own.time_field
+                .map(|path| if dates.is_empty() { path } else { format!("{path} ({})", dates.join(", ")) }),
             own.time_zone,
             own.line_field,
             Some(own.columns.join(",")).filter(|text| !text.is_empty()),

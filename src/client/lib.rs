@@ -50,7 +50,7 @@ use std::{
     time::Duration,
 };
 
-pub use ::search::query::{StreamSettings, View};
+pub use ::search::query::{DateOrder, StreamSettings, View};
 pub use base::tls::{ClientTls, TlsFiles};
 use base::{
     options::{Condition, Consistency},

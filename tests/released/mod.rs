@@ -13,6 +13,7 @@ mod senders;
 mod stored;
 mod stubs;
 mod surface;
+mod times;
 mod types;
 
 /// The commits whose programs wrote the data of these releases.

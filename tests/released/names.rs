@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use scribe_ledger::piece_filter::Head;
+use scribe_ledger::piece_filter::{Head, VERSION};
 use serde_json::{Value, json};
 use support::{
     process::{Node, Spec},
@@ -20,7 +20,7 @@ fn ask(node: &Node, route: &str, query: &str) -> Value {
 }
 
 /// The counts by the values of their labels, and how many events were read.
-fn count(node: &Node, by: &str, log: &str, range: &str) -> (String, u64) {
+pub fn count(node: &Node, by: &str, log: &str, range: &str) -> (String, u64) {
     let time = if range == "1h" { "2020-03-01T01:00:00Z" } else { "2045-01-01T00:00:00Z" };
     let data = ask(
         node,
@@ -59,7 +59,7 @@ fn check_answers(node: &Node) {
     }
 }
 
-fn versions(dir: &Path) -> Vec<u32> {
+pub fn versions(dir: &Path) -> Vec<u32> {
     let version = |id: u64| {
         let file = fs::read(dir.join(format!("node1/search/segment-{id:020}"))).ok()?;
         Some(Head::decode(&file, file.get(32..)?.first_chunk()?)?.version())
@@ -79,6 +79,6 @@ fn cold_filters_of_version_3_hide_no_event_and_only_those_with_wrong_times_are_b
     reader.stop();
 
     let node = spec.with(&[("STORAGE_TIERING_LOCAL_BYTES_MAX", "1")]).start_ready();
-    wait_until("the stale filters are built again", || versions(&dir) == [3, 4, 4, 3]);
+    wait_until("the stale filters are built again", || versions(&dir) == [3, VERSION, VERSION, 3]);
     check_answers(&node);
 }

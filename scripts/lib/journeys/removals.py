@@ -120,7 +120,7 @@ class Remains:
         """Show that the search sees a word in an archived filter."""
 
         def has_word() -> bool:
-            return any(re.search(r"search/\S+\.v4", name) for name in self.holders_of(word))
+            return any(re.search(r"search/\S+\.v\d", name) for name in self.holders_of(word))
 
         wait_for(self.cluster.run.bounds.heal, "the search finds the text in a dictionary", has_word)
 

@@ -9,7 +9,7 @@ use regex::bytes::Regex;
 
 use super::{
     columns::{Columns, Mapping},
-    decoder::Form,
+    decoder::{Form, Rules},
     header_row::FirstRow,
 };
 use crate::cli::{Failure, home};
@@ -40,6 +40,13 @@ pub(in crate::cli) struct ImportArgs {
     #[arg(long, value_name = "FIELD", requires = "stream", conflicts_with_all = ["csv", "multiline"])]
     #[arg(help_heading = "Events (with --stream)")]
     envelope: Option<String>,
+    /// Import each XML element of this name as an event. For Windows Event Viewer, use --xml-element Event.
+    #[arg(long, value_name = "NAME", requires = "stream", conflicts_with_all = ["csv", "multiline", "envelope", "header", "no_header"])]
+    #[arg(help_heading = "Events (with --stream)")]
+    xml_element: Option<String>,
+    /// Store an object or a line as one event, even if it looks like a batch of events or is an OTLP request.
+    #[arg(long, requires = "stream", conflicts_with_all = ["envelope", "xml_element"], help_heading = "Events (with --stream)")]
+    keep_whole: bool,
     /// Join lines into multi-line events: each line that matches REGEX starts a new event.
     #[arg(long, value_name = "REGEX", requires = "stream", conflicts_with = "csv", value_parser = Regex::new)]
     #[arg(help_heading = "Events (with --stream)")]
@@ -68,6 +75,9 @@ pub(in crate::cli) struct ImportArgs {
     /// State file that tracks what has been imported; defaults to a file in ~/.config/scribe/imports.
     #[arg(long, value_name = "FILE")]
     pub(super) state: Option<PathBuf>,
+    /// Whether all files are read by [`Rules::Of0_1_4`].
+    #[arg(skip)]
+    pub(super) is_of_0_1_4: bool,
 }
 
 impl ImportArgs {
@@ -77,7 +87,12 @@ impl ImportArgs {
     }
 
     /// The form of a file, or of a member if the file is a tar archive.
-    pub(super) fn form(&self, path: &Path, member: Option<&str>) -> Form {
+    pub(super) fn form(&self, path: &Path, member: Option<&str>, is_of_0_1_4: bool) -> Form {
+        let rules = match (is_of_0_1_4, self.keep_whole) {
+            (true, _) => Rules::Of0_1_4,
+            (_, true) => Rules::KeepWhole,
+            _ => Rules::Current,
+        };
         let name = member.map_or(path, Path::new);
         let extension = &*input::files::extension(name, self.stream.is_some());
         let columns = Columns {
@@ -95,12 +110,14 @@ impl ImportArgs {
                 (_, true) => FirstRow::Event,
                 _ => FirstRow::PresumedHeader,
             };
-            Form::Csv { mapping, is_tsv: extension == "tsv", first_row }
+            Form::Csv { mapping, is_tsv: extension == "tsv", first_row, rules }
+        } else if let Some(name) = &self.xml_element {
+            Form::Xml(name.clone())
         } else if self.stream.is_some() {
             let mut options = Options::default();
             options.layout = input::files::layout(name);
             (options.envelope, options.multiline) = (self.envelope.clone(), self.multiline.clone());
-            Form::Events(options)
+            Form::Events(options, rules)
         } else if self.key_column.is_some() || self.value_column.is_some() || self.whole_row {
             Form::ObjectsOrCsv(columns)
         } else {

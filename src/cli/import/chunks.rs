@@ -200,7 +200,8 @@ impl Chunks {
             Ok(Err(error)) => return Err(malformed(error.to_string())),
             Ok(Ok(Piece::EndOfFile)) => return Ok(true),
             Ok(Ok(Piece::Start(member))) => {
-                source.decoder = Some(Decoder::new(self.args.form(&self.path, member.as_deref())));
+                source.decoder =
+                    Some(Decoder::new(self.args.form(&self.path, member.as_deref(), self.args.is_of_0_1_4)));
                 self.member = member;
             }
             Ok(Ok(Piece::Text(piece))) => {
@@ -224,7 +225,7 @@ impl Chunks {
         if self.is_stopped() {
             decoder.flush(&mut self.pending)?;
         } else {
-            let (_, warnings) = decoder.finish(&mut self.pending)?;
+            let warnings = decoder.finish(&mut self.pending)?.into_warnings();
             self.warn(&warnings);
         }
         Ok(None)

@@ -1,7 +1,8 @@
 //! CSV as spreadsheets and programs write it, read strictly.
 //!
 //! RFC 4180 with a header, and what people's files have beside it: semicolons, tabs or bars for commas, Excel's `sep=` line,
-//! rows of nothing but separators. Usual readers take a quote that is never closed for a value that goes on to the end of
+//! the `#` lines of PowerShell and Exchange, a space after each separator, rows of nothing but separators.
+//! Usual readers take a quote that is never closed for a value that goes on to the end of
 //! the file. What a ledger has been given stays there, so here that is an error with its line. A quote
 //! inside an unquoted field is text.
 
@@ -17,11 +18,17 @@ use store::state::batch::Draft;
 
 use super::{
     columns::{Mapping, Schema},
+    decoder::{Findings, Rules},
     header_row::{self, FirstRow},
 };
 
 /// What may stand between fields.
 const SEPARATORS: [u8; 4] = *b",;\t|";
+
+/// The lines by which PowerShell and the W3C's log format describe a file, and the one that names the columns.
+const DIRECTIVES: [&str; 8] =
+    ["#TYPE ", "#Software:", "#Version:", "#Log-type:", "#Date:", "#Start-Date:", "#End-Date:", "#Remark:"];
+const FIELDS: &[u8] = b"#Fields:";
 
 /// Reads rows from a text that arrives in pieces.
 #[derive(Debug)]
@@ -30,6 +37,9 @@ pub(super) struct Csv {
     /// The separator that the file's name or its `sep=` line announces.
     announced: Option<u8>,
     first_row: FirstRow,
+    rules: Rules,
+    /// Whether lines such as `#TYPE` or `#Fields:` have been met.
+    has_directives: bool,
     warnings: Vec<String>,
     /// The warnings about rows so far; each is given once.
     warned: BTreeSet<&'static str>,
@@ -54,6 +64,8 @@ pub(super) struct Csv {
 #[derive(Debug)]
 struct Header {
     separator: u8,
+    /// Whether a space follows each separator. The spaces around a field are then no part of it.
+    is_padded: bool,
     columns: usize,
     text: Vec<u8>,
     schema: Schema,
@@ -70,6 +82,8 @@ impl Csv {
             mapping,
             announced: is_tsv.then_some(b'\t'),
             first_row: FirstRow::PresumedHeader,
+            rules: Rules::Current,
+            has_directives: false,
             warnings: Vec::new(),
             warned: BTreeSet::new(),
             quote_end: 0,
@@ -88,12 +102,16 @@ impl Csv {
         Self { first_row, ..self }
     }
 
+    pub(super) fn with_rules(self, rules: Rules) -> Self {
+        Self { rules, ..self }
+    }
+
     fn has_header(&self) -> bool {
         self.first_row != FirstRow::Event
     }
 
     /// What has been found, for `--dry-run`.
-    pub(super) fn form(&self) -> String {
+    fn form(&self) -> String {
         let Some(Header { separator, columns, .. }) = &self.header else { return "CSV".to_owned() };
         let header = if self.has_header() { "a" } else { "no" };
         format!(
@@ -140,11 +158,11 @@ impl Csv {
         outcome
     }
 
-    /// Ends the text and returns the remaining warnings; the last row needs no line end.
+    /// Ends the text; the last row needs no line end.
     ///
     /// # Errors
     /// As [`Csv::push`].
-    pub(super) fn finish(mut self, draft: &mut Draft) -> Result<Vec<String>> {
+    pub(super) fn finish(mut self, draft: &mut Draft) -> Result<Findings> {
         self.detect_encoding(true, draft)?;
         self.row.extend(std::mem::take(&mut self.text).finish());
         if self.is_quoted {
@@ -152,11 +170,15 @@ impl Csv {
         }
         self.end_row(draft)?;
         self.confirm_header(None)?;
-        match self.header {
-            Some(_) => Ok(self.warnings),
-            None if !self.has_header() => Ok(self.warnings),
-            None => Err(at(1, "missing header: the first row must list the column names")),
+        if self.header.is_none() && self.has_header() {
+            return Err(at(1, "missing header: the first row must list the column names"));
         }
+        let differs_in_0_1_4 = self.has_directives || self.is_padded();
+        Ok(Findings { differs_in_0_1_4, ..Findings::new(self.form(), self.warnings) })
+    }
+
+    fn is_padded(&self) -> bool {
+        self.header.as_ref().is_some_and(|header| header.is_padded)
     }
 
     /// Reads the start of the file once its encoding is known.
@@ -178,8 +200,9 @@ impl Csv {
             if self.is_quoted {
                 (self.is_quoted, self.quote_end) = (false, quote + 1);
             } else {
-                let starts_field =
-                    without_mark(&self.row[..quote]).last().is_none_or(|byte| separators.contains(byte));
+                let before = without_mark(&self.row[..quote]);
+                let before = if self.is_padded() { before.trim_ascii_end() } else { before };
+                let starts_field = before.last().is_none_or(|byte| separators.contains(byte));
                 self.is_quoted = starts_field || quote == self.quote_end;
             }
         }
@@ -209,6 +232,23 @@ impl Csv {
         if text.iter().all(|byte| *byte == b' ') {
             return Ok(None);
         }
+        if self.rules != Rules::Of0_1_4 {
+            if self.is_directive(text) {
+                return self.read_directive(text).map(|()| None);
+            }
+            // Only the next row shows that a line was a comment, and not the name of the only column.
+            let is_comment = |header: &mut Header| {
+                header.may_be_title && header.unconfirmed.is_some() && header.text.starts_with(b"#")
+            };
+            if self
+                .header
+                .take_if(|header| is_comment(header) && (text.starts_with(b"# ") || has_several_fields(text)))
+                .is_some()
+            {
+                self.has_directives = true;
+                return self.read_header(text).map(|()| Some("a comment above the header is skipped"));
+            }
+        }
         match &self.header {
             None => {
                 self.read_header(text)?;
@@ -224,12 +264,27 @@ impl Csv {
         self.header.as_ref().map_or(Ok(None), |header| header.read(text, draft))
     }
 
+    /// Whether a line describes the file. Below the header, a line that could be a row is one.
+    fn is_directive(&self, text: &[u8]) -> bool {
+        let is_row = |header: &Header| header.fields(text).is_ok_and(|row| row.len() == header.columns);
+        text.starts_with(FIELDS) && (self.has_directives || self.header.is_none())
+            || DIRECTIVES.iter().any(|start| text.starts_with(start.as_bytes()))
+                && !self.header.as_ref().is_some_and(is_row)
+    }
+
+    fn read_directive(&mut self, text: &[u8]) -> Result<()> {
+        self.has_directives = true;
+        let Some(names) = text.strip_prefix(FIELDS).filter(|_| self.has_header()) else { return Ok(()) };
+        self.first_row = FirstRow::Header;
+        self.read_header(names.trim_ascii_start())
+    }
+
     /// Compares the header of a file of events with the first row of data, or with the end of the file.
     fn confirm_header(&mut self, text: Option<&[u8]>) -> Result<()> {
         let Some(header) = self.header.as_mut().filter(|header| header.unconfirmed.is_some()) else {
             return Ok(());
         };
-        let row = text.and_then(|text| fields(text, header.separator).ok()).unwrap_or_default();
+        let row = text.and_then(|text| header.fields(text).ok()).unwrap_or_default();
         if text.is_some() && row.iter().all(Vec::is_empty) {
             return Ok(());
         }
@@ -266,7 +321,7 @@ impl Csv {
         if text.iter().all(|byte| SEPARATORS.contains(byte)) {
             return Ok(());
         }
-        let split = |separator| Some((separator, fields(text, separator).ok()?));
+        let split = |separator| Some((separator, fields(text, separator, false).ok()?));
         let mut splits: Vec<_> = self.announced.into_iter().chain(SEPARATORS).filter_map(split).collect();
         splits.sort_by_key(|(separator, names)| {
             Reverse((Some(*separator) == self.announced && names.len() > 1, names.len()))
@@ -277,7 +332,15 @@ impl Csv {
         }
         let mut first_error = None;
         for (separator, mut names) in splits {
-            if !self.has_header() {
+            let may_be_padded =
+                self.rules != Rules::Of0_1_4 && self.has_header() && matches!(self.mapping, Mapping::Events);
+            let is_padded = may_be_padded
+                && separator != b'\t'
+                && names.len() > 1
+                && names[1..].iter().all(|name| name.starts_with(b" "));
+            if is_padded {
+                names = fields(text, separator, true)?;
+            } else if !self.has_header() {
                 names = (1..=names.len()).map(|number| format!("column_{number}").into_bytes()).collect();
             }
             match Schema::new(&self.mapping, &names, &mut self.warnings) {
@@ -286,8 +349,15 @@ impl Csv {
                     let is_of_events = matches!(self.mapping, Mapping::Events);
                     let may_be_title = columns == 1 && self.announced.is_none() && is_of_events;
                     let unconfirmed = (is_of_events && self.has_header()).then_some(names);
-                    self.header =
-                        Some(Header { separator, columns, text, schema, may_be_title, unconfirmed });
+                    self.header = Some(Header {
+                        separator,
+                        is_padded,
+                        columns,
+                        text,
+                        schema,
+                        may_be_title,
+                        unconfirmed,
+                    });
                     return Ok(());
                 }
                 Err(error) => _ = first_error.get_or_insert(error),
@@ -298,9 +368,13 @@ impl Csv {
 }
 
 impl Header {
+    fn fields(&self, row: &[u8]) -> Result<Vec<Vec<u8>>> {
+        fields(row, self.separator, self.is_padded)
+    }
+
     /// Adds a row. Returns a warning, if there is one.
     fn read(&self, text: &[u8], draft: &mut Draft) -> Result<Option<&'static str>> {
-        if self.may_be_title && SEPARATORS.iter().any(|by| fields(text, *by).is_ok_and(|row| row.len() > 1)) {
+        if self.may_be_title && has_several_fields(text) {
             return Err(malformed(
                 "the header has one column and this row has several: remove any title above the header, or quote the field",
             ));
@@ -309,7 +383,7 @@ impl Header {
             let column = error.valid_up_to() + 1;
             return Err(malformed(format!("byte {column}: invalid UTF-8: save the file as UTF-8")));
         }
-        let fields = fields(text, self.separator)?;
+        let fields = self.fields(text)?;
         // Spreadsheets end with such rows.
         if fields.iter().all(Vec::is_empty) {
             return Ok(None);
@@ -331,13 +405,19 @@ impl Header {
     }
 }
 
+fn has_several_fields(row: &[u8]) -> bool {
+    SEPARATORS.iter().any(|by| fields(row, *by, false).is_ok_and(|fields| fields.len() > 1))
+}
+
 /// The fields of a row, without their quotes.
-fn fields(row: &[u8], separator: u8) -> Result<Vec<Vec<u8>>> {
+fn fields(row: &[u8], separator: u8, is_padded: bool) -> Result<Vec<Vec<u8>>> {
     let (mut fields, mut rest) = (Vec::new(), row);
     loop {
         let (typed, after) = rest.split_at(memchr::memchr(separator, rest).unwrap_or(rest.len()));
+        let start = if is_padded { rest.trim_ascii_start() } else { rest };
         let field;
-        (field, rest) = match rest.strip_prefix(b"\"").map(unquote).transpose()? {
+        (field, rest) = match start.strip_prefix(b"\"").map(unquote).transpose()? {
+            None if is_padded => (typed.trim_ascii().to_vec(), after),
             None => (typed.to_vec(), after),
             Some((field, after)) if after.first().is_none_or(|next| *next == separator) => (field, after),
             // Most writers of TSV do not quote, so `"GET /" 200` is text.
@@ -382,144 +462,4 @@ fn at(line: u64, what: &str) -> Error {
 }
 
 #[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::{super::columns::Columns, *};
-
-    fn columns() -> Mapping {
-        Mapping::Records(Columns { key: "key".into(), value: None, whole_row: false })
-    }
-
-    fn read(pieces: &[&[u8]]) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
-        let (mut csv, mut draft) = (Csv::new(columns(), false), Draft::new());
-        for piece in pieces {
-            csv.push(piece, &mut draft)?;
-        }
-        csv.finish(&mut draft)?;
-        Ok(draft.operations().map(|(_, key, value)| (key.to_vec(), value.to_vec())).collect())
-    }
-
-    fn pairs(pairs: &[(&str, &str)]) -> Vec<(Vec<u8>, Vec<u8>)> {
-        pairs.iter().map(|(key, value)| (key.as_bytes().to_vec(), value.as_bytes().to_vec())).collect()
-    }
-
-    #[test]
-    fn files_are_read_as_people_save_them() {
-        let plain = pairs(&[("a", "1"), ("b", "2")]);
-        for text in [
-            "key,value\na,1\nb,2\n",
-            "key,value\r\na,1\r\nb,2",
-            "\u{feff}key;value\r\na;1\r\n\r\nb;2\r\n;\r\n",
-            "sep=;\r\nkey;value\r\na;1\r\nb;2\r\n",
-            "key,value\ra,1\rb,2\r",
-            "key,value\na,1\n  \nb,2\n",
-            "Key\tValue\na\t1\nb\t2\n",
-            "id,value,key\n7,1,a\n8,2,b\n",
-            "\"key\",\"value\"\n\"a\",\"1\"\n\"b\",\"2\"",
-        ] {
-            assert_eq!(read(&[text.as_bytes()]).unwrap(), plain, "{text:?}");
-            let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-            assert_eq!(read(&[&utf16]).unwrap(), plain, "{text:?} in UTF-16");
-        }
-        let quoted = "key,value\na,\"x,\"\"y\"\"\r\nz\"\nb,\"\"\nc, d \n";
-        assert_eq!(
-            read(&[quoted.as_bytes()]).unwrap(),
-            pairs(&[("a", "x,\"y\"\r\nz"), ("b", ""), ("c", " d ")])
-        );
-    }
-
-    #[test]
-    fn what_could_be_misread_is_refused_with_its_line() {
-        for (text, says) in [
-            ("", "line 1: missing header"),
-            ("name,amount\na,1", "line 1: column \"key\" not found"),
-            ("Report of March\n\nkey,value\na,1", "line 1: column \"key\" not found"),
-            ("key,value\n\"a\nb\",1\nc,2,3", "line 4: found 3 fields for 2 columns"),
-            ("key,value\na,1\nb", "line 3: found 1 field for"),
-            ("key,value\na,1\nb,\"2\nc,3\n", "line 3: a quote is opened in this row and never closed"),
-            ("key,value\na,\"1\"x\n", "line 2: unexpected text after a closing quote"),
-            ("key,value\r\na,1\r\nb", "line 3: found 1 field for"),
-            ("key,value\n,1\n", "line 2: the key must not be empty"),
-        ] {
-            let error = read(&[text.as_bytes()]).unwrap_err();
-            assert!(error.message().starts_with(says), "{text:?}: {error}");
-        }
-        assert!(
-            read(&[b"key,value\ncaf\xe9,1"]).unwrap_err().message().contains("line 2: byte 4: invalid UTF-8")
-        );
-    }
-
-    /// The events and the warnings.
-    fn events(mut csv: Csv, text: &str) -> Result<(Vec<String>, String)> {
-        let mut draft = Draft::new();
-        csv.push(text.as_bytes(), &mut draft)?;
-        let warnings = csv.finish(&mut draft)?.concat();
-        Ok((
-            draft.operations().map(|(_, _, value)| String::from_utf8_lossy(value).into()).collect(),
-            warnings,
-        ))
-    }
-
-    #[test]
-    fn a_first_row_that_may_be_an_event_is_not_lost_silently() {
-        let csv = || Csv::new(Mapping::Events, false);
-        let dated = "ann,2026-01-01\nbob,2026-01-02 09:00\n";
-        assert!(events(csv(), dated).unwrap_err().message().contains("a time in column 2. Use --no-header"));
-        let (all, warnings) = events(csv().with_first_row(FirstRow::Header), dated).unwrap();
-        assert_eq!((all.len(), warnings.as_str()), (1, ""));
-        for text in ["17,ann\n18,bob\n", "ann,login\n,\nbob,logout", "ann,login\n"] {
-            assert!(events(csv(), text).unwrap().1.contains("--no-header"), "{text}");
-        }
-        assert_eq!(events(csv(), "time,user\n2026-01-01,ann\n").unwrap().1, "");
-        let (all, warnings) = events(csv().with_first_row(FirstRow::Event), "sep=;\nann;\nann;\n").unwrap();
-        assert_eq!(all, [r#"{"column_1":"ann","column_2":""}"#; 2]);
-        assert_eq!(warnings, "");
-    }
-
-    #[test]
-    fn events_in_utf_16_need_no_mark_and_no_latin_header() {
-        let text: Vec<u8> = "Время,Кто\r\n12:00,Анна\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-        let (mut csv, mut draft) = (Csv::new(Mapping::Events, false), Draft::new());
-        text.chunks(3).for_each(|piece| csv.push(piece, &mut draft).unwrap());
-        csv.finish(&mut draft).unwrap();
-        let events: Vec<_> = draft.operations().map(|(_, _, value)| value).collect();
-        assert_eq!(events, [r#"{"Время":"12:00","Кто":"Анна"}"#.as_bytes()]);
-    }
-
-    #[test]
-    fn the_unnamed_last_column_of_event_viewer_is_kept() {
-        let text = "\u{feff}Level,Source\r\nError,Disk,\"bad block,\r\nagain\"\r\n";
-        let (all, warnings) = events(Csv::new(Mapping::Events, false), text).unwrap();
-        assert_eq!(all, [r#"{"Level":"Error","Source":"Disk","column_3":"bad block,\r\nagain"}"#]);
-        assert!(warnings.contains("column_3"));
-        // One row with an unquoted comma would put its fields under the wrong names.
-        for text in ["name,level\nDoe, Ann,1\nBob,2\n", "name,level\nBob,2\nDoe, Ann,1\n"] {
-            assert!(events(Csv::new(Mapping::Events, false), text).is_err(), "{text}");
-        }
-    }
-
-    proptest! {
-        #[test]
-        fn rows_are_the_same_however_the_text_is_cut(
-            rows in prop::collection::vec(("[a-z\",;\n\r ]{1,6}", "[a-z\",;\n\r ]{0,6}"), 0..8),
-            cuts in prop::collection::vec(any::<prop::sample::Index>(), 0..6),
-        ) {
-            let quoted = |text: &str| format!("\"{}\"", text.replace('"', "\"\""));
-            let mut text = "key,value\n".to_owned();
-            for (key, value) in &rows {
-                text += &format!("{},{}\n", quoted(key), quoted(value));
-            }
-            let mut cuts: Vec<usize> = cuts.iter().map(|cut| cut.index(text.len())).chain([0, text.len()]).collect();
-            cuts.sort_unstable();
-            let pieces: Vec<&[u8]> = cuts.windows(2).map(|cut| &text.as_bytes()[cut[0]..cut[1]]).collect();
-            let expected: Vec<_> = rows.iter().map(|(key, value)| (key.clone().into_bytes(), value.clone().into_bytes())).collect();
-            prop_assert_eq!(read(&pieces).unwrap(), expected);
-        }
-
-        #[test]
-        fn any_text_is_read_or_refused(text in prop::collection::vec(any::<u8>(), 0..60)) {
-            let _ = read(&[b"key,value\n", &text]).is_ok();
-        }
-    }
-}
+mod tests;

@@ -7,7 +7,7 @@ use input::{
         lines::Lines,
         ndjson::{Ndjson, json_error},
     },
-    events::split::{Options, Splitter},
+    events::split::Options,
 };
 use proof::{
     error::{Code, Error, Result},
@@ -19,7 +19,9 @@ use store::state::batch::Draft;
 use super::{
     columns::{Columns, Mapping},
     csv::{Csv, malformed},
+    events::Events,
     header_row::FirstRow,
+    xml::Elements,
 };
 
 /// Stands in for an event's key in a draft. The server assigns the real key.
@@ -27,6 +29,40 @@ pub(super) const EVENT_KEY: &[u8] = b"-";
 
 /// The longest line or row: the largest value with each byte escaped as `\u0000`, and its key.
 const LINE_BYTES_MAX: usize = 7 * VALUE_BYTES_MAX;
+
+/// How a file is read, beyond its format.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Rules {
+    #[default]
+    Current,
+    /// A batch stays one event, also one of OTLP.
+    KeepWhole,
+    /// For a file that 0.1.4 or an earlier release has begun to import: OTLP is not split, and CSV has neither padding nor `#` lines.
+    Of0_1_4,
+}
+
+/// What a decoder has to say about a file.
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    /// Such as "one JSON object per line".
+    pub(super) form: String,
+    pub(super) warnings: Vec<String>,
+    /// What to do, if the events seem to be batches.
+    pub(super) batch: Option<String>,
+    /// Whether [`Rules::Of0_1_4`] may give other events.
+    pub(super) differs_in_0_1_4: bool,
+}
+
+impl Findings {
+    pub(super) fn new(form: impl Into<String>, warnings: Vec<String>) -> Self {
+        Self { form: form.into(), warnings, ..Self::default() }
+    }
+
+    /// For an input that cannot be refused any more.
+    pub(super) fn into_warnings(self) -> Vec<String> {
+        self.warnings.into_iter().chain(self.batch).collect()
+    }
+}
 
 /// A file's format.
 #[derive(Clone, Debug)]
@@ -37,10 +73,13 @@ pub(super) enum Form {
         mapping: Mapping,
         is_tsv: bool,
         first_row: FirstRow,
+        rules: Rules,
     },
     /// One JSON object a line if the text begins with `{`, otherwise CSV.
     ObjectsOrCsv(Columns),
-    Events(Options),
+    Events(Options, Rules),
+    /// The elements of this name.
+    Xml(String),
 }
 
 impl Form {
@@ -49,8 +88,10 @@ impl Form {
         match self {
             Self::Csv { first_row: FirstRow::Event, .. } => "--csv --no-header".to_owned(),
             Self::Csv { .. } => "--csv".to_owned(),
-            Self::Events(Options { envelope: Some(field), .. }) => format!("--envelope '{field}'"),
-            Self::Events(Options { multiline: Some(start), .. }) => format!("--multiline '{start}'"),
+            Self::Events(Options { envelope: Some(field), .. }, _) => format!("--envelope '{field}'"),
+            Self::Events(Options { multiline: Some(start), .. }, _) => format!("--multiline '{start}'"),
+            Self::Events(_, Rules::KeepWhole) => "--keep-whole".to_owned(),
+            Self::Xml(name) => format!("--xml-element '{name}'"),
             _ => "no flags".to_owned(),
         }
     }
@@ -62,18 +103,20 @@ pub(super) enum Decoder {
     Objects(Lines, Columns),
     /// Holds the blank start of a [`Form::ObjectsOrCsv`].
     Undecided(Vec<u8>, Columns),
-    Events(Box<Splitter>),
+    Events(Box<Events>),
+    Xml(Box<Elements>),
 }
 
 impl Decoder {
     pub(super) fn new(form: Form) -> Self {
         match form {
             Form::Ndjson => Self::Ndjson(Ndjson::default()),
-            Form::Csv { mapping, is_tsv, first_row } => {
-                Self::Csv(Box::new(Csv::new(mapping, is_tsv).with_first_row(first_row)))
+            Form::Csv { mapping, is_tsv, first_row, rules } => {
+                Self::Csv(Box::new(Csv::new(mapping, is_tsv).with_first_row(first_row).with_rules(rules)))
             }
             Form::ObjectsOrCsv(columns) => Self::Undecided(Vec::new(), columns),
-            Form::Events(options) => Self::Events(Box::new(Splitter::with_options(options))),
+            Form::Events(options, rules) => Self::Events(Box::new(Events::new(options, rules))),
+            Form::Xml(name) => Self::Xml(Box::new(Elements::new(name))),
         }
     }
 
@@ -82,7 +125,8 @@ impl Decoder {
             Self::Ndjson(ndjson) => ndjson.push(piece, draft).map_err(suggest_stream)?,
             Self::Csv(csv) => csv.push(piece, draft)?,
             Self::Objects(lines, columns) => lines.push(piece, |line| put_object(line, columns, draft))?,
-            Self::Events(splitter) => splitter.push(piece, &mut |event, _| draft.put(EVENT_KEY, event))?,
+            Self::Events(events) => events.push(piece, draft)?,
+            Self::Xml(elements) => elements.push(piece, draft)?,
             Self::Undecided(start, columns) => {
                 start.extend_from_slice(piece);
                 // This skips byte-order marks and the zeros of UTF-16, too.
@@ -94,6 +138,7 @@ impl Decoder {
                             mapping: Mapping::Records(columns),
                             is_tsv: false,
                             first_row: FirstRow::PresumedHeader,
+                            rules: Rules::Current,
                         }),
                     };
                     self.push(&start, draft)?;
@@ -113,14 +158,16 @@ impl Decoder {
             Self::Csv(csv) => csv.held_bytes(),
             Self::Objects(lines, _) => lines.held_bytes(),
             Self::Undecided(start, _) => start.len(),
-            Self::Events(splitter) => splitter.held_bytes(),
+            Self::Events(events) => events.held_bytes(),
+            Self::Xml(elements) => elements.held_bytes(),
         }
     }
 
     /// Emits complete events that the splitter still holds.
     pub(super) fn flush(&mut self, draft: &mut Draft) -> Result<()> {
         match self {
-            Self::Events(splitter) => splitter.flush(&mut |event, _| draft.put(EVENT_KEY, event)),
+            Self::Events(events) => events.flush(draft),
+            Self::Xml(elements) => elements.flush(draft),
             _ => Ok(()),
         }
     }
@@ -129,24 +176,22 @@ impl Decoder {
     pub(super) fn warnings(&mut self) -> Vec<String> {
         match self {
             Self::Csv(csv) => csv.warnings(),
-            Self::Events(splitter) => splitter.take_warnings(),
+            Self::Events(events) => events.findings().into_warnings(),
             _ => Vec::new(),
         }
     }
 
-    /// Ends the file and returns the form that was found, and the remaining warnings.
-    pub(super) fn finish(self, draft: &mut Draft) -> Result<(String, Vec<String>)> {
+    /// Ends the file.
+    pub(super) fn finish(self, draft: &mut Draft) -> Result<Findings> {
         match self {
             Self::Ndjson(ndjson) => ndjson.finish(draft).map_err(suggest_stream)?,
-            Self::Csv(csv) => return Ok((csv.form(), csv.finish(draft)?)),
+            Self::Csv(csv) => return csv.finish(draft),
             Self::Objects(lines, columns) => lines.finish(|line| put_object(line, &columns, draft))?,
             Self::Undecided(..) => {}
-            Self::Events(mut splitter) => {
-                splitter.end(&mut |event, _| draft.put(EVENT_KEY, event))?;
-                return Ok((splitter.form(), splitter.take_warnings()));
-            }
+            Self::Events(events) => return events.finish(draft),
+            Self::Xml(elements) => return elements.finish(draft),
         }
-        Ok(("one JSON object per line".to_owned(), Vec::new()))
+        Ok(Findings::new("one JSON object per line", Vec::new()))
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use client::{Client, SearchQuery, StreamInfo};
 use futures_util::future::join_all;
 use proof::types::TimestampMs;
-use search::query::{Selector, TimeField, TimeHint};
+use search::query::{Selector, StreamSettings, TimeHint};
 use tokio::time::timeout;
 
 use crate::cli::{bar, empty, moment::Iso, selection::Selection};
@@ -45,14 +45,16 @@ async fn of_stream(client: &Client, info: &StreamInfo, bounds: &[TimestampMs]) -
     (query.from, query.to) = (Some(info.first_seq), Some(info.first_seq.plus(1)));
     let event = client.search(query).next(1).await.ok()??.pop()?;
     let hint = TimeHint::all_of(&event.value).into_iter().next()?;
-    let own_ns =
-        TimeField::parse(&hint.field).ok()?.in_zone(Some("UTC")).ok()?.read(&event.value)?.usable_ns()?;
+    let mut settings = StreamSettings::default();
+    (settings.time_field, settings.time_zone, settings.infer_year) =
+        (Some(hint.field.clone()), Some("UTC".to_owned()), true);
+    let own_ns = settings.reader().ok()??.read(&event.value, event.timestamp_ms)?.usable_ns()?;
     let (own_ms, arrival_ms) = (own_ns.unsigned_abs() / 1_000_000, event.timestamp_ms);
     let is_between = bounds.iter().any(|bound| (own_ms + 1..=arrival_ms).contains(bound));
     (is_between && own_ms + DELAY_MIN_MS < arrival_ms).then(|| {
         format!(
             "warning: stream {name} has no time field, so its events are selected by arrival, but its first event has the time {}. \
-             Run scribe streams set {name} {}, or use --arrival to silence this warning",
+             Run scribe streams set {name} {}. To silence this warning, use --arrival",
             Iso(own_ms),
             empty::options_of(&hint),
             name = info.stream,

@@ -57,6 +57,12 @@ pub(super) struct QueryArgs {
     /// Time zone for --time-field values without a UTC offset, such as Europe/Berlin.
     #[arg(long, value_name = "ZONE", requires = "time_field", help_heading = "Query options")]
     time_zone: Option<String>,
+    /// Which part comes first in a date such as 3/5/2026: day-first, month-first or year-first.
+    #[arg(long, value_name = "ORDER", requires = "time_field", help_heading = "Query options")]
+    date_order: Option<client::DateOrder>,
+    /// Take a missing year, as in syslog, from the event's arrival.
+    #[arg(long, requires = "time_field", help_heading = "Query options")]
+    infer_year: bool,
     /// The JSON field that has the log line of a wrapped event, such as log.
     #[arg(long, value_name = "PATH", requires = "query", help_heading = "Query options")]
     line_field: Option<String>,
@@ -101,6 +107,7 @@ impl QueryArgs {
         let mut settings = StreamSettings::default();
         (settings.time_field, settings.time_zone, settings.line_field) =
             (self.time_field.clone(), self.time_zone.clone(), self.line_field.clone());
+        (settings.date_order, settings.infer_year) = (self.date_order, self.infer_year);
         let table = SettingsTable::default()
             .with("*", settings.clone())
             .map_err(|error| Failure::Usage(error.to_string()))?;
@@ -197,13 +204,17 @@ struct Events<'a> {
 impl Events<'_> {
     fn list(&mut self, query: &LogQuery, mut matches: Matches) -> Result<Found, Rejection> {
         self.check_senders(query.uses_sender())?;
-        let mut matcher = query.matcher();
+        let (mut matcher, mut unreadable) = (query.matcher(), None);
         self.visit(|event, time_ns, stored| match matcher.matches(event)? {
             true => matches
                 .push(event.seq, time_ns.map(|ns| (ns / NS_PER_MS) as u64), matcher.line(event), stored)
                 .map_err(not_stored),
-            false => Ok(()),
+            false => {
+                unreadable = unreadable.take().or(matcher.take_unreadable());
+                Ok(())
+            }
         })?;
+        self.tally.unreadable = unreadable;
         matches.flush().map_err(not_stored)?;
         Ok(Found::Matches(matches))
     }
@@ -227,6 +238,7 @@ impl Events<'_> {
             Ok(())
         })?;
         (self.tally.outside, self.tally.without_time) = (outside, without_time);
+        self.tally.unreadable = counters.iter().find_map(Counter::unreadable).cloned();
         let counted = counters.into_iter().map(Counter::finish).collect::<Result<Vec<_>, _>>()?;
         let mut series = query.combine(&mut counted.into_iter(), steps, COUNT_BYTES_MAX)?;
         if !query.is_sorted() {

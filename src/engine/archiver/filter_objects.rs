@@ -24,12 +24,18 @@ use super::room::Room;
 /// From this feature level on, every leader deletes filters of version 3 when retention asks. One of 0.1.2 would pass over them.
 const LEVEL_COLUMNS: u32 = 10;
 
-/// From this level on, every member reads filters of version 4.
+/// From these levels on, every member reads filters of these versions.
 const LEVEL_VERSION_4: u32 = 11;
+const LEVEL_VERSION_5: u32 = 12;
 
 /// Whether the archive may have filters of this version yet.
 pub(super) fn may_archive(state: &State, version: u32) -> bool {
-    version < 3 || state.has_level(if version == 3 { LEVEL_COLUMNS } else { LEVEL_VERSION_4 })
+    match version {
+        ..3 => true,
+        3 => state.has_level(LEVEL_COLUMNS),
+        4 => state.has_level(LEVEL_VERSION_4),
+        _ => state.has_level(LEVEL_VERSION_5),
+    }
 }
 
 pub(super) fn name_of(segment: &ListedSegment, version: u32) -> Name {

@@ -147,6 +147,17 @@ impl Splitter {
         self.state.report.take_warnings()
     }
 
+    /// Drops the warnings about objects that may wrap the events, also later ones.
+    pub fn mute_envelopes(&mut self) {
+        self.state.report.mute_envelopes();
+    }
+
+    /// Whether events were the elements of an array.
+    #[must_use]
+    pub fn has_elements(&self) -> bool {
+        self.state.report.has(report::Form::Elements)
+    }
+
     /// The form of the input so far, such as `one JSON object a line` or `the elements of "Records", UTF-16`.
     #[must_use]
     pub fn form(&self) -> String {

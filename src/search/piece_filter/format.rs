@@ -20,11 +20,11 @@ use super::{Candidates, ColumnZone, Outline, build::Span, outline_v2, pieces::RO
 /// The version of the file, of the rules for pieces, spans and cells, and of `query::unescape_line`.
 ///
 /// Version 1 has no outline, and decodes the escapes of a pushed line only once. Version 2 has no columns, nor their size and hash.
-/// Version 3 has the same layout as this one, but lacks flat keys and most labels of OpenTelemetry: see `Outline::of_version_3`.
-pub const VERSION: u32 = 4;
+/// Versions 3 and 4 have the layout of this one, but other times and fewer fields: see `Outline::of_version`.
+pub const VERSION: u32 = 5;
 
 /// The versions that are read, newest first.
-pub const VERSIONS: [u32; 4] = [VERSION, 3, 2, 1];
+pub const VERSIONS: [u32; 5] = [VERSION, 4, 3, 2, 1];
 
 /// The start of a head, which says how long it is.
 pub const HEAD_PREFIX_BYTES: usize = 72;
@@ -231,18 +231,18 @@ impl Head {
     #[must_use]
     pub fn outline(&self) -> Option<Outline> {
         let outline = match self.version() {
-            ..3 => outline_v2::decode(&self.outline).map(Outline::of_version_3),
-            3 => Outline::decode(&self.outline).map(Outline::of_version_3),
-            _ => Outline::decode(&self.outline),
+            VERSION => Outline::decode(&self.outline),
+            version @ ..3 => outline_v2::decode(&self.outline).map(|outline| outline.of_version(version)),
+            version => Outline::decode(&self.outline).map(|outline| outline.of_version(version)),
         };
         outline.map(Outline::without_stale_times)
     }
 
-    /// Gives a file of this version the number 3. Most events give the same file in both.
-    pub fn renumber_as_version_3(file: &mut [u8]) {
+    /// Gives a file of this version the number of one with the same layout. Most events give the same file in both.
+    pub fn renumber(file: &mut [u8], version: u32) {
         let head = Self::bytes_of(file).and_then(|end| file.get_mut(..end)?.split_last_chunk_mut());
         if let Some((head, head_hash)) = head {
-            head[MAGIC.len()..][..size_of::<u32>()].copy_from_slice(&3_u32.to_le_bytes());
+            head[MAGIC.len()..][..size_of::<u32>()].copy_from_slice(&version.to_le_bytes());
             *head_hash = hash(head);
         }
     }

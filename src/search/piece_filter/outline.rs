@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, ops::Range};
 use proof::types::Seq;
 use rkyv::{Archive, Deserialize, Serialize, rancor, with::Skip};
 
-use super::format::{Hash, hash};
+use super::format::{Hash, VERSION, hash};
 use crate::query::{LabelSet, SettingsTable, StreamSettings, TimeField};
 
 /// The labels and own times of one segment. The default says nothing.
@@ -24,9 +24,9 @@ pub struct Outline {
     /// The columns of all zones, on their way to the end of the file. The outline of a head lacks them.
     #[rkyv(with = Skip)]
     pub(super) columns: Vec<u8>,
-    /// See [`Outline::of_version_3`].
+    /// See [`Outline::of_version`].
     #[rkyv(with = Skip)]
-    pub(super) is_before_version_4: bool,
+    pub(super) earlier_version: Option<u32>,
 }
 
 /// Twelve bits of a stream's name, so that any number of streams take 8 KiB at most.
@@ -65,7 +65,7 @@ pub(super) struct Rule {
 
 impl Rule {
     pub fn new(pattern: &str, settings: &StreamSettings) -> Self {
-        let StreamSettings { time_field, time_zone, columns, line_field } = settings.clone();
+        let StreamSettings { time_field, time_zone, columns, line_field, .. } = settings.clone();
         Self {
             pattern: pattern.to_owned(),
             time_field,
@@ -78,7 +78,8 @@ impl Rule {
 
     fn settings(&self) -> StreamSettings {
         let Self { time_field, time_zone, columns, line_field, .. } = self.clone();
-        StreamSettings { time_field, time_zone, columns, line_field }
+        let (date_order, infer_year) = TimeField::dates_of(&self.time_rules);
+        StreamSettings { time_field, time_zone, columns, line_field, date_order, infer_year }
     }
 
     /// Whether this version would read the same times.
@@ -181,24 +182,28 @@ impl Outline {
         }
     }
 
-    /// What still holds of an outline of version 3 or earlier. It loses the times that this version may read otherwise. Of an
-    /// OpenTelemetry event it has only `service_name`, and takes an event without that for a plain one.
-    pub(super) fn of_version_3(mut self) -> Self {
+    /// What still holds of an outline of an earlier version. It loses the times that this version may read otherwise. Of an
+    /// OpenTelemetry event, one before version 4 has only `service_name`, and takes an event without that for a plain one.
+    pub(super) fn of_version(mut self, version: u32) -> Self {
         for times in self.zones.iter().flat_map(|zone| &zone.times) {
             if let Some(rule) = self.rules.get_mut(usize::from(times.rule))
                 && let Ok(Some(field)) = rule.settings().reader()
-                && !field.agrees_with_version_3(times.own_ns.as_ref(), times.has_unreadable)
+                && !field.agrees_with_version(version, times.own_ns.as_ref(), times.has_unreadable)
             {
                 rule.time_rules.clear();
             }
         }
-        Self { is_before_version_4: true, ..self }
+        Self { earlier_version: Some(version), ..self }
+    }
+
+    pub(super) fn version(&self) -> u32 {
+        self.earlier_version.unwrap_or(VERSION)
     }
 
     /// The outline for who needs all labels of OpenTelemetry's events. One before version 4 then tells nothing for certain.
     #[must_use]
     pub fn for_otlp_labels(mut self) -> Self {
-        self.has_all_streams &= !self.is_before_version_4;
+        self.has_all_streams &= self.version() >= 4;
         self
     }
 
@@ -209,9 +214,15 @@ impl Outline {
             || self.rules.iter().any(|rule| rule.settings().suggests_otlp())
     }
 
-    /// Whether the events that give this outline may have given another file in version 3.
+    /// Whether the events that give this outline may have given another file in an earlier version.
     #[must_use]
-    pub fn may_differ_in_version_3(&self) -> bool {
+    pub fn may_differ_in(&self, version: u32) -> bool {
+        if version > 3 {
+            let has_otlp = |stream: &StreamLabels| {
+                !stream.is_complete || stream.sets().any(|set| set.has_only_otlp_labels())
+            };
+            return version < VERSION && (!self.has_all_streams || self.streams.iter().any(has_otlp));
+        }
         !self.has_all_streams
             || !self.streams.is_empty()
             || self.rules.iter().any(|rule| rule.settings().has_flat_forms())
@@ -304,7 +315,9 @@ impl Outline {
         let Some((_, now)) = now else { return Some(None) };
         let at = self.rule_then(stream)?;
         let then = &self.rules[at];
-        let is_same = then.time_field == now.time_field && then.time_zone == now.time_zone;
+        let is_same = then.time_field == now.time_field
+            && then.time_zone == now.time_zone
+            && TimeField::dates_of(&then.time_rules) == (now.date_order, now.infer_year);
         (is_same && !then.time_rules.is_empty()).then_some(Some(at))
     }
 

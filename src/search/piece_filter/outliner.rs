@@ -86,7 +86,9 @@ impl Readers {
     fn read(&self, events: &[Outlined<'_>], sets: &[Option<LabelSet<'_>>]) -> Rows {
         let idle = self.idle.lock().pop();
         let mut reader = idle.unwrap_or_else(|| CellReader::new(&self.settings));
-        let rows = reader.read(events.iter().zip(sets).map(|(event, set)| (event.value, set.as_ref())));
+        let rows = reader.read(
+            events.iter().zip(sets).map(|(event, set)| (event.value, event.timestamp_ms, set.as_ref())),
+        );
         self.idle.lock().push(reader);
         rows
     }

@@ -99,7 +99,7 @@ impl Clock {
             *field = self.settings.of(stream).and_then(|(_, settings)| settings.reader().ok()?);
         }
         let Some(field) = field else { return Ok(arrival_ns) };
-        let time = field.read(event.line).and_then(OwnTime::usable_ns);
+        let time = field.read(event.line, arrival_ns.unsigned_abs() / 1_000_000).and_then(OwnTime::usable_ns);
         time.ok_or((!self.leaves_out).then_some(arrival_ns))
     }
 

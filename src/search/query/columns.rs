@@ -34,6 +34,10 @@ impl Cells {
         Self(if row.spilled() { row.into_boxed_slice().into() } else { Bytes::copy_from_slice(&row) })
     }
 
+    pub(super) fn of<'a>(texts: impl Iterator<Item = &'a [u8]>) -> Self {
+        Self::new(texts.flat_map(|text| text.iter().copied().chain([CELL_END])).collect())
+    }
+
     /// The number of columns.
     #[must_use]
     pub fn count(&self) -> usize {

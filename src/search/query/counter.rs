@@ -16,6 +16,7 @@ use super::{
     fields::Fields,
     matcher::{Event, Matcher},
     metric::{Function, Grouping, LogRange, MetricQuery, Operation, Reducer, Source},
+    number::{UnreadableNumber, is_blank},
     plan::Output,
     refusal,
     samples::{self, Budget, SERIES_MAX, Series},
@@ -97,6 +98,7 @@ pub struct Counter {
     /// The time and position of each cell's value, for the first or the last.
     places: HashMap<(usize, usize), (i64, u64)>,
     read_streams: ReadStreams,
+    unreadable: Option<UnreadableNumber>,
     budget: Budget,
 }
 
@@ -106,6 +108,7 @@ pub struct Counts {
     series: HashMap<Vec<u8>, usize>,
     cells: HashMap<(usize, usize), (u64, u64)>,
     read_streams: ReadStreams,
+    unreadable: Option<UnreadableNumber>,
 }
 
 /// The streams whose events were read to be counted. Of many, those with the first names are kept, whatever their order.
@@ -168,6 +171,7 @@ impl Counter {
             values: HashMap::new(),
             places: HashMap::new(),
             read_streams: ReadStreams::default(),
+            unreadable: None,
             operations: operations.to_vec(),
             windows,
             edges,
@@ -209,6 +213,7 @@ impl Counter {
             values,
             places,
             read_streams: ReadStreams::default(),
+            unreadable: None,
             budget,
         })
     }
@@ -216,7 +221,12 @@ impl Counter {
     /// The counts of a fork.
     #[must_use]
     pub fn into_counts(self) -> Counts {
-        Counts { series: self.series, cells: self.cells, read_streams: self.read_streams }
+        Counts {
+            series: self.series,
+            cells: self.cells,
+            read_streams: self.read_streams,
+            unreadable: self.unreadable,
+        }
     }
 
     /// Adds the counts of a fork. False, with nothing added, where its events would take this counter past a limit.
@@ -245,7 +255,14 @@ impl Counter {
             *cell = (cell.0 + events, cell.1 + bytes);
         }
         counts.read_streams.0.iter().for_each(|stream| self.read_streams.add(stream));
+        UnreadableNumber::keep_first(&mut self.unreadable, counts.unreadable.clone());
         self.budget.spend(bytes).is_ok()
+    }
+
+    /// The first event that was left out for a value that is no number.
+    #[must_use]
+    pub const fn unreadable(&self) -> Option<&UnreadableNumber> {
+        self.unreadable.as_ref()
     }
 
     /// Whether all events with times in this range, which is not empty, count alike at any of those times.
@@ -394,10 +411,18 @@ impl Counter {
     fn add_times(&mut self, time_ns: i64, event: &Event<'_>, times: u64) -> Result<()> {
         let Some(interval) = self.interval_of(time_ns) else { return Ok(()) };
         let (Some(matcher), Source::Events(range)) = (&mut self.matcher, &self.source) else { return Ok(()) };
-        let Some((fields, line_bytes)) = matcher.fields(event)? else { return Ok(()) };
+        let Some((fields, line_bytes)) = matcher.fields(event)? else {
+            UnreadableNumber::keep_first(&mut self.unreadable, matcher.take_unreadable());
+            return Ok(());
+        };
         let (function, unwrapped) = (range.function, range.unwrap.as_ref().map_or("", |(name, _)| name));
         let value = range.unwrap.as_ref().and_then(|(name, unit)| unit.parse(fields.get(name)));
-        if range.unwrap.is_some() && value.is_none() {
+        if let (Some((name, unit)), None) = (&range.unwrap, value) {
+            let text = Some(fields.get(name)).filter(|text| !is_blank(text));
+            UnreadableNumber::keep_first(
+                &mut self.unreadable,
+                text.map(|text| UnreadableNumber::new(event.seq, name, text, *unit)),
+            );
             return Ok(());
         }
         if !event.line.is_empty() {

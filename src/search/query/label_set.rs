@@ -80,6 +80,12 @@ impl<'a> LabelSet<'a> {
         Pairs(&self.0).map(|(name, _)| name).eq([SERVICE_NAME.as_bytes()])
     }
 
+    /// Whether an OpenTelemetry event can have this set.
+    pub(crate) fn has_only_otlp_labels(&self) -> bool {
+        !self.0.is_empty()
+            && Pairs(&self.0).all(|(name, _)| str::from_utf8(name).is_ok_and(super::is_otlp_label))
+    }
+
     pub(super) fn fields(&self) -> Fields {
         let mut fields = Fields::default();
         fields.begin(usize::MAX);

@@ -3,7 +3,7 @@
 use proof::error::Result;
 
 use super::{
-    Origin, Pushed, View,
+    Cells, Origin, Pushed, UnreadableNumber, View,
     fields::{Fields, LineField},
     log::{LogQuery, Stage},
     pattern::Pattern,
@@ -82,6 +82,21 @@ impl Matcher {
         self.plan_for(event.stream);
         let Self { for_matches, query, run, work, .. } = self;
         run.passes(query, for_matches, event, false, work).map_err(|excess| excess.at(event.seq))
+    }
+
+    /// If the last event has failed only for a value that is no number: that value.
+    pub const fn take_unreadable(&mut self) -> Option<UnreadableNumber> {
+        self.run.unreadable.take()
+    }
+
+    /// The fields that the stages give a matching event: each name, and then its value.
+    ///
+    /// # Errors
+    /// As [`matches`](Self::matches).
+    pub fn parsed_fields(&mut self, event: &Event<'_>) -> Result<Cells> {
+        self.extract_labels(event, true)?;
+        let parsed = self.run.fields.listed(&[]).filter(|label| label.origin == Origin::Parsed);
+        Ok(Cells::of(parsed.flat_map(|label| [label.name, label.value])))
     }
 
     /// The labels of a matching event, sorted by name: without `seq`, `sender` and those that are empty.
@@ -229,6 +244,7 @@ impl Matcher {
     }
 
     fn is_selected(&mut self, event: &Event<'_>) -> Result<bool> {
+        self.run.unreadable = None;
         Ok(match &self.selected {
             Some((stream, is_selected)) if stream == event.stream => *is_selected,
             _ => {

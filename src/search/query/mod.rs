@@ -61,6 +61,7 @@ pub use self::{
     matcher::{Event, Matcher},
     metric::MetricQuery,
     needs::Needs,
+    number::UnreadableNumber,
     parser::{QUERY_BYTES_MAX, counted_events, ignoring_case, parse_duration, quote, with_shorter_ranges},
     prefilter::Prefilter,
     pushed::{Pushed, View},
@@ -70,6 +71,7 @@ pub use self::{
     settings::{SETTINGS_KEY, SettingsTable, StreamSettings},
     time_field::{OwnTime, TimeField},
     time_hints::{TimeHint, is_time},
+    time_text::{DateOrder, NeededSettings},
 };
 pub(crate) use self::{
     escapes::{find_pair, has_needless_escape, is_inner_escape},

@@ -74,6 +74,7 @@ impl Unit {
     }
 
     pub fn parse(self, text: &[u8]) -> Option<Number> {
+        let text = text.trim_ascii();
         match self {
             Self::None => Number::parse(text),
             Self::Duration => {
@@ -82,6 +83,51 @@ impl Unit {
             }
             Self::Bytes => parse_bytes(str::from_utf8(text).ok()?).map(Number::Integer),
         }
+    }
+}
+
+/// Whether a value stands for no number, and so is left out without a warning.
+pub(super) fn is_blank(value: &[u8]) -> bool {
+    matches!(value.trim_ascii(), b"" | b"-")
+}
+
+/// An event that a query has left out only because it could not read a value as a number.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct UnreadableNumber {
+    /// The event's position.
+    pub seq: u64,
+    name: String,
+    value: String,
+    expected: &'static str,
+}
+
+impl UnreadableNumber {
+    const SHOWN_BYTES_MAX: usize = 64;
+
+    pub(super) fn new(seq: u64, name: &str, value: &[u8], unit: Unit) -> Self {
+        let value = String::from_utf8_lossy(&value[..value.len().min(Self::SHOWN_BYTES_MAX)]).into_owned();
+        let expected = match unit {
+            Unit::None => "a plain number, such as 12400.5",
+            Unit::Duration => "a duration, such as 1.5s",
+            Unit::Bytes => "a size, such as 20KiB",
+        };
+        Self { seq, name: name.to_owned(), value, expected }
+    }
+
+    /// Keeps the earlier event, so that the order of a scan does not show.
+    pub(super) fn keep_first(first: &mut Option<Self>, other: Option<Self>) {
+        if other.is_some() && (first.is_none() || other < *first) {
+            *first = other;
+        }
+    }
+
+    /// A warning that shows the value.
+    #[must_use]
+    pub fn warning(&self) -> String {
+        let Self { seq, name, value, expected } = self;
+        format!(
+            "events with an unreadable number are left out: the event at position {seq} has {name}={value:?}; expected {expected}"
+        )
     }
 }
 

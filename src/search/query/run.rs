@@ -7,8 +7,11 @@ use super::{
     escapes::{unescape_but_quotes, unescape_inner, unescape_line},
     fields::{self, DETECTED_LEVEL, Fields, Wanted, detect_level, is_otlp},
     label_set::set_labels,
-    log::{ERROR, Expected, LabelFilter, LineFilter, LogQuery, Needle, SENDER, SEQ, STREAM, Stage, has},
-    number::Comparison,
+    log::{
+        ERROR, Expected, LabelFilter, LineFilter, LogQuery, Needle, SENDER, SEQ, STREAM, Stage, has,
+        is_reserved,
+    },
+    number::{Comparison, Unit, UnreadableNumber, is_blank},
     plan::Plan,
     template::decolorize,
     work::{Excess, Work, fields_bytes_max},
@@ -28,6 +31,8 @@ const WRAPPINGS_MAX: usize = 3;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Run {
     pub fields: Fields,
+    /// Set if the last event has failed only for a value that is no number.
+    pub unreadable: Option<UnreadableNumber>,
     line: Line,
     wrapper: Option<Wrapper>,
     labels: LabelReader,
@@ -80,6 +85,7 @@ impl Run {
         work: &mut Work,
     ) -> Result<bool, Excess> {
         work.begin(event.line);
+        self.unreadable = None;
         if !self.begin(query, plan, event, is_match, work)? {
             return Ok(false);
         }
@@ -110,11 +116,19 @@ impl Run {
                 self.fields.set_envelope(event.line, names);
             }
             let is_skipped = is_match && matches!(stage, Stage::Filter(_) | Stage::Line(_));
-            if !is_skipped && !self.passes_stage(stage, wanted.as_ref(), event, work)? {
-                return Ok(false);
+            let outcome =
+                if is_skipped { Ok(true) } else { self.passes_stage(stage, wanted.as_ref(), event, work) };
+            match outcome {
+                Ok(true) => {}
+                // The stages after an unreadable number only decide about the warning, and cannot fail the query.
+                Err(_) if self.unreadable.is_some() => break,
+                _ => {
+                    self.unreadable = None;
+                    return outcome;
+                }
             }
         }
-        Ok(true)
+        Ok(self.unreadable.is_none())
     }
 
     /// Sets the shipper's labels and line, and says whether the selector chooses the event.
@@ -128,6 +142,7 @@ impl Run {
     ) -> Result<bool, Excess> {
         let (fields, bytes_max) = (&mut self.fields, fields_bytes_max(event.line.len()));
         fields.begin(bytes_max);
+        fields.is_of_otlp = is_otlp(event.line);
         self.decoded.clear();
         let (is_line, selects) = (query.view == View::Line, query.selector.has_labels());
         let pushed = if is_line || selects { Pushed::of(event.line) } else { None };
@@ -159,7 +174,7 @@ impl Run {
             }
             self.wrapper = taken.map(|_| Wrapper::LineField);
             work.spend(3 * event.line.len() + fields.count() * PAIR_WORK)?;
-        } else if let Some(wanted) = plan.unparsed.as_ref().filter(|_| is_otlp(event.line)) {
+        } else if let Some(wanted) = plan.unparsed.as_ref().filter(|_| fields.is_of_otlp) {
             fields.set_wrapping(event.line, wanted, None);
             work.spend(2 * event.line.len() + fields.count() * PAIR_WORK)?;
         }
@@ -180,12 +195,18 @@ impl Run {
         event: &Event<'_>,
         work: &mut Work,
     ) -> Result<bool, Excess> {
-        let Self { fields, next, decoded, .. } = self;
+        let Self { fields, next, decoded, unreadable, .. } = self;
         let (line, mut changes_line) = (self.line.of(event), stage.changes_line());
         work.spend(FILTER_WORK + if changes_line { 2 * line.len() } else { 0 })?;
         let text_bytes = fields.text_bytes();
         match stage {
-            Stage::Filter(filter) => return passes(filter, fields, work),
+            Stage::Filter(filter) => {
+                let outcome = judge_filter(filter, fields, work)?;
+                if let Outcome::Unreadable(name, value, unit) = outcome {
+                    unreadable.get_or_insert_with(|| UnreadableNumber::new(event.seq, name, value, unit));
+                }
+                return Ok(outcome != Outcome::Fails);
+            }
             Stage::Line(filter) => return passes_line(filter, line, (decoded, next), work),
             Stage::Extract(format) => {
                 let Some(wanted) = wanted else { return Ok(true) };
@@ -273,28 +294,67 @@ fn any_is<T>(
     Ok(false)
 }
 
-pub(super) fn passes(filter: &LabelFilter, fields: &Fields, work: &mut Work) -> Result<bool, Excess> {
+/// What a filter on fields says of an event.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Outcome<'a> {
+    Passes,
+    Fails,
+    /// The event fails, but might pass if this value of this field could be read as a number.
+    Unreadable(&'a str, &'a [u8], Unit),
+}
+
+impl From<bool> for Outcome<'_> {
+    fn from(passes: bool) -> Self {
+        if passes { Self::Passes } else { Self::Fails }
+    }
+}
+
+/// Whether all of the items pass, or any. An unreadable number counts only where no other item decides.
+fn combine<'a, T>(
+    needs_all: bool,
+    items: impl IntoIterator<Item = T>,
+    mut judge: impl FnMut(T) -> Result<Outcome<'a>, Excess>,
+) -> Result<Outcome<'a>, Excess> {
+    let mut unreadable = None;
+    for item in items {
+        match (judge(item)?, needs_all) {
+            (decisive @ Outcome::Fails, true) | (decisive @ Outcome::Passes, false) => return Ok(decisive),
+            (outcome @ Outcome::Unreadable(..), _) => unreadable = unreadable.or(Some(outcome)),
+            _ => {}
+        }
+    }
+    Ok(unreadable.unwrap_or(needs_all.into()))
+}
+
+pub(super) fn judge_filter<'a>(
+    filter: &'a LabelFilter,
+    fields: &'a Fields,
+    work: &mut Work,
+) -> Result<Outcome<'a>, Excess> {
     work.spend(FILTER_WORK + 2 * fields.count())?;
-    Ok(match filter {
+    match filter {
         // Of an array, any element has to pass a test, and all have to pass a negated one.
         LabelFilter::Text(name, test) => {
             let byte_work =
                 if matches!(test.expected, Expected::Address(_)) { address::BYTE_WORK } else { 0 };
-            any_is(!test.is_negated, fields.elements(name), |value| {
+            combine(test.is_negated, fields.elements(name), |value| {
                 work.spend(3 * FILTER_WORK + byte_work * value.len())?;
-                test.passes(value, |pattern| pattern.is_match(value, work))
-            })? != test.is_negated
+                test.passes(value, |pattern| pattern.is_match(value, work)).map(Outcome::from)
+            })
         }
         LabelFilter::Number(name, comparison, bound, unit) => {
-            let is_negated = matches!(comparison, Comparison::NotEqual);
-            any_is(!is_negated, fields.elements(name), |value| {
+            combine(matches!(comparison, Comparison::NotEqual), fields.elements(name), |value| {
                 work.spend(3 * FILTER_WORK + unit.byte_work() * value.len())?;
-                Ok(unit.parse(value).is_some_and(|number| comparison.holds(number.compare(*bound))))
-            })? != is_negated
+                Ok(match unit.parse(value) {
+                    Some(number) => comparison.holds(number.compare(*bound)).into(),
+                    None if is_blank(value) || is_reserved(name.as_bytes()) => Outcome::Fails,
+                    None => Outcome::Unreadable(name, value, *unit),
+                })
+            })
         }
-        LabelFilter::And(parts) => !any_is(false, parts, |part| passes(part, fields, work))?,
-        LabelFilter::Or(parts) => any_is(true, parts, |part| passes(part, fields, work))?,
-    })
+        LabelFilter::And(parts) => combine(true, parts, |part| judge_filter(part, fields, work)),
+        LabelFilter::Or(parts) => combine(false, parts, |part| judge_filter(part, fields, work)),
+    }
 }
 
 fn is_found(needle: &Needle, text: &[u8], work: &mut Work) -> Result<bool, Excess> {

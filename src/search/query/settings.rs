@@ -6,7 +6,7 @@ use proof::error::Result;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Selector, TimeField,
+    DateOrder, Selector, TimeField,
     fields::{LineField, Path},
     refusal,
     time_zone::Zone,
@@ -36,6 +36,12 @@ pub struct StreamSettings {
     // A server of 0.1.2 refuses a request that has this field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub line_field: Option<String>,
+    /// Which part comes first in a date such as `3/5/2026`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub date_order: Option<DateOrder>,
+    /// Whether a time without a year takes the latest year that puts it at most a day after the event's arrival.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub infer_year: bool,
 }
 
 impl StreamSettings {
@@ -44,8 +50,23 @@ impl StreamSettings {
     pub fn reader(&self) -> Result<Option<TimeField>> {
         self.time_field
             .as_deref()
-            .map(|path| TimeField::parse(path)?.in_zone(self.time_zone.as_deref()))
+            .map(|path| {
+                TimeField::parse(path)?
+                    .with_dates(self.date_order, self.infer_year)
+                    .in_zone(self.time_zone.as_deref())
+            })
             .transpose()
+    }
+
+    /// Whether they have something that members of 0.1.4 cannot read.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn are_newer_than_0_1_4(&self) -> bool {
+        self.date_order.is_some() || self.infer_year || self.paths().any(|path| Path::has_loose_key(path))
+    }
+
+    fn paths(&self) -> impl Iterator<Item = &String> {
+        self.columns.iter().chain(&self.time_field).chain(&self.line_field)
     }
 
     /// Whether the stream's search filters have columns.
@@ -63,25 +84,20 @@ impl StreamSettings {
 
     /// Whether a flat key can stand for one of the fields that they name.
     pub(crate) fn has_flat_forms(&self) -> bool {
-        let paths = self.columns.iter().chain(&self.time_field).chain(&self.line_field);
-        paths.filter_map(|path| Path::parse(path)).any(|path| path.has_flat_form())
+        self.paths().filter_map(|path| Path::parse(path)).any(|path| path.has_flat_form())
     }
 
     fn check(&self) -> Result<()> {
         if self.reader()?.is_none() && self.time_zone.is_some() {
             return Err(refusal("a time zone needs a time field"));
         }
+        if self.time_field.is_none() && (self.date_order.is_some() || self.infer_year) {
+            return Err(refusal("a date order or an inferred year needs a time field"));
+        }
         if self.time_zone.as_deref().is_some_and(Zone::is_misread) {
             return Err(refusal(Zone::UNKNOWN));
         }
-        if self.columns.len() > COLUMNS_MAX
-            || self
-                .columns
-                .iter()
-                .chain(&self.time_field)
-                .chain(&self.line_field)
-                .any(|path| path.len() > PATH_BYTES_MAX)
-        {
+        if self.columns.len() > COLUMNS_MAX || self.paths().any(|path| path.len() > PATH_BYTES_MAX) {
             return Err(refusal(format!(
                 "a stream can have at most {COLUMNS_MAX} columns, each with a path of at most {PATH_BYTES_MAX} bytes"
             )));

@@ -2,20 +2,23 @@
 
 use std::ops::Range;
 
-use proof::error::Result;
+use proof::{error::Result, types::TimestampMs};
 
 use super::{
     LINE, Pushed,
-    fields::Path,
+    fields::{Path, otlp_time},
     refusal,
-    time_text::{Flaw, SECOND_NS, TEXT_BYTES_MAX, TimeReader, first_in_line},
+    time_text::{DateOrder, Flaw, SECOND_NS, TEXT_BYTES_MAX, TimeReader},
     time_zone::Zone,
     zone_rules::{Database, UsedZones},
 };
 
 /// Raise this with any change that gives some text another time. That makes the times of all filters stale, so a change that concerns
-/// few of them takes a new version of the file instead: see [`TimeField::agrees_with_version_3`].
+/// few of them takes a new version of the file instead: see [`TimeField::agrees_with_version`].
 const PARSER_VERSION: u32 = 3;
+
+/// How the rules of a filter name the setting `infer_year`.
+const INFER_YEAR: &str = "infer-year";
 
 /// Loki's push takes nanoseconds. Seconds, milliseconds and microseconds in their place all give a time in this range.
 const JANUARY_1970_NS: Range<i64> = 0..31 * 86_400 * SECOND_NS as i64;
@@ -33,13 +36,6 @@ impl OwnTime {
     pub fn usable_ns(self) -> Option<i64> {
         i64::try_from(self.ns).ok().filter(|ns| (1..i64::MAX - SECOND_NS as i64).contains(ns))
     }
-}
-
-/// Where the text of a time was found.
-#[derive(Clone, Copy)]
-enum Found {
-    TimeOfPush,
-    Elsewhere,
 }
 
 /// Reads the time at a path of JSON events, or the first one in their text.
@@ -68,50 +64,67 @@ impl TimeField {
     ///
     /// # Errors
     /// [`Code::Malformed`](proof::error::Code::Malformed) for an unknown zone.
-    pub fn in_zone(self, zone: Option<&str>) -> Result<Self> {
+    pub fn in_zone(mut self, zone: Option<&str>) -> Result<Self> {
         let parse = |name| Zone::parse(name).ok_or_else(|| refusal(Zone::UNKNOWN));
-        Ok(Self { reader: TimeReader::new(zone.map(parse).transpose()?), ..self })
+        self.reader.zone = zone.map(parse).transpose()?;
+        Ok(self)
     }
 
-    /// The rules by which these readers have read their times: the version of the parser, and a fingerprint of the named zones that
-    /// they have used. Empty without a reader.
+    /// See [`StreamSettings`](super::StreamSettings).
+    pub(super) const fn with_dates(mut self, order: Option<DateOrder>, infers_year: bool) -> Self {
+        (self.reader.date_order, self.reader.infers_year) = (order, infers_year);
+        self
+    }
+
+    /// The rules by which readers with the same settings have read their times: the version of the parser with the settings for
+    /// dates, as in `3,day-first,infer-year`, and a fingerprint of the named zones that they have used. Empty without a reader.
     pub(crate) fn rules_of<'a>(fields: impl IntoIterator<Item = &'a Self>) -> String {
-        let mut used = None::<UsedZones>;
-        for field in fields {
-            used.get_or_insert_default().merge(&field.reader.used_zones);
+        let mut used = UsedZones::default();
+        let readers = fields.into_iter().map(|field| &field.reader);
+        let Some(reader) = readers.inspect(|reader| used.merge(&reader.used_zones)).last() else {
+            return String::new();
+        };
+        let mut rules = PARSER_VERSION.to_string();
+        for setting in
+            reader.date_order.map(DateOrder::name).into_iter().chain(reader.infers_year.then_some(INFER_YEAR))
+        {
+            rules.extend([",", setting]);
         }
-        used.map_or_else(String::new, |used| match used.fingerprint(&Database::BUNDLED) {
-            Some(zones) => format!("{PARSER_VERSION} {zones}"),
-            None => PARSER_VERSION.to_string(),
-        })
+        rules.extend(used.fingerprint(&Database::BUNDLED).map(|zones| format!(" {zones}")));
+        rules
+    }
+
+    /// The settings `date_order` and `infer_year` that such rules name.
+    pub(crate) fn dates_of(rules: &str) -> (Option<DateOrder>, bool) {
+        let mut settings = rules.split(' ').next().unwrap_or_default().split(',').skip(1);
+        (settings.clone().find_map(|name| name.parse().ok()), settings.any(|name| name == INFER_YEAR))
     }
 
     /// Whether the times that were read under `rules` are those that this version reads. `own_ns` are their ranges, with `None` for
     /// an unreadable one.
     pub(crate) fn agrees_with(rules: &str, own_ns: impl Iterator<Item = Option<Range<i64>>>) -> bool {
         let (parser, zones) = rules.split_once(' ').unwrap_or((rules, ""));
-        parser.parse() == Ok(PARSER_VERSION)
+        parser.split(',').next().map(str::parse) == Some(Ok(PARSER_VERSION))
             && (zones.is_empty() || Database::BUNDLED.agrees_with(zones, own_ns))
     }
 
-    /// Whether a filter of version 3 has the same times for some events, given their range and whether any was unreadable. It knows
-    /// neither flat keys nor `__line__`, and takes the time of any push.
-    pub(crate) fn agrees_with_version_3(&self, own_ns: Option<&Range<i64>>, has_unreadable: bool) -> bool {
-        self.path.as_ref().is_some_and(|path| {
-            let has_early = own_ns.is_some_and(|own| JANUARY_1970_NS.contains(&own.start));
-            !(path.has_flat_form() && has_unreadable || path.is_key(b"time") && has_early)
-        })
+    /// Whether a filter of version 3 or 4 has the same times for some events, given their range and whether any was unreadable. A
+    /// value that those versions could read has the same time today, but they read fewer values, and lines by other rules. Version 3
+    /// also takes the time of any push.
+    pub(crate) fn agrees_with_version(
+        &self,
+        version: u32,
+        own_ns: Option<&Range<i64>>,
+        has_unreadable: bool,
+    ) -> bool {
+        let has_early = version < 4 && own_ns.is_some_and(|own| JANUARY_1970_NS.contains(&own.start));
+        self.path.as_ref().is_some_and(|path| !(has_unreadable || path.is_key(b"time") && has_early))
     }
 
-    /// The time of an event. The path is tried on the stored event, then on a pushed line.
-    pub fn read(&mut self, event: &[u8]) -> Option<OwnTime> {
-        let found = self.find_value(event);
-        let is_early = |time: &OwnTime| time.ns < JANUARY_1970_NS.end.into();
-        let time = match found.map(|found| (found, self.reader.read(&self.value))) {
-            Ok((Found::TimeOfPush, Ok(time))) if is_early(&time) => Err(Flaw::NotNanoseconds),
-            read => read.and_then(|(_, time)| time),
-        };
-        self.value.truncate(if found.is_ok() { TEXT_BYTES_MAX } else { 0 });
+    /// The time of an event. The path is tried on the stored event, then on a pushed line or the fields of OpenTelemetry.
+    pub fn read(&mut self, event: &[u8], arrival_ms: TimestampMs) -> Option<OwnTime> {
+        let time = self.find(event, arrival_ms);
+        self.value.truncate(if time == Err(Flaw::Missing) { 0 } else { TEXT_BYTES_MAX });
         self.value.shrink_to(2 * TEXT_BYTES_MAX);
         self.flaw = time.err();
         time.ok()
@@ -122,34 +135,49 @@ impl TimeField {
     }
 
     /// The time in a value that was found at the path by other means.
-    pub(super) fn read_text(&mut self, value: &[u8]) -> Option<OwnTime> {
-        self.reader.read(value).ok()
+    pub(super) fn read_text(&mut self, value: &[u8], arrival_ms: TimestampMs) -> Option<OwnTime> {
+        self.reader.read(value, arrival_ms).ok()
     }
 
-    fn find_value(&mut self, event: &[u8]) -> Result<Found, Flaw> {
+    fn find(&mut self, event: &[u8], arrival_ms: TimestampMs) -> Result<OwnTime, Flaw> {
         let pushed = Pushed::of(event);
         let pushed_line = || {
             let mut line = Vec::with_capacity(pushed.map_or(0, |_| event.len()));
             pushed.map(|pushed| pushed.decode_line(&mut line)).map(|()| line)
         };
-        let Some(path) = &self.path else {
-            let line = pushed_line();
-            first_in_line(line.as_deref().unwrap_or(event))
-                .ok_or(Flaw::NoneInLine)?
-                .clone_into(&mut self.value);
-            return Ok(Found::Elsewhere);
+        let Self { path, reader, value, .. } = self;
+        value.clear();
+        let Some(path) = path else {
+            return reader.read_line(pushed_line().as_deref().unwrap_or(event), arrival_ms, value);
         };
         if let Some(pushed) = pushed.filter(|_| path.is_key(b"time")) {
-            pushed.time.clone_into(&mut self.value);
-            return Ok(Found::TimeOfPush);
+            pushed.time.clone_into(value);
+            let time = reader.read(value, arrival_ms)?;
+            return if time.ns < JANUARY_1970_NS.end.into() { Err(Flaw::NotNanoseconds) } else { Ok(time) };
         }
-        let found = path.read(event, &mut self.value).or_else(|| path.read(&pushed_line()?, &mut self.value));
-        found.map(|()| Found::Elsewhere).ok_or(Flaw::Missing)
+        let found = path.read(event, value).or_else(|| path.read(&pushed_line()?, value));
+        // In OpenTelemetry, zero stands for no time.
+        if found.is_none() || value == b"0" {
+            otlp_time(event, path, value).or(found).ok_or(Flaw::Missing)?;
+        }
+        reader.read(value, arrival_ms)
     }
 
-    /// [`TimeField::read`], in nanoseconds since 1970.
+    /// [`TimeField::read`] in nanoseconds since 1970, for a field that infers no year.
     pub fn time_ns(&mut self, event: &[u8]) -> Option<i128> {
-        self.read(event).map(|time| time.ns)
+        debug_assert!(!self.reader.infers_year);
+        self.read(event, 0).map(|time| time.ns)
+    }
+
+    /// How many settings the time that was read last lacks, or has wrong.
+    #[must_use]
+    pub fn settings_to_change(&self) -> usize {
+        match self.flaw {
+            Some(Flaw::Needs(needed)) => {
+                [needed.time_zone, needed.date_order, needed.infer_year].into_iter().map(usize::from).sum()
+            }
+            flaw => flaw.is_some_and(Flaw::is_of_time).into(),
+        }
     }
 
     /// The start of the value that was read last; empty if the field was missing.

@@ -4,13 +4,12 @@ use serde_json::Value;
 
 use super::{
     LINE, Pushed, TimeField,
-    fields::Path,
-    time_text::{Flaw, TimeReader},
+    fields::{OTLP_TIME, Path, is_otlp},
+    time_text::{Flaw, NeededSettings, TimeReader},
 };
 
 const HINTS_MAX: usize = 4;
 
-/// OpenTelemetry has its time this deep.
 const DEPTH_MAX: usize = 7;
 
 /// A time field that would read an event's time.
@@ -19,8 +18,8 @@ const DEPTH_MAX: usize = 7;
 pub struct TimeHint {
     /// A path, or `__line__`.
     pub field: String,
-    /// Whether the time has no zone of its own.
-    pub needs_zone: bool,
+    /// The other settings that the time needs.
+    pub needs: NeededSettings,
 }
 
 impl TimeHint {
@@ -30,6 +29,7 @@ impl TimeHint {
         let mut paths = Vec::new();
         match serde_json::from_slice(event) {
             _ if Pushed::of(event).is_some() => paths.push("time".to_owned()),
+            _ if is_otlp(event) => paths.push(OTLP_TIME.to_owned()),
             Ok(value @ Value::Object(_)) => add_paths(&value, String::new(), 0, &mut paths),
             _ => {}
         }
@@ -41,18 +41,18 @@ impl TimeHint {
 
     fn of(field: String, event: &[u8]) -> Option<Self> {
         let mut reader = TimeField::parse(&field).ok()?;
-        let needs_zone = match reader.read(event) {
-            Some(time) => time.usable_ns().map(|_| false)?,
-            None => matches!(reader.last_flaw(), Flaw::NoZone).then_some(true)?,
+        let needs = match (reader.read(event, 0), reader.last_flaw()) {
+            (None, Flaw::Needs(needed)) => needed,
+            (time, _) => time?.usable_ns().map(|_| NeededSettings::default())?,
         };
-        Some(Self { field, needs_zone })
+        Some(Self { field, needs })
     }
 }
 
 /// Whether a text is a time, even one that lacks its zone or its year.
 #[must_use]
 pub fn is_time(text: &[u8]) -> bool {
-    TimeReader::default().read(text).map_or_else(Flaw::is_of_time, |_| true)
+    TimeReader::default().read(text, 0).map_or_else(Flaw::is_of_time, |_| true)
 }
 
 fn add_paths(value: &Value, path: String, depth: usize, paths: &mut Vec<String>) {

@@ -8,6 +8,10 @@ use rkyv::{Archive, Deserialize, Serialize, rancor};
 
 use crate::state::entry::{self, KIND_SETTINGS};
 
+/// From this level on a stream may have a date order, an inferred year, and paths such as `Date and Time`. An older member would
+/// ignore them, and drop the first two with the next change of settings.
+pub const LEVEL_DATES: u32 = 12;
+
 /// From this level on a stream may have the time field `__line__`. An older member would find no time by it.
 pub const LEVEL_TIME_IN_LINE: u32 = 11;
 

@@ -345,3 +345,25 @@ fn a_log_folder_and_its_archive_leave_out_the_same_files() {
     let said = it.adds("logs.tar --again --exclude auth.log.* --exclude iis", &["auth.log"]);
     assert!(said.contains("hidden") && said.contains("a link"), "{said}");
 }
+
+#[test]
+fn a_likely_batch_is_refused_before_the_first_write_to_a_stream() {
+    let mut it = Importer::new();
+    let page = |n| format!(r#"{{"value":[{{"n":{n}}}]}}"#);
+    it.write("a.xml", "<?xml version='1.0'?>\n<Events><Event>1\n</Event><Event>2</Event></Events>");
+    (1..=4).for_each(|n| it.write(&format!("{n}.json"), page(n)));
+    for (file, flag) in [("1.json", "--envelope value"), ("a.xml", "--xml-element Event")] {
+        let said = it.run(file, 2);
+        assert!(said.contains(flag) && said.contains("--keep-whole") && it.values().is_empty(), "{said}");
+    }
+    // This key cannot tell whether a job has been running.
+    it.key = SENDER;
+    assert!(it.adds("2.json", &[&page(2)]).contains("--again"));
+    it.key = ADMIN;
+    assert!(it.adds("3.json", &[&page(3)]).contains("--again"));
+    assert!(!it.adds("4.json --keep-whole", &[&page(4)]).contains("warning"));
+    it.adds("1.json --envelope value", &[r#"{"n":1}"#]);
+    it.adds("a.xml --xml-element Event", &["<Event>1\n</Event>", "<Event>2</Event>"]);
+    it.write("journal.json", r#"{"MESSAGE":[27,91]}"#);
+    assert!(it.run("journal.json", 0).contains("array of bytes"));
+}

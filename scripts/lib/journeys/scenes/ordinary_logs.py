@@ -23,6 +23,11 @@ def nginx(second: int, user: str, word: str) -> str:
     return f'::1 - {user} [{time.strftime("%d/%b/%Y:%H:%M:%S", time.gmtime(second))} +0000] "GET /{word}" 200'
 
 
+def windows(second: int, user: str, word: str) -> str:
+    at = time.strftime("%-m/%-d/%Y\t%-I:%M:%S %p UTC", time.gmtime(second))
+    return f"{at} user={user} word={word} expires=2040-01-01T00:00:00Z"
+
+
 def dotted(second: int, user: str, word: str) -> str:
     fields = {"event.created": rfc3339(second * 1000), "user.name": user}
     nested = {"event": {"created": fields["event.created"]}, "user": {"name": user}}
@@ -31,7 +36,8 @@ def dotted(second: int, user: str, word: str) -> str:
 
 def otlp(second: int, user: str, word: str) -> str:
     resource = {"attributes": [{"key": "k8s.namespace.name", "value": {"stringValue": user}}]}
-    record = {"timeUnixNano": f"{second}000000000", "severityNumber": 17, "body": {"stringValue": word}}
+    times = {"timeUnixNano" if second % 2 else "observedTimeUnixNano": f"{second}000000000"}
+    record = {**times, "eventName": "login", "severityNumber": 17, "body": {"stringValue": word}}
     logs = {"resource": resource, "scopeLogs": [{"scope": {"name": "lib"}, "logRecords": [record]}]}
     return json.dumps({"resourceLogs": [logs]}, separators=(",", ":"))
 
@@ -56,8 +62,14 @@ FORMS = {
     ),
     "otel": Form(
         otlp,
-        ("--time-field=resourceLogs[0].scopeLogs[0].logRecords[0].timeUnixNano", "--line-field=body"),
-        '{k8s_namespace_name="ann"} | severity_number>=17 | scope_name="lib" | detected_level="error"',
+        ("--time-field=timeUnixNano", "--line-field=body"),
+        '{k8s_namespace_name="ann"} | severity_number>=17 | scope_name="lib" | detected_level="error"'
+        ' | event_name="login"',
+    ),
+    "win": Form(
+        windows,
+        ("--time-field=__line__", "--date-order=month-first", "--line-field="),
+        '{stream="win"} | logfmt | user="ann"',
     ),
 }
 

@@ -48,6 +48,9 @@ pub(in crate::cli::import) fn run<W: Write>(
     let inputs =
         Scan { args, known: &known, runs, stop: &stop, warnings: &mut warnings, preview }.run(&paths)?;
     let steps = plan(&inputs, &known, args.again || ids.is_some() || !args.is_backfill(), &mut warnings)?;
+    for input in &inputs {
+        input.findings.batch.iter().for_each(|advice| warnings.add(&input.name(), advice));
+    }
     if let Some(ids) = ids {
         warnings.add(
             &args.name(),
@@ -62,7 +65,7 @@ pub(in crate::cli::import) fn run<W: Write>(
 
     let mut forms = BTreeMap::new();
     for (input, _) in inputs.iter().zip(steps).filter(|(_, step)| *step != Step::Duplicate) {
-        let (files, records, _) = forms.entry(&input.form).or_insert_with(|| (0, 0, input.name()));
+        let (files, records, _) = forms.entry(&input.findings.form).or_insert_with(|| (0, 0, input.name()));
         *files += 1;
         *records += input.source.all.events;
     }

@@ -17,6 +17,8 @@ pub(super) struct Known {
     pub(super) ends: HashMap<Prefix, Vec<Mark>>,
     /// The last mark of each file that had a text, by the text's digest.
     pub(super) texts: HashMap<Digest, Vec<Mark>>,
+    /// The prefixes of the files that are read as 0.1.4 read them.
+    pub(super) of_0_1_4: HashSet<Prefix>,
     /// The lengths of those texts, by their start.
     lengths: HashMap<Digest, HashSet<u64>>,
 }
@@ -41,6 +43,10 @@ impl Known {
             let text = mark.source.text;
             known.prefixes.insert(mark.stored);
             known.prefixes.extend(mark.source.complete.iter().copied());
+            if !mark.source.has_current_rules {
+                let all = [&mark.stored].into_iter().chain(&mark.source.complete).chain(&mark.source.samples);
+                known.of_0_1_4.extend(all.filter(|prefix| prefix.events > 0));
+            }
             known.marks.entry(mark.stored).or_insert_with(|| (mark.clone(), seq));
             if files.insert(mark.file) {
                 known.ends.entry(mark.stored).or_default().push(mark.clone());

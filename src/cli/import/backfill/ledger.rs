@@ -46,6 +46,21 @@ impl Ledger {
         Ok(until_answered(async || self.client.expired_before(&filter).await).await?.0)
     }
 
+    /// Whether the stream is known to have had no events.
+    pub(super) async fn is_stream_new(&self) -> Result<bool, ClientError> {
+        if self.end.is_none() || self.expired_before().await? > 0 {
+            return Ok(false);
+        }
+        let mut from = Seq(0);
+        loop {
+            let page = until_answered(async || self.client.read_remains(&self.stream, from, 1).await).await?;
+            if !page.events.is_empty() || page.next >= page.end {
+                return Ok(page.events.is_empty());
+            }
+            from = page.next;
+        }
+    }
+
     pub(super) fn was_sent(&self, batch: &Batch) -> bool {
         batch.stream == self.stream.as_str()
             && match (&batch.cluster, &self.cluster) {

@@ -151,6 +151,30 @@ fn state_path(args: &ImportArgs, stream: &StreamName) -> Result<PathBuf, Failure
     })
 }
 
+/// Refuses events that seem to be batches. A job that has been running may rely on them, so a stream with events gets a warning.
+async fn check_batches(
+    inputs: &[Input],
+    steps: &[Step],
+    ledger: &Ledger,
+    warnings: &mut Warnings,
+) -> Result<(), Failure> {
+    let sent = inputs.iter().zip(steps).filter(|(_, step)| matches!(step, Step::Send { .. }));
+    let mut doubts =
+        sent.filter_map(|(input, _)| Some((input.name(), input.findings.batch.as_ref()?))).peekable();
+    if let Some((name, advice)) = doubts.peek()
+        && ledger.is_stream_new().await?
+    {
+        return Err(Failure::Usage(format!("{name}: {advice}. Nothing was written")));
+    }
+    for (name, advice) in doubts {
+        warnings.add(
+            &name,
+            &format!("{advice}. This run stores the batches whole, so splitting them later needs --again"),
+        );
+    }
+    Ok(())
+}
+
 impl Backfill {
     fn run(&self) -> Result<Report, Failure> {
         let resumed = old_journal::resume(self)?;
@@ -211,6 +235,7 @@ impl Backfill {
             Some(ids) => runtime.block_on(ids.load(writer)).map(|()| plan::by_ids(&inputs))?,
             None => plan(&inputs, &known, args.again, &mut warnings)?,
         };
+        runtime.block_on(check_batches(&inputs, &steps, &writer.ledger, &mut warnings))?;
         drop(warnings);
         let inputs: Vec<_> = inputs.into_iter().zip(steps).collect();
 

@@ -34,7 +34,9 @@ pub(super) struct Resumed {
 
 /// Resumes the old import of the same paths, if there is one.
 pub(super) fn resume(backfill: &Backfill) -> Result<Option<Resumed>, Failure> {
-    let Backfill { args, stop, .. } = backfill;
+    let mut args = backfill.args.clone();
+    args.is_of_0_1_4 = true;
+    let (args, stop) = (&args, &backfill.stop);
     let Ok(Some(path)) = args.journal() else { return Ok(None) };
     // With `--state`, the journal makes way for the state file, and waits here until that has the marks.
     let aside = path.with_added_extension("resumed");

@@ -25,7 +25,7 @@ use crate::cli::{
     import::{
         ImportArgs,
         args::{is_pipe, member_name},
-        decoder::Decoder,
+        decoder::{Decoder, Findings, Form},
     },
 };
 
@@ -40,8 +40,7 @@ pub(super) struct Input {
     /// Its index in the list of files.
     pub(super) file: usize,
     pub(super) source: Source,
-    /// Such as "one JSON object a line".
-    pub(super) form: String,
+    pub(super) findings: Findings,
     /// The known prefixes that it begins with, ascending.
     pub(super) prefixes: Vec<Prefix>,
     /// Digests of starts of its text, among them all that are known.
@@ -51,6 +50,10 @@ pub(super) struct Input {
 }
 
 impl Input {
+    pub(super) fn form_by(&self, args: &ImportArgs) -> Form {
+        args.form(&self.path, self.source.member.as_deref(), !self.source.has_current_rules)
+    }
+
     pub(super) fn name(&self) -> String {
         member_name(&self.path, self.source.member.as_deref())
     }
@@ -61,15 +64,15 @@ pub(super) fn interrupted() -> Failure {
 }
 
 /// Decodes an input. `take` gets each piece of text with the events that end in it, and at last an empty piece with the
-/// events that the end of the input completes. Returns the form and the warnings.
+/// events that the end of the input completes.
 pub(super) fn decode(
     mut decoder: Decoder,
     text: &mut dyn BufRead,
     mut take: impl FnMut(&[u8], &Draft) -> io::Result<()>,
-) -> io::Result<(String, Vec<String>)> {
+) -> io::Result<Findings> {
     let refused = |error: proof::error::Error| io::Error::other(error.message().to_owned());
     if text.fill_buf()?.is_empty() {
-        return Ok(("empty".to_owned(), Vec::new()));
+        return Ok(Findings::new("empty", Vec::new()));
     }
     loop {
         let (piece, mut events) = (text.fill_buf()?, Draft::new());
@@ -109,14 +112,20 @@ impl Scan<'_> {
         let (files, events) = if total.is_some() { (&done, &unseen) } else { (&unseen, &done) };
         bar::watched(total, unit, &done, || {
             for (index, path) in paths.iter().enumerate() {
-                let scanned = self.file(index, path, ids.as_ref(), events, &mut inputs);
+                let scanned = self.file_as_before(index, path, ids.as_ref(), events);
                 if self.stop.load(Ordering::Relaxed) {
                     return Err(interrupted());
                 }
-                scanned.map_err(|error| {
+                let scanned = scanned.map_err(|error| {
                     let advice = if self.args.is_backfill() { files::EXCLUDE } else { "" };
                     Failure::Usage(format!("{}: {error}{advice}. Nothing was written", path.display()))
                 })?;
+                for mut input in scanned {
+                    for warning in std::mem::take(&mut input.findings.warnings) {
+                        self.warnings.add(&input.name(), &warning);
+                    }
+                    inputs.push(input);
+                }
                 files.fetch_add(1, Ordering::Relaxed);
             }
             Ok(())
@@ -127,15 +136,56 @@ impl Scan<'_> {
         Ok(inputs)
     }
 
-    fn file(
+    /// Reads a file by the rules that its import has begun with. Other rules would store its known events a second time.
+    fn file_as_before(
         &mut self,
         file: usize,
         path: &Path,
         ids: Option<&Ids>,
         events: &AtomicU64,
-        inputs: &mut Vec<Input>,
-    ) -> io::Result<()> {
-        let mut source = Source::default();
+    ) -> io::Result<Vec<Input>> {
+        let Known { of_0_1_4, marks, texts, .. } = self.known;
+        // The stored ids were read by the old rules, in whichever file.
+        let is_old = self.args.is_of_0_1_4 || ids.is_some() && !of_0_1_4.is_empty();
+        let current = self.file(file, path, !is_old, ids, events);
+        let is_in_doubt = |input: &Input| {
+            let longest = input.prefixes.iter().rev().find_map(|prefix| marks.get(prefix));
+            input.findings.differs_in_0_1_4 && longest.is_none_or(|(mark, _)| !mark.source.has_current_rules)
+        };
+        if of_0_1_4.is_empty() || current.as_ref().is_ok_and(|inputs| !inputs.iter().any(is_in_doubt)) {
+            return current;
+        }
+        let Ok(old) = self.file(file, path, false, ids, &AtomicU64::new(0)) else { return current };
+        let is_known = |input: &Input| {
+            input.prefixes.iter().chain(&input.source.samples).any(|prefix| of_0_1_4.contains(prefix))
+                || input
+                    .texts
+                    .iter()
+                    .filter_map(|text| texts.get(text))
+                    .flatten()
+                    .any(|mark| !mark.source.has_current_rules)
+        };
+        if current.is_err() && old.iter().any(is_known) {
+            return Ok(old);
+        }
+        let choose = |(current, mut old): (Input, Input)| {
+            let warning = "an earlier release began to import this file, so it is split as before; new files get one event for \
+                           each OTLP record, and CSV without padding";
+            old.findings.warnings.push(warning.to_owned());
+            if is_in_doubt(&current) && is_known(&old) { old } else { current }
+        };
+        Ok(current?.into_iter().zip(old).map(choose).collect())
+    }
+
+    fn file(
+        &mut self,
+        file: usize,
+        path: &Path,
+        has_current_rules: bool,
+        ids: Option<&Ids>,
+        events: &AtomicU64,
+    ) -> io::Result<Vec<Input>> {
+        let (mut source, mut inputs) = (Source { has_current_rules, ..Source::default() }, Vec::new());
         let bytes: Box<dyn Read + Send> = if path == Path::new("-") {
             Box::new(io::stdin())
         } else if is_pipe(path) {
@@ -166,7 +216,8 @@ impl Scan<'_> {
                 input::files::for_each_chosen(bytes, &mut input::files::Choice { excluded, warn }, &mut visit)
             }
             false => visit(None, &mut input::files::decompress(bytes)?),
-        }
+        }?;
+        Ok(inputs)
     }
 
     fn input(
@@ -176,11 +227,11 @@ impl Scan<'_> {
         ids: Option<&Ids>,
         count: &AtomicU64,
     ) -> io::Result<()> {
-        let form = self.args.form(&input.path, input.source.member.as_deref());
+        let form = input.form_by(self.args);
         input.source.flags = form.flags();
         let (mut hasher, mut runs, mut has_directives) = (TextHasher::default(), Runs::default(), false);
         let (mut all, mut before_last, mut before_end) = <(Prefix, Prefix, Prefix)>::default();
-        let (form, warnings) = decode(Decoder::new(form), text, |piece, events| {
+        let findings = decode(Decoder::new(form), text, |piece, events| {
             if self.stop.load(Ordering::Relaxed) {
                 return Err(io::Error::other("interrupted"));
             }
@@ -210,17 +261,13 @@ impl Scan<'_> {
             input.source.complete.dedup();
         }
         (input.source.all, input.source.text) = (all, hasher.text());
-        (input.form, input.texts) = (form, hasher.candidates);
+        (input.findings, input.texts) = (findings, hasher.candidates);
         (input.source.runs, input.shared_run) = (runs.remembered(), runs.shared);
         self.runs.add(&input.source);
         if has_directives {
-            self.warnings.add(
-                &input.name(),
-                "header lines, such as #Fields, are stored as events; search with !~ `^#` to leave them out",
-            );
-        }
-        for warning in warnings {
-            self.warnings.add(&input.name(), &warning);
+            let warning =
+                "header lines, such as #Fields, are stored as events; search with !~ `^#` to leave them out";
+            input.findings.warnings.push(warning.to_owned());
         }
         Ok(())
     }

@@ -37,6 +37,9 @@ pub(super) struct Source {
     pub(super) file_bytes: u64,
     /// The flags that decide what an event is.
     pub(super) flags: String,
+    /// False for a file that is read as 0.1.4 read it.
+    #[serde(default)]
+    pub(super) has_current_rules: bool,
     pub(super) text: Text,
     pub(super) all: Prefix,
     /// Prefixes without the last events, which may turn out to be incomplete when the file grows. Ascending.

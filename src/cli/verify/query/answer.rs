@@ -35,6 +35,7 @@ pub(super) struct Tally {
     /// Those that a metric query leaves out for their time, or for having none.
     pub outside: u64,
     pub without_time: u64,
+    pub unreadable: Option<search::query::UnreadableNumber>,
 }
 
 pub(super) enum Found {
@@ -130,6 +131,8 @@ impl Answer {
         let flags = [
             ("time field", &settings.time_field),
             ("time zone", &settings.time_zone),
+            ("date order", &settings.date_order.map(|order| order.name().to_owned())),
+            ("missing years", &settings.infer_year.then(|| "inferred from the arrival".to_owned())),
             ("line field", &settings.line_field),
         ];
         let flags =
@@ -139,8 +142,10 @@ impl Answer {
         };
         let (since, until) = (side(since, "start"), side(until, "end"));
         let expired = verdict["expired_records"].as_u64().unwrap_or(0);
+        let warnings = Vec::from_iter(tally.unreadable.iter().map(|number| number.warning()));
         let mut document = json!({
             "query": question.text, "time_field": settings.time_field, "time_zone": settings.time_zone, "line_field": settings.line_field,
+            "date_order": settings.date_order, "infer_year": settings.infer_year, "warnings": warnings,
             "stream": verdict["stream"], "since": since, "until": until, "events": tally.events, "erased": tally.erased, "expired": expired,
         });
         let result = match &found {
@@ -173,7 +178,7 @@ impl Answer {
             (
                 tally.without_time,
                 "event",
-                "without a readable time did not count: check --time-field and --time-zone",
+                "without a readable time did not count: check --time-field, --time-zone, --date-order and --infer-year",
             ),
             (
                 tally.outside,
@@ -187,6 +192,7 @@ impl Answer {
                 .filter(|(count, ..)| *count > 0)
                 .map(|(count, what, why)| format!("{} {why}", counted(count, what))),
         );
+        summary.extend(warnings);
         Self { query: [question.text.clone()].into_iter().chain(flags).collect(), summary, document, found }
     }
 

@@ -12,7 +12,7 @@ use proof::{
 };
 use search::{
     piece_filter::Zone,
-    query::{Clock, Columns, Matcher, Unreadable},
+    query::{Clock, Columns, Matcher, Unreadable, UnreadableNumber},
 };
 
 use super::{
@@ -73,6 +73,8 @@ struct Ranking {
     first_unreadable: Option<(Rank, Unreadable)>,
     /// The first such match that arrived after the range; none after the first page.
     later_unreadable: Option<FirstUnreadable>,
+    /// The first event with an unreadable number. It is warned of if the page reaches it.
+    first_number: Option<(Rank, UnreadableNumber)>,
 }
 
 impl Ranking {
@@ -124,7 +126,12 @@ impl Sink for Ranking {
         if !self.times.contains(&time_ns) || !self.may_want((rank, rank)) {
             return Ok(());
         }
-        let Some(hit) = self.maker.hit(candidate)? else { return Ok(()) };
+        let Some(hit) = self.maker.hit(candidate)? else {
+            if let Some(number) = self.maker.unreadable.take() {
+                self.first_number = self.first_number.take().into_iter().chain([(rank, number)]).min();
+            }
+            return Ok(());
+        };
         if self.before.is_some_and(|before| rank >= before) {
             self.pass(time_ns);
             return Ok(());
@@ -193,6 +200,8 @@ pub(super) struct ByTime {
     /// By their best rank; found for the first page.
     zones: Option<Vec<Zone>>,
     pub place: Place,
+    /// The first unreadable number of the pages so far.
+    number: Option<UnreadableNumber>,
 }
 
 impl ByTime {
@@ -216,19 +225,27 @@ impl ByTime {
             bytes: 0,
             below: (clock.is_numbered() && order == Order::Descending).then(BTreeMap::new),
             first_unreadable: None,
+            first_number: None,
             later_unreadable: cursor.is_none().then(|| FirstUnreadable::since(wanted.end)),
             clock,
         };
         let scan = Arc::new(Mutex::new(Scan::new(searcher, wants, prefilter, sink)));
-        Self { scan, filter, wanted, zones: None, place: Place { cursor, ..Place::default() } }
+        Self { scan, filter, wanted, zones: None, number: None, place: Place { cursor, ..Place::default() } }
     }
 
     pub fn stats(&self) -> Stats {
         self.scan.lock().stats
     }
 
-    pub fn warning(&self) -> Option<String> {
-        self.scan.lock().sink.clock.warning()
+    pub fn warnings(&self) -> Vec<String> {
+        self.scan
+            .lock()
+            .sink
+            .clock
+            .warning()
+            .into_iter()
+            .chain(self.number.as_ref().map(UnreadableNumber::warning))
+            .collect()
     }
 
     /// The first hits behind the search's place.
@@ -269,6 +286,9 @@ impl ByTime {
             let sink = &mut self.scan.lock().sink;
             sink.clock.note_unreadable(unreadable);
             sink.later_unreadable = None;
+            let number =
+                sink.first_number.take().filter(|(rank, _)| sink.before.is_none_or(|before| *rank <= before));
+            self.number = self.number.take().or(number.map(|(_, number)| number));
             let hits = Vec::from_iter(std::mem::take(&mut sink.hits).into_values());
             let cursor = hits.last().map(|hit| (hit.time_ns, hit.record.seq));
             Page { hits, is_last: sink.before.is_none(), next: Place { cursor, ..self.place } }
@@ -335,7 +355,8 @@ impl ByTime {
         {
             let sink = &mut self.scan.lock().sink;
             (sink.limit, sink.after) = (limit, self.place.cursor.map(|cursor| order.rank(cursor)));
-            (sink.before, sink.hits, sink.bytes, sink.first_unreadable) = Default::default();
+            (sink.before, sink.hits, sink.bytes, sink.first_unreadable, sink.first_number) =
+                Default::default();
             sink.below.iter_mut().for_each(BTreeMap::clear);
         }
         let (mut left, mut read) = (self.zones.as_deref().unwrap_or_default().iter(), Vec::new());

@@ -14,7 +14,10 @@ use proof::{
 };
 use search::{
     piece_filter::{ColumnCount, Plan, Zone},
-    query::{Clock, ColumnAdvisor, Counter, Counts, LabelSet, Matcher, MetricQuery, Selector, Series, Steps},
+    query::{
+        Clock, ColumnAdvisor, Counter, Counts, LabelSet, Matcher, MetricQuery, Selector, Series, Steps,
+        UnreadableNumber,
+    },
 };
 
 use super::{
@@ -69,6 +72,8 @@ pub struct Counted {
     pub stats: Stats,
     /// See [`Clock::warning`].
     pub warning: Option<String>,
+    /// See [`Counter::unreadable`].
+    pub unreadable: Option<UnreadableNumber>,
     /// For [`Searcher::column_advice`]: one for each part of the query that was slow, and that columns might serve.
     pub slow_parts: Vec<ColumnAdvisor>,
 }
@@ -255,13 +260,14 @@ impl Searcher {
     ) -> Result<Counted> {
         let (mut counted, mut parts, mut held_bytes) = (Counted::default(), Vec::new(), 0);
         for part in query.parts() {
-            let Counted { series, stats, warning, slow_parts } =
+            let Counted { series, stats, warning, unreadable, slow_parts } =
                 self.count_part(part, steps, clock, held_bytes, memory).await?;
             held_bytes += series.iter().map(Series::memory_bytes).sum::<usize>();
             memory.cover(held_bytes).await?;
             counted.stats.add(stats);
             counted.slow_parts.extend(slow_parts);
             counted.warning = counted.warning.or(warning);
+            counted.unreadable = counted.unreadable.or(unreadable);
             parts.push(series);
         }
         counted.series = if let [only] = &mut parts[..] {
@@ -361,7 +367,7 @@ impl Searcher {
         }
         let counter = counter
             .ok_or_else(|| Error::new(Code::Internal, "internal error: the result of a count is missing"))?;
-        let reads_all = self.scope.reads_all();
+        let (reads_all, unreadable) = (self.scope.reads_all(), counter.unreadable().cloned());
         let finish = move || {
             let totals @ (_, own_bytes) = counter.totals();
             // How much was read depends on the events of all streams.
@@ -372,7 +378,7 @@ impl Searcher {
         // Columns have no sizes, and other streams can decide which zones have columns.
         let bytes = if may_use_columns { 0 } else { bytes };
         let stats = if reads_all { stats } else { Stats { bytes, lines } };
-        Ok(Counted { series: series?, stats, warning, slow_parts: Vec::from_iter(advisor) })
+        Ok(Counted { series: series?, stats, warning, unreadable, slow_parts: Vec::from_iter(advisor) })
     }
 
     /// Counts the events of some streams without reading those that are sealed.

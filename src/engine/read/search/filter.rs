@@ -17,6 +17,7 @@ use search::{
     piece_filter::Plan,
     query::{
         Cells, Columns, Event, LogQuery, Matcher, Prefilter, Selector, SettingsTable, TimeField, Unreadable,
+        UnreadableNumber,
     },
 };
 
@@ -34,6 +35,7 @@ pub struct Filter {
     time_field: Option<(TimeField, Range<i128>)>,
     exact_times: bool,
     senders: bool,
+    fields: bool,
     columns: Option<Box<Columns>>,
 }
 
@@ -52,6 +54,7 @@ impl Filter {
             columns,
             exact_times: false,
             senders: false,
+            fields: false,
         }
     }
 
@@ -106,6 +109,12 @@ impl Filter {
         Self { columns: Some(Box::new(columns)), senders: true, ..self }
     }
 
+    /// Gives each hit its [parsed fields](Matcher::parsed_fields) as [`Hit::cells`], beside its value.
+    #[must_use]
+    pub fn with_fields(self) -> Self {
+        Self { fields: true, ..self }
+    }
+
     /// The selector of the query.
     #[must_use]
     pub const fn selector(&self) -> &Selector {
@@ -152,7 +161,7 @@ pub struct Hit {
     pub time_ns: i64,
     /// Who sent the event, if the query asks about that or [`Filter::with_senders`].
     pub sender: Bytes,
-    /// With [`Filter::with_columns`]. The record's value is then empty.
+    /// With [`Filter::with_columns`] or [`Filter::with_fields`].
     pub cells: Cells,
 }
 
@@ -179,14 +188,16 @@ pub(super) struct HitMaker {
     last_sender: Bytes,
     /// The events that match, but lack the time field.
     pub without_time: Vec<(Seq, Unreadable)>,
-    /// The events that the matcher has passed.
+    /// Set if the last candidate was no hit only for a value that is no number.
+    pub unreadable: Option<UnreadableNumber>,
+    /// The events that the matcher has passed, or could not judge.
     pub matched: Stats,
 }
 
 impl HitMaker {
     pub fn new(filter: Filter) -> Self {
         let (last_sender, without_time, matched) = Default::default();
-        Self { matcher: filter.query.matcher(), filter, last_sender, without_time, matched }
+        Self { matcher: filter.query.matcher(), filter, last_sender, without_time, unreadable: None, matched }
     }
 
     pub fn columns(&mut self) -> Option<&mut Columns> {
@@ -195,11 +206,14 @@ impl HitMaker {
 
     pub fn hit(&mut self, candidate: &Candidate<'_>) -> Result<Option<Hit>> {
         let Candidate { ref event, timestamp_ms, time_ns, record } = *candidate;
-        let Filter { arrival_ns, prefix, exact, time_field, columns, .. } = &mut self.filter;
+        let Filter { arrival_ns, prefix, exact, time_field, columns, fields, .. } = &mut self.filter;
         if arrival_ns.as_ref().is_some_and(|times| !times.contains(&time_ns))
             || exact.as_ref().is_some_and(|exact| exact.find(event.line).is_none())
-            || !self.matcher.matches(event)?
         {
+            return Ok(None);
+        }
+        let (is_match, unreadable) = (self.matcher.matches(event)?, self.matcher.take_unreadable());
+        if !is_match && unreadable.is_none() {
             return Ok(None);
         }
         self.matched.add(Stats { bytes: event.line.len() as u64, lines: 1 });
@@ -213,12 +227,16 @@ impl HitMaker {
         }
         if let Some((field, times)) = time_field {
             let time = field.time_ns(event.line);
-            if time.is_none() {
+            if time.is_none() && is_match {
                 self.without_time.push((seq, Unreadable::of(seq.0, field)));
             }
             if !time.is_some_and(|time| times.contains(&time)) {
                 return Ok(None);
             }
+        }
+        if !is_match {
+            self.unreadable = unreadable;
+            return Ok(None);
         }
         let cells = columns.as_mut().map(|columns| columns.cells(event, timestamp_ms)).transpose()?;
         let (op, value) = match record {
@@ -232,6 +250,7 @@ impl HitMaker {
         if self.last_sender != sender {
             self.last_sender = Bytes::copy_from_slice(sender);
         }
-        Ok(Some(Hit { record, time_ns, sender: self.last_sender.clone(), cells: cells.unwrap_or_default() }))
+        let cells = if *fields { self.matcher.parsed_fields(event)? } else { cells.unwrap_or_default() };
+        Ok(Some(Hit { record, time_ns, sender: self.last_sender.clone(), cells }))
     }
 }

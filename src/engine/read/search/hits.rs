@@ -11,7 +11,7 @@ use base::memory::{LARGE_VALUE_BYTES, Share, attach};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use proof::{error::Result, types::Seq};
-use search::query::{Clock, Columns, Matcher, Unreadable};
+use search::query::{Clock, Columns, Matcher, Unreadable, UnreadableNumber};
 use tokio::time::Instant;
 
 use super::{
@@ -45,6 +45,9 @@ struct Collector {
     bytes: usize,
     without_time: u64,
     unreadable: Unreadable,
+    /// The first event with an unreadable number: in the closed windows, and in the current one.
+    number: Option<UnreadableNumber>,
+    number_in_window: Option<UnreadableNumber>,
 }
 
 impl Collector {
@@ -67,14 +70,20 @@ impl Scan<Collector> {
     fn restart(&mut self, positions: Range<Seq>) {
         self.start(positions);
         let sink = &mut self.sink;
-        (sink.hits, sink.closed, sink.bytes, sink.without_time) = Default::default();
+        (sink.hits, sink.closed, sink.bytes, sink.without_time, sink.number_in_window) = Default::default();
         sink.maker.without_time.clear();
     }
 }
 
 impl Sink for Collector {
     fn take(&mut self, candidate: &Candidate<'_>) -> Result<()> {
-        let Some(hit) = self.maker.hit(candidate)? else { return Ok(()) };
+        let Some(hit) = self.maker.hit(candidate)? else {
+            if let Some(number) = self.maker.unreadable.take() {
+                let both = self.number_in_window.take().into_iter().chain([number]);
+                self.number_in_window = if self.order == Order::Ascending { both.min() } else { both.max() };
+            }
+            return Ok(());
+        };
         self.bytes += hit.memory_bytes();
         self.hits.push(hit);
         Ok(())
@@ -125,6 +134,8 @@ impl Sink for Collector {
             self.without_time += 1;
             self.unreadable.merge(unreadable);
         }
+        let number = self.number_in_window.take().filter(|number| window.contains(&Seq(number.seq)));
+        self.number = self.number.take().or(number);
         if self.is_full() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 }
@@ -165,6 +176,8 @@ impl Searcher {
             bytes: 0,
             without_time: 0,
             unreadable: Unreadable::default(),
+            number: None,
+            number_in_window: None,
         };
         let scan = Arc::new(Mutex::new(Scan::new(self, wants, prefilter, collector)));
         let end = positions.end.min(self.end);
@@ -334,13 +347,15 @@ impl Hits {
         self.by_time.as_ref()?.place.cursor.filter(|_| !self.is_done())
     }
 
-    /// A warning about the unreadable times so far. For a search by time, `unreadable.rs` has the rule.
+    /// Warnings about the unreadable times and numbers so far. For the times of a search by time, `unreadable.rs` has the rule.
     #[must_use]
-    pub fn warning(&self) -> Option<String> {
-        match &self.by_time {
-            Some(by_time) => by_time.warning(),
-            None => self.scan.lock().sink.unreadable.warning(true).filter(|_| self.without_time > 0),
+    pub fn warnings(&self) -> Vec<String> {
+        if let Some(by_time) = &self.by_time {
+            return by_time.warnings();
         }
+        let Collector { unreadable, number, .. } = &self.scan.lock().sink;
+        let of_times = unreadable.warning(true).filter(|_| self.without_time > 0);
+        of_times.into_iter().chain(number.as_ref().map(UnreadableNumber::warning)).collect()
     }
 
     /// How many events were left out so far only because they lack the time field.

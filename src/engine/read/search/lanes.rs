@@ -190,7 +190,7 @@ pub(super) enum LaneSink {
 }
 
 impl LaneSink {
-    /// For a sink on which an event has no effect unless `matcher` passes it.
+    /// For a sink on which an event has no effect unless `matcher` passes it, or finds an unreadable number.
     pub fn matches(matcher: &Matcher, limit: usize) -> Self {
         Self::Matches(Box::new(Matches { matcher: matcher.clone(), limit, found: Vec::new(), bytes: 0 }))
     }
@@ -222,7 +222,7 @@ impl Sink for LaneSink {
             time_ns,
             record,
         } = *candidate;
-        if !matcher.matches(event)? {
+        if !matcher.matches(event)? && matcher.take_unreadable().is_none() {
             return Ok(());
         }
         let record_bytes = record.map_or(0, |record| record.key.len() + record.value.len());

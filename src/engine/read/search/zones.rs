@@ -136,7 +136,11 @@ fn fingerprint(settings: &SettingsTable, selector: &Selector) -> u32 {
         }
     };
     selector.end_step();
-    let fields = counting.into_iter().map(|(pattern, own)| (pattern, &own.time_field, &own.time_zone));
+    // Without settings for dates, a cursor also holds on a member of 0.1.4.
+    let fields = counting.into_iter().map(|(pattern, own)| match (own.date_order, own.infer_year) {
+        (None, false) => serde_json::json!([pattern, own.time_field, own.time_zone]),
+        dates => serde_json::json!([pattern, own.time_field, own.time_zone, dates]),
+    });
     let hash = blake3::hash(&serde_json::to_vec(&Vec::from_iter(fields)).unwrap_or_default());
     let [a, b, c, d, ..] = *hash.as_bytes();
     u32::from_le_bytes([a, b, c, d])

@@ -55,7 +55,7 @@ pub(super) struct Report {
     suspect: Option<String>,
     /// A bit for each [`Warning`] that was given.
     given: u32,
-    warnings: Vec<String>,
+    warnings: Vec<(Warning, String)>,
 }
 
 impl Report {
@@ -96,6 +96,16 @@ impl Report {
 
     pub fn mute(&mut self) {
         self.given = u32::MAX;
+    }
+
+    pub fn mute_envelopes(&mut self) {
+        let kinds = 1 << Warning::Envelope as u8 | 1 << Warning::EnvelopeInArray as u8;
+        self.given |= kinds;
+        self.warnings.retain(|(kind, _)| kinds & 1 << *kind as u8 == 0);
+    }
+
+    pub fn has(&self, form: Form) -> bool {
+        self.forms & 1 << form as u8 != 0
     }
 
     pub fn end(&mut self) {
@@ -199,11 +209,11 @@ impl Report {
                     .to_owned()
             });
         }
-        std::mem::take(&mut self.warnings)
+        self.warnings.drain(..).map(|(_, message)| message).collect()
     }
 
     pub fn form(&self) -> String {
-        let has = |form: Form| self.forms & 1 << form as u8 != 0;
+        let has = |form| self.has(form);
         let elements = match &self.field {
             Some(field) => format!("the elements of \"{field}\""),
             None => "the elements of a JSON array".to_owned(),
@@ -264,7 +274,7 @@ impl Report {
             let path = shown(path);
             format!(
                 "an object with an array of objects in \"{path}\" is stored as one event; \
-                 if those objects are the events, use --envelope {path}"
+                 if those objects are the events, use --envelope {path} (with --again once the file is imported)"
             )
         });
     }
@@ -276,7 +286,7 @@ impl Report {
     fn warn(&mut self, warning: Warning, message: impl FnOnce() -> String) {
         if !self.was_given(warning) {
             self.given |= 1 << warning as u8;
-            self.warnings.push(message());
+            self.warnings.push((warning, message()));
         }
     }
 }

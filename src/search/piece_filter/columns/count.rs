@@ -174,9 +174,7 @@ impl ColumnCount {
             self.judge.agrees_with(name, &then).then_some(())?;
             let binding = match outline.labels_of(name) {
                 Some([]) => {
-                    let bind = || {
-                        self.judge.bind_stored(&then, outline.is_before_version_4, |_| false).map(Arc::new)
-                    };
+                    let bind = || self.judge.bind_stored(&then, outline.version(), |_| false).map(Arc::new);
                     of_plain_streams.entry(rule).or_insert_with(bind).clone()
                 }
                 sets => {
@@ -185,7 +183,7 @@ impl ColumnCount {
                         label == "service_name"
                             || sets.is_none_or(|sets| sets.iter().any(|set| has(set, label)))
                     };
-                    self.judge.bind_stored(&then, outline.is_before_version_4, may_be_label).map(Arc::new)
+                    self.judge.bind_stored(&then, outline.version(), may_be_label).map(Arc::new)
                 }
             };
             Some((name.clone(), Stream { binding: binding?, goes_by_time: time_rule.is_some() }))

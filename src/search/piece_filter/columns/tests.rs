@@ -110,7 +110,10 @@ impl Asked {
                 counter.add(time_ns, &event).unwrap();
             }
         }
-        (format!("{:?}", counter.finish()), is_read.iter().filter(|is_read| !**is_read).count())
+        (
+            format!("{:?} {:?}", counter.unreadable().cloned(), counter.finish()),
+            is_read.iter().filter(|is_read| !**is_read).count(),
+        )
     }
 
     /// How many events the columns have spared.
@@ -181,7 +184,8 @@ fn wrapped() -> impl Strategy<Value = String> {
             4 => {
                 let label = |(name, value): &(&str, &str)| attribute(&(if *name == "app" { "service.name" } else { name }, value));
                 let service = Vec::from_iter(labels.iter().map(|pair| label(pair).to_string())).join(",");
-                let record = json!({"body": {"stringValue": line}, "attributes": Vec::from_iter(more.iter().map(attribute))});
+                let array = json!({"key": "a.b", "value": {"arrayValue": {"values": Vec::from_iter(labels.iter().map(|pair| attribute(pair)["value"].take()))}}});
+                let record = json!({"body": {"stringValue": line}, "attributes": Vec::from_iter(more.iter().map(attribute).chain([array]))});
                 format!(r#"{{"resourceLogs":[{{"resource":{{"attributes":[{service}]}},"scopeLogs":[{{"logRecords":[{record}]}}]}}]}}"#)
             }
             _ => line,

@@ -1,12 +1,13 @@
 //! What the cells of a stream lack for one count. The events that this concerns are read.
 //!
 //! Cells of version 3 know neither flat keys nor a derived `service_name`. Of an OpenTelemetry event they have one label and no scope,
-//! and they take such an event for a plain one if it has no `service.name`.
+//! and they take such an event for a plain one if it has no `service.name`. Cells of version 4 lack such an event's name and
+//! arrays, and the fields that stand in for its paths.
 
 use super::{Judge, PUSHED, USUAL_COLUMNS, columns_of, judge::Names};
 use crate::query::{
     StreamSettings, View,
-    fields::{Path, is_new_in_version_4, is_otlp_label},
+    fields::{Path, is_new_in_version_4, is_otlp_label, is_same_in_version_4},
     label_set::SERVICE_NAME,
     log::Stage,
     metric::Grouping,
@@ -16,7 +17,7 @@ use crate::query::{
 pub(super) struct Gaps {
     /// Whether the count looks for metadata in OpenTelemetry's events, of which cells have none without a line field.
     lacks_metadata: bool,
-    /// In version 3, whether the cells of all such events fall short.
+    /// In earlier versions, whether the cells of all such events fall short.
     of_pushed: bool,
     of_otlp: bool,
     of_unlabelled: bool,
@@ -25,11 +26,15 @@ pub(super) struct Gaps {
 }
 
 impl Gaps {
-    pub fn new(judge: &Judge, then: &StreamSettings, is_of_version_3: bool) -> Self {
+    pub fn new(judge: &Judge, then: &StreamSettings, version: u32) -> Self {
         let lacks_metadata =
             then.line_field.is_none() && judge.query.view == View::Line && !judge.unparsed_names.is_empty();
-        if !is_of_version_3 {
-            return Self { lacks_metadata, ..Self::default() };
+        let lacks_fields = version < 5
+            && (matches!(judge.grouping, Grouping::Without(_))
+                || judge.paths().next().is_some()
+                || !judge.names.iter().all(|name| is_same_in_version_4(name)));
+        if version > 3 {
+            return Self { lacks_metadata, of_otlp: lacks_fields, ..Self::default() };
         }
         let (names, selector) = (|| judge.names.iter().map(String::as_str), &judge.query.selector);
         let extracts = judge.query.stages.iter().any(|stage| matches!(stage, Stage::Extract(_)));
@@ -45,11 +50,13 @@ impl Gaps {
             of_pushed,
             of_otlp: of_pushed
                 || reads_any
+                || lacks_fields
                 || selector.tests().any(|(name, _)| name != SERVICE_NAME && is_otlp_label(name)),
             of_unlabelled: lacks_metadata
                 || selector.has_otlp_labels()
                 || names().any(is_new_in_version_4)
-                || then.suggests_otlp() && reads_any
+                || names().any(|name| name == "event_name")
+                || then.suggests_otlp() && (reads_any || lacks_fields)
                 || has_flat_line && (reads_any || extracts),
             lacks_flat_keys: true,
         }

@@ -15,7 +15,7 @@ use crate::query::{
     metric::{Function, Grouping, LogRange},
     pattern::Pattern,
     plan::Plan,
-    run::passes,
+    run::{Outcome, judge_filter},
     work::Work,
 };
 
@@ -189,14 +189,14 @@ impl Judge {
         Some(Binding { cells: cells.into_iter().collect(), of_names, of_paths, gaps: Gaps::default() })
     }
 
-    /// As [`Judge::bind`], for cells that were made under these settings.
+    /// As [`Judge::bind`], for cells that were made under these settings, in this version of the filters.
     pub fn bind_stored(
         &self,
         then: &StreamSettings,
-        is_of_version_3: bool,
+        version: u32,
         may_be_label: impl Fn(&str) -> bool,
     ) -> Option<Binding> {
-        let gaps = Gaps::new(self, then, is_of_version_3);
+        let gaps = Gaps::new(self, then, version);
         let mut binding = Binding { gaps, ..self.bind(&then.columns, may_be_label)? };
         if binding.gaps.are_any() && !binding.cells.contains(&NAMES) {
             binding.cells.insert(0, NAMES);
@@ -270,8 +270,11 @@ impl Judge {
             match stage {
                 Stage::Filter(filter) => {
                     filter.names().into_iter().all(|name| row.is_known(name)).then_some(())?;
-                    if !passes(filter, row.fields, work).ok()? {
-                        return Some(Verdict::NoMatch);
+                    match judge_filter(filter, row.fields, work).ok()? {
+                        Outcome::Passes => {}
+                        Outcome::Fails => return Some(Verdict::NoMatch),
+                        // The scan warns of it.
+                        Outcome::Unreadable(..) => return None,
                     }
                 }
                 Stage::Drop(listed) => row.retain(|name| !has(listed, name)),

@@ -5,6 +5,8 @@
 
 use std::{collections::BTreeMap, ptr, sync::Arc};
 
+use proof::types::TimestampMs;
+
 use super::{Column, FIRST_COLUMN, OTHER, PLAIN, PUSHED, SAME, SEPARATOR, UNKNOWN, columns_of};
 use crate::query::{
     Event, LabelSet, LogQuery, Matcher, Pushed, Selector, SettingsTable, StreamSettings, TimeField,
@@ -142,19 +144,19 @@ impl CellReader {
         self.time.as_ref()
     }
 
-    /// The rows of events, each given with its [`LabelSet::of`].
+    /// The rows of events, each given with its arrival and its [`LabelSet::of`].
     pub fn read<'a>(
         &mut self,
-        events: impl ExactSizeIterator<Item = (&'a [u8], Option<&'a LabelSet<'a>>)>,
+        events: impl ExactSizeIterator<Item = (&'a [u8], TimestampMs, Option<&'a LabelSet<'a>>)>,
     ) -> Rows {
         let row_cells = FIRST_COLUMN + self.columns.len();
         let mut rows = Rows { row_cells, ..Rows::default() };
         rows.bounds.reserve(events.len() * row_cells + 1);
         rows.bounds.push(0);
-        for (event, labels) in events {
-            let own_ns = self.add_cells(event, labels, &mut rows);
+        for (event, arrival_ms, labels) in events {
+            let own_ns = self.add_cells(event, arrival_ms, labels, &mut rows);
             if let Some(field) = &mut self.time {
-                rows.times.push(own_ns.or_else(|| field.read(event)?.usable_ns()));
+                rows.times.push(own_ns.or_else(|| field.read(event, arrival_ms)?.usable_ns()));
             }
         }
         [&mut self.of_bare, &mut self.by_name, &mut self.by_path].into_iter().for_each(Matcher::end_step);
@@ -165,7 +167,13 @@ impl CellReader {
     }
 
     /// Returns the event's own time, if the walk has met it.
-    fn add_cells(&mut self, event: &[u8], labels: Option<&LabelSet<'_>>, rows: &mut Rows) -> Option<i64> {
+    fn add_cells(
+        &mut self,
+        event: &[u8],
+        arrival_ms: TimestampMs,
+        labels: Option<&LabelSet<'_>>,
+        rows: &mut Rows,
+    ) -> Option<i64> {
         let pushed = labels.and_then(|_| Pushed::of(event));
         let kind = match (pushed, labels) {
             (Some(_), _) => PUSHED,
@@ -192,7 +200,7 @@ impl CellReader {
         if let Some(walked) = &walked {
             add_walked(walked, &self.bare, rows);
             let time = walked.found.get(self.columns.len()).filter(|_| kind == PLAIN)?;
-            return self.time.as_mut()?.read_text(&value_of(time.by_path))?.usable_ns();
+            return self.time.as_mut()?.read_text(&value_of(time.by_path), arrival_ms)?.usable_ns();
         }
         drop(walked);
         if is_large || !self.has_own_columns || self.add_matched(event, rows).is_none() {
@@ -232,7 +240,7 @@ impl CellReader {
         for (column, (value, is_set)) in self.columns.iter().zip(&mut bare.values) {
             let Some(name) = &column.name else { continue };
             *is_set = fields.names().any(|(own, _)| own == name.as_bytes());
-            let found = fields.get(name);
+            let found = part_of(fields, name);
             value.clear();
             value.extend_from_slice(if found.len() <= VALUE_BYTES_MAX { found } else { &[UNKNOWN][..] });
         }
@@ -249,11 +257,16 @@ impl CellReader {
         for ((column, (bare, _)), path_name) in
             self.columns.iter().zip(&self.bare.values).zip(&self.path_names)
         {
-            let named = column.name.as_deref().map_or(&[][..], |name| by_name.get(name));
-            rows.push_parts(bare, named, by_path.get(path_name));
+            let named = column.name.as_deref().map_or(&[][..], |name| part_of(by_name, name));
+            rows.push_parts(bare, named, part_of(by_path, path_name));
         }
         Some(())
     }
+}
+
+/// A field as a part of a cell, which cannot tell the elements of an array apart.
+fn part_of<'a>(fields: &'a Fields, name: &str) -> &'a [u8] {
+    if fields.is_array(name) { &[UNKNOWN] } else { fields.get(name) }
 }
 
 fn fields_of<'a>(matcher: &'a mut Matcher, line: &[u8]) -> Option<&'a Fields> {

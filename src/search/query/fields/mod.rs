@@ -15,7 +15,10 @@ pub(super) use self::{
     json::unpack,
     level::{DETECTED_LEVEL, LEVEL, detect_level},
     line::LineField,
-    otlp::{SEVERITY_NUMBER, is_new_in_version_4, is_otlp, resource_labels},
+    otlp::{
+        OTLP_TIME, SEVERITY_NUMBER, is_new_in_version_4, is_otlp, is_same_in_version_4, otlp_time,
+        resource_labels,
+    },
     path::PATHS_MAX,
     shape::Shape,
     table::Fields,

@@ -5,8 +5,8 @@
 //! PAIRS = [{"key":"service.name","value":VALUE}]        VALUE = {"stringValue":"a"} or {"kvlistValue":{"values":PAIRS}}
 //! ```
 
-use super::{DETECTED_LEVEL, Fields, LEVEL, Raw, Wanted, cursor::Cursor};
-use crate::query::escapes::push_densely_unescaped;
+use super::{DETECTED_LEVEL, Fields, LEVEL, Path, Raw, Wanted, cursor::Cursor, json, path::Step};
+use crate::query::{escapes::push_densely_unescaped, work::fields_bytes_max};
 
 /// Lists of pairs that are nested deeper give no labels. Each level reads its content once more.
 const DEPTH_MAX: usize = 24;
@@ -38,6 +38,13 @@ const LABELS: [&str; 18] = [
 
 /// A record may have the name of this number in its place, so the value need not stand in the event.
 pub(in crate::query) const SEVERITY_NUMBER: &str = "severity_number";
+
+/// As a time field, this name stands for the record's timestamp, or else its observed time.
+pub(in crate::query) const OTLP_TIME: &str = "timeUnixNano";
+const OBSERVED_TIME: &str = "observedTimeUnixNano";
+
+/// The record's `eventName`, unless it has an attribute `event.name`.
+const EVENT_NAME: &str = "event_name";
 
 const RECORD_TEXTS: [&str; 3] = ["severity_text", "trace_id", "span_id"];
 /// As in Loki, these are no fields where they are zero.
@@ -117,6 +124,7 @@ fn severity_named(text: &[u8]) -> Option<u8> {
 }
 
 fn record(cursor: &mut Cursor<'_>, wanted: &Wanted, fields: &mut Fields) -> Option<()> {
+    let mut event_name = None;
     cursor.members(|cursor, key| {
         if is(key, "attributes") {
             pairs(cursor, 0, &[], wanted, fields)?;
@@ -135,12 +143,61 @@ fn record(cursor: &mut Cursor<'_>, wanted: &Wanted, fields: &mut Fields) -> Opti
                 fields.name.extend_from_slice(name.as_bytes());
                 fields.set_named(value, wanted);
             }
+        } else if is(key, EVENT_NAME) {
+            event_name = Raw::of_json(cursor.text_of(Cursor::skip)?).filter(|name| !name.bytes().is_empty());
         } else {
             cursor.skip()?;
         }
         fields.name.clear();
         Some(())
-    })
+    })?;
+    if let Some(name) = event_name.filter(|_| fields.is_of_otlp && fields.get(EVENT_NAME).is_empty()) {
+        fields.set_key(Raw::Plain(EVENT_NAME.as_bytes()), name, wanted);
+        fields.name.clear();
+    }
+    Some(())
+}
+
+/// The field that stands in for a path which the event lacks.
+pub(super) fn field_at(path: &Path) -> Option<String> {
+    path.name().filter(|name| name != SEVERITY_NUMBER)
+}
+
+/// These fields of an event; none without names.
+pub(super) fn fields_of<'a>(event: &[u8], names: impl Iterator<Item = &'a str>) -> Option<Fields> {
+    let (wanted, mut fields) = (Wanted::only(names)?, Fields::default());
+    fields.begin(fields_bytes_max(event.len()));
+    fields.is_of_otlp = true;
+    json::extract(event, &wanted, &mut fields);
+    Some(fields)
+}
+
+/// Replaces `out` with the text of an event's time, where the path of the time field leads to none.
+pub(in crate::query) fn otlp_time(event: &[u8], path: &Path, out: &mut Vec<u8>) -> Option<()> {
+    is_otlp(event).then_some(())?;
+    let names = [OTLP_TIME, OBSERVED_TIME];
+    let place_of = |key: Raw<'_>| names.iter().position(|name| is(key, name));
+    let Some(Step::Key(last)) = path.steps().last() else { return None };
+    let Some(first) = place_of(Raw::Plain(last)) else {
+        let name = field_at(path)?;
+        fields_of(event, [name.as_str()].into_iter())?.get(&name).clone_into(out);
+        return (!out.is_empty()).then_some(());
+    };
+    let mut times = [None; 2];
+    within(&mut Cursor::new(&event[START.len() - 1..]), &["scope_logs", "log_records"], &mut |cursor| {
+        cursor.elements(|cursor| {
+            cursor.members(|cursor, key| {
+                let text = cursor.text_of(Cursor::skip)?;
+                if let Some(at) = place_of(key) {
+                    times[at] = Raw::of_json(text).map(Raw::bytes).filter(|digits| *digits != b"0");
+                }
+                Some(())
+            });
+            // Ends the walk with the first record.
+            None
+        })
+    });
+    times[first..].iter().find_map(|time| *time).map(|digits| digits.clone_into(out))
 }
 
 /// The name and the value of an attribute, which may come in either order.
@@ -175,6 +232,13 @@ pub(in crate::query) fn is_new_in_version_4(name: &str) -> bool {
         || name.strip_prefix(SCOPE).is_some_and(|rest| SCOPE_FIELDS.contains(&rest))
 }
 
+/// Whether a filter of version 4 has all that an OpenTelemetry event has under this name. It lacks arrays, so those give no such field.
+pub(in crate::query) fn is_same_in_version_4(name: &str) -> bool {
+    [LEVEL, DETECTED_LEVEL, SEVERITY_NUMBER].contains(&name)
+        || RECORD_TEXTS.contains(&name)
+        || is_otlp_label(name)
+}
+
 fn name_of(key: &str) -> impl Iterator<Item = u8> {
     key.bytes().map(|byte| if byte == b'.' { b'_' } else { byte })
 }
@@ -186,9 +250,7 @@ pub(in crate::query) fn resource_labels(event: &[u8], mut take: impl FnMut(&[u8]
     let mut attribute = |cursor: &mut Cursor<'_>| {
         if let (Some(key), Some(value)) = pair(cursor)?
             && let Some(at) = LABELS.iter().position(|label| label.as_bytes() == key.bytes())
-            && let Some((_, json)) =
-                content(value).filter(|(kind, _)| SCALARS.iter().any(|name| is(*kind, name)))
-            && let Some(value) = Raw::of_json(json).filter(|value| !value.bytes().is_empty())
+            && let Some(value) = scalar_in(value).filter(|value| !value.bytes().is_empty())
             && !std::mem::replace(&mut is_taken[at], true)
         {
             name.extend(name_of(LABELS[at]));
@@ -237,12 +299,37 @@ fn any_value(cursor: &mut Cursor<'_>, depth: usize, wanted: &Wanted, fields: &mu
             scalar(cursor, wanted, fields)?;
         } else if is(key, "kvlist_value") && depth < DEPTH_MAX && fields.nest(wanted) {
             member(cursor, "values", |cursor| pairs(cursor, depth + 1, &[], wanted, fields))?;
+        } else if is(key, "array_value")
+            && fields.is_of_otlp
+            && !str::from_utf8(&fields.name).is_ok_and(is_same_in_version_4)
+        {
+            member(cursor, "values", |cursor| array(cursor, wanted, fields))?;
         } else {
             cursor.skip()?;
         }
         fields.name.truncate(name_len);
         Some(())
     })
+}
+
+/// Sets one field whose elements are the array's scalars.
+fn array(cursor: &mut Cursor<'_>, wanted: &Wanted, fields: &mut Fields) -> Option<()> {
+    let (count, mut is_first) = (fields.count(), true);
+    cursor.elements(|cursor| {
+        if let Some(value) = scalar_in(cursor.text_of(Cursor::skip)?) {
+            if std::mem::take(&mut is_first) {
+                fields.set_named(value, wanted);
+            } else if fields.count() > count {
+                fields.add_element(value);
+            }
+        }
+        Some(())
+    })
+}
+
+/// The content of a VALUE, unless that is a map or an array.
+fn scalar_in(value: &[u8]) -> Option<Raw<'_>> {
+    Raw::of_json(content(value).filter(|(kind, _)| SCALARS.iter().any(|name| is(*kind, name)))?.1)
 }
 
 fn scalar(cursor: &mut Cursor<'_>, wanted: &Wanted, fields: &mut Fields) -> Option<()> {

@@ -1,14 +1,14 @@
 //! Paths into JSON: `resources[0].ARN`, `targets[*].id`, `annotations["authorization.k8s.io/decision"]`.
 //!
 //! A path that goes on at a string steps into the JSON that the string holds. Where no nested field has a value at `user.name`, the
-//! path finds the flat key `"user.name"`.
+//! path finds the flat key `"user.name"`, and in an OpenTelemetry event the field `user_name`.
 
 use std::fmt;
 
 use bytes::Bytes;
 use smallvec::{SmallVec, smallvec};
 
-use super::{Fields, Raw, Wanted, cursor::Cursor};
+use super::{Fields, Raw, Wanted, cursor::Cursor, otlp};
 use crate::query::{
     Pushed,
     escapes::{push_inner_unescaped, push_unescaped},
@@ -44,6 +44,16 @@ impl Path {
 
     /// None for an invalid path.
     pub fn parse(text: &str) -> Option<Self> {
+        // `$.a` is JSONPath.
+        Self::parse_with(text, ends_loose_key).filter(|_| !text.starts_with("$."))
+    }
+
+    /// Whether a path spells a key as the header of a CSV file may, such as `Date and Time` or `cs(Referer)`, without brackets.
+    pub(in crate::query) fn has_loose_key(text: &str) -> bool {
+        Self::parse_with(text, ends_key).is_none()
+    }
+
+    fn parse_with(text: &str, ends_key: fn(char) -> bool) -> Option<Self> {
         let (mut rest, mut steps) = (text.trim(), Vec::new());
         while !rest.is_empty() {
             let (step, after) = if let Some(quoted) = rest.strip_prefix("[\"") {
@@ -120,6 +130,11 @@ pub(super) fn flat_steps<'a>(flat: &[u8], mut keys: impl Iterator<Item = &'a [u8
 }
 
 /// Whether a key with this character needs brackets and quotes.
+fn ends_loose_key(c: char) -> bool {
+    c.is_control() || ".[]\",*:=!".contains(c)
+}
+
+/// Whether a key with this character is printed with brackets and quotes, which all releases read.
 fn ends_key(c: char) -> bool {
     !c.is_alphanumeric() && !"_-@".contains(c)
 }
@@ -171,10 +186,28 @@ pub(super) fn extract(
         }
     }
     fields.name.clear();
-    for (name, values) in names.iter().zip(found) {
+    let (event, mut field_names, mut others) = (envelope.unwrap_or(line), Vec::new(), None);
+    if fields.is_of_otlp {
+        field_names.extend(
+            paths.iter().zip(&found).map(|(path, values)| values.is_empty().then(|| otlp::field_at(path))?),
+        );
+        work.spend(2 * event.len() + STRING_WORK * paths.len())?;
+        others = otlp::fields_of(event, field_names.iter().flatten().map(String::as_str));
+        others.as_ref().map_or(Ok(()), Fields::check)?;
+    }
+    for (at, (name, values)) in names.iter().zip(found).enumerate() {
         if let Some((first, more)) = values.split_first() {
             fields.set_key(Raw::Plain(name.as_bytes()), first.raw(), &Wanted::All);
             more.iter().for_each(|value| fields.add_element(value.raw()));
+        } else if let Some((others, own)) = others.as_ref().zip(field_names.get(at).and_then(Option::as_ref))
+            && !others.get(own).is_empty()
+        {
+            let mut values = others.elements(own).map(Raw::Plain);
+            values
+                .by_ref()
+                .take(1)
+                .for_each(|first| fields.set_key(Raw::Plain(name.as_bytes()), first, &Wanted::All));
+            values.for_each(|value| fields.add_element(value));
         }
     }
     Ok(is_json)

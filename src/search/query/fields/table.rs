@@ -61,6 +61,9 @@ pub(in crate::query) struct Fields {
     taken: Vec<Range<usize>>,
     /// The commas in `text` that separate the elements of an array.
     commas: Vec<usize>,
+    /// Whether the stored event is OpenTelemetry's, in the form that the server writes. Only then do the record's name and its
+    /// arrays give fields, because the cells of version 4 tell only such events from other JSON.
+    pub is_of_otlp: bool,
 }
 
 impl Fields {
@@ -226,7 +229,7 @@ impl Fields {
         if value.end <= self.labels_end { &self.text[value] } else { &[] }
     }
 
-    /// The elements of a label from `[*]`; of any other, its value.
+    /// The elements of a label from an array; of any other, its value.
     pub fn elements(&self, name: &str) -> impl Iterator<Item = &[u8]> {
         let Range { mut start, end } = self.find(name);
         let commas = self.commas[self.commas.partition_point(|at| *at < start)..].iter().copied();
@@ -234,6 +237,11 @@ impl Fields {
             .take_while(move |at| *at < end)
             .chain([end])
             .map(move |end| &self.text[std::mem::replace(&mut start, end + 1)..end])
+    }
+
+    /// Whether a label has several elements.
+    pub fn is_array(&self, name: &str) -> bool {
+        !self.commas.is_empty() && self.elements(name).nth(1).is_some()
     }
 
     fn find(&self, name: &str) -> Range<usize> {

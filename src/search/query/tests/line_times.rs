@@ -83,11 +83,11 @@ fn hints_name_fields_that_have_a_time() {
         (br#"{"log":"[01/Mar/2026:09:00:00 +0100] GET"}"#, "__line__"),
         (b"2026-03-01 09:00:00 started", "__line__?"),
         (&pushed("2026-03-01T09:00:00Z"), "time"),
-        (b"Mar  1 09:00:00 web sshd", ""),
+        (b"Mar  1 09:00:00 web sshd", "__line__?"),
     ] {
         let hints = TimeHint::all_of(event)
             .into_iter()
-            .map(|hint| hint.field + if hint.needs_zone { "?" } else { "" });
+            .map(|hint| hint.field + if hint.needs.time_zone { "?" } else { "" });
         assert_eq!(Vec::from_iter(hints).join(" "), expected);
     }
 }

@@ -15,7 +15,7 @@ fn field(zone: Option<&str>) -> TimeField {
 /// The time, or the warning.
 fn read(text: &str, zone: Option<&str>) -> Result<i128, String> {
     let mut field = field(zone);
-    let time = field.read(json!({ "t": text }).to_string().as_bytes()).and_then(OwnTime::usable_ns);
+    let time = field.read(json!({ "t": text }).to_string().as_bytes(), 0).and_then(OwnTime::usable_ns);
     time.map(i128::from).ok_or_else(|| Unreadable::of(7, &field).warning(false).unwrap())
 }
 
@@ -124,7 +124,8 @@ fn the_warning_has_the_true_cause() {
         ("2026-07-01 09:00:00 GMT Daylight Time", "format is not recognized"),
         ("/Date(2678400000)/", "not a Unix time"),
         ("2026-03-01 09:00:00 EST-5", "format is not recognized"),
-        ("4/19/21 8:45", "format is not recognized"),
+        ("4/19/21 8:45", "two-digit year"),
+        ("2026-03-01-05:00", "format is not recognized"),
         ("2026-03-01T09", "format is not recognized"),
         ("soon", "format is not recognized"),
     ] {
@@ -137,7 +138,7 @@ fn the_warning_has_the_true_cause() {
         }
     }
     let mut field = field(None);
-    assert_eq!((field.read(br#"{"t":"soon"}"#), field.read(br#"{"\u0061":1}"#)), (None, None));
+    assert_eq!((field.time_ns(br#"{"t":"soon"}"#), field.time_ns(br#"{"\u0061":1}"#)), (None, None));
     assert!(Unreadable::of(7, &field).warning(true).unwrap().ends_with("position 7 lacks the field"));
 }
 
@@ -202,7 +203,7 @@ fn times_depend_on_the_zone_rules_only_where_a_zone_is_named() {
         (None, "2026-03-01T09:00[Mars/Gale]", Some("?")),
     ] {
         let mut used = field(zone);
-        used.read(json!({ "t": text }).to_string().as_bytes());
+        used.time_ns(json!({ "t": text }).to_string().as_bytes());
         let rules = TimeField::rules_of([&field(zone), &used]);
         assert_eq!(rules.split(' ').nth(5), names, "{text}: {rules}");
         // A filter with another release's name made an idle node download its cold history.

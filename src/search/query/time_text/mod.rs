@@ -1,16 +1,27 @@
 //! Reads the text of a time. Each text is read by itself, so what could mean two times is refused with its cause.
 //!
-//! A change of what any text gives needs a new `PARSER_VERSION` in `time_field.rs`.
+//! A change of what any text gives concerns the filters: see `PARSER_VERSION` in `time_field.rs`.
 
 mod calendar;
+mod date;
 mod flaw;
 mod line;
 mod number;
+mod zone_text;
 
-pub(super) use self::{flaw::Flaw, line::first_in_line};
+use chrono::{DateTime, Datelike, NaiveDate, NaiveTime};
+use proof::types::TimestampMs;
+
+pub(super) use self::flaw::Flaw;
+use self::{
+    calendar::Written,
+    date::{Date, Day},
+    line::Found,
+};
+pub use self::{date::DateOrder, flaw::NeededSettings};
 use super::{
     OwnTime,
-    time_zone::{self, Zone},
+    time_zone::{self, DAY_SECS, Zone},
     zone_rules::UsedZones,
 };
 
@@ -22,15 +33,14 @@ pub(super) const TEXT_BYTES_MAX: usize = 96;
 #[derive(Clone, Debug, Default)]
 pub(super) struct TimeReader {
     /// The zone of times that name none.
-    zone: Option<Zone>,
+    pub zone: Option<Zone>,
+    pub date_order: Option<DateOrder>,
+    /// Whether a time without a year takes that of its arrival, or the one before.
+    pub infers_year: bool,
     pub used_zones: UsedZones,
 }
 
 impl TimeReader {
-    pub fn new(zone: Option<Zone>) -> Self {
-        Self { zone, used_zones: UsedZones::default() }
-    }
-
     /// The zone of times that name none, to read this time in.
     fn zone_for(&mut self, local_secs: i64) -> Option<&Zone> {
         let zone = self.zone.as_ref()?;
@@ -40,26 +50,77 @@ impl TimeReader {
         Some(zone)
     }
 
-    pub fn read(&mut self, text: &[u8]) -> Result<OwnTime, Flaw> {
+    /// The value of a field.
+    pub fn read(&mut self, text: &[u8], arrival_ms: TimestampMs) -> Result<OwnTime, Flaw> {
         if text.len() > TEXT_BYTES_MAX {
             return Err(Flaw::UnknownForm);
         }
         let ([b'[', text @ .., b']'] | text) = text.trim_ascii();
-        self.calendar_time(text).or_else(|flaw| number::read(text).unwrap_or(Err(flaw)))
+        let time = calendar::read(text)
+            .ok_or(Flaw::UnknownForm)
+            .and_then(|written| self.resolve(&written, arrival_ms));
+        time.or_else(|flaw| {
+            number::read(text)
+                .or_else(|| Some(self.read(&line::without_colours(text)?, arrival_ms)))
+                .unwrap_or(Err(flaw))
+        })
     }
 
-    fn calendar_time(&mut self, text: &[u8]) -> Result<OwnTime, Flaw> {
-        let written = calendar::read(text)?;
-        let offset = match written.zone {
-            [] => match self.zone_for(written.local_secs) {
-                Some(zone) => zone.offset_at(written.local_secs),
-                None if written.defaults_to_utc => 0,
-                None => return Err(Flaw::NoZone),
-            },
-            zone => self.offset(zone, written.local_secs)?,
+    /// The time of a line. Appends its text to `value`.
+    pub fn read_line(
+        &mut self,
+        line: &[u8],
+        arrival_ms: TimestampMs,
+        value: &mut Vec<u8>,
+    ) -> Result<OwnTime, Flaw> {
+        let searched = line::searched_text(line);
+        let (found, text) = line::first_in_line(&searched, line.len()).ok_or(Flaw::NoneInLine)?;
+        value.extend_from_slice(text);
+        match found {
+            Found::Calendar(written) => self.resolve(&written, arrival_ms),
+            Found::Number => self.read(text, arrival_ms),
+            Found::Unreadable(flaw) => Err(flaw),
+        }
+    }
+
+    fn resolve(&mut self, written: &Written<'_>, arrival_ms: TimestampMs) -> Result<OwnTime, Flaw> {
+        let day = written.date.day(self.date_order);
+        let needed = NeededSettings {
+            time_zone: written.zone.is_empty() && self.zone.is_none() && !written.defaults_to_utc,
+            date_order: day.is_none(),
+            infer_year: !written.date.has_year() && !self.infers_year,
+            has_short_year: day.is_none() && matches!(written.date, Date::ShortYear { .. }),
         };
-        let secs = written.local_secs - i64::from(offset);
+        let secs = match day.filter(|_| needed == NeededSettings::default()) {
+            _ if written.is_clock_invalid => return Err(Flaw::NoSuchTime),
+            Some(day @ Day { year: Some(year), .. }) => {
+                day.in_year(year as i32).map(|date| self.utc_secs(date, written))
+            }
+            Some(day) => self.latest_secs(day, written, (arrival_ms / 1_000) as i64 + DAY_SECS),
+            None => written.date.may_exist().then_some(Err(Flaw::Needs(needed))),
+        };
+        let secs =
+            secs.ok_or_else(
+                || if written.date.may_exist() { Flaw::OtherDateOrder } else { Flaw::NoSuchTime },
+            )??;
         Ok(OwnTime { ns: i128::from(secs) * SECOND_NS + i128::from(written.fraction_ns) })
+    }
+
+    /// The time in the latest year that does not put it after `limit_secs`. None if no year has the day.
+    fn latest_secs(&mut self, day: Day, written: &Written<'_>, limit_secs: i64) -> Option<Result<i64, Flaw>> {
+        // No zone is a day ahead of UTC, and leap years are at most eight years apart.
+        let last = DateTime::from_timestamp(limit_secs + DAY_SECS, 0)?.date_naive();
+        let dates = (0..=8).filter_map(|back| day.in_year(last.year() - back)).filter(|date| *date <= last);
+        dates.map(|date| self.utc_secs(date, written)).find(|secs| !secs.is_ok_and(|secs| secs > limit_secs))
+    }
+
+    fn utc_secs(&mut self, date: NaiveDate, written: &Written<'_>) -> Result<i64, Flaw> {
+        let local_secs = date.and_time(NaiveTime::MIN).and_utc().timestamp() + written.clock_secs;
+        let offset = match written.zone {
+            [] => self.zone_for(local_secs).map_or(0, |zone| zone.offset_at(local_secs)),
+            zone => self.offset(zone, local_secs)?,
+        };
+        Ok(local_secs - i64::from(offset))
     }
 
     /// The offset that the text behind a time stands for. Go, Java and JavaScript write more behind an offset, which adds nothing.

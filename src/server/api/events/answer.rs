@@ -34,12 +34,19 @@ pub fn success(
     uri: &Uri,
     done: Option<Done>,
     counts: EventCounts,
-    Read { items, hidden_files }: Read,
+    Read { items, hidden_files, is_not_otlp }: Read,
 ) -> Response {
     let mut response = match protocol {
         // Knative takes an answer that is neither empty nor a CloudEvent for a failure.
         Protocol::Plain if !params::wants_reply(uri, stream) => Response::new(Body::empty()),
         Protocol::Plain => json::reply(StatusCode::OK, positions(done.as_ref(), counts, hidden_files)),
+        Protocol::OtlpJson if is_not_otlp && done.is_some() => {
+            let warning = "the body is not valid OTLP JSON, so it was stored as it is, and not as one event for each log record";
+            json::reply(
+                StatusCode::OK,
+                serde_json::json!({ "partialSuccess": { "errorMessage": warning } }).to_string(),
+            )
+        }
         Protocol::OtlpJson => json::reply(StatusCode::OK, "{}"),
         Protocol::OtlpProtobuf => {
             let mut response = Response::new(Body::empty());

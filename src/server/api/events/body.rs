@@ -1,5 +1,7 @@
 //! Reads a sender's body into events, within the limit on decoded bytes and the room that the request has waited for.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use axum::body::Body;
 use base::{
     runtime::without_blocking_others,
@@ -49,6 +51,8 @@ pub struct Read {
     pub items: Vec<Item>,
     /// The files of a tar archive that were skipped.
     pub hidden_files: u64,
+    /// Whether a body that should be OTLP was kept as any other.
+    pub is_not_otlp: bool,
 }
 
 enum Format {
@@ -147,8 +151,7 @@ impl Events<'_, '_> {
     /// Ends the body or the file.
     pub async fn end(&mut self) -> Result<()> {
         if let Some(format) = self.format.take() {
-            let items = format.finish(self.protocol, self.headers, self.append).await?;
-            self.read.items = items;
+            format.finish(self.protocol, self.headers, self.append, &mut self.read).await?;
         }
         Ok(())
     }
@@ -236,13 +239,13 @@ impl Format {
         }
     }
 
-    /// Returns the items of `_bulk`.
     async fn finish(
         self,
         protocol: Protocol,
         headers: &HeaderMap,
         append: &mut Append<'_>,
-    ) -> Result<Vec<Item>> {
+        read: &mut Read,
+    ) -> Result<()> {
         append.identity.has_unique_ids |= is_cloud_event(headers);
         match self {
             Self::Text(mut splitter, mut bulk) => {
@@ -250,7 +253,7 @@ impl Format {
                 append.identity.has_unique_ids |= splitter.has_event_list();
                 if let Some(bulk) = bulk {
                     append.identity.add_actions(&bulk);
-                    return Ok(bulk.items);
+                    read.items = bulk.items;
                 }
             }
             Self::Frames(held) if held.is_empty() => {}
@@ -272,15 +275,17 @@ impl Format {
                 // Measuring builds one event at a time, so the largest one is covered first.
                 let held = body.len() + without_blocking_others(body.len(), || otlp::event_bytes_max(&body));
                 append.cover(held).await?;
-                let split = if protocol == Protocol::OtlpProtobuf {
-                    otlp::split_protobuf
-                } else {
-                    split_undeclared_otlp
+                let is_not_otlp = AtomicBool::new(false);
+                let split = |emit: &mut Emit<'_>| match protocol {
+                    Protocol::OtlpProtobuf => otlp::split_protobuf(&body, emit),
+                    _ => split_undeclared_otlp(&body, emit)
+                        .map(|is_otlp| is_not_otlp.store(!is_otlp, Ordering::Relaxed)),
                 };
-                append.push_measured(held, |emit| split(&body, emit)).await?;
+                append.push_measured(held, split).await?;
+                read.is_not_otlp = is_not_otlp.into_inner();
             }
         }
-        Ok(Vec::new())
+        Ok(())
     }
 }
 
@@ -314,18 +319,18 @@ fn documents(bulk: &mut Option<Box<Bulk>>, append: &mut Append<'_>) -> impl FnMu
     }
 }
 
-/// Splits a body at `/v1/logs` that is not declared as protobuf. A body that is no OTLP is kept as any other.
-fn split_undeclared_otlp(body: &[u8], emit: &mut Emit<'_>) -> Result<()> {
+/// Splits a body at `/v1/logs` that is not declared as protobuf, and says whether it is OTLP. If not, it is kept as any other.
+fn split_undeclared_otlp(body: &[u8], emit: &mut Emit<'_>) -> Result<bool> {
     if otlp::split_json(body, emit)? {
-        return Ok(());
+        return Ok(true);
     }
     let stop_at_first = &mut |_: &[u8], _| Err(Error::new(Code::Conflict, "a log record"));
     if otlp::split_protobuf(body, stop_at_first).is_err_and(|error| error.code() == Code::Conflict) {
-        return otlp::split_protobuf(body, emit);
+        return otlp::split_protobuf(body, emit).map(|()| true);
     }
     let mut splitter = Splitter::without_warnings(Layout::Detect);
     body.chunks(STEP_BYTES).try_for_each(|piece| splitter.push(piece, emit))?;
-    splitter.finish(emit)
+    splitter.finish(emit).map(|()| false)
 }
 
 /// The event in the first frame and the bytes after it; none while the frame is not complete.

@@ -131,6 +131,8 @@ async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
             let (times, last_members) = (search.times(&hits), search.page_end(hits.is_empty()).await);
             let has_columns = query.bytes("columns").is_some();
             let cells = hits.iter_mut().take_while(|_| has_columns).map(|hit| take(&mut hit.cells)).collect();
+            let has_fields = query.flag("fields")?;
+            let fields = hits.iter_mut().take_while(|_| has_fields).map(|hit| take(&mut hit.cells)).collect();
             let (records, senders) = search::split(hits);
             let (next, end) = search.next_and_end();
             let without_time = search.has_time_field.then(|| search.hits.without_time());
@@ -143,6 +145,7 @@ async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
                     without_time,
                     times,
                     cells,
+                    fields,
                     last_members,
                     ..page
                 },
@@ -185,6 +188,10 @@ struct Page {
     cells: Vec<Cells>,
     /// The cells of the open record that are still to be written.
     cells_left: vec::IntoIter<Bytes>,
+    /// For each record, if they were asked for: the name of each parsed field, and then its value.
+    fields: Vec<Cells>,
+    /// Those of the open record that are still to be written.
+    fields_left: Option<vec::IntoIter<Bytes>>,
     last_members: String,
     keys_only: bool,
     /// How many records are written.
@@ -211,6 +218,21 @@ impl Document for Page {
         if let Some(cell) = self.cells_left.next() {
             out.push(b',');
             return Next::Text(cell);
+        }
+        if self.open
+            && let Some(fields) = self.fields.get(self.written - 1)
+        {
+            let is_first = self.fields_left.is_none();
+            let left = self.fields_left.get_or_insert_with(|| fields.shared().into_iter());
+            out.extend_from_slice(if is_first { b",\"fields\":{" } else { b"" });
+            if let Some((name, value)) = left.next().zip(left.next()) {
+                out.extend((!is_first).then_some(b','));
+                write_string(out, &String::from_utf8_lossy(&name));
+                out.push(b':');
+                return Next::Text(value);
+            }
+            out.push(b'}');
+            self.fields_left = None;
         }
         if take(&mut self.open) {
             let Record { seq, op, timestamp_ms, .. } = &self.records[self.written - 1];

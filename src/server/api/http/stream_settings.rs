@@ -46,13 +46,15 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
 /// `PUT /api/v1/streams/{pattern}`
 pub async fn put(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts, body: Body) -> Reply {
     let fields = read(&app, &parts, body, |body| {
-        Object::read(body, &["time_field", "time_zone", "line_field", "columns"])
+        Object::read(body, &["time_field", "time_zone", "date_order", "infer_year", "line_field", "columns"])
     })
     .await?;
     no_query(&parts)?;
     let (pattern, mut settings) = (pattern_in_path(&parts)?, StreamSettings::default());
     settings.time_field = fields.optional_text("time_field")?.map(Into::into);
     settings.time_zone = fields.optional_text("time_zone")?.map(Into::into);
+    settings.date_order = fields.optional_text("date_order")?.map(str::parse).transpose()?;
+    settings.infer_year = fields.flag("infer_year")?;
     settings.line_field = fields.optional_text("line_field")?.map(Into::into);
     settings.columns = fields.texts("columns")?;
     SettingsTable::default().with(&pattern, settings.clone())?;

@@ -208,7 +208,12 @@ impl SearchFilters {
             return Ok(true);
         };
         let may_have_otlp = || Plan::new(&Needs::otlp()).is_none_or(|plan| self.may_match(segment, &plan));
-        if head.version() < VERSION && (head.has_columns() || may_have_otlp()) {
+        let lacks_fields = match head.version() {
+            VERSION => false,
+            4 => head.has_columns() && may_have_otlp(),
+            _ => head.has_columns() || may_have_otlp(),
+        };
+        if lacks_fields {
             return Ok(true);
         }
         let (settings, _) = self.settings();

@@ -45,14 +45,12 @@ impl SearchFilters {
         };
         let Some(settings) = outline.settings() else { return Ok(Comparison::OtherRules) };
         let mut built = Build::again(segment.clone(), records.clone(), Arc::new(settings), &outline)?;
-        if version == 3 {
-            Head::renumber_as_version_3(&mut built);
-        }
+        Head::renumber(&mut built, version);
         if built.starts_with(copy) {
             return Ok(Comparison::Same);
         }
         let true_outline = Head::decode(&built, &segment.filter_digest()).and_then(|head| head.outline());
-        if version == 3 && true_outline.is_some_and(|outline| outline.may_differ_in_version_3()) {
+        if true_outline.is_some_and(|outline| outline.may_differ_in(version)) {
             return Ok(Comparison::OtherRules);
         }
         self.mismatches.fetch_add(1, Relaxed);

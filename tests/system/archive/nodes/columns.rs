@@ -83,7 +83,7 @@ fn an_upload_that_lands_after_done_is_deleted_again() {
         world.set_policy(false).await;
         world.finish().await;
         // The second is of a version that a later release writes.
-        for path in [path.clone(), path.with_extension("v4")] {
+        for path in [path.clone(), path.with_extension("v99")] {
             write(&archive, &path, &filter);
             world.group.tend_until("the audit has it deleted", |_| dictionaries(&archive).is_empty()).await;
         }

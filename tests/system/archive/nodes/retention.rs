@@ -333,7 +333,7 @@ fn a_dictionary_that_stays_in_the_archive_is_found() {
         });
     });
     let why = why.unwrap_err().downcast::<String>().unwrap();
-    assert!(why.contains("`done` is not true") && why.contains(".v4"), "{why}");
+    assert!(why.contains("`done` is not true") && why.contains(".v5"), "{why}");
 }
 
 #[test]

@@ -53,15 +53,22 @@ async fn hard_answers(site: &Site) -> Vec<String> {
     };
     let time = ((FIRST_SECOND + 20_000) * NS_PER_SECOND).to_string();
     for key in [ROOT, ACME] {
-        for log in [r#"{stream="acme-app"} | json"#, r#"{stream="acme-wide"} | json"#] {
+        for log in [
+            r#"{stream="acme-app"} | json"#,
+            r#"{stream="acme-app"} | json | at<5"#,
+            r#"{stream="acme-wide"} | json"#,
+        ] {
             for count in ["sum by (id) (%)", "topk(3, sum by (id) (%))", "sum by (kind) (%)", "%"] {
                 let query = count.replace('%', &format!("count_over_time({log} [1d])"));
                 ask(key, "/api/loki/api/v1/query", &[("query", &query), ("time", &time)]).await;
             }
         }
         for (order, by) in [("asc", "arrival"), ("desc", "arrival"), ("asc", "time"), ("desc", "time")] {
-            for limit in ["3", "100"] {
-                let query = r#"{stream="acme-app"} |~ "r.re""#;
+            let queries =
+                [r#"{stream="acme-app"} |~ "r.re""#, r#"{stream="acme-app"} | json | kind="rare" or at<5"#];
+            for (limit, query) in
+                ["3", "100"].into_iter().flat_map(|limit| queries.map(|query| (limit, query)))
+            {
                 let params = [("query", query), ("order", order), ("by", by), ("limit", limit)];
                 ask(key, "/api/v1/records", &params).await;
             }
@@ -97,7 +104,9 @@ async fn play_hard(sabotage: Sabotage) -> [Vec<String>; 2] {
 #[test]
 fn errors_warnings_and_cursors_are_the_same_with_lanes() {
     let [alone, with_lanes] = sim::runtime(0).block_on(play_hard(lanes()));
-    for words in ["more than 10000 series", "take too much memory", "day 4000", r#""cursor":""#] {
+    for words in
+        ["more than 10000 series", "take too much memory", "day 4000", "unreadable number", r#""cursor":""#]
+    {
         assert!(alone.iter().any(|answer| answer.contains(words)), "{words}: {alone:#?}");
     }
     alone.iter().zip(with_lanes).for_each(|(alone, with_lanes)| assert_eq!(*alone, with_lanes));

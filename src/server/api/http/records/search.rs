@@ -31,7 +31,7 @@ use crate::api::{
 };
 
 /// With any of these, a request is a search.
-pub const PARAMETERS: [&str; 11] = [
+pub const PARAMETERS: [&str; 12] = [
     "query",
     "strict",
     "view",
@@ -43,6 +43,7 @@ pub const PARAMETERS: [&str; 11] = [
     "contains",
     "contains_b64",
     "columns",
+    "fields",
 ];
 
 /// How long a page is filled before the caller is told how far the search has come.
@@ -141,6 +142,19 @@ fn columns(
     let bytes = columns.memory_bytes(names) + columns.memory_bytes(text(query, "query")?.unwrap_or_default());
     let mut memory = app.memory().reservation(scope.holder(), Share::Queries);
     if memory.try_cover(bytes) { Ok(Some((columns, memory))) } else { Err(memory.refuse()) }
+}
+
+/// Reads `fields`.
+fn wants_fields(query: &Query<'_>) -> Result<bool> {
+    let is_possible = query.bytes("query").is_some()
+        && query.bytes("columns").is_none()
+        && query.bytes("format") != Some(b"ndjson");
+    match query.flag("fields")? {
+        true if !is_possible => {
+            Err(malformed("fields needs a query, and cannot be combined with columns or format=ndjson"))
+        }
+        wants => Ok(wants),
+    }
 }
 
 /// Reads `by`, and checks the parameters that depend on others.
@@ -248,6 +262,9 @@ impl Search {
         if let Some(columns) = columns {
             filter = filter.with_columns(columns);
         }
+        if wants_fields(query)? {
+            filter = filter.with_fields();
+        }
         let (from, to) = (query.number("from")?.map(Seq), query.number("to")?.map(Seq));
         let cursor = text(query, "cursor")?.map(Cursor::parse).transpose()?;
         let to = cursor.map(|cursor| cursor.end).or(to);
@@ -321,7 +338,7 @@ impl Search {
             Some(query) => self.searcher.advice(query, is_empty).await,
             None => Vec::new(),
         };
-        warnings.extend(self.hits.warning());
+        warnings.extend(self.hits.warnings());
         if let Some((selector, positions)) = &self.exported {
             warnings.extend(self.searcher.erasure_warning(selector, positions.clone()).await);
         }

@@ -1,0 +1,155 @@
+//! CSV as people and programs save it.
+
+use proptest::prelude::*;
+
+use super::{super::columns::Columns, *};
+
+fn columns() -> Mapping {
+    Mapping::Records(Columns { key: "key".into(), value: None, whole_row: false })
+}
+
+fn read(pieces: &[&[u8]]) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
+    let (mut csv, mut draft) = (Csv::new(columns(), false), Draft::new());
+    for piece in pieces {
+        csv.push(piece, &mut draft)?;
+    }
+    csv.finish(&mut draft)?;
+    Ok(draft.operations().map(|(_, key, value)| (key.to_vec(), value.to_vec())).collect())
+}
+
+fn pairs(pairs: &[(&str, &str)]) -> Vec<(Vec<u8>, Vec<u8>)> {
+    pairs.iter().map(|(key, value)| (key.as_bytes().to_vec(), value.as_bytes().to_vec())).collect()
+}
+
+#[test]
+fn files_are_read_as_people_save_them() {
+    let plain = pairs(&[("a", "1"), ("b", "2")]);
+    for text in [
+        "key,value\na,1\nb,2\n",
+        "key,value\r\na,1\r\nb,2",
+        "\u{feff}key;value\r\na;1\r\n\r\nb;2\r\n;\r\n",
+        "sep=;\r\nkey;value\r\na;1\r\nb;2\r\n",
+        "key,value\ra,1\rb,2\r",
+        "key,value\na,1\n  \nb,2\n",
+        "Key\tValue\na\t1\nb\t2\n",
+        "id,value,key\n7,1,a\n8,2,b\n",
+        "\"key\",\"value\"\n\"a\",\"1\"\n\"b\",\"2\"",
+    ] {
+        assert_eq!(read(&[text.as_bytes()]).unwrap(), plain, "{text:?}");
+        let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        assert_eq!(read(&[&utf16]).unwrap(), plain, "{text:?} in UTF-16");
+    }
+    let quoted = "key,value\na,\"x,\"\"y\"\"\r\nz\"\nb,\"\"\nc, d \n";
+    assert_eq!(read(&[quoted.as_bytes()]).unwrap(), pairs(&[("a", "x,\"y\"\r\nz"), ("b", ""), ("c", " d ")]));
+}
+
+#[test]
+fn what_could_be_misread_is_refused_with_its_line() {
+    for (text, says) in [
+        ("", "line 1: missing header"),
+        ("name,amount\na,1", "line 1: column \"key\" not found"),
+        ("Report of March\n\nkey,value\na,1", "line 1: column \"key\" not found"),
+        ("key,value\n\"a\nb\",1\nc,2,3", "line 4: found 3 fields for 2 columns"),
+        ("key,value\na,1\nb", "line 3: found 1 field for"),
+        ("key,value\na,1\nb,\"2\nc,3\n", "line 3: a quote is opened in this row and never closed"),
+        ("key,value\na,\"1\"x\n", "line 2: unexpected text after a closing quote"),
+        ("key,value\r\na,1\r\nb", "line 3: found 1 field for"),
+        ("key,value\n,1\n", "line 2: the key must not be empty"),
+    ] {
+        let error = read(&[text.as_bytes()]).unwrap_err();
+        assert!(error.message().starts_with(says), "{text:?}: {error}");
+    }
+    assert!(
+        read(&[b"key,value\ncaf\xe9,1"]).unwrap_err().message().contains("line 2: byte 4: invalid UTF-8")
+    );
+}
+
+/// The events and the warnings.
+fn events(mut csv: Csv, text: &str) -> Result<(Vec<String>, String)> {
+    let mut draft = Draft::new();
+    csv.push(text.as_bytes(), &mut draft)?;
+    let warnings = csv.finish(&mut draft)?.warnings.concat();
+    Ok((draft.operations().map(|(_, _, value)| String::from_utf8_lossy(value).into()).collect(), warnings))
+}
+
+#[test]
+fn a_first_row_that_may_be_an_event_is_not_lost_silently() {
+    let csv = || Csv::new(Mapping::Events, false);
+    let dated = "ann,2026-01-01\nbob,2026-01-02 09:00\n";
+    assert!(events(csv(), dated).unwrap_err().message().contains("a time in column 2. Use --no-header"));
+    let (all, warnings) = events(csv().with_first_row(FirstRow::Header), dated).unwrap();
+    assert_eq!((all.len(), warnings.as_str()), (1, ""));
+    for text in ["17,ann\n18,bob\n", "ann,login\n,\nbob,logout", "ann,login\n"] {
+        assert!(events(csv(), text).unwrap().1.contains("--no-header"), "{text}");
+    }
+    assert_eq!(events(csv(), "time,user\n2026-01-01,ann\n").unwrap().1, "");
+    let (all, warnings) = events(csv().with_first_row(FirstRow::Event), "sep=;\nann;\nann;\n").unwrap();
+    assert_eq!(all, [r#"{"column_1":"ann","column_2":""}"#; 2]);
+    assert_eq!(warnings, "");
+}
+
+#[test]
+fn events_in_utf_16_need_no_mark_and_no_latin_header() {
+    let text: Vec<u8> = "Время,Кто\r\n12:00,Анна\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let (mut csv, mut draft) = (Csv::new(Mapping::Events, false), Draft::new());
+    text.chunks(3).for_each(|piece| csv.push(piece, &mut draft).unwrap());
+    csv.finish(&mut draft).unwrap();
+    let events: Vec<_> = draft.operations().map(|(_, _, value)| value).collect();
+    assert_eq!(events, [r#"{"Время":"12:00","Кто":"Анна"}"#.as_bytes()]);
+}
+
+#[test]
+fn the_unnamed_last_column_of_event_viewer_is_kept() {
+    let text = "\u{feff}Level,Source\r\nError,Disk,\"bad block,\r\nagain\"\r\n";
+    let (all, warnings) = events(Csv::new(Mapping::Events, false), text).unwrap();
+    assert_eq!(all, [r#"{"Level":"Error","Source":"Disk","column_3":"bad block,\r\nagain"}"#]);
+    assert!(warnings.contains("column_3"));
+    // One row with an unquoted comma would put its fields under the wrong names.
+    for text in ["name,level\nDoe, Ann,1\nBob,2\n", "name,level\nBob,2\nDoe, Ann,1\n"] {
+        assert!(events(Csv::new(Mapping::Events, false), text).is_err(), "{text}");
+    }
+}
+
+#[test]
+fn lines_that_describe_the_file_and_padding_are_no_data() {
+    for text in [
+        "#TYPE System.Diagnostics.EventLogEntry\r\n\"id\",\"sum\"\r\n\"#1\",\"2,5\"\r\n",
+        "#Software: Mail Server\n#Version: 15\n#Fields: id,sum\n#1,\"2,5\"\n#Date: 2026-03-05\n#Fields: id,sum\n",
+        "id,sum\n#Software: Mail Server\n#Fields: id,sum\n#1,\"2,5\"\n",
+        "# exported in March\n# by hand\nid,sum\n#1,\"2,5\"\n",
+        "id, \"sum\"\n#1 , \"2,5\"\n",
+    ] {
+        assert_eq!(
+            events(Csv::new(Mapping::Events, false), text).unwrap().0,
+            [r##"{"id":"#1","sum":"2,5"}"##],
+            "{text}"
+        );
+    }
+    for (text, event) in [("#,id\n1, 2\n", r##"{"#":"1","id":" 2"}"##), ("#\n1\n", r##"{"#":"1"}"##)] {
+        assert_eq!(events(Csv::new(Mapping::Events, false), text).unwrap().0, [event]);
+    }
+}
+
+proptest! {
+    #[test]
+    fn rows_are_the_same_however_the_text_is_cut(
+        rows in prop::collection::vec(("[a-z\",;\n\r ]{1,6}", "[a-z\",;\n\r ]{0,6}"), 0..8),
+        cuts in prop::collection::vec(any::<prop::sample::Index>(), 0..6),
+    ) {
+        let quoted = |text: &str| format!("\"{}\"", text.replace('"', "\"\""));
+        let mut text = "key,value\n".to_owned();
+        for (key, value) in &rows {
+            text += &format!("{},{}\n", quoted(key), quoted(value));
+        }
+        let mut cuts: Vec<usize> = cuts.iter().map(|cut| cut.index(text.len())).chain([0, text.len()]).collect();
+        cuts.sort_unstable();
+        let pieces: Vec<&[u8]> = cuts.windows(2).map(|cut| &text.as_bytes()[cut[0]..cut[1]]).collect();
+        let expected: Vec<_> = rows.iter().map(|(key, value)| (key.clone().into_bytes(), value.clone().into_bytes())).collect();
+        prop_assert_eq!(read(&pieces).unwrap(), expected);
+    }
+
+    #[test]
+    fn any_text_is_read_or_refused(text in prop::collection::vec(any::<u8>(), 0..60)) {
+        let _ = read(&[b"key,value\n", &text]).is_ok();
+    }
+}

@@ -1,0 +1,139 @@
+//! The events of a file of JSON or text. Beyond what the splitter does for a request, this splits OTLP, and looks for what an import
+//! would store badly.
+
+use std::sync::LazyLock;
+
+use input::events::{
+    otlp,
+    split::{Options, Splitter},
+};
+use proof::{
+    error::{Code, Error, Result},
+    types::VALUE_BYTES_MAX,
+};
+use regex::bytes::Regex;
+use store::state::batch::Draft;
+
+use super::{
+    batch_shape::Batch,
+    decoder::{EVENT_KEY, Findings, Rules},
+};
+
+/// So many events at the start of an input are tested for being batches. The first pages of an export may be empty.
+const TESTED_EVENTS: usize = 8;
+
+/// Each record repeats its resource, so a request of OTLP expands.
+const EXPANDED_BYTES_MAX: usize = 8 * VALUE_BYTES_MAX;
+
+/// journald writes a message with colours or other control characters as an array of bytes.
+static BYTE_ARRAY: LazyLock<Option<Regex>> =
+    LazyLock::new(|| Regex::new(r#"(?-u)"MESSAGE" ?: ?\[\s*\d"#).ok());
+
+pub(super) struct Events {
+    splitter: Splitter,
+    taken: Taken,
+}
+
+/// What the splitter has given so far.
+#[derive(Default)]
+struct Taken {
+    rules: Rules,
+    count: usize,
+    /// How many more events are tested for being batches.
+    tests_left: usize,
+    batch: Option<Batch>,
+    has_otlp: bool,
+    has_split: bool,
+    has_broken_otlp: bool,
+    has_byte_array: bool,
+    warnings: Vec<String>,
+}
+
+impl Events {
+    pub(super) fn new(options: Options, rules: Rules) -> Self {
+        let is_told = rules == Rules::KeepWhole || options.envelope.is_some() || options.multiline.is_some();
+        let taken = Taken { rules, tests_left: if is_told { 0 } else { TESTED_EVENTS }, ..Taken::default() };
+        Self { splitter: Splitter::with_options(options), taken }
+    }
+
+    pub(super) fn push(&mut self, piece: &[u8], draft: &mut Draft) -> Result<()> {
+        self.splitter.push(piece, &mut |event, _| self.taken.add(event, draft))
+    }
+
+    pub(super) fn flush(&mut self, draft: &mut Draft) -> Result<()> {
+        self.splitter.flush(&mut |event, _| self.taken.add(event, draft))
+    }
+
+    pub(super) fn held_bytes(&self) -> usize {
+        self.splitter.held_bytes()
+    }
+
+    /// Takes what has been found since the last call.
+    pub(super) fn findings(&mut self) -> Findings {
+        let Self { splitter, taken } = self;
+        if taken.batch.is_some() || taken.has_otlp || taken.rules == Rules::KeepWhole {
+            splitter.mute_envelopes();
+        }
+        Findings {
+            form: if taken.has_split {
+                "the log records of OTLP requests".to_owned()
+            } else {
+                splitter.form()
+            },
+            warnings: splitter.take_warnings().into_iter().chain(taken.warnings.drain(..)).collect(),
+            batch: taken.batch.take().map(|batch| batch.advice(splitter.has_elements())),
+            differs_in_0_1_4: taken.has_split,
+        }
+    }
+
+    pub(super) fn finish(mut self, draft: &mut Draft) -> Result<Findings> {
+        self.splitter.end(&mut |event, _| self.taken.add(event, draft))?;
+        Ok(self.findings())
+    }
+}
+
+impl Taken {
+    fn add(&mut self, event: &[u8], draft: &mut Draft) -> Result<()> {
+        self.count += 1;
+        let members = event.trim_ascii_start().strip_prefix(b"{").unwrap_or_default().trim_ascii_start();
+        if members.starts_with(br#""resourceLogs""#) || members.starts_with(br#""resource_logs""#) {
+            self.has_otlp = true;
+            if self.rules == Rules::Current && self.split_otlp(event, draft)? {
+                return Ok(());
+            }
+        } else if self.tests_left > 0 {
+            self.batch = Batch::of(event);
+            self.tests_left = if self.batch.is_some() { 0 } else { self.tests_left - 1 };
+        }
+        if !self.has_byte_array && BYTE_ARRAY.as_ref().is_some_and(|array| array.is_match(members)) {
+            self.has_byte_array = true;
+            self.warnings.push(format!(
+                "event {} has its MESSAGE as an array of bytes, as journald writes text with colours. A search or an erasure by \
+                 text does not find such events: export them with journalctl -o short-iso-precise --all instead",
+                self.count
+            ));
+        }
+        draft.put(EVENT_KEY, event)
+    }
+
+    /// False, with nothing added, if the request is not valid.
+    fn split_otlp(&mut self, request: &[u8], draft: &mut Draft) -> Result<bool> {
+        let (mut is_same, mut bytes) = (false, 0);
+        let is_valid = otlp::split_json(request, &mut |event, _| {
+            (is_same, bytes) = (event == request, bytes + event.len());
+            if bytes > EXPANDED_BYTES_MAX {
+                let why = format!(
+                    "the records of one OTLP request take over {EXPANDED_BYTES_MAX} bytes: use --keep-whole"
+                );
+                return Err(Error::new(Code::TooLarge, why));
+            }
+            draft.put(EVENT_KEY, event)
+        })?;
+        self.has_split |= is_valid && !is_same;
+        if !is_valid && !std::mem::replace(&mut self.has_broken_otlp, true) {
+            self.warnings
+                .push(format!("request {} is not valid OTLP JSON, and is stored as it is", self.count));
+        }
+        Ok(is_valid)
+    }
+}

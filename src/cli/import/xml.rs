@@ -1,0 +1,163 @@
+//! Cuts the elements of one name out of XML, byte for byte, as in an export of Windows Event Viewer.
+
+use base::wire::text::{ToUtf8, without_mark};
+use memchr::{memchr, memmem};
+use proof::error::Result;
+use store::state::batch::Draft;
+
+use super::{
+    csv::malformed,
+    decoder::{EVENT_KEY, Findings},
+};
+
+/// Markup whose content is no markup, by its start and its end.
+const OPAQUE: [(&[u8], &[u8]); 3] = [(b"<!--", b"-->"), (b"<![CDATA[", b"]]>"), (b"<?", b"?>")];
+
+#[derive(Default)]
+pub(super) struct Elements {
+    name: String,
+    text: ToUtf8,
+    /// The open element, or else what is not read yet; and how much of that is read.
+    held: Vec<u8>,
+    read: usize,
+    /// How many elements of that name are open.
+    depth: usize,
+    count: u64,
+    has_other_content: bool,
+    /// Unfinished markup is read again once this much is held, so that a long one costs linear time.
+    retry_bytes: usize,
+}
+
+impl Elements {
+    pub(super) fn new(name: String) -> Self {
+        Self { name, ..Self::default() }
+    }
+
+    pub(super) fn held_bytes(&self) -> usize {
+        self.held.len()
+    }
+
+    pub(super) fn push(&mut self, piece: &[u8], draft: &mut Draft) -> Result<()> {
+        self.held.extend_from_slice(self.text.push(piece, &mut Vec::new()));
+        if self.held.len() < self.retry_bytes { Ok(()) } else { self.flush(draft) }
+    }
+
+    pub(super) fn flush(&mut self, draft: &mut Draft) -> Result<()> {
+        let mut start = 0;
+        while let Some(at) = memchr(b'<', &self.held[self.read..]).map(|offset| self.read + offset)
+            && let Some(markup) = markup(&self.held[at..])
+        {
+            let (is_closing, is_empty) = (markup[1] == b'/', markup.ends_with(b"/>"));
+            let after_name = markup[1 + usize::from(is_closing)..].strip_prefix(self.name.as_bytes());
+            let is_named =
+                matches!(after_name, Some([..=b' ' | b'/' | b'>', ..])) && (self.depth > 0 || !is_closing);
+            if self.depth == 0 {
+                self.has_other_content |= !is_blank(&self.held[self.read..at])
+                    || !is_named && is_empty
+                    || markup.starts_with(b"<![");
+                start = at;
+            }
+            self.read = at + markup.len();
+            if is_named {
+                self.depth = if is_closing { self.depth - 1 } else { self.depth + usize::from(!is_empty) };
+                if self.depth == 0 {
+                    draft.put(EVENT_KEY, &self.held[start..self.read])?;
+                    self.count += 1;
+                }
+            }
+        }
+        self.read -= self.held.drain(..if self.depth == 0 { self.read } else { start }).len();
+        self.retry_bytes = 2 * self.held.len() - self.read;
+        Ok(())
+    }
+
+    pub(super) fn finish(mut self, draft: &mut Draft) -> Result<Findings> {
+        self.flush(draft)?;
+        let Self { name, count, held, .. } = &self;
+        let has_other_content = self.has_other_content || !is_blank(held);
+        if self.depth > 0 || held.contains(&b'<') {
+            return Err(malformed(format!(
+                "the XML is truncated or invalid after event {count}: an element is never closed"
+            )));
+        }
+        if *count == 0 && has_other_content {
+            return Err(malformed(format!("the file has no XML element {name:?}: check --xml-element")));
+        }
+        let warning =
+            || format!("--xml-element stores only the elements {name:?}: other content is left out");
+        Ok(Findings::new(
+            format!("the XML elements {name:?}"),
+            Vec::from_iter(has_other_content.then(warning)),
+        ))
+    }
+}
+
+/// The tag, comment or section that a text begins with; none if its end has not come.
+fn markup(text: &[u8]) -> Option<&[u8]> {
+    if let Some((_, end)) = OPAQUE.iter().find(|(start, _)| text.starts_with(start)) {
+        return memmem::find(text, end).map(|at| &text[..at + end.len()]);
+    }
+    let mut quote = None;
+    let last = text.iter().position(|byte| {
+        match quote {
+            None if matches!(byte, b'"' | b'\'') => quote = Some(*byte),
+            Some(open) if open == *byte => quote = None,
+            _ => {}
+        }
+        quote.is_none() && *byte == b'>'
+    });
+    last.map(|last| &text[..=last])
+}
+
+fn is_blank(text: &[u8]) -> bool {
+    without_mark(text.trim_ascii()).is_empty()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{collection::vec, prelude::*, sample::select};
+
+    use super::*;
+
+    fn read(text: &[u8], piece_bytes: usize) -> Result<(Vec<String>, Vec<String>)> {
+        let (mut elements, mut draft) = (Elements::new("Event".into()), Draft::new());
+        text.chunks(piece_bytes).try_for_each(|piece| elements.push(piece, &mut draft))?;
+        let warnings = elements.finish(&mut draft)?.warnings;
+        Ok((
+            draft.operations().map(|(_, _, event)| String::from_utf8_lossy(event).into()).collect(),
+            warnings,
+        ))
+    }
+
+    #[test]
+    fn nothing_is_left_out_in_silence() {
+        assert!(read(b"<Event/><Event><System>", 9).unwrap_err().message().contains("after event 1"));
+        assert!(read(b"<event>a</event>", 9).unwrap_err().message().contains("no XML element"));
+        assert!(read(b"<Host>a</Host><Event/>", 9).unwrap().1[0].contains("left out"));
+    }
+
+    const CONTENTS: &[&str] = &[
+        "é's\r\n",
+        "<EventID>7</EventID>",
+        "<Event/>",
+        "<Event a='>'></Event >",
+        "<!-- </Event> -->",
+        "<![CDATA[<Event>]]>",
+    ];
+
+    proptest! {
+        #[test]
+        fn elements_are_the_same_however_the_text_is_cut(contents in vec(vec(select(CONTENTS), 0..4), 0..4), piece_bytes in 1..40_usize) {
+            let events = Vec::from_iter(contents.iter().map(|parts| format!("<Event xmlns=\"/>\">{}</Event>", parts.concat())));
+            let text = format!("\u{feff}<?xml version='1.0'?>\r\n<Events>{}</Events>\r\n", events.concat());
+            for bytes in [text.encode_utf16().flat_map(u16::to_le_bytes).collect(), text.into_bytes()] {
+                prop_assert_eq!(read(&bytes, piece_bytes).unwrap(), (events.clone(), Vec::new()));
+            }
+        }
+
+        #[test]
+        fn any_text_gives_only_its_own_parts(text in "(<|>|/|Event|'|!--|-->|\\?| ){0,24}") {
+            prop_assert!(read(text.as_bytes(), 3).unwrap_or_default().0.iter().all(|event| text.contains(event)));
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! Tells the zone behind a time in a line from the start of the message.
+
+use std::sync::LazyLock;
+
+use regex::bytes::{Regex, RegexBuilder};
+
+use crate::query::time_zone;
+
+/// The abbreviations that have several meanings. Any other word behind a time, such as `INFO` or `GET`, is no zone.
+const AMBIGUOUS: [&str; 16] = [
+    "ADT", "AMT", "AST", "BST", "CDT", "CST", "GST", "IDT", "IST", "MSK", "NDT", "NST", "PKT", "PST", "SST",
+    "WIB",
+];
+
+/// What may be a zone.
+static ZONE: LazyLock<Option<Regex>> = LazyLock::new(|| {
+    let utc = r"(?:UTC|GMT)(?: ?[+-]\d{1,2}(?::?\d\d)?)?";
+    let regions = "Africa|America|Antarctica|Arctic|Asia|Atlantic|Australia|Brazil|Canada|Chile|Etc|Europe|Indian|Mexico|Pacific|US";
+    let forms = [
+        r"[Zz]\b",
+        r#" Z(?:[\]",]|$)"#,
+        r" ?[+-]\d\d(?::?\d\d)?\b",
+        &format!(r"[ \t]?{utc}\b| ?\({utc}\)| ?\[UTC\]"),
+        r"\[[A-Z][a-z]+/[\w/+-]+\]",
+        &format!(r" \[?(?:{regions})/[A-Z][\w/+-]+"),
+        r" [A-Z]{3,4}\b",
+    ];
+    RegexBuilder::new(&format!("^(?:{})", forms.join("|"))).unicode(false).build().ok()
+});
+
+/// The zone that the text behind a time begins with, which may be empty, and the rest of the text.
+pub(super) fn split(text: &[u8]) -> (&[u8], &[u8]) {
+    let (found, rest) =
+        text.split_at(ZONE.as_ref().and_then(|zone| zone.find(text)).map_or(0, |zone| zone.end()));
+    let ([b'(' | b'[', zone @ ..] | zone) = found.trim_ascii_start();
+    let ([zone @ .., b')' | b']' | b'"' | b','] | zone) = zone;
+    let is_zone = !zone.iter().all(u8::is_ascii_uppercase)
+        || matches!(zone, b"Z" | b"UTC" | b"GMT")
+        || time_zone::offset_of(zone).is_some()
+        || AMBIGUOUS.iter().any(|name| name.as_bytes() == zone);
+    if is_zone { (zone, rest) } else { (&[], text) }
+}
+
+/// The length of a zone that stands between a time of day and its year. Any abbreviation there is one.
+pub(super) fn bytes_before_year(text: &[u8]) -> usize {
+    let letters = text.iter().skip(1).take_while(|byte| byte.is_ascii_uppercase()).count();
+    let abbreviation = if text.starts_with(b" ") && (3..=5).contains(&letters) { 1 + letters } else { 0 };
+    abbreviation.max(text.len() - split(text).1.len())
+}
