@@ -51,10 +51,11 @@ export async function findSpan(get, question, { sinceMs, untilMs }, nowMs) {
  * @param {number} startMs
  * @param {number} endMs
  * @param {number} bucketsMax
+ * @param {number} [stepMsMin]
  * @returns {{ buckets: Bucket[], stepMs: number }}
  */
-export function cut(startMs, endMs, bucketsMax) {
-  const least = (endMs - startMs) / bucketsMax;
+export function cut(startMs, endMs, bucketsMax, stepMsMin = 0) {
+  const least = Math.max((endMs - startMs) / bucketsMax, stepMsMin);
   const stepMs = STEPS_MS.find((step) => step >= least) ?? Math.ceil(least / DAY) * DAY;
   const offset = new Date(startMs).getTimezoneOffset() * MINUTE;
   const buckets = [];
@@ -85,22 +86,37 @@ export function ticksOf(buckets, stepMs, bucketsMin) {
  * @param {Question} question Of a log query.
  * @param {Bucket[]} buckets
  */
-export async function countInto(get, { query, view, by }, buckets) {
+export const countInto = (get, question, buckets) => countSeries(get, question, buckets, [], (at, events) => {
+  buckets[at].count += events;
+});
+
+/**
+ * Calls `add` with the events of each bucket and group.
+ *
+ * @param {Get} get
+ * @param {Question} question Of a log query.
+ * @param {Bucket[]} buckets
+ * @param {string[]} labels To group by.
+ * @param {(at: number, events: number, group: { [name: string]: string }) => void} add
+ */
+export async function countSeries(get, { query, view, by }, buckets, labels, add) {
   for (let first = 0, end = 0; first < buckets.length; first = end) {
     const stepMs = widthOf(buckets[first]);
     while (end < buckets.length && widthOf(buckets[end]) === stepMs) end += 1;
     const { body } = await get(withQuery('/api/loki/api/v1/query_range', {
-      query: `sum(count_over_time(${followedBy(query, `[${stepMs}ms]`)}))`,
+      query: `sum${labels.length > 0 ? ` by (${labels}) ` : ''}(count_over_time(${followedBy(query, `[${stepMs}ms]`)}))`,
       start: lastNanosecond(buckets[first]),
       end: lastNanosecond(buckets[end - 1]),
       step: `${stepMs}ms`,
       view,
       by,
     }));
-    for (const [seconds, count] of readJson(body).data.result[0]?.values ?? []) {
-      // A sample's time may be rounded to the millisecond, which is a whole step for a short first or last bucket.
-      const at = first + Math.round((seconds * 1_000 - buckets[first].endMs) / stepMs);
-      buckets[Math.min(Math.max(at, first), end - 1)].count += Number(count);
+    for (const { metric, values } of readJson(body).data.result) {
+      for (const [seconds, count] of values) {
+        // A sample's time may be rounded to the millisecond, which is a whole step for a short first or last bucket.
+        const at = first + Math.round((seconds * 1_000 - buckets[first].endMs) / stepMs);
+        add(Math.min(Math.max(at, first), end - 1), Number(count), metric);
+      }
     }
   }
 }

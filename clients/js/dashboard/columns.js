@@ -1,5 +1,6 @@
 /**
- * The columns of a search that names none: those that its streams' settings agree on. Without those, text lines and the events of
+ * The columns of a search that names none: the fields that it extracts from text, and the columns that its streams' settings agree
+ * on. Without those, text lines and the events of
  * several streams show stream and line, and one stream's JSON gets a guess at who did what, to what, and how it ended.
  *
  * @module
@@ -25,6 +26,8 @@ const ROLES = [
 ].map((names) => names.split(' ').map((name) => new RegExp(`^${name}$`)));
 const ROLES_MIN = 3;
 const FILLED_COLUMNS = 6;
+/** The table has a column for the time already. */
+const TIME_NAMES = ['ts', 'time', 'timestamp'];
 /** With this share of lines that are not JSON, guessed columns would only take the lines' room. */
 const TEXT_SHARE_MIN = 0.25;
 
@@ -37,8 +40,13 @@ export function defaultColumns(events, settings) {
   const lists = streams.map((stream) => settingsOf(settings, stream)?.columns ?? []);
   if (lists.length === 0) return [];
   const declared = lists.every((list) => list.join() === lists[0].join()) ? lists[0] : [];
-  if (declared.length > 0) return streams.length > 1 ? [...new Set(['stream', ...declared])] : declared;
   const contents = events.map(contentOf);
+  const extracted = [...new Set(contents.flatMap((content) => content.extracted.map(({ name }) => name)))].filter((name) => !TIME_NAMES.includes(name));
+  if (extracted.length > 0) {
+    const columns = [...(streams.length > 1 ? ['stream'] : []), ...extracted.slice(0, FILLED_COLUMNS), ...declared];
+    return [...new Set([...columns, ...(columns.length <= ROLES_MIN || contents.some((content) => isBlank(content, columns)) ? [LINE] : [])])];
+  }
+  if (declared.length > 0) return streams.length > 1 ? [...new Set(['stream', ...declared])] : declared;
   const isText = contents.filter(({ json }) => !json).length >= TEXT_SHARE_MIN * events.length;
   if (streams.length > 1) return ['stream', LINE];
   const hasSeveralSenders = events.some(({ sender }) => sender !== events[0].sender);
@@ -52,7 +60,7 @@ export function defaultColumns(events, settings) {
  * @param {string[]} columns
  */
 export const isBlank = (content, columns) =>
-  !columns.includes(LINE) && (!content.json || columns.every((column) => ['stream', 'sender'].includes(column) || content.values(column).length === 0));
+  !columns.includes(LINE) && ((!content.json && content.extracted.length === 0) || columns.every((column) => ['stream', 'sender'].includes(column) || content.values(column).length === 0));
 
 /**
  * For each field, in how many of the events each of its values is.

@@ -5,7 +5,7 @@
  */
 
 import { toBase64 } from '../src/proof/hash.js';
-import { fieldsOf, isSelectable, labelsOf, OUTER } from './fields.js';
+import { fieldsOf, isSelectable, labelOf, labelsOf, otlpElementsOf, OUTER } from './fields.js';
 import { COLUMN } from './filters.js';
 import { parseJson } from './json.js';
 import { isName, parsePath, valuesAt, valueText } from './paths.js';
@@ -23,6 +23,8 @@ import { unwrap } from './wrapped.js';
 export const LINE = '__line__';
 /** A longer event opens to its beginning, and adds nothing to the list of fields. */
 export const SHOWN_BYTES_MAX = 64 << 10;
+/** `__error__`, and the labels that `filters.js` gives to paths. */
+const HELPER_LABEL = /^__error__$|__\d+$/;
 
 /** @type {WeakMap<Preview, Content>} */
 const parsed = new WeakMap();
@@ -58,6 +60,7 @@ export class Content {
   /** The pairs, and the label that the server derives from them. */
   #taken;
   #wrapped;
+  #isOtlp;
 
   /** @param {Preview} event */
   constructor(event) {
@@ -69,7 +72,8 @@ export class Content {
     this.#wrapped = this.pushed || !settings ? undefined : unwrap(root, settings);
     /** The line and the fields around it, unless the event is all line. */
     this.inner = this.pushed ?? this.#wrapped;
-    this.pairs = this.inner?.pairs ?? [];
+    this.#isOtlp = whole.startsWith('{"resourceLogs":[');
+    this.pairs = [...(this.inner?.pairs ?? []), ...(root && this.#isOtlp ? otlpElementsOf(root) : [])];
     /** Nothing for bytes that are not text. */
     this.line = this.inner?.line ?? stored;
     this.json = this.inner ? parseJson(this.inner.line) : root;
@@ -78,6 +82,12 @@ export class Content {
     if (this.pushed) for (const { label } of this.#taken) pushedLabels.add(label);
     // The line's own `type` or `labels.app` hides the envelope's.
     for (const pair of this.pairs) if (valuesAt(this.json, parsePath(pair.name) ?? []).length > 0) pair.name = pair.label ? OUTER + pair.label : '';
+    const placeOf = (/** @type {Field} */ { name, value }) => [`${name}=`, value].map((text) => this.line?.indexOf(text) ?? 0).find((at) => at >= 0) ?? 0;
+    /** The fields that only the query's parsers of text give, in the order of the line. @type {Field[]} */
+    this.extracted = Object.entries(event.fields ?? {})
+      .filter(([name, value]) => !HELPER_LABEL.test(name) && this.#labelled(name).join() !== value)
+      .map(([name, value]) => ({ name, label: name, value }))
+      .sort((one, other) => placeOf(one) - placeOf(other));
   }
 
   /** The fields of the line, by their places in it. @returns {Map<Json, Field>} */
@@ -91,11 +101,11 @@ export class Content {
     const { stream, sender } = this.event;
     const own = Object.entries({ stream, sender }).flatMap(([name, value]) => (value ? [{ name, label: name, value }] : []));
     const inLine = [...this.lineFields.values()].filter(({ name }) => !name.startsWith('resourceLogs['));
-    return [...inLine, ...this.pairs.filter(isSelectable), ...own];
+    return [...inLine, ...[...this.extracted, ...this.pairs].filter(isSelectable), ...own];
   }
 
   /**
-   * Only a path with `[*]` has several values.
+   * Only a path with `[*]`, or an array of an OTLP event, has several values.
    *
    * @param {string} column
    * @param {import('./paths.js').Steps} [steps] The column, if it is parsed already.
@@ -109,8 +119,11 @@ export class Content {
     if (column === 'arrived') return [new Date(timestampMs).toISOString()];
     if (column === LINE) return [this.line ?? `base64:${toBase64(head)}`];
     if (column.startsWith(OUTER)) return this.#labelled(column.slice(OUTER.length));
+    const extracted = this.extracted.find(({ name }) => name === column);
+    if (extracted) return [extracted.value];
     const inLine = steps ? valuesAt(this.json, steps) : [];
     const values = (inLine.length > 0 || !steps ? inLine : valuesAt(this.#envelope, steps)).map(valueText);
+    if (values.length === 0 && this.#isOtlp && steps?.every((step) => typeof step === 'string')) return this.#labelled(labelOf(steps.join('_'), []));
     return isName(column) && !values[0] ? this.#labelled(column) : values;
   }
 

@@ -10,7 +10,7 @@ import { element, fill, iconButton, part, time } from './elements.js';
 import { isSelectable } from './fields.js';
 import { filterButton, filterLink } from './filter-controls.js';
 import { indented } from './indented.js';
-import { splitPaths } from './paths.js';
+import { splitPaths, titleOf } from './paths.js';
 import { linkTo } from './place.js';
 import { escaped, termsOf, toLogQl } from './query.js';
 import { readableKey, readableLines, readableText, readableValue } from './readable.js';
@@ -141,7 +141,7 @@ export class EventRows {
       act();
       part('events-head').children[Math.max(at, 1)]?.querySelector('button')?.focus();
     };
-    const name = column === LINE ? 'Line' : column;
+    const name = column === LINE ? 'Line' : titleOf(column);
     return element('th', { 'aria-label': name, title: name },
       ...name.split(/(?<=\.)/).flatMap((step) => [readableText(step), element('wbr')]),
       element('span', { class: 'actions' },
@@ -188,7 +188,7 @@ export class EventRows {
       return element('td', {}, element('span', { class: json ? 'excerpt dense' : 'excerpt' }, ...parts, line === '' && element('small', {}, 'empty')));
     }
     const values = content.values(column);
-    return element('td', { 'data-name': column },
+    return element('td', { 'data-name': titleOf(column) },
       ...values.slice(0, ELEMENTS_MAX).map((value) => {
         const field = content.fieldAt(column, value);
         const buttons = field ? [filterButton(field, '='), filterButton(field, '!=')] : [];
@@ -204,7 +204,8 @@ export class EventRows {
   }
 
   /** @param {Content} content */
-  #whole({ event, json, pushed, inner, pairs, lineFields }) {
+  #whole({ event, json, pushed, inner, pairs: outer, extracted, lineFields }) {
+    const pairs = [...outer, ...extracted];
     const { seq, stream, sender, timestampMs, head, valueBytes } = event;
     const isWhole = valueBytes <= SHOWN_BYTES_MAX;
     const around = linkTo('search', { stream, by: this.#search.by, columns: searchOfAddress().columns, around: seq });

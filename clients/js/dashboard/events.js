@@ -7,10 +7,11 @@
 import { readCounts } from '../src/counts.js';
 import { ScribeError, ServerError } from '../src/errors.js';
 import { readJson } from '../src/records.js';
-import { toMs } from '../src/times.js';
-import { countInto, cut, findSpan } from './buckets.js';
+import { durationMs, toMs } from '../src/times.js';
+import { countInto, cut, findSpan, lastNanosecond } from './buckets.js';
 import { beginCompletion } from './completion.js';
 import { findLinesBy } from './content.js';
+import { showCountTable } from './count-table.js';
 import { beginDownloads, offerDownload } from './download.js';
 import { element, fill, part, say } from './elements.js';
 import { whyEmpty } from './empty.js';
@@ -18,10 +19,11 @@ import { EventRows, moveInTable } from './event-rows.js';
 import { FieldList } from './field-list.js';
 import { showFilters } from './filter-controls.js';
 import { compile } from './filters.js';
+import { countGroups, groupingByField, groupingByLabels } from './groups.js';
 import { Histogram } from './histogram.js';
 import { pauseAfter, sleepVisibly } from './live.js';
 import { linkTo } from './place.js';
-import { kindOf, namedStreamsOf } from './query.js';
+import { kindOf, namedStreamsOf, partsOfMetric, selectorOf, withWindow } from './query.js';
 import { readableText } from './readable.js';
 import { beginForm, fillForm, FIRST_PAGE, goTo, offerTimes, searchOfAddress, suggestStreams } from './search-form.js';
 import { hasTimeField } from './stream-settings.js';
@@ -29,6 +31,7 @@ import { findEvents, joined, ROWS_MAX } from './tail.js';
 import { cheapColumns } from './top-values.js';
 import { count, counted, moment, timeZone } from './units.js';
 
+/** @import { Grouping } from './groups.js' */
 /** @import { Search } from './search-form.js' */
 /** @import { Server } from './server.js' */
 /** @import { Get, Question, Range, Tail } from './tail.js' */
@@ -55,7 +58,6 @@ const REREAD_PAUSE_FACTOR = 5;
 const EXPLAIN_MS_MAX = 5_000;
 const TAIL = { 'scribe-purpose': 'tail' };
 const AROUND = 20;
-const GROUPS_MAX = 1_000;
 
 const histogram = new Histogram((startMs, endMs) => goTo({ ...searchOfAddress(), since: utc(startMs), until: utc(endMs), ...FIRST_PAGE }));
 let stopper = new AbortController();
@@ -291,7 +293,8 @@ async function sampleFarEnd({ get, signal }, range) {
 async function recount(run, nowMs) {
   const { search, question, rows, fields } = run;
   const began = performance.now();
-  if (!countedRange || isFirstPage(search)) await showHistogram(run, nowMs);
+  const grouping = search.group ? groupingByField(search, rows.settings, search.group) : undefined;
+  if (!countedRange || isFirstPage(search)) await showHistogram(run, nowMs, grouping);
   await fields.count(countedRange && { search, settings: rows.settings, by: question.by, ...countedRange });
   run.signal.throwIfAborted();
   return performance.now() + Math.max(RECOUNT_PAUSE_MS, RECOUNT_PAUSE_FACTOR * (performance.now() - began));
@@ -302,15 +305,19 @@ async function recount(run, nowMs) {
  *
  * @param {Run} run
  * @param {number} nowMs
+ * @param {Grouping} [grouping]
+ * @param {number} [barMs] The width of a bar, if the range has several of them and they fit.
  */
-async function showHistogram({ search, question, times, get, signal }, nowMs) {
+async function showHistogram({ search, question, times, get, signal }, nowMs, grouping, barMs = 0) {
   try {
     const { startMs, barsEndMs, endMs } = await findSpan(get, question, times, nowMs);
-    const { buckets, stepMs } = cut(startMs, barsEndMs, histogram.bucketsMax);
+    const { buckets, stepMs } = cut(startMs, barsEndMs, histogram.bucketsMax, 2 * barMs <= barsEndMs - startMs ? barMs : 0);
     const future = { startMs: barsEndMs, endMs, count: 0 };
     await countInto(get, question, barsEndMs < endMs ? [...buckets, future] : buckets);
+    const groups = grouping ? await countGroups(get, question, grouping, buckets) : [];
     const toFuture = linkTo('search', { ...search, ...FIRST_PAGE, since: utc(Math.max(barsEndMs, nowMs)), until: utc(endMs) });
     histogram.show(buckets, stepMs, { events: future.count, link: toFuture });
+    if (grouping && groups.length > 0) histogram.split(grouping.title, groups);
     countedRange = { startMs, endMs };
   } catch (error) {
     if (signal.aborted || !(error instanceof ScribeError)) throw error;
@@ -334,29 +341,32 @@ async function showAround({ search, question, get, rows }, seq) {
   part('events-rows').querySelector('[aria-current]')?.scrollIntoView({ block: 'center' });
 }
 
-/** @param {Run} run */
-async function showCounts({ question: { query, view, by }, times, get }) {
+/**
+ * A sum is taken over the selected range, unless that has only an end. Any other metric keeps the window in its brackets.
+ *
+ * @param {Run} run
+ */
+async function showCounts(run) {
+  const { question: { query, view, by }, times, get } = run;
   /** @type {Get} */
   const getAndWarn = async (path) => {
     const answer = await get(path);
     showWarnings(readJson(answer.body).warnings ?? []);
     return answer;
   };
-  const counts = await readCounts(getAndWarn, query, { time: utc(times.untilMs), view, by });
-  const rank = (/** @type {number} */ value) => (Number.isNaN(value) ? -Infinity : value);
-  const shown = counts.sort((one, other) => rank(other.value) - rank(one.value)).slice(0, GROUPS_MAX);
-  const names = [...new Set(counts.flatMap(({ labels }) => Object.keys(labels)))].sort();
-  fill(part('events-counts'),
-    element('thead', {}, element('tr', {}, ...names.map((name) => element('th', {}, name)), element('th', { class: 'number' }, 'Value'))),
-    element('tbody', {}, ...shown.map(({ labels, value }) => element('tr', {},
-      ...names.map((name) => element('td', {}, readableText(labelOf(labels, name)))),
-      element('td', { class: 'number' }, Number.isInteger(value) ? count(value) : `${value}`),
-    ))),
-  );
-  offerDownload({ table: [[...names, 'value'], ...counts.map(({ labels, value }) => [...names.map((name) => labelOf(labels, name)), `${value}`])] });
-  part('events-counts').hidden = counts.length === 0;
-  const groups = `${shown.length < counts.length ? `The largest ${count(shown.length)} of ` : ''}${counted(counts.length, 'group')}`;
-  say(part('events-said'), `${groups}, in the query’s time window ending at ${moment(times.untilMs ?? Date.now())}`);
+  const parts = partsOfMetric(query);
+  const question = { query: parts?.log ?? '', view, by };
+  const nowMs = parts ? (await findEvents(get, { ...question, query: selectorOf(parts.log), order: 'desc' }, 1)).nowMs : Date.now();
+  const isTotal = parts?.isSum && (times.sinceMs !== undefined || times.untilMs === undefined);
+  const span = isTotal ? await findSpan(get, question, times, nowMs) : undefined;
+  const asked = span ? withWindow(query, Math.max(span.endMs - span.startMs, 1)) : query;
+  const counts = await readCounts(getAndWarn, asked, { time: span ? lastNanosecond(span) : utc(times.untilMs), view, by });
+  say(part('events-said'), `${showCountTable(counts)}, ${span
+    ? `from ${moment(span.startMs)} to ${moment(span.endMs)}: the selected range replaces the window [${parts?.window}]`
+    : `in the query’s time window ending at ${moment(times.untilMs ?? nowMs)}`}`);
+  if (!parts) return;
+  part('histogram').hidden = false;
+  await showHistogram({ ...run, question }, nowMs, parts.labels.length > 0 ? groupingByLabels(parts.log, parts.labels) : undefined, durationMs(parts.window));
 }
 
 /**
@@ -374,6 +384,7 @@ function reset(search, hasHistogram) {
   if (!countedRange) histogram.clear('Counting…');
   part('histogram').hidden = !hasHistogram;
   for (const name of ['pause', 'live', 'newest', 'oldest', 'newer', 'older']) link(name, false);
+  link('ungroup', hasHistogram && search.group !== undefined && { ...search, ...FIRST_PAGE, group: undefined });
   for (const name of ['error', 'counts']) part(`events-${name}`).hidden = true;
   part('events-running').hidden = false;
   part('events-progress').removeAttribute('value');
@@ -451,6 +462,3 @@ const utc = (ms) => (ms === undefined ? undefined : new Date(ms).toISOString());
 
 /** @param {Search} search */
 const isFirstPage = ({ from, to }) => from === undefined && to === undefined;
-
-/** @type {(labels: { [name: string]: string }, name: string) => string} */
-const labelOf = (labels, name) => (Object.hasOwn(labels, name) ? labels[name] : '');

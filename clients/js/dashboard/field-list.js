@@ -8,12 +8,15 @@
 import { ScribeError, ServerError } from '../src/errors.js';
 import { tally } from './columns.js';
 import { contentOf, filterNameOf, LINE } from './content.js';
-import { element, fill, part } from './elements.js';
+import { element, fill, iconButton, part } from './elements.js';
 import { isSelectable } from './fields.js';
 import { filterButton, filterLink } from './filter-controls.js';
-import { parsePath } from './paths.js';
+import { columnOf } from './filters.js';
+import { parsePath, titleOf } from './paths.js';
+import { linkTo } from './place.js';
+import { followedBy, textFieldsOf, toLogQl } from './query.js';
 import { readableText } from './readable.js';
-import { amend, searchOfAddress } from './search-form.js';
+import { amend, FIRST_PAGE, goTo, searchOfAddress } from './search-form.js';
 import { ROWS_MAX } from './tail.js';
 import { countValues, hasTooManyValues, ranked, VALUES_MAX } from './top-values.js';
 import { count, counted } from './units.js';
@@ -88,6 +91,17 @@ export class FieldList {
     this.#sample = [...new Map(events.map((event) => [event.seq, event])).values()];
     this.known = tally(this.#sample.map(contentOf));
     this.draw();
+    this.#offerParser();
+  }
+
+  /** Lines of text have no fields until the query has a parser. */
+  #offerParser() {
+    const search = searchOfAddress();
+    const query = toLogQl(search.q, search.stream);
+    const lines = this.#sample.map(contentOf).flatMap(({ json, line }) => (json || !line ? [] : [line]));
+    part('fields-parser').hidden = textFieldsOf(query).hasAny || 2 * lines.length <= this.#sample.length || search.around !== undefined;
+    part('fields-logfmt').hidden = !lines.some((line) => /(?:^|\s)\w+=\S/.test(line));
+    part('fields-logfmt').setAttribute('href', linkTo('search', { ...search, ...FIRST_PAGE, q: followedBy(query, '| logfmt'), stream: '' }));
   }
 
   /**
@@ -145,10 +159,12 @@ export class FieldList {
   #item(name, isOpen) {
     const title = `Show ${name} as a column`;
     const item = element('li', { 'data-field': name }, element('input', { type: 'checkbox', title, 'aria-label': title, change: () => this.#rows.toggleColumn(name) }));
-    const details = element('details', { open: isOpen }, element('summary', {}, readableText(name)), element('div', { class: 'values' }, element('small', {}, 'Counting…')));
+    const details = element('details', { open: isOpen }, element('summary', {}, readableText(titleOf(name))), element('div', { class: 'values' }, element('small', {}, 'Counting…')));
     details.addEventListener('toggle', () => this.#showValues(item));
     details.firstElementChild?.addEventListener('click', () => this.#choose(name, !details.hasAttribute('open')));
     item.append(UNCOUNTED.includes(name) ? element('span', {}, name === LINE ? 'Line' : readableText(name)) : details);
+    const graph = () => goTo({ ...searchOfAddress(), ...FIRST_PAGE, around: undefined, group: filterNameOf(name) });
+    if (!UNCOUNTED.includes(name)) item.append(iconButton('', `Graph by ${titleOf(name)}`, graph));
     return item;
   }
 
@@ -227,7 +243,8 @@ export class FieldList {
   async #count(name, closed) {
     let why = '';
     try {
-      const counts = this.#matches && (await countValues((path) => this.#get(path, closed), this.#matches, filterNameOf(name)));
+      const isJoined = this.#sample.some((event) => contentOf(event).pairs.some((pair) => pair.isElement && pair.name === name.replace(/\W/g, '_')));
+      const counts = this.#matches && (await countValues((path) => this.#get(path, closed), this.#matches, filterNameOf(name), isJoined));
       if (counts) {
         this.known.set(name, { ...this.known.get(name), counts });
         return { counts, note: '' };
@@ -261,7 +278,7 @@ export class FieldList {
 function valueItem(name, value, events, most) {
   const field = { name, value };
   const shown = value ? readableText(value.slice(0, 200)) : element('em', {}, '(none)');
-  const item = element('li', {},
+  const item = element('li', { class: searchOfAddress().filter?.map(columnOf).includes(`${name}=${value}`) && 'included' },
     isSelectable(field) ? filterLink(field, shown) : shown,
     element('span', { class: 'number' }, count(events)),
     isSelectable(field) && filterButton(field, '!='),

@@ -16,6 +16,7 @@ import { EACH, formatPath, isName, valuesAt, valueText } from './paths.js';
  * @property {string} name As a column has it: a path, or else a label.
  * @property {string} [label] What `| json` calls it.
  * @property {string} value
+ * @property {boolean} [isElement] Of an array in an OTLP event.
  *
  * @typedef {Generator<[name: string, scalar: Json]>} Named Values in the order in which `| json` sets them.
  */
@@ -84,6 +85,20 @@ export function labelsOf(root, taken) {
 }
 
 /**
+ * The elements of the attributes that are arrays, if this is an OTLP event.
+ *
+ * @param {Json} root
+ * @returns {Field[]}
+ */
+export function otlpElementsOf(root) {
+  const logs = memberOf(root, 'resourceLogs');
+  return [...new Map(logs ? otlpEvent(logs) : [])].filter(([name]) => !/^body(?:_|$)/.test(name)).flatMap(([name, node]) => listed(node, 'values').flatMap((value) => {
+    const [label, content] = [labelOf(name, []), otlpContentOf(value)];
+    return content && !isContainer(content) ? [{ name: label, label, value: valueText(content), isElement: true }] : [];
+  }));
+}
+
+/**
  * The scalars that a path leads to: of duplicate keys only the last.
  *
  * @param {Json} node
@@ -140,6 +155,8 @@ function* otlpScope(scope) {
  * @returns {Named}
  */
 function* otlpRecord(record) {
+  // First, because an attribute `event.name` overrides it.
+  for (const field of membersOf(record)) if (is(field, 'event_name') && field.token !== '""') yield ['event_name', field];
   for (const field of membersOf(record)) {
     if (is(field, 'attributes')) yield* otlpPairs(field.children, '', 0);
     if (is(field, 'body')) yield* otlpValue(field, 'body', 0);
@@ -169,7 +186,7 @@ function* otlpPairs(pairs, prefix, depth) {
  */
 function* otlpValue(value, name, depth) {
   for (const member of membersOf(value)) {
-    if (OTLP_SCALARS.some((type) => is(member, type))) yield [name, member];
+    if ([...OTLP_SCALARS, 'array_value'].some((type) => is(member, type))) yield [name, member];
     if (is(member, 'kvlist_value') && depth < OTLP_DEPTH_MAX) yield* otlpPairs(listed(member, 'values'), `${name}_`, depth + 1);
   }
 }

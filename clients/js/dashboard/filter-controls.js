@@ -6,7 +6,8 @@
 
 import { filterNameOf } from './content.js';
 import { element, fill, iconButton, part } from './elements.js';
-import { columnOf, compile, parseFilter } from './filters.js';
+import { columnOf, compile, includesValueOf, parseFilter } from './filters.js';
+import { titleOf } from './paths.js';
 import { linkTo } from './place.js';
 import { readableText } from './readable.js';
 import { FIRST_PAGE, goTo, searchOfAddress } from './search-form.js';
@@ -25,7 +26,9 @@ import { FIRST_PAGE, goTo, searchOfAddress } from './search-form.js';
 export function narrowed({ name, value }, operator) {
   const search = searchOfAddress();
   const others = (search.filter ?? []).filter((text) => ![`${name}=${value}`, `${name}!=${value}`].includes(columnOf(text)));
-  return { ...search, ...FIRST_PAGE, around: undefined, filter: [...others, filterNameOf(name) + operator + value] };
+  // Alternatives stand side by side.
+  const last = others.findLastIndex((text) => operator === '=' && includesValueOf(parseFilter(text), name));
+  return { ...search, ...FIRST_PAGE, around: undefined, filter: others.toSpliced(last < 0 ? others.length : last + 1, 0, filterNameOf(name) + operator + value) };
 }
 
 /**
@@ -59,10 +62,11 @@ export function showFilters({ filter: filters = [] }, settings) {
   const change = (/** @type {Partial<Search>} */ changes) => goTo({ ...searchOfAddress(), ...FIRST_PAGE, ...changes });
   const toBox = () => change({ q: compile({ ...searchOfAddress(), case: undefined }, { view: 'line', settings: settings() }).query, stream: '', filter: [] });
   fill(part('events-filters'),
-    ...filters.map((text) => {
+    ...filters.map((text, at) => {
       const { name = text, operator = '=', value = '' } = parseFilter(text) ?? {};
+      const isAlternative = operator === '=' && includesValueOf(parseFilter(filters[at - 1] ?? ''), name);
       return element('li', { class: operator === '=' ? 'chip' : 'chip excluded' },
-        element('span', {}, readableText(columnOf(name)), operator === '=' ? ' is ' : ' is not ', element('strong', {}, value ? readableText(value) : 'empty')),
+        element('span', {}, isAlternative && 'or ', readableText(titleOf(columnOf(name))), operator === '=' ? ' is ' : ' is not ', element('strong', {}, value ? readableText(value) : 'empty')),
         iconButton('×', `Remove the filter ${columnOf(text)}`, () => change({ filter: filters.filter((other) => other !== text) })),
       );
     }),

@@ -9,7 +9,7 @@ import { quote } from '../src/logql.js';
 import { OUTER } from './fields.js';
 import { isName, parsePath } from './paths.js';
 import { SERVICE_LABELS, SERVICE_NAME } from './pushed.js';
-import { ignoringCase, kindOf, toLogQl, withStages } from './query.js';
+import { ignoringCase, kindOf, textFieldsOf, toLogQl, withLastStages, withStages } from './query.js';
 import { lineFieldsOf } from './stream-settings.js';
 import { OTLP_BODY } from './wrapped.js';
 
@@ -43,7 +43,7 @@ const bare = (name) => (name.startsWith(OUTER) ? name.slice(OUTER.length) : colu
 
 /**
  * A filter selects what the column of its name shows: the line's field, or else the label. In LogQL the label wins, so a name that
- * may be both is read as a path, too.
+ * may be both is read as a path, too. Several included values of one field mean any of them.
  *
  * @param {Search} search
  * @param {{ view?: View, grouped?: string, isRest?: boolean, settings?: Settings[] }} [options] `grouped` is a field that a count will
@@ -60,7 +60,11 @@ export function compile(search, { view = viewOf(search), grouped = '', isRest = 
   const typed = toLogQl(search.q, search.stream);
   const lineFields = lineFieldsOf(settings, typed);
   const names = [...new Set([...filters.map(({ name }) => name), grouped])].filter(Boolean);
-  const plain = names.filter((name) => isName(bare(name)) && !LEDGER_LABELS.includes(name));
+  const { captures, hasLogfmt } = textFieldsOf(typed);
+  const isOfText = (/** @type {string} */ name) => isName(name) && !LEDGER_LABELS.includes(name) && (hasLogfmt || captures.includes(name.replace(/_extracted$/, '')));
+  // Lines of JSON may lie among those of logfmt. But `| json` sets `__error__` for text, which the user's stages may test.
+  const needsJson = (/** @type {string} */ name) => !isOfText(name) || (hasLogfmt && !typed.includes('__error__'));
+  const plain = names.filter((name) => isName(bare(name)) && !LEDGER_LABELS.includes(name) && needsJson(name));
   const outer = plain.filter((name) => name.startsWith(OUTER));
   // In the stored view, the line is parsed last, so its fields win anyway.
   const twofold = view === 'line' ? plain.filter((name) => name.startsWith(COLUMN) || (lineFields.length > 0 && isName(name))) : [];
@@ -82,18 +86,31 @@ export function compile(search, { view = viewOf(search), grouped = '', isRest = 
     ...copied.map((name) => `| label_format ${labelOf(name)}="{{.${bare(name)}}}"`),
     toInnerLine(lineFields, byName.length > 0), ...byName, ...byPath,
   ];
-  for (const { name, operator, value } of filters) {
-    stages.push(`| ${twofold.includes(name) ? twofoldTest(labelOf(name), bare(name), operator, value) : labelOf(name) + operator + quote(value)}`);
+  /** @type {string[]} */
+  const lastStages = [];
+  const testOf = (/** @type {Filter} */ { name, operator, value }) =>
+    (twofold.includes(name) ? twofoldTest(labelOf(name), bare(name), operator, value) : labelOf(name) + operator + quote(value));
+  for (const group of alternatives(filters)) {
+    const tests = group.map((filter) => (group.length > 1 && twofold.includes(filter.name) ? `(${testOf(filter)})` : testOf(filter)));
+    (group.some(({ name }) => isOfText(name)) ? lastStages : stages).push(`| ${tests.join(' or ')}`);
   }
   if (isRest) stages.push(`| ${labelOf(grouped)}=""`);
   return {
-    query: withStages(search.case ? ignoringCase(typed) : typed, stages),
+    query: withLastStages(withStages(search.case ? ignoringCase(typed) : typed, stages), lastStages),
     view,
     label: isRest ? bare(grouped) : labelOf(grouped),
     hasRest: twofold.includes(grouped),
     needless: [PUSHED_LINE, ...twofold.map(labelOf), ...[...twofold, ...outer].map(bare).filter((name) => !search.q.includes(name)).map((name) => `${name}_extracted`)],
   };
 }
+
+/** Whether a filter includes a value of this field. @type {(filter: Filter | undefined, name: string) => boolean} */
+export const includesValueOf = (filter, name) => filter?.operator === '=' && columnOf(filter.name) === columnOf(name);
+
+/** Groups of filters: an event has to pass one filter of each. @param {Filter[]} filters */
+const alternatives = (filters) => filters
+  .map((filter) => (filter.operator === '=' ? filters.filter((other) => includesValueOf(other, filter.name)) : [filter]))
+  .filter(([first], at) => first === filters[at]);
 
 /**
  * Tests one label, or another where the first is empty.

@@ -6,9 +6,11 @@
 
 import { ticksOf } from './buckets.js';
 import { element, fill, part, say } from './elements.js';
+import { readableText } from './readable.js';
 import { count, counted, duration, moment, preciseMoment } from './units.js';
 
 /** @import { Bucket } from './buckets.js' */
+/** @import { Group } from './groups.js' */
 
 /** @typedef {{ events: number, link: string }} Future The matches behind the last bar, and where they are shown. */
 
@@ -24,6 +26,8 @@ export class Histogram {
   #reading = part('histogram-reading');
   /** @type {Bucket[]} */
   #buckets = [];
+  /** @type {Group[]} */
+  #groups = [];
   #stepMs = 0;
   #summary = '';
   /** @type {{ anchor: number, cursor: number } | undefined} The ends of the selection, in either order. */
@@ -83,11 +87,44 @@ export class Histogram {
   }
 
   /**
+   * Splits the bars, and shows a legend.
+   *
+   * @param {string} title
+   * @param {Group[]} groups
+   */
+  split(title, groups) {
+    this.#groups = groups;
+    this.#summary += `, by ${title}`;
+    [...this.#bars.children].forEach((bar, at) => {
+      const total = groups.reduce((sum, { counts }) => sum + counts[at], 0) || 1;
+      let below = 0;
+      const stops = groups.map((group, index) => {
+        below += group.counts[at];
+        return `${colourOf(group, index)} 0 ${(100 * below) / total}%`;
+      });
+      /** @type {HTMLElement} */ (bar).style.setProperty('--fill', `linear-gradient(to top, ${stops})`);
+    });
+    this.#showSelection();
+  }
+
+  /** The legend counts the selected buckets, or else all. @param {Bucket[]} selected */
+  #drawLegend(selected) {
+    fill(part('histogram-legend'), ...this.#groups.map((group, index) => {
+      const { name, counts } = group;
+      const events = counts.reduce((sum, own, at) => (selected.length === 0 || selected.includes(this.#buckets[at]) ? sum + own : sum), 0);
+      const shown = name ? readableText(name.slice(0, 200)) : element('em', {}, name === '' ? '(none)' : 'Other');
+      const item = element('li', {}, shown, ' ', element('strong', {}, count(events)));
+      item.style.setProperty('--fill', colourOf(group, index));
+      return item;
+    }));
+  }
+
+  /**
    * @param {Bucket[]} buckets
    * @param {string} summary
    */
   #draw(buckets, summary) {
-    [this.#buckets, this.#summary] = [buckets, summary];
+    [this.#buckets, this.#summary, this.#groups] = [buckets, summary, []];
     const most = Math.max(...buckets.map(({ count }) => count), 0);
     const top = scaleTop(most);
     fill(part('histogram-scale'), ...(most > 0 ? [top, top / 2, 0] : []).map((events) => element('span', {}, compact.format(events))));
@@ -167,6 +204,7 @@ export class Histogram {
   #showSelection() {
     const selected = this.#selected();
     this.#buckets.forEach((bucket, at) => this.#bars.children[at].classList.toggle('selected', selected.includes(bucket)));
+    this.#drawLegend(selected);
     if (selected.length === 0) {
       say(this.#reading, this.#summary);
       return;
@@ -193,3 +231,6 @@ function scaleTop(most) {
   const unit = 10 ** Math.floor(Math.log10(Math.max(most, 1)));
   return [1, 1.2, 1.6, 2, 3, 4, 5, 6, 8, 10].map((times) => Math.round(times * unit)).find((top) => top >= most && top % 2 === 0) ?? most;
 }
+
+/** @type {(group: Group, index: number) => string} */
+const colourOf = ({ name }, index) => `var(--group-${name === undefined ? 'other' : index})`;

@@ -15,7 +15,9 @@ export const EACH = -1;
 const STEPS_MAX = 32;
 /** How many strings within each other a path steps into. */
 const STRINGS_MAX = 3;
-const STEP = /\["(.*?)"\]|\[(\d+|\*)\]|(?:^|(?!^)\.)([\p{L}\p{N}_@-]+)/gsuy;
+const STEP = /\["(.*?)"\]|\[(\d+|\*)\]|(?:^|(?!^)\.)([^.[\]",*:=!\p{Cc}]+)/gsuy;
+/** A key that is written without brackets. The server trims a path, so a space cannot be at its end. */
+const PLAIN_KEY = /^(?! )[\p{L}\p{N}_@#%/() -]+(?<! )$/u;
 
 /**
  * @param {string} path
@@ -36,10 +38,13 @@ export function formatPath(steps) {
   if (steps.length > STEPS_MAX || steps.some((step) => `${step}`.includes('"]'))) return undefined;
   const parts = steps.map((step) => {
     if (typeof step === 'number') return `[${step === EACH ? '*' : step}]`;
-    return /^[\w@-]+$/.test(step) ? `.${step}` : `["${step}"]`;
+    return PLAIN_KEY.test(step) ? `.${step}` : `["${step}"]`;
   });
   return parts.join('').replace(/^\./, '');
 }
+
+/** A column as a heading: one key needs no brackets there, unless they tell it from another column. @param {string} column */
+export const titleOf = (column) => column.replace(/^\["((?:(?!"\]).)+)"\]$/s, (path, key) => (/^[\w.@-]+$/.test(key) ? path : key));
 
 /** Splits a list of paths at its commas. @param {string} text */
 export const splitPaths = (text) => (text.match(/(?:\[".*?"\]|[^,])+/gs) ?? []).map((path) => path.trim()).filter(Boolean);

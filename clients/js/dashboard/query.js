@@ -18,6 +18,8 @@ const STAGES = /^\s*(?:\||![=~]\s*["`])/;
 const LINE_FILTERS = /\}(?:[\s#]*(?:[|!][=~]|or)\s*(?:["`]+|ip\s*\([^)]*\)))*/g;
 /** In an outline: a selector, a stage in which `=` assigns, or else a comparison with its operator and its texts. */
 const COMPARISON = /\{[^}]*\}|\|\s*(?:json|label_format)\s+\w[\w\s#,="`]*|([|!][=~]|=~?)(\s*["`]+(?:\s*or\s*(?:["`]+|ip\b))*)/g;
+/** In an outline: the window of a metric query. */
+const WINDOW = /\[[^\]]*\]/g;
 /** A word ends at a space that is not within quotes. */
 const WORD = /(?:"[^"]*"|\S)+/g;
 /** More words are a pasted line. Each would cost a filter of its own. */
@@ -110,6 +112,66 @@ export const namedStreamsOf = (query) => /\bstream\s*=~?\s*["`]\(?([\w.|-]+)\)?[
  * @param {string[]} stages
  */
 export const withStages = (query, stages) => rewritten(query, LINE_FILTERS, (text) => [text, ...stages].join(' '));
+
+/**
+ * Puts stages after the last stage of each log query, where they see the fields of its parsers.
+ *
+ * @param {string} query
+ * @param {string[]} stages
+ */
+export const withLastStages = (query, stages) => (stages.length === 0 ? query : logQueriesIn(query)
+  .reduceRight((text, { end }) => `${followedBy(text.slice(0, end).trimEnd(), stages.join(' '))} ${text.slice(end)}`.trimEnd(), query));
+
+/** Where each selector begins, and where its stages end. @param {string} query */
+function logQueriesIn(query) {
+  const shape = outline(query);
+  // The window may stand between the selector and the stages.
+  return [...shape.matchAll(/\{[^}]*\}(?:\s*\[[^\]]*\](?=\s*[|!]))?/g)].map(({ 0: selector, index: start }) => {
+    let depth = 0;
+    const stages = start + selector.length;
+    for (const { 0: token, index } of shape.slice(stages).matchAll(/[()[]|\|\s*unwrap\b/g)) {
+      depth += token === '(' ? 1 : -1;
+      if (depth < 0) return { start, end: stages + index };
+    }
+    return { start, end: query.length };
+  });
+}
+
+/**
+ * The fields that a query's parsers of text give: the captures of `pattern` and `regexp`, and with `logfmt` any.
+ *
+ * @param {string} query
+ */
+export function textFieldsOf(query) {
+  const shape = outline(query);
+  const parsers = [...shape.matchAll(/\|\s*(?:pattern|regexp)\s*["`]+/g)].map(({ 0: stage, index }) => query.slice(index, index + stage.length));
+  const captures = [...parsers.join().matchAll(/<(\w+)>/g)].map(([, name]) => name);
+  const hasLogfmt = /\|\s*logfmt\b/.test(shape);
+  return { captures, hasLogfmt, hasAny: hasLogfmt || captures.length > 0 };
+}
+
+/**
+ * The parts of a metric query with one log query and no offset.
+ *
+ * @param {string} query
+ * @returns {{ log: string, labels: string[], window: string, isSum: boolean } | undefined} If it `isSum`, the values of its windows
+ *   add up to those of a longer one.
+ */
+export function partsOfMetric(query) {
+  const [shape, [only, ...others]] = [outline(query), logQueriesIn(query)];
+  if (!only || others.length > 0) return undefined;
+  const around = `${shape.slice(0, only.start)} ${shape.slice(only.end)}`;
+  const calls = around.replace(/\b(?:by|without)\s*\([^)]*\)|\[[^\]]*\]|\|\s*unwrap[^[]*/g, '');
+  return /\boffset\b/.test(calls) ? undefined : {
+    log: rewritten(query.slice(only.start, only.end), WINDOW, () => '').trim(),
+    labels: /\bby\s*\(([^)]*)\)/.exec(around)?.[1].match(/\w+/g) ?? [],
+    window: /\[([^\]]*)\]/.exec(shape)?.[1].trim() ?? '',
+    isSum: /^(?:[\s(),#\d]|(?:count|bytes|sum)_over_time|sum|topk|bottomk|sort_desc|sort)*$/.test(calls),
+  };
+}
+
+/** A metric query with another window. @type {(query: string, windowMs: number) => string} */
+export const withWindow = (query, windowMs) => rewritten(query, WINDOW, () => `[${windowMs}ms]`);
 
 /**
  * Turns line filters and field filters into regular expressions that ignore case, as `scribe search -i` does.

@@ -48,7 +48,7 @@ export const readableText = (text) => seen(text, '');
  * @param {string} text
  */
 export const readableLines = (text) => element('bdi', { class: 'key' },
-  ...text.split(/(\n)/).flatMap((line, at) => (at % 2 ? [element('span', { class: 'break' }, line)] : partsOf(line, '\t'))));
+  ...text.split(/\r?(\n)/).flatMap((line, at) => (at % 2 ? [element('span', { class: 'break' }, line)] : partsOf(line, '\t'))));
 
 /**
  * A scalar of JSON as it was written. The style sheet begins a new line after each `\n`.
@@ -65,7 +65,7 @@ export const readableToken = (token) => element('bdi', { class: 'key' },
  */
 export function readableValue(value) {
   const text = textOf(value);
-  if (text !== undefined) return element('pre', { tabindex: '0' }, seen(text, '\n\t'));
+  if (text !== undefined) return element('pre', { tabindex: '0' }, seen(text.replaceAll('\r\n', '\n'), '\n\t'));
   const rows = [];
   for (let at = 0; at < value.length; at += ROW_BYTES) {
     const row = value.subarray(at, at + ROW_BYTES);

@@ -22,6 +22,7 @@ import { preciseMoment } from './units.js';
  * @property {'asc'} [order] Oldest first.
  * @property {string} [columns] Separated by commas.
  * @property {string[]} [top] The fields that the user has opened for their top values.
+ * @property {string} [group] The field by which the histogram is split.
  * @property {number} [from] Oldest first: only events from this position on.
  * @property {number} [to] Only events before this position.
  * @property {string} [cursor] With `to` or `from`, a later page of a search by time.
@@ -32,12 +33,12 @@ export const FIRST_PAGE = { from: undefined, to: undefined, cursor: undefined };
 
 /** @returns {Search} */
 export function searchOfAddress(query = here().query) {
-  const [q = '', stream = '', since, until, cursor, columns] = ['q', 'stream', 'since', 'until', 'cursor', 'columns'].map((name) => query.get(name) || undefined);
+  const [q = '', stream = '', since, until, cursor, columns, group] = ['q', 'stream', 'since', 'until', 'cursor', 'columns', 'group'].map((name) => query.get(name) || undefined);
   const [from, to, around] = ['from', 'to', 'around'].map((name) => numberOf(query, name));
   return {
     q: q.trim(), stream: stream.trim(), since, until, by: readBy(query.get('by')), filter: query.getAll('filter'),
     case: query.get('case') === 'ignore' ? 'ignore' : undefined, order: query.get('order') === 'asc' ? 'asc' : undefined,
-    columns, top: query.getAll('top'), from, to, cursor, around,
+    columns, group, top: query.getAll('top'), from, to, cursor, around,
   };
 }
 
@@ -87,7 +88,7 @@ export function searchOfForm() {
     ...shown, ...FIRST_PAGE, around: undefined, q, stream, since, until, by: readBy(field('by').value),
     case: field('case').checked ? 'ignore' : undefined, order: field('order').checked ? 'asc' : undefined,
     // Another stream has other fields.
-    ...(stream && shown.stream && stream !== shown.stream && { columns: undefined, top: [] }),
+    ...(stream && shown.stream && stream !== shown.stream && { columns: undefined, group: undefined, top: [] }),
   };
 }
 
@@ -151,16 +152,11 @@ export function suggestStreams(streams) {
 }
 
 function showFields() {
-  // LogQL names its own streams, and a metric query also how far back it counts.
-  const kind = kindOf(field('query').value);
+  // LogQL names its own streams.
   part('events-stream-label').hidden = !needsStream(field('query').value);
-  for (const option of part('events-range').querySelectorAll('option')) {
-    option.disabled = kind === 'metric' && (option.value === 'day' || durationMs(option.value) !== undefined);
-    if (option.disabled && option.selected) field('range').value = '';
-  }
   for (const name of ['day', 'since', 'until']) {
     // A hidden field that is half filled would keep the form from being submitted.
-    field(name).disabled = field('range').value !== (name === 'day' ? 'day' : 'custom') || (kind === 'metric' && name === 'since');
+    field(name).disabled = field('range').value !== (name === 'day' ? 'day' : 'custom');
     part(`events-${name}-label`).hidden = field(name).disabled;
   }
 }

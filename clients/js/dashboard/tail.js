@@ -6,7 +6,7 @@
 
 import { ScribeError } from '../src/errors.js';
 import { readJson, readRecord, withQuery } from '../src/records.js';
-import { selectorOf } from './query.js';
+import { selectorOf, textFieldsOf } from './query.js';
 
 /** @import { View } from '../src/logql.js' */
 
@@ -25,6 +25,7 @@ const BYTES_MAX = 16 << 20;
  * @property {string | null} sender The node's word.
  * @property {Uint8Array} head
  * @property {number} valueBytes
+ * @property {{ [name: string]: string }} [fields] What the server has extracted, if the query has a parser of text.
  *
  * @typedef {object} Tail Every matching event at the positions `[start, end)`; by time, one page of them.
  * @property {Preview[]} events Newest first.
@@ -80,8 +81,9 @@ export async function* readPages(get, range, limit, keptBytesMax) {
   let origin;
   /** @type {string[]} */
   let warnings = [];
+  const fields = textFieldsOf(range.query).hasAny ? 'true' : undefined;
   for (let rest = range; ; ) {
-    const { headers, body } = await get(withQuery('/api/v1/records', { ...rest, limit: limit(), consistency: 'stale' }));
+    const { headers, body } = await get(withQuery('/api/v1/records', { ...rest, fields, limit: limit(), consistency: 'stale' }));
     const page = readJson(body);
     const { records, end } = page;
     // Each page of a search by time covers all positions.
@@ -125,12 +127,12 @@ export function joined(newer, older) {
 }
 
 /**
- * @param {{ time?: string }} item
+ * @param {{ time?: string, fields?: Preview['fields'] }} item
  * @param {number} keptBytesMax
  * @returns {Preview}
  */
 function preview(item, keptBytesMax) {
   const { seq, keyText, timestampMs, value, claimedSender: sender } = readRecord(item, { valueIsText: true });
   const timeMs = item.time === undefined ? timestampMs : Date.parse(item.time);
-  return { seq, stream: keyText.split('/')[0], timestampMs, timeMs, sender, head: value?.slice(0, keptBytesMax) ?? new Uint8Array(), valueBytes: value?.length ?? 0 };
+  return { seq, stream: keyText.split('/')[0], timestampMs, timeMs, sender, head: value?.slice(0, keptBytesMax) ?? new Uint8Array(), valueBytes: value?.length ?? 0, fields: item.fields };
 }

@@ -7,7 +7,7 @@
 import { readCounts } from '../src/counts.js';
 import { ServerError } from '../src/errors.js';
 import { lastNanosecond } from './buckets.js';
-import { columnOf, compile, parseFilter } from './filters.js';
+import { columnOf, compile, includesValueOf, parseFilter } from './filters.js';
 import { parseJson } from './json.js';
 import { EACH, formatPath, parsePath, valuesAt, valueText } from './paths.js';
 import { followedBy, kindOf, onlyStreamOf, selectorOf, toLogQl } from './query.js';
@@ -43,14 +43,17 @@ export function cheapColumns(settings, { q, stream, filter = [] }, streams) {
 }
 
 /**
- * The number of events for each of the most frequent values. Events without the field count as `''`.
+ * The number of events for each of the most frequent values. Events without the field count as `''`. The values that the search
+ * includes of this field do not narrow it, so that the user can add another.
  *
  * @param {Get} get
  * @param {Matches} matches
  * @param {string} name As a filter has it.
+ * @param {boolean} [isJoined] Whether the field is an array of an OTLP event, which the server gives with commas.
  * @returns {Promise<Map<string, number> | undefined>} Nothing if a query cannot reach the field.
  */
-export async function countValues(get, { search, settings, by, startMs, endMs }, name) {
+export async function countValues(get, { search, settings, by, startMs, endMs }, name, isJoined = false) {
+  const filter = search.filter?.filter((text) => !includesValueOf(parseFilter(text), name));
   const steps = parsePath(name) ?? [];
   const each = steps.indexOf(EACH);
   if (each === 0) return undefined;
@@ -58,13 +61,14 @@ export async function countValues(get, { search, settings, by, startMs, endMs },
   const array = each === 1 ? `["${steps[0]}"]` : formatPath(steps.slice(0, each));
   const counts = new Map();
   for (const isRest of [false, true]) {
-    const { query, view, label, hasRest } = compile(search, { settings, grouped: each < 0 ? name : array, isRest });
+    const { query, view, label, hasRest } = compile({ ...search, filter }, { settings, grouped: each < 0 ? name : array, isRest });
     const sums = `sum by (${label}) (count_over_time(${followedBy(query, `[${endMs - startMs}ms]`)}))`;
-    const groups = await readCounts(get, each < 0 ? `topk(${VALUES_MAX}, ${sums})` : sums, { time: lastNanosecond({ endMs }), view, by });
+    const groups = await readCounts(get, each < 0 && !isJoined ? `topk(${VALUES_MAX}, ${sums})` : sums, { time: lastNanosecond({ endMs }), view, by });
     counts.delete('');
     for (const { labels, value: events } of groups) {
       const text = Object.hasOwn(labels, label) ? labels[label] : '';
-      const values = each < 0 ? [text] : valuesAt(parseJson(text), steps.slice(each)).map(valueText);
+      const plain = isJoined ? text.split(',') : [text];
+      const values = each < 0 ? plain : valuesAt(parseJson(text), steps.slice(each)).map(valueText);
       for (const value of new Set(values.length > 0 ? values : [''])) counts.set(value, (counts.get(value) ?? 0) + events);
     }
     if (!hasRest || (!counts.has('') && groups.length < VALUES_MAX)) break;
