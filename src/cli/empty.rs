@@ -177,9 +177,9 @@ impl<'a> Check<'a> {
             return Some((Some(cause), None));
         }
         let when = match own_ns {
-            Some(ns) => format!("has the time {}", Iso(ns.unsigned_abs() / 1_000_000)),
+            Some(ns) => format!("one of them has the time {}", Iso(ns.unsigned_abs() / 1_000_000)),
             None if self.selection.time_field.is_some() => return None,
-            None => format!("arrived at {}", Iso(event.timestamp_ms)),
+            None => format!("the last of them arrived at {}", Iso(event.timestamp_ms)),
         };
         // No query can try these settings.
         let hint = TimeHint::all_of(&event.value)
@@ -193,7 +193,7 @@ impl<'a> Check<'a> {
             ),
             None => "",
         };
-        Some((None, Some(format!("events match outside this period; the last of them {when}{remedy}"))))
+        Some((None, Some(format!("events match outside this period; {when}{remedy}"))))
     }
 
     /// What the search has read the event's time by; none for its arrival.
@@ -287,7 +287,7 @@ pub(super) fn options_of(hint: &TimeHint) -> String {
 }
 
 /// The text as one argument of a shell's command.
-fn shell_word(text: &str) -> String {
+pub(super) fn shell_word(text: &str) -> String {
     let text = printable(text.as_bytes(), usize::MAX);
     let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "_-.@".contains(c));
     if is_plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }

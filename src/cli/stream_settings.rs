@@ -107,7 +107,10 @@ pub(super) async fn run<W: Write>(
                 client.set_stream_settings(&pattern, &settings).await?;
                 let events = sample(client, &pattern, &table).await.unwrap_or_default();
                 let missing = missing_fields(&events, &table, (line_field.as_deref(), columns.as_deref()));
-                for warning in unreadable_time(&events, &settings).into_iter().chain(missing) {
+                let command = format!("streams set {}", empty::shell_word(&pattern));
+                let of_time = unreadable_time(&events, &settings)
+                    .map(|said| said.replace("streams set STREAM", &command));
+                for warning in of_time.into_iter().chain(missing) {
                     bar::say(&format!("warning: {}", printable(warning.as_bytes(), usize::MAX)));
                 }
             }

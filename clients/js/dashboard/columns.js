@@ -41,9 +41,9 @@ export function defaultColumns(events, settings) {
   if (lists.length === 0) return [];
   const declared = lists.every((list) => list.join() === lists[0].join()) ? lists[0] : [];
   const contents = events.map(contentOf);
-  const extracted = [...new Set(contents.flatMap((content) => content.extracted.map(({ name }) => name)))].filter((name) => !TIME_NAMES.includes(name));
+  const extracted = commonExtracted(contents);
   if (extracted.length > 0) {
-    const columns = [...(streams.length > 1 ? ['stream'] : []), ...extracted.slice(0, FILLED_COLUMNS), ...declared];
+    const columns = [...(streams.length > 1 ? ['stream'] : []), ...extracted, ...declared];
     return [...new Set([...columns, ...(columns.length <= ROLES_MIN || contents.some((content) => isBlank(content, columns)) ? [LINE] : [])])];
   }
   if (declared.length > 0) return streams.length > 1 ? [...new Set(['stream', ...declared])] : declared;
@@ -51,6 +51,15 @@ export function defaultColumns(events, settings) {
   if (streams.length > 1) return ['stream', LINE];
   const hasSeveralSenders = events.some(({ sender }) => sender !== events[0].sender);
   return [...(isText ? ['stream', LINE] : guess(contents)), ...(hasSeveralSenders ? ['sender'] : [])];
+}
+
+/** The most frequent of the fields that were extracted from text, in the order of the lines. @param {Content[]} contents */
+function commonExtracted(contents) {
+  /** @type {Map<string, number>} */
+  const counts = new Map();
+  for (const { name } of contents.flatMap((content) => content.extracted)) if (!TIME_NAMES.includes(name)) counts.set(name, (counts.get(name) ?? 0) + 1);
+  const common = new Map([...counts].sort(([, one], [, other]) => other - one).slice(0, FILLED_COLUMNS));
+  return [...counts.keys()].filter((name) => common.has(name));
 }
 
 /**

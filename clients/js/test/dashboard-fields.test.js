@@ -44,6 +44,12 @@ test('the fields of text lines are columns, filters and graphs', { skip }, async
   assert.equal((await legend(page)).at(-1), 'Other 113');
 });
 
+test('rare fields of logfmt do not take the columns', { skip }, async (t) => {
+  const { url } = await startNode(t);
+  await new Client(url).append('sys', ['user=ann', 'user=bob', 'a=1 b=1 c=1 d=1 e=1 f=1']);
+  await says(await open(t, url, { hash: hashOf({ q: '| logfmt', stream: 'sys' }) }), 'td[data-name=user]', 'ann');
+});
+
 test('the events of Windows and OpenTelemetry read well, also on a phone', { skip }, async (t) => {
   const { url } = await startNode(t);
   const roles = { key: 'user.roles', value: { arrayValue: { values: [{ stringValue: 'dev' }, { stringValue: 'ops' }] } } };

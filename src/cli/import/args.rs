@@ -44,7 +44,7 @@ pub(in crate::cli) struct ImportArgs {
     #[arg(long, value_name = "NAME", requires = "stream", conflicts_with_all = ["csv", "multiline", "envelope", "header", "no_header"])]
     #[arg(help_heading = "Events (with --stream)")]
     xml_element: Option<String>,
-    /// Store an object or a line as one event, even if it looks like a batch of events or is an OTLP request.
+    /// Store an object or a line as one event, even if it looks like a batch of events, an OTLP request or CSV.
     #[arg(long, requires = "stream", conflicts_with_all = ["envelope", "xml_element"], help_heading = "Events (with --stream)")]
     keep_whole: bool,
     /// Join lines into multi-line events: each line that matches REGEX starts a new event.

@@ -1,4 +1,4 @@
-//! Recognises, by its shape, an event that is most likely a batch of events. A ledger cannot split it later.
+//! Recognises, by its shape, an event that is most likely a batch of events or the header of a table. A ledger cannot split it later.
 
 use std::sync::LazyLock;
 
@@ -43,6 +43,8 @@ pub(super) enum Batch {
     Json(String),
     /// In the elements of this name.
     Xml(String),
+    /// In the rows below a line such as Exchange's `#Fields: date-time,client-ip`.
+    Csv,
 }
 
 impl Batch {
@@ -52,6 +54,7 @@ impl Batch {
                 array_in(&serde_json::from_slice(event).ok()?, 1).map(Self::Json)
             }
             b'<' => repeated_element(event).map(Self::Xml),
+            b'#' if event.starts_with(b"#Fields:") && event.contains(&b',') => Some(Self::Csv),
             _ => None,
         }
     }
@@ -64,10 +67,12 @@ impl Batch {
             }
             Self::Json(path) => format!("To store each by itself, use --envelope {path}"),
             Self::Xml(name) => format!("To store each by itself, use --xml-element {name}"),
+            Self::Csv => "To store each row with its fields, use --csv".to_owned(),
         };
         let what = match self {
             Self::Json(path) => format!("an object seems to be a batch of events, in its array \"{path}\""),
             Self::Xml(name) => format!("the XML seems to be a batch of events, in its elements \"{name}\""),
+            Self::Csv => "the file seems to be CSV, with its header in a #Fields line".to_owned(),
         };
         format!("{what}. {split} (or --keep-whole to store the input as it is)")
     }
@@ -151,9 +156,14 @@ mod tests {
             (r#"{"time":"2026-03-05T15:04:05Z","events":[{"ts":1772352000},{"ts":1772352001}]}"#, ""),
             (r#"{"value":[1,2]}"#, ""),
             ("<Event><EventData><Data/><Data/></EventData></Event>", ""),
+            ("#Fields: date-time,event-id", "CSV"),
+            ("#Fields: date time s-ip", ""),
             ("<34>Mar  5 15:04:05 web su: failed", ""),
         ] {
-            let found = Batch::of(event.as_bytes()).map(|(Batch::Json(name) | Batch::Xml(name))| name);
+            let found = Batch::of(event.as_bytes()).map(|batch| match batch {
+                Batch::Json(name) | Batch::Xml(name) => name,
+                Batch::Csv => "CSV".to_owned(),
+            });
             assert_eq!(found.unwrap_or_default(), expected, "{event}");
         }
     }

@@ -230,6 +230,8 @@ impl Advisor {
         };
         let parser = field.parsers.first().unwrap_or(&"json");
         let is_derived = name == DETECTED_LEVEL || sample.otlp_stream.is_some();
+        // The sample's query has no grouping, so its result lacks the metadata that only `by` or `unwrap` names.
+        let is_of_otlp = sample.otlp_stream.is_some() && used.test.is_none() && !name.starts_with("body");
         if *is_in_selector && !field.is_label {
             let stage = if field.is_metadata { String::new() } else { format!("| {parser} ") };
             Some(format!(
@@ -239,7 +241,7 @@ impl Advisor {
             || is_renamed
             || is_of_push
             || (*is_parsed || is_line && is_derived) && field.is_in_result
-            || is_line && (field.is_label || field.is_metadata)
+            || is_line && (field.is_label || field.is_metadata || is_of_otlp)
         {
             similar_value(used, field).filter(|_| self.is_empty)
         } else if !is_line && sample.has_pushed {

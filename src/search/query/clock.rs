@@ -31,7 +31,7 @@ impl Unreadable {
     pub fn warning(&self, are_left_out: bool) -> Option<String> {
         let (seq, value, flaw) = self.example.as_ref()?;
         let fate = if are_left_out { "are left out" } else { "take their time of arrival" };
-        let cause = flaw.describe(value);
+        let cause = flaw.describe(value, are_left_out);
         Some(format!("events without a readable time {fate}: the event at position {seq} {cause}"))
     }
 }

@@ -352,7 +352,10 @@ fn a_likely_batch_is_refused_before_the_first_write_to_a_stream() {
     let page = |n| format!(r#"{{"value":[{{"n":{n}}}]}}"#);
     it.write("a.xml", "<?xml version='1.0'?>\n<Events><Event>1\n</Event><Event>2</Event></Events>");
     (1..=4).for_each(|n| it.write(&format!("{n}.json"), page(n)));
-    for (file, flag) in [("1.json", "--envelope value"), ("a.xml", "--xml-element Event")] {
+    it.write("tracking.log", "#Software: Exchange\n#Fields: event-id,sender\nSEND,ann\n");
+    for (file, flag) in
+        [("1.json", "--envelope value"), ("a.xml", "--xml-element Event"), ("tracking.log", "--csv")]
+    {
         let said = it.run(file, 2);
         assert!(said.contains(flag) && said.contains("--keep-whole") && it.values().is_empty(), "{said}");
     }
@@ -364,6 +367,7 @@ fn a_likely_batch_is_refused_before_the_first_write_to_a_stream() {
     assert!(!it.adds("4.json --keep-whole", &[&page(4)]).contains("warning"));
     it.adds("1.json --envelope value", &[r#"{"n":1}"#]);
     it.adds("a.xml --xml-element Event", &["<Event>1\n</Event>", "<Event>2</Event>"]);
+    it.adds("tracking.log --csv", &[r#"{"event-id":"SEND","sender":"ann"}"#]);
     it.write("journal.json", r#"{"MESSAGE":[27,91]}"#);
     assert!(it.run("journal.json", 0).contains("array of bytes"));
 }

@@ -198,6 +198,6 @@ fn an_empty_answer_names_a_cause_only_if_the_changed_search_finds_something() {
     site.scribe(&["streams", "set", "audit", "--time-field", "time"], 0);
     assert!(
         said(&["Ann", "--until", "2026-03-01"])
-            .ends_with("the last of them has the time 2026-03-01T09:00:00.000Z")
+            .ends_with("one of them has the time 2026-03-01T09:00:00.000Z")
     );
 }

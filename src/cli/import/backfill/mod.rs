@@ -169,7 +169,7 @@ async fn check_batches(
     for (name, advice) in doubts {
         warnings.add(
             &name,
-            &format!("{advice}. This run stores the batches whole, so splitting them later needs --again"),
+            &format!("{advice}. This run stores the input as it is, so another form later needs --again"),
         );
     }
     Ok(())

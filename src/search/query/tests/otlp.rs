@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{event, log};
-use crate::query::{Columns, TimeField};
+use crate::query::{Columns, Query, TimeField};
 
 fn stored(record: &Value) -> Vec<u8> {
     json!({"resourceLogs": [{"scopeLogs": [{"logRecords": [record]}]}]}).to_string().into()
@@ -56,4 +56,15 @@ fn a_record_has_its_timestamp_or_else_its_observed_time() {
         assert_eq!(time(path, json!({"observed_time_unix_nano": observed})), observed);
     }
     assert_eq!(time("event.created", json!({"attributes": [text("event.created", own)]})), own);
+}
+
+#[test]
+fn a_count_by_metadata_needs_no_parser() {
+    let line = stored(&json!({"eventName": "login", "attributes": [text("user.name", "ann")]}));
+    let query =
+        Query::parse("sum by (event_name, user_name) (count_over_time({stream=`audit`} [1d]))").unwrap();
+    let advisor = query.advisor(false).unwrap();
+    let mut sample = advisor.sample();
+    sample.add([event(&line)].into_iter());
+    assert_eq!(advisor.warnings(&sample), [""; 0]);
 }

@@ -5,7 +5,7 @@ use proof::time::parse_time_ns;
 use proptest::{prelude::*, sample::select};
 
 use super::pushed;
-use crate::query::{StreamSettings, Unreadable};
+use crate::query::{StreamSettings, TimeField, Unreadable};
 
 /// 5 March 2026 at 15:04:05 in Berlin.
 const WRITTEN_SECS: i64 = 1_772_719_445;
@@ -202,6 +202,14 @@ fn a_wrong_setting_and_a_partial_time_are_named() {
     ] {
         assert!(read(line, "zone month-first").unwrap_err().contains(cause), "{line}");
     }
+}
+
+#[test]
+fn the_time_field_of_a_query_is_told_to_move_to_the_stream() {
+    let mut field = TimeField::parse("__line__").unwrap().in_zone(Some("UTC")).unwrap();
+    assert_eq!(field.time_ns(b"3/5/2026 3:04:05 PM"), None);
+    let warning = Unreadable::of(0, &field).warning(true).unwrap();
+    assert!(warning.contains("set STREAM --time-field PATH --time-zone ZONE --date-order"), "{warning}");
 }
 
 #[test]

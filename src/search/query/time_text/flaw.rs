@@ -63,8 +63,8 @@ impl Flaw {
         matches!(self, Self::Needs(_) | Self::Abbreviation { .. } | Self::UnknownZone | Self::OtherDateOrder)
     }
 
-    /// What an event with this value in its field does wrong.
-    pub fn describe(self, value: &str) -> String {
+    /// What an event with this value in its field does wrong. The field is a stream's, unless it `is_of_query`.
+    pub fn describe(self, value: &str, is_of_query: bool) -> String {
         let cause = match self {
             Self::Missing => return "lacks the field".to_owned(),
             Self::NoneInLine => return "has no date with a time of day in its text".to_owned(),
@@ -79,7 +79,13 @@ impl Flaw {
                     }
                     _ => "either the day or the month could come first",
                 };
-                &format!("{cause}: run scribe streams set STREAM{}", needed.options())
+                let (remedy, options) = if is_of_query {
+                    let options = NeededSettings { time_zone: true, ..needed }.options();
+                    ("instead of a time field in the query, run", format!(" --time-field PATH{options}"))
+                } else {
+                    ("run", needed.options())
+                };
+                &format!("{cause}: {remedy} scribe streams set STREAM{options}")
             }
             Self::Needs(_) => "a time without a zone needs time_zone, or --time-zone",
             Self::Abbreviation { is_zone_set: false } => {
