@@ -129,7 +129,7 @@ fn compare_generated(mut runner: TestRunner, bug: Bug) -> Result<(), String> {
                 TimeField::parse(&if wrapping == 2 { format!("data.{column}") } else { column.clone() })
                     .unwrap();
             prop_assert!(
-                time.read(&stored).is_some() && time.last_value() == *value,
+                time.read(&stored, 0).is_some() && time.last_value() == *value,
                 "the time field {}",
                 column
             );
