@@ -352,8 +352,13 @@ fn formats_and_proofs_do_no_io() {
     ];
     // The engine has a module `retention`, too, which carries out these rules.
     let files = pure.into_iter().flat_map(files_of).chain(source_files(&src().join("proof/retention")));
-    // The tests of columns and of names read a sample of real events.
-    let exempt = ["evidence/directory.rs", "piece_filter/columns/tests.rs", "query/tests/names.rs"];
+    // The tests of columns and of names read a sample of real events. A line of Windows in `sources.rs` has `SystemTime`.
+    let exempt = [
+        "evidence/directory.rs",
+        "piece_filter/columns/tests.rs",
+        "query/tests/names.rs",
+        "query/tests/sources.rs",
+    ];
     for file in files.filter(|file| !exempt.iter().any(|end| file.ends_with(end))) {
         let used = impurities(&fs::read_to_string(&file).unwrap());
         assert!(used.is_empty(), "{} uses {used:?}: this module is pure", file.display());

@@ -146,7 +146,7 @@ fn an_otlp_event_gives_its_record_and_attributes() {
         {"value":{"doubleValue":2.5},"key":"n"},{"key":"list","value":{"arrayValue":{"values":[{"intValue":1}]}}},
         {"key":"seq","value":{"boolValue":true}},{"key":"none"},
         {"key":"user","value":{"kvlistValue":{"values":[{"key":"id","value":{"intValue":7}}]}}}]}]}]}]}"#;
-    let all = r#"body=a "b" n=2.5 scope_name=lib seq_extracted=true service_name=shop severity_text=WARN span_id=cd trace_id=ab01 user_id=7"#;
+    let all = r#"body=a "b" list=1 n=2.5 scope_name=lib seq_extracted=true service_name=shop severity_text=WARN span_id=cd trace_id=ab01 user_id=7"#;
     assert_eq!(labels("| json", line), all);
     assert!(matches(r#"| json | service_name="shop" user_id=7 body=~"a.*""#, line));
     assert_eq!(labels("| json", &line[..line.len() - 1]), format!("__error__=JSONParserErr {all}"));

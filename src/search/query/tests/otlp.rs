@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{event, log};
-use crate::query::{Columns, Query, TimeField};
+use crate::query::{Columns, Query, TimeField, View};
 
 fn stored(record: &Value) -> Vec<u8> {
     json!({"resourceLogs": [{"scopeLogs": [{"logRecords": [record]}]}]}).to_string().into()
@@ -26,7 +26,11 @@ fn the_name_and_arrays_are_fields() {
         ("| json r=`user.roles` | r!=`7`", [false, true]),
     ] {
         assert_eq!(
-            [&named, &renamed].map(|line| log(stages).matcher().matches(&event(line)).unwrap()),
+            [&named, &renamed].map(|line| log(stages)
+                .with_view(View::Line)
+                .matcher()
+                .matches(&event(line))
+                .unwrap()),
             expected,
             "{stages}"
         );
@@ -63,7 +67,7 @@ fn a_count_by_metadata_needs_no_parser() {
     let line = stored(&json!({"eventName": "login", "attributes": [text("user.name", "ann")]}));
     let query =
         Query::parse("sum by (event_name, user_name) (count_over_time({stream=`audit`} [1d]))").unwrap();
-    let advisor = query.advisor(false).unwrap();
+    let advisor = query.with_view(View::Line).advisor(false).unwrap();
     let mut sample = advisor.sample();
     sample.add([event(&line)].into_iter());
     assert_eq!(advisor.warnings(&sample), [""; 0]);
