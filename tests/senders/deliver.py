@@ -85,12 +85,17 @@ def check_export(sender: Sender) -> list[tuple[int, str, str]]:
     """Finds every event in the Parquet export. Returns the position, message and own time of each record."""
     export = sender.home / "events.parquet"
     sender.cluster.scribe("export", "--records", "--stream", sender.name, export)
+    times = [f"$.{sender.setting('--time-field')}"] * 2
+    if times[0] == "$.timeUnixNano":
+        record = "$.resourceLogs[0].scopeLogs[0].logRecords[0]"
+        times = [f"{record}.timeUnixNano", f"{record}.observedTimeUnixNano"]
     found = query(
         "SELECT (seq, CASE WHEN json_valid(text) THEN text ->> 'message' ELSE text END, own_time) "
-        "FROM (SELECT seq, json_extract_string(value, ?) AS text, json_extract_string(value, ?) AS own_time "
+        "FROM (SELECT seq, json_extract_string(value, ?) AS text, "
+        "coalesce(nullif(json_extract_string(value, ?), '0'), json_extract_string(value, ?)) AS own_time "
         "FROM read_parquet(?))",
         sender.message_path,
-        f"$.{sender.setting('--time-field')}",
+        *times,
         export,
     )
     missing = sorted(set(sender.sent) - {message for _, message, _ in found})
