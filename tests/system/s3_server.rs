@@ -139,7 +139,7 @@ pub type Happens = Arc<dyn Fn() + Send + Sync>;
 #[derive(Default)]
 struct Plan {
     /// Method, fault, how many of them still.
-    armed: Vec<(Method, Fault, u64)>,
+    armed: Vec<(Method, &'static str, Fault, u64)>,
     fired: BTreeMap<Fault, u64>,
     requests: u64,
     /// The method and the path of each request.
@@ -328,7 +328,12 @@ impl Server {
     }
 
     pub fn arm(&self, method: Method, fault: Fault, times: u64) {
-        self.plan.lock().unwrap().armed.push((method, fault, times));
+        self.arm_in("", method, fault, times);
+    }
+
+    /// Only for requests whose path has this part.
+    pub fn arm_in(&self, part: &'static str, method: Method, fault: Fault, times: u64) {
+        self.plan.lock().unwrap().armed.push((method, part, fault, times));
     }
 
     /// Lets all requests behind the next `after` be lost, and the answer to the last of those too, if `untold`.
@@ -385,12 +390,13 @@ async fn answer(
         }
         let dead = plan.dead_from.is_some_and(|from| plan.requests > from);
         let untold = plan.dies_untold && plan.dead_from == Some(plan.requests);
-        let armed =
-            plan.armed.iter_mut().find(|(method, _, times)| *method == request.method() && *times > 0);
+        let armed = plan.armed.iter_mut().find(|(method, part, _, times)| {
+            *method == request.method() && request.uri().path().contains(*part) && *times > 0
+        });
         let fault = match armed {
             _ if dead => Some(Fault::LostRequest),
             _ if untold => Some(Fault::LostReply),
-            Some((_, fault, times)) => {
+            Some((_, _, fault, times)) => {
                 *times -= 1;
                 Some(*fault)
             }

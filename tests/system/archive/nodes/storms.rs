@@ -74,6 +74,11 @@ fn whatever_the_store_does_the_archive_is_right_and_goes_on_by_itself() {
                 wait_until("it has recovered", is_ok);
             }
         }
+        // Requests overlap, so the flips above may all have hit the marker.
+        server.arm_in("/segments/", Method::GET, Fault::Flip, u64::MAX);
+        wait_state(&node, "broken");
+        server.revive();
+        wait_until("it has recovered", is_ok);
         for method in [Method::PUT, Method::GET] {
             let before = server.fired(Fault::Hang);
             server.arm(method, Fault::Hang, 1);
