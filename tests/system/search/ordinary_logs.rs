@@ -131,7 +131,7 @@ fn a_users_day_is_found_in_nginx_postgresql_and_dotted_json() {
             (count.to_owned(), String::new())
         );
         let since = ["search", "--stream", stream, "--since", "2026-03-03", "--count"];
-        site.says(&since, 0, &format!("Run scribe streams set {stream} --time-field {hint},"));
+        site.says(&since, 0, &format!("Run scribe streams set {stream} --time-field {hint}. "));
         assert_eq!(site.scribe(&[&since[..], &["--arrival"]].concat(), 0).1, "");
         assert_eq!(site.scribe(&["streams", "set", stream, "--time-field", field], 0).1, "");
         assert_eq!(site.scribe(&question, 0), (count.to_owned(), String::new()));
