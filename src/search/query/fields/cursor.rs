@@ -7,7 +7,7 @@ use base::wire::json::plain_bytes;
 use smallvec::SmallVec;
 
 use super::Raw;
-use crate::query::escapes::escape;
+use crate::query::escapes::{escape, find_pair};
 
 #[derive(Clone)]
 pub(super) struct Cursor<'a> {
@@ -187,6 +187,11 @@ fn after_escaped_string(mut rest: &[u8]) -> Option<(&[u8], bool)> {
     loop {
         match rest.first()? {
             b'"' => return Some((&rest[1..], has_flaw)),
+            // JSON in a string has an escaped quote every few bytes, so these are skipped together.
+            b'\\' if rest.get(1) == Some(&b'"') => {
+                let at = find_pair(rest, |first, second| (first == b'\\') ^ (second == b'"') | (first < b' '))?;
+                rest = &rest[at + usize::from(rest[at] == b'"')..];
+            }
             b'\\' if let Some((_, len)) = escape(rest) => rest = &rest[len..],
             _ => (rest, has_flaw) = (&rest[1..], true),
         }
@@ -208,4 +213,26 @@ fn after_number(text: &[u8]) -> Option<&[u8]> {
 fn after_digits(text: &[u8]) -> Option<&[u8]> {
     let count = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
     (count > 0).then(|| &text[count..])
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn a_string_ends_at_its_first_quote_that_is_not_escaped(
+            parts in prop::collection::vec(prop::sample::select(&["\\\"", "\\\"", "abcdefg", "\\", "\"", "\n", "n"][..]), 0..40)
+        ) {
+            let (text, mut at, mut has_flaw) = (parts.concat().into_bytes(), 0, false);
+            while text.get(at).is_some_and(|byte| *byte != b'"') {
+                let len = escape(&text[at..]).filter(|_| text[at] == b'\\').map(|(_, len)| len);
+                has_flaw |= len.is_none() && matches!(text[at], b'\\' | b'\n');
+                at += len.unwrap_or(1);
+            }
+            prop_assert_eq!(after_escaped_string(&text), text.get(at + 1..).map(|rest| (rest, has_flaw)));
+        }
+    }
 }
