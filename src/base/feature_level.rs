@@ -16,4 +16,5 @@
 /// | 10 | packed entries in the log: `LEVEL_PACKED`; a follower says where its log ends: `HINT_LEVEL` |
 /// | 11 | stubs of version 3, and editions without idempotency outcomes: `LEVEL_DROPPED_IDEMPOTENCY`; search filters of version 4 in the archive; `LEVEL_TIME_IN_LINE` |
 /// | 12 | search filters of version 5 in the archive; `LEVEL_DATES` |
-pub const FEATURE_LEVEL: u32 = 12;
+/// | 13 | tables in members' segment files: `LEVEL_TABLES` |
+pub const FEATURE_LEVEL: u32 = 13;

@@ -4,6 +4,7 @@
 //! Formats of files belong to `store`, the way of a write to `replication`, and the protocols of clients to `server`.
 
 pub mod archiver;
+pub mod conversion;
 pub mod crypto;
 pub mod ledger;
 pub mod membership;

@@ -13,6 +13,7 @@ mod senders;
 mod stored;
 mod stubs;
 mod surface;
+mod tables;
 mod times;
 mod types;
 

@@ -24,13 +24,24 @@ pub use self::{
 /// # Errors
 /// [`Code::Internal`] when the work panicked, or there is no thread to be had.
 pub async fn behind_others<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+    at_priority(Priority::Low, work).await
+}
+
+/// As [`behind_others`], at any priority.
+///
+/// # Errors
+/// As [`behind_others`].
+pub async fn at_priority<T: Send + 'static>(
+    priority: Priority,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T> {
     let flavor = Handle::try_current().map(|runtime| runtime.runtime_flavor());
     if flavor.is_ok_and(|flavor| flavor != RuntimeFlavor::MultiThread) {
         return Ok(work());
     }
     let (tell, told) = oneshot::channel();
     let thread = std::thread::Builder::new().name("behind".into()).spawn(move || {
-        give_way_to_others(Priority::Low);
+        give_way_to_others(priority);
         // The caller may have stopped waiting.
         drop(tell.send(work()));
     });
@@ -70,6 +81,12 @@ pub fn give_way_to_others(priority: Priority) {
     let _ = rustix::process::setpriority_process(None, nice);
     #[cfg(not(target_os = "linux"))]
     let _ = nice;
+}
+
+/// The CPU time that the calling thread has used.
+#[must_use]
+pub fn cpu_time() -> Duration {
+    Duration::try_from(rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime)).unwrap_or_default()
 }
 
 /// Lets a thread of its own rest, so that what it does is spread over more time.

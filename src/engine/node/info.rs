@@ -53,6 +53,7 @@ use tokio::time::Instant;
 
 use super::{Identity, last_backup::LastBackup, stalls::REPLICATION_STALLED};
 use crate::{
+    conversion::Conversion,
     read::{KeyProofs, LiveKeys},
     witness::{Standing, Witnesses},
 };
@@ -70,6 +71,8 @@ pub struct NodeInfo {
     pub identity: Identity,
     /// Name of its configuration profile.
     pub profile: String,
+    /// Stores its segments as tables.
+    pub conversion: Arc<Conversion>,
     pub(super) consensus: Consensus,
     pub(super) state: Arc<State>,
     pub(super) wal: Wal,

@@ -18,7 +18,7 @@ use replication::transfer::install::Incoming;
 use store::{
     archive::{ObjectRef, fetched, writer::Writer},
     sealed::{ListedSegment, Sealed, search::Build},
-    segment::{BlockCache, Idempotency, Segment, ToRemove},
+    segment::{BlockCache, Idempotency, Segment, ToRemove, partial_name, remove},
     state::idempotency_window::IdempotencyWindow,
 };
 
@@ -211,6 +211,8 @@ impl Rewriter {
         idempotency: Idempotency,
     ) -> Result<()> {
         let (sealed, id) = (self.sealed().clone(), listed.summary().id());
+        // A conversion may have failed to remove it.
+        remove(&**sealed.io(), &sealed.dir().join(partial_name(id)))?;
         let (incoming, _) = self
             .retainer
             .read(|| Incoming::stub(sealed.io(), sealed.dir(), &copy, &object, idempotency))

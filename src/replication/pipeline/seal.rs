@@ -63,6 +63,17 @@ pub struct Seal {
     signer: Option<SealSigner>,
 }
 
+/// How segments are stored, as `storage.compression` says.
+#[must_use]
+pub const fn packing_of(compression: Compression) -> Packing {
+    match compression {
+        Compression::Best => Packing::Best,
+        Compression::Off => Packing::None,
+        // `Fast`, the default.
+        _ => Packing::Fast,
+    }
+}
+
 impl Seal {
     /// Seals what `state` has closed, `tree` has proven and `wal` has on disk, tells `boundaries` and wakes `index`.
     #[must_use]
@@ -91,13 +102,7 @@ impl Seal {
     /// Compresses segments as `storage.compression` says.
     #[must_use]
     pub fn compressing(self, compression: Compression) -> Self {
-        let packing = match compression {
-            Compression::Best => Packing::Best,
-            Compression::Off => Packing::None,
-            // `Fast`, the default.
-            _ => Packing::Fast,
-        };
-        Self { packing, ..self }
+        Self { packing: packing_of(compression), ..self }
     }
 
     pub(super) fn signing(self, signer: Option<SealSigner>) -> Self {

@@ -71,6 +71,12 @@ pub struct Sabotage {
     pub trust_cut_zones: Planted,
     /// A lane of a search that ends early is taken to have read its whole piece.
     pub skip_rest_of_lane: Planted,
+    /// A count from a table leaves the events' own times out of its slim events.
+    pub slim_without_times: Planted,
+    /// A conversion installs what it has read before it had the file's lock.
+    pub convert_stale_file: Planted,
+    /// No bug: segments are converted also where that is not worth it, so that a small ledger has tables.
+    pub eager_tables: Planted,
     /// No bug: every search uses lanes at once, with small pieces, so that a small ledger tries them.
     pub tiny_lanes: Planted,
 }

@@ -425,7 +425,7 @@ impl Fetcher {
         let FetchOptions { part_bytes, bytes_per_sec, skip_verification, .. } = self.options;
         let filled = match origin {
             Origin::Leader(leader) => {
-                let download = Download {
+                let mut download = Download {
                     from: self.peer(leader),
                     id,
                     file_bytes: listed.file_bytes,
@@ -433,6 +433,7 @@ impl Fetcher {
                     bytes_per_sec,
                     on_part: &|bytes| self.progress.add(bytes),
                 };
+                download.follow_conversion().await;
                 download.write_to(&*incoming.file, &incoming.path).await
             }
             Origin::Archive(archive) => archive.fetch(id, &listed.digest, incoming.file.clone()).await,

@@ -96,12 +96,31 @@ impl<'a> Download<'a> {
         Self { from, id, file_bytes, part_bytes: PART_BYTES, bytes_per_sec: u64::MAX, on_part: &|_| () }
     }
 
-    /// Writes the whole file. Syncs now and then, because one large sync would hold up the log.
+    /// Writes the whole file. The member opens it anew for each part, and may have converted it since it was listed. That always
+    /// changes its size, and the download then begins again.
     ///
     /// # Errors
     /// [`Code::Unavailable`] when the member does not answer, [`Code::Malformed`] for a wrong answer, and those of the file.
-    pub async fn write_to(self, file: &dyn File, path: &Path) -> Result<()> {
-        let Self { from, id, file_bytes, part_bytes, bytes_per_sec, on_part } = self;
+    pub async fn write_to(mut self, file: &dyn File, path: &Path) -> Result<()> {
+        let written = self.write_parts(file, path).await;
+        if !self.follow_conversion().await {
+            return written;
+        }
+        file.set_len(0).map_err(|error| Error::io(format!("writing {}", path.display()), &error))?;
+        self.write_parts(file, path).await
+    }
+
+    /// Takes the size that the member's file has now, and says whether that has changed.
+    pub async fn follow_conversion(&mut self) -> bool {
+        let Ok(Listed { file_bytes, .. }) = look_up(self.from, self.id).await else { return false };
+        // The room for the file was checked by the first size.
+        file_bytes <= self.file_bytes.saturating_mul(2)
+            && std::mem::replace(&mut self.file_bytes, file_bytes) != file_bytes
+    }
+
+    /// Syncs now and then, because one large sync would hold up the log.
+    async fn write_parts(&self, file: &dyn File, path: &Path) -> Result<()> {
+        let Self { from, id, file_bytes, part_bytes, bytes_per_sec, on_part } = *self;
         let pace = Pace::new(bytes_per_sec);
         let (mut next, mut step, mut asked, mut unsynced) =
             (0, part_bytes.min(FIRST_PART_BYTES), VecDeque::new(), 0);

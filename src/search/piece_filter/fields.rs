@@ -2,7 +2,8 @@
 //!
 //! A field ends behind a comma, where no word or escape goes on, so its pieces do not depend on its neighbours.
 
-use super::pieces::{CHUNK_BYTES, top_bits};
+use super::pieces::CHUNK_BYTES;
+use crate::bits::places_of;
 
 const SHORT_SLOTS: usize = 1 << 11;
 const LONG_SLOTS: usize = 1 << 9;
@@ -36,7 +37,7 @@ impl<'a> SeenFields<'a> {
         for at in (0..line.len()).step_by(CHUNK_BYTES) {
             // The last chunk overlaps the one before it.
             let Some(chunk) = line[at..].first_chunk::<CHUNK_BYTES>().or(line.last_chunk()) else { break };
-            let mut commas = commas(chunk) >> (at + CHUNK_BYTES).saturating_sub(line.len());
+            let mut commas = places_of(b',', chunk) >> (at + CHUNK_BYTES).saturating_sub(line.len());
             while commas != 0 {
                 let end = at + commas.trailing_zeros() as usize + 1;
                 commas &= commas - 1;
@@ -89,11 +90,4 @@ fn word(bytes: &[u8], at: usize) -> u64 {
 fn slot([a, b, c]: [u64; 3], slots: usize) -> usize {
     let mixed = a ^ b.rotate_left(21) ^ c.rotate_left(37);
     (mixed.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (u64::BITS - slots.ilog2())) as usize
-}
-
-#[inline]
-fn commas(chunk: &[u8; CHUNK_BYTES]) -> u64 {
-    let mut marks = [0; CHUNK_BYTES];
-    marks.iter_mut().zip(chunk).for_each(|(mark, byte)| *mark = u8::from(*byte == b',').wrapping_neg());
-    top_bits(&marks)
 }

@@ -2,6 +2,8 @@
 //!
 //! A word is a run of letters, digits, `_`, `.` and bytes above 127. It is cut into pieces of 8 bytes from its start.
 
+use crate::bits::top_bits;
+
 pub(super) const PIECE_BYTES: usize = 8;
 
 /// The words of 64 bits in a span's filter.
@@ -67,29 +69,6 @@ pub(super) fn drain_pieces(text: &mut Vec<u8>, mut visit: impl FnMut(u64)) {
         rest = &rest[CHUNK_BYTES..];
     }
     text.clear();
-}
-
-/// The top bit of each byte.
-#[inline(always)]
-pub(super) fn top_bits(chunk: &[u8; CHUNK_BYTES]) -> u64 {
-    #[cfg(target_arch = "x86_64")]
-    return chunk.as_chunks::<16>().0.iter().rev().fold(0, |bits, bytes| {
-        use std::arch::x86_64::{_mm_loadu_si128, _mm_movemask_epi8};
-        #[allow(unsafe_code)]
-        // SAFETY: every x86-64 has SSE2, `bytes` has the 16 bytes, and the load needs no alignment.
-        let mask = unsafe { _mm_movemask_epi8(_mm_loadu_si128(bytes.as_ptr().cast())) };
-        bits << 16 | mask as u64
-    });
-    #[cfg(not(target_arch = "x86_64"))]
-    top_bits_portably(chunk)
-}
-
-#[cfg(any(test, not(target_arch = "x86_64")))]
-#[inline]
-pub(super) fn top_bits_portably(chunk: &[u8; CHUNK_BYTES]) -> u64 {
-    // The product gathers the top bits of 8 bytes in its highest byte.
-    let gather = |bytes| (u64::from_le_bytes(bytes) & TOP_BITS).wrapping_mul(0x0002_0408_1020_4081) >> 56;
-    chunk.as_chunks().0.iter().rev().fold(0, |bits, bytes| bits << 8 | gather(*bytes))
 }
 
 /// The bytes of a chunk at which pieces start, given those that belong to `words`, and both masks of the chunk before.

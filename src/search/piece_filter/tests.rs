@@ -58,11 +58,6 @@ fn line() -> impl Strategy<Value = Vec<u8>> {
 
 proptest! {
     #[test]
-    fn top_bits_are_the_same_on_every_processor(chunk: [u8; 64]) {
-        prop_assert_eq!(pieces::top_bits(&chunk), pieces::top_bits_portably(&chunk));
-    }
-
-    #[test]
     fn pieces_are_the_words_cut_at_every_eighth_byte(text in vec(line(), 0..4).prop_map(|lines| lines.concat())) {
         let folded: Vec<u8> = text.iter().copied().map(fold).collect();
         let expected: Vec<u64> = folded.split(|byte| *byte == 0).flat_map(|word| word.chunks(8)).map(piece_of).collect();

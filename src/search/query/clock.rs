@@ -93,14 +93,26 @@ impl Clock {
 
     /// The time of an event that arrived at `arrival_ns`. If its own is unreadable, the error has the one that it takes instead.
     pub fn time_ns(&mut self, event: &Event<'_>, arrival_ns: i64) -> Result<i64, Option<i64>> {
-        let (stream, field) = &mut self.last;
-        if stream != event.stream {
-            event.stream.clone_into(stream);
-            *field = self.settings.of(stream).and_then(|(_, settings)| settings.reader().ok()?);
-        }
-        let Some(field) = field else { return Ok(arrival_ns) };
+        self.turn_to(event.stream);
+        let Some(field) = &mut self.last.1 else { return Ok(arrival_ns) };
         let time = field.read(event.line, arrival_ns.unsigned_abs() / 1_000_000).and_then(OwnTime::usable_ns);
         time.ok_or((!self.leaves_out).then_some(arrival_ns))
+    }
+
+    /// Whether a stream's events go by their own times.
+    pub fn has_field(&mut self, stream: &str) -> bool {
+        self.turn_to(stream);
+        self.last.1.is_some()
+    }
+
+    fn turn_to(&mut self, stream: &str) {
+        if self.last.0 != stream {
+            self.last = (stream.to_owned(), self.field_of(stream));
+        }
+    }
+
+    pub(super) fn field_of(&self, stream: &str) -> Option<TimeField> {
+        self.settings.of(stream)?.1.reader().ok()?
     }
 
     /// The last event, which had no readable time.

@@ -3,16 +3,13 @@
 //! The starts and ends of all windows cut time into intervals. An event is added to one cell, that of its series and
 //! interval, however many windows cover it; `windows` then slides the window over the cells.
 
-use std::{collections::BTreeSet, ops::Range};
+use std::ops::Range;
 
 use hashbrown::HashMap;
 use proof::error::Result;
 
 use super::{
-    cells::{
-        Judge,
-        advice::{self, ColumnAdvisor},
-    },
+    cells::Judge,
     fields::Fields,
     matcher::{Event, Matcher},
     metric::{Function, Grouping, LogRange, MetricQuery, Operation, Reducer, Source},
@@ -20,6 +17,7 @@ use super::{
     plan::Output,
     refusal,
     samples::{self, Budget, SERIES_MAX, Series},
+    seen::Seen,
     windows::{Cell, Slider},
 };
 
@@ -97,7 +95,6 @@ pub struct Counter {
     values: HashMap<(usize, usize), Vec<f64>>,
     /// The time and position of each cell's value, for the first or the last.
     places: HashMap<(usize, usize), (i64, u64)>,
-    read_streams: ReadStreams,
     unreadable: Option<UnreadableNumber>,
     budget: Budget,
 }
@@ -107,27 +104,7 @@ pub struct Counter {
 pub struct Counts {
     series: HashMap<Vec<u8>, usize>,
     cells: HashMap<(usize, usize), (u64, u64)>,
-    read_streams: ReadStreams,
     unreadable: Option<UnreadableNumber>,
-}
-
-/// The streams whose events were read to be counted. Of many, those with the first names are kept, whatever their order.
-#[derive(Debug, Default)]
-struct ReadStreams(BTreeSet<String>);
-
-impl ReadStreams {
-    const MAX: usize = 128;
-
-    fn add(&mut self, stream: &str) {
-        let has_room = self.0.len() < Self::MAX;
-        if (has_room || self.0.last().is_some_and(|last| stream < last.as_str())) && !self.0.contains(stream)
-        {
-            self.0.insert(stream.to_owned());
-            if !has_room {
-                self.0.pop_last();
-            }
-        }
-    }
 }
 
 impl Counter {
@@ -170,7 +147,6 @@ impl Counter {
             times,
             values: HashMap::new(),
             places: HashMap::new(),
-            read_streams: ReadStreams::default(),
             unreadable: None,
             operations: operations.to_vec(),
             windows,
@@ -212,7 +188,6 @@ impl Counter {
             cells,
             values,
             places,
-            read_streams: ReadStreams::default(),
             unreadable: None,
             budget,
         })
@@ -221,12 +196,7 @@ impl Counter {
     /// The counts of a fork.
     #[must_use]
     pub fn into_counts(self) -> Counts {
-        Counts {
-            series: self.series,
-            cells: self.cells,
-            read_streams: self.read_streams,
-            unreadable: self.unreadable,
-        }
+        Counts { series: self.series, cells: self.cells, unreadable: self.unreadable }
     }
 
     /// Adds the counts of a fork. False, with nothing added, where its events would take this counter past a limit.
@@ -254,7 +224,6 @@ impl Counter {
             let cell = self.cells.entry(at).or_default();
             *cell = (cell.0 + events, cell.1 + bytes);
         }
-        counts.read_streams.0.iter().for_each(|stream| self.read_streams.add(stream));
         UnreadableNumber::keep_first(&mut self.unreadable, counts.unreadable.clone());
         self.budget.spend(bytes).is_ok()
     }
@@ -273,11 +242,22 @@ impl Counter {
             && !matches!(&self.source, Source::Events(range) if matches!(range.function, Function::First | Function::Last))
     }
 
-    /// What tells whether columns would serve this count. None if they cannot, or if it has too many series by now.
+    /// What it reads of events, apart from their times. None if it needs whole events.
     #[must_use]
-    pub fn column_advisor(&self) -> Option<ColumnAdvisor> {
-        let judge = self.judge().filter(|_| self.series.len() <= advice::SERIES_MAX)?;
-        Some(ColumnAdvisor { judge, streams: self.read_streams.0.clone() })
+    pub fn seen(&self) -> Option<Seen> {
+        let (Some(matcher), Source::Events(range), Grouping::By(names)) =
+            (&self.matcher, &self.source, &self.grouping)
+        else {
+            return None;
+        };
+        let names = Vec::from_iter(names.iter().chain(range.unwrap.iter().map(|(name, _)| name)).cloned());
+        matcher.seen(&names).filter(|_| range.function != Function::Bytes)
+    }
+
+    /// Whether equal events of a stream and an interval still have to be [added](Self::add) one by one.
+    #[must_use]
+    pub fn is_by_row(&self) -> bool {
+        self.unwraps() || self.uses_sender() || self.matcher.as_ref().is_some_and(|it| it.plan().reads_seq)
     }
 
     /// Ascending times in nanoseconds. Events of interval `i`, `[edges[i], edges[i + 1])`, are in the same samples.
@@ -365,7 +345,23 @@ impl Counter {
     /// Counts events of a wanted interval, for which the [judge](Self::judge) has given these labels.
     pub(crate) fn add_to_series(&mut self, interval: usize, key: &[u8], events: u64) -> Result<()> {
         key.clone_into(&mut self.key);
-        let (series, known) = (self.series_of_key()?, self.cells.len());
+        let series = self.series_of_key()?;
+        self.add_to_cell(interval, series, events)
+    }
+
+    /// The series of an event in a wanted interval, if it matches. Only for a counter that does not [unwrap](Self::unwraps).
+    pub(crate) fn series_of(&mut self, event: &Event<'_>) -> Result<Option<usize>> {
+        let Some(matcher) = &mut self.matcher else { return Ok(None) };
+        let Some((fields, _)) = matcher.fields(event)? else {
+            UnreadableNumber::keep_first(&mut self.unreadable, matcher.take_unreadable());
+            return Ok(None);
+        };
+        self.grouping.write_key(fields, &self.named, "", &mut self.key);
+        self.series_of_key().map(Some)
+    }
+
+    pub(crate) fn add_to_cell(&mut self, interval: usize, series: usize, events: u64) -> Result<()> {
+        let known = self.cells.len();
         self.cells.entry((interval, series)).or_default().0 += events;
         self.budget.spend((self.cells.len() - known) * CELL_BYTES)
     }
@@ -425,9 +421,6 @@ impl Counter {
             );
             return Ok(());
         }
-        if !event.line.is_empty() {
-            self.read_streams.add(event.stream);
-        }
         self.grouping.write_key(fields, &self.named, unwrapped, &mut self.key);
         let series = self.series_of_key()?;
         let known = self.cells.len();
@@ -472,7 +465,8 @@ impl Counter {
         Ok(series)
     }
 
-    fn interval_of(&mut self, time_ns: i64) -> Option<usize> {
+    /// None for a time that no sample covers.
+    pub(crate) fn interval_of(&mut self, time_ns: i64) -> Option<usize> {
         let last = self.edges.get(self.last_interval..self.last_interval + 2);
         if !last.is_some_and(|edges| (edges[0]..edges[1]).contains(&time_ns)) {
             self.last_interval = self.edges.partition_point(|edge| *edge <= time_ns).checked_sub(1)?;

@@ -234,6 +234,10 @@ impl Matcher {
         }
     }
 
+    pub(super) const fn query(&self) -> &LogQuery {
+        &self.query
+    }
+
     /// The plan of [`fields`](Self::fields).
     pub(super) const fn plan(&self) -> &Plan {
         &self.for_labels

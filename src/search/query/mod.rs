@@ -3,6 +3,7 @@
 //! ```text
 //! text ── parser ─┬─ LogQuery ─┬─ Needs       which spans may be skipped
 //!                 │            ├─ Prefilter   which events of a block may be skipped
+//!                 │            ├─ Seen        which members of an event a table may leave out
 //!                 │            └─ Matcher     whether an event matches, and its labels
 //!                 └─ MetricQuery ── Counter   samples
 //! ```
@@ -33,6 +34,7 @@ mod pushed;
 mod run;
 mod sample;
 mod samples;
+mod seen;
 mod selector;
 mod settings;
 mod template;
@@ -50,7 +52,6 @@ use proof::error::{Code, Error, Result};
 
 pub use self::{
     advice::Advisor,
-    cells::advice::ColumnAdvisor,
     clock::{Clock, Unreadable},
     columns::{Cells, Columns},
     counter::{Counter, Counts, STEPS_MAX, Steps},
@@ -67,6 +68,7 @@ pub use self::{
     pushed::{Pushed, View},
     sample::{Field, FieldSample},
     samples::{SERIES_MAX, Series},
+    seen::Seen,
     selector::Selector,
     settings::{SETTINGS_KEY, SettingsTable, StreamSettings},
     time_field::{OwnTime, TimeField},
@@ -76,6 +78,7 @@ pub use self::{
 pub(crate) use self::{
     escapes::{find_pair, has_needless_escape, is_inner_escape},
     label_set::LabelReader,
+    seen::{Sight, TableTests},
 };
 
 /// Stands for the whole line of an event, as a column and as a time field.

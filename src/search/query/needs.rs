@@ -188,13 +188,13 @@ impl Required {
         }
     }
 
-    /// The parts of the literals between JSON's punctuation, which a line that is made of an OTLP map has of its own.
+    /// The parts of the literals between JSON's punctuation. A line that is made of an OTLP map has its own, and a table cuts there.
     pub fn between_punctuation(self) -> Self {
         match self {
             Self::Nothing => self,
             Self::Literal(Literal { bytes, ignores_case, .. }) => {
                 let parts = bytes.split(|byte| br#"{}[]:,""#.contains(byte));
-                Self::all(parts.map(|part| Self::literal(part, ignores_case, Extent::Part)))
+                Self::all(parts.map(|part| Self::literal(part.trim_ascii(), ignores_case, Extent::Part)))
             }
             Self::All(parts) => Self::all(parts.into_iter().map(Self::between_punctuation)),
             Self::Any(parts) => Self::any(parts.into_iter().map(Self::between_punctuation)),

@@ -40,8 +40,13 @@ impl LogQuery {
             required => required,
         };
         // Labels repeat, so they are the second choice.
-        let required = [of_line, self.required_by_selector()];
-        let literals = required.iter().find_map(most_selective)?;
+        Prefilter::of(&of_line).or_else(|| Prefilter::of(&self.required_by_selector()))
+    }
+}
+
+impl Prefilter {
+    pub(super) fn of(required: &Required) -> Option<Self> {
+        let literals = most_selective(required)?;
         let mut alphabet = Alphabet::default();
         for literal in &literals {
             alphabet.add(head(literal));
@@ -50,11 +55,9 @@ impl LogQuery {
             [only] if !only.ignores_case => Search::One(Box::new(Finder::new(head(only)).into_owned())),
             _ => Search::Several(alternation(&literals)?),
         };
-        Some(Prefilter { search, alphabet })
+        Some(Self { search, alphabet })
     }
-}
 
-impl Prefilter {
     /// An offset in `lines`, which are events back to back. No event that ends at or before it matches; without an
     /// offset none does. The cost is proportional to the offset.
     #[must_use]

@@ -102,10 +102,13 @@ pub struct Staged {
 }
 
 /// A segment's file by its name, to be read once; none where nothing has that name any more. Each block is checked: damage
-/// that the disk has done since is found, although an older handle may still be given what was there before.
+/// that the disk has done since is found, although an older handle may still be given what was there before. A file of another size
+/// is the result of a conversion.
 fn ahead(io: &dyn Io, segment: &Segment) -> Option<ReadAhead> {
     let open = |mode| io.open(segment.path(), mode);
-    ReadAhead::new(open(OpenMode::ReadDirect).ok()?, open(OpenMode::Read).ok()?).ok()
+    let file = ReadAhead::new(open(OpenMode::ReadDirect).ok()?, open(OpenMode::Read).ok()?).ok()?;
+    let is_converted = |file: &ReadAhead| file.len().is_ok_and(|bytes| bytes != segment.local_bytes());
+    Some(file).filter(|file| !is_converted(file))
 }
 
 impl Staged {

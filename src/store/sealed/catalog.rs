@@ -6,7 +6,7 @@
 //! ```
 //!
 //! In the row of an edition, the length has its top bit set, and the archive begins with the edition as a `u32`. The next bit
-//! is set where a stub or an edition has dropped its idempotency outcomes.
+//! is set where a stub or an edition has dropped its idempotency outcomes, and the third where the conversion is done with a file.
 //!
 //! Rows are appended without a sync, and the last one of a segment counts. The file is derived and in no backup: a start reads
 //! the footer of every segment whose row is missing or stale, and then writes the file anew. So no failure in here is an error.
@@ -38,6 +38,7 @@ const PIECE_BYTES: usize = 256 << 10;
 
 const HAS_EDITION: u32 = 1 << 31;
 const HAS_DROPPED_IDEMPOTENCY: u32 = 1 << 30;
+const IS_CONVERTED: u32 = 1 << 29;
 /// The edition in a row that only cancels the earlier ones of its segment.
 pub(super) const UNKNOWN_EDITION: u32 = u32::MAX;
 
@@ -125,7 +126,7 @@ impl From<Stored> for Row {
             is_salvaged: false,
         };
         let stub = stored.object.map(|(epoch, bytes, hash)| StubObject { epoch, bytes, hash });
-        Self { summary, stored_bytes, local_bytes, keyless, flags, stub, edition: 0 }
+        Self { summary, stored_bytes, local_bytes, keyless, flags, stub, edition: 0, is_converted: false }
     }
 }
 
@@ -138,6 +139,7 @@ fn encode(row: &Row, out: &mut Vec<u8>) -> io::Result<()> {
     let (flag, edition) =
         if row.edition > 0 { (HAS_EDITION, &row.edition.to_le_bytes()[..]) } else { (0, &[][..]) };
     let flag = flag | if row.flags.has_dropped_idempotency { HAS_DROPPED_IDEMPOTENCY } else { 0 };
+    let flag = flag | if row.is_converted { IS_CONVERTED } else { 0 };
     let archive = [edition, &archive].concat();
     out.extend((archive.len() as u32 | flag).to_le_bytes());
     out.extend_from_slice(&archive);
@@ -150,13 +152,13 @@ fn decode(bytes: &mut &[u8]) -> Option<Row> {
     let (length, rest) = bytes.split_first_chunk()?;
     let length = u32::from_le_bytes(*length);
     let (archive, rest) =
-        rest.split_at_checked((length & !(HAS_EDITION | HAS_DROPPED_IDEMPOTENCY)) as usize)?;
+        rest.split_at_checked((length & !(HAS_EDITION | HAS_DROPPED_IDEMPOTENCY | IS_CONVERTED)) as usize)?;
     let (checksum, rest) = rest.split_first_chunk()?;
     let archive = Some(archive).filter(|archive| xxh3_64(archive) == u64::from_le_bytes(*checksum))?;
     let stored = rkyv::from_bytes::<Stored, rancor::Error>(archive).ok()?;
     let edition = if length & HAS_EDITION == 0 { 0 } else { u32::from_le_bytes(*archive.first_chunk()?) };
     *bytes = rest;
-    let mut row = Row { edition, ..stored.into() };
+    let mut row = Row { edition, is_converted: length & IS_CONVERTED != 0, ..stored.into() };
     row.flags.has_dropped_idempotency = length & HAS_DROPPED_IDEMPOTENCY != 0;
     Some(row)
 }
@@ -285,7 +287,7 @@ mod tests {
             high_subtrees: vec![[3; 32]; n as usize % 4],
             object: (n % 3 == 1).then_some((1, n, [4; 32])),
         });
-        row.flags.has_dropped_idempotency = n % 5 == 1;
+        (row.flags.has_dropped_idempotency, row.is_converted) = (n % 5 == 1, n % 7 == 1);
         row
     }
 

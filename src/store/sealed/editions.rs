@@ -30,7 +30,7 @@ pub(super) struct Editions {
 }
 
 impl Sealed {
-    /// Held by whoever replaces a segment's file or stub: a repair, an eviction or a rewrite.
+    /// Held by whoever replaces a segment's file or stub: a repair, an eviction, a rewrite or a conversion.
     pub async fn lock_file(&self, id: SegmentId) -> OwnedMutexGuard<()> {
         let lock = {
             let locks = &mut self.editions.lock().locks;

@@ -52,9 +52,16 @@ pub(super) struct Row {
     pub flags: Flags,
     pub stub: Option<StubObject>,
     pub edition: u32,
+    /// Whether its file has tables, or was found not to be worth them.
+    pub is_converted: bool,
 }
 
 impl Row {
+    /// Whether the conversion has yet to look at its file.
+    pub(super) const fn awaits_conversion(&self) -> bool {
+        self.keyless > 0 && !self.is_converted && self.stub.is_none() && !self.flags.is_salvaged
+    }
+
     pub(super) fn of(segment: &Segment) -> Self {
         let summary = segment.summary();
         let has_key_from = |start: &[u8]| {
@@ -81,6 +88,7 @@ impl Row {
             },
             stub: segment.stub().copied(),
             edition: segment.edition(),
+            is_converted: segment.has_tables(),
         }
     }
 }

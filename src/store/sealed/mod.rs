@@ -16,6 +16,7 @@
 
 mod catalog;
 pub mod cold;
+mod conversion;
 mod editions;
 mod feed;
 mod hot;
@@ -32,6 +33,7 @@ mod stream_rows;
 mod streams;
 
 use std::{
+    collections::BTreeSet,
     fmt,
     path::{Path, PathBuf},
     sync::{
@@ -54,7 +56,7 @@ use self::{
     cold::{access_records::AccessRecords, cache::ColdCache},
     hot::HotRecords,
     index_outage::Outage,
-    listed::Opener,
+    listed::{Opener, Row},
     search::SearchFilters,
 };
 pub use self::{
@@ -115,6 +117,8 @@ pub struct Sealed {
     outage: Outage,
     losses: losses::Losses,
     editions: Mutex<editions::Editions>,
+    /// The segments whose files the conversion has yet to look at.
+    unconverted: Mutex<BTreeSet<SegmentId>>,
 }
 
 /// What is sealed at one moment.
@@ -252,8 +256,12 @@ impl Sealed {
         SegmentId(self.cold_end.load(Ordering::Acquire) as u64)
     }
 
-    /// Moves the ends behind a segment that is about to be listed.
+    /// Moves the ends behind a segment that is about to be listed, and notes whether it awaits its conversion.
     fn note_kind(&self, segment: &ListedSegment) {
+        match segment.row.awaits_conversion() {
+            true => self.unconverted.lock().insert(segment.summary().id()),
+            false => self.unconverted.lock().remove(&segment.summary().id()),
+        };
         let end = segment.summary().id().0 as usize + 1;
         if segment.stub().is_some() {
             self.cold_end.fetch_max(end, Ordering::AcqRel);
@@ -304,6 +312,10 @@ impl Sealed {
 
     /// Lets readers find a segment in another file of it.
     fn swap(&self, segment: Segment, path: &Path) -> Result<()> {
+        self.swap_with(segment, path, |row| self.catalog.append(row))
+    }
+
+    fn swap_with(&self, segment: Segment, path: &Path, on_row: impl FnOnce(&Row)) -> Result<()> {
         let _nobody_else = self.changing.lock();
         let mut segments = self.segments.load().to_vec();
         let place = usize::try_from(segment.summary().id().0).ok().and_then(|at| segments.get_mut(at));
@@ -313,7 +325,7 @@ impl Sealed {
                     segment.release_tables();
                 }
                 let before = std::mem::replace(place, self.opener.list_open(segment));
-                self.catalog.append(&place.row);
+                on_row(&place.row);
                 self.note_kind(place);
                 (before.edition() != place.edition()).then(|| Arc::clone(place))
             }

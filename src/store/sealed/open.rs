@@ -180,6 +180,9 @@ impl ExistingSegments {
         let sealed = Sealed {
             cold_end: end_of_last(|segment| segment.stub().is_some()),
             salvaged_end: end_of_last(|segment| segment.flags().is_salvaged),
+            unconverted: Mutex::new(
+                segments.iter().filter(|it| it.row.awaits_conversion()).map(|it| it.summary().id()).collect(),
+            ),
             search_filters: SearchFilters::new(io.clone(), &data_dir, &segments),
             io,
             dir,
@@ -261,12 +264,15 @@ fn list_segments(
     if !is_whole && catalog.has_cancelled() {
         known.fill(None);
     }
-    // Tiering adds a second row for each segment.
-    let mut is_current = is_whole && !has_others && rows <= 3 * known.len();
+    // The conversion and tiering each add a row for a segment.
+    let mut is_current = is_whole && !has_others && rows <= 4 * known.len();
     let older = known.len().saturating_sub(recent::SEGMENTS_MAX);
     for at in older..known.len() {
         let segment = open(SegmentId(at as u64))?;
-        let (row, listed) = (Row::of(&segment), known[at].take());
+        let (mut row, listed) = (Row::of(&segment), known[at].take());
+        // Only the catalog knows of a file that was not worth tables.
+        let tried = Row { is_converted: true, ..row.clone() };
+        row.is_converted |= listed.as_ref().is_some_and(|listed| listed.row == tried);
         if listed.as_ref().is_some_and(|listed| listed.summary().digest != row.summary.digest) {
             // The segments were restored from elsewhere: no row is believed.
             known[..older].fill(None);

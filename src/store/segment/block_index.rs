@@ -226,6 +226,9 @@ pub(super) fn plain_end(sizes: impl Iterator<Item = u32>) -> u64 {
 pub(super) fn join(sum: &BlockSum, place: &Place) -> Result<Block, &'static str> {
     let kind = Kind::from_byte(sum.kind).ok_or("a block has an unknown kind")?;
     let codec = Codec::from_byte(place.codec).ok_or("a block uses an unsupported codec")?;
+    if codec == Codec::Table && kind != Kind::Events {
+        return Err("a block without events is stored as a table");
+    }
     if codec == Codec::Derived && !kind.is_derivable() {
         return Err("an omitted block cannot be rebuilt from the records");
     }

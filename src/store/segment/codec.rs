@@ -8,18 +8,23 @@
 //! | zstd frame | 50 2a 4d 18 | 08 00 00 00 | XXH3-64 of the frame, seeded by the block's hash |
 //! ```
 //!
-//! It is a skippable frame (RFC 8878, 3.1.2), which releases that do not know it pass over.
+//! It is a skippable frame (RFC 8878, 3.1.2), which releases that do not know it pass over. A table has the same end, and before that the
+//! checksum of the frame that it has replaced.
 
 use std::cell::RefCell;
 
 use memchr::memmem;
+use search::table::{self, Table};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 use zstd::{
     bulk::Compressor,
     zstd_safe::{CParameter, DCtx, ResetDirective, find_frame_compressed_size},
 };
 
-use super::{contents::Kind, events::EVENT_BLOCK_BYTES};
+use super::{
+    contents::Kind,
+    events::{EVENT_BLOCK_BYTES, EventBlock},
+};
 
 /// How a block is stored; its byte in the block directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +38,8 @@ pub(super) enum Codec {
     Zstd = 2,
     /// Not stored: leaf hashes or keys that follow from the records. Only archived objects have such blocks.
     Derived = 3,
+    /// Events as a [`Table`], with a checksum. Only a member's own files have such blocks.
+    Table = 4,
 }
 
 /// How the blocks of a file are to be stored, each where that makes it smaller.
@@ -50,7 +57,8 @@ pub enum Packing {
     FormerFast,
     /// By zstd for the least disk, with checksums.
     Best,
-    /// For a copy: blocks of [`Packing::Fast`] and [`Packing::Best`] as they are, and others as [`Packing::Fast`].
+    /// For a copy: blocks of [`Packing::Fast`] and [`Packing::Best`] as they are or were before they became tables, and others
+    /// as [`Packing::Fast`].
     AsSealed,
 }
 
@@ -75,6 +83,9 @@ const SAVING_PARTS: usize = 8;
 /// The head of a skippable frame of eight bytes.
 const CHECKSUM_HEAD: [u8; 8] = [0x50, 0x2a, 0x4d, 0x18, 8, 0, 0, 0];
 
+/// Behind a table: the checksum of the frame that it has replaced, and its own.
+const TABLE_END_BYTES: usize = 8 + CHECKSUM_HEAD.len() + 8;
+
 /// A compressor that has seen a larger block is not kept: its tables have grown with the block.
 const REUSED_BYTES_MAX: usize = 2 * EVENT_BLOCK_BYTES;
 
@@ -98,6 +109,7 @@ impl Codec {
             1 => Some(Self::Lz4),
             2 => Some(Self::Zstd),
             3 => Some(Self::Derived),
+            4 => Some(Self::Table),
             _ => None,
         }
     }
@@ -110,6 +122,7 @@ impl Codec {
             Self::Lz4 => bytes as u64 <= stored_bytes as u64 * LZ4_RATIO_MAX,
             Self::Zstd => bytes as u64 <= stored_bytes as u64 * ZSTD_RATIO_MAX,
             Self::Derived => stored_bytes == 0,
+            Self::Table => bytes as usize <= table::BLOCK_BYTES_MAX && stored_bytes > 0,
         }
     }
 
@@ -132,6 +145,7 @@ impl Codec {
                 decompress(frame, bytes)?
             }
             Self::Derived => return None,
+            Self::Table => open_table(&stored, bytes, hash)?.decode()?,
         };
         (block.len() == bytes && blake3::hash(&block).as_bytes() == hash).then_some(block)
     }
@@ -148,6 +162,12 @@ impl Codec {
 fn decompress(frame: &[u8], bytes: usize) -> Option<Vec<u8>> {
     let mut block = Vec::with_capacity(bytes);
     DECOMPRESSOR.with_borrow_mut(|context| context.decompress(&mut block, frame)).ok().map(|_| block)
+}
+
+/// The table that is stored as these bytes, if they pass their checksum.
+pub(super) fn open_table<'a>(stored: &'a [u8], bytes: usize, hash: &[u8; 32]) -> Option<Table<'a>> {
+    let (table, _) = stored.split_last_chunk::<TABLE_END_BYTES>().filter(|_| has_checksum(stored, hash))?;
+    Table::open(table, bytes, decompress)
 }
 
 fn checksum(frame: &[u8], hash: &[u8; 32]) -> [u8; 8] {
@@ -181,6 +201,26 @@ impl Packing {
             }
         };
         (stored.len() < block.len()).then_some((codec, stored))
+    }
+
+    /// The bytes to store for a block of events as a table, in place of the `sealed` ones. None where a table is not worth it.
+    pub(super) fn encode_table(self, block: &EventBlock, sealed: &[u8], hash: &[u8; 32]) -> Option<Vec<u8>> {
+        let (level, hash_log) =
+            if self == Self::Best { (BEST_LEVEL, 0) } else { (FAST_EVENTS_LEVEL, FAST_EVENTS_HASH_LOG) };
+        let mut stored =
+            table::encode(block.head(), block.lines(), |frame| compress(frame, level, hash_log))?;
+        stored.extend(sealed.last_chunk::<8>()?);
+        push_checksum(&mut stored, hash);
+        Some(stored)
+    }
+
+    /// The bytes that the block had before it became this `table`, so that no copy depends on a conversion. Where no packing gives
+    /// them any more, as after a change in zstd, those of [`Packing::Fast`].
+    pub(super) fn restore(table: &[u8], block: &[u8], hash: &[u8; 32]) -> Option<(Codec, Vec<u8>)> {
+        let checksum = &table.last_chunk::<TABLE_END_BYTES>()?[..8];
+        let encode = |packing: Self| packing.encode(Kind::Events, block, hash);
+        let mut candidates = [Self::Fast, Self::Best, Self::FormerFast].into_iter().filter_map(encode);
+        candidates.find(|(_, stored)| stored.ends_with(checksum)).or_else(|| encode(Self::Fast))
     }
 }
 
@@ -219,18 +259,25 @@ pub(super) const fn stored_bytes_max(bytes: usize) -> usize {
     bytes - bytes / SAVING_PARTS
 }
 
-fn with_checksum(block: &[u8], level: i32, hash_log: u32, hash: &[u8; 32]) -> Option<Vec<u8>> {
+fn compress(bytes: &[u8], level: i32, hash_log: u32) -> Option<Vec<u8>> {
     let compress = |compressor: &mut Compressor<'_>| {
         configure(compressor, level, hash_log)?;
-        compressor.compress(block)
+        compressor.compress(bytes)
     };
-    let mut stored = match block.len() <= REUSED_BYTES_MAX {
-        true => COMPRESSOR.with_borrow_mut(compress),
-        false => compress(&mut Compressor::default()),
+    match bytes.len() <= REUSED_BYTES_MAX {
+        true => COMPRESSOR.with_borrow_mut(compress).ok(),
+        false => compress(&mut Compressor::default()).ok(),
     }
-    .ok()?;
-    let sum = checksum(&stored, hash);
+}
+
+fn push_checksum(stored: &mut Vec<u8>, hash: &[u8; 32]) {
+    let sum = checksum(stored, hash);
     stored.extend(CHECKSUM_HEAD.into_iter().chain(sum));
+}
+
+fn with_checksum(block: &[u8], level: i32, hash_log: u32, hash: &[u8; 32]) -> Option<Vec<u8>> {
+    let mut stored = compress(block, level, hash_log)?;
+    push_checksum(&mut stored, hash);
     (stored.len() <= stored_bytes_max(block.len())).then_some(stored)
 }
 
@@ -299,7 +346,8 @@ mod tests {
             let (codec, stored) = encode(packing, &vec![0; 16 << 20]).unwrap();
             assert!(codec.fits(16 << 20, stored.len() as u32), "{packing:?} {}", stored.len());
         }
-        assert_eq!((Codec::from_byte(3), Codec::from_byte(4)), (Some(Codec::Derived), None));
+        assert!(!Codec::Table.fits(1 << 20, 1 << 20));
+        assert_eq!((Codec::from_byte(4), Codec::from_byte(5)), (Some(Codec::Table), None));
     }
 
     #[test]

@@ -99,6 +99,7 @@ pub(super) struct Directory {
     pub(super) tables_bytes: u64,
     /// Whether no block is compressed or left out.
     pub(super) is_plain: bool,
+    pub(super) has_tables: bool,
     pub(super) has_idempotency: bool,
     pub(super) has_dropped_idempotency: bool,
 }
@@ -158,6 +159,7 @@ impl Directory {
             has_idempotency: idempotency.bytes > 0,
             has_dropped_idempotency: parts.lacks_idempotency
                 || index.edition.is_some() && idempotency.is(DROPPED_IDEMPOTENCY),
+            has_tables: index.blocks.iter().any(|block| block.codec == Codec::Table),
             is_plain: index.blocks.iter().all(|block| block.codec == Codec::None),
         };
         (directory, rows.into())

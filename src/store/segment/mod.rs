@@ -28,6 +28,8 @@
 //!
 //! Version 3 is an `edition`: a segment of either version, written again without the records that retention has removed.
 //!
+//! A member may `convert` its own file later: its blocks of events become tables, which decode to the same bytes.
+//!
 //! A segment whose file has gone to the archive leaves a `stub`: all of it but records and values.
 //!
 //! The ends of the file are drawn in [`format`](mod@format), the footer in `contents` and `block_index`, records in
@@ -41,6 +43,7 @@ mod codec;
 mod cold_blocks;
 #[doc(hidden)]
 pub mod contents;
+mod convert;
 mod directory;
 mod edition;
 mod events;
@@ -77,12 +80,13 @@ mod writer;
 
 pub use cache::{BlockCache, Caching, ColdBlocks};
 pub use codec::Packing;
+pub use convert::Conversion;
 pub use edition::{RemovedValue, ToRemove, Withheld};
 #[doc(hidden)]
 pub use events::EventLines;
 pub use events::{
-    AllKeys, BlockRuns, EventBlock, EventKeys, EventRun, KeptBlocks, Keys, PieceHashes, StreamPart,
-    StripeSenders,
+    AllKeys, BlockRuns, EventBlock, EventKeys, EventRun, EventTimes, KeptBlocks, Keys, PieceHashes,
+    StoredTable, StreamPart, StripeSenders,
 };
 pub use filter::KeyHash;
 pub use format::SegmentHead;

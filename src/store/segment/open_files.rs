@@ -1,7 +1,7 @@
 //! Few descriptors for any number of segments: the file that was opened longest ago is closed, and opened again by its name
 //! when it is read.
 //!
-//! By then the name may be gone, or be a repaired file's. Such a read fails as damage, the repair finds the segment whole,
+//! By then the name may be gone, or be a repaired or converted file's. Such a read fails as damage, the repair finds the segment whole,
 //! and the read runs again on the segment that has taken this one's place.
 
 use std::{
@@ -52,6 +52,13 @@ impl OpenFiles {
         let oldest = (open.len() > OPEN_MAX).then(|| open.pop_front()?.upgrade()).flatten();
         drop(open);
         drop(oldest.and_then(|slot| slot.lock().take()));
+    }
+}
+
+impl Segment {
+    /// Opens its file again, if that was closed.
+    pub(crate) fn touch(&self) {
+        let _ = self.file.len();
     }
 }
 

@@ -51,7 +51,8 @@ impl Segment {
     }
 
     fn layout(&self, packing: Packing, leaves_out: bool) -> Result<Layout> {
-        let keeps = packing == Packing::AsSealed && self.entries()?.iter().any(|at| at.codec == Codec::Zstd);
+        let is_sealed = |at: &Block| matches!(at.codec, Codec::Zstd | Codec::Table);
+        let keeps = packing == Packing::AsSealed && self.entries()?.iter().any(is_sealed);
         // The records that are left do not give all of its leaf hashes.
         Ok(Layout { packing, leaves_out: leaves_out && !self.is_salvaged(), keeps })
     }
@@ -112,7 +113,7 @@ impl Segment {
         Ok(packer)
     }
 
-    /// A block as a copy stores it, checked.
+    /// A block as a copy stores it, checked. No copy has tables.
     pub(super) fn stored_block(
         &self,
         source: Source<'_>,
@@ -133,9 +134,15 @@ impl Segment {
             }
         }
         let block = self.load_at(source, number, at)?;
-        // A plain block among compressed ones has been tried before.
-        let is_tried = keeps && at.codec == Codec::None;
-        Ok(match if is_tried { None } else { packing.encode(at.kind, &block, &at.hash) } {
+        let encoded = match at.codec {
+            // A plain block among compressed ones has been tried before.
+            Codec::None if keeps => None,
+            Codec::Table if keeps => {
+                Packing::restore(&source.read(at.offset, at.stored_bytes as usize)?, &block, &at.hash)
+            }
+            _ => packing.encode(at.kind, &block, &at.hash),
+        };
+        Ok(match encoded {
             Some((codec, stored)) => (codec, stored.into()),
             None => (Codec::None, block),
         })

@@ -168,8 +168,9 @@ fn place_here(
         (block.offset, block.stored_bytes, block.codec) = (align(end), block.bytes, Codec::None);
         if let Some(own) = &own {
             let place = own.blocks.get(number).filter(|place| place.offset == block.offset).ok_or(WRONG)?;
-            let fits =
-                |codec: &Codec| *codec != Codec::Derived && codec.fits(block.bytes, place.stored_bytes);
+            let fits = |codec: &Codec| {
+                !matches!(codec, Codec::Derived | Codec::Table) && codec.fits(block.bytes, place.stored_bytes)
+            };
             block.codec = Codec::from_byte(place.codec).filter(fits).ok_or(WRONG)?;
             block.stored_bytes = place.stored_bytes;
         }

@@ -17,7 +17,7 @@ impl Segment {
         let run = kept.first_run(self, &(number..number + 1))?;
         if !run.is_keyed() {
             let (ordinals, block) = kept.block(self, run.ordinal, Caching::Fill)?;
-            let (time, rank) = block.time(run.ordinal - ordinals.start);
+            let (time, rank) = block.times().at(run.ordinal - ordinals.start);
             return Ok((time, Some(rank)));
         }
         let (block_number, slot, _) = self.record_block(run.ordinal)?;

@@ -6,7 +6,8 @@
 //! of the records, that the tree grows by them from the frontier before to the root after, and that only zeros
 //! lie between blocks. That this frontier is where the last segment ended is for the caller to say.
 //!
-//! The blocks of version 2 are made anew from the records as well, and compared by their hashes.
+//! The blocks of version 2 are made anew from the records as well, and compared by their hashes. A block that is stored as a
+//! table also has to be cut where its events' members end.
 //!
 //! Leaf hashes and key table are made anew for that, so this is also how an object gets back the blocks that it leaves out.
 
@@ -264,6 +265,7 @@ impl<F: FnMut(&Hash)> Walk<'_, F> {
             | Kind::Tail
             | Kind::Removals
             | Kind::Gaps => drop(segment.load(number)?),
+            Kind::Events if at.codec == Codec::Table => segment.check_table(at, false)?,
             // Read in the order of their records.
             Kind::Events | Kind::Runs | Kind::Senders | Kind::Streams => {}
             // Compared when all records have been seen.

@@ -8,6 +8,9 @@ use rkyv::{Archive, Deserialize, Serialize, rancor};
 
 use crate::state::entry::{self, KIND_SETTINGS};
 
+/// From this level on members store blocks of events as tables. An older member could not read a file that it fetches from them.
+pub const LEVEL_TABLES: u32 = 13;
+
 /// From this level on a stream may have a date order, an inferred year, and paths such as `Date and Time`. An older member would
 /// ignore them, and drop the first two with the next change of settings.
 pub const LEVEL_DATES: u32 = 12;

@@ -3,6 +3,7 @@
 
 mod editor;
 mod fields;
+mod table;
 
 use std::{
     fs,
@@ -291,6 +292,35 @@ fn records_senders_entries_and_files() {
         ledger.judge(&name, class);
     }
     ledger.assert_holds();
+}
+
+#[test]
+fn tables() {
+    let site = Site::new();
+    let node = quiet(&site, "node").start_ready();
+    let event = |n: u64| {
+        let id = blake3::hash(&n.to_le_bytes());
+        let verb = if n < 3 { n } else { u64::from(id.as_bytes()[0]) % 3 };
+        format!(r#"{{"id":"{id}","verb":"{}","kind":"event"}}"#, ["get", "watch", "list"][verb as usize])
+            + "\n"
+    };
+    node.call("POST", "/api/v1/events/audit", &[], String::from_iter((0..500).map(event)).as_bytes()).is(200);
+    let key = site.back_up(&node, "backup");
+    wait_until("the segment is converted", || {
+        node.get("/metrics").json()["search"]["unconverted_segments"] == 0
+    });
+    node.stop();
+    let ledger = Ledger { site, key, covered: 0, uncovered: 0, honest: Vec::new(), violations: Vec::new() };
+    let name = file_name(SegmentId(0));
+    assert!(!open(&ledger.path("backup").join(&name)).has_tables());
+    for Field { name: field, class, edit } in fields::of_tables() {
+        let path = ledger.copy("node").join("segments").join(&name);
+        let mut parts = Parts::read(&path);
+        edit(&mut parts.table.as_mut().unwrap().1);
+        fs::write(path, parts.encode()).unwrap();
+        let expected = if matches!(class, Class::Ignored) { Ok(()) } else { Err(1) };
+        assert_eq!(ledger.pinned("verify edited").map(drop), expected, "{field}");
+    }
 }
 
 #[test]

@@ -2,20 +2,22 @@
 
 use std::{sync::Arc, time::Duration};
 
-use base::{data_dir::Lock, env::Env};
+use base::{data_dir::Lock, env::Env, threads::MANY_PROCESSORS};
 use proof::{error::Result, proof::key::Signer};
 use replication::{
     cluster::{
         attest::attest_what_is_sealed, cosign::collect_signatures, enrol::enrol_own_key,
         level::raise_feature_level, raise::raise_sizes,
     },
-    pipeline::{Pipeline, PipelineDeps, founding::Founding, search_filters::BuildFilters},
-    raft::{Positions, finish_changes, replace_who_is_gone},
+    pipeline::{Pipeline, PipelineDeps, founding::Founding, seal::packing_of, search_filters::BuildFilters},
+    raft::{Consensus, Positions, finish_changes, replace_who_is_gone},
 };
+use store::state::State;
 
 use super::{Joined, Start, Storage};
 use crate::{
     archiver::{Archiver, former::FormerPlaces, room::Room},
+    conversion::{self, Conversion},
     node::{
         Identity, Node, NodeInfo,
         digests::Rounds,
@@ -59,6 +61,7 @@ impl Start<'_> {
             background.notifier.clone(),
         );
         let info = NodeInfo {
+            conversion: self.conversion(state.clone(), joined.consensus.clone()),
             digests_fail: Arc::default(),
             retention: crate::retention::Shared::new(&self.options.extra),
             scrubs: Scrubs::open(env, config, &self.options.extra, archiver.reread.is_some()),
@@ -119,6 +122,18 @@ impl Start<'_> {
         self.start_tasks(&mut node, archiver, signer);
         node.start_key_map(config, self.options.wal.driver);
         Ok(node)
+    }
+
+    fn conversion(&self, state: Arc<State>, consensus: Consensus) -> Arc<Conversion> {
+        let options = conversion::Options {
+            packing: packing_of(self.options.extra.compression),
+            archives: self.config.storage.tiering.enable_auto_archival,
+            tiering: self.tiering().map(|tiering| (tiering.local_bytes_max, tiering.age_min)),
+            free_bytes_min: Room::new(self.env.io.clone(), self.config).short_below_bytes(),
+            has_spare_cores: self.options.processors >= MANY_PROCESSORS,
+            sabotage: self.options.sabotage,
+        };
+        Conversion::new(state, consensus, self.env.clock.clone(), options)
     }
 
     async fn start_pipeline(&self, storage: &Storage, joined: &mut Joined, archiver: &Archiver) -> Pipeline {
@@ -207,6 +222,10 @@ impl Start<'_> {
         let stalls = watch_storage(info.clone(), self.disk.clone(), self.config.storage.unsealed_bytes_max);
         tasks.push(watch.spawn("stalls", stalls));
         tasks.push(watch.spawn("writes", writes::log_changes(info.clone())));
+        // An embedded ledger has no searches.
+        if !self.identity.embedded {
+            tasks.push(watch.spawn("conversion", info.conversion.clone().run()));
+        }
         let former = FormerPlaces::new(self.env, self.config, &self.options.extra, &self.identity, state());
         node.start_scrubs(archiver.reread);
         let room = Room::new(self.env.io.clone(), self.config);

@@ -15,7 +15,7 @@ use proof::{
 use search::{
     piece_filter::{ColumnCount, Plan, Zone},
     query::{
-        Clock, ColumnAdvisor, Counter, Counts, LabelSet, Matcher, MetricQuery, Selector, Series, Steps,
+        Clock, Counter, Counts, LabelSet, Matcher, MetricQuery, Seen, Selector, Series, Steps,
         UnreadableNumber,
     },
 };
@@ -39,9 +39,6 @@ pub(super) const SCAN_BYTES: usize = 1 << 20;
 
 /// What a plan takes for each step: its window, and their edges as times and as positions.
 const STEP_BYTES: usize = 256;
-
-/// A count that has read this much is told which columns it lacks.
-const SLOW_BYTES: u64 = 64 << 20;
 
 /// The reservation for a result of this size. Only the first one waits for room, so a usual result must not outgrow it.
 pub(super) fn reserved_bytes(result_bytes: usize) -> usize {
@@ -74,8 +71,6 @@ pub struct Counted {
     pub warning: Option<String>,
     /// See [`Counter::unreadable`].
     pub unreadable: Option<UnreadableNumber>,
-    /// For [`Searcher::column_advice`]: one for each part of the query that was slow, and that columns might serve.
-    pub slow_parts: Vec<ColumnAdvisor>,
 }
 
 /// A sink whose memory grows with its result.
@@ -86,6 +81,8 @@ pub(super) trait Tally: Sink {
 pub(super) struct Samples {
     /// None once the result is taken.
     pub counter: Option<Counter>,
+    /// See [`Counter::seen`].
+    seen: Option<Arc<Seen>>,
     /// The time of all events of the stretch, if they need not be read.
     time_ns: Option<i64>,
     clock: Option<Clock>,
@@ -108,18 +105,56 @@ impl Samples {
         LaneCounts(self.counter.take().map(Counter::into_counts).unwrap_or_default(), self.unreadable.clone())
     }
 
-    fn known_time(&mut self, seq: Seq) -> Option<i64> {
+    /// The time at which all events at these positions count, if their own times need not be read.
+    fn known_time(&mut self, seqs: Range<Seq>) -> Option<i64> {
         let all = &self.known_times;
-        if !all.get(self.last_known).is_some_and(|(positions, _)| positions.contains(&seq)) {
-            self.last_known = all.partition_point(|(positions, _)| positions.end <= seq);
+        if !all.get(self.last_known).is_some_and(|(positions, _)| positions.contains(&seqs.start)) {
+            self.last_known = all.partition_point(|(positions, _)| positions.end <= seqs.start);
         }
-        all.get(self.last_known).filter(|(positions, _)| positions.start <= seq).map(|(_, time_ns)| *time_ns)
+        let (positions, time_ns) = all.get(self.last_known)?;
+        (positions.start <= seqs.start && seqs.end <= positions.end).then_some(*time_ns)
+    }
+
+    /// What the count reads of the events at these positions of their streams. None if it needs whole events.
+    pub fn seen<'a>(&mut self, runs: impl Iterator<Item = (&'a str, Range<Seq>)>) -> Option<Arc<Seen>> {
+        let (mut seen, mut last) = (self.seen.clone()?, None);
+        for (stream, positions) in runs {
+            if self.clock.is_some() && last != Some(stream) && !self.has_known_times(positions) {
+                seen = Arc::new(Arc::unwrap_or_clone(seen).with_time_of(self.clock.as_ref()?, stream)?);
+                last = Some(stream);
+            }
+        }
+        Some(seen)
+    }
+
+    fn has_known_times(&mut self, mut positions: Range<Seq>) -> bool {
+        while !positions.is_empty() && self.known_time(positions.start..positions.start.plus(1)).is_some() {
+            positions.start = self.known_times[self.last_known].0.end;
+        }
+        positions.is_empty()
+    }
+
+    /// The counter, and the time at which it can take all events of a stream at these positions together. They have arrived within
+    /// these times.
+    pub fn counter_for_all(
+        &mut self,
+        stream: &str,
+        positions: Range<Seq>,
+        arrivals_ns: Range<i64>,
+    ) -> Option<(&mut Counter, i64)> {
+        let known_ns = self.known_time(positions);
+        let counter = self.counter.as_mut().filter(|counter| !counter.is_by_row())?;
+        let time_ns = known_ns.or_else(|| {
+            self.clock.as_mut().is_none_or(|clock| !clock.has_field(stream)).then_some(())?;
+            self.time_ns.or_else(|| counter.is_one_interval(&arrivals_ns).then_some(arrivals_ns.start))
+        })?;
+        Some((counter, time_ns))
     }
 }
 
 impl Sink for Samples {
     fn take(&mut self, candidate: &Candidate<'_>) -> Result<()> {
-        let known_ns = self.known_time(Seq(candidate.event.seq));
+        let known_ns = self.known_time(Seq(candidate.event.seq)..Seq(candidate.event.seq + 1));
         let (Some(counter), event) = (&mut self.counter, &candidate.event) else { return Ok(()) };
         let arrival_ns = self.time_ns.unwrap_or(candidate.time_ns);
         let (Some(clock), None) = (&mut self.clock, known_ns) else {
@@ -138,6 +173,10 @@ impl Sink for Samples {
         self.counter.as_mut()?.matcher()
     }
 
+    fn samples(&mut self) -> Option<&mut Self> {
+        Some(self)
+    }
+
     fn count(&mut self, stream: &str, events: u64, _bytes: u64) -> Result<()> {
         self.counter
             .as_mut()
@@ -151,6 +190,7 @@ impl Sink for Samples {
     fn lane(&self, memory_max: usize) -> Option<LaneSink> {
         Some(LaneSink::Counts(Box::new(Self {
             counter: Some(self.counter.as_ref()?.fork(memory_max)?),
+            seen: self.seen.clone(),
             clock: self.clock.clone(),
             known_times: Arc::clone(&self.known_times),
             unreadable: self.unreadable.clone(),
@@ -260,12 +300,11 @@ impl Searcher {
     ) -> Result<Counted> {
         let (mut counted, mut parts, mut held_bytes) = (Counted::default(), Vec::new(), 0);
         for part in query.parts() {
-            let Counted { series, stats, warning, unreadable, slow_parts } =
+            let Counted { series, stats, warning, unreadable } =
                 self.count_part(part, steps, clock, held_bytes, memory).await?;
             held_bytes += series.iter().map(Series::memory_bytes).sum::<usize>();
             memory.cover(held_bytes).await?;
             counted.stats.add(stats);
-            counted.slow_parts.extend(slow_parts);
             counted.warning = counted.warning.or(warning);
             counted.unreadable = counted.unreadable.or(unreadable);
             parts.push(series);
@@ -323,12 +362,14 @@ impl Searcher {
         let (senders, reads_labelled) = (counter.uses_sender(), counter.needs_labels());
         let of_labelled = Plan::new(&LabelSet::needs()).filter(|_| reads_labelled).map(Arc::new);
         let labels = log.selector().has_labels().then(|| log.selector().clone());
-        let may_use_columns = by_columns.is_some();
+        let seen = counter.seen().map(Arc::new);
+        let knows_sizes = by_columns.is_none() && seen.is_none();
         let mut pass = ColumnPass::new(self, source.clone(), stretches, by_columns, reads_labelled).await?;
         let reads_otlp_labels = counter.needs_otlp_labels();
         let wants = Wants { senders, reads_labelled, reads_otlp_labels, labels, ..Wants::of(source) };
         let sink = Samples {
             counter: Some(counter),
+            seen,
             time_ns: None,
             clock: clock.cloned(),
             known_times: known_times.into(),
@@ -368,17 +409,11 @@ impl Searcher {
         let counter = counter
             .ok_or_else(|| Error::new(Code::Internal, "internal error: the result of a count is missing"))?;
         let (reads_all, unreadable) = (self.scope.reads_all(), counter.unreadable().cloned());
-        let finish = move || {
-            let totals @ (_, own_bytes) = counter.totals();
-            // How much was read depends on the events of all streams.
-            let is_slow = if reads_all { stats.bytes } else { own_bytes } >= SLOW_BYTES;
-            (totals, is_slow.then(|| counter.column_advisor()).flatten(), counter.finish())
-        };
-        let ((lines, bytes), advisor, series) = self.caller.run(finish).await?;
-        // Columns have no sizes, and other streams can decide which zones have columns.
-        let bytes = if may_use_columns { 0 } else { bytes };
+        let ((lines, bytes), series) = self.caller.run(move || (counter.totals(), counter.finish())).await?;
+        // Columns and tables have no sizes, and other streams can decide which events have them.
+        let bytes = if knows_sizes { bytes } else { 0 };
         let stats = if reads_all { stats } else { Stats { bytes, lines } };
-        Ok(Counted { series: series?, stats, warning, unreadable, slow_parts: Vec::from_iter(advisor) })
+        Ok(Counted { series: series?, stats, warning, unreadable })
     }
 
     /// Counts the events of some streams without reading those that are sealed.

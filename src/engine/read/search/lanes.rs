@@ -243,6 +243,10 @@ impl Sink for LaneSink {
         }
     }
 
+    fn samples(&mut self) -> Option<&mut Samples> {
+        if let Self::Counts(samples) = self { Some(samples) } else { None }
+    }
+
     fn count(&mut self, stream: &str, events: u64, bytes: u64) -> Result<()> {
         if let Self::Counts(samples) = self { samples.count(stream, events, bytes) } else { Ok(()) }
     }

@@ -7,7 +7,7 @@ use proof::{
     error::{Code, Error, Result},
     types::Seq,
 };
-use search::query::{ColumnAdvisor, FieldSample, LogQuery, Query, Selector};
+use search::query::{FieldSample, LogQuery, Query, Selector};
 use store::sealed::Sealed;
 use tokio::time::timeout;
 
@@ -95,28 +95,6 @@ impl Searcher {
             Ok::<_, Error>(Vec::new())
         };
         timeout(ADVICE_TIME_MAX, advice).await.ok().and_then(Result::ok).unwrap_or_default()
-    }
-
-    /// Which columns would speed up the [slow parts](super::Counted::slow_parts) of a count. A failure only costs the advice.
-    pub async fn column_advice(&self, slow_parts: Vec<ColumnAdvisor>) -> Option<String> {
-        let advice = async move {
-            for advisor in slow_parts {
-                let (settings, _) = self.settings().await.ok()?;
-                let (streams, mut sample) = (advisor.events(&settings), advisor.sample());
-                let share = ADVICE_EVENTS / streams.len().max(1);
-                for events in streams {
-                    let hits = self.hits(Filter::query(events), Seq(0)..self.end, Order::Descending);
-                    sample = self.sample(hits, share, sample).await.ok()?;
-                }
-                if let Some(warning) =
-                    self.caller.run(move || advisor.warning(&sample, &settings)).await.ok()?
-                {
-                    return Some(warning);
-                }
-            }
-            None
-        };
-        timeout(ADVICE_TIME_MAX, advice).await.ok()?
     }
 }
 

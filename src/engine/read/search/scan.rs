@@ -3,6 +3,8 @@
 //! A unit loads all that it needs before it shows a record, and is dropped once it has. So a step that fails for a cold or
 //! damaged block can run again, and no record is shown twice.
 
+mod tables;
+
 use std::{
     collections::VecDeque,
     ops::{ControlFlow, Range},
@@ -18,15 +20,21 @@ use bytes::Bytes;
 use proof::{
     error::{Code, Error, Result},
     stream_name::{is_stream_prefix, own_prefix},
-    types::{ColdBlock, Op, Record, Seq},
+    types::{ColdBlock, Op, Record, Seq, TimestampMs},
 };
-use search::query::{Columns, Event, LabelSet, Matcher, Prefilter};
+use search::{
+    query::{Columns, Event, LabelSet, Matcher, Prefilter},
+    table::Sieve,
+};
 use store::{
     sealed::ListedSegment,
-    segment::{BlockRuns, Caching, EventBlock, EventRun, KeptBlocks, LentRecord, StripeSenders},
+    segment::{
+        BlockRuns, Caching, EventBlock, EventRun, EventTimes, KeptBlocks, LentRecord, Segment, StripeSenders,
+    },
 };
 use tokio::time::Instant;
 
+use self::tables::FromTable;
 use super::{
     Searcher, Source, Stats,
     expired::Expired,
@@ -102,6 +110,23 @@ impl Deadline {
     }
 }
 
+/// When the events of a block have arrived.
+struct Arrivals<'a> {
+    times: &'a EventTimes,
+    /// A block's ranks count from its segment's first position, whose millisecond may have begun so many positions earlier.
+    first_ms: TimestampMs,
+    earlier: u64,
+}
+
+impl Arrivals<'_> {
+    /// The time of a slot, in milliseconds and in nanoseconds.
+    fn at(&self, slot: u32) -> (TimestampMs, i64) {
+        let (timestamp_ms, rank) = self.times.at(slot);
+        let earlier = if timestamp_ms == self.first_ms { self.earlier } else { 0 };
+        (timestamp_ms, time_ns(timestamp_ms, u64::from(rank) + earlier))
+    }
+}
+
 /// A search between two steps.
 pub(super) struct Scan<S: ?Sized> {
     pub stats: Stats,
@@ -118,6 +143,8 @@ pub(super) struct Scan<S: ?Sized> {
     lacking_bytes: Option<usize>,
     reader: Reader,
     prefilter: Option<Arc<Prefilter>>,
+    /// Made for the first table.
+    sieve: Option<Box<Sieve>>,
     range: Range<Seq>,
     /// The current window, with the positions that it was planned for.
     current: Option<(Window, Range<Seq>)>,
@@ -163,6 +190,7 @@ impl<S: Sink> Scan<S> {
             lacking_bytes: None,
             reader: searcher.reader.clone(),
             prefilter,
+            sieve: None,
             range: Range::default(),
             current: None,
             ahead: VecDeque::new(),
@@ -253,6 +281,7 @@ impl Scan<dyn Sink> {
         self.wants.source.end_step();
         self.sink.matcher().into_iter().for_each(Matcher::end_step);
         self.sink.columns().into_iter().for_each(Columns::end_step);
+        self.sieve.iter_mut().for_each(|sieve| sieve.end_step());
         self.scratch.release();
         progress
     }
@@ -375,27 +404,26 @@ impl Scan<dyn Sink> {
         let segment = open_at(self.reader.state.sealed(), any)?;
         let keeps_erased = self.reader.on_removed.erased == OnErased::Mark;
         segment.drop_removed(wanted, keeps_erased)?;
+        // A table does not know which of its events are shown as erased.
+        let from_table = match keeps_erased {
+            true => FromTable::Nothing,
+            false => self.scan_table(&segment, wanted, prefixes, meter)?,
+        };
         let mut skipped = Stats::default();
-        let block = match &self.prefilter {
-            Some(prefilter) => segment.load_events_if(wanted, |block, runs| {
+        let block = match (from_table, &self.prefilter) {
+            (FromTable::Done(is_done), _) => return Ok(is_done),
+            (FromTable::Decoded(block), _) => Some(block),
+            (FromTable::Nothing, Some(prefilter)) => segment.load_events_if(wanted, |block, runs| {
                 skip_to_literal(prefilter, block, runs, &mut skipped)
             })?,
-            None => Some(segment.load_events(wanted)?),
+            (FromTable::Nothing, None) => Some(segment.load_events(wanted)?),
         };
         self.stats.add(skipped);
         let Some(block) = block else {
             self.work_bytes += skipped.bytes + 8 * OVERHEAD_BYTES;
             return Ok(true);
         };
-        if self.wants.senders && self.senders.is_none() {
-            self.senders = Some(segment.stripe_senders(any)?);
-        }
-        // A block's ranks count from the segment's first position, whose millisecond may have begun earlier.
-        let (first_seq, first_ms) = (segment.summary().head.first_seq, segment.summary().first_timestamp_ms);
-        let earlier = match self.wants.exact_times && block.has_time(first_ms) {
-            true => self.milliseconds.rank(&self.reader, first_seq, first_ms, meter)?,
-            false => 0,
-        };
+        let arrivals = self.arrivals(&segment, any, block.times(), meter)?;
         self.work_bytes += block.memory_bytes() as u64 + OVERHEAD_BYTES;
         for (done, run) in wanted.runs.iter_mut().enumerate() {
             let (stream, mut left) = (stream_name(&prefixes[&run.stream]), run.slots.clone());
@@ -409,13 +437,11 @@ impl Scan<dyn Sink> {
                     }
                 }
                 let seq = run.first.plus((left.start - run.slots.start).into());
-                let (timestamp_ms, rank) = block.time(left.start);
-                let rank = u64::from(rank) + if timestamp_ms == first_ms { earlier } else { 0 };
+                let (timestamp_ms, time_ns) = arrivals.at(left.start);
                 let sender = self.senders.as_ref().map_or(&[][..], |senders| senders.of(seq));
                 let line = block.values(left.start..left.start + 1);
                 let line = if keeps_erased { segment.unless_withheld(seq, line) } else { line };
                 let event = Event { stream, seq: seq.0, sender, line };
-                let time_ns = time_ns(timestamp_ms, rank);
                 self.audited.note(stream);
                 self.sink.take(&Candidate { event, timestamp_ms, time_ns, record: None })?;
                 self.deadline.count(event.line, &mut self.sink);
@@ -431,6 +457,25 @@ impl Scan<dyn Sink> {
             }
         }
         Ok(true)
+    }
+
+    /// Loads what the events of a block need beside it: their senders, and their exact times. `any` is the position of one.
+    fn arrivals<'a>(
+        &mut self,
+        segment: &Segment,
+        any: Seq,
+        times: &'a EventTimes,
+        meter: Meter<'_>,
+    ) -> Result<Arrivals<'a>> {
+        if self.wants.senders && self.senders.is_none() {
+            self.senders = Some(segment.stripe_senders(any)?);
+        }
+        let (first_seq, first_ms) = (segment.summary().head.first_seq, segment.summary().first_timestamp_ms);
+        let earlier = match self.wants.exact_times && times.has(first_ms) {
+            true => self.milliseconds.rank(&self.reader, first_seq, first_ms, meter)?,
+            false => 0,
+        };
+        Ok(Arrivals { times, first_ms, earlier })
     }
 
     /// Reads the first records of `left` by position. Says whether that was all.

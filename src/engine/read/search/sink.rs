@@ -8,7 +8,10 @@ use proof::{
 };
 use search::query::{Columns, Event, Matcher};
 
-use super::{count::LaneCounts, lanes::LaneSink};
+use super::{
+    count::{LaneCounts, Samples},
+    lanes::LaneSink,
+};
 
 /// A record that may match.
 pub(super) struct Candidate<'a> {
@@ -25,8 +28,13 @@ pub(super) struct Candidate<'a> {
 pub(super) trait Sink: Send + 'static {
     fn take(&mut self, candidate: &Candidate<'_>) -> Result<()>;
 
-    /// What `take` runs on each event.
+    /// What `take` runs on each event. An event has no effect unless this passes it, or finds an unreadable number.
     fn matcher(&mut self) -> Option<&mut Matcher> {
+        None
+    }
+
+    /// The sink, if it is that of a metric query, which can count the rows of a table.
+    fn samples(&mut self) -> Option<&mut Samples> {
         None
     }
 

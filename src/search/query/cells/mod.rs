@@ -7,7 +7,6 @@
 //! A cell holds what the matcher makes of the event in the view `line`, or says that this is unknown. So a change in what a parser
 //! gives is a change of the filters' format.
 
-pub(super) mod advice;
 mod gaps;
 mod judge;
 mod reader;

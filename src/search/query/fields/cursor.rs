@@ -189,7 +189,8 @@ fn after_escaped_string(mut rest: &[u8]) -> Option<(&[u8], bool)> {
             b'"' => return Some((&rest[1..], has_flaw)),
             // JSON in a string has an escaped quote every few bytes, so these are skipped together.
             b'\\' if rest.get(1) == Some(&b'"') => {
-                let at = find_pair(rest, |first, second| (first == b'\\') ^ (second == b'"') | (first < b' '))?;
+                let at =
+                    find_pair(rest, |first, second| (first == b'\\') ^ (second == b'"') | (first < b' '))?;
                 rest = &rest[at + usize::from(rest[at] == b'"')..];
             }
             b'\\' if let Some((_, len)) = escape(rest) => rest = &rest[len..],

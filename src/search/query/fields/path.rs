@@ -93,7 +93,7 @@ impl Path {
     }
 
     /// The keys from a depth on, up to the next array.
-    pub(super) fn keys_from(&self, depth: usize) -> impl Iterator<Item = &[u8]> {
+    pub(in crate::query) fn keys_from(&self, depth: usize) -> impl Iterator<Item = &[u8]> {
         self.0
             .iter()
             .skip(depth)

@@ -179,7 +179,7 @@ async fn count(
     let query = &query.clone().with_settings(&searcher.settings_in(params.view()?).await?);
     let asked = Query::Metric(query.clone());
     let clock = params.clock(&searcher, &asked).await?;
-    let (Counted { series, stats, warning, unreadable, slow_parts }, memory) =
+    let (Counted { series, stats, warning, unreadable }, memory) =
         while_admitted(app, scope.clone(), searcher.count(query, steps, clock.as_ref())).await?;
     // `or vector(0)` hides an empty result.
     let is_empty = series.iter().flat_map(|series| &series.samples).all(|(_, value)| *value == 0.0);
@@ -189,7 +189,6 @@ async fn count(
     let mut warnings = searcher.advice(&asked, is_empty).await;
     warnings.extend(warning);
     warnings.extend(unreadable.map(|number| number.warning()));
-    warnings.extend(searcher.column_advice(slow_parts).await);
     Ok(reply(shape.name(), "", result, stats, began, &warnings))
 }
 

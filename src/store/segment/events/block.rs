@@ -109,14 +109,51 @@ impl BlockBuilder {
     }
 }
 
+/// When the events of a block have arrived: the first slot, its rank and the time of each run.
+#[derive(Debug)]
+pub struct EventTimes(Box<[(u32, u32, TimestampMs)]>);
+
+impl EventTimes {
+    /// Takes the times of so many events off the front.
+    pub(in crate::segment) fn take(rest: &mut &[u8], events: usize) -> Option<Self> {
+        let runs = take_varint(rest)?;
+        let (counts, deltas) = (take_varints::<u32>(rest, runs)?, take_varints::<u64>(rest, runs)?);
+        let ranks = take_varints::<u32>(rest, runs)?;
+        let (mut times, mut slot, mut time) = (Vec::with_capacity(runs), 0u32, 0u64);
+        for ((count, delta), rank) in counts.into_iter().zip(deltas).zip(ranks) {
+            time = time.wrapping_add((delta >> 1) ^ (delta & 1).wrapping_neg());
+            times.push((slot, rank, time));
+            slot = slot.checked_add(count).filter(|_| count > 0)?;
+        }
+        (slot as usize == events).then(|| Self(times.into()))
+    }
+
+    /// The time and rank at a slot below the number of events.
+    #[inline]
+    pub fn at(&self, slot: u32) -> (TimestampMs, u32) {
+        let (first, rank, time) = self.0[self.0.partition_point(|(first, ..)| *first <= slot) - 1];
+        (time, rank.saturating_add(slot - first))
+    }
+
+    /// The first of some slots that have one time, and consecutive ranks.
+    pub fn first_run(&self, slots: Range<u32>) -> Range<u32> {
+        let next = self.0.get(self.0.partition_point(|(first, ..)| *first <= slots.start));
+        slots.start..next.map_or(slots.end, |(first, ..)| slots.end.min(*first))
+    }
+
+    /// Whether any event has this time.
+    pub fn has(&self, timestamp_ms: TimestampMs) -> bool {
+        self.0.iter().any(|(.., time)| *time == timestamp_ms)
+    }
+}
+
 /// A block that was checked, and can be read at any slot.
 #[derive(Debug)]
 pub struct EventBlock {
     bytes: Bytes,
     /// Where each value begins, and where the last one ends.
     offsets: Box<[u32]>,
-    /// The first slot, its rank and the time of each run.
-    times: Box<[(u32, u32, TimestampMs)]>,
+    times: EventTimes,
 }
 
 impl EventBlock {
@@ -127,15 +164,7 @@ impl EventBlock {
 
     fn read(bytes: Bytes, events: usize) -> Option<Self> {
         let rest = &mut &bytes[..];
-        let runs = take_varint(rest)?;
-        let (counts, deltas) = (take_varints::<u32>(rest, runs)?, take_varints::<u64>(rest, runs)?);
-        let ranks = take_varints::<u32>(rest, runs)?;
-        let (mut times, mut slot, mut time) = (Vec::with_capacity(runs), 0u32, 0u64);
-        for ((count, delta), rank) in counts.into_iter().zip(deltas).zip(ranks) {
-            time = time.wrapping_add((delta >> 1) ^ (delta & 1).wrapping_neg());
-            times.push((slot, rank, time));
-            slot = slot.checked_add(count).filter(|_| count > 0)?;
-        }
+        let times = EventTimes::take(rest, events)?;
         let (low, rest) = rest.split_at_checked(events)?;
         let (high, values) = rest.split_at_checked(events)?;
         let mut offsets = Vec::with_capacity(events + 1);
@@ -149,26 +178,28 @@ impl EventBlock {
             end += length;
             offsets.push(end as u32);
         }
-        let fits = slot as usize == events && end == bytes.len();
-        fits.then(|| Self { bytes, offsets: offsets.into(), times: times.into() })
+        (end == bytes.len()).then(|| Self { bytes, offsets: offsets.into(), times })
     }
 
     /// The time and value at a slot below the number of its events.
     #[inline(always)]
     pub fn event(&self, slot: u32) -> (TimestampMs, &[u8]) {
-        (self.time(slot).0, self.values(slot..slot + 1))
+        (self.times.at(slot).0, self.values(slot..slot + 1))
     }
 
-    /// The time and rank at a slot below the number of its events.
-    #[inline]
-    pub fn time(&self, slot: u32) -> (TimestampMs, u32) {
-        let (first, rank, time) = self.times[self.times.partition_point(|(first, ..)| *first <= slot) - 1];
-        (time, rank.saturating_add(slot - first))
+    /// When its events have arrived.
+    pub const fn times(&self) -> &EventTimes {
+        &self.times
     }
 
-    /// Whether any of its events has this time.
-    pub fn has_time(&self, timestamp_ms: TimestampMs) -> bool {
-        self.times.iter().any(|(.., time)| *time == timestamp_ms)
+    /// Those times as they are stored.
+    pub(in crate::segment) fn head(&self) -> &[u8] {
+        &self.bytes[..self.offsets[0] as usize - LENGTH_BYTES * self.lines().len()]
+    }
+
+    /// The values of all its events.
+    pub(in crate::segment) fn lines(&self) -> impl ExactSizeIterator<Item = &[u8]> + Clone {
+        self.offsets.windows(2).map(|ends| &self.bytes[ends[0] as usize..ends[1] as usize])
     }
 
     /// The values of some slots, back to back.
@@ -189,7 +220,7 @@ impl EventBlock {
     pub(in crate::segment) fn without(&self, removed: &[bool]) -> Vec<u8> {
         let values =
             || (0..).zip(removed).map(|(slot, is_removed)| self.values(slot..slot + u32::from(!is_removed)));
-        let mut out = self.bytes[..self.offsets[0] as usize - LENGTH_BYTES * removed.len()].to_vec();
+        let mut out = self.head().to_vec();
         out.extend(values().map(|value| value.len() as u8));
         out.extend(values().map(|value| (value.len() >> 8) as u8));
         values().for_each(|value| out.extend_from_slice(value));
@@ -202,7 +233,7 @@ impl EventBlock {
     }
 
     pub fn memory_bytes(&self) -> usize {
-        self.bytes.len() + size_of_val(&*self.offsets) + size_of_val(&*self.times)
+        self.bytes.len() + size_of_val(&*self.offsets) + size_of_val(&*self.times.0)
     }
 }
 
@@ -227,7 +258,7 @@ mod tests {
             prop_assert!(EventBlock::decode(bytes.clone().into(), count as usize + 1).is_err());
             let block = EventBlock::decode(bytes.into(), count as usize).unwrap();
             for (slot, (time, rank, value)) in (0..).zip(&events) {
-                prop_assert_eq!(block.time(slot), (*time, *rank));
+                prop_assert_eq!(block.times().at(slot), (*time, *rank));
                 let offset = block.values(0..slot).len();
                 prop_assert!(value.is_empty() || block.slot_at(0..count, offset) == Some(slot));
                 prop_assert_eq!(block.event(slot), (*time, &value[..]));

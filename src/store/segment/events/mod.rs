@@ -39,12 +39,12 @@ pub(super) use self::{
     streams::{STREAMS_PER_BLOCK, StreamBlock},
 };
 pub use self::{
-    block::EventBlock,
+    block::{EventBlock, EventTimes},
     keys::{AllKeys, EventKeys, Keys},
     lines::EventLines,
     pieces::PieceHashes,
     read::KeptBlocks,
-    search::{BlockRuns, EventRun, StripeSenders},
+    search::{BlockRuns, EventRun, StoredTable, StripeSenders},
     streams::StreamPart,
 };
 

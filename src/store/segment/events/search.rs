@@ -7,9 +7,15 @@ use proof::{
     error::Result,
     types::{ColdBlock, Seq},
 };
+use search::table::Table;
 
-use super::{EventBlock, KeptBlocks, Run, Senders, StreamPart};
-use crate::segment::{Caching, Segment, directory::ByRecord};
+use super::{EventBlock, EventTimes, KeptBlocks, Run, Senders, StreamPart};
+use crate::segment::{
+    Caching, Segment,
+    block_index::Block,
+    codec::{Codec, open_table},
+    directory::ByRecord,
+};
 
 /// Events of one stream at consecutive positions, within one block.
 #[derive(Clone, Debug)]
@@ -40,6 +46,35 @@ pub struct BlockRuns {
     /// At least one run.
     pub runs: Vec<EventRun>,
     ordinals: Range<u32>,
+}
+
+/// A block of events that is stored as a table. Where a call gives none, [`Segment::load_events`] says what is wrong.
+#[derive(Debug)]
+pub struct StoredTable {
+    stored: Vec<u8>,
+    at: Block,
+    events: usize,
+}
+
+impl StoredTable {
+    /// The table and the times of its events. They have passed only a checksum, which finds damage but not a forgery.
+    pub fn open(&self) -> Option<(Table<'_>, EventTimes)> {
+        let table = open_table(&self.stored, self.at.bytes as usize, &self.at.hash)?;
+        let mut head = table.head()?;
+        let times = EventTimes::take(&mut head, self.events)?;
+        (head.is_empty() && table.rows() == self.events).then_some((table, times))
+    }
+
+    /// The events of the opened table, if they pass the block's hash.
+    pub fn decode(&self, table: &Table<'_>) -> Option<Arc<EventBlock>> {
+        let block = table.decode().filter(|block| self.at.is(block))?;
+        EventBlock::decode(block.into(), self.events).ok().map(Arc::new)
+    }
+
+    /// Its size in the file.
+    pub const fn stored_bytes(&self) -> usize {
+        self.stored.len()
+    }
 }
 
 /// The senders of one stripe's events.
@@ -149,6 +184,20 @@ impl Segment {
         Ok(Arc::clone(&kept.block(self, wanted.ordinals.start, Caching::Bypass)?.1))
     }
 
+    /// Reads a block of events, if it is stored as a table.
+    pub fn read_table(&self, wanted: &BlockRuns) -> Option<StoredTable> {
+        let at = self.has_tables().then(|| self.entry(wanted.block.block).ok())??;
+        self.read_table_at(&at).ok().flatten()
+    }
+
+    pub(in crate::segment) fn read_table_at(&self, at: &Block) -> Result<Option<StoredTable>> {
+        if at.codec != Codec::Table {
+            return Ok(None);
+        }
+        let stored = self.source().read(at.offset, at.stored_bytes as usize)?;
+        Ok(Some(StoredTable { stored, at: *at, events: self.event_block_of(at.first)?.1.len() }))
+    }
+
     /// As [`Segment::load_events`], but none where `is_wanted` says so. Such a block may be checked by its checksum only: no
     /// byte of it is served. `is_wanted` may drop what it has ruled out.
     pub fn load_events_if(
@@ -157,7 +206,7 @@ impl Segment {
         is_wanted: impl FnOnce(&EventBlock, &mut Vec<EventRun>) -> bool,
     ) -> Result<Option<Arc<EventBlock>>> {
         let at = self.entry(wanted.block.block)?;
-        let is_here = self.stub.is_none() && !self.is_lost(&at);
+        let is_here = self.stub.is_none() && !self.is_lost(&at) && at.codec == Codec::Zstd;
         let stored = is_here.then(|| self.source().read(at.offset, at.stored_bytes as usize).ok()).flatten();
         let bytes =
             stored.and_then(|stored| at.codec.decode_by_checksum(&stored, at.bytes as usize, &at.hash));

@@ -40,5 +40,6 @@ mod s3;
 mod scrub;
 mod silent;
 mod storms;
+mod tables;
 mod tiered;
 mod trouble;

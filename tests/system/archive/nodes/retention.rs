@@ -64,7 +64,7 @@ impl World {
         Self::of(Group::tiered(seed, members, true, local_bytes_max).await, Sabotage::default()).await
     }
 
-    /// Turns retention on, and gives all streams a time field and a column.
+    /// Turns retention on, and gives all streams a time field and a column. Members convert every segment that can have a table.
     pub async fn of(mut group: Group, sabotage: Sabotage) -> Self {
         for at in 0..group.machines.len() {
             group.stop(at).await.unwrap();
@@ -72,7 +72,7 @@ impl World {
             (machine.extra.retention, machine.extra.digest_secs, machine.extra.scrub_secs) =
                 (true, Some(1), 20);
             (machine.extra.retention_notice_secs, machine.extra.retention_check_secs) = (NOTICE.as_secs(), 2);
-            machine.sabotage = sabotage;
+            machine.sabotage = Sabotage { eager_tables: true, ..sabotage };
         }
         group.tend_until_settled().await;
         let mut world = Self {
@@ -240,6 +240,7 @@ impl World {
             }
             assert_eq!((node.repairs().unrepaired(), node.info().damaged_in_archive()), (0, vec![]));
         }
+        // This also refuses a table whose dictionary has a value that no event has.
         self.verify(0).unwrap();
     }
 

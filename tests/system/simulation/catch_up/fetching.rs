@@ -3,7 +3,11 @@
 
 use std::{
     path::Path,
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
 };
 
 use scribe_ledger::{
@@ -12,14 +16,18 @@ use scribe_ledger::{
         vitals::Vitals,
     },
     config::{Config, WalConfig},
-    env::Io,
+    env::{Io, OpenMode},
     error::{Code, Result},
     index::IndexOptions,
-    node::{Bootstrap, Node},
+    node::{Bootstrap, Node, StartOptions},
     raft::{Ahead, Member},
     sealed::{Sealed, SealedOptions},
+    segment::{Conversion, Packing, partial_name},
     sim::{self, Failure, Fault, Op, SimIo, SimNetwork, SimRng, sim_env},
-    state::batch::Draft,
+    state::{
+        batch::{Draft, EventDraft},
+        settings::LEVEL_TABLES,
+    },
     transfer::{
         fetch::{FetchOptions, Fetcher},
         log_reset::LogReset,
@@ -48,6 +56,8 @@ async fn start(disk: &SimIo) -> Result<Node> {
     config.storage.segment_size = 4 << 10;
     let founding = Bootstrap::alone(1, Member::default());
     let options = WalOptions::new(config.wal.clone(), Driver::Task);
+    // A test converts its segments itself.
+    let options = StartOptions { feature_level: LEVEL_TABLES - 1, ..options.into() };
     Node::start(sim_env(disk, disk.ops()), &config, founding, options).await
 }
 
@@ -79,33 +89,40 @@ pub fn fetch(
     spoils_one_in: u64,
     options: FetchOptions,
 ) -> (u64, Result<()>, u64) {
-    sim::runtime(seed).block_on(async {
-        let cables = SimNetwork::new(seed, 0);
-        let leaders = open(from).unwrap();
-        let vitals: Arc<VitalsSource> = Arc::new(Vitals::default);
-        answer::serve(
-            &cables.link(1),
-            &leaders,
-            &vitals,
-            std::sync::Weak::new(),
-            Default::default(),
-            Default::default(),
-        );
-        let spoiling = Arc::new(Spoiling { one_in: spoils_one_in.into(), ..Spoiling::default() });
-        let cable = Cable::new(cables.link(2), SimRng::new(seed), &spoiling);
-        let mut installed = 0;
-        let fetched = match open(to) {
-            Ok(mine) => {
-                let log_reset = LogReset::new(Arc::new(to.clone()), Path::new(DATA));
-                let fetcher = Fetcher::new(Arc::new(cable), mine, log_reset, options);
-                let boundary = LogId { term: 1, index: LogIndex(1) };
-                let ahead = Ahead { leader: 1, address: String::new(), boundary };
-                fetcher.fetch_all(&ahead, &mut installed).await
-            }
-            Err(error) => Err(error),
-        };
-        (installed, fetched, spoiling.spoiled.load(Relaxed))
-    })
+    sim::runtime(seed).block_on(fetch_from(&open(from).unwrap(), to, seed, spoils_one_in, options))
+}
+
+async fn fetch_from(
+    leaders: &Arc<Sealed>,
+    to: &SimIo,
+    seed: u64,
+    spoils_one_in: u64,
+    options: FetchOptions,
+) -> (u64, Result<()>, u64) {
+    let cables = SimNetwork::new(seed, 0);
+    let vitals: Arc<VitalsSource> = Arc::new(Vitals::default);
+    answer::serve(
+        &cables.link(1),
+        leaders,
+        &vitals,
+        std::sync::Weak::new(),
+        Default::default(),
+        Default::default(),
+    );
+    let spoiling = Arc::new(Spoiling { one_in: spoils_one_in.into(), ..Spoiling::default() });
+    let cable = Cable::new(cables.link(2), SimRng::new(seed), &spoiling);
+    let mut installed = 0;
+    let fetched = match open(to) {
+        Ok(mine) => {
+            let log_reset = LogReset::new(Arc::new(to.clone()), Path::new(DATA));
+            let fetcher = Fetcher::new(Arc::new(cable), mine, log_reset, options);
+            let boundary = LogId { term: 1, index: LogIndex(1) };
+            let ahead = Ahead { leader: 1, address: String::new(), boundary };
+            fetcher.fetch_all(&ahead, &mut installed).await
+        }
+        Err(error) => Err(error),
+    };
+    (installed, fetched, spoiling.spoiled.load(Relaxed))
 }
 
 /// What a disk may do at any of its operations.
@@ -257,4 +274,42 @@ fn only_the_marker_excuses_a_log_that_ends_early_and_nothing_one_that_is_gone() 
     assert_eq!(start_behind(&disk).unwrap(), newest.end_seq.0);
     assert!(!disk.list(Path::new(DATA)).unwrap().contains(&"catching-up".to_owned()));
     assert_eq!(start_behind(&disk).unwrap(), newest.end_seq.0, "and again, without the marker");
+}
+
+fn convert_all(sealed: &Sealed) {
+    let conversion =
+        Conversion { packing: Packing::Fast, is_eager: true, is_cancelled: &AtomicBool::new(false) };
+    for listed in sealed.segments().iter() {
+        let (path, mut bytes) = (sealed.dir().join(partial_name(listed.summary().id())), Vec::new());
+        assert!(listed.open().unwrap().convert(conversion, &mut bytes).unwrap());
+        sealed.io().open(&path, OpenMode::Buffered).unwrap().write_at(&bytes, 0).unwrap();
+        sealed.install_converted(listed, &path).unwrap();
+    }
+}
+
+#[test]
+fn files_that_are_converted_during_a_fetch_arrive_whole_at_the_first_try() {
+    for after_ms in (0..3_000).step_by(300) {
+        sim::runtime(0).block_on(async {
+            let (from, to) = (SimIo::new(1), SimIo::new(2));
+            let node = start(&from).await.unwrap();
+            while node.info().sealed_sizes().segments < 2 {
+                let (mut draft, first) = (EventDraft::new(&"s".parse().unwrap()), node.info().applied().0);
+                let event =
+                    |seq: u64| format!(r#"{{"id":"{}","n":{}}}"#, blake3::hash(&seq.to_le_bytes()), seq % 3);
+                (first..first + 300).for_each(|seq| draft.push(event(seq).as_bytes()).unwrap());
+                node.ingest().permit(0).unwrap().submit(draft.finish()).await.unwrap();
+            }
+            node.stop().await.unwrap();
+            let (leaders, options) =
+                (open(&from).unwrap(), FetchOptions { bytes_per_sec: 10_000, ..SMALL_PARTS });
+            let convert = async {
+                tokio::time::sleep(Duration::from_millis(after_ms)).await;
+                convert_all(&leaders);
+            };
+            let ((installed, fetched, _), ()) =
+                tokio::join!(fetch_from(&leaders, &to, 0, 0, options), convert);
+            assert_eq!((installed, fetched), (leaders.next_id().0, Ok(())), "after {after_ms} ms");
+        });
+    }
 }

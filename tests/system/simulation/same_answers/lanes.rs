@@ -14,7 +14,7 @@ use super::{
 };
 
 fn lanes() -> Sabotage {
-    Sabotage { tiny_lanes: true, ..Sabotage::default() }
+    Sabotage { tiny_lanes: true, eager_tables: true, ..Sabotage::default() }
 }
 
 #[test]

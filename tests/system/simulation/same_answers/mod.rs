@@ -1,4 +1,4 @@
-//! An answer and its warnings are the same whether the events are unsealed, sealed or cold, and whether filters exist or not.
+//! An answer and its warnings are the same whether the events are unsealed, sealed, converted or cold, and whether filters exist or not.
 //!
 //! A seed draws the events, the settings of their streams and the questions. `cases.rs` has what the answers must be,
 //! `costs.rs` what they may cost, and `lanes.rs` asks with several lanes.
@@ -63,6 +63,7 @@ impl Answers {
 }
 
 async fn play(seed: u64, sabotage: Sabotage) -> Result<(), String> {
+    let sabotage = Sabotage { eager_tables: true, ..sabotage };
     let (rng, mut site) = (SimRng::new(seed).fork(), Site::start(seed, sabotage).await);
     let mut answers = Answers(Vec::new());
     for real_events in BATCHES {
@@ -72,6 +73,8 @@ async fn play(seed: u64, sabotage: Sabotage) -> Result<(), String> {
         answers = Answers::draw(&site, &rng).await;
         site.seal().await;
         answers.compare(&site, "sealed").await?;
+        site.await_tables().await;
+        answers.compare(&site, "as tables").await?;
     }
     site = site.restart(Hidden::Filters).await;
     answers.compare(&site, "sealed, without filters").await?;
@@ -110,4 +113,11 @@ fn a_search_that_skips_by_own_times_alone_is_found() {
     let sabotage = Sabotage { skip_by_own_times_alone: true, ..Sabotage::default() };
     let found = (0..20).find_map(|seed| sim::runtime(seed).block_on(play(seed, sabotage)).err());
     assert!(found.as_ref().is_some_and(|difference| difference.contains("\nsealed")), "{found:?}");
+}
+
+#[test]
+fn slim_events_without_their_times_are_found() {
+    let sabotage = Sabotage { slim_without_times: true, ..Sabotage::default() };
+    let found = (0..20).find_map(|seed| sim::runtime(seed).block_on(play(seed, sabotage)).err());
+    assert!(found.as_ref().is_some_and(|difference| difference.contains("\nas tables")), "{found:?}");
 }

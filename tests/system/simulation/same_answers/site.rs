@@ -12,6 +12,7 @@ use scribe_ledger::{
     config::{NodeArgs, Settings},
     env::{Clock, Env, Io},
     raft::Sabotage,
+    segment::{BlockCache, Segment},
     sim::{SimIo, sim_env},
 };
 use serde_json::{Value, json};
@@ -166,6 +167,17 @@ impl Site {
         let filters = self.files("search/segment-").len();
         self.write("POST", "/api/v1/seal", "application/json", "{}".into()).await;
         assert!(holds_within(PATIENCE, STEP, || self.files("search/segment-").len() > filters).await);
+    }
+
+    /// Waits until the sealed events are converted, and some of them to tables.
+    pub async fn await_tables(&self) {
+        let give_up = Instant::now() + PATIENCE;
+        while self.get(ROOT, "/metrics", &[]).await["search"]["unconverted_segments"] != 0 {
+            assert!(Instant::now() < give_up, "segments still wait for their conversion");
+            sleep(STEP).await;
+        }
+        let open = |path: &PathBuf| Segment::open(&self.disk, path, BlockCache::scratch()).unwrap();
+        assert!(self.files(".seg").iter().any(|path| open(path).has_tables()));
     }
 
     /// Has all sealed events leave the node.

@@ -16,6 +16,11 @@ use scribe_ledger::{
     types::Record,
 };
 
+use super::table::Table;
+
+/// The codec of a table.
+const TABLE: u8 = 4;
+
 /// A segment taken apart.
 #[derive(Clone)]
 pub struct Parts {
@@ -24,6 +29,8 @@ pub struct Parts {
     pub original_digest: Vec<u8>,
     pub contents: Contents,
     blocks: Vec<Vec<u8>>,
+    /// The first block that is stored as a table, with its number.
+    pub table: Option<(usize, Table)>,
     /// Edits of what is only known once the blocks are laid out.
     pub edit_place: fn(&mut Place),
     pub edit_trailer: fn(&mut Trailer),
@@ -39,7 +46,13 @@ impl Parts {
         let trailer = Trailer::decode(file.last_chunk().unwrap(), file.len() as u64).unwrap();
         let stored = &file[trailer.contents_offset as usize..][..trailer.contents_bytes as usize];
         let contents = rkyv::from_bytes::<Contents, Error>(stored).unwrap();
+        let places_at = (trailer.contents_offset + u64::from(trailer.contents_bytes)) as usize;
+        let places =
+            rkyv::from_bytes::<Places, Error>(&file[places_at..][..trailer.places_bytes as usize]).unwrap();
+        let table = places.blocks.iter().enumerate().find(|(_, place)| place.codec == TABLE);
         Self {
+            table: table
+                .map(|(at, it)| (at, Table::read(&file[it.offset as usize..][..it.stored_bytes as usize]))),
             header: *file.first_chunk().unwrap(),
             original_digest: stored[..if segment.edition() > 0 { 32 } else { 0 }].to_vec(),
             blocks: (0..contents.blocks.len() as u32)
@@ -51,14 +64,17 @@ impl Parts {
         }
     }
 
-    /// The file, without compression.
+    /// The file. Only its table is compressed.
     pub fn encode(&self) -> Vec<u8> {
         let (mut file, mut places) = (self.header.to_vec(), Places { blocks: Vec::new() });
-        for block in &self.blocks {
+        for (number, block) in self.blocks.iter().enumerate() {
+            let table = self.table.as_ref().filter(|(at, _)| *at == number);
+            let table = table.map(|(_, table)| table.encode(&self.contents.blocks[number].hash));
+            let block = table.as_ref().unwrap_or(block);
             places.blocks.push(Place {
                 offset: file.len() as u64,
                 stored_bytes: block.len() as u32,
-                codec: 0,
+                codec: if table.is_some() { TABLE } else { 0 },
             });
             file.extend(block);
             file.resize(format::align(file.len() as u64) as usize, 0);

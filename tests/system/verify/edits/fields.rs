@@ -1,4 +1,4 @@
-//! Every field of a segment, an edition, a stub, a manifest entry and a backup: what proves it, and an edit of it.
+//! Every field of a segment, a table, an edition, a stub, a manifest entry and a backup: what proves it, and an edit of it.
 //!
 //! The types are destructured without `..`, so a new field does not compile until it is listed here.
 
@@ -23,7 +23,10 @@ use scribe_ledger::{
 };
 
 use self::Class::{Ignored, Named, Recomputed, Signed};
-use super::editor::Parts;
+use super::{
+    editor::Parts,
+    table::{Column, Table, Text},
+};
 
 const YEAR_MS: u64 = 365 * 86_400_000;
 
@@ -204,6 +207,45 @@ pub fn of_blocks(places: usize) -> Vec<Field<Parts>> {
         }));
     }
     fields
+}
+
+/// For events with the members `verb`, which varies, and `kind`, which is always `"event"`. Only a member's own files have tables.
+pub fn of_tables() -> Vec<Field<Table>> {
+    let table = fields!(Table, |it: Table| {
+        rows: Signed => it.rows -= 1,
+        head: Signed => it.frames[0][2] ^= 2,
+        columns: Recomputed => it.columns.push(Column { prefix: br#","hidden":"#.into(), ..Column::default() }),
+        frames: Signed => it.replace(b"get", b"put"),
+        // A wrong one only changes how a copy is compressed.
+        replaced_checksum: Ignored => it.replaced_checksum[0] ^= 1,
+    });
+    let text = fields!(Text, |it: Table| {
+        frame: Recomputed => it.column("verb").text.frame += 1,
+        bytes: Recomputed => it.column("verb").text.bytes -= 1,
+    });
+    let column = fields!(Column, |it: Table| {
+        parent: Recomputed => it.column("verb").parent = 1,
+        kind: Recomputed => it.columns.last_mut().unwrap().kind = 1,
+        prefix: Signed => it.column("verb").prefix[2] ^= 1,
+        text: Recomputed => it.column("kind").text = Text::default(),
+        values: Recomputed => it.column("verb").values += 1,
+        guess: Signed => it.column("verb").guess ^= 1,
+        codes: Signed => it.column("verb").codes[0] ^= 1,
+    });
+    // These decode to the right bytes.
+    let cuts = vec![
+        field("a cut within a value", Recomputed, |it: &mut Table| {
+            it.replace(b"\"event", b"event");
+            it.column("kind").text.bytes -= 1;
+            it.column("kind").prefix.push(b'"');
+        }),
+        field("a value that no event has", Recomputed, |it: &mut Table| {
+            it.replace(b"\"list\"\0", b"\"list\"\0\"erased\"\0");
+            let verb = it.column("verb");
+            (verb.text.bytes, verb.values) = (verb.text.bytes + 9, verb.values + 1);
+        }),
+    ];
+    [table, text, column, cuts].into_iter().flatten().collect()
 }
 
 /// What an edition adds, or no longer proves.

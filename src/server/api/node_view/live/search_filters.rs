@@ -1,4 +1,4 @@
-//! The metrics `scribe_search_…` about the filters that searches skip by.
+//! The metrics `scribe_search_…` about the filters that searches skip by, and the conversion of segments to tables.
 
 use engine::node::NodeInfo;
 
@@ -6,7 +6,7 @@ use super::numbers::plain;
 use crate::metrics::Stat;
 
 pub(super) fn stats(node: &NodeInfo) -> Vec<Stat> {
-    let sizes = node.search_filter_sizes();
+    let (sizes, conversion) = (node.search_filter_sizes(), node.conversion.totals());
     let mut stats = plain(
         "search",
         [
@@ -30,6 +30,21 @@ pub(super) fn stats(node: &NodeInfo) -> Vec<Stat> {
                 "unfiltered_segments",
                 "Sealed segments with events that have no search filter, and are scanned.",
                 sizes.unfiltered_segments as f64,
+            ),
+            (
+                "unconverted_segments",
+                "Sealed segments whose events are waiting to be stored as tables.",
+                node.conversion.waiting_segments() as f64,
+            ),
+            (
+                "conversion_cpu_seconds_total",
+                "CPU time spent on converting segments to tables.",
+                conversion.cpu_time().as_secs_f64(),
+            ),
+            (
+                "conversion_written_bytes_total",
+                "Bytes written while converting segments to tables.",
+                conversion.written_bytes() as f64,
             ),
         ],
     );

@@ -1,0 +1,178 @@
+//! Which members of an event a query can see, so that a [table](crate::table) may leave the others out. Seeing too much only costs
+//! time.
+//!
+//! Members and paths are compared by the names that `| json` would give them. That covers all ways to `a_b`: the keys `a_b` and
+//! `a.b`, and `b` within `a`.
+
+use super::{
+    Clock, FieldPath, LogQuery, Matcher, Prefilter, Selector, SettingsTable, View,
+    fields::{DETECTED_LEVEL, EXTRACTED},
+    log::{Format, SENDER, SEQ, Stage},
+};
+
+/// How much of a member is seen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Sight {
+    Nothing,
+    /// Perhaps some of the members of its object.
+    Part,
+    All,
+}
+
+/// What a query reads of events. The default is what a selector reads.
+#[derive(Clone, Debug, Default)]
+pub struct Seen {
+    /// Sorted.
+    names: Vec<String>,
+    /// Whether the names are also those of a pushed line's members.
+    reads_line: bool,
+    /// The members within which names begin anew.
+    line_fields: Vec<String>,
+}
+
+/// Appends a key as `| json` does.
+fn push_key(name: &mut String, key: &str) {
+    if name.is_empty() && key.starts_with(|first: char| first.is_ascii_digit()) {
+        name.push('_');
+    }
+    name.extend(key.chars().map(|it| if it.is_ascii_alphanumeric() { it } else { '_' }));
+}
+
+/// The name of a path, up to its first array.
+fn name_of(path: &FieldPath) -> String {
+    let mut name = String::new();
+    push_key(&mut name, &Vec::from_iter(path.keys_from(0).map(String::from_utf8_lossy)).join("_"));
+    name
+}
+
+fn sorted(names: impl Iterator<Item = String>) -> Vec<String> {
+    std::collections::BTreeSet::from_iter(names).into_iter().collect()
+}
+
+impl Seen {
+    /// For stages that [read only fields](reads_only_fields), and the names that are read after them.
+    fn new(stages: &[Stage], output: &[String], settings: Option<&SettingsTable>) -> Self {
+        let paths = stages.iter().flat_map(|stage| match stage {
+            Stage::Extract(Format::JsonPaths { paths, .. }) => &paths[..],
+            _ => &[],
+        });
+        let read = stages.iter().flat_map(Stage::reads).map(str::to_owned);
+        let reads_line = stages.iter().any(|stage| matches!(stage, Stage::Extract(_)));
+        let settings = settings.filter(|_| reads_line).into_iter().flat_map(|table| table.0.values());
+        let line_fields = settings.filter_map(|settings| FieldPath::parse(settings.line_field.as_ref()?));
+        Self {
+            names: sorted(read.chain(output.iter().cloned()).chain(paths.map(name_of))),
+            reads_line,
+            line_fields: sorted(line_fields.map(|path| name_of(&path))),
+        }
+    }
+
+    /// Also the time field of a stream. None if the time can be anywhere in the event.
+    #[must_use]
+    pub fn with_time_of(mut self, clock: &Clock, stream: &str) -> Option<Self> {
+        if let Some(field) = clock.field_of(stream) {
+            let name = name_of(field.path()?);
+            if let Err(at) = self.names.binary_search(&name) {
+                self.names.insert(at, name);
+            }
+            self.reads_line = true;
+        }
+        Some(self)
+    }
+
+    /// The sight of a member, whose name replaces `name`. `parent` is the name of the member that it lies in.
+    pub(crate) fn sight(&self, parent: Option<&str>, key: &str, is_pushed: bool, name: &mut String) -> Sight {
+        name.clear();
+        name.extend(parent.into_iter().flat_map(|parent| [parent, "_"]));
+        push_key(name, key);
+        // OpenTelemetry's arrays can give any name.
+        if key == "resourceLogs" {
+            return Sight::All;
+        }
+        let of_push = ["metadata"].into_iter().chain(self.reads_line.then_some("line")).filter(|_| is_pushed);
+        let roots = of_push.chain(self.line_fields.iter().map(String::as_str).filter(|_| !is_pushed));
+        roots.map(|root| self.sight_from(root, name)).fold(self.sight_of(name), Sight::max)
+    }
+
+    /// The sight of a name, where names begin anew within the member `root`.
+    fn sight_from(&self, root: &str, name: &str) -> Sight {
+        match name.strip_prefix(root).filter(|rest| rest.starts_with('_')) {
+            // No name begins with a digit.
+            Some(rest) if rest[1..].starts_with(|first: char| first.is_ascii_digit()) => self.sight_of(rest),
+            Some(rest) => self.sight_of(&rest[1..]),
+            None if self.names.is_empty() => Sight::Nothing,
+            None => match root.strip_prefix(name).map(str::as_bytes) {
+                Some([] | [b'_', ..]) => Sight::Part,
+                _ => Sight::Nothing,
+            },
+        }
+    }
+
+    fn sight_of(&self, name: &str) -> Sight {
+        let longer = &self.names[self.names.partition_point(|own| own.as_str() < name)..];
+        let sights = longer.iter().map_while(|own| own.strip_prefix(name)).map(|rest| match rest {
+            _ if rest.trim_start_matches(EXTRACTED).is_empty() => Sight::All,
+            _ if rest.starts_with('_') => Sight::Part,
+            _ => Sight::Nothing,
+        });
+        sights.max().unwrap_or(Sight::Nothing)
+    }
+}
+
+/// Whether a stage reads no more of an event than members of JSON.
+const fn reads_only_fields(stage: &Stage) -> bool {
+    matches!(
+        stage,
+        Stage::Extract(Format::Json | Format::JsonPaths { .. })
+            | Stage::Filter(_)
+            | Stage::Drop(_)
+            | Stage::Keep(_)
+            | Stage::Rename { .. }
+    )
+}
+
+/// Conditions that every match of a query meets, and that a table can test without decoding its events.
+#[derive(Debug)]
+pub(crate) struct TableTests {
+    /// The selector alone.
+    pub labels: Option<Matcher>,
+    /// The first stages, which read only what is `seen`, and a literal that those members have.
+    pub fields: Option<Matcher>,
+    pub seen: Seen,
+    pub field_literal: Option<Prefilter>,
+    /// A literal that may be anywhere.
+    pub literal: Option<Prefilter>,
+}
+
+impl Matcher {
+    /// What it reads if only these labels are read of a match. None if it needs whole events.
+    pub(super) fn seen(&self, output: &[String]) -> Option<Seen> {
+        let query = self.query();
+        (query.line_filters.is_empty() && query.stages.iter().all(reads_only_fields) && !self.detects_level())
+            .then(|| Seen::new(&query.stages, output, query.line_settings()))
+    }
+
+    pub(crate) fn table_tests(&self) -> TableTests {
+        let query = self.query();
+        let is_by_group = |stage: &&Stage| {
+            let is_by_row = |name: &&str| [SEQ, SENDER, DETECTED_LEVEL].contains(name);
+            reads_only_fields(stage) && !stage.reads().iter().any(is_by_row)
+        };
+        let stages = Vec::from_iter(query.stages.iter().take_while(is_by_group).cloned());
+        let has_more = !query.line_filters.is_empty() || stages.len() < query.stages.len();
+        let has_filter = stages.iter().any(|stage| matches!(stage, Stage::Filter(_)));
+        let selector =
+            Selector(query.selector.0.iter().filter(|(name, _)| name != SENDER).cloned().collect());
+        let of_labels = selector.has_labels().then(|| LogQuery::new(selector).with_view(View::Stored));
+        let of_fields =
+            LogQuery { stages, selector: Selector::all(), line_filters: Vec::new(), ..query.clone() };
+        let literal_of = |query: &LogQuery| Prefilter::of(&query.required().between_punctuation());
+        TableTests {
+            labels: of_labels.map(|query| query.matcher()),
+            fields: has_filter.then(|| of_fields.matcher()),
+            seen: Seen::new(&of_fields.stages, &[], query.line_settings()),
+            field_literal: literal_of(&of_fields),
+            literal: has_more.then(|| literal_of(query)).flatten(),
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! A table can decode to the right bytes, and yet be cut in the wrong places or hide other bytes. This checks what the block's hash
+//! cannot.
+
+use super::{FIRST_MEMBER, Kind, LENGTH_BYTES, PLAIN, PUSHED, Table, WHOLE, json, read::Column};
+use crate::query::Pushed;
+
+impl Table<'_> {
+    /// Whether each column is one member of flawless JSON, each shape one object, and each value that of some event.
+    #[must_use]
+    pub fn is_sound(&self) -> bool {
+        (usize::from(WHOLE)..self.columns.len()).all(|number| self.check_column(number).is_some())
+            && self.shapes.iter().all(|shape| *shape == [WHOLE] || self.is_object(shape))
+            && self.check_pushes().is_some()
+    }
+
+    fn check_column(&self, number: usize) -> Option<()> {
+        let column = &self.columns[number];
+        if number >= FIRST_MEMBER {
+            let is_whole = match column.is_in_string {
+                true => self.has_prefix::<true>(column),
+                false => self.has_prefix::<false>(column),
+            };
+            (is_whole && column.rows > 0).then_some(())?;
+        }
+        if column.kind != Kind::Value {
+            return Some(());
+        }
+        let ((text, places), mut is_used) = (self.values(number)?, vec![false; column.values]);
+        self.codes(number)?.into_iter().for_each(|code| is_used[usize::from(code)] = true);
+        let end_of = if column.is_in_string { json::value::<true> } else { json::value::<false> };
+        let are_values =
+            number < FIRST_MEMBER || places.iter().all(|at| end_of(text, at.start) == Some(at.end));
+        (are_values && !is_used.contains(&false)).then_some(())
+    }
+
+    fn has_prefix<const IN_STRING: bool>(&self, column: &Column<'_>) -> bool {
+        let (prefix, kind) = match column.kind {
+            Kind::OpenString => (column.prefix.strip_suffix(b"\"").filter(|_| !IN_STRING), Kind::Value),
+            Kind::Close => (Some(column.prefix), Kind::Close),
+            Kind::Value | Kind::Open => (Some(column.prefix), Kind::Value),
+        };
+        let parent = self.columns[usize::from(column.parent)].kind;
+        prefix.is_some_and(|prefix| {
+            json::prefix::<IN_STRING>(prefix, 0, is_first(column), parent) == Some((kind, prefix.len()))
+        })
+    }
+
+    fn is_object(&self, shape: &[u8]) -> bool {
+        let root = shape.first().map(|first| self.columns[usize::from(*first)].parent);
+        if !matches!(root, Some(PLAIN | PUSHED)) {
+            return false;
+        }
+        let (mut parent, mut has_member) = (root, false);
+        for &number in shape {
+            let column = &self.columns[usize::from(number)];
+            if number == WHOLE || Some(column.parent) != parent || is_first(column) == has_member {
+                return false;
+            }
+            has_member = !column.kind.opens();
+            parent = match column.kind {
+                Kind::Value => parent,
+                Kind::Open | Kind::OpenString => Some(number),
+                Kind::Close if parent == root => None,
+                Kind::Close => Some(self.columns[usize::from(column.parent)].parent),
+            };
+        }
+        parent.is_none()
+    }
+
+    /// Checks that exactly the pushes have the columns of a push. Other tables need not be decoded for that.
+    fn check_pushes(&self) -> Option<()> {
+        if !self.columns.iter().any(|column| column.is_pushed || column.prefix == br#","labels":"#) {
+            return Some(());
+        }
+        let (block, rows) = (self.decode()?, self.rows());
+        let (lengths, mut events) = block[self.head()?.len()..].split_at(LENGTH_BYTES * rows);
+        for (row, shape) in self.shape_of.iter().enumerate() {
+            let event =
+                events.split_off(..usize::from(u16::from_le_bytes([lengths[row], lengths[rows + row]])))?;
+            let first = *self.shapes[usize::from(*shape)].first()?;
+            let is_pushed = self.columns[usize::from(first)].is_pushed;
+            (first == WHOLE || is_pushed == Pushed::of(event).is_some()).then_some(())?;
+        }
+        Some(())
+    }
+}
+
+fn is_first(column: &Column<'_>) -> bool {
+    column.prefix.trim_ascii_start().starts_with(b"{")
+}

@@ -1,0 +1,308 @@
+//! Cuts events into columns. Most keys and many values are those of an earlier event, so they are compared before they are parsed.
+
+use std::{hash::BuildHasher, mem::replace};
+
+use hashbrown::{DefaultHashBuilder, HashTable, hash_table::Entry};
+
+use super::{COLUMNS_MAX, FIRST_MEMBER, Kind, PLAIN, PUSHED, ROWS_MAX, SHAPES, SHAPES_MAX, WHOLE, json};
+use crate::query::Pushed;
+
+/// How many objects within each other get columns, below the event.
+const OPENED_DEPTH_MAX: u32 = 2;
+/// An object of this size that is over half of its event gets columns for its members.
+const OPENED_BYTES_MIN: usize = 256;
+
+/// Comparing is cheaper than parsing for a value of this size, also where it mostly fails.
+const LONG_VALUE_BYTES: usize = 40;
+/// A shorter value is compared with the last one until that has failed so often.
+const MISSES_MAX: u32 = 16;
+/// A long object is compared with so many known ones.
+const COMPARED_VALUES_MAX: usize = 24;
+
+/// A block is given up once its shapes and whole events are half of its rows so far, and this many more.
+const ODD_ROWS_MAX: usize = 12;
+
+/// The code of a value that has not been looked up yet.
+const UNKNOWN: u16 = u16::MAX;
+
+#[derive(Default)]
+pub struct Column<'a> {
+    pub parent: u8,
+    pub kind: Kind,
+    pub prefix: &'a [u8],
+    pub values: Vec<&'a [u8]>,
+    pub codes: Vec<u16>,
+    /// The columns that have lately followed this one; for an object, its first ones.
+    next: [u8; 3],
+    /// The column that stands for this one where its value is opened.
+    opened: u8,
+    last_row: usize,
+    misses: u32,
+    last: &'a [u8],
+    last_code: u16,
+}
+
+/// A column of the current event, with the place of its value.
+#[derive(Clone, Copy)]
+struct Cell {
+    column: u8,
+    code: u16,
+    start: u16,
+    end: u16,
+}
+
+/// The columns of some events. An attempt to cut or open that has failed may leave columns that no shape has.
+pub struct Cut<'a> {
+    pub columns: Vec<Column<'a>>,
+    pub shapes: Vec<Vec<u8>>,
+    /// A part of each value's hash, its column and its code. Senders choose the values, so the seed is random.
+    known: HashTable<(u32, u8, u16)>,
+    hasher: DefaultHashBuilder,
+    cells: Vec<Cell>,
+    row: usize,
+}
+
+/// As `starts_with`, without a call for a short text.
+#[inline(always)]
+fn begins(text: &[u8], with: &[u8]) -> bool {
+    fn has_ends<const N: usize>(text: &[u8], with: &[u8]) -> bool {
+        (text.first_chunk::<N>() == with.first_chunk()) & (text.last_chunk::<N>() == with.last_chunk())
+    }
+    let Some(text) = text.get(..with.len()) else { return false };
+    match with.len() {
+        0 | 1 => text.first() == with.first(),
+        2..4 => has_ends::<2>(text, with),
+        4..8 => has_ends::<4>(text, with),
+        8..16 => has_ends::<8>(text, with),
+        16..=32 => has_ends::<16>(text, with),
+        _ => text.last_chunk::<16>() == with.last_chunk() && text == with,
+    }
+}
+
+#[inline(always)]
+fn begins_with_value(text: &[u8], value: &[u8]) -> bool {
+    matches!(text.get(value.len()), Some(b',' | b'}')) && begins(text, value)
+}
+
+impl<'a> Cut<'a> {
+    /// None where a table is not worth it, as for text, or keys that never repeat. That mostly shows within the first events.
+    pub fn of(events: impl ExactSizeIterator<Item = &'a [u8]>) -> Option<Self> {
+        (1..=ROWS_MAX).contains(&events.len()).then_some(())?;
+        let mut cut = Self {
+            columns: (0..FIRST_MEMBER).map(|_| Column::default()).collect(),
+            shapes: Vec::new(),
+            known: HashTable::with_capacity(4 * events.len()),
+            hasher: DefaultHashBuilder::default(),
+            cells: Vec::new(),
+            row: 0,
+        };
+        let (mut shape, mut whole_rows) = (Vec::new(), 0);
+        for event in events {
+            let end = u16::try_from(event.len()).ok()?;
+            cut.row += 1;
+            cut.cells.clear();
+            let root = if Pushed::of(event).is_some() { PUSHED } else { PLAIN };
+            if cut.object::<false>(event, 0, root, 0) != Some(event.len()) {
+                // A zero ends a stored value.
+                memchr::memchr(0, event).is_none().then_some(())?;
+                cut.cells.clear();
+                cut.cells.push(Cell { column: WHOLE, code: UNKNOWN, start: 0, end });
+                // Retention leaves empty events.
+                whole_rows += usize::from(end > 0);
+            }
+            cut.add_row(event, &mut shape);
+            let is_regular = whole_rows + cut.shapes.len() <= ODD_ROWS_MAX + cut.row / 2;
+            (is_regular && cut.shapes.len() <= SHAPES_MAX && cut.columns.len() < COLUMNS_MAX).then_some(())?;
+        }
+        Some(cut)
+    }
+
+    fn add_row(&mut self, event: &'a [u8], shape: &mut Vec<u8>) {
+        shape.clear();
+        for at in 0..self.cells.len() {
+            let Cell { column, mut code, start, end } = self.cells[at];
+            shape.push(column);
+            if code == UNKNOWN {
+                code = self.code_of(column, &event[start.into()..end.into()]);
+            }
+            self.columns[usize::from(column)].codes.push(code);
+        }
+        let known = self.shapes.iter().position(|known| known.len() == shape.len() && begins(known, shape));
+        self.columns[usize::from(SHAPES)].codes.push(known.unwrap_or(self.shapes.len()) as u16);
+        self.shapes.extend(known.is_none().then(|| shape.clone()));
+    }
+
+    #[inline(always)]
+    fn code_of(&mut self, number: u8, value: &'a [u8]) -> u16 {
+        let column = &mut self.columns[usize::from(number)];
+        let hash =
+            (self.hasher.hash_one(value) as u32).wrapping_add(u32::from(number).wrapping_mul(0x9e37_79b9));
+        let widen = |hash: u32| u64::from(hash) << 32 | u64::from(hash);
+        let is_it = |&(own_hash, own, code): &(u32, u8, u16)| {
+            (own_hash, own) == (hash, number) && {
+                let known = column.values[usize::from(code)];
+                known.len() == value.len() && begins(known, value)
+            }
+        };
+        let code = match self.known.entry(widen(hash), is_it, |(hash, ..)| widen(*hash)) {
+            Entry::Occupied(known) => known.get().2,
+            Entry::Vacant(place) => {
+                column.values.push(value);
+                place.insert((hash, number, column.values.len() as u16 - 1)).get().2
+            }
+        };
+        (column.last, column.last_code) = (value, code);
+        code
+    }
+
+    /// Finds or adds a column.
+    fn column(&mut self, parent: u8, kind: Kind, prefix: &'a [u8]) -> Option<u8> {
+        let is_it =
+            |column: &Column<'_>| (column.parent, column.kind, column.prefix) == (parent, kind, prefix);
+        if let Some(known) = self.columns.iter().position(is_it) {
+            return Some(known as u8);
+        }
+        (self.columns.len() < COLUMNS_MAX).then_some(())?;
+        self.columns.push(Column {
+            parent,
+            kind,
+            prefix,
+            codes: Vec::with_capacity(512),
+            ..Column::default()
+        });
+        Some(self.columns.len() as u8 - 1)
+    }
+
+    /// The column whose prefix is at `at`, behind the column `before`.
+    #[inline(always)]
+    fn next<const IN_STRING: bool>(
+        &mut self,
+        event: &'a [u8],
+        at: usize,
+        parent: u8,
+        before: u8,
+    ) -> Option<u8> {
+        let is_next = |next: &u8| {
+            let prefix = self.columns[usize::from(*next)].prefix;
+            // Further space belongs to another prefix.
+            *next != 0
+                && begins(&event[at..], prefix)
+                && event.get(at + prefix.len()).is_none_or(|it| *it > b' ')
+        };
+        let expected = self.columns[usize::from(before)].next.into_iter().find(is_next);
+        expected.or_else(|| self.unexpected::<IN_STRING>(event, at, parent, before))
+    }
+
+    #[cold]
+    fn unexpected<const IN_STRING: bool>(
+        &mut self,
+        event: &'a [u8],
+        at: usize,
+        parent: u8,
+        before: u8,
+    ) -> Option<u8> {
+        let (kind, end) =
+            json::prefix::<IN_STRING>(event, at, before == parent, self.columns[usize::from(parent)].kind)?;
+        let number = self.column(parent, kind, &event[at..end])?;
+        let next = &mut self.columns[usize::from(before)].next;
+        *next = [number, next[0], next[1]];
+        Some(number)
+    }
+
+    /// Adds the cells of an object, and gives its end.
+    fn object<const IN_STRING: bool>(
+        &mut self,
+        event: &'a [u8],
+        mut at: usize,
+        parent: u8,
+        depth: u32,
+    ) -> Option<usize> {
+        let mut before = parent;
+        loop {
+            let number = self.next::<IN_STRING>(event, at, parent, before)?;
+            let column = &mut self.columns[usize::from(number)];
+            // A shape has a column only once.
+            (replace(&mut column.last_row, self.row) != self.row).then_some(())?;
+            let start = at + column.prefix.len();
+            let cell = |code, end: usize| Cell { column: number, code, start: start as u16, end: end as u16 };
+            if column.kind == Kind::Close {
+                self.cells.push(cell(0, start));
+                return Some(start);
+            }
+            before = number;
+            if let Some(code) = column.known_at_start(&event[start..]) {
+                at = start + column.last.len();
+                self.cells.push(cell(code, at));
+                continue;
+            }
+            // The first value decides whether a column's objects are opened. An object in a string always is.
+            let may_open =
+                column.values.is_empty() || column.opened != 0 || begins(&event[start..], b"\"{\\\"");
+            if may_open
+                && depth < OPENED_DEPTH_MAX
+                && let Some(end) = self.open::<IN_STRING>(event, at, number, depth)
+            {
+                at = end;
+            } else {
+                at = json::value::<IN_STRING>(event, start)?;
+                self.cells.push(cell(UNKNOWN, at));
+            }
+        }
+    }
+
+    /// Adds the members of a value as cells: of an object in a string, of a push's metadata, or of an object that is most of its event.
+    fn open<const IN_STRING: bool>(
+        &mut self,
+        event: &'a [u8],
+        at: usize,
+        number: u8,
+        depth: u32,
+    ) -> Option<usize> {
+        let Column { parent, prefix, mut opened, .. } = self.columns[usize::from(number)];
+        let start = at + prefix.len();
+        let is_large = |end: usize| end - start >= OPENED_BYTES_MIN.max(event.len() / 2);
+        let (kind, start) = match &event[start..] {
+            [b'"', b'{', b'\\', ..] if !IN_STRING => (Kind::OpenString, start + 1),
+            [b'{', ..] if parent == PUSHED => {
+                (prefix == br#","metadata":"#).then_some((Kind::Open, start))?
+            }
+            [b'{', ..] if opened != 0 || is_large(json::value::<IN_STRING>(event, start)?) => {
+                (Kind::Open, start)
+            }
+            _ => return None,
+        };
+        if self.columns[usize::from(opened)].kind != kind {
+            opened = self.column(parent, kind, &event[at..start])?;
+            self.columns[usize::from(number)].opened = opened;
+        }
+        let cells = self.cells.len();
+        self.cells.push(Cell { column: opened, code: 0, start: 0, end: 0 });
+        let end = match kind {
+            Kind::OpenString => self.object::<true>(event, start, opened, depth + 1),
+            _ => self.object::<IN_STRING>(event, start, opened, depth + 1),
+        };
+        if end.is_none() {
+            self.cells.truncate(cells);
+        }
+        end
+    }
+}
+
+impl Column<'_> {
+    /// The code of a recent value that the text begins with. That value becomes the last one.
+    #[inline(always)]
+    fn known_at_start(&mut self, text: &[u8]) -> Option<u16> {
+        let is_long = self.last.len() > LONG_VALUE_BYTES;
+        if (is_long || self.misses <= MISSES_MAX) && !self.last.is_empty() {
+            if begins_with_value(text, self.last) {
+                return Some(self.last_code);
+            }
+            self.misses += 1;
+        }
+        (is_long && self.last[0] == b'{').then_some(())?;
+        let mut recent = self.values.iter().enumerate().rev().take(COMPARED_VALUES_MAX);
+        let (code, value) = recent.find(|(_, value)| begins_with_value(text, value))?;
+        (self.last, self.last_code) = (value, code as u16);
+        Some(self.last_code)
+    }
+}

@@ -1,0 +1,79 @@
+//! A block of events stored by its fields, so that a query reads only those that it asks about. No I/O.
+//!
+//! ```text
+//! {"verb":"get","code":200}      column      values      codes      shapes: [2, 3, 4]
+//! {"verb":"put","code":200}      2 {"verb":  "get" "put" 0 1 0
+//! {"verb":"get","code":404}      3 ,"code":  200 404     0 0 1
+//!                                4 }
+//! ```
+//!
+//! A *column* is the exact text before a value, its *prefix*. It stores its distinct values once, and a code for each event that has
+//! it. A *shape* lists the columns of an event in order. Joining their texts gives the event back: nothing is normalized, and values
+//! have no types.
+//!
+//! `cut` makes columns of events, and `write` stores them. `read` opens a table and `decode` gives the block back. `check` proves
+//! that a table is cut where JSON's members end, which `slim`, `sieve` and `count` rely on to answer queries.
+//! `docs/internals/segments.md` has the format. Checksums and compression are the store's.
+
+mod check;
+mod codes;
+mod count;
+mod cut;
+mod decode;
+mod json;
+mod read;
+mod sieve;
+mod slim;
+#[cfg(test)]
+mod tests;
+mod write;
+
+pub use self::{
+    count::SlimCount,
+    read::{Decompress, Table},
+    sieve::Sieve,
+    slim::Slim,
+    write::encode,
+};
+
+/// The largest block that can be a table. This bounds the memory of a reader.
+pub const BLOCK_BYTES_MAX: usize = 512 << 10;
+
+/// A block has the length of each event in two bytes.
+const LENGTH_BYTES: usize = 2;
+
+/// A column's number is a byte, and a code has two.
+const COLUMNS_MAX: usize = 255;
+const SHAPES_MAX: usize = 255;
+const ROWS_MAX: usize = u16::MAX as usize - 1;
+
+/// The first two columns: the shapes, and the events that are no flawless object.
+const SHAPES: u8 = 0;
+const WHOLE: u8 = 1;
+const FIRST_MEMBER: usize = 2;
+
+/// As a parent, those numbers stand for the event itself. A push has columns of its own, since a query sees it differently.
+const PLAIN: u8 = 0;
+const PUSHED: u8 = 1;
+
+/// What follows the prefix of a column.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Kind {
+    /// One of its values.
+    #[default]
+    Value = 0,
+    /// The columns of an object's members.
+    Open = 1,
+    /// The same, for an object in a string. The prefix ends with that string's quote.
+    OpenString = 2,
+    /// Nothing: the prefix ends an object.
+    Close = 3,
+}
+
+impl Kind {
+    const ALL: [Self; 4] = [Self::Value, Self::Open, Self::OpenString, Self::Close];
+
+    const fn opens(self) -> bool {
+        matches!(self, Self::Open | Self::OpenString)
+    }
+}

@@ -1,0 +1,234 @@
+//! Opens a table. Any bytes are read or refused, in memory that the block's size bounds. A frame is decompressed at its first use.
+//!
+//! ```text
+//! table   | rows | columns | head: text | column … | [frame 0, plain] | [compressed frame] … |      numbers in LEB128
+//! column  | parent | kind | [prefix] | only with values: text | values | guess | [codes] |          [bytes] follow their length
+//! text    | frame | bytes |        the texts of a frame lie back to back; a zero ends each value
+//! ```
+
+use std::{cell::OnceCell, ops::Range};
+
+use super::{
+    BLOCK_BYTES_MAX, COLUMNS_MAX, FIRST_MEMBER, Kind, LENGTH_BYTES, PUSHED, ROWS_MAX, SHAPES, SHAPES_MAX,
+    codes::{self, Guess},
+};
+use crate::bits::places_of;
+
+/// Decompresses a frame of the given size, and allocates no more than that.
+pub type Decompress = fn(&[u8], usize) -> Option<Vec<u8>>;
+
+/// One for each column and for the head, and those that columns share.
+const FRAMES_MAX: usize = COLUMNS_MAX + 4;
+
+/// A part of a frame.
+#[derive(Clone, Debug, Default)]
+struct Text {
+    frame: usize,
+    range: Range<usize>,
+}
+
+#[derive(Debug, Default)]
+struct Frame<'a> {
+    stored: &'a [u8],
+    bytes: usize,
+    plain: OnceCell<Option<Vec<u8>>>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Column<'a> {
+    pub parent: u8,
+    pub kind: Kind,
+    pub prefix: &'a [u8],
+    /// Whether it lies in a string, and whether in a push.
+    pub is_in_string: bool,
+    pub is_pushed: bool,
+    /// How many events have it, and how many distinct values.
+    pub rows: usize,
+    pub values: usize,
+    text: Text,
+    guess: Guess,
+    codes: &'a [u8],
+}
+
+/// A block of events as a table.
+#[derive(Debug)]
+pub struct Table<'a> {
+    pub(super) columns: Vec<Column<'a>>,
+    pub(super) shapes: Vec<&'a [u8]>,
+    /// The shape of each row.
+    pub(super) shape_of: Vec<u16>,
+    pub(super) block_bytes: usize,
+    head: Text,
+    frames: Vec<Frame<'a>>,
+    decompress: Decompress,
+}
+
+impl<'a> Table<'a> {
+    /// Opens the table of a block of `block_bytes`.
+    #[must_use]
+    pub fn open(mut stored: &'a [u8], block_bytes: usize, decompress: Decompress) -> Option<Self> {
+        let (rest, mut frames) = (&mut stored, Vec::new());
+        let (rows, count, head) = (take(rest)?, take(rest)?, take_text(rest, &mut frames)?);
+        let fits = block_bytes <= BLOCK_BYTES_MAX && head.range.len() + LENGTH_BYTES * rows <= block_bytes;
+        (fits && (1..=ROWS_MAX).contains(&rows) && (FIRST_MEMBER..=COLUMNS_MAX).contains(&count))
+            .then_some(())?;
+        let mut columns = Vec::with_capacity(count);
+        for _ in 0..count {
+            columns.push(take_column(rest, &columns, &mut frames)?);
+        }
+        // Each value and each shape stands in some event, and so does a byte for its zero.
+        (frames.iter().map(|frame| frame.bytes).sum::<usize>() <= 2 * block_bytes).then_some(())?;
+        for frame in &mut frames {
+            frame.stored = take_bytes(rest)?;
+        }
+        let plain = frames.first().filter(|plain| plain.stored.len() == plain.bytes)?.stored;
+        (rest.is_empty() && frames.iter().all(|frame| frame.bytes > 0 || frame.stored.is_empty()))
+            .then_some(())?;
+        let mut table =
+            Self { columns, shapes: Vec::new(), shape_of: Vec::new(), block_bytes, head, frames, decompress };
+        table.read_shapes(rows, plain)?;
+        Some(table)
+    }
+
+    /// Also counts the rows of each column.
+    fn read_shapes(&mut self, rows: usize, plain: &'a [u8]) -> Option<()> {
+        let column = &mut self.columns[usize::from(SHAPES)];
+        (column.text.frame == 0 && column.values <= SHAPES_MAX.min(rows)).then_some(())?;
+        column.rows = rows;
+        let text = &plain[column.text.range.clone()];
+        self.shapes = places(text, column.values)?.into_iter().map(|place| &text[place]).collect();
+        self.shape_of = self.codes(SHAPES.into())?;
+        let mut counts = vec![0; self.shapes.len()];
+        self.shape_of.iter().for_each(|shape| counts[usize::from(*shape)] += 1);
+        for (shape, count) in self.shapes.iter().zip(counts) {
+            let mut has = [false; COLUMNS_MAX];
+            (count > 0).then_some(())?;
+            for number in shape.iter().map(|number| usize::from(*number)) {
+                self.columns.get_mut(number)?.rows += count;
+                (!std::mem::replace(&mut has[number], true)).then_some(())?;
+            }
+        }
+        self.columns.iter().all(|column| column.values <= column.rows).then_some(())
+    }
+
+    /// The number of its events.
+    #[must_use]
+    pub const fn rows(&self) -> usize {
+        self.shape_of.len()
+    }
+
+    /// The size of all its events.
+    #[must_use]
+    pub fn event_bytes(&self) -> usize {
+        self.block_bytes - self.head.range.len() - LENGTH_BYTES * self.rows()
+    }
+
+    /// How much was decompressed so far.
+    #[must_use]
+    pub fn decompressed_bytes(&self) -> usize {
+        self.frames.iter().filter(|frame| frame.plain.get().is_some()).map(|frame| frame.bytes).sum()
+    }
+
+    /// What the block has before the lengths of its events.
+    #[must_use]
+    pub fn head(&self) -> Option<&[u8]> {
+        self.read(&self.head)
+    }
+
+    /// The distinct values of a column, each with a zero behind it.
+    pub(super) fn text(&self, column: usize) -> Option<&[u8]> {
+        self.read(&self.columns[column].text)
+    }
+
+    /// That text, and where each value lies in it.
+    pub(super) fn values(&self, column: usize) -> Option<(&[u8], Vec<Range<usize>>)> {
+        let text = self.text(column)?;
+        Some((text, places(text, self.columns[column].values)?))
+    }
+
+    /// The codes of the rows that have a column.
+    pub(super) fn codes(&self, column: usize) -> Option<Vec<u16>> {
+        let Column { codes, guess, rows, values, .. } = self.columns[column];
+        codes::unpack(codes, guess, rows, values)
+    }
+
+    fn read(&self, Text { frame: number, range }: &Text) -> Option<&[u8]> {
+        let Frame { stored, bytes, plain } = &self.frames[*number];
+        if *number == 0 || range.is_empty() {
+            return stored.get(range.clone()).or(Some(&[]));
+        }
+        let plain = plain.get_or_init(|| (self.decompress)(stored, *bytes).filter(|it| it.len() == *bytes));
+        Some(&plain.as_ref()?[range.clone()])
+    }
+}
+
+/// None unless the text has exactly `count` values.
+fn places(text: &[u8], count: usize) -> Option<Vec<Range<usize>>> {
+    let (mut places, mut start) = (Vec::with_capacity(count), 0);
+    for (number, chunk) in text.chunks(64).enumerate() {
+        let mut zeros = zeros_in(chunk);
+        while zeros != 0 && places.len() < count {
+            let end = number * 64 + zeros.trailing_zeros() as usize;
+            places.push(std::mem::replace(&mut start, end + 1)..end);
+            zeros &= zeros - 1;
+        }
+    }
+    (places.len() == count && start == text.len()).then_some(places)
+}
+
+/// A bit for each zero among at most 64 bytes. Values are short, so a search for each would be slower.
+#[inline(always)]
+fn zeros_in(chunk: &[u8]) -> u64 {
+    match chunk.first_chunk::<64>() {
+        Some(chunk) => places_of(0, chunk),
+        None => chunk.iter().rev().fold(0, |zeros, byte| zeros << 1 | u64::from(*byte == 0)),
+    }
+}
+
+fn take_column<'a>(
+    rest: &mut &'a [u8],
+    earlier: &[Column<'a>],
+    frames: &mut Vec<Frame<'a>>,
+) -> Option<Column<'a>> {
+    let &[parent, kind] = rest.split_off(..2)? else { return None };
+    let (kind, prefix) = (*Kind::ALL.get(usize::from(kind))?, take_bytes(rest)?);
+    let mut column = Column { parent, kind, prefix, is_pushed: parent == PUSHED, ..Column::default() };
+    if earlier.len() < FIRST_MEMBER {
+        (parent == 0 && kind == Kind::Value && prefix.is_empty()).then_some(())?;
+    } else if usize::from(parent) >= FIRST_MEMBER {
+        let parent = earlier.get(usize::from(parent)).filter(|parent| parent.kind.opens())?;
+        column.is_in_string = parent.is_in_string || parent.kind == Kind::OpenString;
+        column.is_pushed = parent.is_pushed;
+    }
+    if kind == Kind::Value {
+        (column.text, column.values) = (take_text(rest, frames)?, take(rest)?);
+        (column.guess, column.codes) = (*Guess::ALL.get(take(rest)?)?, take_bytes(rest)?);
+    }
+    Some(column)
+}
+
+fn take_text(rest: &mut &[u8], frames: &mut Vec<Frame<'_>>) -> Option<Text> {
+    let (frame, bytes) = (take(rest).filter(|frame| *frame < FRAMES_MAX)?, take(rest)?);
+    frames.resize_with(frames.len().max(frame + 1), Frame::default);
+    let start = frames[frame].bytes;
+    frames[frame].bytes += bytes;
+    Some(Text { frame, range: start..start + bytes })
+}
+
+/// Takes a number of at most three bytes.
+fn take(rest: &mut &[u8]) -> Option<usize> {
+    let mut number = 0;
+    for shift in [0, 7, 14] {
+        let byte = *rest.split_off_first()?;
+        number |= usize::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return Some(number);
+        }
+    }
+    None
+}
+
+fn take_bytes<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let bytes = take(rest)?;
+    rest.split_off(..bytes)
+}

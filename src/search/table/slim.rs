@@ -1,0 +1,163 @@
+//! Slim events: JSON without the members that a query cannot see, such as `{ "verb":"get"}`. The query's matcher says of a slim event
+//! what it says of the whole one. Rows with the same slim event form a group.
+
+use std::ops::Range;
+
+use super::{FIRST_MEMBER, Kind, PLAIN, PUSHED, SHAPES, Table, WHOLE, read::Column};
+use crate::query::{Seen, Sight};
+
+/// What a push has in place of a member that is not seen, so that it stays a push.
+const ANY_TIME: &[u8] = br#"{"time":"2000-01-01T00:00:00.000000000Z""#;
+const ANY_LINE: &[u8] = br#","line":"""#;
+
+/// How the server begins an event of OpenTelemetry. Any other start of a plain event gets a space, so that it never becomes a push.
+const OTLP_PREFIX: &[u8] = br#"{"resourceLogs":"#;
+
+/// Where splitting the groups by a column would take a larger table for each row, every row becomes a group.
+const SPLIT_SLOTS_MAX: usize = 32;
+
+/// What a slim event has of a column.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Keep {
+    Nothing,
+    All,
+    Instead(&'static [u8]),
+}
+
+/// The values of a kept column.
+#[derive(Debug, Default)]
+struct Cells<'a> {
+    text: &'a [u8],
+    places: Vec<Range<usize>>,
+    /// For all rows, also those without the column. Empty if there is one value.
+    codes: Vec<u16>,
+}
+
+/// The slim events of a table.
+#[derive(Debug)]
+pub struct Slim<'a> {
+    table: &'a Table<'a>,
+    keeps: Vec<Keep>,
+    cells: Vec<Cells<'a>>,
+    /// The kept columns of each of the table's shapes.
+    shapes: Vec<Vec<u8>>,
+    pub(super) group_of: Vec<u16>,
+    pub(super) groups: usize,
+}
+
+impl Column<'_> {
+    /// None for a key with escapes or invalid bytes.
+    fn key(&self) -> Option<&str> {
+        let key = self.prefix.split(|byte| *byte == b'"').nth(1)?;
+        let key = if self.is_in_string { key.strip_suffix(b"\\")? } else { key };
+        str::from_utf8(key).ok().filter(|key| !key.contains('\\'))
+    }
+}
+
+impl Table<'_> {
+    /// None if the table is malformed.
+    #[must_use]
+    pub fn slim(&self, seen: &Seen) -> Option<Slim<'_>> {
+        let keeps = self.keeps(seen);
+        let is_kept = |column: &u8| keeps[usize::from(*column)] != Keep::Nothing;
+        let shapes =
+            Vec::from_iter(self.shapes.iter().map(|it| it.iter().copied().filter(is_kept).collect()));
+        let first_equal =
+            |shape: &Vec<u8>| shapes.iter().position(|other| other == shape).unwrap_or(0) as u16;
+        let firsts = Vec::from_iter(shapes.iter().map(first_equal));
+        let group_of = self.shape_of.iter().map(|shape| firsts[usize::from(*shape)]).collect();
+        let mut slim = Slim { table: self, keeps, cells: Vec::new(), groups: shapes.len(), shapes, group_of };
+        for (number, column) in self.columns.iter().enumerate() {
+            let has_cells = slim.keeps[number] == Keep::All && column.kind == Kind::Value && column.rows > 0;
+            let cells = if has_cells { self.cells(number)? } else { Cells::default() };
+            slim.split_groups(&cells);
+            slim.cells.push(cells);
+        }
+        Some(slim)
+    }
+
+    pub(super) fn keeps(&self, seen: &Seen) -> Vec<Keep> {
+        let (mut keeps, mut name) = (vec![Keep::All; self.columns.len()], String::new());
+        keeps[usize::from(SHAPES)] = Keep::Nothing;
+        let mut sights = vec![(Sight::Part, None::<String>); self.columns.len()];
+        for (number, column) in self.columns.iter().enumerate().skip(FIRST_MEMBER) {
+            let (of_parent, parent_name) = &sights[usize::from(column.parent)];
+            let (is_envelope, key) = (column.parent == PUSHED, column.key());
+            let sight = match key {
+                _ if *of_parent != Sight::Part || column.kind == Kind::Close => *of_parent,
+                None => Sight::All,
+                // Labels can hide or rename any field.
+                Some("labels") if is_envelope => Sight::All,
+                Some(key) => seen.sight(parent_name.as_deref(), key, column.is_pushed, &mut name),
+            };
+            sights[number] = (sight, (sight == Sight::Part && column.kind.opens()).then(|| name.clone()));
+            keeps[number] = match (sight, key) {
+                (Sight::Nothing, Some("time")) if is_envelope => Keep::Instead(ANY_TIME),
+                (Sight::Nothing, Some("line")) if is_envelope => Keep::Instead(ANY_LINE),
+                (Sight::Nothing, _) => Keep::Nothing,
+                _ => Keep::All,
+            };
+        }
+        keeps
+    }
+
+    fn cells(&self, number: usize) -> Option<Cells<'_>> {
+        let (text, places) = self.values(number)?;
+        let mut codes = if places.len() == 1 { Vec::new() } else { self.codes(number)? };
+        if (1..self.rows()).contains(&codes.len()) {
+            let has = Vec::from_iter(self.shapes.iter().map(|shape| shape.contains(&(number as u8))));
+            let mut own = codes.into_iter();
+            let code = |shape: &u16| has[usize::from(*shape)].then(|| own.next()).flatten().unwrap_or(0);
+            codes = self.shape_of.iter().map(code).collect();
+        }
+        Some(Cells { text, places, codes })
+    }
+}
+
+impl Slim<'_> {
+    fn split_groups(&mut self, Cells { places, codes, .. }: &Cells<'_>) {
+        let rows = self.group_of.len();
+        if codes.is_empty() {
+            return;
+        } else if self.groups * places.len() > SPLIT_SLOTS_MAX * rows {
+            (self.groups, self.group_of) = (rows, (0..rows as u16).collect());
+            return;
+        }
+        // One more than the new group of each old group and code.
+        let mut ends = vec![0; std::mem::take(&mut self.groups) * places.len()];
+        for (group, code) in self.group_of.iter_mut().zip(codes) {
+            let end = &mut ends[usize::from(*group) * places.len() + usize::from(*code)];
+            if *end == 0 {
+                self.groups += 1;
+                *end = self.groups as u16;
+            }
+            *group = *end - 1;
+        }
+    }
+
+    /// Replaces `out` with the slim event of a row.
+    pub fn write(&self, row: u32, out: &mut Vec<u8>) {
+        let (row, mut has_member) = (row as usize, false);
+        out.clear();
+        for number in &self.shapes[usize::from(self.table.shape_of[row])] {
+            let (is_whole, number) = (*number == WHOLE, usize::from(*number));
+            let Column { parent, kind, mut prefix, .. } = self.table.columns[number];
+            if let Keep::Instead(text) = self.keeps[number] {
+                out.extend_from_slice(text);
+                has_member = true;
+                continue;
+            }
+            if !has_member && !is_whole && prefix != OTLP_PREFIX {
+                out.extend_from_slice(if parent == PLAIN { b"{ " } else { b"{" });
+                prefix =
+                    prefix.trim_ascii_start().get(usize::from(kind != Kind::Close)..).unwrap_or_default();
+            }
+            out.extend_from_slice(prefix);
+            let Cells { text, places, codes } = &self.cells[number];
+            if let Some(place) = places.get(codes.get(row).map_or(0, |code| usize::from(*code))) {
+                out.extend_from_slice(&text[place.clone()]);
+            }
+            has_member = !kind.opens();
+        }
+    }
+}

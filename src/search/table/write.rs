@@ -1,0 +1,102 @@
+//! Stores the columns of a block. The reader does not depend on these choices, so a release may change them.
+
+use super::{
+    BLOCK_BYTES_MAX, FIRST_MEMBER, Kind, SHAPES, codes,
+    cut::{Column, Cut},
+};
+
+/// Up to these sizes, a column's values stay plain, or share a frame with other small columns.
+const PLAIN_BYTES_MAX: usize = 96;
+const SMALL_BYTES_MAX: usize = 4 << 10;
+/// Short values such as ids and times get a frame for their column. Longer ones share one, because they quote each other.
+const SHORT_VALUE_BYTES_MAX: usize = 48;
+
+/// The frames that columns share.
+const PLAIN_FRAME: usize = 0;
+const SMALL_FRAME: usize = 1;
+const LONG_FRAME: usize = 2;
+
+/// The table of the block that has this `head`, the lengths of the events, and the events. None where a table is not worth it, or
+/// `compress` fails.
+pub fn encode<'a>(
+    head: &[u8],
+    events: impl ExactSizeIterator<Item = &'a [u8]> + Clone,
+    mut compress: impl FnMut(&[u8]) -> Option<Vec<u8>>,
+) -> Option<Vec<u8>> {
+    let bytes = head.len() + events.clone().map(|event| super::LENGTH_BYTES + event.len()).sum::<usize>();
+    (bytes <= BLOCK_BYTES_MAX).then_some(())?;
+    store(head, &Cut::of(events)?, &mut compress)
+}
+
+pub(super) fn store(
+    head: &[u8],
+    cut: &Cut<'_>,
+    compress: &mut dyn FnMut(&[u8]) -> Option<Vec<u8>>,
+) -> Option<Vec<u8>> {
+    let (mut columns, mut numbers) = (Vec::new(), Vec::new());
+    for (number, column) in cut.columns.iter().enumerate() {
+        numbers.push(columns.len() as u8);
+        columns.extend((number < FIRST_MEMBER || !column.codes.is_empty()).then_some(column));
+    }
+    let renumber = |shape: &Vec<u8>| Vec::from_iter(shape.iter().map(|column| numbers[usize::from(*column)]));
+    let shapes = Vec::from_iter(cut.shapes.iter().map(renumber));
+    let shapes = Vec::from_iter(shapes.iter().map(Vec::as_slice));
+
+    let (mut out, mut frames) = (Vec::with_capacity(32 << 10), vec![Vec::new(); LONG_FRAME + 1]);
+    put(&mut out, columns[usize::from(SHAPES)].codes.len());
+    put(&mut out, columns.len());
+    let frame = if head.len() <= PLAIN_BYTES_MAX { PLAIN_FRAME } else { new_frame(&mut frames) };
+    frames[frame].extend_from_slice(head);
+    [frame, head.len()].into_iter().for_each(|number| put(&mut out, number));
+    for (number, Column { parent, kind, prefix, values, codes, .. }) in columns.into_iter().enumerate() {
+        out.extend([numbers[usize::from(*parent)], *kind as u8]);
+        put_bytes(&mut out, prefix);
+        if *kind != Kind::Value {
+            continue;
+        }
+        let is_shapes = number == usize::from(SHAPES);
+        let values = if is_shapes { &shapes } else { values };
+        let bytes: usize = values.iter().map(|value| value.len() + 1).sum();
+        let frame = match bytes {
+            _ if is_shapes || bytes <= PLAIN_BYTES_MAX => PLAIN_FRAME,
+            _ if bytes <= SMALL_BYTES_MAX => SMALL_FRAME,
+            _ if bytes / values.len() > SHORT_VALUE_BYTES_MAX => LONG_FRAME,
+            _ => new_frame(&mut frames),
+        };
+        frames[frame].reserve(bytes);
+        for value in values {
+            frames[frame].extend_from_slice(value);
+            frames[frame].push(0);
+        }
+        let (guess, packed) = codes::pack(codes, values.len());
+        [frame, bytes, values.len(), guess as usize].into_iter().for_each(|number| put(&mut out, number));
+        put_bytes(&mut out, &packed);
+    }
+    while frames.pop_if(|last| last.is_empty()).is_some() {}
+    for (number, frame) in frames.iter().enumerate() {
+        match number == PLAIN_FRAME || frame.is_empty() {
+            true => put_bytes(&mut out, frame),
+            false => put_bytes(&mut out, &compress(frame)?),
+        }
+    }
+    Some(out)
+}
+
+fn new_frame(frames: &mut Vec<Vec<u8>>) -> usize {
+    frames.push(Vec::new());
+    frames.len() - 1
+}
+
+/// Appends a number in LEB128.
+fn put(out: &mut Vec<u8>, mut number: usize) {
+    while number >= 0x80 {
+        out.push(number as u8 | 0x80);
+        number >>= 7;
+    }
+    out.push(number as u8);
+}
+
+fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+    put(out, bytes.len());
+    out.extend_from_slice(bytes);
+}
