@@ -163,9 +163,21 @@ pub struct Storage {
     pub written: f64,
     /// The CPU time of all the node's threads, in microseconds for each record of the run.
     pub cpu_us: f64,
+    /// The same for the later conversion to tables, which those two leave out.
+    pub conversion_written: f64,
+    pub conversion_cpu_us: f64,
 }
 
 impl Storage {
+    /// What the conversion has cost, in words; none if it has not run.
+    #[must_use]
+    pub fn conversion(&self) -> Option<String> {
+        let Self { conversion_cpu_us: cpu_us, conversion_written: bytes, .. } = *self;
+        (cpu_us > 0.0).then(|| {
+            format!("{cpu_us:.2} µs of CPU and {bytes:.0} bytes written per record, in the background")
+        })
+    }
+
     /// What stays for ever: the log is recycled.
     #[must_use]
     pub fn kept(&self) -> f64 {

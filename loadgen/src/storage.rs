@@ -26,6 +26,25 @@ pub struct StorageWatch {
     dir: PathBuf,
     written_bytes: u64,
     cpu_secs: f64,
+    conversion: Converted,
+}
+
+/// What a node has spent on converting segments to tables. Zero for a release that has none.
+#[derive(Clone, Copy, Default)]
+struct Converted {
+    cpu_secs: f64,
+    written_bytes: f64,
+}
+
+impl Converted {
+    async fn ask(client: &Client) -> Result<Self, ClientError> {
+        let metrics = client.get_json("/metrics").await?;
+        let total = |name: &str| metrics["search"][name].as_f64().unwrap_or(0.0);
+        Ok(Self {
+            cpu_secs: total("conversion_cpu_seconds_total"),
+            written_bytes: total("conversion_written_bytes_total"),
+        })
+    }
 }
 
 impl StorageWatch {
@@ -44,6 +63,7 @@ impl StorageWatch {
                 dir,
                 written_bytes: process.disk_bytes()?,
                 cpu_secs: process.cpu_secs()?,
+                conversion: Converted::default(),
             })
         });
         found.ok_or_else(|| {
@@ -52,14 +72,28 @@ impl StorageWatch {
         })
     }
 
-    /// Seals the load's `records`, waits for archive and index, and measures.
+    /// Notes what the conversion has cost before the load. The load itself reports a node that does not answer.
+    ///
+    /// # Errors
+    /// The credentials cannot be read.
+    pub async fn with_earlier_conversions(self) -> Result<Self, String> {
+        let conversion = Converted::ask(&credentials::client(&self.url)?).await.unwrap_or_default();
+        Ok(Self { conversion, ..self })
+    }
+
+    /// Seals the load's `records`, waits for archive, index, filters and tables, and measures.
     ///
     /// # Errors
     /// The node does not answer, or makes no progress for `stall`.
     pub async fn finish(self, records: u64, stall: Duration) -> Result<Storage, String> {
         let client = credentials::client(&self.url)?.with_timeout(stall);
         let stored = settle(&client, stall).await.map_err(|why| format!("--storage: {why}"))?;
-        wait_for_filters(&client, stall).await.map_err(|error| format!("--storage: {error}"))?;
+        let failed = |error: ClientError| format!("--storage: {error}");
+        wait_for_segments(&client, stall).await.map_err(failed)?;
+        let (converted, each_new) =
+            (Converted::ask(&client).await.map_err(failed)?, 1.0 / records.max(1) as f64);
+        let conversion_cpu_us = (converted.cpu_secs - self.conversion.cpu_secs) * 1e6 * each_new;
+        let conversion_written = (converted.written_bytes - self.conversion.written_bytes) * each_new;
         let each = |dir: &Path| bytes_in(dir) as f64 / stored.max(1) as f64;
         let (written, cpu_secs) =
             self.process.disk_bytes().zip(self.process.cpu_secs()).ok_or("--storage: the node has exited")?;
@@ -76,25 +110,34 @@ impl StorageWatch {
             index: each(&self.dir.join("index")) + filters,
             archive: others + archived_filters,
             data_dir: each(&self.dir),
-            written: written.saturating_sub(self.written_bytes) as f64 / records.max(1) as f64,
-            cpu_us: (cpu_secs - self.cpu_secs) * 1e6 / records.max(1) as f64,
+            written: (written.saturating_sub(self.written_bytes) as f64 * each_new - conversion_written)
+                .max(0.0),
+            cpu_us: ((cpu_secs - self.cpu_secs) * 1e6 * each_new - conversion_cpu_us).max(0.0),
+            conversion_written,
+            conversion_cpu_us,
         })
     }
 }
 
-/// Waits while the node builds search filters. A segment that is only in the archive may never get one.
-async fn wait_for_filters(client: &Client, stall: Duration) -> Result<(), ClientError> {
+/// Waits while the node builds search filters and tables. A segment that is only in the archive may never get a filter.
+async fn wait_for_segments(client: &Client, stall: Duration) -> Result<(), ClientError> {
     let (mut seen, mut since) = (0.0, Instant::now());
     while since.elapsed() < stall {
-        let metrics = client.get_json("/metrics").await?;
-        match metrics.pointer("/search/unfiltered_segments").and_then(Json::as_f64).filter(|left| *left > 0.0)
-        {
-            None => break,
-            Some(left) if left != seen => (seen, since) = (left, Instant::now()),
-            Some(_) => tokio::time::sleep(LOOK_EVERY).await,
+        match waiting_segments(&client.get_json("/metrics").await?) {
+            0.0 => break,
+            left if left != seen => (seen, since) = (left, Instant::now()),
+            _ => tokio::time::sleep(LOOK_EVERY).await,
         }
     }
     Ok(())
+}
+
+/// The segments that wait for a search filter, and those that wait for their conversion.
+pub fn waiting_segments(metrics: &Json) -> f64 {
+    ["unfiltered_segments", "unconverted_segments"]
+        .iter()
+        .filter_map(|name| metrics["search"][name].as_f64())
+        .sum()
 }
 
 /// Seals, and waits for archive and index; gives the number of stored records.

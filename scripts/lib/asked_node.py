@@ -49,7 +49,13 @@ class AskedNode:
         self._call("PUT", f"/api/v1/streams/{stream}", json.dumps(settings))
 
     def wait_for_filters(self) -> None:
-        wait_long("the search filters are built", lambda: not self.get("/metrics")["search"]["unfiltered_segments"])
+        """And for the tables, in a release that has them."""
+
+        def is_done() -> bool:
+            search = self.get("/metrics")["search"]
+            return not search["unfiltered_segments"] and not search.get("unconverted_segments")
+
+        wait_long("the search filters and tables are built", is_done)
 
     def events(self, query: str, order: str = "asc", limit: int = 10_000) -> Iterator[str]:
         """The matches by arrival, in pages of `limit`."""

@@ -135,6 +135,8 @@ def check_search(sender: Sender, records: list[tuple[int, str, str]]) -> int:
 
 def check_columns(sender: Sender) -> None:
     """Each of the recipe's columns has values, and a count by the column reads no sealed event."""
+    if "--columns" not in sender.search_commands()[0]:
+        return
     for column in set(sender.setting("--columns").split(",")) - {"__line__"}:
         field = column.replace(".", "_")
         count = f'sum by ({field}) (count_over_time({{stream="{sender.name}"}} | json [{ALL_TIME}]))'

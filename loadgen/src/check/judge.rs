@@ -333,6 +333,8 @@ mod tests {
             data_dir: 200.0,
             written: 0.0,
             cpu_us: 0.0,
+            conversion_written: 0.0,
+            conversion_cpu_us: 0.0,
         });
         assert!(matches!(speed(&target("kept_bytes_per_record_max = 200"), &run, None), Outcome::Judged(_)));
         let Outcome::Broken(why) = speed(&target("written_bytes_per_record_max = 900"), &run, None) else {

@@ -113,6 +113,10 @@ pub fn lines(checked: &Checked) -> String {
             if findings.iter().any(|finding| !finding.is_judged) {
                 let _ = writeln!(out, "{INDENT}{}", why_not_judged(&checked.outcome));
             }
+            let storage = checked.measured.as_ref().and_then(|measured| measured.servers.first()?.storage);
+            if let Some(conversion) = storage.and_then(|storage| storage.conversion()) {
+                let _ = writeln!(out, "{INDENT}conversion to tables: {conversion}");
+            }
             let growth = checked.measured.iter().flat_map(|measured| report::growth_tables(&measured.growth));
             let compared =
                 compared(checked).map(|compared| Compared { title: String::new(), ..compared }.table());

@@ -103,6 +103,9 @@ fn server(server: &ServerCost) -> Json {
             "data_dir": storage.data_dir, "written": storage.written,
         })),
         "cpu_us_per_record": server.storage.map(|storage| storage.cpu_us),
+        "conversion_per_record": server.storage.map(|storage| json!({
+            "cpu_us": storage.conversion_cpu_us, "written": storage.conversion_written,
+        })),
         "syncs": server.syncs,
         "records": server.records,
         "stages": server.stages.iter().map(stage).collect::<Vec<_>>(),

@@ -223,6 +223,7 @@ fn server_section(out: &mut String, server: &ServerCost, machine: &Machine) {
         "CPU per record, including archiving",
         server.storage.map(|storage| format!("{:.2} µs", storage.cpu_us)),
     );
+    known("conversion to tables", server.storage.and_then(|storage| storage.conversion()));
     known("fsyncs", server.syncs.map(units::count));
     known("records per fsync", server.records_per_sync().map(units::rate));
     known("data on", server.file_system.clone());

@@ -177,6 +177,9 @@ fn cost(out: &mut Lines, server: &ServerCost, machine: &Machine) {
             "  CPU",
             &format!("{:.2} µs per record, including sealing, search filters and archiving", storage.cpu_us),
         );
+        if let Some(conversion) = storage.conversion() {
+            out.row("  tables", &conversion);
+        }
     }
     if let Some(syncs) = server.syncs {
         let each = server.records_per_sync().map_or_else(String::new, |records| {

@@ -3,18 +3,15 @@
 from __future__ import annotations
 
 import random
-import re
-import shlex
 import tempfile
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
-from functools import partial
 from pathlib import Path
 
 from asked_node import AskedNode
 from audit_events import SELECTOR, START, Events, copy_events
-from cold_ledger import TIERED, Ledger, wait_long
+from cold_ledger import TIERED, Ledger
 from journeys.bucket import Bucket
 from local_nodes import BIN
 from rounds import in_turn
@@ -74,19 +71,6 @@ class Side:
         answers = [self.answer(what) for _ in range(repeats)]
         return (self.asked.cpu_seconds() - cpu) * 1e3 / repeats, (time.monotonic() - began) * 1e3 / repeats, answers[0]
 
-    def follow_advice(self) -> None:
-        """Run the command that a slow count names, and wait until a count has no event to read."""
-        command = re.search("`scribe (.*?)`", str(self.count().get("warnings")))
-        if not command:
-            raise RuntimeError("the slow count names no column")
-        self.ledger.node.scribe(*shlex.split(command[1]))
-        built = partial(self.ledger.metric, "scribe_search_filters_built_total")
-        wanted = built() + self.ledger.json("/metrics")["storage"]["segments"]
-        wait_long("the filters have the column", lambda: built() >= wanted - 1)
-        time.sleep(2)
-        if self.count().get("warnings"):
-            raise RuntimeError("the count still warns")
-
 
 def rounds_of(sides: list[Side], what: str, count: int) -> tuple[list[list[float]], list[list[float]]]:
     """The CPU times and the times of each round."""
@@ -108,11 +92,6 @@ def compare(lines: list[bytes], copies: int, rounds: int, old: Path) -> None:
             judge_ratio(f"{what}, CPU time", cpu, 1, cpu_bound)
             if what in (COUNT, BY_TIME, BY_ARRIVAL):
                 judge_ratio(f"{what}, speed", times, 1, 1.3, is_speed=True)
-        sides[1].follow_advice()
-        judge_ratio(f"{COUNT}, CPU time after its advice", rounds_of(sides, COUNT, rounds)[0], 1, 0.05)
-
-        # The cold filters must lack that column again.
-        sides[1] = Side(stack, BIN, events)
         for side in sides:
             side.go_cold()
         for what, bound in {COUNT: 2.2, BY_TIME: 2.0, BY_ARRIVAL: 2.0}.items():

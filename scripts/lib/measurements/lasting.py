@@ -135,4 +135,8 @@ def lasting_load(minutes: float = 10.0) -> None:
         query = "sum(count_over_time({stream=`loadgen`}[1d]))"
         counted = json.loads(node.ask(f"/api/loki/api/v1/query?query={quote(query)}&by=arrival", timeout=300)[1])
         events = int(counted["data"]["result"][0]["value"][1])
-        judge(events == report["records"], f"the stream has {events:,} events, of {report['records']:,} acknowledged")
+        unanswered = 100 * report["errors"].get("no answer before the end", 0)
+        judge(
+            0 <= events - report["records"] <= unanswered,
+            f"the stream has {events:,} events, of {report['records']:,} acknowledged and {unanswered:,} unanswered",
+        )

@@ -97,27 +97,28 @@ async fn ingest(url: &str, quick: bool) -> Result<f64, String> {
 /// Waits for every node's background work, since the nodes share this machine's cores.
 async fn wait_until_idle(urls: &[&str]) -> Result<(), String> {
     for url in urls {
-        wait_for_filters(&connect(url)?).await?;
+        wait_for_segments(&connect(url)?).await?;
     }
     Ok(())
 }
 
-/// Seals, and waits until every segment has its search filter.
-async fn wait_for_filters(client: &Client) -> Result<(), String> {
+/// Seals, and waits until every segment has its search filter and its tables.
+async fn wait_for_segments(client: &Client) -> Result<(), String> {
     settle(client, STALL).await?;
     let (mut fewest, mut since) = (f64::INFINITY, Instant::now());
     loop {
         let metrics = client.get_json("/metrics").await.map_err(|error| error.to_string())?;
-        let left = metrics["search"]["unfiltered_segments"]
-            .as_f64()
-            .ok_or("search filter count not found in /metrics")?;
+        let left = crate::storage::waiting_segments(&metrics);
         if left == 0.0 {
             return Ok(());
         }
         if left < fewest {
             (fewest, since) = (left, Instant::now());
         } else if since.elapsed() > STALL {
-            return Err(format!("{left} segments still have no search filter after {} s", STALL.as_secs()));
+            return Err(format!(
+                "{left} segments still lack a search filter or tables after {} s",
+                STALL.as_secs()
+            ));
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }
