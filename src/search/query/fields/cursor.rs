@@ -227,7 +227,7 @@ mod tests {
         fn a_string_ends_at_its_first_quote_that_is_not_escaped(
             parts in prop::collection::vec(prop::sample::select(&["\\\"", "\\\"", "abcdefg", "\\", "\"", "\n", "n"][..]), 0..40)
         ) {
-            let (text, mut at, mut has_flaw) = (parts.concat().into_bytes(), 0, false);
+            let (text, mut at, mut has_flaw) = (format!(r"\n{}", parts.concat()).into_bytes(), 0, false);
             while text.get(at).is_some_and(|byte| *byte != b'"') {
                 let len = escape(&text[at..]).filter(|_| text[at] == b'\\').map(|(_, len)| len);
                 has_flaw |= len.is_none() && matches!(text[at], b'\\' | b'\n');

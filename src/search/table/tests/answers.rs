@@ -60,7 +60,8 @@ fn stage(dice: &Dice) -> String {
         6..9 => format!("| {name}{}`{}`", dice.pick(&["=", "=", "!=", "=~"]), dice.pick(&LITERALS)),
         9 => format!("| {name}=~`.+` or {}>7", dice.pick(&NAMES)),
         10 => format!("| {name}<=7"),
-        11 => format!("| {} {name}", dice.pick(&["drop", "keep"])),
+        // A line filter `!=` right behind the name would be read as a condition.
+        11 => format!("| {} {name} | z=``", dice.pick(&["drop", "keep"])),
         12 => format!("| label_format z={name} | z!=``"),
         13 => dice
             .pick(&["| __error__=``", "| __error__!=``", "| seq>3", "| detected_level=`warn`", "| logfmt"])
