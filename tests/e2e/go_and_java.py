@@ -91,7 +91,8 @@ def check(command: list[str], home: Path) -> None:
     settings: dict[str, object] = {"security.auth.enabled": True, "security.auth.api_keys_path": f"{home}/api-keys"}
     with running(node, settings), Relay(node) as relay:
         background(relay.serve_forever)
-        (home / name).write_text(EXAMPLES[name].replace(":8001", f":{relay.server_port}"))
+        example = (ROOT / "examples" / name).read_text("utf-8")
+        (home / name).write_text(example.replace(":8001", f":{relay.server_port}"))
         key = run("sh", "-ec", f"{{ {EXAMPLES['key.sh']} }} >&2; printenv SCRIBE_API_KEY", key=admin).strip()
 
         found = run(*command, key=key)

@@ -514,7 +514,7 @@ pub static KEYS: &[Key] = &[
         Live,
         security.auth.jwks_path,
         Kind::Text,
-        "Path to an identity provider's JSON Web Key Set, used to verify bearer tokens (JWTs); empty = tokens are not accepted."
+        "Path to an identity provider's JSON Web Key Set, used to verify bearer tokens (JWTs); empty = only tokens of security.oidc.issuer are accepted."
     ),
     key!(Live, security.auth.issuer, Kind::Text, "Required issuer (iss claim) of bearer tokens."),
     key!(Live, security.auth.audience, Kind::Text, "Required audience (aud claim) of bearer tokens. If the claim is a list, it must include this value."),
