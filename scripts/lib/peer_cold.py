@@ -94,7 +94,10 @@ def check(programs: Path, loki_program: str, file: Path, count: int, data: Path)
         def load(settings: dict[str, object], events: int) -> tuple[ScribeLedger, set[str]]:
             """Starts the node with these settings. Returns it, and the new lines that the search may find."""
             ledger.start(settings, programs)
-            node, matches = ScribeLedger(ledger.node.url, ledger.node.process.pid, ledger.node.dir, pushed=True), set()
+            node = ScribeLedger(
+                ledger.node.url, ledger.node.process.pid, ledger.node.dir, pushed=True, has_columns=True
+            )
+            matches = set()
             for request in requests_of(itertools.islice(lines, events)):
                 body = push_body(request)
                 node.send(body)

@@ -184,8 +184,8 @@ class Store(ABC):
             time.sleep(1)
         raise RuntimeError(f"{type(self).__name__} has not written its files in {WAIT_SECS} s")
 
-    def kept_bytes(self) -> int:
-        files = (file for folder in self.kept for file in (self._data / folder).rglob("*"))
+    def bytes_in(self, *folders: str) -> int:
+        files = (file for folder in folders for file in (self._data / folder).rglob("*"))
         return sum(file.stat().st_size for file in files if file.is_file())
 
 
@@ -216,15 +216,16 @@ class LogQlStore(Store):
 
 
 class ScribeLedger(LogQlStore):
-    """A node whose stream has a time field and columns. It takes NDJSON, or Loki's push."""
+    """A node whose stream has a time field. It takes NDJSON, or Loki's push."""
 
     api = "/api/loki/api/v1"
-    kept = ("segments", "search", "archive")
+    kept = ("segments", "search")
 
-    def __init__(self, url: str, pid: int, place: Path, *, pushed: bool) -> None:
+    def __init__(self, url: str, pid: int, place: Path, *, pushed: bool, has_columns: bool = False) -> None:
         super().__init__(url, pid, place)
         self._pushed = pushed
-        self.process.set_stream(STREAM, time_field="time" if pushed else TIME_FIELD, columns=COLUMNS)
+        columns = COLUMNS if has_columns else []
+        self.process.set_stream(STREAM, time_field="time" if pushed else TIME_FIELD, columns=columns)
 
     def send(self, body: bytes) -> None:
         if self._pushed:

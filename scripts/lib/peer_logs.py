@@ -59,11 +59,14 @@ PEER = "peer"
 INGESTION = {
     "cpu_us": "ingestion: µs of CPU an event",
     "kept": "bytes kept an event",
+    "archived": "bytes in the archive an event",
     "written": "bytes written an event",
     "memory": "peak memory of ingestion, MiB",
 }
 # The questions to ClickHouse, and two that suit the way in which these peers store events.
 QUESTIONS = {name: title for name, (title, _, _) in peer_search.QUESTIONS.items()} | {
+    "count": "a count by verb",
+    "other": "a count by stage",
     "field": "a fragment in one field",
     "labels": f"a fragment in one of {LABEL_SETS} label sets",
 }
@@ -193,7 +196,8 @@ def ingest(store: Store, events: Events, *, pushed: bool) -> dict[str, float]:
     store.settle()
     return {
         "cpu_us": (store.process.cpu_seconds() - began) * 1e6 / events.count,
-        "kept": store.kept_bytes() / events.count,
+        "kept": store.bytes_in(*store.kept) / events.count,
+        "archived": store.bytes_in("archive") / events.count,
         "written": (kernel_figure(store.pid, "io", "write_bytes") - written) / events.count,
         "memory": kernel_figure(store.pid, "status", "VmHWM") / 1024,
     }

@@ -298,6 +298,14 @@ class Cluster:
 
         wait_for(self.run.bounds.heal, "all is archived", is_archived, lambda: leader.status().get("archive"))
 
+    def await_tables(self) -> None:
+        """Wait until each member has converted its segments."""
+
+        def waiting() -> list[float]:
+            return [member.gauge("scribe_search_unconverted_segments") for member in self.members]
+
+        wait_for(self.run.bounds.heal, "all segments are converted", lambda: not any(waiting()), waiting)
+
     @property
     def archive(self) -> str:
         """As `scribe` names it."""

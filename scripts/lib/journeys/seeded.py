@@ -202,6 +202,9 @@ class Journey:
             return all(archived >= sealed and state == "ok" and cold for archived, state, cold in archives())
 
         report.within(heal, "all is archived, and each member has cold segments", has_caught_up, archives)
+        cluster.await_tables()
+        converted = [member.gauge("scribe_search_conversion_written_bytes_total") for member in cluster.members]
+        expect(any(converted), "that members have converted segments beside the faults", converted)
         if self.has_slow_parts:
             acknowledged, stored = self.shippers.check()
             report.note(f"of the shippers' {stored} stored requests, {acknowledged} were acknowledged")

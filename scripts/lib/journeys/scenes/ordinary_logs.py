@@ -13,9 +13,10 @@ from journeys.promises import Batch, Promises, with_notice
 from journeys.report import expect
 
 DAY_SECS = 86_400
-# The day before 2 March 2026, which is the one that is asked for.
-FIRST_SECOND = 1_772_323_200
-THAT_DAY = ["--since", "2026-03-02", "--until", "2026-03-03"]
+# The day before the one that is asked for. It is recent, so that syslog's year can be inferred.
+FIRST_SECOND = (int(time.time()) // DAY_SECS - 10) * DAY_SECS
+THAT_DAY = ["--since", rfc3339((FIRST_SECOND + DAY_SECS) * 1000)]
+THAT_DAY += ["--until", rfc3339((FIRST_SECOND + 2 * DAY_SECS) * 1000)]
 USERS = ("ann", "bob", "cy")
 
 
@@ -26,6 +27,10 @@ def nginx(second: int, user: str, word: str) -> str:
 def windows(second: int, user: str, word: str) -> str:
     at = time.strftime("%-m/%-d/%Y\t%-I:%M:%S %p UTC", time.gmtime(second))
     return f"{at} user={user} word={word} expires=2040-01-01T00:00:00Z"
+
+
+def syslog(second: int, user: str, word: str) -> str:
+    return f"{time.strftime('%b %e %H:%M:%S', time.gmtime(second))} db sudo: user={user} {word} since 2020-01-01 09:00"
 
 
 def dotted(second: int, user: str, word: str) -> str:
@@ -49,6 +54,7 @@ class Form:
     write: Callable[[int, str, str], str]
     settings: tuple[str, ...]
     query: str
+    zone: str = ""
 
 
 FORMS = {
@@ -66,6 +72,12 @@ FORMS = {
         '{k8s_namespace_name="ann"} | severity_number>=17 | scope_name="lib" | detected_level="error"'
         ' | event_name="login"',
     ),
+    "sys": Form(
+        syslog,
+        ("--time-field=__line__", "--infer-year", "--line-field="),
+        '{stream="sys"} | logfmt | user="ann"',
+        "UTC",
+    ),
     "win": Form(
         windows,
         ("--time-field=__line__", "--date-order=month-first", "--line-field="),
@@ -81,7 +93,7 @@ class Site(Promises):
         super().__init__(Cluster(run, 3, with_notice(1)))
         self.matches: dict[Batch, int] = {}
         for stream, form in FORMS.items():
-            self.cluster.set_stream(stream, "--time-zone=", *form.settings)
+            self.cluster.set_stream(stream, f"--time-zone={form.zone}", *form.settings)
 
     def send_days(self, stream: str, count: int) -> Batch:
         word, seconds = new_id(self.draw), range(FIRST_SECOND, FIRST_SECOND + 3 * DAY_SECS)
@@ -128,7 +140,8 @@ def count_as_listed(run: Run) -> None:
         secrets.append(site.send_days(stream, 3))
     site.check_answers("unsealed")
     cluster.archive_all()
-    site.check_answers("sealed")
+    cluster.await_tables()
+    site.check_answers("sealed and converted")
     site.erase(secrets[0])
     site.check_ends()
     site.check_answers("after an erasure")
