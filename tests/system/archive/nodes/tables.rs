@@ -167,7 +167,7 @@ fn whatever_operation_fails_the_segment_stays_whole_and_is_converted_later() {
                 sleep(Duration::from_millis(200)).await;
                 let is_reached = disk.ops() > before + nth;
                 disk.disarm();
-                if nth % 2 == 0 || disk.is_down() {
+                if nth.is_multiple_of(2) || disk.is_down() {
                     group.power_cut(0).await;
                 }
                 await_conversion(&mut group).await;
@@ -207,7 +207,7 @@ fn a_damaged_segment_and_a_full_disk_delay_nothing_for_good() {
 #[test]
 fn a_bulk_load_holds_the_conversion_off_and_steady_traffic_does_not() {
     sim::runtime(0).block_on(async {
-        let mut group = lone(LEVEL_TABLES, |config| config.storage.segment_size = 40 << 10).await;
+        let group = lone(LEVEL_TABLES, |config| config.storage.segment_size = 40 << 10).await;
         group.disks[0].route.is_cut.store(true, std::sync::atomic::Ordering::Relaxed);
         send(&group, 600, json).await;
         for step in 0..16 {
