@@ -184,7 +184,12 @@ impl Advisor {
     pub fn sample(&self) -> FieldSample {
         let mut log = self.log.clone();
         log.stages.retain(|stage| !matches!(stage, Stage::Drop(_) | Stage::Keep(_)));
-        FieldSample::new(&log)
+        let mut sample = FieldSample::new(&log);
+        // Beside a result, a parsed field that exists gets a warning only where a label or metadata hides it.
+        let is_plain = |used: &Use| used.is_parsed && !is_reserved(used.name.as_bytes());
+        sample.sufficient_names = (!self.is_empty && self.uses.iter().all(is_plain))
+            .then(|| self.uses.iter().map(|used| used.name.clone()).collect());
+        sample
     }
 
     /// What the sample says about the query's fields.

@@ -77,8 +77,8 @@ pub struct FieldSample {
     /// Names that `| json` lacks: with their path if they are in an array, or with the field whose string has them.
     pub(super) in_arrays: BTreeMap<String, String>,
     pub(super) in_strings: BTreeMap<String, String>,
-    /// The path of each name that `| json` makes of nested keys.
-    pub(super) paths: BTreeMap<String, String>,
+    /// Once the query's stages have given all of these names, only a shipper's events can tell more. None if all fields count.
+    pub(super) sufficient_names: Option<Vec<String>>,
     /// The query, `| json` and `| logfmt`.
     matchers: [Matcher; 3],
     values_bytes: usize,
@@ -93,7 +93,7 @@ impl FieldSample {
     #[must_use]
     pub fn new(query: &LogQuery) -> Self {
         let parser = |format| query.on_same_lines(vec![Stage::Extract(format)]).matcher();
-        let (fields, in_arrays, in_strings, paths) = Default::default();
+        let (fields, in_arrays, in_strings) = Default::default();
         Self {
             fields,
             events: 0,
@@ -103,7 +103,7 @@ impl FieldSample {
             settings: query.settings.clone(),
             in_arrays,
             in_strings,
-            paths,
+            sufficient_names: None,
             matchers: [query.matcher(), parser(Format::Json), parser(Format::Logfmt)],
             values_bytes: 0,
             events_bytes: 0,
@@ -140,8 +140,18 @@ impl FieldSample {
         }
     }
 
+    fn is_sufficient(&self) -> bool {
+        let is_given = |name: &String| self.fields.get(name).is_some_and(|field| field.is_in_result);
+        self.events > 0
+            && self.line_fields.is_empty()
+            && self.sufficient_names.as_ref().is_some_and(|names| names.iter().all(is_given))
+    }
+
     fn add_event(&mut self, event: &Event<'_>) {
         self.note_shipper(event);
+        if self.is_sufficient() && Pushed::of(event.line).is_none() && !is_otlp(event.line) {
+            return;
+        }
         let [query, json, logfmt] = &mut self.matchers;
         let (Ok(result), Ok(of_json)) = (query.labels(event), json.labels_by_origin(event)) else { return };
         self.events += 1;
@@ -209,13 +219,6 @@ impl FieldSample {
             }
             _ if path.starts_with('.') && path.contains('[') => {
                 drop(self.in_arrays.insert(name[1..].to_owned(), path[1..].to_owned()))
-            }
-            _ if path.rfind('.') > Some(0)
-                && !name.is_empty()
-                && !path.contains('[')
-                && self.paths.len() < FIELDS_MAX =>
-            {
-                self.paths.entry(name[1..].to_owned()).or_insert_with(|| path[1..].to_owned());
             }
             _ => {}
         }

@@ -35,6 +35,9 @@ fn push_key(name: &mut String, key: &str) {
     if name.is_empty() && key.starts_with(|first: char| first.is_ascii_digit()) {
         name.push('_');
     }
+    if key.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
+        return name.push_str(key);
+    }
     name.extend(key.chars().map(|it| if it.is_ascii_alphanumeric() { it } else { '_' }));
 }
 

@@ -98,8 +98,8 @@ impl<'a> Table<'a> {
         let text = &plain[column.text.range.clone()];
         self.shapes = places(text, column.values)?.into_iter().map(|place| &text[place]).collect();
         self.shape_of = self.codes(SHAPES.into())?;
-        let mut counts = vec![0; self.shapes.len()];
-        self.shape_of.iter().for_each(|shape| counts[usize::from(*shape)] += 1);
+        let mut counts = [0; SHAPES_MAX + 1];
+        self.shape_of.iter().for_each(|shape| counts[usize::from(*shape as u8)] += 1);
         for (shape, count) in self.shapes.iter().zip(counts) {
             let mut has = [false; COLUMNS_MAX];
             (count > 0).then_some(())?;

@@ -68,3 +68,13 @@ fn a_sender_that_is_excluded_without_its_id_is_named() {
         assert_eq!(warning(filter), None, "{filter}");
     }
 }
+
+#[test]
+fn plain_events_that_have_the_field_hide_no_warning_about_later_ones() {
+    let query = Query::parse("sum by (app) (rate({} | json [1d]))").unwrap().with_view(View::Line);
+    let (advisor, push) = (query.advisor(false).unwrap(), pushed(r#"{"app":"own"}"#));
+    let mut sample = advisor.sample();
+    sample.add([&b"{}"[..], br#"{"app":"a"}"#, br#"{"unread":1}"#, &push].map(event).into_iter());
+    assert!(advisor.warnings(&sample).concat().contains("use app_extracted"));
+    assert!(!sample.fields.contains_key("unread"));
+}
