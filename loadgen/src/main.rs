@@ -314,7 +314,7 @@ fn carry_out_alone(task: &Task, observer: &mut dyn Observer) -> Result<(Measured
     let storage =
         task.storage.then(|| StorageWatch::begin(&task.plan)).transpose().map_err(Failure::Usage)?;
     let storage = storage
-        .map(|watch| unless_interrupted(watch.with_earlier_conversions(), "nothing was measured"))
+        .map(|watch| unless_interrupted(watch.after_earlier_conversions(), "nothing was measured"))
         .transpose()?;
     let Outcome { mut measured, late_us, spec, entries, acknowledged, writes_end, failure, interrupted } =
         run::run(task.plan.clone(), observer).map_err(Failure::Failed)?;

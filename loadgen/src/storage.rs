@@ -16,6 +16,8 @@ use serde_json::Value as Json;
 use crate::{credentials, measured::Storage, process::Process, run::Plan};
 
 const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// Longer than the pause of the conversion after a load.
+const EARLIER_STALL: Duration = Duration::from_secs(5);
 /// A node indexes its segments once so many wait and it has been quiet for some seconds.
 const UNINDEXED_SEGMENTS: f64 = 8.0;
 
@@ -72,13 +74,19 @@ impl StorageWatch {
         })
     }
 
-    /// Notes what the conversion has cost before the load. The load itself reports a node that does not answer.
+    /// Lets the node convert earlier records, which this load must not pay for. The load itself reports a node that does not answer.
     ///
     /// # Errors
     /// The credentials cannot be read.
-    pub async fn with_earlier_conversions(self) -> Result<Self, String> {
-        let conversion = Converted::ask(&credentials::client(&self.url)?).await.unwrap_or_default();
-        Ok(Self { conversion, ..self })
+    pub async fn after_earlier_conversions(self) -> Result<Self, String> {
+        let client = credentials::client(&self.url)?;
+        let _ = wait_for_segments(&client, EARLIER_STALL).await;
+        Ok(Self {
+            conversion: Converted::ask(&client).await.unwrap_or_default(),
+            written_bytes: self.process.disk_bytes().unwrap_or(self.written_bytes),
+            cpu_secs: self.process.cpu_secs().unwrap_or(self.cpu_secs),
+            ..self
+        })
     }
 
     /// Seals the load's `records`, waits for archive, index, filters and tables, and measures.

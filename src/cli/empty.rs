@@ -162,7 +162,7 @@ impl<'a> Check<'a> {
         }
         for hint in TimeHint::all_of(&event.value).iter().filter(|_| own_ns.is_none() && !has_field) {
             if let Some(Some(_)) = self.newest(self.by_clock(Some(hint))).await {
-                return Some((Some(self.other_field(hint)), None));
+                return Some((Some(self.other_field(hint, &event)), None));
             }
         }
         let is_implied = self.selection.has_implied_period;
@@ -205,7 +205,17 @@ impl<'a> Check<'a> {
         }
     }
 
-    fn other_field(&self, hint: &TimeHint) -> String {
+    fn other_field(&self, hint: &TimeHint, event: &Record) -> String {
+        if let Some(stream) = stream_of(event)
+            && self.selection.time_field.is_none()
+            && self.time_field(event).is_some()
+        {
+            return format!(
+                "the stream's settings read no time in matching events, but their own times are in this period: run \
+                 scribe streams set {stream} {}",
+                options_of(hint)
+            );
+        }
         let by = match self.selection.time_field {
             Some(_) => "--time-field reads no time in matching events",
             None => "the period selects by time of arrival",

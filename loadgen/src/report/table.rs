@@ -69,7 +69,10 @@ fn throughput(out: &mut Lines, measured: &Measured) {
     let seconds = measured.elapsed.as_secs_f64();
     out.row("", &format!("{} in {}", counted(units::count(records), "record"), units::seconds(seconds)));
     if let Some(rate) = measured.lasting_per_sec {
-        out.row("lasting", &format!("{} records/s, until the node's buffers were empty", units::rate(rate)));
+        out.row(
+            "lasting",
+            &format!("{} records/s, until all were sealed and any eviction was done", units::rate(rate)),
+        );
     }
     if let Some(quiet) = &measured.quiet {
         out.row(

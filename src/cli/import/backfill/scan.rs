@@ -266,7 +266,7 @@ impl Scan<'_> {
         self.runs.add(&input.source);
         if has_directives {
             let warning =
-                "header lines, such as #Fields, are stored as events; search with !~ `^#` to leave them out";
+                "header lines, such as #Fields, count as events; search with !~ `^#` to leave them out";
             input.findings.warnings.push(warning.to_owned());
         }
         Ok(())

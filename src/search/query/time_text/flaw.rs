@@ -87,7 +87,10 @@ impl Flaw {
                 };
                 &format!("{cause}: {remedy} scribe streams set STREAM{options}")
             }
-            Self::Needs(_) => "a time without a zone needs time_zone, or --time-zone",
+            Self::Needs(_) if is_of_query => "a time without a zone needs time_zone, or --time-zone",
+            Self::Needs(_) => {
+                "a time without a zone needs time_zone: run scribe streams set STREAM --time-zone ZONE"
+            }
             Self::Abbreviation { is_zone_set: false } => {
                 "the time zone abbreviation is ambiguous or unknown: specify the zone with time_zone or --time-zone"
             }
