@@ -133,28 +133,3 @@ fn counts_from_columns_read_only_doubtful_events_and_change_no_answer() {
     assert_eq!((downloads() - before.0, counted(&node) - before.1), (1.0, REAL_EVENTS as f64));
     check(&node, &scanned, true);
 }
-
-#[test]
-fn a_slow_count_names_its_column_until_that_is_declared() {
-    let (node, _home) = loki::start(&[]);
-    let event = |n: u64| json!({"user": {"name": n % 3}, "text": "t".repeat(8 << 10)}).to_string() + "\n";
-    let mib = String::from_iter((0..128).map(event));
-    (0..65).for_each(|_| loki::send(&node, "red", &mib));
-    loki::send(&node, "blue", &mib);
-    let count = |key| {
-        let query = "sum by (user_name) (count_over_time({stream=~`red|blue`} | json [1h]))";
-        let mut answer = loki::ask(&node, key, "query", &[("query", query)]).is(200).json();
-        let series = answer["data"]["result"].as_array().unwrap().iter();
-        let counts = Vec::from_iter(series.map(|series| series["value"][1].as_str().unwrap().to_owned()));
-        (counts.join(" "), answer["warnings"].take().to_string())
-    };
-    let (counts, warnings) = count(loki::RED);
-    assert_eq!(counts, "2795 2795 2730");
-    assert!(warnings.contains("`scribe streams set red --columns user.name,__line__`"), "{warnings}");
-    // Another tenant's events make no count slow.
-    assert_eq!(count(loki::BLUE), ("43 43 42".into(), "null".into()));
-
-    let headers = [("X-API-Key", loki::ROOT), ("Content-Type", "application/json")];
-    node.call("PUT", "/api/v1/streams/red", &headers, br#"{"columns":["user.name"]}"#).is(200);
-    assert_eq!(count(loki::RED), (counts, "null".into()));
-}

@@ -158,6 +158,7 @@ fn whatever_operation_fails_the_segment_stays_whole_and_is_converted_later() {
                 assert_eq!((with_tables(&group), waiting(&group)), (vec![false], 1), "it is not archived");
                 group.stop(0).await.unwrap();
                 group.machines[0].config.storage.tiering.enable_auto_archival = false;
+                group.machines[0].config.wal.idle_close = Duration::from_secs(3_600);
                 group.start_missing().await;
                 // The conversion begins after half a second, when nothing else uses the disk.
                 sleep(Duration::from_millis(400)).await;
