@@ -10,7 +10,7 @@ use support::{
 
 use crate::search::{
     command_line::append,
-    loki::{self, metric, path},
+    loki::{metric, path},
 };
 
 /// Of the real events, and of `audit` with those that are added to them.
