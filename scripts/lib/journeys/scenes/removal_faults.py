@@ -35,8 +35,9 @@ def hold_outlives_volume(run: Run) -> None:
 def rehearsal(run: Run) -> None:
     site = Promises(cluster := Cluster(run, 1, with_notice(NOTICE_SECS) | COLD))
     kept, _ = site.send(KEPT), site.send(LOGS)
-    site.expire("ops-none")
+    # The segment with the newest retention record is never evicted.
     cluster.archive_all()
+    site.expire("ops-none")
     site.await_cold(kept)
     production, copy, needed = cluster.members[0], Member(cluster, 2, None), site.segment_of(kept)["object"]
     cluster.members[:] = [copy]

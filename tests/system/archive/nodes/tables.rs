@@ -150,22 +150,23 @@ fn a_lost_object_is_uploaded_again_from_a_converted_file() {
 fn whatever_operation_fails_the_segment_stays_whole_and_is_converted_later() {
     for failure in [Failure::NotDone, Failure::Done, Failure::NoSpace, Failure::Crash] {
         let is_reached = |nth: &u64| {
-            sim::runtime(*nth).block_on(async {
-                let mut group = lone(LEVEL_TABLES, |_| ()).await;
+            sim::runtime(0).block_on(async {
+                let mut group = lone(LEVEL_TABLES, |config| config.wal.idle_close = 100 * A_WHILE).await;
+                // The fault may also meet the log.
+                group.excuses = &["/wal/"];
                 send(&group, 600, json).await;
                 group.disks[0].route.is_cut.store(true, std::sync::atomic::Ordering::Relaxed);
                 sleep(A_WHILE).await;
                 assert_eq!((with_tables(&group), waiting(&group)), (vec![false], 1), "it is not archived");
-                group.stop(0).await.unwrap();
-                group.machines[0].config.storage.tiering.enable_auto_archival = false;
-                group.machines[0].config.wal.idle_close = Duration::from_secs(3_600);
-                group.start_missing().await;
-                // The conversion begins after half a second, when nothing else uses the disk.
-                sleep(Duration::from_millis(400)).await;
+                group.disks[0].route.is_cut.store(false, std::sync::atomic::Ordering::Relaxed);
+                while group[0].info().archived() < Seq(600) {
+                    sleep(Duration::from_millis(1)).await;
+                }
                 let disk = group.machines[0].disk.clone();
                 let before = disk.ops();
                 disk.arm(Fault { op: Op::Any, nth: *nth, failure });
-                sleep(Duration::from_millis(200)).await;
+                // The conversion looks for work twice a second.
+                sleep(Duration::from_millis(600)).await;
                 let is_reached = disk.ops() > before + nth;
                 disk.disarm();
                 if nth.is_multiple_of(2) || disk.is_down() {
@@ -178,7 +179,8 @@ fn whatever_operation_fails_the_segment_stays_whole_and_is_converted_later() {
                 is_reached
             })
         };
-        assert!((0..).take_while(is_reached).count() > 8);
+        let operations = (0..).take_while(is_reached).count();
+        assert!(operations > 8, "{failure:?}: {operations}");
     }
 }
 
