@@ -180,7 +180,8 @@ fn whatever_operation_fails_the_segment_stays_whole_and_is_converted_later() {
             })
         };
         let operations = (0..).take_while(is_reached).count();
-        assert!(operations > 8, "{failure:?}: {operations}");
+        // At least: create, write, sync, rename, and sync the directory.
+        assert!(operations >= 5, "{failure:?}: {operations}");
     }
 }
 
