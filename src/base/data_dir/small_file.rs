@@ -58,6 +58,12 @@ impl<'a> SmallFile<'a> {
         }
     }
 
+    /// Makes the file durable as it reads now. A process that was killed may have replaced it without the last sync, so call
+    /// this before continuing that process's work.
+    pub fn sync(&self) -> Result<()> {
+        self.io.sync_dir(self.dir).map_err(|e| self.failed("syncing", &e))
+    }
+
     /// Replaces the file, durably.
     pub fn replace(&self, bytes: &[u8]) -> Result<()> {
         self.through_draft(|file, draft| self.fill_durably(file, draft, bytes))

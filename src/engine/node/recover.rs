@@ -194,11 +194,11 @@ impl Recovery {
             ));
         }
         let plan = match SmallFile::new(&*env.io, data_dir, RECOVERING_FILE).read()? {
-None => None,
-Some(bytes) => Some(Plan::decode(&bytes).ok_or_else(|| {
+    None => None,
+            Some(bytes) => Some(Plan::decode(&bytes).ok_or_else(|| {
                 let what = format!(
-                    "{dir}/{RECOVERING_FILE} is damaged. The segments and the log are as they were: copy them with `scribe backup \
-                     --data-dir {dir}`, and restore the copy"
+                    "{dir}/{RECOVERING_FILE} is damaged. The segments and the log are as they were: copy them with \
+                     `scribe backup --data-dir {dir}`, and restore the copy"
                 );
                 Error::new(Code::Corrupt, what)
             })?),
@@ -304,7 +304,10 @@ Some(bytes) => Some(Plan::decode(&bytes).ok_or_else(|| {
     /// As [`Recovery::look`]; [`Code::DiskFull`]. It can be called again then, in another process, too.
     pub async fn run(self, survey: Option<Survey>, options: WalOptions) -> Result<Recovered> {
         let mut plan = match &self.plan {
-            Some(plan) => plan.clone(),
+            Some(plan) => {
+                self.marker().sync()?;
+                plan.clone()
+            }
             None => {
                 let survey = match survey {
                     Some(survey) => survey,
@@ -327,7 +330,7 @@ Some(bytes) => Some(Plan::decode(&bytes).ok_or_else(|| {
         };
         // From here on the log is not needed.
         let restored = self.finish(&plan, &last, options).await?;
-        SmallFile::new(&*self.env.io, self.data_dir(), RECOVERING_FILE).remove()?;
+        self.marker().remove()?;
         Ok(Recovered { restored, agreed: Seq(plan.agreed) })
     }
 
@@ -335,8 +338,12 @@ Some(bytes) => Some(Plan::decode(&bytes).ok_or_else(|| {
         &self.config.node.data_dir
     }
 
+    fn marker(&self) -> SmallFile<'_> {
+        SmallFile::new(&*self.env.io, self.data_dir(), RECOVERING_FILE)
+    }
+
     fn note(&self, plan: &Plan) -> Result<()> {
-        SmallFile::new(&*self.env.io, self.data_dir(), RECOVERING_FILE).replace(&plan.encode()?)
+        self.marker().replace(&plan.encode()?)
     }
 
     /// Who the new cluster will be.

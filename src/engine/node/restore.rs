@@ -117,9 +117,13 @@ impl Restore {
             return refused(format!("{dir} is not empty: restore into an empty directory"));
         }
         let lock = lock(&*env.io, data_dir)?;
+        let marker = SmallFile::new(&*env.io, data_dir, RESTORING_FILE);
+        if has(RESTORING_FILE) {
+            marker.sync()?;
+        }
         if has(RESTORING_FILE) && has(IDENTITY_FILE) {
             // The restore was killed after its last step but one.
-            SmallFile::new(&*env.io, data_dir, RESTORING_FILE).remove()?;
+            marker.remove()?;
             return refused(format!("{dir} is restored already: start a node on it"));
         }
         let plan = if has(RESTORING_FILE) {
@@ -137,7 +141,7 @@ impl Restore {
             let incarnation = rng.next_u64().max(1);
             let plan =
                 Plan { from: origin.from.clone(), epoch: origin.next_epoch.0, cluster, node_id, incarnation };
-            SmallFile::new(&*env.io, data_dir, RESTORING_FILE).replace(&plan.encode())?;
+            marker.replace(&plan.encode())?;
             plan
         };
         // From here on the directory is this restore's.

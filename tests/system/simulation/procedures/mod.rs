@@ -11,11 +11,12 @@ use std::{collections::BTreeSet, panic::catch_unwind, sync::atomic::Ordering::Re
 
 use scribe_ledger::{
     config::Config,
-    env::Env,
+    data_dir::{SmallFile, files::RECOVERING_FILE},
+    env::{Env, Io, OpenMode, read_small},
     error::Result,
     node::{Recovery, backup},
     raft::Sabotage,
-    sim,
+    sim::{self, SimIo},
     types::Seq,
     wal::{Driver, WalOptions},
 };
@@ -206,6 +207,60 @@ fn a_backup_and_its_restore_survive_interruptions() {
 #[test]
 fn a_recovery_survives_interruptions() {
     survives_interruptions(Procedure::Recover);
+}
+
+/// The second run acted on a plan that the killed run had not synced, and the power cut brought the older plan back.
+#[test]
+fn a_recovery_survives_a_power_cut_after_it_was_killed() {
+    sim::runtime(1).block_on(async {
+        let operator = &mut grown_cluster(1, Procedure::Recover, Sabotage::default()).await;
+        (0..HOSTS).for_each(|at| operator.stop(at));
+        let (site, config) = (&operator.site, operator.config(1, &[]));
+        let ends_within = async |disk: &SimIo, steps, cuts_power| {
+            *site.planned.lock() = Some(Interruption { host: 0, steps, victims: vec![0], cuts_power });
+            let result = recover(&site.launch(0, 1, disk), &config).await;
+            site.process(0).map(|_| result)
+        };
+        let plan =
+            |disk: &SimIo| SmallFile::new(disk, &config.node.data_dir, RECOVERING_FILE).read().unwrap();
+        let (mut last_plan, mut plans) = (None, 0);
+        for kill in 1.. {
+            let disk = copy_of(&operator.disks[0], kill);
+            assert!(ends_within(&disk, kill, false).await.is_none());
+            if std::mem::replace(&mut last_plan, plan(&disk)) == last_plan {
+                continue;
+            }
+            for cut in 1.. {
+                let disk = copy_of(&operator.disks[0], cut);
+                ends_within(&disk, kill, false).await;
+                if let Some(result) = ends_within(&disk, cut, true).await {
+                    result.unwrap();
+                    break;
+                }
+                match ends_within(&disk, u64::MAX, true).await.unwrap() {
+                    Err(error) if !error.message().contains("needs no other member") => panic!("{error}"),
+                    _ => {}
+                }
+            }
+            // The plan is written twice: at the beginning, and when all is sealed.
+            plans += 1;
+            if plans == 2 {
+                break;
+            }
+        }
+    });
+}
+
+/// Another disk with the same files, all of them durable.
+fn copy_of(disk: &SimIo, seed: u64) -> SimIo {
+    let copy = SimIo::new(seed);
+    for path in disk.paths() {
+        let file = copy.open(&path, OpenMode::Buffered).unwrap();
+        file.write_at(&read_small(disk, &path, 1 << 24).unwrap(), 0).unwrap();
+        file.sync().unwrap();
+        copy.sync_dir(path.parent().unwrap()).unwrap();
+    }
+    copy
 }
 
 #[test]
