@@ -1,12 +1,13 @@
 //! Says why nothing matches. A cause is named only if the list of streams shows it, or if the changed search finds an event.
 
-use std::{ops::Range, sync::LazyLock, time::Duration};
+use std::{ops::Range, time::Duration};
 
 use client::{Client, SearchQuery, StreamInfo};
 use futures_util::future::join_all;
 use proof::types::{Record, Seq};
-use regex::Regex;
-use search::query::{FieldPath, LogQuery, Selector, TimeField, TimeHint, View, ignoring_case, quote};
+use search::query::{
+    FieldPath, LogQuery, Selector, TimeField, TimeHint, View, ignoring_case, quote, with_key_id,
+};
 use tokio::time::{Instant, timeout_at};
 
 use super::{
@@ -25,10 +26,6 @@ const BY_ARRIVAL: &str = ". Times mean arrival unless a time field is set or giv
 
 const BY_STREAMS_FIELD: &str = "the period selects by time of arrival, but the stream's time field has matches in it: use --by time \
      with scribe export, or omit --arrival with scribe search";
-
-/// `sender="ann"`, where the name lacks its id.
-static SENDER: LazyLock<Option<Regex>> =
-    LazyLock::new(|| Regex::new(r#"\bsender\s*=\s*["`]([\w.@-]+)["`]"#).ok());
 
 /// "no events match", with the cause if one is found.
 pub(super) async fn explain(
@@ -231,11 +228,7 @@ impl<'a> Check<'a> {
             let cause = "the search is case-sensitive; to ignore case, use -i";
             changes.extend(ignoring_case(self.logql).map(|logql| (self.asked(&logql), cause.to_owned())));
         }
-        if let Some((sender, found)) =
-            SENDER.as_ref().and_then(|sender| Some((sender, sender.captures(self.logql)?)))
-        {
-            let test = format!("sender=~{}", quote(&format!("{}#.*", regex::escape(&found[1]))));
-            let logql = sender.replace(self.logql, regex::NoExpand(&test));
+        if let Some((logql, test)) = with_key_id(self.logql) {
             changes.push((self.asked(&logql), format!("the names of API keys end in #ID, so use {test}")));
         }
         if let Some(text) = text {

@@ -23,7 +23,6 @@ use base::{access::Purpose, wire::SCRIBE_PURPOSE};
 use clap::Args;
 use client::{ClientError, SearchQuery, View, endpoint::Endpoint, error::TIMED_OUT};
 use futures_util::future::join;
-use regex::Regex;
 use search::query::{Query, Selector};
 use tokio::{
     net::TcpListener,
@@ -86,7 +85,8 @@ impl ForwardArgs {
                 "a metric query cannot be forwarded: use a log query, which selects events".to_owned(),
             ));
         };
-        if let Some(stage) = trimming_stage(&question.logql) {
+        // People would expect such a stage to keep fields from the receiver.
+        if let Some(stage) = log.trimming_stage() {
             return Err(Failure::Usage(format!(
                 "the receiver always gets whole events, so {stage} would hide nothing from it: remove {stage} from the query"
             )));
@@ -112,14 +112,6 @@ impl ForwardArgs {
         }
         Ok(endpoint)
     }
-}
-
-/// The first stage that shortens what `scribe search` shows. People would expect it to keep fields from the receiver.
-fn trimming_stage(logql: &str) -> Option<&str> {
-    // Strings and comments are matched only to pass them.
-    let tokens =
-        Regex::new(r#""(?:[^"\\]|\\.)*"|`[^`]*`|#.*|\|\s*(line_format|keep|drop)(?:\s+\w|\s*["`])"#).ok()?;
-    tokens.captures_iter(logql).find_map(|found| Some(found.get(1)?.as_str()))
 }
 
 pub(super) fn run(args: &ForwardArgs, asking: &Asking) -> Result<(), Failure> {
@@ -239,21 +231,4 @@ async fn stalled(metrics: &Metrics, timeout: Duration) -> Failure {
     let why =
         format!("no progress for {} s (--timeout); run the command again to resume", timeout.as_secs_f64());
     ClientError::local(TIMED_OUT, why).into()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn stages_that_only_seem_to_hide_fields_are_found() {
-        for (stages, found) in [
-            (r#"| json |line_format"{{.a}}""#, Some("line_format")),
-            (r#"|= "\"" | json | drop card"#, Some("drop")),
-            ("|= `\\` | json |\n keep a", Some("keep")),
-            (r#"|= "| drop a" |= `| keep a` | json | drop = "a" | dropped>1"#, None),
-        ] {
-            assert_eq!(trimming_stage(&format!("{{stream=\"a\"}} {stages}")), found, "{stages}");
-        }
-    }
 }

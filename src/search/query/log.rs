@@ -129,6 +129,17 @@ impl LogQuery {
         self.selector.uses_sender() || self.stages.iter().any(|stage| stage.reads().contains(&SENDER))
     }
 
+    /// The name of the first stage that shortens what a search shows.
+    #[must_use]
+    pub fn trimming_stage(&self) -> Option<&'static str> {
+        self.stages.iter().find_map(|stage| match stage {
+            Stage::LineFormat(_) => Some("line_format"),
+            Stage::Keep(_) => Some("keep"),
+            Stage::Drop(_) => Some("drop"),
+            _ => None,
+        })
+    }
+
     pub(super) fn patterns(&self) -> impl Iterator<Item = &Pattern> {
         let of_lines = self.line_filters.iter().flat_map(LineFilter::patterns);
         let of_labels = self.stages.iter().flat_map(|stage| match stage {
@@ -303,5 +314,23 @@ impl TextTest {
 
     pub const fn pattern(&self) -> Option<&Pattern> {
         if let Expected::Pattern(pattern) = &self.expected { Some(pattern) } else { None }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stages_that_only_seem_to_hide_fields_are_found() {
+        for (stages, found) in [
+            (r#"| json |line_format"{{.a}}""#, Some("line_format")),
+            (r#"|= "\"" | json | drop card"#, Some("drop")),
+            ("|= `\\` | json |\n keep a", Some("keep")),
+            (r#"|= "| drop a" |= `| keep a` | json | drop = "a" | dropped>1"#, None),
+        ] {
+            let query = LogQuery::parse(&format!("{{stream=\"a\"}} {stages}")).unwrap();
+            assert_eq!(query.trimming_stage(), found, "{stages}");
+        }
     }
 }

@@ -63,7 +63,10 @@ pub use self::{
     metric::MetricQuery,
     needs::Needs,
     number::UnreadableNumber,
-    parser::{QUERY_BYTES_MAX, counted_events, ignoring_case, parse_duration, quote, with_shorter_ranges},
+    parser::{
+        QUERY_BYTES_MAX, counted_events, ignoring_case, parse_duration, quote, with_key_id,
+        with_shorter_ranges,
+    },
     prefilter::Prefilter,
     pushed::{Pushed, View},
     sample::{Field, FieldSample},

@@ -25,7 +25,7 @@ use proof::error::{Error, Result};
 use self::lexer::{Kind, Token};
 pub use self::{
     literals::quote,
-    rewrite::{counted_events, ignoring_case, with_shorter_ranges},
+    rewrite::{counted_events, ignoring_case, with_key_id, with_shorter_ranges},
 };
 use super::{
     Query,

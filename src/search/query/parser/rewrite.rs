@@ -7,7 +7,7 @@ use super::{
     lexer::{self, Kind},
     parse_duration, quote,
 };
-use crate::query::LogQuery;
+use crate::query::{LogQuery, log::SENDER};
 
 /// The query with its line filters and field filters made to ignore case.
 ///
@@ -44,6 +44,22 @@ pub fn ignoring_case(query: &str) -> Result<String> {
     })
 }
 
+/// The query with its first `sender="ann"` made to match the API key `ann#ID`, and the new test.
+#[must_use]
+pub fn with_key_id(query: &str) -> Option<(String, String)> {
+    lexer::tokens(query).ok()?.windows(3).find_map(|tokens| {
+        match (tokens[0].text, tokens[1].text, &tokens[2].kind) {
+            (SENDER, "=", Kind::Text(name)) if !name.is_empty() && !name.contains(&b'#') => {
+                let pattern = regex_syntax::escape(str::from_utf8(name).ok()?) + "#.*";
+                let (test, end) =
+                    (format!("sender=~{}", quote(&pattern)), tokens[2].offset + tokens[2].text.len());
+                Some(([&query[..tokens[0].offset], &test, &query[end..]].concat(), test))
+            }
+            _ => None,
+        }
+    })
+}
+
 /// A metric query whose windows all end this much earlier, and begin as before. None if one of them would be empty.
 #[must_use]
 pub fn with_shorter_ranges(query: &str, cut_ns: u64) -> Option<String> {
@@ -70,5 +86,18 @@ pub fn counted_events(query: &str) -> Option<&str> {
             return Some(log);
         }
         end = end.checked_sub(1).filter(|before| tokens[*before].text == ")")?;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_test_of_the_sender_gets_the_id_of_a_key() {
+        let query = |test: &str| format!(r#"{{stream="a"}} |= `sender="bob"` | {test} | json"#);
+        let test = r#"sender=~"ann#.*""#;
+        assert_eq!(with_key_id(&query(r#"sender = "ann""#)), Some((query(test), test.to_owned())));
+        assert_eq!(with_key_id(&query(r#"sender="ann#7""#)), None);
     }
 }

@@ -125,13 +125,21 @@ fn equally_slow_disks_change_the_leader_once_at_most() {
             cluster.machines.iter().for_each(|machine| machine.log_bytes_per_sec.store(32 * KIB, Relaxed));
             let began = Instant::now();
             let sender = async |sender: usize| {
+                let mut last_success = Duration::ZERO;
                 while began.elapsed() < secs(180) {
-                    let _ =
-                        put(&cluster[sender % 3], &format!("{sender}-{:?}", began.elapsed()), 20 * KIB).await;
+                    let key = format!("{sender}-{:?}", began.elapsed());
+                    if put(&cluster[sender % 3], &key, 20 * KIB).await.is_ok() {
+                        last_success = began.elapsed();
+                    }
                     sleep(Duration::from_millis(500)).await;
                 }
+                last_success
             };
-            join_all((0..12).map(sender)).await;
+            let last_successes = join_all((0..12).map(sender)).await;
+            assert!(
+                last_successes.iter().any(|at| *at > secs(150)),
+                "writes have stopped: {last_successes:?}"
+            );
             assert!(cluster.running().all(|node| node.info().consensus().leader_changes() <= 1));
         });
     });
