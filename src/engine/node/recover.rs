@@ -194,7 +194,7 @@ impl Recovery {
             ));
         }
         let plan = match SmallFile::new(&*env.io, data_dir, RECOVERING_FILE).read()? {
-    None => None,
+            None => None,
             Some(bytes) => Some(Plan::decode(&bytes).ok_or_else(|| {
                 let what = format!(
                     "{dir}/{RECOVERING_FILE} is damaged. The segments and the log are as they were: copy them with \

@@ -11,7 +11,7 @@ use std::{collections::BTreeSet, panic::catch_unwind, sync::atomic::Ordering::Re
 
 use scribe_ledger::{
     config::Config,
-    data_dir::{SmallFile, files::RECOVERING_FILE},
+    data_dir::files::RECOVERING_FILE,
     env::{Env, Io, OpenMode, read_small},
     error::Result,
     node::{Recovery, backup},
@@ -221,13 +221,14 @@ fn a_recovery_survives_a_power_cut_after_it_was_killed() {
             let result = recover(&site.launch(0, 1, disk), &config).await;
             site.process(0).map(|_| result)
         };
-        let plan =
-            |disk: &SimIo| SmallFile::new(disk, &config.node.data_dir, RECOVERING_FILE).read().unwrap();
-        let (mut last_plan, mut plans) = (None, 0);
+        let draft = config.node.data_dir.join(format!("{RECOVERING_FILE}.tmp"));
+        let (mut has_draft, mut plans) = (false, 0);
         for kill in 1.. {
             let disk = copy_of(&operator.disks[0], kill);
             assert!(ends_within(&disk, kill, false).await.is_none());
-            if std::mem::replace(&mut last_plan, plan(&disk)) == last_plan {
+            // Only the step between the draft's rename and the directory's sync matters.
+            let had_draft = std::mem::replace(&mut has_draft, disk.paths().contains(&draft));
+            if !had_draft || has_draft {
                 continue;
             }
             for cut in 1.. {
