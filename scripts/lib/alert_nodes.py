@@ -7,14 +7,14 @@ import os
 import subprocess
 import threading
 from collections.abc import Callable
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from urllib.request import urlopen
 
 import local_nodes
 from alert_replay import Scrape, parse
 from journeys.machine import FAKETIME
-from local_nodes import BIN, background, free_port, leader_first, wait_until
+from local_nodes import BIN, background, call_once, free_port, leader_first, wait_until
 
 ADMIN_KEY = "a-key-for-nodes-on-loopback-only"
 CLOSED = {"security.auth.enabled": True, "security.auth.api_keys": [f"root:admin:{ADMIN_KEY}"]}
@@ -104,11 +104,8 @@ class Node(local_nodes.Node):
 
     def call(self, method: str, path: str, body: bytes | None = None, key: str = ADMIN_KEY) -> tuple[int, bytes]:
         """Status 0 is no answer."""
-        connection = http.client.HTTPConnection("127.0.0.1", self.port, 15)
-        with suppress(OSError, http.client.HTTPException), closing(connection):
-            connection.request(method, path, body, {"Authorization": f"Bearer {key}"})
-            answer = connection.getresponse()
-            return answer.status, answer.read()
+        with suppress(OSError, http.client.HTTPException):
+            return call_once(self.url, path, body, 15, method, Authorization=f"Bearer {key}")
         return 0, b""
 
     def put(self, key: str = "key", size: int = 10) -> int:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import http.server
 import json
 import resource
 import shutil
@@ -15,7 +14,9 @@ from pathlib import Path
 from alert_nodes import CLOSED, Node, Site, faketime, flip_bit, mount_disk
 from alert_replay import Watch
 from journeys.machine import fill_disk
-from local_nodes import BIN, background, free_port, scribe, wait_until
+from journeys.promises import with_notice
+from local_nodes import BIN, free_port, scribe, wait_until
+from local_servers import Handler, Server
 
 Scenario = Callable[[Site, Watch], None]
 SCENARIOS: dict[str, tuple[tuple[str, ...], Scenario]] = {}
@@ -526,7 +527,7 @@ def erasure_in_notice(site: Site, watch: Watch) -> None:
 
 @causes("ScribeRetentionOverdue")
 def expiry_without_digests(site: Site, watch: Watch) -> None:
-    node = site.single({"ledger.retention": True, "ledger.retention_notice_secs": 0, "ledger.retention_check_secs": 1})
+    node = site.single(with_notice(0))
     node.scribe("retention", "set", "logs", "1h", "--reason", "a short age")
     node.call("POST", "/api/v1/events/logs", b"an event")
     node.scribe("seal")
@@ -540,9 +541,7 @@ def expiry_without_digests(site: Site, watch: Watch) -> None:
 
 @causes("ScribeRetentionPending")
 def erasure_without_member(site: Site, watch: Watch) -> None:
-    leader, follower, away = site.cluster(
-        3, {"ledger.retention": True, "ledger.retention_notice_secs": 0, "ledger.retention_check_secs": 1}
-    )
+    leader, follower, away = site.cluster(3, with_notice(0))
     leader.call("POST", "/api/v1/events/audit", b"an event")
     watch.quiet()
     away.stop()
@@ -795,30 +794,23 @@ def log_without_room(site: Site, watch: Watch) -> None:
     filler.unlink()
 
 
-class Collector(http.server.BaseHTTPRequestHandler):
+class Collector(Handler):
     """Takes traces or forwarded events, or refuses them."""
 
     status = 200
 
     def do_POST(self) -> None:
         body = self.rfile.read(int(self.headers["Content-Length"]))
-        self.send_response(413 if b"too large" in body else self.status)
-        self.send_header("Content-Length", "0")
-        self.end_headers()
-
-    def log_message(self, *_: object) -> None:
-        pass
+        self.answer(413 if b"too large" in body else self.status, {})
 
 
-def start_collector() -> str:
-    server = http.server.HTTPServer(("127.0.0.1", 0), Collector)
-    background(server.serve_forever)
-    return f"http://127.0.0.1:{server.server_port}"
+def start_collector(site: Site) -> str:
+    return Server(site.stack, Collector).url
 
 
 @causes("ScribeTracesDropped")
 def collector_refuses(site: Site, watch: Watch) -> None:
-    node = site.single({"tracing.endpoint": start_collector(), "tracing.sample_one_in": 1})
+    node = site.single({"tracing.endpoint": start_collector(site), "tracing.sample_one_in": 1})
     site.repeat(node.put)
     watch.quiet()
     Collector.status = 401
@@ -832,17 +824,17 @@ def collector_refuses(site: Site, watch: Watch) -> None:
 @causes("ScribeForwardDown")
 def forwarder_killed(site: Site, watch: Watch) -> None:
     site.single()
-    forwarder = site.forward(start_collector())
+    forwarder = site.forward(start_collector(site))
     watch.quiet()
     forwarder.kill()
     watch.fires()
-    site.forward(start_collector())
+    site.forward(start_collector(site))
 
 
 @causes("ScribeForwardBehind")
 def receiver_fails(site: Site, watch: Watch) -> None:
     node = site.single()
-    site.forward(start_collector())
+    site.forward(start_collector(site))
     watch.quiet()
     Collector.status = 503
     node.call("POST", "/api/v1/events/logs", b"an event")
@@ -853,7 +845,7 @@ def receiver_fails(site: Site, watch: Watch) -> None:
 @causes("ScribeForwardRefused")
 def receiver_refuses_event(site: Site, watch: Watch) -> None:
     node = site.single()
-    site.forward(start_collector())
+    site.forward(start_collector(site))
     watch.quiet()
     node.call("POST", "/api/v1/events/logs", b"an event that is too large")
     watch.fires()
@@ -861,14 +853,14 @@ def receiver_refuses_event(site: Site, watch: Watch) -> None:
 
 @causes("ScribeForwardGap")
 def expiry_before_forwarding(site: Site, watch: Watch) -> None:
-    node = site.single({"ledger.retention": True, "ledger.retention_notice_secs": 0, "ledger.retention_check_secs": 1})
+    node = site.single(with_notice(0))
     node.scribe("retention", "set", "logs", "1h", "--reason", "a short age")
-    forwarder = site.forward(start_collector())
+    forwarder = site.forward(start_collector(site))
     watch.quiet()
     forwarder.kill()
     node.call("POST", "/api/v1/events/logs", b"an event")
     node.scribe("seal")
     node.restart("+5h")
     wait_until("the event expires", lambda: json.loads(node.ask("/api/v1/events")[1])["streams"][0]["expired_before"])
-    site.forward(start_collector())
+    site.forward(start_collector(site))
     watch.fires()

@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
-import http.client
 import json
 import resource
 import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
-from urllib.parse import urlencode, urlsplit
+from urllib.parse import urlencode
 
 from cold_ledger import wait_long
-from local_nodes import output_of
+from local_nodes import call_once, output_of
 
 WAIT_SECS = 600
+JSON = "application/json"
 
 
 class AskedNode:
@@ -30,23 +30,18 @@ class AskedNode:
         children = resource.getrusage(resource.RUSAGE_CHILDREN)
         return time.clock_gettime(self._clock) + children.ru_utime + children.ru_stime
 
-    def _call(self, method: str, path: str, body: str | None = None) -> Any:
+    def _call(self, method: str, path: str, body: bytes | None = None) -> Any:
         # A kept connection would be closed as idle while another system is measured.
-        connection = http.client.HTTPConnection(urlsplit(self._url).netloc, timeout=WAIT_SECS)
-        try:
-            connection.request(method, path, body, {"Accept": "application/json", "Content-Type": "application/json"})
-            answer = connection.getresponse()
-            if answer.status >= 300:
-                raise RuntimeError(f"{path}: {answer.status} {answer.read().decode(errors='replace')}")
-            return json.loads(answer.read() or "null")
-        finally:
-            connection.close()
+        status, answer = call_once(self._url, path, body, WAIT_SECS, method, Accept=JSON, Content_Type=JSON)
+        if status >= 300:
+            raise RuntimeError(f"{path}: {status} {answer.decode(errors='replace')}")
+        return json.loads(answer or "null")
 
     def get(self, path: str, **parameters: object) -> Any:
         return self._call("GET", f"{path}?{urlencode(parameters)}")
 
     def set_stream(self, stream: str, **settings: object) -> None:
-        self._call("PUT", f"/api/v1/streams/{stream}", json.dumps(settings))
+        self._call("PUT", f"/api/v1/streams/{stream}", json.dumps(settings).encode())
 
     def wait_for_filters(self) -> None:
         """And for the tables, in a release that has them."""

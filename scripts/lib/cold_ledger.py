@@ -9,11 +9,11 @@ import random
 import sys
 import tempfile
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
-from local_nodes import BIN, Connection, Node, wait_until
+from local_nodes import BIN, Node, call_once, wait_until
 
 TIERED: dict[str, object] = {"storage.tiering.local_bytes_max": 1, "storage.tiering.age_threshold_secs": 0}
 
@@ -47,8 +47,7 @@ class Ledger:
         self.node.wait_ready()
 
     def call(self, path: str, body: bytes | None = None, content_type: str = "text/plain") -> tuple[int, bytes]:
-        with closing(Connection("127.0.0.1", self.node.port, 300)) as connection:
-            return connection.call("GET" if body is None else "POST", path, body, Content_Type=content_type)
+        return call_once(self.node.url, path, body, 300, Content_Type=content_type)
 
     def json(self, path: str, body: bytes | None = None, content_type: str = "text/plain") -> Any:
         status, answer = self.call(path, body, content_type)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import http.client
 import json
 import sys
 from collections.abc import Iterable, Sequence
@@ -12,7 +11,7 @@ from pathlib import Path
 from tempfile import mkdtemp
 
 from key_map_oracle import listed_heads
-from local_nodes import ROOT, Node, wait_until
+from local_nodes import ROOT, Connection, Node, wait_until
 
 sys.path.insert(0, str(ROOT / "clients/python/src"))
 
@@ -33,7 +32,7 @@ class Member(Node):
         super().__init__(place, node_id)
         self.stack, self.settings = stack, dict(settings or {})
         self.peers: list[str] = []
-        self._connection = stack.enter_context(closing(http.client.HTTPConnection("127.0.0.1", self.port, 60)))
+        self._connection = stack.enter_context(closing(Connection("127.0.0.1", self.port, 60)))
 
     def launch(self, flags: Sequence[str] = ()) -> None:
         self._connection.close()
@@ -56,14 +55,11 @@ class Member(Node):
     def call(self, path: str) -> tuple[int, bytes]:
         headers = {"X-API-Key": self.api_key} if self.api_key else {}
         try:
-            self._connection.request("GET", path, headers=headers)
-            answer = self._connection.getresponse()
+            return self._connection.call("GET", path, None, **headers)
         except ConnectionError:
             # The node closes a connection that has been idle.
             self._connection.close()
-            self._connection.request("GET", path, headers=headers)
-            answer = self._connection.getresponse()
-        return answer.status, answer.read()
+            return self._connection.call("GET", path, None, **headers)
 
     def get(self, path: str) -> bytes:
         status, body = self.call(path)

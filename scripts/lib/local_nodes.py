@@ -6,6 +6,7 @@ import http.client
 import json
 import os
 import queue
+import resource
 import shlex
 import socket
 import subprocess
@@ -17,6 +18,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any, TypeVar
+from urllib.parse import urlsplit
 
 ROOT = Path(__file__).resolve().parents[2]
 BIN = Path(os.environ.get("BIN", ROOT / "target/release"))
@@ -88,6 +90,13 @@ def wait_until(what: str, holds: Callable[[], bool], secs: float = 30, pause_sec
         if time.monotonic() > deadline:
             raise TimeoutError(what)
         time.sleep(pause_secs)
+
+
+def allow_all_files() -> int:
+    """Raise the limit of open files to its maximum, also for the programs that start later, and return it."""
+    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
+    return files_max
 
 
 def old_programs() -> Path:
@@ -206,14 +215,16 @@ class Node:
 
     def ask(self, path: str, body: bytes | None = None, timeout: float = 3) -> tuple[int, str]:
         """Send a GET, or a PUT of the body. Status 0 is no answer."""
-        with suppress(OSError), closing(http.client.HTTPConnection(self.host, self.port, timeout)) as connection:
-            connection.request("GET" if body is None else "PUT", path, body)
-            answer = connection.getresponse()
-            return answer.status, answer.read().decode()
+        with suppress(OSError):
+            status, answer = call_once(self.url, path, body, timeout, "GET" if body is None else "PUT")
+            return status, answer.decode()
         return 0, "{}"
 
     def status(self) -> dict[str, Any]:
         return dict(json.loads(self.ask("/api/v1/status")[1]))
+
+    def metrics(self) -> Any:
+        return json.loads(self.ask("/metrics", timeout=30)[1])
 
     def serves(self) -> bool:
         return [self.ask("/key", b"value")[0], self.ask("/key")[0], self.ask("/readyz")[0]] == [201, 200, 200]
@@ -235,6 +246,14 @@ class Connection(http.client.HTTPConnection):
         return json.loads(answer or "null")
 
 
+def call_once(
+    url: str, path: str, body: bytes | None, timeout: float, method: str = "", **headers: str
+) -> tuple[int, bytes]:
+    """Send one request on a connection of its own. Without a method, it is a GET, or a POST of the body."""
+    with closing(Connection(urlsplit(url).netloc, timeout=timeout)) as connection:
+        return connection.call(method or ("GET" if body is None else "POST"), path, body, **headers)
+
+
 @contextmanager
 def running(node: Node, settings: dict[str, object] | None = None) -> Iterator[Connection]:
     """Run a node alone, on the data that it has."""
@@ -249,15 +268,12 @@ def leader_first(nodes: Sequence[AnyNode]) -> list[AnyNode]:
 
 
 @contextmanager
-def new_nodes(
-    count: int, round_trip: float | None = None, programs: Path = BIN, share_archive: bool = False
-) -> Iterator[list[Node]]:
+def new_nodes(count: int, round_trip: float | None = None, programs: Path = BIN) -> Iterator[list[Node]]:
     """Run a cluster in a temporary directory."""
     with tempfile.TemporaryDirectory() as place, ExitStack() as stack:
         nodes = [Node(Path(place), number + 1, round_trip) for number in range(count)]
-        settings: dict[str, object] = {"storage.archive_dir": f"{place}/archive"} if share_archive else {}
         for node in nodes:
-            node.start(stack, [peer.address for peer in nodes], settings, programs=programs)
+            node.start(stack, [peer.address for peer in nodes], programs=programs)
         wait_until("all nodes serve", lambda: all(node.serves() for node in nodes))
         yield nodes
 

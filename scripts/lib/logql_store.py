@@ -11,6 +11,7 @@ from typing import Any
 from urllib.parse import urlencode
 
 from cold_ledger import TIERED, Ledger, wait_long
+from journeys.removals import RETENTION
 from logql_differences import Entry
 
 # Few, so that a search filter which lacks a word hides a line.
@@ -29,12 +30,6 @@ STREAM_SETTINGS = {
     "docker-*": [COLUMNS, "--time-field=time", "--line-field=log"],
     "ties-*": ["--time-field=at"],
     "ties-pushed": ["--time-field=time"],
-}
-RETENTION: dict[str, object] = {
-    "ledger.retention": True,
-    "ledger.retention_notice_secs": 2,
-    "ledger.retention_check_secs": 1,
-    "ledger.digest_secs": 1,
 }
 # Streams that share the segments of one kind's lines, until they expire.
 EXPIRING = ("docker-first-to-go", "docker-second-to-go")
@@ -74,7 +69,7 @@ class Store(Ledger):
         self.is_sealed, self.lines = is_sealed, lines
         self.erased: set[str] = set()
         self.expiring = {stream: list(lines[EXPIRING_KIND]) for stream in EXPIRING}
-        self.settings = RETENTION | {"storage.archive_dir": str(self.node.dir / "archive")}
+        self.settings = RETENTION | {"ledger.digest_secs": 1, "storage.archive_dir": str(self.node.dir / "archive")}
         self.start(self.settings)
         for streams, flags in STREAM_SETTINGS.items():
             self.node.scribe("streams", "set", streams, *flags)

@@ -12,17 +12,16 @@ import time
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from contextlib import closing
 from datetime import datetime, timezone
 from functools import cache, cached_property
 from pathlib import Path
 from typing import Any
-from urllib.parse import urlencode, urlsplit
+from urllib.parse import urlencode
 
 from asked_node import WAIT_SECS, AskedNode
 from audit_events import COLUMNS, HOUR, START, STREAM, TIME_FIELD
 from journeys.protocols import varint
-from local_nodes import Connection, free_port, wait_until
+from local_nodes import call_once, free_port, wait_until
 from peer_systems import READY_SECS, Member, System
 
 VICTORIA_LOGS, LOKI = "victorialogs", "loki"
@@ -156,7 +155,7 @@ class Store(ABC):
     kept: tuple[str, ...]
 
     def __init__(self, url: str, pid: int, place: Path) -> None:
-        self.process, self._port, self.pid, self._data = AskedNode(url, pid), urlsplit(url).port, pid, place / "data"
+        self.process, self._url, self.pid, self._data = AskedNode(url, pid), url, pid, place / "data"
 
     @abstractmethod
     def send(self, body: bytes) -> None: ...
@@ -166,9 +165,7 @@ class Store(ABC):
         """Waits until all events are in their final files."""
 
     def call(self, path: str, body: bytes | None = None, content_type: str = "application/json") -> bytes:
-        with closing(Connection("127.0.0.1", self._port, WAIT_SECS)) as connection:
-            method = "GET" if body is None else "POST"
-            status, answer = connection.call(method, path, body, Content_Type=content_type)
+        status, answer = call_once(self._url, path, body, WAIT_SECS, Content_Type=content_type)
         if status >= 300:
             raise RuntimeError(f"{type(self).__name__}, {path}: {status} {answer.decode(errors='replace')[:1000]}")
         return answer
@@ -251,11 +248,7 @@ class Loki(LogQlStore):
 
     def __init__(self, url: str, pid: int, place: Path) -> None:
         super().__init__(url, pid, place)
-        wait_until("Loki did not become ready", self._is_ready, READY_SECS)
-
-    def _is_ready(self) -> bool:
-        with closing(Connection("127.0.0.1", self._port, WAIT_SECS)) as connection:
-            return connection.call("GET", "/ready")[0] == 200
+        wait_until("Loki did not become ready", lambda: call_once(url, "/ready", None, WAIT_SECS)[0] == 200, READY_SECS)
 
     def send(self, body: bytes) -> None:
         self.call(f"{self.api}/push", body, "application/x-protobuf")

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from local_nodes import output_of
-from peer_systems import OURS, SYSTEMS, running
+from peer_systems import OURS, SYSTEMS, started
 from rounds import spread
 
 CLICKHOUSE = "clickhouse"
@@ -90,7 +90,7 @@ class Comparison:
 
     def ours(self, workload: str) -> Figures:
         """One measurement on a new node."""
-        with running(SYSTEMS[OURS], str(self.programs / "scribe-node"), 1, self.data) as (url,):
+        with started(SYSTEMS[OURS], str(self.programs / "scribe-node"), 1, self.data) as ((url, _, _),):
             storage = ["--storage"] if workload in WITH_STORAGE else []
             report = json.loads(
                 output_of(*self.load(workload), *storage, "--connections", SENDERS, "--url", url, "--json")

@@ -152,17 +152,10 @@ def account() -> Optional[pwd.struct_passwd]:
 
 
 @contextmanager
-def running(system: System, program: str, nodes: int, parent: Path, *, reads: bool = False) -> Iterator[list[str]]:
-    """Starts a system with nothing in it, gives its URLs, and leaves nothing behind."""
-    with started(system, program, nodes, parent, reads=reads) as members:
-        yield [url for url, _, _ in members]
-
-
-@contextmanager
 def started(
     system: System, program: str, nodes: int, parent: Path, *, reads: bool = False
 ) -> Iterator[list[tuple[str, int, Path]]]:
-    """As `running`, with each member's URL, process id and directory."""
+    """Starts a system with nothing in it, gives each member's URL, pid and directory, and leaves nothing behind."""
     owner = account() if system.unprivileged else None
     identity: dict[str, Any] = {"user": owner.pw_uid, "group": owner.pw_gid, "extra_groups": []} if owner else {}
     with ExitStack() as stack:

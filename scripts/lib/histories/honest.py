@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections import Counter
+from functools import partial
 from pathlib import Path
 
 from journeys.cluster import PROGRAMS
@@ -11,6 +11,7 @@ from journeys.cluster import PROGRAMS
 from histories import bundles
 from histories.history import AUDIT, CUSTOMER, FRESH, HELD, LOGS, STREAMS, VAULT, WATCHED, History
 from histories.ledger import ACCEPT, Outcome, exported, trusting
+from histories.verdicts import Verdicts
 
 VERIFIED, NOT_ACCUSED, UNDECIDED = (0,), (0, 3), (3,)
 # From the best exit code to the worst.
@@ -27,13 +28,8 @@ class Auditor:
 
     def __init__(self, history: History) -> None:
         self._history, self._ledger, self._shop = history, history.ledger, history.shop
-        self._counts: Counter[int] = Counter()
-
-    def _expect(self, codes: tuple[int, ...], what: str, outcome: Outcome) -> bool:
-        self._counts[outcome.code] += 1
-        if outcome.code not in codes:
-            self._shop.report.fail(f"expected {' or '.join(map(str, codes))} for {what}; saw {outcome}")
-        return outcome.code in codes
+        self._verdicts = Verdicts(self._shop)
+        self._expect = partial(self._verdicts.expect, "the honest ledger")
 
     def _bundle(self, codes: tuple[int, ...], bundle: Path, *flags: object) -> Outcome:
         outcome = bundles.verify(self._shop, bundle, *trusting(self._history.keys), *flags)
@@ -85,7 +81,7 @@ class Auditor:
         self._check_customer(list(map(exported, own)))
         self._check_copies()
         self._check_server()
-        self._shop.report.note(f"the honest ledger's exit codes: {dict(sorted(self._counts.items()))}")
+        self._verdicts.summarize()
 
     def _check_whole(self, stream: str, whole: Path) -> bool:
         """Return whether events may have expired."""

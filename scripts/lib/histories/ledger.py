@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import http.client
 import itertools
 import json
 import shutil
 import subprocess
 import time
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
@@ -20,7 +19,7 @@ from journeys.machine import Clock
 from journeys.processes import Processes
 from journeys.removals import RETENTION
 from journeys.report import Report, expect, wait_for
-from local_nodes import Node
+from local_nodes import Node, call_once
 
 PATIENCE_SECS = 90
 # An age that no run reaches with a true clock.
@@ -83,15 +82,10 @@ class Workshop:
     def run(self, program: Path, *arguments: object, key: str | None = None) -> Outcome:
         """Run a program as the admin, unless a key is given. All commands and their output are in commands.log."""
         command = [str(program), *map(str, arguments)]
-        with self._processes.start(command, key or self.admin, subprocess.PIPE, subprocess.PIPE) as process:
-            try:
-                printed, said = process.communicate(timeout=PATIENCE_SECS)
-            except subprocess.TimeoutExpired:
-                process.kill()
-                printed, said = b"", f"no end within {PATIENCE_SECS} s".encode()
+        done = self._processes.run(command, key or self.admin, PATIENCE_SECS)
         with (self.home / "commands.log").open("ab") as log:
-            log.write(f"$ {' '.join(command)}\n".encode() + printed + said + f"exit {process.returncode}\n\n".encode())
-        return Outcome(process.returncode, printed.decode(), said.decode())
+            log.write(f"$ {' '.join(command)}\n{done.stdout}{done.stderr}exit {done.returncode}\n\n".encode())
+        return Outcome(done.returncode, done.stdout, done.stderr)
 
     def scribe(self, *arguments: object, key: str | None = None, programs: Path = PROGRAMS) -> Outcome:
         return self.run(programs / "scribe", "--format=json", *arguments, key=key)
@@ -146,11 +140,8 @@ class Ledger:
         headers = {"Authorization": f"Bearer {self.shop.admin}", "Content-Type": "text/plain"} | (headers or {})
         if body is not None and not isinstance(body, bytes):
             body, headers["Content-Type"] = json.dumps(body).encode(), "application/json"
-        with closing(http.client.HTTPConnection(self.node.host, self.node.port, PATIENCE_SECS)) as connection:
-            connection.request(method, path, body, headers)
-            answer = connection.getresponse()
-            content = answer.read()
-        expect(answer.status < 300, f"that {method} {path} succeeds at {self.name}", content)
+        status, content = call_once(self.url, path, body, PATIENCE_SECS, method, **headers)
+        expect(status < 300, f"that {method} {path} succeeds at {self.name}", content)
         return content
 
     def scribe(self, *arguments: object, key: str | None = None) -> Outcome:

@@ -5,15 +5,13 @@ from __future__ import annotations
 import http.client
 import json
 import re
-import sys
 from contextlib import closing
 from hashlib import sha256
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from local_nodes import background
+from local_servers import Handler, Server
 
 from histories.forged import expect_no_pass, expect_pass
 from histories.history import VAULT, WATCHED, History
@@ -25,21 +23,13 @@ from scribe_ledger.proof.tree import leaf_hash
 TILE_WIDTH = 256
 
 
-class Relay(ThreadingHTTPServer):
+class Relay(Server):
     """It passes everything on until `withhold` is called."""
 
     def __init__(self, ledger: Ledger) -> None:
-        super().__init__(("127.0.0.1", 0), Handler)
-        self.ledger, self.url = ledger, f"http://127.0.0.1:{self.server_port}"
+        super().__init__(ledger.shop.stack, RelayHandler)
+        self.ledger = ledger
         self.withhold("", -1)
-        background(self.serve_forever, 0.05)
-        ledger.shop.stack.callback(self.server_close)
-        ledger.shop.stack.callback(self.shutdown)
-
-    def handle_error(self, request: Any, client_address: Any) -> None:
-        """A verifier hangs up as soon as it has its verdict."""
-        if not isinstance(sys.exc_info()[1], ConnectionError):
-            super().handle_error(request, client_address)
 
     def withhold(self, excuse: str, seq: int, request: int = 0) -> None:
         """The excuse is `expired`, or `erased` by that request."""
@@ -70,12 +60,10 @@ class Relay(ThreadingHTTPServer):
         return leaves
 
 
-class Handler(BaseHTTPRequestHandler):
+class RelayHandler(Handler):
     """One connection to the relay."""
 
     server: Relay
-    protocol_version = "HTTP/1.1"
-    disable_nagle_algorithm = True
 
     def do_GET(self) -> None:
         relay, path = self.server, urlsplit(self.path).path
@@ -87,7 +75,7 @@ class Handler(BaseHTTPRequestHandler):
                 "status": 403,
                 "detail": f"{relay.seq} is {relay.excuse}",
             }
-            self._answer(403, {"content-type": "application/problem+json"}, json.dumps(problem).encode())
+            self.answer(403, {"content-type": "application/problem+json"}, json.dumps(problem).encode())
             return
         node = relay.ledger.node
         asked = {name: value for name, value in self.headers.items() if name.lower() != "accept-encoding"}
@@ -101,6 +89,7 @@ class Handler(BaseHTTPRequestHandler):
             except http.client.IncompleteRead as broken:
                 body, is_whole = broken.partial[: broken.partial.rfind(b"\n") + 1], False
         headers = {name.lower(): value for name, value in answer.getheaders()}
+        headers.pop("transfer-encoding", None)
         if path == "/api/v1/records" and answer.status == 200:
             if "ndjson" in headers["content-type"]:
                 records = relay.altered(list(map(json.loads, body.splitlines())))
@@ -111,22 +100,10 @@ class Handler(BaseHTTPRequestHandler):
         if path == "/api/v1/proofs/leaves" and answer.status == 200:
             page = json.loads(body)
             body = json.dumps(page | {"leaves": relay.with_gap(page["leaves"])}).encode()
-        self._answer(answer.status, headers, body, is_whole)
+        # An answer that the node has broken off is broken off here, too.
+        self.answer(answer.status, headers, body, is_whole)
 
     do_POST = do_GET
-
-    def _answer(self, status: int, headers: dict[str, str], body: bytes, is_whole: bool = True) -> None:
-        """An answer that the node has broken off is broken off here, too."""
-        self.send_response_only(status)
-        for name, value in (headers | {"content-length": str(len(body) + (not is_whole))}).items():
-            if name != "transfer-encoding":
-                self.send_header(name, value)
-        self.end_headers()
-        self.wfile.write(body)
-        self.close_connection = not is_whole
-
-    def log_message(self, format: str, *args: Any) -> None:
-        pass
 
 
 def offer_lies(history: History, when: str) -> None:

@@ -4,16 +4,15 @@ from __future__ import annotations
 
 import hashlib
 import socket
-import sys
 import threading
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
-from http.server import BaseHTTPRequestHandler
-from socketserver import ThreadingTCPServer
-from typing import Any, NamedTuple
+from typing import NamedTuple
 from urllib.parse import parse_qsl, unquote, urlsplit
 from xml.sax.saxutils import escape
+
+from local_servers import Handler, Server
 
 Reply = tuple[int, dict[str, str], bytes]
 
@@ -29,13 +28,11 @@ def error(status: int, code: str) -> Reply:
     return status, {}, f"<Error><Code>{code}</Code><Message>{code}</Message></Error>".encode()
 
 
-class Bucket(ThreadingTCPServer):
+class Bucket(Server):
     """Faults set `delay`, `is_away`, `is_locked`, `is_write_once` and `refuse`, or change `objects`."""
 
-    daemon_threads, request_queue_size = True, 256
-
     def __init__(self, stack: ExitStack, host: str) -> None:
-        super().__init__((host, 0), Handler)
+        super().__init__(stack, BucketHandler, host)
         self.objects: dict[str, Object] = {}
         # Earlier versions, by name and id. A version's id is its ETag.
         self.versions: dict[tuple[str, str], bytes] = {}
@@ -47,16 +44,8 @@ class Bucket(ThreadingTCPServer):
         self.last_request = time.monotonic()
         self.lock = threading.Lock()
         account = {"access_key_id": "journey", "secret_access_key": "for this bucket only"}
-        place = {"bucket": "ledger", "path_style": True, "endpoint": f"http://{host}:{self.server_address[1]}"}
+        place = {"bucket": "ledger", "path_style": True, "endpoint": self.url}
         self.settings: dict[str, object] = {f"storage.s3.{name}": value for name, value in (account | place).items()}
-        threading.Thread(target=self.serve_forever, args=[0.05], daemon=True).start()
-        stack.callback(self.server_close)
-        stack.callback(self.shutdown)
-
-    def handle_error(self, request: Any, client_address: Any) -> None:
-        # Nodes are killed in the middle of requests.
-        if not isinstance(sys.exc_info()[1], OSError):
-            super().handle_error(request, client_address)
 
     def put(self, name: str, content: bytes, if_match: str | None, if_none_match: str | None) -> Reply:
         old = self.objects.get(name)
@@ -119,14 +108,10 @@ class Bucket(ThreadingTCPServer):
         return 200, {}, f"<ListBucketResult>{''.join(parts)}</ListBucketResult>".encode()
 
 
-class Handler(BaseHTTPRequestHandler):
+class BucketHandler(Handler):
     """One connection."""
 
-    protocol_version, disable_nagle_algorithm = "HTTP/1.1", True
     server: Bucket
-
-    def log_message(self, format: str, *args: Any) -> None:
-        pass
 
     def serve(self) -> None:
         bucket, length = self.server, int(self.headers.get("Content-Length", 0))
@@ -144,12 +129,7 @@ class Handler(BaseHTTPRequestHandler):
             bucket.at_once -= 1
             bucket.last_request = time.monotonic()
             status, headers, content = self.reply(body)
-        self.send_response(status)
-        for name, value in (headers | {"Content-Length": str(len(content))}).items():
-            self.send_header(name, value)
-        self.end_headers()
-        if self.command != "HEAD":
-            self.wfile.write(content)
+        self.answer(status, headers, content)
 
     def reply(self, body: bytes) -> Reply:
         url = urlsplit(self.path)

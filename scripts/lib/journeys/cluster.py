@@ -246,20 +246,17 @@ class Cluster:
         urls = ",".join(f"https://{member.address}" for member in servers)
         return [str(PROGRAMS / "scribe"), f"--server={urls}", f"--cacert={self.ca}", *map(str, arguments)]
 
-    def scribe(self, key: Key, servers: Sequence[Member], *arguments: object) -> subprocess.CompletedProcess[str]:
-        """The exit code is -1 if it does not end in time."""
-        command, patience = self.command(servers, *arguments), self.run.bounds.command
-        with self.processes.start(command, key.secret, subprocess.PIPE, subprocess.PIPE) as process:
-            try:
-                printed, said = process.communicate(timeout=patience)
-            except subprocess.TimeoutExpired:
-                process.kill()
-                return subprocess.CompletedProcess(command, -1, "", f"no end within {patience:g} s")
-        return subprocess.CompletedProcess(command, process.returncode, printed.decode(), said.decode())
+    def scribe(
+        self, key: Key, servers: Sequence[Member], *arguments: object, exits: int | None = None
+    ) -> subprocess.CompletedProcess[str]:
+        """With `exits`, any other exit code is a failure."""
+        done = self.processes.run(self.command(servers, *arguments), key.secret, self.run.bounds.command)
+        seen = f"{done.returncode}: {done.stderr}{done.stdout}"
+        expect(exits in (None, done.returncode), f"that {done.args[1:]} exits with {exits}", seen)
+        return done
 
     def set_stream(self, pattern: str, *flags: object) -> None:
-        done = self.scribe(self.admin, [self.leader()], "streams", "set", pattern, *flags)
-        expect(done.returncode == 0, f"that {pattern} gets the settings {flags}", done.stderr)
+        self.scribe(self.admin, [self.leader()], "streams", "set", pattern, *flags, exits=0)
 
     def create_key(self, tenant: str, grants: str = "") -> Key:
         """Make a key for the streams whose names begin with the tenant's. `ann` is a customer, without `proofs`."""
@@ -282,6 +279,11 @@ class Cluster:
 
         wait_for(self.run.bounds.heal, "a member leads", look)
         return found[0]
+
+    def by_role(self) -> list[Member]:
+        """The leader comes first."""
+        leader = self.leader()
+        return sorted(self.members, key=lambda member: member is not leader)
 
     def seal(self) -> int:
         """End the open segment, and return the number of sealed records."""
@@ -311,26 +313,25 @@ class Cluster:
         """As `scribe` names it."""
         return str(self.settings.get(ARCHIVE_DIR, "s3://ledger"))
 
+    def restart(self, peers: Sequence[Member] = ()) -> None:
+        """Kill all members, and start them with the present settings."""
+        for member in self.members:
+            member.kill()
+        for member in self.members:
+            member.start(peers)
+        for member in self.members:
+            member.await_ready()
+
     def move_to_bucket(self) -> None:
         """Start all members again, with the bucket in place of their directory."""
         del self.settings[ARCHIVE_DIR]
         self.settings |= self.bucket.settings
-        for member in self.members:
-            member.kill()
-        for member in self.members:
-            member.start([])
-        for member in self.members:
-            member.await_ready()
+        self.restart()
 
     def restart_tiered(self) -> None:
         """Kill all members, and start them with no room for archived segments."""
         self.settings["storage.tiering.local_bytes_max"] = "1B"
-        for member in self.members:
-            member.kill()
-        for member in self.members:
-            member.start(self.members)
-        for member in self.members:
-            member.await_ready()
+        self.restart(self.members)
 
     def lose_volumes(self) -> None:
         for member in self.members:

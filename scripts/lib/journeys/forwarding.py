@@ -13,8 +13,9 @@ import threading
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any, Literal
+
+from local_servers import Handler, Server
 
 from journeys.cluster import Cluster, Key
 from journeys.report import expect, wait_for
@@ -96,20 +97,17 @@ class Mishap:
     is_over: threading.Event = field(default_factory=threading.Event)
 
 
-class Receiver(ThreadingHTTPServer):
+class Receiver(Server):
     """Stores NDJSON. `answer` gives the status for a body, unless a mishap is waiting."""
 
     def __init__(self, stack: ExitStack) -> None:
-        super().__init__(("127.0.0.1", 0), Handler)
-        self.url = f"http://127.0.0.1:{self.server_port}/hook"
+        super().__init__(stack, ReceiverHandler)
+        self.url += "/hook"
         self.lines: list[str] = []
         self.faults: list[str] = []
         self.answer: Callable[[bytes], int] = lambda _: 200
         self.mishaps: queue.SimpleQueue[Mishap] = queue.SimpleQueue()
         self.lock = threading.Lock()
-        threading.Thread(target=self.serve_forever, args=[0.05], daemon=True).start()
-        stack.callback(self.server_close)
-        stack.callback(self.shutdown)
 
     def take(self, body: bytes) -> int:
         lines = body.decode().removesuffix("\n").split("\n")
@@ -126,15 +124,10 @@ class Receiver(ThreadingHTTPServer):
         return mishap.status
 
 
-class Handler(BaseHTTPRequestHandler):
+class ReceiverHandler(Handler):
     """One connection of a forwarder, which may be killed at any time."""
 
-    protocol_version, disable_nagle_algorithm = "HTTP/1.1", True
     server: Receiver
-
-    def handle(self) -> None:
-        with suppress(OSError):
-            super().handle()
 
     def do_POST(self) -> None:
         body, status = self.rfile.read(length := int(self.headers["Content-Length"])), NO_ANSWER
@@ -146,12 +139,7 @@ class Handler(BaseHTTPRequestHandler):
         if status == NO_ANSWER:
             self.close_connection = True
             return
-        self.send_response_only(status)
-        for name, value in {"Location": "/moved", "Content-Length": "0"}.items():
-            self.send_header(name, value)
-        if status not in (403, 500):
-            self.send_header("Retry-After", "1")
-        self.end_headers()
+        self.answer(status, {"Location": "/moved"} | ({} if status in (403, 500) else {"Retry-After": "1"}))
 
 
 class Forwarder:
@@ -161,8 +149,7 @@ class Forwarder:
         self.cluster, self.name, self.key, self.query = cluster, name, key, query
         self.receiver, self.state = receiver or Receiver(cluster.run.stack), cluster.run.home / f"{name}.state"
         # The leader comes first, so that its kill strikes the forwarder's connection.
-        leader = cluster.leader()
-        self.servers, self.kills = sorted(cluster.members, key=lambda member: member is not leader), 0
+        self.servers, self.kills = cluster.by_role(), 0
 
     def start(self, *flags: object) -> None:
         arguments = ["forward", self.query, "--to", self.receiver.url, "--state", self.state, *flags]

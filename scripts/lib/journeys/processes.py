@@ -35,6 +35,16 @@ class Processes:
             )
             return self._started[-1]
 
+    def run(self, command: Sequence[str], api_key: str, secs: float) -> subprocess.CompletedProcess[str]:
+        """The exit code is -1 if the program does not end in time."""
+        with self.start(command, api_key, subprocess.PIPE, subprocess.PIPE) as process:
+            try:
+                printed, said = process.communicate(timeout=secs)
+            except subprocess.TimeoutExpired:
+                process.kill()
+                return subprocess.CompletedProcess(command, -1, "", f"no end within {secs:g} s")
+        return subprocess.CompletedProcess(command, process.returncode, printed.decode(), said.decode())
+
     def end_all(self) -> None:
         with self._lock:
             self._has_ended = True

@@ -69,11 +69,6 @@ class Promises(Remains):
         answer = self.cluster.leader().door().call("/api/v1/retention")
         return dict(answer.json()) if answer.is_ok else {}
 
-    def scribe(self, *arguments: object) -> str:
-        done = self.cluster.scribe(self.cluster.admin, [self.cluster.leader()], *arguments)
-        expect(done.returncode == 0, f"that scribe {' '.join(map(str, arguments))} succeeds", done.stderr)
-        return done.stdout
-
     def send(self, stream: str, count: int = 200, noise_bytes: int = 16) -> Batch:
         word = new_id(self.draw)
         noises = (base64.b64encode(self.draw.randbytes(noise_bytes)).decode() for _ in range(count))

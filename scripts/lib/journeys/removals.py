@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from journeys.cluster import ARCHIVE_DIR, Cluster, Member
+from journeys.cluster import ARCHIVE_DIR, Cluster, Key, Member
 from journeys.events import TIME_FIELD, new_id
 from journeys.excuses import Call, Excuses
 from journeys.report import expect, wait_for
@@ -25,8 +25,8 @@ RETENTION: dict[str, object] = {
 }
 DONE_SECS = 90
 PIECE_BYTES = 1 << 20
-# From this feature level on, a cluster compresses the log's entries. The padding makes a request large enough for that.
-LEVEL_PACKED, PACKED_PADDING = 10, 4 << 10
+# A cluster compresses the log's entries. This padding makes a request large enough for that.
+PACKED_PADDING = 4 << 10
 LOGS, VAULT = "ops-logs", "ops-vault"
 
 
@@ -72,6 +72,11 @@ class Remains:
         # The form of the log's entries depends on the level.
         wait_for(cluster.run.bounds.heal, "the ledger has its members' feature level", has_own_level)
 
+    def scribe(self, *arguments: object, exits: int = 0, key: Key | None = None) -> str:
+        """Run a command at the leader. Return what it prints, or its error if it fails and prints nothing."""
+        done = self.cluster.scribe(key or self.cluster.admin, [self.cluster.leader()], *arguments, exits=exits)
+        return done.stdout or (done.stderr if exits else "")
+
     def set_columns(self, pattern: str, line_field: str) -> None:
         """Have the words of events in the dictionaries of search filters, too."""
         self.cluster.set_stream(
@@ -102,18 +107,17 @@ class Remains:
         return [name for name, content in decoded.items() if any(word.encode() in content for word in words)]
 
     def check_in_logs(self, word: str) -> None:
-        """Show that the search sees a word in each member's log, and inside a zstd frame if entries are compressed."""
-        is_packed = self.cluster.leader().status()["feature_level"] >= LEVEL_PACKED
+        """Show that the search sees a word in each member's log, inside a zstd frame."""
 
         def has_word(member: Member) -> bool:
             for path in (member.disk / "data/wal").glob("wal-*"):
                 with suppress(FileNotFoundError):
-                    if word.encode() in (frames_decoded(path.read_bytes()) if is_packed else path.read_bytes()):
+                    if word.encode() in frames_decoded(path.read_bytes()):
                         return True
             return False
 
         for member in self.cluster.members:
-            expected = f"the search finds the text in {'a compressed entry of ' * is_packed}the log of {member}"
+            expected = f"the search finds the text in a compressed entry of the log of {member}"
             wait_for(self.cluster.run.bounds.heal, expected, partial(has_word, member))
 
     def check_in_dictionaries(self, word: str) -> None:
@@ -143,8 +147,7 @@ class Operator(Remains):
         self.set_columns(f"{LOGS},{VAULT}", "pad")
         self._post_expiring()
         self.check_in_logs(self._expiring)
-        done = cluster.scribe(cluster.admin, cluster.members, "retention", "set", LOGS, "3s", "--reason", "logs")
-        expect(done.returncode == 0, "that the policy is set", done.stderr)
+        cluster.scribe(cluster.admin, cluster.members, "retention", "set", LOGS, "3s", "--reason", "logs", exits=0)
 
     def _post(self, path: str, *documents: object) -> Answer | None:
         member, body = self._excuses.choose(self._draw, is_careful=True), "\n".join(map(json.dumps, documents))
@@ -174,6 +177,6 @@ class Operator(Remains):
         expect(bool(self._secrets), "that an erasure was accepted", "none")
         self.check_gone(self._expiring, *self._secrets.values())
         for member in self.cluster.members:
-            rows = [row for page in member.door().pages(stream=VAULT, erased="mark") for row in page.json()["records"]]
+            rows = member.door().records(stream=VAULT, erased="mark")
             erased, whole = ({row["seq"] for row in rows if ("erased" in row) == is_so} for is_so in (True, False))
             expect(erased >= set(self._secrets) and whole >= self._kept, f"{member} has what remains of {VAULT}", rows)

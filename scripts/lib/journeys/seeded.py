@@ -157,8 +157,7 @@ class Journey:
 
     def suffer(self, pair: list[Step]) -> None:
         """Have two faults at once, each with a member of its own, and wait until those serve again."""
-        leader, spells = self.cluster.leader(), self.excuses.spells
-        by_role = sorted(self.cluster.members, key=lambda member: member is not leader)
+        by_role, spells = self.cluster.by_role(), self.excuses.spells
         first, members = len(spells), self.draw.sample(by_role, 2)
         # Only a slow leader makes the shippers wait and retry, so it comes more often than by chance.
         if pair[1][0] is retrying_shippers and self.draw.random() < 0.5:
@@ -167,7 +166,7 @@ class Journey:
             for (fault, secs), member in zip(pair, members):
                 target = Target(self.cluster, self.excuses, member, self.bob, self.noise, self.draw, self.shippers)
                 faults.enter_context(fault(target))
-                self.report.note(spells[-1].name + (", which led" if spells[-1].member is leader else ""))
+                self.report.note(spells[-1].name + (", which led" if spells[-1].member is by_role[0] else ""))
                 self.hold(secs)
             for spell in spells[first:]:
                 spell.ends_tails = False
@@ -224,7 +223,7 @@ class Journey:
         owed: dict[int, Owed] = {}
         door = self.cluster.leader().door()
         for stream in self.ann.streams:
-            rows = rows_of(record for page in door.pages(stream=stream.name) for record in page.json()["records"])
+            rows = rows_of(door.records(stream=stream.name))
             stream.check_rows(rows, stream.acknowledged)
             owed |= {row.seq: Owed(stream.name, row.text.encode(), stream.key.sender) for row in rows}
         logs = {seq: Owed(LOGS, text.encode(), "ops", "expires") for seq, text in self.operator.logs.items()}

@@ -55,8 +55,8 @@ class Shippers:
 
     def check(self) -> tuple[int, int]:
         """Compare the stream with the answers. Return how many requests were acknowledged, and how many are stored."""
-        pages = self._cluster.leader().door().pages(query=f'{{stream="{self._stream}"}} |= "shipment "')
-        stored = Counter(int(row["value"].split()[1]) for page in pages for row in page.json()["records"])
+        rows = self._cluster.leader().door().records(query=f'{{stream="{self._stream}"}} |= "shipment "')
+        stored = Counter(int(row["value"].split()[1]) for row in rows)
         answers, check = self._answers, self._report.check
         statuses = Counter(answer.status for answer in answers.values())
         seen = {status or "none": count for status, count in sorted(statuses.items())}

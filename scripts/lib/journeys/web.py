@@ -123,3 +123,7 @@ class Door:
             if page["cursor"] is None if is_by_time else page["next"] == page["end"]:
                 return
             parameters |= {"cursor": page["cursor"]} if is_by_time else {onward: page["next"], limit: page["end"]}
+
+    def records(self, **parameters: object) -> list[Any]:
+        """Return the records of all pages, none of which may be refused."""
+        return [record for page in self.pages(**parameters) for record in page.json()["records"]]

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import json
 import os
 import random
-import subprocess
 import sys
 import tempfile
 import time
@@ -69,16 +67,12 @@ SHAPES = {
 }
 
 
-def metrics(node: Node) -> Any:
-    return json.loads(node.ask("/metrics", timeout=30)[1])
-
-
 def written(*nodes: Node) -> int:
     return sum(kernel_figure(node.process.pid, "io", "write_bytes") for node in nodes)
 
 
 def counters(node: Node) -> Figures:
-    now = metrics(node)
+    now = node.metrics()
     return {
         "sent": now["network"].get("peer_sent_bytes_total", 0),
         "written": written(node),
@@ -105,20 +99,13 @@ def settle(nodes: list[Node]) -> None:
     nodes[0].scribe("seal")
 
     def is_done(node: Node) -> bool:
-        now = metrics(node)
+        now = node.metrics()
         is_archived = node is not nodes[0] or now["archive"]["archived"] >= applied
         return bool(is_archived and now["storage"]["sealed"] >= applied and not now["search"]["unfiltered_segments"])
 
     for node in nodes:
         wait_long("all is sealed, filtered and archived", partial(is_done, node))
     await_quiet_disks(nodes)
-
-
-def knows_compression(build: Path, place: Path) -> bool:
-    config = place / "probe.toml"
-    config.write_text('wal.compression = "on"\n')
-    command = [str(build / "scribe-node"), "--config", str(config), "--validate-config"]
-    return subprocess.run(command, cwd=place, env={}, capture_output=True).returncode == 0
 
 
 @dataclass(frozen=True)
@@ -141,9 +128,6 @@ class Trial:
         self.count = max(1, int(shape.count * args.scale))
         self.nodes = [Node(self.place, number + 1) for number in range(shape.members)]
         self.settings = shape.settings | {"storage.archive_dir": str(self.place / "archive")}
-        if "wal.compression" in self.settings and not knows_compression(build, self.place):
-            print(f"{build} refuses wal.compression, and runs without it", file=sys.stderr)
-            del self.settings["wal.compression"]
 
     def start(self, node: Node, host: Host | None = None, disk: SlowDisk | None = None) -> None:
         host = host or Host()
@@ -158,10 +142,10 @@ class Trial:
         self.nodes = leader_first(self.nodes)
 
         def has_own_level() -> bool:
-            return all(len(set(metrics(node)["feature_level"].values())) == 1 for node in self.nodes)
+            return all(len(set(node.metrics()["feature_level"].values())) == 1 for node in self.nodes)
 
         wait_until("the ledger has the build's feature level", has_own_level)
-        while metrics(self.nodes[0])["wal"]["written_bytes_total"] < WARM_LOG_BYTES:
+        while self.nodes[0].metrics()["wal"]["written_bytes_total"] < WARM_LOG_BYTES:
             self.load("--duration", "500ms")
         settle(self.nodes)
 

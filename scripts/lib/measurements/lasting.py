@@ -3,38 +3,20 @@
 from __future__ import annotations
 
 import json
-import resource
-import tempfile
 import time
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing
 from pathlib import Path
 from statistics import median
-from typing import Any
 from urllib.parse import quote
 
+from cold_ledger import TIERED, new_ledger
 from journeys.bucket import Bucket
-from local_nodes import BIN, Connection, Node, cpu_seconds, kernel_figure, loadgen, old_programs, output_of, wait_until
+from local_nodes import BIN, Connection, cpu_seconds, kernel_figure, loadgen, old_programs, output_of, wait_until
 
 from measurements.comparing import Figures, Settings, compare, judge
 
-TIERED: Settings = {"storage.tiering.local_bytes_max": 1, "storage.tiering.age_threshold_secs": 0}
 EVENTS = ("events", "--shape", "audit")
-
-
-@contextmanager
-def started(settings: Settings, programs: Path = BIN) -> Iterator[tuple[Node, ExitStack]]:
-    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-    with tempfile.TemporaryDirectory() as place, ExitStack() as stack:
-        node = Node(Path(place), 1)
-        node.start(stack, [], settings, programs=programs)
-        node.wait_ready()
-        yield node, stack
-
-
-def metrics(node: Node) -> Any:
-    return json.loads(node.ask("/metrics", timeout=30)[1])
 
 
 def many_senders(rounds: int = 3) -> None:
@@ -42,7 +24,8 @@ def many_senders(rounds: int = 3) -> None:
     body = output_of(BIN / "scribe-loadgen", *EVENTS, "--count", 500, "--print")
 
     def peak(programs: Path, senders: int = 2000, limit: str | None = None) -> Figures:
-        with started({"node.memory_limit": limit}, programs) as (node, stack):
+        with new_ledger({"node.memory_limit": limit}, programs) as ledger:
+            node, stack = ledger.node, ledger.stack
             for _ in range(senders):
                 connection = stack.enter_context(closing(Connection(node.host, node.port, 120)))
                 connection.json("POST", "/api/v1/events/audit", body, "application/x-ndjson")
@@ -57,9 +40,10 @@ def many_senders(rounds: int = 3) -> None:
 def backlog(programs: Path, segment_mib: int, delay: float, steps: list[Settings]) -> Figures:
     """Seal 24 segments, restart with a bucket and each of the settings in turn, and measure the last of those runs."""
     settings: Settings = {"storage.segment_size": f"{segment_mib}MiB"}
-    with started(settings | {"storage.tiering.enable_auto_archival": False}, programs) as (node, stack):
+    with new_ledger(settings | {"storage.tiering.enable_auto_archival": False}, programs) as ledger:
+        node, stack = ledger.node, ledger.stack
         loadgen(*EVENTS, "--count", 27_000 * segment_mib, "--batch", 100, "--storage", "--url", node.url)
-        bucket, segments = Bucket(stack, "127.0.0.1"), metrics(node)["storage"]["segments"]
+        bucket, segments = Bucket(stack, "127.0.0.1"), node.metrics()["storage"]["segments"]
         bucket.delay = delay
 
         def stored(folder: str) -> int:
@@ -106,7 +90,7 @@ def lasting_load(minutes: float = 10.0) -> None:
         bucket = Bucket(stack, "127.0.0.1")
         bucket.delay = 0.03
         settings = TIERED | bucket.settings | {"storage.tiering.local_bytes_max": "256MiB", "node.memory_limit": "1GiB"}
-        node, _ = stack.enter_context(started(settings))
+        node = stack.enter_context(new_ledger(settings)).node
         load = (*EVENTS, "--connections", 2000, "--batch", 100, "--url", node.url)
         probe = loadgen(*load, "--duration", 60, "--lasting", "--stream", "probe")
         rate = probe["lasting_records_per_sec"]
@@ -114,7 +98,7 @@ def lasting_load(minutes: float = 10.0) -> None:
         run = pool.submit(loadgen, *load, "--duration", 60 * minutes, "--rate", round(0.9 * rate / 100), "--warmup", 0)
         samples, end = [], time.monotonic() + 60 * minutes
         while time.monotonic() < end:
-            now = metrics(node)
+            now = node.metrics()
             waiting = now["archive"]["lag_segments"] + now["archive"]["eviction_lag_segments"]
             memory = kernel_figure(node.process.pid, "status", "VmRSS") >> 10
             samples.append((memory, int(now["storage"]["local_bytes"]) >> 20, waiting))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import random
 import re
@@ -116,7 +115,7 @@ def scrub_cost(events: Path = SAMPLE, *, pairs: int = 20, count: int = 6_000_000
     def measure(secs: int) -> Figures:
         with running_copy(node, {"storage.scrub_secs": secs}):
             figures = load_events(node, events, count)
-            if bool(secs) != ("scrub" in json.loads(node.ask("/metrics")[1])):
+            if bool(secs) != ("scrub" in node.metrics()):
                 sys.exit("the scrub is not as the run needs it")
             return figures
 

@@ -17,15 +17,12 @@ from pathlib import Path
 from statistics import mean
 
 from cold_ledger import TIERED, lines_of
+from journeys.promises import with_notice
 from local_nodes import SAMPLE, Connection, Node, background, cpu_seconds, running, wait_until
 
 from measurements.comparing import Figures, compare, judge, load_events, running_copy
 
-SETTINGS: dict[str, object] = {
-    "ledger.retention": True,
-    "ledger.retention_notice_secs": 0,
-    "ledger.retention_check_secs": 1,
-}
+SETTINGS = with_notice(0)
 # The events of a request, the expiring events for each kept one, and the share of --count.
 MIXES = {
     "100 a request": (100, None, 1.0),

@@ -7,7 +7,6 @@ import uuid
 
 from journeys.cluster import Member, Run
 from journeys.protocols import plain_text
-from journeys.report import expect
 from journeys.scenes.cold import ColdLedger
 from journeys.senders import acknowledge, offer
 
@@ -55,5 +54,4 @@ def retry_keys(run: Run) -> None:
     report.check(asked <= ledger.segments / 4, "a new member takes the leader's stubs", f"it asked for {asked} objects")
     check_retry(member, "at a new member")
     ledger.find(ledger.some_id(), member)
-    done = ledger.cluster.scribe(ledger.cluster.admin, [member], "verify", member.disk / "data")
-    expect(done.returncode == 0, "that the new member's directory is verified", done.stdout + done.stderr)
+    ledger.cluster.scribe(ledger.cluster.admin, [member], "verify", member.disk / "data", exits=0)

@@ -10,7 +10,6 @@ from journeys.cluster import Member, Run
 from journeys.crew import Crew
 from journeys.events import rfc3339
 from journeys.oracle import rows_of
-from journeys.report import expect
 from journeys.scenes.cold import ColdLedger
 from journeys.web import LOKI, RECORDS, url
 
@@ -40,8 +39,7 @@ def many_search_an_id(run: Run) -> None:
         finished.append(wanted)
 
     def by_command(wanted: str) -> None:
-        done = ledger.cluster.scribe(stream.key, [ledger.node], "--format=json", "search", wanted)
-        expect(done.returncode == 0, "that scribe search finds the id", done.stderr)
+        done = ledger.cluster.scribe(stream.key, [ledger.node], "--format=json", "search", wanted, exits=0)
         rows = rows_of(map(json.loads, done.stdout.splitlines()))
         stream.check_rows(rows, stream.acknowledged, lambda event: event.id == wanted)
         finished.append(wanted)
@@ -114,8 +112,8 @@ def costs(run: Run) -> None:
     ledger = ColdLedger(run, NOTHING_LOCAL)
     ledger.add_segments(50, 1_000, requests=20)
     ledger.await_cold()
-    pages = ledger.node.door().pages(stream=ledger.stream.name, keys_only="true", limit=10_000)
-    times = [record["timestamp_ms"] for page in pages for record in page.json()["records"]]
+    records = ledger.node.door().records(stream=ledger.stream.name, keys_only="true", limit=10_000)
+    times = [record["timestamp_ms"] for record in records]
     run.report.note(f"{ledger.segments} cold segments of 1,000 events of 1 KB, {NEAR * 1000:g} ms away")
     ledger.restart(NEAR)
     check_id(ledger, "a caller")

@@ -43,13 +43,11 @@ def survive_faults(run: Run) -> None:
     def check(when: str) -> None:
         for member in cluster.members:
             for stream in streams:
-                done = cluster.scribe(stream.key, [member], "export", "--stream", stream.name)
-                expect(done.returncode == 0, f"that {member} exports {stream.name}", done.stderr)
+                done = cluster.scribe(stream.key, [member], "export", "--stream", stream.name, exits=0)
                 stream.check_rows(rows_of(map(json.loads, done.stdout.splitlines())), stream.acknowledged)
         run.report.note(f"every member has all {sum(len(stream.events) for stream in streams):,} events {when}", "ok")
 
-    leader = cluster.leader()
-    follower = next(member for member in cluster.members if member is not leader)
+    leader, follower, _ = cluster.by_role()
     load(follower)
     check("that a follower took")
     follower.fill_disk()

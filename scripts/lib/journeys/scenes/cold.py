@@ -77,9 +77,7 @@ class ColdLedger:
     def restart(self, delay: float) -> None:
         """Empty the caches, and put the bucket so many seconds away."""
         self.bucket.delay = 0
-        self.node.kill()
-        self.node.start([])
-        self.node.await_ready()
+        self.cluster.restart()
         self.await_quiet()
         self.bucket.delay = delay
 
@@ -120,6 +118,5 @@ class ColdLedger:
         stream.check_rows(rows_of(records), stream.acknowledged, lambda event: event.id == wanted)
 
     def export(self) -> None:
-        done = self.cluster.scribe(self.stream.key, [self.node], "export", "--stream", self.stream.name)
-        expect(done.returncode == 0, "that the export succeeds", done.stderr)
+        done = self.cluster.scribe(self.stream.key, [self.node], "export", "--stream", self.stream.name, exits=0)
         self.stream.check_rows(rows_of(map(json.loads, done.stdout.splitlines())), self.stream.acknowledged)

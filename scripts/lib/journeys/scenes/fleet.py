@@ -16,7 +16,7 @@ from journeys.cluster import PROGRAMS, Cluster, Member, Run
 from journeys.crew import Crew
 from journeys.log_shippers import LogShippers
 from journeys.report import expect
-from journeys.scenes.slow import KIB, MIB, by_role, write
+from journeys.scenes.slow import KIB, MIB, write
 from journeys.shippers import TEXT, random_text
 from journeys.web import BROKEN, Answer
 
@@ -86,7 +86,7 @@ def slow_leader(run: Run) -> None:
 
 def wrong_mtu(run: Run) -> None:
     cluster, report = Cluster(run, 3, {}), run.report
-    leader, follower, _ = by_role(cluster)
+    leader, follower, _ = cluster.by_role()
     cluster.network.drop_large_packets(leader.id)
     # On a narrow link, an entry of this size would be allowed another minute.
     report.note(f"a write of 1 MiB: {write(leader, random_text(random.Random(0), MIB))}")
@@ -148,7 +148,6 @@ def slow_uploads(run: Run) -> None:
     )
     seen = Counter(statuses)
     report.check(set(seen) <= {0, 200, 503} and seen[200] >= 8, "at least 8 uploads finish", dict(seen))
-    pages = node.door().pages(query=f'{{stream="uploads"}} |= "{body[:40].decode()}"')
-    stored = sum(len(page.json()["records"]) for page in pages)
+    stored = len(node.door().records(query=f'{{stream="uploads"}} |= "{body[:40].decode()}"'))
     report.check(stored == seen[200], "those are stored, and no others", stored)
     cluster.check_memory()

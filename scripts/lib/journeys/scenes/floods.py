@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import itertools
-import resource
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import NamedTuple
+
+from local_nodes import allow_all_files
 
 from journeys.cluster import MEMORY_MIB, Run
 from journeys.flood import Flood, call_all, flooding
@@ -70,9 +71,7 @@ class Floods:
     """A node with cold, sealed and unsealed data of `ann` and of `bob`, who floods it."""
 
     def __init__(self, run: Run) -> None:
-        _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
-        resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
-        self.connections_max = min(2_000 if run.is_short else CONNECTIONS_MAX, files_max * 9 // 10)
+        self.connections_max = min(2_000 if run.is_short else CONNECTIONS_MAX, allow_all_files() * 9 // 10)
         self.run, self.ann = run, Neighbour(run, {"limits.max_connections": self.connections_max})
         self.cluster, self.node = self.ann.cluster, self.ann.node
         self.bob = self.cluster.create_key("bob", GRANTS)

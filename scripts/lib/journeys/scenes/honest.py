@@ -10,9 +10,8 @@ import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
-from http.client import HTTPConnection
 
-from local_nodes import free_port
+from local_nodes import call_once, free_port
 
 from journeys.cluster import Run
 from journeys.costly import SLOW_PATTERN, noise
@@ -20,7 +19,7 @@ from journeys.flood import flooding
 from journeys.flood_cases import EVENTS, get, many_steps
 from journeys.neighbour import Neighbour
 from journeys.report import expect, wait_for
-from journeys.web import BROKEN, LOKI, RECORDS, Answer, url
+from journeys.web import LOKI, RECORDS, Answer, url
 from journeys.wires import Call, Caller
 
 QUERY_RANGE = f"{LOKI}/query_range"
@@ -113,18 +112,11 @@ class Honest:
         wait_for(self.run.bounds.answer, f"the {name} have ended", lambda: self._in_flight() == 0, self._in_flight)
 
     def _back_up(self, name: str) -> None:
-        done = self.cluster.scribe(self.cluster.admin, [self.node], "backup", "--to", self.run.home / name)
-        expect(done.returncode == 0, "that the admin's backup succeeds", done.stderr)
+        self.cluster.scribe(self.cluster.admin, [self.node], "backup", "--to", self.run.home / name, exits=0)
 
     def _probe(self) -> None:
-        connection = HTTPConnection("127.0.0.1", self.monitor_port, timeout=self.run.bounds.answer)
-        try:
-            connection.request("GET", "/livez")
-            seen: object = connection.getresponse().status
-        except BROKEN as error:
-            seen = error
-        connection.close()
-        expect(seen == 200, "200 for a probe of the monitor port", seen)
+        status, _ = call_once(f"http://127.0.0.1:{self.monitor_port}", "/livez", None, self.run.bounds.answer)
+        expect(status == 200, "200 for a probe of the monitor port", status)
 
     def silent_connections(self) -> None:
         host, _, port = self.node.address.partition(":")

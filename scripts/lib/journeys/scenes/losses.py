@@ -85,8 +85,7 @@ class Ledger:
         cluster, (since_ms, before) = self.cluster, since
         claim = ["--stream", stream.name, "--since", rfc3339(since_ms), "--until", rfc3339(now_ms())]
         bundle = Path(tempfile.mkdtemp(prefix="evidence-", dir=self.run.home)) / "bundle"
-        done = cluster.scribe(stream.key, [self.node], "export", "--digests", "--evidence", bundle, *claim)
-        expect(done.returncode == 0, f"evidence of {stream.name}", done.stderr)
+        cluster.scribe(stream.key, [self.node], "export", "--digests", "--evidence", bundle, *claim, exits=0)
         done = cluster.scribe(stream.key, [self.node], "verify", bundle, "--keys", cluster.keys_file, *claim, *trust)
         check_exit(cluster, done, 0, f"{stream.acknowledged - before} ", f"the evidence of {stream.name}")
 

@@ -108,8 +108,7 @@ class Site(Promises):
         return batch
 
     def ask(self, member: Member, *arguments: str) -> tuple[str, str]:
-        done = self.cluster.scribe(self.cluster.admin, [member], *arguments, *THAT_DAY)
-        expect(done.returncode == 0, f"that {member} answers {arguments}", done.stderr)
+        done = self.cluster.scribe(self.cluster.admin, [member], *arguments, *THAT_DAY, exits=0)
         return done.stdout, done.stderr
 
     def check_answers(self, state: str) -> None:

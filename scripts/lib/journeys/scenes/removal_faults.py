@@ -149,15 +149,13 @@ def hold_on_part(run: Run) -> None:
     node, free, held = cluster.members[0], site.send(KEPT, 1), site.send(HELD, 1)
 
     def restart(is_on: bool) -> None:
-        node.kill()
         cluster.settings["ledger.retention"] = is_on
-        node.start([])
-        node.await_ready()
+        cluster.restart()
 
     site.scribe("erase", free.first, held.first, "--reason", "leak")
     restart(is_on=False)
-    done = cluster.scribe(cluster.admin, [node], "retention", "hold", "case-17", HELD, "--reason", "lawsuit")
-    expect(done.returncode == 0, "that the first hold is accepted while retention is off", done.stderr)
+    # The first hold has to be accepted while retention is off.
+    done = cluster.scribe(cluster.admin, [node], "retention", "hold", "case-17", HELD, "--reason", "lawsuit", exits=0)
     run.report.check(f"delays erasures in {KEPT}" in done.stderr, "the hold names what it delays", done.stderr)
     restart(is_on=True)
     filed = json.loads(site.scribe("--format=json", "erase", "--query", free.word, "--yes", "--reason", "leak"))

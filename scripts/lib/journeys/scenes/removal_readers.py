@@ -61,7 +61,7 @@ def after_removals(run: Run) -> None:
 
 def count_of(site: Promises, stream: str) -> int:
     """Erased events count."""
-    return sum(len(page.json()["records"]) for page in site.cluster.leader().door().pages(stream=stream, erased="mark"))
+    return len(site.cluster.leader().door().records(stream=stream, erased="mark"))
 
 
 def erase_by_search(site: Promises, person: str) -> None:
@@ -101,24 +101,19 @@ def customer_verifies(run: Run) -> None:
     site.scribe("retention", "set", CUSTOMERS, "30d", "--reason", "logs")
     fresh = site.send(CUSTOMERS, 7)
 
-    def scribe(exits: int, *arguments: object) -> str:
-        done = cluster.scribe(ann, cluster.members, *arguments)
-        expect(done.returncode == exits, f"that the customer's scribe {arguments} exits with {exits}", done)
-        return done.stdout or done.stderr
-
-    scribe(0, "export", "--evidence", bundle, "--digests", "--stream", CUSTOMERS, "--since", began)
+    site.scribe("export", "--evidence", bundle, "--digests", "--stream", CUSTOMERS, "--since", began, key=ann)
     shown = [file.name for file in bundle.iterdir() if RIVALS in file.read_text()]
     run.report.check(not shown, "the bundle names no other stream", shown or "none")
     verify = ["verify", bundle, "--keys", cluster.keys_file, "--stream", CUSTOMERS, "--report", page]
 
-    headline = scribe(0, *verify).splitlines()[0]
+    headline = site.scribe(*verify, key=ann).splitlines()[0]
     is_true = f"verified {len(fresh.values)} events" in headline and "said to have expired" in headline
     run.report.check(is_true, "the headline has what remains, and names the expiry as a claim", headline)
     expect("Verified only in part</h1>" in page.read_text(), "that the report's headline says so, too", page)
 
-    why = scribe(3, *verify, "--since", began, "--accept-removals", fresh.first)
+    why = site.scribe(*verify, "--since", began, "--accept-removals", fresh.first, exits=3, key=ann)
     expect("Cannot tell" in page.read_text(), "that the report of the whole range is undecided", page)
     advice = re.search(r"use --since (\S+Z)", why)
     run.report.check(bool(advice), "the whole range is undecided, with advice", why)
     if advice:
-        scribe(0, *verify, "--since", advice[1])
+        site.scribe(*verify, "--since", advice[1], key=ann)

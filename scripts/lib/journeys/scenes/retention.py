@@ -30,11 +30,6 @@ class Site(Remains):
         self.keys = {tenant: self.cluster.create_key(tenant) for tenant in ("ann", "bob")}
         self.set_columns("*", "real")
 
-    def scribe(self, *arguments: object, exits: int = 0, key: Key | None = None) -> str:
-        done = self.cluster.scribe(key or self.cluster.admin, [self.cluster.leader()], *arguments)
-        expect(done.returncode == exits, f"scribe {arguments} exits with {exits}", done)
-        return done.stdout or done.stderr
-
     def json(self, *arguments: object, exits: int = 0) -> Any:
         return json.loads(self.scribe("--format", "json", *arguments, exits=exits))
 
@@ -156,9 +151,7 @@ def check_reads(member: Member, expired: int, erased: int, old: int, mark: objec
             answer,
         )
     for stream, marks in {LOGS: [], HELD: [None] * 9, KEPT: [None] * 15 + [mark]}.items():
-        seen = [
-            row.get("erased") for page in door.pages(stream=stream, erased="mark") for row in page.json()["records"]
-        ]
+        seen = [row.get("erased") for row in door.records(stream=stream, erased="mark")]
         expect(seen == marks, f"{member} has what remains of {stream}", seen)
     history = door.call("/api/v1/kv/password/history?erased=mark").json()["versions"]
     expect(["erased" in version for version in history] == [False, True], "a history shows the erasure", history)

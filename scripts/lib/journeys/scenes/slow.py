@@ -27,12 +27,6 @@ BUSY_SHARE_MIN = 0.8
 GRACE_SECS = 10
 
 
-def by_role(cluster: Cluster) -> list[Member]:
-    """The leader comes first."""
-    leader = cluster.leader()
-    return sorted(cluster.members, key=lambda member: member is not leader)
-
-
 def write(member: Member, text: bytes) -> Answer:
     return member.door().call("/api/v1/events/backlog", text, TEXT)
 
@@ -62,7 +56,7 @@ def converges(run: Run) -> None:
 def catch_up(cluster: Cluster, what: str, text_of: Callable[[int], bytes], mebibytes: int, rate: int) -> None:
     """The backlog is what the same writes cost on the other follower's link, whether or not they are compressed."""
     network, report, heal = cluster.network, cluster.run.report, cluster.run.bounds.heal
-    leader, sound, slow = by_role(cluster)
+    leader, sound, slow = cluster.by_role()
     slow.kill()
     before = network.bytes_to(sound.id)
     last = write_backlog(leader, mebibytes, text_of)
@@ -120,7 +114,7 @@ def overload(run: Run, size: int) -> None:
 
 def ready_means_answering(run: Run) -> None:
     cluster, report = Cluster(run, 3, LONG_LOG), run.report
-    leader, sound, slow = by_role(cluster)
+    leader, sound, slow = cluster.by_role()
     # Three minutes behind.
     cluster.network.narrow(slow.id, 256 * KIB)
     last = write_backlog(leader, 48, partial(random_text, random.Random(0)))

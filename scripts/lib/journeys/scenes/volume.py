@@ -54,9 +54,7 @@ def write_once(run: Run) -> None:
     ledger = ColdLedger(run, settings, DISK_MIB)
     cluster, node, bucket = ledger.cluster, ledger.node, ledger.bucket
     bucket.is_write_once = True
-    node.kill()
-    node.start([])
-    node.await_ready()
+    cluster.restart()
     erased, _ = (node.door().call(f"/api/v1/events/{name}", b"secret").json()["first_seq"] for name in ("kept", "logs"))
     cluster.archive_all()
     for change in (["erase", erased], ["retention", "set", "logs", "1s"]):
