@@ -6,6 +6,8 @@ use prost_reflect::DescriptorPool;
 use scribe_ledger::wire::grpc::DESCRIPTORS;
 use support::unpacked::file_of;
 
+use crate::released::surface::RELEASES;
+
 /// A line for everything that shows on the wire or in generated code.
 fn declarations(descriptors: &[u8]) -> BTreeSet<String> {
     let pool = DescriptorPool::decode(descriptors).unwrap();
@@ -38,9 +40,8 @@ fn declarations(descriptors: &[u8]) -> BTreeSet<String> {
 
 #[test]
 fn methods_fields_and_enum_values_are_as_they_were() {
-    for release in
-        ["a0b798a", "7e6f873", crate::released::V0_1_1, crate::released::V0_1_2, crate::released::V0_1_3]
-    {
+    // The first release had no gRPC.
+    for release in &RELEASES[1..] {
         let then = declarations(&std::fs::read(file_of(release, "surface/descriptors.bin")).unwrap());
         assert!(then.len() > 300);
         let missing = &then - &declarations(DESCRIPTORS);

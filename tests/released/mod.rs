@@ -22,3 +22,4 @@ const V0_1_1: &str = "30fef74";
 const V0_1_2: &str = "5490d89";
 const V0_1_3: &str = "12fe995";
 const V0_1_4: &str = "09cedf05";
+const V0_1_5: &str = "5b870250";

@@ -12,9 +12,9 @@ use scribe_ledger::{
     env::real::RealIo,
     segment::{BlockCache, Conversion, Packing, Segment},
 };
-use support::unpacked::unpack_of;
+use support::{process::Spec, unpacked::unpack_of};
 
-use crate::released::{V0_1_1, V0_1_2, V0_1_3, V0_1_4};
+use crate::released::{V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, names::count, removals::run, stored::text};
 
 fn segment_files(dir: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
@@ -44,6 +44,7 @@ fn the_objects_of_each_release_are_made_again_from_converted_files() {
         (V0_1_3, "columns"),
         (V0_1_4, "stubs"),
         ("14615525", "times"),
+        (V0_1_5, "tables"),
     ] {
         let home = tempfile::tempdir().unwrap();
         let mut objects = segment_files(&unpack_of(commit, name, home.path()));
@@ -64,4 +65,32 @@ fn the_objects_of_each_release_are_made_again_from_converted_files() {
         without_tables.extend((count == 0).then_some(commit));
     }
     assert_eq!(without_tables, [""; 0]);
+}
+
+/// `make-tables` has the events.
+#[test]
+fn the_tables_of_a_release_verify_and_give_the_events_that_were_sent() {
+    let home = tempfile::tempdir().unwrap();
+    let dir = unpack_of(V0_1_5, "tables", home.path());
+    assert!(segment_files(&dir.join("node1")).iter().any(|file| open(file).has_tables()));
+    run(&dir, "verify node1", 0);
+    let node = Spec::new(&dir, 1).with(&[("STORAGE_ARCHIVE_DIR", text(&dir.join("archive")))]).start_ready();
+    for stream in ["audit", "windows", "syslog"] {
+        let page = node.get(&format!("/api/v1/records?stream={stream}&limit=10000")).is(200).json();
+        let events = page["records"].as_array().unwrap().iter().map(|it| it["value"].as_str().unwrap());
+        assert!(
+            events.eq(fs::read_to_string(dir.join(format!("{stream}.txt"))).unwrap().lines()),
+            "{stream}"
+        );
+    }
+    for (by, log, range, expected) in [
+        ("user_name", "{stream=`audit`} | json | __error__=``", "1h", "=270 u0=1200 u1=1500"),
+        ("Level", "{stream=`windows`} | json", "1h", "Information=3000"),
+        ("pod, status", "{app=`shop`} | json", "30y", "a,200=1500 a,201=1500"),
+    ] {
+        assert_eq!(count(&node, by, log, range).0, expected, "{log} by {by}");
+    }
+    // The events arrived in January 2027, so their March is that of 2026. The ranges end with 2044.
+    let syslog = ["20y", "6600d"].map(|range| count(&node, "stream", "{stream=`syslog`}", range).0);
+    assert_eq!(syslog, ["syslog=3000", ""]);
 }
