@@ -64,9 +64,10 @@ class Branch:
     """Versions that follow the last digest of a bundle. Its state begins empty, which no bundle can refute."""
 
     def __init__(self, ledger: Ledger, proof: Any) -> None:
-        receipt = Receipt.parse(proof["digests"][-1]["receipt"])
-        self._base = Checkpoint.hearsay(receipt.note)
-        self._tree, self.time_ms = Tree(ledger, self._base.size), receipt.leaf.timestamp_ms
+        receipts = [Receipt.parse(digest["receipt"]) for digest in proof["digests"]]
+        self._base = Checkpoint.hearsay(receipts[-1].note)
+        # Of two rounds at once, the one that covers more may be written first.
+        self._tree, self.time_ms = Tree(ledger, self._base.size), max(each.leaf.timestamp_ms for each in receipts)
         seed = b64decode((ledger.data / "signing.key").read_text().splitlines()[1])
         self.signer = Ed25519PrivateKey.from_private_bytes(seed)
         # Those that the bundle is to show, by position.
