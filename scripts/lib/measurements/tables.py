@@ -184,7 +184,7 @@ def tables_upgrade(events: int = 2_000_000) -> None:
 
     Their answers have to stay the same, and each directory has to verify. Single writes are timed during and after.
     """
-    questions = [count_by("verb"), count_by("user_username"), search(IN_ID)]
+    questions = [count_by("verb"), count_by("user_username"), search(IN_ID.replace(FRAGMENT, FRAGMENT[:5]))]
     with tempfile.TemporaryDirectory() as place, ExitStack() as stack, ThreadPoolExecutor() as pool:
         nodes = [Node(Path(place), number + 1) for number in range(3)]
 
@@ -204,6 +204,7 @@ def tables_upgrade(events: int = 2_000_000) -> None:
         loadgen("events", "--shape=audit", "--stream", STREAM, "--count", events, "--lasting", "--url", nodes[0].url)
         wait_long("all is archived", lambda: all(map(is_idle, asked())))
         before = [ask(asked()[0]) for ask in questions]
+        judge(all(before), "each question has an answer before the upgrade")
         for node in nodes:
             node.stop()
             start(node, BIN)
