@@ -65,12 +65,12 @@ class Ledger:
         sealed = self.node.status()["records"]["sealed"]
         wait_long("all is archived", lambda: self.node.status()["records"]["archived"] >= sealed)
 
-    def make_cold(self) -> None:
-        """Wait until all records so far are only in the archive. The node runs with TIERED."""
+    def make_cold(self, kept: int = 0) -> None:
+        """Wait until all segments so far, but for `kept`, are only in the archive. The node runs with TIERED."""
         self.archive()
         self.node.ask("/~newest", b"stays")
         self.archive()
-        wait_long("the files leave", lambda: len(list((self.node.data / "segments").glob("*.seg"))) == 1)
+        wait_long("the files leave", lambda: len(list((self.node.data / "segments").glob("*.seg"))) <= 1 + kept)
 
     def metric(self, name: str) -> float:
         lines = self.call("/metrics/prometheus")[1].decode().splitlines()

@@ -128,7 +128,8 @@ class Store(Ledger):
     def cool(self) -> None:
         """Leave the events only in the archive, and start again with empty caches."""
         self.start(self.settings | TIERED)
-        self.make_cold()
+        # The segment with the newest retention record stays.
+        self.make_cold(kept=1 if self.erased else 0)
         self.start(self.settings | TIERED)
 
     def remove(self, stream: str, numbers: Sequence[int]) -> None:
@@ -150,6 +151,7 @@ class Store(Ledger):
 
         wait_long("the expiry and the erasure are done", is_done)
         self.node.scribe("retention", "unset", stream, "--reason=comparison")
+        self.seal()
         self.expiring[stream] = self.lines[EXPIRING_KIND][:LINES_IN_A_SEGMENT]
         self.post_docker(stream, timed(self.expiring[stream]))
         self.seal()
