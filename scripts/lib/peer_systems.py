@@ -139,7 +139,7 @@ def find(program: str, ours: Path) -> Optional[str]:
 
 def version_of(program: str) -> str:
     said = subprocess.run([program, "--version"], capture_output=True, text=True, check=True).stdout
-    found = re.search(r"\d+(\.\d+)+", said)
+    found = re.search(r"\d+(\.\d+)+", said.partition("\n")[0])
     return found[0] if found else "of unknown version"
 
 
