@@ -184,7 +184,7 @@ def tables_upgrade(events: int = 2_000_000) -> None:
 
     Their answers have to stay the same, and each directory has to verify. Single writes are timed during and after.
     """
-    questions = [count_by("verb"), count_by("user_username"), search(IN_ID.replace(FRAGMENT, FRAGMENT[:5]))]
+    questions = [count_by("verb"), count_by("user_username"), search(IN_ID.replace(FRAGMENT, FRAGMENT[:4]))]
     with tempfile.TemporaryDirectory() as place, ExitStack() as stack, ThreadPoolExecutor() as pool:
         nodes = [Node(Path(place), number + 1) for number in range(3)]
 
