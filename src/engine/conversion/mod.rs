@@ -1,7 +1,7 @@
 //! When a member has time, it stores the blocks of its own sealed segments again as [tables](search::table), newest first.
 //!
 //! A segment is converted once it is archived, or attested where nothing is archived. Nobody waits for that: the work stops for a bulk
-//! load, and for whoever else wants the file. A segment that fails is tried again later and later, and delays no other.
+//! load and for whoever else wants the file, and rests beside light traffic. A segment that fails is tried again later and later, and delays no other.
 
 mod file;
 mod load;
@@ -28,13 +28,22 @@ use store::{
     segment::Packing,
     state::{State, settings::LEVEL_TABLES},
 };
-use tokio::{sync::OwnedMutexGuard, time::sleep};
+use tokio::{
+    sync::OwnedMutexGuard,
+    time::{Instant, sleep, sleep_until},
+};
 
-use self::load::Load;
+use self::load::{Load, Traffic};
 
 /// Between two looks for work, and between two looks at whether to stop it.
 const PAUSE: Duration = Duration::from_millis(500);
 const WATCH_EVERY: Duration = Duration::from_millis(50);
+
+/// Beside light traffic, the rest after a file is so many times as long as the work on it. A low priority is not enough: a commit
+/// waits for the file's writes and for the discard of the old file, and a thread that wakes may wait for the scheduler's next tick.
+/// That delays about a tenth of the writes during the work, and with these rests under a hundredth of all.
+const REST_PARTS: u32 = 15;
+const REST_MAX: Duration = Duration::from_secs(10);
 
 /// After a failure.
 const RETRY_MIN: Duration = Duration::from_secs(5);
@@ -170,6 +179,7 @@ impl Conversion {
             while !self.is_busy(&mut load)
                 && no_room.is_due()
                 && let Some(id) = self.next(&failed)
+                && let began = Instant::now()
                 && let Some(converted) = self.convert(id, &mut load).await
             {
                 match converted {
@@ -190,13 +200,26 @@ impl Conversion {
                         }
                     }
                 }
-                tokio::task::yield_now().await;
+                self.rest(began.elapsed(), &mut load).await;
             }
         }
     }
 
+    fn traffic(&self, load: &mut Load) -> Traffic {
+        load.read(&self.state, self.consensus.positions().applied)
+    }
+
     fn is_busy(&self, load: &mut Load) -> bool {
-        !self.options.has_spare_cores && load.is_bulk(&self.state)
+        self.traffic(load) == Traffic::Bulk && !self.options.has_spare_cores
+    }
+
+    /// Waits after a file that has taken so long, while the traffic is light.
+    async fn rest(&self, worked: Duration, load: &mut Load) {
+        let end = Instant::now() + (worked * REST_PARTS).min(REST_MAX);
+        tokio::task::yield_now().await;
+        while Instant::now() < end && self.traffic(load) == Traffic::Light {
+            sleep_until(end.min(Instant::now() + PAUSE)).await;
+        }
     }
 
     /// None if the attempt has given way.
