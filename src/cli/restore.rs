@@ -131,11 +131,11 @@ pub(super) fn run<W: Write>(
 ) -> Result<(), Failure> {
     let ledger = ledger(args)?;
     let trust = trust_of(&args.key, args.keys.as_deref(), None)?;
-    let Done { restored, report, named, stubs, losses, left_out, unproven, listed_keys } =
-        match is_copy(Path::new(&args.from)) {
-            true => from_copy(args, &trust, &ledger)?,
-            false => from_archive(args, &trust, &ledger, timeout)?,
-        };
+    let is_backup = is_copy(Path::new(&args.from));
+    let Done { restored, report, named, stubs, losses, left_out, unproven, listed_keys } = match is_backup {
+        true => from_copy(args, &trust, &ledger)?,
+        false => from_archive(args, &trust, &ledger, timeout)?,
+    };
     let there = Plan::open(real_env().io, &args.data_dir).ok();
     let mut excused = unjudged_removals(there.as_ref());
     excused.unchecked.extend(unproven);
@@ -227,6 +227,13 @@ pub(super) fn run<W: Write>(
                 let (stubs, from) = (counted(stubs, "segment"), &args.from);
                 printer.text(&format!(
                     "  the node's archive must be {from}: the records of {stubs} are only there\n"
+                ))?;
+            }
+            if is_backup && left_out.is_none() {
+                printer.text(&format!(
+                    "  the backup ends at {}: if the archive has newer records, restore from the archive instead, or give the \
+                     node a new archive\n",
+                    Iso(report.last_timestamp_ms)
                 ))?;
             }
             if losses.iter().any(|loss| !loss.keyed.is_empty()) {

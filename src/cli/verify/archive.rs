@@ -114,8 +114,8 @@ fn doubt(report: &Report, signers: &[VerifierKey]) -> Option<String> {
     }
     let left = report.left_behind.first()?;
     Some(format!(
-        "cannot tell whether the archive is complete: the cluster of epoch {} archived {} records after its successor \
-         was restored, so the restored ledger lacks those records. Retrying will not change this result. To recover the \
+        "cannot tell whether the archive is complete: the cluster of epoch {} archived {} records that the restored \
+         ledger lacks, because they came after the restore or after the backup that was restored. Retrying will not change this result. To recover the \
          records, run scribe restore --epoch {}",
         left.epoch,
         left.end.0.saturating_sub(left.from.0),

@@ -119,8 +119,8 @@ fn warn_of(archive: &str, epoch: u32, forks: &[(Epoch, Result<Fork>)]) {
                     epoch,
                     records = to - from + 1,
                     "epoch {earlier} of the archive holds records {from} to {to}, which are not in this ledger. This \
-                     ledger was restored before the cluster of epoch {earlier} had archived those records. If you need \
-                     them, stop this cluster and restore again: scribe restore --epoch {earlier}"
+                     ledger was restored from an older backup, or before the cluster of epoch {earlier} had archived \
+                     those records. If you need them, stop this cluster and restore again: scribe restore --epoch {earlier}"
                 );
             }
             Ok(_) => {}
