@@ -177,7 +177,7 @@ fn cost(out: &mut Lines, server: &ServerCost, machine: &Machine) {
         out.row("  kept", &super::kept(storage));
         out.row("  written", &format!("{:.0} bytes per record, including archiving", storage.written));
         out.row(
-            "  CPU",
+            "  CPU time",
             &format!("{:.2} µs per record, including sealing, search filters and archiving", storage.cpu_us),
         );
         if let Some(conversion) = storage.conversion() {

@@ -37,7 +37,7 @@ pub struct ExtraConfig {
     /// `ledger.key_proofs`: whether the node keeps a key map and serves key proofs. Default false.
     pub key_proofs: bool,
     /// `ledger.digest_secs`: the seconds between two rounds of stream digests; 0 for none. Default `None`: every hour, once a
-    /// client has asked for a digest.
+    /// client has asked for a digest or set retention.
     pub digest_secs: Option<u64>,
     /// `node.memory_limit`: the bytes of memory that the process may take. Default 0: a node then takes the limit of its
     /// control group or machine, and an embedded ledger has none.

@@ -56,7 +56,7 @@ pub(super) static EXTRA_KEYS: &[ExtraKey] = &[
         digest_secs,
         Kind::Int { min: 0, max: 366 * 86_400 },
         "Interval in seconds between stream digests, the records that let a reader verify that a stream is complete. \
-         Digests use up sequence numbers. 0 = no periodic digests; empty = 3600, once a client has requested a digest. \
+         Digests use up sequence numbers. 0 = no periodic digests; empty = 3600, once a digest is requested or retention is used. \
          Must be the same on all members."
     ),
     key!(
