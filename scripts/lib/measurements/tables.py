@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from pathlib import Path
-from typing import Any
+from statistics import median
 
 from asked_node import AskedNode
 from audit_events import CSV_COLUMNS, SELECTOR, STREAM, copy_events
@@ -195,8 +195,13 @@ def tables_upgrade(events: int = 2_000_000) -> None:
         def asked() -> list[AskedNode]:
             return [AskedNode(node.url, node.process.pid) for node in nodes]
 
-        def single_writes() -> dict[str, Any]:
-            return loadgen("put", "--rate", 500, "--duration", 8, "--warmup", 0, "--quiet", "--url", nodes[0].url)
+        def p99_ms() -> float:
+            """Of 500 single writes a second beside 2,000 events, over several of the conversion's rests."""
+            run = ("--duration", 20, "--warmup", 0, "--quiet", "--url")
+            load = pool.submit(loadgen, "events", "--shape=audit", "--batch", 100, "--rate", 20, *run, nodes[1].url)
+            writes = loadgen("put", "--rate", 500, *run, nodes[0].url)
+            assert not (writes["errors"] or load.result()["errors"]), "a write failed"
+            return float(writes["write_latency_us"]["p99"]) / 1000
 
         for node in nodes:
             start(node, old_programs())
@@ -209,18 +214,16 @@ def tables_upgrade(events: int = 2_000_000) -> None:
             node.stop()
             start(node, BIN)
             node.wait_ready(120)
-        steady = ("events", "--shape=audit", "--batch", 100, "--rate", 20, "--warmup", 0, "--quiet")
-        load, began = pool.submit(loadgen, *steady, "--duration", 40, "--url", nodes[1].url), time.monotonic()
+        began, during = time.monotonic(), list[float]()
         wait_long("the conversion begins", lambda: all(map(unconverted, asked())))
-        during, is_converting = single_writes(), all(map(unconverted, asked()))
         judge(all([ask(node) for ask in questions] == before for node in asked()), "equal answers meanwhile")
-        wait_long("the conversion ends", lambda: not any(map(unconverted, asked())))
-        print(f"converted within {time.monotonic() - began:.0f} s")
-        judge(is_converting and not load.result()["errors"], "the conversion ran beside 2,000 events a second")
-        load = pool.submit(loadgen, *steady, "--duration", 10, "--url", nodes[1].url)
-        p99_ms = [run["write_latency_us"]["p99"] / 1000 for run in (single_writes(), during)]
-        judge_ratio("p99 of single writes during the conversion, ms", [p99_ms], 1, 1.5)
-        load.result()
+        while any(map(unconverted, asked())) and time.monotonic() - began < 900:
+            during.append(p99_ms())
+        print(f"converted beside the load within {time.monotonic() - began:.0f} s")
+        judge(not any(map(unconverted, asked())), "the conversion ends")
+        # The conversion ended within the last run.
+        figures = [median(p99_ms() for _ in range(5)), median(during[:-1])]
+        judge_ratio("p99 of single writes during the conversion, ms", [figures], 1, 1.5)
         judge(all([ask(node) for ask in questions] == before for node in asked()), "equal answers afterwards")
         for node in nodes:
             node.stop()

@@ -471,6 +471,7 @@ fn a_copy_of_a_backup_brings_the_ledger_back() {
             told.contains("proven by a checkpoint") && told.contains(&format!("in epoch {}", epoch + 1)),
             "{told}"
         );
+        assert!(told.contains("if the archive has newer records"), "{told}");
         restored_from(&copy, &dir, 2, &[]);
         exits_with(&scribe(&["verify", dir.to_str().unwrap()], &[]), 0);
         let plan = Plan::open(Arc::new(RealIo::new()), &dir).unwrap();
