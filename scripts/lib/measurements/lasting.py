@@ -17,6 +17,8 @@ from local_nodes import BIN, Connection, cpu_seconds, kernel_figure, loadgen, ol
 from measurements.comparing import Figures, Settings, compare, judge
 
 EVENTS = ("events", "--shape", "audit")
+# With this, segments that 0.1.4 has sealed stay as they are.
+UNCONVERTED: Settings = {"storage.compression": "off"}
 
 
 def many_senders(rounds: int = 3) -> None:
@@ -37,10 +39,10 @@ def many_senders(rounds: int = 3) -> None:
     judge(mib <= 512, f"1,500 senders take {mib:.0f} MiB under a limit of 512")
 
 
-def backlog(programs: Path, segment_mib: int, delay: float, steps: list[Settings]) -> Figures:
+def backlog(programs: Path, writer: Path, segment_mib: int, delay: float, steps: list[Settings]) -> Figures:
     """Seal 24 segments, restart with a bucket and each of the settings in turn, and measure the last of those runs."""
     settings: Settings = {"storage.segment_size": f"{segment_mib}MiB"}
-    with new_ledger(settings | {"storage.tiering.enable_auto_archival": False}, programs) as ledger:
+    with new_ledger(settings | {"storage.tiering.enable_auto_archival": False}, writer) as ledger:
         node, stack = ledger.node, ledger.stack
         loadgen(*EVENTS, "--count", 27_000 * segment_mib, "--batch", 100, "--storage", "--url", node.url)
         bucket, segments = Bucket(stack, "127.0.0.1"), node.metrics()["storage"]["segments"]
@@ -57,7 +59,7 @@ def backlog(programs: Path, segment_mib: int, delay: float, steps: list[Settings
             wait_until("the archive", lambda: stored(".entry") == segments, 300)
             archived = time.monotonic()
             wait_until("the filters", lambda: stored("search/") == segments, 300)
-            if step:
+            if TIERED.items() <= step.items():
                 wait_until("the eviction", lambda: len(list(node.data.glob("segments/*.seg"))) == 1, 300)
         return {
             "segments archived a second": segments / (archived - began),
@@ -70,15 +72,15 @@ def backlog(programs: Path, segment_mib: int, delay: float, steps: list[Settings
 def distant_bucket(rounds: int = 3) -> None:
     """Rates of archiving and eviction to a bucket 150 ms away, and the CPU time of eviction. OLD_BIN is 0.1.4."""
     sides, cpu = {"old": old_programs(), "new": BIN}, "CPU seconds"
-    far = compare(sides, rounds, lambda programs: backlog(programs, 2, 0.15, [TIERED]))["new"]
+    far = compare(sides, rounds, lambda programs: backlog(programs, programs, 2, 0.15, [TIERED]))["new"]
     for figure in ("segments archived a second", "segments evicted a second"):
         judge(far[figure].ratio >= 2.2, f"{figure}: {far[figure].ratio:.2f} times (goal: at least 2.2)")
     ratio = far["requests a segment"].ratio
     judge(ratio <= 1.1, f"requests a segment: {ratio:.2f} times (goal: at most 1.1)")
-    ratio = compare(sides, rounds, lambda programs: {cpu: backlog(programs, 64, 0, [{}, TIERED])[cpu]})["new"][
-        cpu
-    ].ratio
-    judge(ratio <= 0.6, f"CPU time of eviction: {ratio:.2f} times (goal: at most 0.6)")
+    steps = [UNCONVERTED, UNCONVERTED | TIERED]
+    near = compare(sides, rounds, lambda programs: {cpu: backlog(programs, sides["old"], 64, 0, steps)[cpu]})
+    ratio = near["new"][cpu].ratio
+    judge(ratio <= 0.6, f"CPU time to evict unconverted segments: {ratio:.2f} times (goal: at most 0.6)")
 
 
 def lasting_load(minutes: float = 10.0) -> None:
