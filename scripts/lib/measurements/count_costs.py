@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import random
 import tempfile
 from collections.abc import Callable
@@ -22,7 +21,7 @@ from audit_events import (
     Events,
     copy_events,
 )
-from local_nodes import BIN, Node, loadgen, new_nodes
+from local_nodes import BIN, Node, loadgen, new_nodes, old_programs
 from rounds import in_turn
 
 from measurements.comparing import judge_ratio
@@ -64,7 +63,7 @@ def dashboard_top(column: str, events: Events, verb: str | None = None) -> str:
     )
 
 
-def questions(node: AskedNode, events: Events) -> dict[str, tuple[float, Callable[[], bool]]]:
+def questions(node: AskedNode, scanned: AskedNode, events: Events) -> dict[str, tuple[float, Callable[[], bool]]]:
     """Each question's bound, and a function that asks it and says whether the answer is plausible."""
 
     def counts_all(query: str, **parameters: object) -> bool:
@@ -80,7 +79,7 @@ def questions(node: AskedNode, events: Events) -> dict[str, tuple[float, Callabl
     tops = {column: dashboard_top(column, events) for column in COLUMNS}
     tops[f"{COLUMNS[0]} of one verb"] = dashboard_top(COLUMNS[0], events, "delete")
     asked: dict[str, tuple[float, Callable[[], bool]]] = {
-        "a scan": (1, lambda: not list(node.events(f'{SELECTOR} |= "{ABSENT}"'))),
+        "a scan": (1, lambda: not list(scanned.events(f'{SELECTOR} |= "{ABSENT}"'))),
         "Grafana's histogram": (HISTOGRAM_BOUND, partial(counts_all, GRAFANA_HISTOGRAM, **events.hourly())),
         "a count by a column, for each hour": (COUNT_BOUND, partial(counts_all, by_verb, **events.hourly())),
         "a CSV of five columns, with the client": (CSV_BOUND, exports_all),
@@ -101,23 +100,25 @@ def load(node: Node, events: Events, columns: list[str]) -> dict[str, float]:
 
 
 def compare_questions(events: Events, rounds: int) -> None:
-    with new_nodes(1) as (started,):
-        load(started, events, COLUMNS)
+    """The bounds are multiples of a scan that decodes whole events. A scan of tables takes half of that."""
+    with new_nodes(1) as (new,), new_nodes(1, programs=old_programs()) as (old,):
+        for started in (new, old):
+            load(started, events, COLUMNS)
         events.file.unlink()
-        node = AskedNode(started.url, started.process.pid)
+        node, scanned = (AskedNode(started.url, started.process.pid) for started in (new, old))
         node.wait_for_filters()
-        asked = questions(node, events)
+        asked = questions(node, scanned, events)
 
         def cpu_ms(what: str) -> float:
-            began = node.cpu_seconds()
+            cpu_seconds = (scanned if what == "a scan" else node).cpu_seconds
+            began = cpu_seconds()
             if not asked[what][1]():
                 raise RuntimeError(f"{what} has a wrong answer")
-            return (node.cpu_seconds() - began) * 1000
+            return (cpu_seconds() - began) * 1000
 
-        # The first scan fills the page cache.
-        cpu_ms("a scan")
-        figures = list(in_turn(list(asked), rounds, cpu_ms))
-    print(f"{events.count:,} events; CPU ms of a question and of a scan for an absent text, their ratio, and its bound")
+        # The first round fills the page cache.
+        figures = list(in_turn(list(asked), rounds + 1, cpu_ms))[1:]
+    print(f"{events.count:,} events; CPU ms of a question and of OLD_BIN's scan for an absent text, and their ratio")
     for side, (what, (bound, _)) in list(enumerate(asked.items()))[1:]:
         judge_ratio(what, figures, side, bound)
 
@@ -127,7 +128,7 @@ def compare_ingestion(events: Events, rounds: int) -> None:
         with new_nodes(1, programs=side[0]) as (node,):
             return load(node, events, side[1])
 
-    old = Path(os.environ.get("OLD_BIN", BIN))
+    old = old_programs()
     costs = list(in_turn([(old, []), (BIN, COLUMNS)], rounds, ingest))
     print(f"{events.count:,} events; a time field and four columns, and the time field alone with {old}")
     for what, figure in {

@@ -75,7 +75,7 @@ def search_cpu(
     """The CPU time of searches and counts, on varied copies of Kubernetes audit events.
 
     The first rows have bounds, and --bounds stops after them: counts from columns, the dashboard's queries and a CSV
-    file against a bare scan, and ingestion with columns against that with a time field alone, by OLD_BIN if it is set.
+    file against a bare scan by OLD_BIN, which is 0.1.4, and ingestion with columns against its time field alone.
     The others show what labels and own times let a search skip, what a pushed line costs, and what a time field costs.
 
     --long instead compares long counts and searches with OLD_BIN: their CPU time, and their speed from the disk and
