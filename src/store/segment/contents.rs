@@ -1,7 +1,7 @@
 //! The footer at rest: what a segment holds (contents) and where its file keeps it (places). Pure: no I/O.
 //!
 //! Two rkyv archives, whose fields are here and nothing else: a reader believes them only after
-//! [`block_index`](super::block_index) has checked them against each other.
+//! `block_index` has checked them against each other.
 //!
 //! ```text
 //! contents   facts | blocks[]: kind u8, first u32, bytes u32, BLAKE3 of the decoded block 32     (canonical)
