@@ -48,6 +48,13 @@ impl Index<usize> for Cluster {
     }
 }
 
+/// The network keeps the nodes' handlers, and they keep the network. Every seed would leak its nodes and disks.
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        self.machines.iter().for_each(|machine| self.network.unplug(machine.id));
+    }
+}
+
 impl Cluster {
     /// So many founders with empty disks, on a network that loses nothing. None runs yet.
     pub fn new(seed: u64, count: u64) -> Self {

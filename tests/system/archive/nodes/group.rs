@@ -100,7 +100,8 @@ impl Group {
         shared: bool,
         change: impl Fn(&mut Config),
     ) -> Self {
-        let cluster = Cluster { patience: PATIENCE, ..Cluster::new(seed, count) };
+        let mut cluster = Cluster::new(seed, count);
+        cluster.patience = PATIENCE;
         let (rng, mut disks, mut cluster_id) = (cluster.rng.fork(), Vec::new(), String::new());
         let archive = SimIo::new(rng.next_u64());
         let cluster = cluster.losing_one_in([0, 200][rng.below(2) as usize]).with(|machine| {

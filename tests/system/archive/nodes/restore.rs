@@ -55,7 +55,8 @@ pub(super) fn replace_with_restored(group: &mut Group, saved: SimIo, source: Sou
     let archive = if source.is_backup { SimIo::new(rng.next_u64()) } else { saved };
     let (machine, disks) = group.machine_like_first(1, disk, archive);
     let (network, patience) = (SimNetwork::new(rng.next_u64(), 0), group.patience);
-    **group = Cluster { patience, ..Cluster::of(vec![machine], network, rng) };
+    **group = Cluster::of(vec![machine], network, rng);
+    group.patience = patience;
     group.disks = vec![disks];
     restored
 }

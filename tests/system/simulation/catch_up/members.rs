@@ -19,8 +19,9 @@ const SEEDS: u64 = 30;
 
 /// Three members whose leader keeps so many bytes of log for followers.
 fn three(seed: u64, keep_bytes: u64) -> Cluster {
-    let cluster = Cluster::new(seed, 3).with(|machine| machine.keep_log_for_followers(keep_bytes));
-    Cluster { excuses: &["injected"], patience: Duration::from_secs(120), ..cluster }
+    let mut cluster = Cluster::new(seed, 3).with(|machine| machine.keep_log_for_followers(keep_bytes));
+    (cluster.excuses, cluster.patience) = (&["injected"], Duration::from_secs(120));
+    cluster
 }
 
 async fn await_leader(cluster: &mut Cluster) -> usize {

@@ -10,7 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
 use scribe_ledger::{
     cluster::transport::PeerHello,
@@ -200,6 +200,15 @@ impl Site {
     }
 }
 
+/// A membership and its node keep each other in memory until they are detached, which a killed process never does.
+struct Detaching(Membership);
+
+impl Drop for Detaching {
+    fn drop(&mut self) {
+        self.0.detach().now_or_never();
+    }
+}
+
 /// As the server's supervisor.
 async fn supervise(
     env: &Env,
@@ -209,7 +218,7 @@ async fn supervise(
     sabotage: Sabotage,
 ) -> Result<()> {
     let addresses = Addresses { raft_addr: address(at), http_addr: format!("host-{at}:8001") };
-    let mut membership = Membership::simulated(env, config, addresses)?;
+    let Detaching(membership) = &mut Detaching(Membership::simulated(env, config, addresses)?);
     *process.presence.lock() = Some(membership.presence());
     loop {
         let bootstrap = membership.begin(&StartNote::default()).await?;

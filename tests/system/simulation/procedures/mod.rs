@@ -333,6 +333,17 @@ fn a_half_copied_joiner_serves_nothing_and_cannot_be_recovered() {
     });
 }
 
+#[test]
+fn a_seed_leaves_no_node_in_memory() {
+    let of_every_node = sim::runtime(1).block_on(async {
+        let operator = grown_cluster(1, Procedure::Join, Sabotage::default()).await;
+        operator.site.stop(1, true);
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        std::sync::Arc::downgrade(&operator.site)
+    });
+    assert_eq!(of_every_node.strong_count(), 0);
+}
+
 /// It removed the files of its log one by one, and at the next start took the rest for damage.
 #[test]
 fn a_new_node_that_stops_while_it_empties_its_directory_starts_again() {

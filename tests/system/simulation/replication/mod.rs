@@ -68,11 +68,12 @@ fn play(seed: u64) -> (usize, Vec<u64>) {
         answered = sim::runtime(rng.next_u64()).block_on(async {
             let machines = (1..).zip(&disks).map(|(id, disk)| Machine::new(id, 3, disk.clone())).collect();
             let network = SimNetwork::new(rng.next_u64(), [0, 50, 200][rng.below(3) as usize]);
-            let cluster = Cluster { answered, ..Cluster::of(machines, network, rng.fork()) };
+            let mut cluster = Cluster::of(machines, network, rng.fork());
+            cluster.answered = answered;
             let mut cluster =
                 cluster.with(|machine| machine.clock.set_ahead_ms(life as i64 * 1_000_000)).start().await;
             live(&mut cluster, &rng, life).await;
-            cluster.answered
+            std::mem::take(&mut cluster.answered)
         });
         for disk in &disks {
             disk.crash();
@@ -90,6 +91,19 @@ fn three_members_keep_what_was_answered() {
 #[test]
 fn a_seed_is_the_same_history_every_time() {
     assert_eq!(play(5), play(5));
+}
+
+/// A run of all seeds once took more than 24 GiB.
+#[test]
+fn a_seed_leaves_no_node_in_memory() {
+    let of_every_node = sim::runtime(1).block_on(async {
+        let mut cluster = Cluster::new(1, 3).start().await;
+        cluster.write("before", 100).await;
+        cluster.power_cut(0).await;
+        cluster.write("after", 100).await;
+        std::sync::Arc::downgrade(&cluster.spoiling)
+    });
+    assert_eq!(of_every_node.strong_count(), 0);
 }
 
 #[test]

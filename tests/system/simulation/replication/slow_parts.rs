@@ -2,6 +2,7 @@
 //! has to find.
 
 use std::{
+    cell::RefCell,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
@@ -133,16 +134,18 @@ async fn finishes_for_who_waits(seed: u64, members: u64, sabotage: Sabotage) -> 
     cluster.machines.iter().for_each(|machine| machine.log_bytes_per_sec.store(RATE, Relaxed));
     let term = || cluster[0].info().positions().term;
     let (began, first_term) = (Instant::now(), term());
+    // A closed HTTP/1.1 connection does not cancel its request.
+    let abandoned = RefCell::new(Vec::new());
     let shipper = async |number: u64| {
         let (node, mut tries) = (&cluster[(number % members) as usize], Vec::new());
         sleep(Duration::from_millis(cluster.rng.below(3_000))).await;
         while began.elapsed() < warm_up + lasts {
             let (key, sent) = (format!("{number}-{}", tries.len()), began.elapsed());
-            // A closed HTTP/1.1 connection does not cancel its request.
-            let mut request = Box::pin(put(node, &key, REQUEST_BYTES));
+            let own_key = key.clone();
+            let mut request = Box::pin(async move { put(node, &own_key, REQUEST_BYTES).await });
             let answer = timeout(secs(15), &mut request).await.ok().map(|answer| answer.map(drop));
             if answer.is_none() {
-                std::mem::forget(request);
+                abandoned.borrow_mut().push(request);
             } else {
                 drop(request);
             }
