@@ -241,8 +241,8 @@ pub(super) fn run<W: Write>(
             }
             if let Some(secs) = written_lately(&report, real_env().clock.now_ms()) {
                 printer.text(&format!(
-                    "  the newest record is only {} old: is the old cluster stopped? If not, stop it and restore again, or its \
-                     later writes will be missing\n",
+                    "  the newest record is only {} old: is the old cluster stopped? If not, stop it and restore again \
+                     from its archive or a new backup, or its later writes will be missing\n",
                     counted(secs, "second")
                 ))?;
             }
