@@ -65,8 +65,10 @@ fn make_cold(node: &Node) {
     scribe(node, "seal", 0);
     scribe(node, "put newest stays", 0);
     scribe(node, "seal", 0);
+    // The state changes before the file is removed, and a restart in between keeps the file.
+    let file = node.spec.dir.join("segments/segment-00000000000000000000.seg");
     wait_until("the first segment's file has left", || {
-        get(node, "/api/v1/segments").json()[0]["state"] == "archived"
+        get(node, "/api/v1/segments").json()[0]["state"] == "archived" && !file.exists()
     });
 }
 
