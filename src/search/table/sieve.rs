@@ -51,7 +51,7 @@ impl Sieve {
             passes.get_mut(rows.start as usize..rows.end as usize)?.fill(true);
         }
         if let Some(matcher) = labels {
-            match_slim(table, &Seen::default(), matcher, wanted, &mut passes)?;
+            match_slim(table, &Seen::default(), None, matcher, wanted, &mut passes)?;
         }
         for (literal, seen) in [(&*field_literal, Some(&*seen)), (&*literal, None)] {
             if let Some(literal) = literal.as_ref().filter(|_| passes.contains(&true))
@@ -61,7 +61,7 @@ impl Sieve {
             }
         }
         if let Some(matcher) = fields.as_mut().filter(|_| !reads_slim_events && passes.contains(&true)) {
-            match_slim(table, seen, matcher, wanted, &mut passes)?;
+            match_slim(table, seen, field_literal.as_ref(), matcher, wanted, &mut passes)?;
         }
         Some(passes)
     }
@@ -80,9 +80,11 @@ fn has_literal(table: &Table<'_>, seen: Option<&Seen>, literal: &Prefilter) -> O
     Some(false)
 }
 
+/// A slim event that lacks the literal is not parsed.
 fn match_slim(
     table: &Table<'_>,
     seen: &Seen,
+    literal: Option<&Prefilter>,
     matcher: &mut Matcher,
     wanted: &[(&str, Range<u32>)],
     passes: &mut [bool],
@@ -99,10 +101,11 @@ fn match_slim(
                     return Some(());
                 }
                 slim.write(row, &mut line);
+                let event = Event { stream: runs[0].0, seq: 0, sender: b"", line: &line };
                 // The scan meets an error in its turn.
-                let fails = matcher.matches(&Event { stream: runs[0].0, seq: 0, sender: b"", line: &line })
-                    == Ok(false);
-                *verdict = (number, !fails || matcher.take_unreadable().is_some());
+                let may_match = literal.is_none_or(|literal| literal.find(&line).is_some())
+                    && (matcher.matches(&event) != Ok(false) || matcher.take_unreadable().is_some());
+                *verdict = (number, may_match);
             }
             *passes &= verdict.1;
         }
