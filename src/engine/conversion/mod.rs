@@ -125,10 +125,13 @@ impl Conversion {
         &self.totals
     }
 
-    /// How many segments are yet to be converted.
+    /// How many segments are yet to be converted, also while the feature level does not allow it yet.
     #[must_use]
     pub fn waiting_segments(&self) -> usize {
-        if self.is_on() { self.state.sealed().unconverted_from(self.first_staying()) } else { 0 }
+        match self.options.packing {
+            Packing::None => 0,
+            _ => self.state.sealed().unconverted_from(self.first_staying()),
+        }
     }
 
     fn is_on(&self) -> bool {

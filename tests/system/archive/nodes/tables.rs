@@ -68,10 +68,9 @@ async fn upgraded(kinds: &[fn(u64) -> String], compression: Compression) -> Grou
         group.settle().await;
     }
     sleep(A_WHILE).await;
-    assert!(
-        !with_tables(&group).contains(&true) && waiting(&group) == 0,
-        "an older member could not fetch a table"
-    );
+    assert!(!with_tables(&group).contains(&true), "an older member could not fetch a table");
+    let due = if compression == Compression::Off { 0 } else { kinds.len() };
+    assert_eq!(waiting(&group), due, "a script that waits for 0 must not end before the level rises");
     group.stop(0).await.unwrap();
     group.machines[0].feature_level = LEVEL_TABLES;
     group
