@@ -46,7 +46,7 @@ pub(in crate::cli) fn describe(
     });
     let state = boundary.settings.map(|Settings { feature_level, segment_bytes, idempotency_window_ms, idempotency_keys_max }| {
         format!(
-            "the unsigned metadata, which anyone with write access could have edited: ledger ID, Raft position, leases, transaction boundaries, idempotency keys, and settings \
+            "the unsigned metadata, which anyone with write access could have edited: ledger ID, Raft position, leases, transaction boundaries, idempotency keys, and the settings as of the last sealed segment \
              (feature level {feature_level}, segments of {}, up to {idempotency_keys_max} idempotency keys for {} s)",
             format_size(segment_bytes),
             idempotency_window_ms / 1_000

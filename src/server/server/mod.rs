@@ -115,8 +115,8 @@ fn log_connection_limit(wanted: u64) {
     let for_clients = all.saturating_sub(reserved_descriptors(all));
     if for_clients < wanted {
         base::info!(
-            "the open file limit of {all} (ulimit -n, LimitNOFILE=) allows fewer than {for_clients} client connections, \
-             below limits.max_connections = {wanted}"
+            "limits.max_connections is {wanted}, but the open file limit of {all} leaves at most {for_clients} for client connections: \
+             to allow more, raise it with ulimit -n or LimitNOFILE="
         );
     }
 }
