@@ -158,8 +158,9 @@ fn part(sealed: &Sealed, id: SegmentId, offset: u64, bytes: u32) -> Result<Bytes
     let part = file.and_then(|file| {
         encode_part(bytes, |out| {
             // The whole ledger passes here once, and must not displace what clients read.
-            for (at, out) in (offset..).step_by(READ_BYTES).zip(out.chunks_mut(READ_BYTES)) {
-                out.copy_from_slice(read_past_cache(&**sealed.io(), &path, &*file, at, out.len())?.bytes());
+            for done in (0..bytes as usize).step_by(READ_BYTES) {
+                let (at, len) = (offset.saturating_add(done as u64), READ_BYTES.min(bytes as usize - done));
+                out.extend_from_slice(read_past_cache(&**sealed.io(), &path, &*file, at, len)?.bytes());
             }
             Ok(())
         })

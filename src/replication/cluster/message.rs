@@ -441,18 +441,20 @@ pub fn decode_enrolled(message: &[u8]) -> Result<bool> {
     }
 }
 
-/// The answer to [`Question::Part`]: `fill` writes the bytes in their place.
+/// The answer to [`Question::Part`]: `fill` appends the bytes.
 ///
 /// # Errors
 /// What `fill` says.
 pub fn encode_part<E>(
     bytes: u32,
-    fill: impl FnOnce(&mut [u8]) -> std::result::Result<(), E>,
+    fill: impl FnOnce(&mut Vec<u8>) -> std::result::Result<(), E>,
 ) -> std::result::Result<Bytes, E> {
-    let mut out = vec![0; 1 + bytes as usize];
-    out[0] = PART;
-    fill(&mut out[1..])?;
-    Ok(out.into())
+    // The part begins a cache line. From a page to one byte past the start of another, a copy is several times slower on Zen 3.
+    const HEAD_BYTES: usize = 64;
+    let mut out = Vec::with_capacity(HEAD_BYTES + bytes as usize);
+    out.resize(HEAD_BYTES, PART);
+    fill(&mut out)?;
+    Ok(Bytes::from(out).slice(HEAD_BYTES - 1..))
 }
 
 /// The bytes of an answer to [`Question::Part`] that asked for so many.
@@ -514,7 +516,7 @@ mod tests {
             prop_assert_eq!(decode_fingerprints(&encode_fingerprints(&prints)).unwrap(), prints);
             let count = part.len() as u32;
             let answer = encode_part(count, |out| {
-                out.copy_from_slice(&part);
+                out.extend_from_slice(&part);
                 Ok::<_, ()>(())
             }).unwrap();
             prop_assert_eq!(&decode_part(&answer, count).unwrap()[..], &part[..]);
