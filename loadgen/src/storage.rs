@@ -16,6 +16,8 @@ use serde_json::Value as Json;
 use crate::{credentials, measured::Storage, process::Process, run::Plan};
 
 const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// The conversion takes seconds, and the node's answers meanwhile count as the load's CPU time.
+const LOOK_AT_SEGMENTS_EVERY: Duration = Duration::from_millis(250);
 /// Longer than the pause of the conversion after a load.
 const EARLIER_STALL: Duration = Duration::from_secs(5);
 /// A node indexes its segments once so many wait and it has been quiet for some seconds.
@@ -134,8 +136,9 @@ async fn wait_for_segments(client: &Client, stall: Duration) -> Result<(), Clien
         match waiting_segments(&client.get_json("/metrics").await?) {
             0.0 => break,
             left if left != seen => (seen, since) = (left, Instant::now()),
-            _ => tokio::time::sleep(LOOK_EVERY).await,
+            _ => {}
         }
+        tokio::time::sleep(LOOK_AT_SEGMENTS_EVERY).await;
     }
     Ok(())
 }
