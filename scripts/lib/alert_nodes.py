@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import http.client
 import os
+import shutil
 import subprocess
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from urllib.request import urlopen
@@ -14,7 +15,7 @@ from urllib.request import urlopen
 import local_nodes
 from alert_replay import Scrape, parse
 from journeys.machine import FAKETIME
-from local_nodes import BIN, background, call_once, free_port, leader_first, wait_until
+from local_nodes import BIN, background, call_once, free_port, leader_first, shared_library, spawn, wait_until
 
 ADMIN_KEY = "a-key-for-nodes-on-loopback-only"
 CLOSED = {"security.auth.enabled": True, "security.auth.api_keys": [f"root:admin:{ADMIN_KEY}"]}
@@ -52,20 +53,11 @@ ssize_t pwrite64(int fd, const void *from, size_t n, off64_t at) {
 """
 
 
-def build_shim(place: Path) -> None:
-    subprocess.run(["cc", "-shared", "-fPIC", "-xc", "-", "-o", place / "shim.so"], input=SHIM.encode(), check=True)
-
-
 def faketime() -> dict[str, str]:
     """Return the environment of a process whose wall clock can be faked."""
     if not FAKETIME:
         raise FileNotFoundError("libfaketime is not installed")
     return {"LD_PRELOAD": str(FAKETIME), "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
-
-
-def mount_disk(path: Path, mebibytes: int, inodes: int = 100_000) -> None:
-    path.mkdir(parents=True, exist_ok=True)
-    subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={mebibytes}m,nr_inodes={inodes}", "tmpfs", path], check=True)
 
 
 def flip_bit(path: Path) -> None:
@@ -87,20 +79,33 @@ class Node(local_nodes.Node):
 
     def launch(self, clock: str = "") -> None:
         """Start it with the disk's switches, or else with a clock that is off, as by "+3d"."""
-        env = {"LD_PRELOAD": str(self.site.dir.parent / "shim.so"), "HANG": str(self.hang), "SLOW": str(self.slow)}
         if clock:
             self.set_clock(clock)
             env = faketime() | {"FAKETIME_TIMESTAMP_FILE": str(self.dir / "clock"), "FAKETIME_NO_CACHE": "1"}
+        else:
+            shim = shared_library(self.site.dir / "shim.so", SHIM)
+            env = {"LD_PRELOAD": str(shim), "HANG": str(self.hang), "SLOW": str(self.slow)}
         self.start(self.site.stack, self.peers, self.settings, env)
 
     def set_clock(self, clock: str) -> None:
         (self.dir / "clock.new").write_text(clock)
         (self.dir / "clock.new").rename(self.dir / "clock")
 
-    def restart(self, clock: str = "") -> None:
+    def restart(self, clock: str = "", settings: Mapping[str, object] = {}, data: Path | None = None) -> None:
+        """The settings are added to its own. `data` is a directory of which it gets a copy in place of its own."""
         self.stop()
+        self.settings |= settings
+        if data:
+            shutil.rmtree(self.data)
+            shutil.copytree(data, self.data)
         self.launch(clock)
         self.wait_ready()
+
+    def copy_data(self, name: str) -> Path:
+        self.stop()
+        copy: Path = shutil.copytree(self.data, self.dir / name)
+        self.restart()
+        return copy
 
     def call(self, method: str, path: str, body: bytes | None = None, key: str = ADMIN_KEY) -> tuple[int, bytes]:
         """Status 0 is no answer."""
@@ -157,9 +162,7 @@ class Site:
         self.monitor_addr = self.monitor_addr or f"127.0.0.1:{free_port()}"
         command = [str(BIN / "scribe"), "--server", self.nodes[0].url, "forward", '{stream="logs"}', "--to", to]
         command += ["--state", str(self.dir / "state"), "--monitor-addr", self.monitor_addr]
-        forwarder = self.stack.enter_context(subprocess.Popen(command))
-        self.stack.callback(forwarder.kill)
-        return forwarder
+        return spawn(self.stack, command)
 
     def repeat(self, work: Callable[[], object], pause_secs: float = 0.05) -> threading.Event:
         """Work again and again in the background, until the event is set."""

@@ -15,6 +15,7 @@ import re
 import subprocess
 import time
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -88,27 +89,26 @@ def values(series: str, minutes: Sequence[tuple[Scrape | None, Scrape]]) -> Iter
 
 
 class Watch:
-    """Records one scenario: `quiet` before its fault, `fires` during it, and `clears` after it."""
+    """Records one scenario: its alerts are quiet before a `fault`, fire at the end of it, and then clear."""
 
     def __init__(self, place: Path, alerts: Sequence[str], scrape: Callable[[], Scrape]) -> None:
         """Write promtool's input into `place`."""
         self.place, self.alerts, self.scrape = place, alerts, scrape
         self.phases: list[tuple[str, list[Scrape]]] = []
 
-    def quiet(self) -> None:
+    @contextmanager
+    def fault(self, pause_secs: float = 0.5) -> Iterator[None]:
+        """The block causes it. Counters have to grow within `pause_secs`."""
         self.record("quiet")
+        yield
+        self.record("fires", pause_secs)
 
     def note(self) -> None:
         """Scrape once, for a minute of its own."""
         self.phases.append(("note", [self.scrape()]))
 
-    def fires(self, pause_secs: float = 0.5) -> None:
-        """Counters have to grow within `pause_secs`."""
-        self.record("fires", pause_secs)
-
     def clears(self) -> None:
-        if [kind for kind, _ in self.phases if kind != "note"][:2] != ["quiet", "fires"]:
-            raise AssertionError("a scenario has to call quiet, and then fires")
+        assert "fires" in dict(self.phases), "a scenario has to have a fault"
         self.record("clears")
 
     def record(self, kind: str, pause_secs: float = 0.5) -> None:

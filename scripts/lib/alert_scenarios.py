@@ -9,13 +9,14 @@ import socket
 import subprocess
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
-from alert_nodes import CLOSED, Node, Site, faketime, flip_bit, mount_disk
+from alert_nodes import CLOSED, Node, Site, faketime, flip_bit
 from alert_replay import Watch
-from journeys.machine import fill_disk
+from journeys.machine import fill_disk, mount_disk
 from journeys.promises import with_notice
-from local_nodes import BIN, free_port, scribe, wait_until
+from local_nodes import BIN, free_port, scribe, spawn, wait_until
 from local_servers import Handler, Server
 
 Scenario = Callable[[Site, Watch], None]
@@ -43,30 +44,27 @@ def causes(*alerts: str) -> Callable[[Scenario], None]:
 @causes("ScribeDown", "ScribeNodeDown")
 def killed(site: Site, watch: Watch) -> None:
     node = site.single()
-    watch.quiet()
-    node.process.kill()
-    watch.fires()
+    with watch.fault():
+        node.process.kill()
     node.restart()
 
 
 @causes("ScribeRestartsOften")
 def restarts(site: Site, watch: Watch) -> None:
     node = site.single()
-    watch.quiet()
-    for _ in range(4):
-        node.restart()
-        watch.note()
-        time.sleep(2)
-        watch.note()
-    watch.fires()
+    with watch.fault():
+        for _ in range(4):
+            node.restart()
+            watch.note()
+            time.sleep(2)
+            watch.note()
 
 
 @causes("ScribeStartTakesLong")
 def founder_missing(site: Site, watch: Watch) -> None:
     first, second = site.plan(2)
-    watch.quiet()
-    first.launch()
-    watch.fires()
+    with watch.fault():
+        first.launch()
     second.launch()
     first.wait_ready()
 
@@ -74,10 +72,9 @@ def founder_missing(site: Site, watch: Watch) -> None:
 @causes("ScribeWritesRefused", "ScribeNoLeader")
 def no_quorum(site: Site, watch: Watch) -> None:
     _, *followers = site.cluster()
-    watch.quiet()
-    for node in followers:
-        node.process.kill()
-    watch.fires()
+    with watch.fault():
+        for node in followers:
+            node.process.kill()
     for node in followers:
         node.restart()
 
@@ -85,41 +82,33 @@ def no_quorum(site: Site, watch: Watch) -> None:
 @causes("ScribeMemberUnhealthy", "ScribeMemberLags")
 def member_away(site: Site, watch: Watch) -> None:
     leader, follower, _ = site.cluster()
-    watch.quiet()
-    follower.stop()
-    leader.put()
-    watch.fires()
+    with watch.fault():
+        follower.stop()
+        leader.put()
     follower.restart()
 
 
 @causes("ScribeMemberUnhealthy")
 def member_taken_back(site: Site, watch: Watch) -> None:
     leader, follower, _ = site.cluster()
-    follower.stop()
-    shutil.copytree(follower.data, site.dir / "old")
-    follower.restart()
+    old = follower.copy_data("old")
     for _ in range(10):
         leader.put()
-    watch.quiet()
-    follower.stop()
-    follower.data.rename(site.dir / "new")
-    (site.dir / "old").rename(follower.data)
-    follower.launch()
-    time.sleep(5)
-    watch.fires()
-    follower.stop()
-    shutil.rmtree(follower.data)
-    (site.dir / "new").rename(follower.data)
-    follower.restart()
+    with watch.fault():
+        follower.stop()
+        follower.data.rename(site.dir / "new")
+        old.rename(follower.data)
+        follower.launch()
+        time.sleep(5)
+    follower.restart(data=site.dir / "new")
 
 
 @causes("ScribeLeaderChangesOften")
 def leader_changes(site: Site, watch: Watch) -> None:
     nodes = site.cluster()
-    watch.quiet()
-    for turn in range(1, 8):
-        nodes[0].scribe("member", "transfer", nodes[turn % 3].id)
-    watch.fires()
+    with watch.fault():
+        for turn in range(1, 8):
+            nodes[0].scribe("member", "transfer", nodes[turn % 3].id)
 
 
 @causes("ScribeCopyDiverged", "ScribeKeyMapDisputes")
@@ -142,17 +131,16 @@ def members_of_two_histories(site: Site, watch: Watch) -> None:
         site.start()
 
     site.start()
-    watch.quiet()
-    save("common")
-    for name in ("one", "other"):
-        start_from("common", "common")
-        first.put(name)
-        save(name)
-    start_from("one", "other")
-    for _ in range(300):
-        first.put()
-    first.call("GET", "/api/v1/checkpoint")
-    watch.fires()
+    with watch.fault():
+        save("common")
+        for name in ("one", "other"):
+            start_from("common", "common")
+            first.put(name)
+            save(name)
+        start_from("one", "other")
+        for _ in range(300):
+            first.put()
+        first.call("GET", "/api/v1/checkpoint")
     save("diverged")
     start_from("one", "one")
 
@@ -163,9 +151,8 @@ def members_of_two_histories(site: Site, watch: Watch) -> None:
 @causes("ScribeClockWrong")
 def member_clock(site: Site, watch: Watch) -> None:
     _, follower, _ = site.cluster()
-    watch.quiet()
-    follower.restart("+1h")
-    watch.fires()
+    with watch.fault():
+        follower.restart("+1h")
     follower.restart()
 
 
@@ -173,9 +160,8 @@ def member_clock(site: Site, watch: Watch) -> None:
 def start_a_year_ahead(site: Site, watch: Watch) -> None:
     node = site.single()
     node.put()
-    watch.quiet()
-    node.restart("+365d")
-    watch.fires()
+    with watch.fault():
+        node.restart("+365d")
     node.restart()
 
 
@@ -184,9 +170,8 @@ def ledger_behind(site: Site, watch: Watch) -> None:
     node = site.single()
     node.restart("+0d")
     node.put()
-    watch.quiet()
-    node.set_clock("+365d")
-    watch.fires()
+    with watch.fault():
+        node.set_clock("+365d")
     node.restart("+365d")
 
 
@@ -194,9 +179,8 @@ def ledger_behind(site: Site, watch: Watch) -> None:
 def ledger_ahead(site: Site, watch: Watch) -> None:
     node = site.single()
     node.put()
-    watch.quiet()
-    node.restart("-2d")
-    watch.fires()
+    with watch.fault():
+        node.restart("-2d")
     node.restart()
 
 
@@ -206,26 +190,24 @@ def ledger_ahead(site: Site, watch: Watch) -> None:
 @causes("ScribeWritesRefused", "ScribeDiskFills")
 def disk_full(site: Site, watch: Watch) -> None:
     (node,) = site.plan()
-    mount_disk(node.data, 96)
+    mount_disk(site.stack, node.data, 96)
     site.start()
     site.repeat(lambda: node.put(size=10_000))
-    watch.quiet()
-    filler = fill_disk(node.data)
-    watch.fires()
+    with watch.fault():
+        filler = fill_disk(node.data)
     filler.unlink()
 
 
 @causes("ScribeInodesLow")
 def few_inodes(site: Site, watch: Watch) -> None:
     (node,) = site.plan()
-    mount_disk(node.data, 96, inodes=4000)
+    mount_disk(site.stack, node.data, 96, inodes=4000)
     site.start()
-    watch.quiet()
-    fillers = node.data / "fillers"
-    fillers.mkdir()
-    for number in range(3600):
-        (fillers / str(number)).touch()
-    watch.fires()
+    with watch.fault():
+        fillers = node.data / "fillers"
+        fillers.mkdir()
+        for number in range(3600):
+            (fillers / str(number)).touch()
     shutil.rmtree(fillers)
 
 
@@ -233,9 +215,8 @@ def few_inodes(site: Site, watch: Watch) -> None:
 def disk_hangs(site: Site, watch: Watch) -> None:
     node = site.single()
     site.repeat(node.put)
-    watch.quiet()
-    node.hang.symlink_to(node.data)
-    watch.fires()
+    with watch.fault():
+        node.hang.symlink_to(node.data)
     node.hang.unlink()
 
 
@@ -243,19 +224,17 @@ def disk_hangs(site: Site, watch: Watch) -> None:
 def log_slow(site: Site, watch: Watch) -> None:
     node = site.single()
     site.repeat(node.put)
-    watch.quiet()
-    node.slow.symlink_to(node.data / "wal")
-    watch.fires(pause_secs=2)
+    with watch.fault(pause_secs=2):
+        node.slow.symlink_to(node.data / "wal")
     node.slow.unlink()
 
 
 @causes("ScribeWritesWait")
 def sealing_slow(site: Site, watch: Watch) -> None:
     node = site.single({"storage.unsealed_bytes_max": "4MiB"})
-    watch.quiet()
-    node.slow.symlink_to(node.data / "segments")
-    load = site.repeat(lambda: node.put(size=500_000), 0)
-    watch.fires()
+    with watch.fault():
+        node.slow.symlink_to(node.data / "segments")
+        load = site.repeat(lambda: node.put(size=500_000), 0)
     load.set()
     node.slow.unlink()
 
@@ -270,21 +249,19 @@ def damage_first_segment(node: Node) -> None:
 def file_damaged(site: Site, watch: Watch) -> None:
     node = site.single()
     node.archive_segments(3)
-    watch.quiet()
-    damage_first_segment(node)
-    node.call("GET", "/0")
-    watch.fires()
+    with watch.fault():
+        damage_first_segment(node)
+        node.call("GET", "/0")
 
 
 @causes("ScribeSegmentDamaged", "ScribeErrors")
 def file_damaged_without_copy(site: Site, watch: Watch) -> None:
     node = site.single()
     node.archive_segments(3)
-    watch.quiet()
-    site.archive.rename(site.dir / "away")
-    damage_first_segment(node)
-    site.repeat(lambda: node.call("GET", "/0"), 0.01)
-    watch.fires()
+    with watch.fault():
+        site.archive.rename(site.dir / "away")
+        damage_first_segment(node)
+        site.repeat(lambda: node.call("GET", "/0"), 0.01)
     shutil.rmtree(site.archive, ignore_errors=True)
     (site.dir / "away").rename(site.archive)
 
@@ -293,11 +270,10 @@ def file_damaged_without_copy(site: Site, watch: Watch) -> None:
 def mark_not_written(site: Site, watch: Watch) -> None:
     node = site.single()
     site.repeat(node.put)
-    watch.quiet()
-    mark = node.data / "proven"
-    mark.unlink()
-    mark.mkdir()
-    watch.fires(pause_secs=2)
+    with watch.fault(pause_secs=2):
+        mark = node.data / "proven"
+        mark.unlink()
+        mark.mkdir()
     mark.rmdir()
 
 
@@ -305,29 +281,25 @@ def mark_not_written(site: Site, watch: Watch) -> None:
 def index_without_room(site: Site, watch: Watch) -> None:
     node = site.single()
     node.archive_segments(1)
-    watch.quiet()
-    # The index's own directory is replaced when it is rebuilt, so no disk can be mounted on it beforehand.
-    index = node.data / "index"
-    mount_disk(index, 1)
-    fill_disk(index)
-    site.repeat(lambda: node.put(str(time.time()), 200_000))
-    watch.fires()
+    with watch.fault():
+        # The index's own directory is replaced when it is rebuilt, so no disk can be mounted on it beforehand.
+        index = node.data / "index"
+        mount_disk(site.stack, index, 1)
+        fill_disk(index)
+        site.repeat(lambda: node.put(str(time.time()), 200_000))
     subprocess.run(["umount", "--lazy", index], check=True)
 
 
 @causes("ScribeKeyMapStuck")
 def key_proofs_off_at_leader(site: Site, watch: Watch) -> None:
     nodes = site.cluster(3, {"ledger.key_proofs": True})
-    watch.quiet()
-    odd = nodes[1]
-    odd.settings["ledger.key_proofs"] = False
-    odd.restart()
-    odd.scribe("member", "transfer", odd.id)
-    for _ in range(600):
-        odd.put()
-    watch.fires()
-    odd.settings["ledger.key_proofs"] = True
-    odd.restart()
+    with watch.fault():
+        odd = nodes[1]
+        odd.restart(settings={"ledger.key_proofs": False})
+        odd.scribe("member", "transfer", odd.id)
+        for _ in range(600):
+            odd.put()
+    odd.restart(settings={"ledger.key_proofs": True})
     site.repeat(odd.put, 0.01)
 
 
@@ -340,8 +312,10 @@ def first_object(site: Site) -> Path:
     return min(path for path in site.archive.rglob("*") if path.is_file() and path.stat().st_size > 100_000)
 
 
-def evicted(site: Site) -> Node:
+def evicted(site: Site, has_event: bool = False) -> Node:
     node = site.single(TIERED)
+    if has_event:
+        node.call("POST", "/api/v1/events/audit", b"an event")
     node.archive_segments(3)
     wait_until("files have left", lambda: node.status()["archive"]["cold_segments"] >= 2)
     return node
@@ -354,30 +328,28 @@ def bucket_at(port: int) -> dict[str, object]:
 @causes("ScribeArchiveDamaged")
 def object_deleted(site: Site, watch: Watch) -> None:
     node = evicted(site)
-    watch.quiet()
-    path = first_object(site)
-    path.rename(site.dir / "copy")
-    watch.fires()
+    with watch.fault():
+        path = first_object(site)
+        path.rename(site.dir / "copy")
     # Neither a restart nor a good read may clear it.
     node.restart()
     node.call("GET", "/1")
-    watch.fires()
+    watch.record("fires")
     (site.dir / "copy").rename(path)
 
 
 @causes("ScribeArchiveDamaged")
 def object_damaged(site: Site, watch: Watch) -> None:
     node = evicted(site)
-    watch.quiet()
-    path = first_object(site)
-    flip_bit(path)
-    # Or the read would be answered from memory.
-    node.restart()
-    node.call("GET", "/0")
-    node.call("GET", "/1")
-    # An audit, which finds the object in its place, must not clear it.
-    time.sleep(5)
-    watch.fires()
+    with watch.fault():
+        path = first_object(site)
+        flip_bit(path)
+        # Or the read would be answered from memory.
+        node.restart()
+        node.call("GET", "/0")
+        node.call("GET", "/1")
+        # An audit, which finds the object in its place, must not clear it.
+        time.sleep(5)
     flip_bit(path)
 
 
@@ -385,41 +357,35 @@ def object_damaged(site: Site, watch: Watch) -> None:
 def scrub_without_archive(site: Site, watch: Watch) -> None:
     node = site.single({"storage.scrub_secs": 2})
     node.archive_segments(2)
-    watch.quiet()
-    site.archive.rename(site.dir / "away")
-    site.archive.touch()
-    watch.fires()
+    with watch.fault():
+        site.archive.rename(site.dir / "away")
+        site.archive.touch()
     site.archive.unlink()
     (site.dir / "away").rename(site.archive)
 
 
 @causes("ScribeDigestsFail")
 def round_needs_archive_that_is_away(site: Site, watch: Watch) -> None:
-    node = site.single(TIERED)
-    node.call("POST", "/api/v1/events/audit", b"an event")
-    node.archive_segments(3)
-    wait_until("files have left", lambda: node.status()["archive"]["cold_segments"] >= 2)
-    watch.quiet()
-    node.stop()
-    site.archive.rename(site.dir / "away")
-    site.archive.touch()
-    node.settings["ledger.digest_secs"] = 1
-    node.launch()
-    watch.fires()
+    node = evicted(site, has_event=True)
+    with watch.fault():
+        node.stop()
+        site.archive.rename(site.dir / "away")
+        site.archive.touch()
+        node.settings["ledger.digest_secs"] = 1
+        node.launch()
     site.archive.unlink()
     (site.dir / "away").rename(site.archive)
 
 
 @causes("ScribeArchiveFails")
 def archive_full(site: Site, watch: Watch) -> None:
-    mount_disk(site.archive, 16)
+    mount_disk(site.stack, site.archive, 16)
     node = site.single()
     node.archive_segments(1)
-    watch.quiet()
-    filler = fill_disk(site.archive)
-    node.put()
-    node.scribe("seal")
-    watch.fires()
+    with watch.fault():
+        filler = fill_disk(site.archive)
+        node.put()
+        node.scribe("seal")
     filler.unlink()
 
 
@@ -427,10 +393,9 @@ def archive_full(site: Site, watch: Watch) -> None:
 def bucket_without_key(site: Site, watch: Watch) -> None:
     node = site.single()
     node.put()
-    watch.quiet()
-    good, node.settings = node.settings, node.settings | bucket_at(free_port())
-    node.restart("+3h")
-    watch.fires()
+    with watch.fault():
+        good, node.settings = node.settings, node.settings | bucket_at(free_port())
+        node.restart("+3h")
     node.settings = good
     node.restart("+3h")
     node.scribe("seal")
@@ -440,12 +405,15 @@ def bucket_without_key(site: Site, watch: Watch) -> None:
 def bucket_silent(site: Site, watch: Watch) -> None:
     node = site.single()
     node.put()
-    watch.quiet()
-    silent = site.stack.enter_context(socket.create_server(("127.0.0.1", 0)))
-    key = {"storage.s3.access_key_id": "id", "storage.s3.secret_access_key": "secret", "storage.s3.path_style": True}
-    good, node.settings = node.settings, node.settings | bucket_at(silent.getsockname()[1]) | key
-    node.restart()
-    watch.fires()
+    with watch.fault():
+        silent = site.stack.enter_context(socket.create_server(("127.0.0.1", 0)))
+        key = {
+            "storage.s3.access_key_id": "id",
+            "storage.s3.secret_access_key": "secret",
+            "storage.s3.path_style": True,
+        }
+        good, node.settings = node.settings, node.settings | bucket_at(silent.getsockname()[1]) | key
+        node.restart()
     node.settings = good
     node.restart()
 
@@ -454,10 +422,8 @@ def bucket_silent(site: Site, watch: Watch) -> None:
 def nothing_sealed(site: Site, watch: Watch) -> None:
     node = site.single()
     node.put()
-    watch.quiet()
-    node.settings |= {"storage.segment_age_max": "24h", "storage.tiering.max_lag_secs": 86_400}
-    node.restart("+3h")
-    watch.fires()
+    with watch.fault():
+        node.restart("+3h", {"storage.segment_age_max": "24h", "storage.tiering.max_lag_secs": 86_400})
     node.scribe("seal")
 
 
@@ -465,11 +431,10 @@ def nothing_sealed(site: Site, watch: Watch) -> None:
 def archive_hangs(site: Site, watch: Watch) -> None:
     node = site.single()
     node.archive_segments(1)
-    watch.quiet()
-    node.hang.symlink_to(site.archive)
-    node.put()
-    node.scribe("seal")
-    watch.fires()
+    with watch.fault():
+        node.hang.symlink_to(site.archive)
+        node.put()
+        node.scribe("seal")
     node.hang.unlink()
 
 
@@ -477,24 +442,20 @@ def archive_hangs(site: Site, watch: Watch) -> None:
 def tiering_on_one_member(site: Site, watch: Watch) -> None:
     leader, *followers = site.cluster()
     leader.archive_segments(3)
-    watch.quiet()
-    followers[0].settings |= TIERED
-    followers[0].restart()
-    watch.fires()
+    with watch.fault():
+        followers[0].restart(settings=TIERED)
     for node in (followers[1], leader):
-        node.settings |= TIERED
-        node.restart()
+        node.restart(settings=TIERED)
 
 
 @causes("ScribeArchiveHoldsOtherLedger")
 def volume_lost(site: Site, watch: Watch) -> None:
     node = site.single()
     node.archive_segments(2)
-    watch.quiet()
-    node.stop()
-    shutil.rmtree(node.data)
-    node.restart()
-    watch.fires()
+    with watch.fault():
+        node.stop()
+        shutil.rmtree(node.data)
+        node.restart()
     node.stop()
     shutil.rmtree(node.data)
     scribe("restore", "--from", site.archive, "--data-dir", node.data)
@@ -506,9 +467,8 @@ def no_backup(site: Site, watch: Watch) -> None:
     node = site.single()
     node.put()
     node.scribe("backup", "--to", site.dir / "backup")
-    watch.quiet()
-    node.restart("+3d")
-    watch.fires()
+    with watch.fault():
+        node.restart("+3d")
     node.scribe("backup", "--to", site.dir / "backup")
 
 
@@ -519,9 +479,8 @@ def no_backup(site: Site, watch: Watch) -> None:
 def erasure_in_notice(site: Site, watch: Watch) -> None:
     node = site.single({"ledger.retention": True})
     node.call("POST", "/api/v1/events/audit", b"an event")
-    watch.quiet()
-    request = json.loads(node.scribe("--format", "json", "erase", 0, "--reason", "a mistake"))
-    watch.fires()
+    with watch.fault():
+        request = json.loads(node.scribe("--format", "json", "erase", 0, "--reason", "a mistake"))
     node.scribe("erase", "--cancel", request["id"])
 
 
@@ -531,27 +490,23 @@ def expiry_without_digests(site: Site, watch: Watch) -> None:
     node.scribe("retention", "set", "logs", "1h", "--reason", "a short age")
     node.call("POST", "/api/v1/events/logs", b"an event")
     node.scribe("seal")
-    watch.quiet()
-    good, node.settings = node.settings, node.settings | {"ledger.digest_secs": 0}
-    node.restart("+5h")
-    watch.fires()
-    node.settings = good
-    node.restart("+5h")
+    with watch.fault():
+        node.restart("+5h", {"ledger.digest_secs": 0})
+    node.restart("+5h", {"ledger.digest_secs": None})
 
 
 @causes("ScribeRetentionPending")
 def erasure_without_member(site: Site, watch: Watch) -> None:
     leader, follower, away = site.cluster(3, with_notice(0))
     leader.call("POST", "/api/v1/events/audit", b"an event")
-    watch.quiet()
-    away.stop()
-    leader.scribe("erase", 0, "--reason", "a secret")
-    wait_until("the erasure is pending", lambda: b'"state":"pending"' in leader.call("GET", "/api/v1/retention")[1])
-    for node in (leader, follower):
-        node.stop()
-    for node in (leader, follower):
-        node.launch("+4h")
-    watch.fires()
+    with watch.fault():
+        away.stop()
+        leader.scribe("erase", 0, "--reason", "a secret")
+        wait_until("the erasure is pending", lambda: b'"state":"pending"' in leader.call("GET", "/api/v1/retention")[1])
+        for node in (leader, follower):
+            node.stop()
+        for node in (leader, follower):
+            node.launch("+4h")
     away.launch("+4h")
 
 
@@ -564,13 +519,8 @@ def witnessed(site: Site) -> tuple[Node, Callable[[], subprocess.Popen[bytes]]]:
     key = scribe("witness", "--dir", place, "--name", "example.com/w1", "--print-key")
     node = site.single({"ledger.witnesses": [f"{key} http://{address}"]})
 
-    def start_witness() -> subprocess.Popen[bytes]:
-        command = [str(BIN / "scribe"), "witness", "--dir", str(place), "--listen", address, "--log", node.url]
-        witness = site.stack.enter_context(subprocess.Popen(command, stderr=subprocess.DEVNULL))
-        site.stack.callback(witness.kill)
-        return witness
-
-    return node, start_witness
+    command = [BIN / "scribe", "witness", "--dir", place, "--listen", address, "--log", node.url]
+    return node, partial(spawn, site.stack, command, stderr=subprocess.DEVNULL)
 
 
 def write_cosigned(node: Node) -> None:
@@ -584,24 +534,20 @@ def witness_away(site: Site, watch: Watch) -> None:
     node, start_witness = witnessed(site)
     witness = start_witness()
     write_cosigned(node)
-    watch.quiet()
-    witness.kill()
-    node.put()
-    watch.fires()
+    with watch.fault():
+        witness.kill()
+        node.put()
     start_witness()
 
 
 @causes("ScribeDigestsNotWitnessed")
 def rounds_without_witness(site: Site, watch: Watch) -> None:
     node, start_witness = witnessed(site)
-    node.stop()
-    node.settings["ledger.digest_secs"] = 1
-    node.restart()
+    node.restart(settings={"ledger.digest_secs": 1})
     witness = start_witness()
     node.call("POST", "/api/v1/events/audit", b"an event")
-    watch.quiet()
-    witness.kill()
-    watch.fires()
+    with watch.fault():
+        witness.kill()
     start_witness()
 
 
@@ -610,21 +556,13 @@ def two_histories(site: Site, watch: Watch) -> None:
     node, start_witness = witnessed(site)
     start_witness()
     write_cosigned(node)
-    node.stop()
-    shutil.copytree(node.data, site.dir / "copy")
-    node.restart()
+    earlier = node.copy_data("earlier")
     write_cosigned(node)
-    watch.quiet()
-    node.stop()
-    node.data.rename(site.dir / "true")
-    (site.dir / "copy").rename(node.data)
-    node.restart()
-    node.put()
-    watch.fires()
-    node.stop()
-    shutil.rmtree(node.data)
-    (site.dir / "true").rename(node.data)
-    node.restart()
+    with watch.fault():
+        true = node.copy_data("true")
+        node.restart(data=earlier)
+        node.put()
+    node.restart(data=true)
 
 
 # Clients
@@ -637,16 +575,15 @@ def connect(site: Site, node: Node, count: int) -> list[socket.socket]:
 @causes("ScribeConnectionsRefused")
 def too_many_connections(site: Site, watch: Watch) -> None:
     node = site.single({"limits.max_connections": 8})
-    watch.quiet()
+    with watch.fault():
 
-    def crowd() -> None:
-        connections = connect(site, node, 20)
-        time.sleep(0.02)
-        for connection in connections:
-            connection.close()
+        def crowd() -> None:
+            connections = connect(site, node, 20)
+            time.sleep(0.02)
+            for connection in connections:
+                connection.close()
 
-    load = site.repeat(crowd, 0.3)
-    watch.fires()
+        load = site.repeat(crowd, 0.3)
     load.set()
 
 
@@ -654,9 +591,8 @@ def too_many_connections(site: Site, watch: Watch) -> None:
 def few_descriptors(site: Site, watch: Watch) -> None:
     node = site.single()
     resource.prlimit(node.process.pid, resource.RLIMIT_NOFILE, (500, 500))
-    watch.quiet()
-    connections = connect(site, node, 400)
-    watch.fires()
+    with watch.fault():
+        connections = connect(site, node, 400)
     for connection in connections:
         connection.close()
 
@@ -666,9 +602,8 @@ def sender_key_expired(site: Site, watch: Watch) -> None:
     node = site.single(CLOSED)
     node.scribe("access", "create", "sender", "append", "--expires-in", "1s", "--key-file", site.dir / "key")
     key = (site.dir / "key").read_text().strip()
-    watch.quiet()
-    sender = site.repeat(lambda: node.call("POST", "/api/v1/events/app", b"{}", key))
-    watch.fires()
+    with watch.fault():
+        sender = site.repeat(lambda: node.call("POST", "/api/v1/events/app", b"{}", key))
     sender.set()
 
 
@@ -679,9 +614,8 @@ def sender_key_expired(site: Site, watch: Watch) -> None:
 def api_key_expires(site: Site, watch: Watch) -> None:
     node = site.single(CLOSED)
     node.scribe("access", "create", "later", "append", "--expires-in", "15d")
-    watch.quiet()
-    node.scribe("access", "create", "sender", "append", "--expires-in", "13d")
-    watch.fires()
+    with watch.fault():
+        node.scribe("access", "create", "sender", "append", "--expires-in", "13d")
     node.scribe("access", "create", "sender", "append", "--expires-in", "90d")
 
 
@@ -702,44 +636,40 @@ def replace_tls(site: Site, source: str) -> None:
 @causes("ScribeCertificateExpires")
 def certificate_expires(site: Site, watch: Watch) -> None:
     with_tls(site)
-    watch.quiet()
-    scribe("certs", "init", site.dir / "old", env=faketime() | {"FAKETIME": "-390d"})
-    replace_tls(site, "old")
-    watch.fires()
+    with watch.fault():
+        scribe("certs", "init", site.dir / "old", env=faketime() | {"FAKETIME": "-390d"})
+        replace_tls(site, "old")
     replace_tls(site, "good")
 
 
 @causes("ScribeRevocationListOverdue")
 def revocation_list_overdue(site: Site, watch: Watch) -> None:
     with_tls(site)
-    watch.quiet()
-    (site.dir / "issued").touch()
-    (site.dir / "ca.cnf").write_text("[ca]\ndefault_ca=own\n[own]\ndatabase=issued\ncrlnumber=number\n")
-    (site.dir / "number").write_text("09\n")
-    command = "openssl ca -config ca.cnf -gencrl -crlsec 1 -md sha256 -cert certs/ca.pem -keyfile certs/ca.key"
-    subprocess.run([*command.split(), "-out", "certs/crl.pem"], cwd=site.dir, check=True)
-    watch.fires()
+    with watch.fault():
+        (site.dir / "issued").touch()
+        (site.dir / "ca.cnf").write_text("[ca]\ndefault_ca=own\n[own]\ndatabase=issued\ncrlnumber=number\n")
+        (site.dir / "number").write_text("09\n")
+        command = "openssl ca -config ca.cnf -gencrl -crlsec 1 -md sha256 -cert certs/ca.pem -keyfile certs/ca.key"
+        subprocess.run([*command.split(), "-out", "certs/crl.pem"], cwd=site.dir, check=True)
     replace_tls(site, "good")
 
 
 @causes("ScribeReloadFailed")
 def certificate_unusable(site: Site, watch: Watch) -> None:
     with_tls(site)
-    watch.quiet()
-    (site.dir / "certs/node.pem").write_text("no certificate")
-    watch.fires()
+    with watch.fault():
+        (site.dir / "certs/node.pem").write_text("no certificate")
     replace_tls(site, "good")
 
 
 @causes("ScribeReloadFailed")
 def configuration_mistyped(site: Site, watch: Watch) -> None:
     node = site.single()
-    watch.quiet()
-    config = node.dir / "node.toml"
-    good = config.read_text()
-    config.write_text(good + "no.such_setting = 1\n")
-    node.call("POST", "/api/v1/config/reload")
-    watch.fires()
+    with watch.fault():
+        config = node.dir / "node.toml"
+        good = config.read_text()
+        config.write_text(good + "no.such_setting = 1\n")
+        node.call("POST", "/api/v1/config/reload")
     config.write_text(good)
     node.scribe("reload")
 
@@ -749,33 +679,26 @@ def key_file_mistyped(site: Site, watch: Watch) -> None:
     keys = site.dir / "keys"
     keys.touch()
     site.single(CLOSED | {"security.auth.api_keys_path": str(keys)})
-    watch.quiet()
-    keys.write_text("half a line")
-    watch.fires()
+    with watch.fault():
+        keys.write_text("half a line")
     keys.write_text("")
 
 
 @causes("ScribeOpenToStrangers")
 def open_to_strangers(site: Site, watch: Watch) -> None:
     node = site.single()
-    watch.quiet()
-    # The scenario's network has nothing but loopback.
-    node.settings |= {"network.listen_addr": "0.0.0.0"}
-    node.restart()
-    watch.fires()
-    node.settings |= CLOSED | {"security.tls.plain": "allow"}
-    node.restart()
+    with watch.fault():
+        # The scenario's network has nothing but loopback.
+        node.restart(settings={"network.listen_addr": "0.0.0.0"})
+    node.restart(settings=CLOSED | {"security.tls.plain": "allow"})
 
 
 @causes("ScribeMemberWithoutAuthentication")
 def one_member_open(site: Site, watch: Watch) -> None:
     node, _, _ = site.cluster(3, CLOSED)
-    watch.quiet()
-    node.settings["security.auth.enabled"] = False
-    node.restart()
-    watch.fires()
-    node.settings |= CLOSED
-    node.restart()
+    with watch.fault():
+        node.restart(settings={"security.auth.enabled": False})
+    node.restart(settings=CLOSED)
 
 
 # Logs and traces
@@ -784,13 +707,12 @@ def one_member_open(site: Site, watch: Watch) -> None:
 @causes("ScribeLogLinesLost")
 def log_without_room(site: Site, watch: Watch) -> None:
     (node,) = site.plan(1, {"logging.level": "debug"})
-    mount_disk(site.dir / "logs", 4)
+    mount_disk(site.stack, site.dir / "logs", 4)
     (node.dir / "log").symlink_to(site.dir / "logs/log")
     site.start()
-    watch.quiet()
-    filler = fill_disk(site.dir / "logs")
-    site.repeat(node.put)
-    watch.fires()
+    with watch.fault():
+        filler = fill_disk(site.dir / "logs")
+        site.repeat(node.put)
     filler.unlink()
 
 
@@ -804,17 +726,12 @@ class Collector(Handler):
         self.answer(413 if b"too large" in body else self.status, {})
 
 
-def start_collector(site: Site) -> str:
-    return Server(site.stack, Collector).url
-
-
 @causes("ScribeTracesDropped")
 def collector_refuses(site: Site, watch: Watch) -> None:
-    node = site.single({"tracing.endpoint": start_collector(site), "tracing.sample_one_in": 1})
+    node = site.single({"tracing.endpoint": Server(site.stack, Collector).url, "tracing.sample_one_in": 1})
     site.repeat(node.put)
-    watch.quiet()
-    Collector.status = 401
-    watch.fires(pause_secs=2)
+    with watch.fault(pause_secs=2):
+        Collector.status = 401
     Collector.status = 200
 
 
@@ -824,43 +741,41 @@ def collector_refuses(site: Site, watch: Watch) -> None:
 @causes("ScribeForwardDown")
 def forwarder_killed(site: Site, watch: Watch) -> None:
     site.single()
-    forwarder = site.forward(start_collector(site))
-    watch.quiet()
-    forwarder.kill()
-    watch.fires()
-    site.forward(start_collector(site))
+    forwarder = site.forward(Server(site.stack, Collector).url)
+    with watch.fault():
+        forwarder.kill()
+    site.forward(Server(site.stack, Collector).url)
 
 
 @causes("ScribeForwardBehind")
 def receiver_fails(site: Site, watch: Watch) -> None:
     node = site.single()
-    site.forward(start_collector(site))
-    watch.quiet()
-    Collector.status = 503
-    node.call("POST", "/api/v1/events/logs", b"an event")
-    watch.fires(pause_secs=2)
+    site.forward(Server(site.stack, Collector).url)
+    with watch.fault(pause_secs=2):
+        Collector.status = 503
+        node.call("POST", "/api/v1/events/logs", b"an event")
     Collector.status = 200
 
 
 @causes("ScribeForwardRefused")
 def receiver_refuses_event(site: Site, watch: Watch) -> None:
     node = site.single()
-    site.forward(start_collector(site))
-    watch.quiet()
-    node.call("POST", "/api/v1/events/logs", b"an event that is too large")
-    watch.fires()
+    site.forward(Server(site.stack, Collector).url)
+    with watch.fault():
+        node.call("POST", "/api/v1/events/logs", b"an event that is too large")
 
 
 @causes("ScribeForwardGap")
 def expiry_before_forwarding(site: Site, watch: Watch) -> None:
     node = site.single(with_notice(0))
     node.scribe("retention", "set", "logs", "1h", "--reason", "a short age")
-    forwarder = site.forward(start_collector(site))
-    watch.quiet()
-    forwarder.kill()
-    node.call("POST", "/api/v1/events/logs", b"an event")
-    node.scribe("seal")
-    node.restart("+5h")
-    wait_until("the event expires", lambda: json.loads(node.ask("/api/v1/events")[1])["streams"][0]["expired_before"])
-    site.forward(start_collector(site))
-    watch.fires()
+    forwarder = site.forward(Server(site.stack, Collector).url)
+    with watch.fault():
+        forwarder.kill()
+        node.call("POST", "/api/v1/events/logs", b"an event")
+        node.scribe("seal")
+        node.restart("+5h")
+        wait_until(
+            "the event expires", lambda: json.loads(node.ask("/api/v1/events")[1])["streams"][0]["expired_before"]
+        )
+        site.forward(Server(site.stack, Collector).url)

@@ -6,12 +6,11 @@ import json
 import resource
 import time
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
 from cold_ledger import wait_long
-from local_nodes import call_once, output_of
+from local_nodes import BIN, call_once, output_of
 
 WAIT_SECS = 600
 JSON = "application/json"
@@ -67,7 +66,7 @@ class AskedNode:
         route = "query_range" if "step" in parameters else "query"
         return list(self.get(f"/api/loki/api/v1/{route}", query=query, **parameters)["data"]["result"])
 
-    def export_csv(self, scribe: Path, stream: str, columns: list[str]) -> bytes:
+    def export_csv(self, stream: str, columns: list[str]) -> bytes:
         """With its line of names."""
         flags = ["--stream", stream, "--csv", "--columns", ",".join(columns)]
-        return output_of(scribe, "--server", self._url, "export", *flags)
+        return output_of(BIN / "scribe", "--server", self._url, "export", *flags)

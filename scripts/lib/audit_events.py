@@ -13,6 +13,8 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
 
+from local_nodes import BIN, output_of
+
 STREAM = "audit"
 SELECTOR = f'{{stream="{STREAM}"}}'
 TIME_FIELD = "stageTimestamp"
@@ -45,6 +47,11 @@ class Events:
     def hourly(self) -> dict[str, object]:
         """The parameters of Loki's query_range for a sample of each hour."""
         return {"start": self.end_ns(1), "end": self.end_ns(), "step": "1h"}
+
+
+def events_in(file: Path) -> list[bytes]:
+    """As the load generator reads them."""
+    return output_of(BIN / "scribe-loadgen", "events", "--file", file, "--print").splitlines()
 
 
 def stretched(seconds: set[bytes], span: timedelta) -> dict[bytes, timedelta]:

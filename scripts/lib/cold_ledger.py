@@ -6,12 +6,10 @@ import gzip
 import itertools
 import json
 import random
-import sys
 import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import Any
 
 from local_nodes import BIN, Node, call_once, wait_until
 
@@ -38,6 +36,7 @@ class Ledger:
         """Make the directory. The launcher is a command that runs the node's."""
         self.stack, self.env, self.launcher = stack, env, launcher or []
         self.node = Node(Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="cold-ledger-"))), 1)
+        self.json, self.archive = self.node.json, self.node.archive_all
 
     def start(self, settings: dict[str, object], programs: Path = BIN) -> None:
         """Start the node, or start it again with empty caches."""
@@ -49,21 +48,9 @@ class Ledger:
     def call(self, path: str, body: bytes | None = None, content_type: str = "text/plain") -> tuple[int, bytes]:
         return call_once(self.node.url, path, body, 300, Content_Type=content_type)
 
-    def json(self, path: str, body: bytes | None = None, content_type: str = "text/plain") -> Any:
-        status, answer = self.call(path, body, content_type)
-        if status != 200:
-            sys.exit(f"{path}: {status} {answer.decode()}")
-        return json.loads(answer)
-
     def put_all(self, lines: list[bytes]) -> None:
         for first in range(0, len(lines), 5_000):
             self.json("/api/v1/batch", b"\n".join(lines[first : first + 5_000]), "application/x-ndjson")
-
-    def archive(self) -> None:
-        """Seal everything, and wait for the archive."""
-        self.json("/api/v1/seal", b"{}", "application/json")
-        sealed = self.node.status()["records"]["sealed"]
-        wait_long("all is archived", lambda: self.node.status()["records"]["archived"] >= sealed)
 
     def make_cold(self, kept: int = 0) -> None:
         """Wait until all segments so far, but for `kept`, are only in the archive. The node runs with TIERED."""

@@ -66,8 +66,8 @@ class Member(Node):
         assert status == 200, f"node {self.id} answers {path} with {status}: {body[:500]!r}"
         return body
 
-    def records(self, stage: str = "applied") -> int:
-        return int(json.loads(self.get("/api/v1/status"))["records"][stage])
+    def records(self) -> int:
+        return int(json.loads(self.get("/api/v1/status"))["records"]["applied"])
 
     def settle(self) -> int:
         """Waits until no head is due and all records are signed, and returns their number."""

@@ -21,7 +21,7 @@ from typing import Any, TypeVar
 from urllib.parse import urlsplit
 
 ROOT = Path(__file__).resolve().parents[2]
-BIN = Path(os.environ.get("BIN", ROOT / "target/release"))
+BIN = Path(os.environ.get("BIN", ROOT / "target/release")).resolve()
 SAMPLE = ROOT / "tests/data/kubernetes-audit.ndjson.gz"
 AnyNode = TypeVar("AnyNode", bound="Node")
 _ports_given: set[int] = set()
@@ -33,6 +33,30 @@ def background(work: Callable[..., None], *args: object) -> None:
             work(*args)
 
     threading.Thread(target=run, daemon=True).start()
+
+
+def spawn(stack: ExitStack, command: Sequence[object], **options: Any) -> subprocess.Popen[bytes]:
+    """Start a program, which is killed when the stack ends."""
+    process = stack.enter_context(subprocess.Popen([str(word) for word in command], **options))
+    stack.callback(process.kill)
+    return process
+
+
+def shared_library(path: Path, source: str) -> Path:
+    """Compile C for LD_PRELOAD, unless the file exists."""
+    if not path.exists():
+        command = ["cc", "-O", "-shared", "-fPIC", "-pthread", "-xc", "-", "-o", str(path)]
+        subprocess.run(command, input=source.encode(), check=True)
+    return path
+
+
+def bytes_in(folder: Path, *patterns: str) -> int:
+    total = 0
+    for file in (file for pattern in patterns for file in folder.glob(pattern)):
+        # Files leave meanwhile.
+        with suppress(FileNotFoundError):
+            total += file.stat().st_size * file.is_file()
+    return total
 
 
 def free_port() -> int:
@@ -135,7 +159,7 @@ def loadgen(*arguments: object) -> dict[str, Any]:
 
 def node_program(path: Path, launcher: Sequence[str]) -> Path:
     """Write a program for the load generator's --node-binary, which starts the node through a launcher."""
-    path.write_text(f'#!/bin/sh\nexec {shlex.join([*launcher, str(BIN.resolve() / "scribe-node")])} "$@"\n')
+    path.write_text(f'#!/bin/sh\nexec {shlex.join([*launcher, str(BIN / "scribe-node")])} "$@"\n')
     path.chmod(0o755)
     return path
 
@@ -186,9 +210,7 @@ class Node:
     ) -> None:
         command = [*launcher, *self.configure(peers, more, programs), *flags]
         with (self.dir / "log").open("w") as log:
-            process = subprocess.Popen(command, env=env or {}, stderr=log)
-        self.process = stack.enter_context(process)
-        stack.callback(self.process.kill)
+            self.process = spawn(stack, command, env=env or {}, stderr=log)
 
     def wait_ready(self, secs: float = 30) -> None:
         def is_ready() -> bool:
@@ -225,6 +247,21 @@ class Node:
 
     def metrics(self) -> Any:
         return json.loads(self.ask("/metrics", timeout=30)[1])
+
+    def json(self, path: str, body: bytes | None = None, content_type: str = "text/plain", **headers: str) -> Any:
+        """Send a GET, or a POST of the body. Exit unless it succeeds."""
+        status, answer = call_once(self.url, path, body, 1_800, Content_Type=content_type, **headers)
+        if status != 200:
+            sys.exit(f"{path}: {status} {answer.decode()}")
+        return json.loads(answer)
+
+    def seal(self) -> int:
+        """Return the number of sealed records."""
+        return int(self.json("/api/v1/seal", b"{}", "application/json")["sealed"])
+
+    def archive_all(self, secs: float = 300) -> None:
+        sealed = self.seal()
+        wait_until("all is archived", lambda: self.status().get("records", {}).get("archived", 0) >= sealed, secs, 0.1)
 
     def serves(self) -> bool:
         return [self.ask("/key", b"value")[0], self.ask("/key")[0], self.ask("/readyz")[0]] == [201, 200, 200]

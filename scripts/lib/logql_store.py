@@ -120,7 +120,7 @@ class Store(Ledger):
 
     def seal(self) -> None:
         if self.is_sealed:
-            self.json("/api/v1/seal", b"{}", "application/json")
+            self.node.seal()
 
     def wait_for_filters(self) -> None:
         wait_long("all filters are built", lambda: not self.json("/metrics")["search"]["unfiltered_segments"])

@@ -18,9 +18,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from audit_events import copies
+from audit_events import copies, events_in
 from cold_ledger import TIERED, Ledger
-from local_nodes import output_of
 from peer_log_stores import (
     HOURS,
     LINES_MAX,
@@ -76,9 +75,9 @@ def check_counts(node: ScribeLedger, peer: Loki, count: int) -> list[str]:
     return equal
 
 
-def check(programs: Path, loki_program: str, file: Path, count: int, data: Path) -> list[str]:
+def check(loki_program: str, file: Path, count: int, data: Path) -> list[str]:
     """Returns what was equal. Raises RuntimeError at the first difference."""
-    sample = output_of(programs / "scribe-loadgen", "events", "--file", file, "--print").splitlines()
+    sample = events_in(file)
     texts = copies(sample, timedelta(hours=HOURS / math.ceil(count / len(sample))), random.Random(1))
     lines = itertools.chain.from_iterable(text.splitlines() for text in texts)
     # Each digit leaves a sixteenth of the events. Up to some thousands remain.
@@ -93,7 +92,7 @@ def check(programs: Path, loki_program: str, file: Path, count: int, data: Path)
 
         def load(settings: dict[str, object], events: int) -> tuple[ScribeLedger, set[str]]:
             """Starts the node with these settings. Returns it, and the new lines that the search may find."""
-            ledger.start(settings, programs)
+            ledger.start(settings)
             node = ScribeLedger(
                 ledger.node.url, ledger.node.process.pid, ledger.node.dir, pushed=True, has_columns=True
             )

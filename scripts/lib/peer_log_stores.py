@@ -21,7 +21,7 @@ from urllib.parse import urlencode
 from asked_node import WAIT_SECS, AskedNode
 from audit_events import COLUMNS, HOUR, START, STREAM, TIME_FIELD
 from journeys.protocols import varint
-from local_nodes import call_once, free_port, wait_until
+from local_nodes import bytes_in, call_once, free_port, wait_until
 from peer_systems import READY_SECS, Member, System
 
 VICTORIA_LOGS, LOKI = "victorialogs", "loki"
@@ -182,8 +182,7 @@ class Store(ABC):
         raise RuntimeError(f"{type(self).__name__} has not written its files in {WAIT_SECS} s")
 
     def bytes_in(self, *folders: str) -> int:
-        files = (file for folder in folders for file in (self._data / folder).rglob("*"))
-        return sum(file.stat().st_size for file in files if file.is_file())
+        return bytes_in(self._data, *(f"{folder}/**/*" for folder in folders))
 
 
 class LogQlStore(Store):

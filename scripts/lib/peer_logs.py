@@ -31,8 +31,9 @@ from audit_events import (
     TIME_FIELD,
     Events,
     copy_events,
+    events_in,
 )
-from local_nodes import kernel_figure, output_of
+from local_nodes import kernel_figure
 from peer_log_stores import (
     HOURS,
     LABEL_SETS,
@@ -52,7 +53,7 @@ from peer_log_stores import (
     requests_of,
 )
 from peer_search import NEWEST, Ask, csv_lines, measure
-from peer_systems import OURS, SYSTEMS, System, started
+from peer_systems import OURS, System, our_node, started
 from rounds import spread
 
 PEER = "peer"
@@ -150,10 +151,10 @@ def logql_answer(store: LogQlStore, name: str, query: str) -> list[str]:
     return store.lines(query, NEWEST if name == "denied" else LINES_MAX)
 
 
-def fields_answer(node: ScribeLedger, scribe: Path, name: str, query: str) -> list[str]:
+def fields_answer(node: ScribeLedger, name: str, query: str) -> list[str]:
     """A node's answer, in the form that VictoriaLogs can give too."""
     if name == "csv":
-        return sorted(csv_lines(node.process.export_csv(scribe, STREAM, query.split(",")))[1:])
+        return sorted(csv_lines(node.process.export_csv(STREAM, query.split(",")))[1:])
     lines = logql_answer(node, name, query)
     return lines if name in GROUPS else field_lines([as_fields(json.loads(line)) for line in lines])
 
@@ -203,9 +204,9 @@ def ingest(store: Store, events: Events, *, pushed: bool) -> dict[str, float]:
     }
 
 
-def ask_both(node: ScribeLedger, peer: Store, scribe: Path, events: Events, rounds: int) -> dict[str, Any]:
+def ask_both(node: ScribeLedger, peer: Store, events: Events, rounds: int) -> dict[str, Any]:
     if isinstance(peer, VictoriaLogs):
-        ours, theirs, left_out = partial(fields_answer, node, scribe), partial(logsql_answer, peer), "labels"
+        ours, theirs, left_out = partial(fields_answer, node), partial(logsql_answer, peer), "labels"
     else:
         assert isinstance(peer, Loki)
         ours, theirs, left_out = partial(logql_answer, node), partial(logql_answer, peer), "csv"
@@ -214,15 +215,13 @@ def ask_both(node: ScribeLedger, peer: Store, scribe: Path, events: Events, roun
     return measure(systems, repeats, partial(queries, peer, events, random.Random(1)), rounds)
 
 
-def compare_with(
-    name: str, system: System, program: str, programs: Path, events: Events, rounds: int, data: Path
-) -> dict[str, Any]:
+def compare_with(name: str, system: System, program: str, events: Events, rounds: int, data: Path) -> dict[str, Any]:
     """Each round loads a new node and a new peer, which take turns at being first. The last two get the questions."""
     ingestion: dict[str, dict[str, list[float]]] = {figure: {OURS: [], PEER: []} for figure in INGESTION}
     with ExitStack() as stack:
         for number in range(rounds):
             stack.close()
-            (ours,) = stack.enter_context(started(SYSTEMS[OURS], str(programs / "scribe-node"), 1, data))
+            (ours,) = stack.enter_context(our_node(data))
             (theirs,) = stack.enter_context(started(system, program, 1, data))
             node = ScribeLedger(*ours, pushed=name == LOKI)
             peer = Loki(*theirs) if name == LOKI else VictoriaLogs(*theirs)
@@ -230,15 +229,15 @@ def compare_with(
                 for figure, value in ingest(store, events, pushed=name == LOKI).items():
                     ingestion[figure][side].append(value)
             print(f"round {number + 1} of {rounds}: loaded {system.title} and a node", file=sys.stderr, flush=True)
-        return {"ingestion": ingestion, "cpu_ms": ask_both(node, peer, programs / "scribe", events, rounds)}
+        return {"ingestion": ingestion, "cpu_ms": ask_both(node, peer, events, rounds)}
 
 
 def compare(
-    programs: Path, peers: dict[str, tuple[System, str, str]], file: Path, megabytes: int, rounds: int, data: Path
+    peers: dict[str, tuple[System, str, str]], file: Path, megabytes: int, rounds: int, data: Path
 ) -> dict[str, Any]:
     """Compares with each of the peers, which come with their programs and versions."""
     with tempfile.TemporaryDirectory(prefix="scribe-peers-", dir=data) as scratch:
-        lines = output_of(programs / "scribe-loadgen", "events", "--file", file, "--print").splitlines()
+        lines = events_in(file)
         events = copy_events(lines, megabytes * 1_000_000, Path(scratch, "events.ndjson"), random.Random(1), HOURS)
         return {
             "file": file.name,
@@ -247,7 +246,7 @@ def compare(
             "rounds": rounds,
             "peers": {
                 name: {"title": system.title, "version": version}
-                | compare_with(name, system, program, programs, events, rounds, data)
+                | compare_with(name, system, program, events, rounds, data)
                 for name, (system, program, version) in peers.items()
             },
         }

@@ -18,8 +18,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from local_nodes import output_of
-from peer_systems import OURS, SYSTEMS, started
+from local_nodes import BIN, output_of
+from peer_systems import OURS, our_node
 from rounds import spread
 
 CLICKHOUSE = "clickhouse"
@@ -65,16 +65,15 @@ def is_record(line: bytes) -> bool:
 
 @dataclass
 class Comparison:
-    """The records, and where the programs and their data are."""
+    """The records, and where the systems keep their data."""
 
-    programs: Path
     file: Path
     data: Path
     scratch: Path
     count: int
 
     def __post_init__(self) -> None:
-        self._events = [str(self.programs / "scribe-loadgen"), "events", "--file", str(self.file)]
+        self._events = [str(BIN / "scribe-loadgen"), "events", "--file", str(self.file)]
         sample = output_of(*self._events, "--print", "--count", 20_000).splitlines()
         self._has_keys = is_record(sample[0])
         self.line_bytes = sum(map(len, sample)) // len(sample) + 1
@@ -90,7 +89,7 @@ class Comparison:
 
     def ours(self, workload: str) -> Figures:
         """One measurement on a new node."""
-        with started(SYSTEMS[OURS], str(self.programs / "scribe-node"), 1, self.data) as ((url, _, _),):
+        with our_node(self.data) as ((url, _, _),):
             storage = ["--storage"] if workload in WITH_STORAGE else []
             report = json.loads(
                 output_of(*self.load(workload), *storage, "--connections", SENDERS, "--url", url, "--json")
@@ -100,12 +99,12 @@ class Comparison:
             figures: Figures = {"in": report["records_per_sec"]}
             if workload in WITH_EQUAL_DUTIES:
                 began = time.perf_counter()
-                output_of(self.programs / "scribe", "--server", url, "seal")
+                output_of(BIN / "scribe", "--server", url, "seal")
                 figures["in"] = self.count / (self.count / figures["in"] + time.perf_counter() - began)
             if storage:
                 figures |= report["server"]["bytes_per_record"]
                 out, began = self.scratch / "out.ndjson", time.perf_counter()
-                output_of(self.programs / "scribe", "--server", url, "export", "--records", out)
+                output_of(BIN / "scribe", "--server", url, "export", "--records", out)
                 figures["out"] = self.count / (time.perf_counter() - began)
                 out.unlink()
             return figures
@@ -141,12 +140,12 @@ class Comparison:
         return figures
 
 
-def compare(programs: Path, file: Path, workloads: list[str], rounds: int, count: int, data: Path) -> dict[str, Any]:
+def compare(file: Path, workloads: list[str], rounds: int, count: int, data: Path) -> dict[str, Any]:
     """Measures each workload in rounds, in which the systems take turns at being first."""
     has_clickhouse = importlib.util.find_spec("chdb") is not None
     results: dict[str, dict[str, list[Figures]]] = {}
     with tempfile.TemporaryDirectory(prefix="scribe-peers-", dir=MEMORY if MEMORY.is_dir() else data) as scratch:
-        comparison = Comparison(programs, file, data, Path(scratch), count)
+        comparison = Comparison(file, data, Path(scratch), count)
         systems = [(OURS, comparison.ours)] + ([(CLICKHOUSE, comparison.clickhouse)] if has_clickhouse else [])
         for workload in workloads:
             if has_clickhouse:

@@ -34,11 +34,12 @@ from audit_events import (
     TIME_FIELD,
     Events,
     copy_events,
+    events_in,
 )
-from local_nodes import output_of
+from local_nodes import BIN, bytes_in, output_of
 from peer_clickhouse import quoted
 from peer_records import CLICKHOUSE
-from peer_systems import OURS, SYSTEMS, started
+from peer_systems import OURS, our_node
 from rounds import spread
 
 WITH_COLUMNS = "clickhouse-columns"
@@ -113,11 +114,11 @@ def csv_lines(text: bytes) -> list[str]:
     return ["\t".join(row) for row in csv.reader(io.StringIO(text.decode(), newline=""))]
 
 
-def ask_ledger(node: AskedNode, scribe: Path, events: Events, name: str, query: str) -> tuple[list[str], float]:
+def ask_ledger(node: AskedNode, events: Events, name: str, query: str) -> tuple[list[str], float]:
     """The answer's lines as ClickHouse writes them, and the seconds of CPU that they took, with those of an export."""
     began = node.cpu_seconds()
     if name == "csv":
-        text = node.export_csv(scribe, STREAM, query.split(","))
+        text = node.export_csv(STREAM, query.split(","))
         seconds = node.cpu_seconds() - began
         return csv_lines(text)[1:], seconds
     if name == "histogram":
@@ -194,17 +195,16 @@ def measure(
     return results
 
 
-def compare(programs: Path, file: Path, megabytes: int, rounds: int, data: Path) -> dict[str, Any]:
+def compare(file: Path, megabytes: int, rounds: int, data: Path) -> dict[str, Any]:
     """Loads both systems with the same events, and measures."""
     if importlib.util.find_spec("chdb") is None:
         raise RuntimeError("--search needs ClickHouse: pip install chdb")
-    send, chance = [programs / "scribe-loadgen", "events", "--file"], random.Random(1)
+    send, chance = [BIN / "scribe-loadgen", "events", "--file"], random.Random(1)
     with (
         tempfile.TemporaryDirectory(prefix="scribe-peers-", dir=data) as scratch,
-        started(SYSTEMS[OURS], str(programs / "scribe-node"), 1, data) as ((url, pid, place),),
+        our_node(data) as ((url, pid, place),),
     ):
-        lines = output_of(*send, file, "--print").splitlines()
-        events = copy_events(lines, megabytes * 1_000_000, Path(scratch, "events.ndjson"), chance)
+        events = copy_events(events_in(file), megabytes * 1_000_000, Path(scratch, "events.ndjson"), chance)
         node = AskedNode(url, pid)
         node.set_stream(STREAM, time_field=TIME_FIELD, columns=COLUMNS)
         # One connection keeps the order, and --storage seals.
@@ -212,14 +212,14 @@ def compare(programs: Path, file: Path, megabytes: int, rounds: int, data: Path)
         with closing(ClickHouse(Path(scratch, "clickhouse"), events.file)) as peer:
             os.sync()
             node.wait_for_filters()
-            ours = partial(ask_ledger, node, programs / "scribe", events)
+            ours = partial(ask_ledger, node, events)
             systems: dict[str, Ask] = {OURS: ours, CLICKHOUSE: peer.ask, WITH_COLUMNS: peer.ask}
             repeats = {name: times for name, (_, _, times) in QUESTIONS.items()}
             return {
                 "file": file.name,
                 "events": events.count,
                 "bytes": events.file.stat().st_size,
-                "filter_bytes": sum(each.stat().st_size for each in (place / "data/search").iterdir()),
+                "filter_bytes": bytes_in(place, "data/search/*"),
                 "text_index_bytes": peer.part_bytes("events", "secondary_indices_compressed_bytes"),
                 "column_bytes": peer.part_bytes("fields", "bytes_on_disk"),
                 "rounds": rounds,

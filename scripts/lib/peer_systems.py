@@ -11,13 +11,13 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Any, Callable, Optional
 
-from local_nodes import Node, free_port
+from local_nodes import BIN, Node, free_port
 
 READY_SECS = 60
 STOP_SECS = 60
@@ -65,7 +65,7 @@ def scribe(program: str, places: list[Path]) -> list[Member]:
     peers = [node.address for node in nodes]
     # Members with a secret encrypt their traffic, and etcd's do not.
     settings: dict[str, object] = {"cluster.secret": None, "logging.format": "json", "node.data_dir": "data"}
-    return [Member(node.url, node.configure(peers, settings, Path(program).parent)) for node in nodes]
+    return [Member(node.url, node.configure(peers, settings)) for node in nodes]
 
 
 def etcd(program: str, places: list[Path]) -> list[Member]:
@@ -129,10 +129,10 @@ SYSTEMS = {
 }
 
 
-def find(program: str, ours: Path) -> Optional[str]:
+def find(program: str) -> Optional[str]:
     """Where a program is; Debian keeps PostgreSQL's out of PATH."""
     if program == SYSTEMS[OURS].program:
-        return shutil.which(program, path=ours)
+        return shutil.which(program, path=BIN)
     debian = sorted(Path("/usr/lib/postgresql").glob("*/bin"), key=lambda path: int(path.parent.name))
     return shutil.which(program) or shutil.which(program, path=os.pathsep.join(map(str, reversed(debian))))
 
@@ -184,6 +184,10 @@ def started(
         for process, log in processes:
             wait_until_ready(system, process, log)
         yield [(member.url, process.pid, place) for member, (process, _), place in zip(members, processes, places)]
+
+
+def our_node(parent: Path) -> AbstractContextManager[list[tuple[str, int, Path]]]:
+    return started(SYSTEMS[OURS], str(BIN / "scribe-node"), 1, parent)
 
 
 def last_lines(log: Path) -> str:

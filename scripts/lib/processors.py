@@ -5,8 +5,9 @@ A preloaded library answers the question for the count. The threads still share 
 
 from __future__ import annotations
 
-import subprocess
 from pathlib import Path
+
+from local_nodes import shared_library
 
 SHIM = r"""
 #define _GNU_SOURCE
@@ -21,8 +22,5 @@ int sched_getaffinity(pid_t pid, size_t size, cpu_set_t *set) {
 
 def with_processors(place: Path, count: int) -> tuple[str, ...]:
     """Return a command that runs a program on such a host. It keeps what an earlier launcher has preloaded."""
-    shim = place / f"processors-{count}.so"
-    if not shim.exists():
-        command = ["cc", "-O", "-shared", "-fPIC", f"-DCOUNT={count}", "-xc", "-", "-o", str(shim)]
-        subprocess.run(command, input=SHIM.encode(), check=True)
+    shim = shared_library(place / f"processors-{count}.so", f"#define COUNT {count}{SHIM}")
     return ("/bin/sh", "-c", 'LD_PRELOAD="${LD_PRELOAD:+$LD_PRELOAD:}$0" exec "$@"', str(shim))

@@ -7,8 +7,9 @@ writes that are never synced cost nothing.
 from __future__ import annotations
 
 import struct
-import subprocess
 from pathlib import Path
+
+from local_nodes import shared_library
 
 # Writers take turns in pieces of 10 ms, so that a large write does not shut out the others. A writer that wakes late,
 # or whose real write took time, may make up for 20 ms.
@@ -83,9 +84,7 @@ class SlowDisk:
     """`launcher` is a command that runs a program on this disk. Each sync takes `sync_secs` beside its bytes."""
 
     def __init__(self, place: Path, name: str, bytes_per_sec: int = 0, sync_secs: float = 0) -> None:
-        shim, self._shared = place / "slow-disk.so", place / f"slow-disk-{name}"
-        if not shim.exists():
-            subprocess.run(["cc", "-O", "-shared", "-fPIC", "-xc", "-", "-o", shim], input=SHIM.encode(), check=True)
+        shim, self._shared = shared_library(place / "slow-disk.so", SHIM), place / f"slow-disk-{name}"
         self._shared.write_bytes(NUMBER.pack(bytes_per_sec) + NUMBER.pack(0))
         sync_us = f"SLOW_DISK_SYNC_US={round(sync_secs * 1e6)}"
         self.launcher = ("env", f"LD_PRELOAD={shim}", f"SLOW_DISK={self._shared}", sync_us)

@@ -11,12 +11,12 @@ count_cpu() {
 
 # `selected` has the steps that are still to run.
 step_names=() selected=() step_name=
-declare -A titles=()
+declare -A titles=() commands=()
 
-# add_step NAME TITLE: the step is the function step_NAME, with underscores for dashes.
+# add_step NAME TITLE [WORD...]: the words are its command. The default is the function step_NAME, with underscores for dashes.
 add_step() {
   step_names+=("$1")
-  titles[$1]=$2
+  titles[$1]=$2 commands[$1]=${*:3}
 }
 
 list_steps() {
@@ -47,7 +47,7 @@ run_steps() {
     selected=("${selected[@]:1}")
     check_background
     printf '\n== %s: %s (at %s)\n' "$step_name" "${titles[$step_name]}" "$(clock $SECONDS)" >&2
-    "step_${step_name//-/_}"
+    ${commands[$step_name]:-step_${step_name//-/_}}
     end_step
   done
 }

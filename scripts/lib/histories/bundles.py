@@ -7,7 +7,7 @@ from contextlib import redirect_stderr, redirect_stdout
 from pathlib import Path
 from typing import Any
 
-from journeys.cluster import PROGRAMS
+from local_nodes import BIN
 
 from histories.ledger import Outcome, Workshop
 from scribe_ledger.verify.command import main
@@ -33,7 +33,7 @@ def comparable(outcome: Outcome) -> dict[str, Any]:
 def verify(shop: Workshop, bundle: Path, *flags: object) -> Outcome:
     """Return the outcome of `scribe verify`, and report where another verifier differs from it."""
     first = shop.scribe("verify", bundle, *flags)
-    others = {"scribe-verify": shop.run(PROGRAMS / "scribe-verify", bundle, "--format=json", *flags)}
+    others = {"scribe-verify": shop.run(BIN / "scribe-verify", bundle, "--format=json", *flags)}
     # Python's command does not read receipts.
     if bundle.is_dir():
         others["Python"] = in_python(bundle, "--format=json", *flags)

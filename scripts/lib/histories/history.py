@@ -10,10 +10,9 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from journeys.cluster import PROGRAMS
 from journeys.events import rfc3339
 from journeys.report import wait_for
-from local_nodes import free_port
+from local_nodes import BIN, free_port
 
 from histories.ledger import LONG_SECS, PATIENCE_SECS, Ledger, Workshop
 
@@ -35,7 +34,7 @@ RESTORES = [[], ["the archive"], ["an older backup"], ["a backup", "the archive"
 class History:
     """An odd seed has a witness, and one in four has a `ledger.origin`, which a restore does not change."""
 
-    def __init__(self, shop: Workshop, seed: int, programs: Path = PROGRAMS) -> None:
+    def __init__(self, shop: Workshop, seed: int, programs: Path = BIN) -> None:
         self.shop, self._seed, self._draw = shop, seed, random.Random(seed)
         self.began = rfc3339(int(time.time() * 1000))
         # The positions of each stream's events, of the writes of WATCHED, and of all that an erasure has named.
@@ -73,9 +72,7 @@ class History:
                 self._witness_process.kill()
                 self._witness_process.wait()
             flags = ["--dir=witness", f"--listen={self._witness_address}", *(f"--log={key}" for key in self.keys)]
-            self._witness_process = self.shop.spawn(
-                self.shop.home / "witness.log", PROGRAMS / "scribe", "witness", *flags
-            )
+            self._witness_process = self.shop.spawn(self.shop.home / "witness.log", BIN / "scribe", "witness", *flags)
             self._await_witness()
 
     def _await_witness(self) -> None:

@@ -6,7 +6,7 @@ import json
 from functools import partial
 from pathlib import Path
 
-from journeys.cluster import PROGRAMS
+from local_nodes import BIN
 
 from histories import bundles
 from histories.history import AUDIT, CUSTOMER, FRESH, HELD, LOGS, STREAMS, VAULT, WATCHED, History
@@ -150,7 +150,7 @@ class Auditor:
 
         earlier = export_all()
         self._ledger.kill()
-        self._ledger.programs = PROGRAMS
+        self._ledger.programs = BIN
         history.start()
         for theirs, ours in zip(earlier, export_all()):
             for flags in options:

@@ -14,12 +14,11 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any
 
-from journeys.cluster import PROGRAMS
 from journeys.machine import Clock
 from journeys.processes import Processes
 from journeys.removals import RETENTION
 from journeys.report import Report, expect, wait_for
-from local_nodes import Node, call_once
+from local_nodes import BIN, Node, call_once
 
 PATIENCE_SECS = 90
 # An age that no run reaches with a true clock.
@@ -87,11 +86,11 @@ class Workshop:
             log.write(f"$ {' '.join(command)}\n{done.stdout}{done.stderr}exit {done.returncode}\n\n".encode())
         return Outcome(done.returncode, done.stdout, done.stderr)
 
-    def scribe(self, *arguments: object, key: str | None = None, programs: Path = PROGRAMS) -> Outcome:
+    def scribe(self, *arguments: object, key: str | None = None, programs: Path = BIN) -> Outcome:
         return self.run(programs / "scribe", "--format=json", *arguments, key=key)
 
     def succeed(self, *arguments: object) -> str:
-        done = self.run(PROGRAMS / "scribe", *arguments)
+        done = self.run(BIN / "scribe", *arguments)
         expect(done.code == 0, f"that scribe {' '.join(map(str, arguments))} succeeds", done)
         return done.printed
 
@@ -99,7 +98,7 @@ class Workshop:
 class Ledger:
     """It may be started many times, each time on the same ports."""
 
-    def __init__(self, shop: Workshop, name: str, settings: dict[str, object], programs: Path = PROGRAMS) -> None:
+    def __init__(self, shop: Workshop, name: str, settings: dict[str, object], programs: Path = BIN) -> None:
         self.shop, self.name, self.programs, self.node = shop, name, programs, Node(shop.path(name), 1)
         self.url, self.data, self.archive = self.node.url, self.node.dir / "data", self.node.dir / "archive"
         self.settings = SETTINGS | {"security.auth.api_keys": [shop.admin_setting]} | settings

@@ -10,9 +10,9 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from journeys.cluster import PROGRAMS
 from journeys.crew import Crew
 from journeys.report import Failure, expect, wait_for
+from local_nodes import BIN
 
 from histories.ledger import PATIENCE_SECS, Ledger, Outcome
 from histories.members import STREAM, Members, writing
@@ -46,7 +46,7 @@ class Service:
         if every_secs:
             flags[flags.index("--every") + 1] = str(every_secs)
         (key_file := shop.path("api.key")).write_text(api_key)
-        self._command = [PROGRAMS / "scribe", "--format=json", "--api-key-file", key_file, command, *flags]
+        self._command = [BIN / "scribe", "--format=json", "--api-key-file", key_file, command, *flags]
         self._command += [server.url for server in servers]
         self.log, self._supervisor = shop.path("monitor.log"), Crew(shop.report)
         self._process = shop.spawn(self.log, *self._command)

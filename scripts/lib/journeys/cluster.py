@@ -10,7 +10,7 @@ import signal
 import ssl
 import subprocess
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
@@ -26,7 +26,6 @@ from journeys.processes import Processes
 from journeys.report import Bounds, Report, expect, wait_for
 from journeys.web import Answer, Door, url
 
-PROGRAMS = BIN.resolve()
 MEMORY_MIB = 512
 MEMBERS_MAX = 4
 ARCHIVE_DIR = "storage.archive_dir"
@@ -94,7 +93,7 @@ class Member:
             "network.listen_addr": self._host.for_clients,
             "network.raft_listen_addr": self._host.for_members,
         }
-        command = self._node.configure([peer.raft_address for peer in peers], self.cluster.settings | own, PROGRAMS)
+        command = self._node.configure([peer.raft_address for peer in peers], self.cluster.settings | own, BIN)
         launcher = [*self.group, *self._host.launcher, *(self.slow_disk.launcher if self.slow_disk else ())]
         launcher += self.clock.launcher if self.clock else ()
         run = self.cluster.run
@@ -104,6 +103,14 @@ class Member:
     @property
     def process(self) -> subprocess.Popen[bytes]:
         return self._node.process
+
+    def run(self, peers: Sequence[Member] = ()) -> None:
+        self.start(peers)
+        self.await_ready()
+
+    def scribe(self, *arguments: object, exits: int | None = None) -> subprocess.CompletedProcess[str]:
+        """Run a command here, as the admin."""
+        return self.cluster.scribe(self.cluster.admin, [self], *arguments, exits=exits)
 
     def kill(self) -> None:
         expect(self.process.poll() is None, f"that {self} runs", f"the exit code {self.process.returncode}")
@@ -170,9 +177,7 @@ class Member:
         return self.readiness().is_ok and bool(self.status().get("writes", {}).get("accepted"))
 
     def await_ready(self) -> float:
-        return wait_for(
-            self.cluster.run.bounds.heal, f"{self} is ready and takes writes", self.is_ready, self.readiness
-        )
+        return self.cluster.wait(f"{self} is ready and takes writes", self.is_ready, self.readiness)
 
 
 class Cluster:
@@ -213,14 +218,11 @@ class Cluster:
         }
         self.settings = SETTINGS | ({} if ARCHIVE_DIR in settings else self.bucket.settings) | secured | settings
         self.members = [Member(self, number + 1, disk_mib) for number in range(size)]
-        for member in self.members:
-            member.start(self.members)
-        for member in self.members:
-            member.await_ready()
+        self.start(self.members)
         self._start_witness(witness_address)
 
     def _prepare(self, *arguments: str) -> str:
-        command = [str(PROGRAMS / "scribe"), *arguments]
+        command = [str(BIN / "scribe"), *arguments]
         return subprocess.check_output(command, cwd=self.run.home, env={}, stderr=subprocess.DEVNULL, text=True).strip()
 
     def _start_witness(self, address: str) -> None:
@@ -230,10 +232,10 @@ class Cluster:
         def has_all() -> bool:
             return (answer := keys()).is_ok and len(answer.json()["keys"]) == len(self.members)
 
-        wait_for(self.run.bounds.heal, "all members have a signing key", has_all, keys)
+        self.wait("all members have a signing key", has_all, keys)
         self.keys_file.write_bytes((answer := keys()).body)
         logs = [f"--log={key}" for key in answer.json()["keys"]]
-        self.spawn("witness", [str(PROGRAMS / "scribe"), "witness", "--dir=witness", f"--listen={address}", *logs])
+        self.spawn("witness", [str(BIN / "scribe"), "witness", "--dir=witness", f"--listen={address}", *logs])
 
     def spawn(
         self, name: str, command: Sequence[str], key: Key | None = None, output: int | None = None
@@ -244,7 +246,7 @@ class Cluster:
 
     def command(self, servers: Sequence[Member], *arguments: object) -> list[str]:
         urls = ",".join(f"https://{member.address}" for member in servers)
-        return [str(PROGRAMS / "scribe"), f"--server={urls}", f"--cacert={self.ca}", *map(str, arguments)]
+        return [str(BIN / "scribe"), f"--server={urls}", f"--cacert={self.ca}", *map(str, arguments)]
 
     def scribe(
         self, key: Key, servers: Sequence[Member], *arguments: object, exits: int | None = None
@@ -255,19 +257,25 @@ class Cluster:
         expect(exits in (None, done.returncode), f"that {done.args[1:]} exits with {exits}", seen)
         return done
 
+    def wait(self, expected: str, holds: Callable[[], object], seen: Callable[[], object] = str) -> float:
+        """Wait for what has to happen without an operator."""
+        return wait_for(self.run.bounds.heal, expected, holds, seen)
+
+    def call(self, path: str, body: bytes | None = None, headers: Mapping[str, str] = {}) -> Answer:
+        """Ask the leader, as the admin."""
+        return self.leader().door().call(path, body, headers)
+
     def set_stream(self, pattern: str, *flags: object) -> None:
-        self.scribe(self.admin, [self.leader()], "streams", "set", pattern, *flags, exits=0)
+        self.leader().scribe("streams", "set", pattern, *flags, exits=0)
 
     def create_key(self, tenant: str, grants: str = "") -> Key:
         """Make a key for the streams whose names begin with the tenant's. `ann` is a customer, without `proofs`."""
         reads = f"evidence@{tenant}-" if tenant == "ann" else f"read-only@{tenant}-+proofs"
         request = json.dumps({"name": tenant, "grants": grants or f"append@{tenant}-+{reads}"}).encode()
-        made = self.leader().door().call("/api/v1/access/keys", request, {"Content-Type": "application/json"}).json()
+        made = self.call("/api/v1/access/keys", request, {"Content-Type": "application/json"}).json()
         key = Key(made["key"], f"{tenant}#{made['id']}")
         doors = [member.door(key) for member in self.members]
-        wait_for(
-            self.run.bounds.heal, "all know the key", lambda: all(d.call("/api/v1/access/me").is_ok for d in doors)
-        )
+        self.wait("all know the key", lambda: all(d.call("/api/v1/access/me").is_ok for d in doors))
         return key
 
     def leader(self) -> Member:
@@ -277,7 +285,7 @@ class Cluster:
             found.extend(member for member in self.members if member.status().get("role") == "leader")
             return found
 
-        wait_for(self.run.bounds.heal, "a member leads", look)
+        self.wait("a member leads", look)
         return found[0]
 
     def by_role(self) -> list[Member]:
@@ -287,18 +295,25 @@ class Cluster:
 
     def seal(self) -> int:
         """End the open segment, and return the number of sealed records."""
-        return int(
-            self.leader().door().call("/api/v1/seal", b"{}", {"Content-Type": "application/json"}).json()["sealed"]
-        )
+        return int(self.call("/api/v1/seal", b"{}", {"Content-Type": "application/json"}).json()["sealed"])
 
-    def archive_all(self) -> None:
-        """Seal, and wait until the archive has all of it."""
-        sealed, leader = self.seal(), self.leader()
+    def archive_all(self, at_all_members: bool = False) -> None:
+        """Seal, and wait until the archive has all of it, as the leader or every member knows."""
+        sealed, members = self.seal(), self.members if at_all_members else [self.leader()]
 
         def is_archived() -> bool:
-            return bool(leader.status().get("records", {}).get("archived", 0) >= sealed)
+            return all(member.status().get("records", {}).get("archived", 0) >= sealed for member in members)
 
-        wait_for(self.run.bounds.heal, "all is archived", is_archived, lambda: leader.status().get("archive"))
+        self.wait("all is archived", is_archived, lambda: members[0].status().get("archive"))
+
+    def await_cold(self, segments: int, more_secs: float = 0) -> None:
+        """Wait until the first member has only stubs of so many segments."""
+
+        def archive() -> Any:
+            return self.members[0].status()["archive"]
+
+        secs = self.run.bounds.heal + more_secs
+        wait_for(secs, f"{segments} segments are cold", lambda: archive()["cold_segments"] >= segments, archive)
 
     def await_tables(self) -> None:
         """Wait until each member has converted its segments."""
@@ -306,21 +321,29 @@ class Cluster:
         def waiting() -> list[float]:
             return [member.gauge("scribe_search_unconverted_segments") for member in self.members]
 
-        wait_for(self.run.bounds.heal, "all segments are converted", lambda: not any(waiting()), waiting)
+        self.wait("all segments are converted", lambda: not any(waiting()), waiting)
 
     @property
     def archive(self) -> str:
         """As `scribe` names it."""
         return str(self.settings.get(ARCHIVE_DIR, "s3://ledger"))
 
-    def restart(self, peers: Sequence[Member] = ()) -> None:
-        """Kill all members, and start them with the present settings."""
-        for member in self.members:
-            member.kill()
+    def start(self, peers: Sequence[Member]) -> None:
         for member in self.members:
             member.start(peers)
+        self.await_ready()
+
+    def await_ready(self) -> float:
+        return sum(member.await_ready() for member in self.members)
+
+    def kill(self) -> None:
         for member in self.members:
-            member.await_ready()
+            member.kill()
+
+    def restart(self, peers: Sequence[Member] = ()) -> None:
+        """Kill all members, and start them with the present settings."""
+        self.kill()
+        self.start(peers)
 
     def move_to_bucket(self) -> None:
         """Start all members again, with the bucket in place of their directory."""
@@ -334,8 +357,7 @@ class Cluster:
         self.restart(self.members)
 
     def lose_volumes(self) -> None:
-        for member in self.members:
-            member.kill()
+        self.kill()
         for member in self.members:
             shutil.rmtree(member.disk / "data")
 

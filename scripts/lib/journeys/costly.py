@@ -13,7 +13,7 @@ from journeys.cluster import Member
 from journeys.crew import Crew
 from journeys.events import Event
 from journeys.oracle import Stream
-from journeys.report import Report, expect
+from journeys.report import expect
 from journeys.senders import store
 from journeys.web import LOKI, RECORDS, Line, url
 
@@ -59,10 +59,12 @@ def costly_calls(stream: Stream) -> list[str]:
 class Greed:
     """Callers that repeat costly calls until they all leave at once."""
 
-    def __init__(self, report: Report, members: Sequence[Member], stream: Stream, calls: Sequence[str]) -> None:
+    def __init__(self, members: Sequence[Member], stream: Stream, calls: Sequence[str]) -> None:
         self.statuses: Counter[int] = Counter()
-        self._crew, self._stream = Crew(report), stream
+        run = members[0].cluster.run
+        self._crew, self._stream = Crew(run.report), stream
         self._lines: list[Line] = []
+        run.stack.callback(self.leave)
         for member, call in zip(itertools.cycle(members), calls):
             self._crew.repeat("a costly query", partial(self._ask, member, call), 0.5)
 

@@ -30,7 +30,7 @@ class Crew:
 
     def repeat(self, name: str, work: Callable[[], object], pause: float) -> None:
         def loop() -> None:
-            while not self.is_over.is_set():
+            while not (self.is_over.is_set() or self.report.is_closed):
                 work()
                 self.is_over.wait(pause)
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 
 from journeys.cluster import Cluster, Member
@@ -43,7 +42,6 @@ class Target:
         return kib << 10
 
 
-@contextmanager
 def kill(target: Target) -> Iterator[None]:
     target.excuse(Spell(f"{target.member} is killed", MEMBER_AWAY, target.member, is_mute=True))
     target.member.kill()
@@ -51,7 +49,6 @@ def kill(target: Target) -> Iterator[None]:
     target.member.start(target.cluster.members)
 
 
-@contextmanager
 def pause(target: Target) -> Iterator[None]:
     target.excuse(Spell(f"{target.member} is paused", MEMBER_AWAY, target.member, is_mute=True))
     target.member.pause()
@@ -59,7 +56,6 @@ def pause(target: Target) -> Iterator[None]:
     target.member.resume()
 
 
-@contextmanager
 def partition(target: Target) -> Iterator[None]:
     target.excuse(Spell(f"{target.member} is cut off", MEMBER_AWAY, target.member, ends_tails=True))
     target.cluster.network.cut(target.member.id)
@@ -67,7 +63,6 @@ def partition(target: Target) -> Iterator[None]:
     target.cluster.network.mend(target.member.id)
 
 
-@contextmanager
 def full_disk(target: Target) -> Iterator[None]:
     target.excuse(Spell(f"the disk of {target.member} is full", MEMBER_AWAY | {"disk-full"}, target.member))
     target.member.fill_disk()
@@ -75,7 +70,6 @@ def full_disk(target: Target) -> Iterator[None]:
     target.member.free_disk()
 
 
-@contextmanager
 def absent_archive(target: Target) -> Iterator[None]:
     target.excuse(Spell("the archive is away", frozenset({"unavailable"}), stops_reads=True))
     target.cluster.bucket.is_away = True
@@ -83,27 +77,24 @@ def absent_archive(target: Target) -> Iterator[None]:
     target.cluster.bucket.is_away = False
 
 
-@contextmanager
 def costly_queries(target: Target) -> Iterator[None]:
     name, cluster = target.greedy.name, target.cluster
     target.excuse(Spell(f"{name} sends the costliest queries", frozenset({"overloaded"}), tenant=name))
     refused = url(RECORDS, query=f"{target.noise.selector} |~ `{SLOW_TO_PARSE}`")
     calls = [refused] * len(cluster.members) + target.draw.sample(costly_calls(target.noise), 9)
-    greed = Greed(cluster.run.report, cluster.members, target.noise, calls)
+    greed = Greed(cluster.members, target.noise, calls)
     try:
         yield
     finally:
         greed.leave()
 
 
-@contextmanager
 def narrow_link(target: Target) -> Iterator[None]:
     target.cluster.network.narrow(target.member.id, target.slow_down("link"))
     yield
     target.cluster.network.widen(target.member.id)
 
 
-@contextmanager
 def slow_disk(target: Target) -> Iterator[None]:
     assert target.member.slow_disk is not None
     target.member.slow_disk.limit(target.slow_down("disk"))
@@ -111,7 +102,6 @@ def slow_disk(target: Target) -> Iterator[None]:
     target.member.slow_disk.limit(None)
 
 
-@contextmanager
 def retrying_shippers(target: Target) -> Iterator[None]:
     count = target.draw.choice([12, 24, 48])
     target.excuse(Spell(f"{count} shippers send and retry", frozenset({"overloaded"})))
@@ -120,7 +110,7 @@ def retrying_shippers(target: Target) -> Iterator[None]:
     target.shippers.finish()
 
 
-Fault = Callable[[Target], AbstractContextManager[None]]
+Fault = Callable[[Target], Iterator[None]]
 # Of a pair, the earlier one comes first.
 FAULTS: list[Fault] = [partition, kill, pause, full_disk, absent_archive, costly_queries]
 NEED_NAMESPACES: list[Fault] = [partition, full_disk]

@@ -15,7 +15,7 @@ from journeys.costly import REWRITING_STAGES, STAGES, noise
 from journeys.events import Event
 from journeys.protocols import GRPC_PATH, JSON, NDJSON, Protocol, Request, compact, nested, varint
 from journeys.routes import LIST_SERVICES, REFLECTION
-from journeys.web import LOKI, RECORDS, url
+from journeys.web import LOKI, RECORDS, UPGRADE, url
 from journeys.wires import GRPC, Call, grpc
 
 GRANTS = "read-write@bob-+delete@bob-+evidence@bob-"
@@ -29,12 +29,6 @@ GRPC_UNKNOWN = 2
 LEASE, ELECTION = 7, "bob-election"
 EVENTS = "/api/v1/events"
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
-UPGRADE = {
-    "Connection": "Upgrade",
-    "Upgrade": "websocket",
-    "Sec-WebSocket-Version": "13",
-    "Sec-WebSocket-Key": "A" * 22 + "==",
-}
 
 Parameters = Mapping[str, object]
 
@@ -59,8 +53,8 @@ def number(field: int, value: int) -> bytes:
     return varint(field << 3) + varint(value)
 
 
-def b64(text: str) -> str:
-    return base64.b64encode(text.encode()).decode()
+def b64(text: str | bytes) -> str:
+    return base64.b64encode(text.encode() if isinstance(text, str) else text).decode()
 
 
 def get(path: str, **parameters: object) -> Call:

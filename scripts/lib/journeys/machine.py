@@ -126,8 +126,9 @@ class Network:
         )
 
 
-def mount_disk(stack: ExitStack, path: Path, mebibytes: int) -> None:
-    subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={mebibytes}m", "disk", path], check=True)
+def mount_disk(stack: ExitStack, path: Path, mebibytes: int, inodes: int = 100_000) -> None:
+    path.mkdir(parents=True, exist_ok=True)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={mebibytes}m,nr_inodes={inodes}", "disk", path], check=True)
     stack.callback(subprocess.call, ["umount", "--lazy", path])
 
 

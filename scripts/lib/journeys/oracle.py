@@ -6,13 +6,14 @@ comes from a start of that list: one that ends with a request, and has all that 
 
 from __future__ import annotations
 
+import json
 import math
 import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from journeys.cluster import Key
+from journeys.cluster import Key, Member
 from journeys.events import Event
 from journeys.report import Failure, expect
 
@@ -105,6 +106,10 @@ class Stream:
         """Check a whole answer, oldest first."""
         for index, row in zip(self.check_count(len(rows), floor, matches), rows):
             self.check_row(index, row)
+
+    def check_export(self, member: Member) -> None:
+        done = member.cluster.scribe(self.key, [member], "export", "--stream", self.name, exits=0)
+        self.check_rows(rows_of(map(json.loads, done.stdout.splitlines())), self.acknowledged)
 
     def check_rows_by_time(self, rows: Sequence[Row], floor: int, matches: Matches) -> None:
         """Check a whole answer in the order of own times. Ties, and events that have none, go by position."""

@@ -11,7 +11,7 @@ import random
 import re
 import time
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -66,7 +66,7 @@ class Promises(Remains):
 
     def status(self) -> dict[str, Any]:
         """The leader's, since others may lag."""
-        answer = self.cluster.leader().door().call("/api/v1/retention")
+        answer = self.cluster.call("/api/v1/retention")
         return dict(answer.json()) if answer.is_ok else {}
 
     def send(self, stream: str, count: int = 200, noise_bytes: int = 16) -> Batch:
@@ -75,12 +75,15 @@ class Promises(Remains):
         values = [
             json.dumps({TIME_FIELD: rfc3339(OWN_TIMES.start * 1000), "word": word, "noise": noise}) for noise in noises
         ]
-        stored = self.cluster.leader().door().call(f"/api/v1/events/{stream}", "\n".join(values).encode()).json()
+        return self.store(stream, word, values)
+
+    def store(self, stream: str, word: str, values: list[str], headers: Mapping[str, str] = {}) -> Batch:
+        stored = self.cluster.call(f"/api/v1/events/{stream}", "\n".join(values).encode(), headers).json()
         self.batches.append(Batch(stream, word, stored["first_seq"], values))
         return self.batches[-1]
 
     def segment_of(self, batch: Batch) -> Any:
-        rows = self.cluster.leader().door().call("/api/v1/segments").json()
+        rows = self.cluster.call("/api/v1/segments").json()
         return next(row for row in rows if batch.first < row["end_seq"])
 
     def await_cold(self, batch: Batch) -> None:
@@ -89,7 +92,7 @@ class Promises(Remains):
         self.cluster.archive_all()
         stub = f"data/segments/segment-{self.segment_of(batch)['id']:020}.stub"
         stubs = [member.disk / stub for member in self.cluster.members]
-        wait_for(self.run.bounds.heal, "only the archive has the events", lambda: all(map(Path.exists, stubs)))
+        self.cluster.wait("only the archive has the events", lambda: all(map(Path.exists, stubs)))
 
     def fill_disks(self, free_mib: int) -> None:
         """A member may free a file meanwhile, so the disks are filled until all refuse writes."""
@@ -102,7 +105,7 @@ class Promises(Remains):
                 member.leave_free(free_mib)
             return all(each and not each["accepted"] for each in writes())
 
-        wait_for(self.run.bounds.heal, "all members refuse writes", are_full, writes)
+        self.cluster.wait("all members refuse writes", are_full, writes)
 
     def expire(self, stream: str, age_secs: int = 1) -> None:
         self.scribe("retention", "set", stream, f"{age_secs}s", "--reason", "logs")
@@ -124,14 +127,14 @@ class Promises(Remains):
 
     def _keep_if_in_time(self, batch: Batch) -> None:
         """The newest policy is in time unless the ledger's history has the expiry before it."""
-        stored = self.cluster.leader().door().call(url(VERSIONS, at=self.status()["policy"]["seq"])).json()
+        stored = self.cluster.call(url(VERSIONS, at=self.status()["policy"]["seq"])).json()
         version = json.loads(base64.b64decode(stored["value"]))
         batch.is_kept = version["before"]["expired"].get(batch.stream, {"before": 0})["before"] <= batch.first
         if not batch.is_kept:
             self.report.note(f"the new policy comes too late for {batch}")
 
     def cancel(self, batch: Batch) -> None:
-        done = self.cluster.scribe(self.cluster.admin, [self.cluster.leader()], "erase", "--cancel", batch.erasure)
+        done = self.cluster.leader().scribe("erase", "--cancel", batch.erasure)
         batch.is_kept = done.returncode == 0
         if not batch.is_kept:
             expect(self._erasures()[batch.erasure] in ("pending", "done"), "that a request can be cancelled", done)
@@ -143,17 +146,16 @@ class Promises(Remains):
         def is_silent() -> bool:
             return bool(status := self.status()) and "archive" not in str(status.get("warnings"))
 
-        wait_for(self.run.bounds.heal, "no warning is left of what is not archived", is_silent, self.status)
+        self.cluster.wait("no warning is left of what is not archived", is_silent, self.status)
 
     def restore(self, source: object, member: Member, idle_secs: float = 0) -> None:
         """Start a member without data on a restored ledger. It must be the first of `cluster.members`."""
         flags = ["--config", member.config, "--data-dir", member.disk / "data", "--node-id", member.id]
-        done = self.cluster.scribe(self.cluster.admin, [member], "--format=json", "restore", "--from", source, *flags)
+        done = member.scribe("--format=json", "restore", "--from", source, *flags)
         expect(done.returncode == 0, f"that {source} is restored", done.stderr)
         time.sleep(idle_secs)
         began_ms = int(time.time() * 1000)
-        member.start([])
-        member.await_ready()
+        member.run()
         first = json.loads(done.stdout)["link_seq"]
         self._epochs = [*(epoch for epoch in self._epochs if epoch[0] < first), (first, began_ms)]
         # An older copy may bring back what was done.
@@ -170,9 +172,7 @@ class Promises(Remains):
         def roles() -> list[str]:
             return [row["role"] for row in first.status().get("members", [])]
 
-        wait_for(
-            self.run.bounds.heal, "all members vote again", lambda: roles().count("follower") == len(others), roles
-        )
+        self.cluster.wait("all members vote again", lambda: roles().count("follower") == len(others), roles)
         for member in others:
             member.await_ready()
 
@@ -217,7 +217,7 @@ class Promises(Remains):
                     file.unlink(missing_ok=True)
 
     def _erasures(self) -> dict[int | None, str]:
-        answer = self.cluster.leader().door().call("/api/v1/erasures")
+        answer = self.cluster.call("/api/v1/erasures")
         return {row["id"]: row["state"] for row in answer.json()["erasures"]} if answer.is_ok else {}
 
     def removals(self) -> Iterator[tuple[int, int]]:
@@ -247,7 +247,7 @@ class Promises(Remains):
         archive = ["--archive", self.cluster.archive, "--config", self.cluster.members[0].config]
         lists = [
             json.loads(self.cluster.keys_file.read_text()),
-            self.cluster.leader().door().call("/api/v1/keys").json(),
+            self.cluster.call("/api/v1/keys").json(),
         ]
         pinned = sorted({f"--key={key}" for listed in lists for key in listed["keys"]})
         done = self.cluster.scribe(self.cluster.admin, self.cluster.members, "verify", *archive, *pinned, *accept)

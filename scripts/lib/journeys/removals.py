@@ -70,7 +70,7 @@ class Remains:
             return all(row["feature_level_max"] == status["feature_level"] for row in status["members"])
 
         # The form of the log's entries depends on the level.
-        wait_for(cluster.run.bounds.heal, "the ledger has its members' feature level", has_own_level)
+        cluster.wait("the ledger has its members' feature level", has_own_level)
 
     def scribe(self, *arguments: object, exits: int = 0, key: Key | None = None) -> str:
         """Run a command at the leader. Return what it prints, or its error if it fails and prints nothing."""
@@ -118,7 +118,7 @@ class Remains:
 
         for member in self.cluster.members:
             expected = f"the search finds the text in a compressed entry of the log of {member}"
-            wait_for(self.cluster.run.bounds.heal, expected, partial(has_word, member))
+            self.cluster.wait(expected, partial(has_word, member))
 
     def check_in_dictionaries(self, word: str) -> None:
         """Show that the search sees a word in an archived filter."""
@@ -126,7 +126,7 @@ class Remains:
         def has_word() -> bool:
             return any(re.search(r"search/\S+\.v\d", name) for name in self.holders_of(word))
 
-        wait_for(self.cluster.run.bounds.heal, "the search finds the text in a dictionary", has_word)
+        self.cluster.wait("the search finds the text in a dictionary", has_word)
 
     def check_gone(self, *words: str) -> None:
         holders = self.holders_of(*words)

@@ -51,6 +51,12 @@ class Failure(Exception):
     """The product did something wrong, and this part of the run cannot go on."""
 
 
+def not_checked(what: str) -> None:
+    """Exit if CHECK_ALL forbids that."""
+    if subprocess.call([ROOT / "scripts/not-checked", what]):
+        sys.exit(1)
+
+
 def seed_range(text: str) -> range:
     first, _, last = text.partition("-")
     if not (seeds := range(int(first), int(last or first) + 1)):
@@ -61,6 +67,10 @@ def seed_range(text: str) -> range:
 def expect(holds: bool, expected: str, seen: object) -> None:
     if not holds:
         raise Failure(f"expected {expected}; saw {str(seen)[:600]}")
+
+
+def same(seen: object, expected: object, what: str = "the answer") -> None:
+    expect(seen == expected, f"{expected!r:.500} as {what}", repr(seen))
 
 
 def wait_for(secs: float, expected: str, holds: Callable[[], object], seen: Callable[[], object] = str) -> float:
@@ -79,14 +89,14 @@ class Report:
     def __init__(self, name: str) -> None:
         self.name, self.failures = name, 0
         self._began, self._lock = time.monotonic(), threading.Lock()
-        self._is_closed = False
+        self.is_closed = False
 
     def close(self) -> None:
         """Ignore what threads still say while their cluster is taken down."""
-        self._is_closed = True
+        self.is_closed = True
 
     def note(self, text: str, mark: str = "") -> None:
-        if self._is_closed:
+        if self.is_closed:
             return
         with self._lock:
             self.failures += mark == "FAILED"
@@ -133,7 +143,7 @@ def play_all(
                 failed.append(name)
             else:
                 shutil.rmtree(home)
-    if skipped and subprocess.call([ROOT / "scripts/not-checked", "; ".join(skipped)]):
-        failed.append("what was not checked")
-    print(f"FAILED: {', '.join(failed)}" if failed else f"passed: {', '.join(runs) or 'nothing'}")
+    print(f"FAILED: {', '.join(failed)}" if failed else f"passed: {', '.join(runs) or 'nothing'}", flush=True)
+    if skipped:
+        not_checked("; ".join(skipped))
     sys.exit(1 if failed else 0)

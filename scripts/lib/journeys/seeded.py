@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from functools import partial
 
 from journeys import damage, readers, tails
@@ -96,7 +96,6 @@ class Journey:
         self.callers, self.followers = Crew(self.report), Crew(self.report)
         self.connected: list[tails.Connected] = []
         self.commands: list[tails.Command] = []
-        run.stack.callback(self.callers.is_over.set)
         run.stack.callback(self.stop_tails)
 
     def reader(self, tenant: Tenant, name: str) -> Reader:
@@ -165,12 +164,12 @@ class Journey:
         with ExitStack() as faults:
             for (fault, secs), member in zip(pair, members):
                 target = Target(self.cluster, self.excuses, member, self.bob, self.noise, self.draw, self.shippers)
-                faults.enter_context(fault(target))
+                faults.enter_context(contextmanager(fault)(target))
                 self.report.note(spells[-1].name + (", which led" if spells[-1].member is by_role[0] else ""))
                 self.hold(secs)
             for spell in spells[first:]:
                 spell.ends_tails = False
-        waited = sum(member.await_ready() for member in self.cluster.members)
+        waited = self.cluster.await_ready()
         for spell in spells[first:]:
             spell.ended = time.monotonic()
         self.report.note(f"both are undone, and all members are ready {waited:.1f} s later")

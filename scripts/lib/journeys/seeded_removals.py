@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager
 
 from journeys.cluster import ARCHIVE_DIR, Cluster, Run
 from journeys.damage import SCRUB, damage_object
 from journeys.machine import FAKETIME, IS_ISOLATED
 from journeys.promises import Batch, Promises, with_notice
-from journeys.report import DEBUG_BOUNDS, wait_for
+from journeys.report import DEBUG_BOUNDS
 
 # Long enough for the operator to save events, and for both faults to begin.
 NOTICE_SECS, DEBUG_NOTICE_SECS = 8, 16
@@ -61,7 +61,6 @@ class Story(Promises):
         self.await_no_warning()
 
 
-@contextmanager
 def old_backup(story: Story) -> Iterator[None]:
     """The backup lacks what the operator has saved since. The notice gives the time to do it again."""
     story.cluster.lose_volumes()
@@ -73,7 +72,6 @@ def old_backup(story: Story) -> Iterator[None]:
     yield
 
 
-@contextmanager
 def lost_volumes(story: Story) -> Iterator[None]:
     story.cluster.lose_volumes()
     story.restore(story.cluster.archive, story.cluster.members[0])
@@ -82,7 +80,6 @@ def lost_volumes(story: Story) -> Iterator[None]:
     yield
 
 
-@contextmanager
 def new_archive(story: Story) -> Iterator[None]:
     story.cluster.move_to_bucket()
     story.cluster.archive_all()
@@ -93,7 +90,7 @@ def new_archive(story: Story) -> Iterator[None]:
 def flipped_bit(story: Promises, batch: Batch) -> Iterator[None]:
     """Damage the object with this batch, and bring it back from a copy in the end."""
     bucket = story.cluster.bucket
-    wait_for(story.run.bounds.heal, "the object is there", lambda: story.segment_of(batch)["object"] in bucket.objects)
+    story.cluster.wait("the object is there", lambda: story.segment_of(batch)["object"] in bucket.objects)
     name = story.segment_of(batch)["object"]
     whole = bucket.objects[name]
     story.report.note(damage_object(bucket, name, len(whole.content) // 4).what)
@@ -103,22 +100,21 @@ def flipped_bit(story: Promises, batch: Batch) -> Iterator[None]:
             bucket.objects[name] = whole
 
 
-def damage(story: Story) -> AbstractContextManager[None]:
-    return flipped_bit(story, story.logs)
+def damage(story: Story) -> Iterator[None]:
+    with flipped_bit(story, story.logs):
+        yield
 
 
-@contextmanager
 def wrong_clock(story: Story) -> Iterator[None]:
     """By the leader's clock, the longer age of 30 days is over."""
     wrong = story.cluster.leader()
     assert wrong.clock is not None
     wrong.clock.set(days_ahead=40)
-    wait_for(story.run.bounds.heal, "another member leads", lambda: story.cluster.leader() is not wrong)
+    story.cluster.wait("another member leads", lambda: story.cluster.leader() is not wrong)
     yield
     wrong.clock.set(days_ahead=0)
 
 
-@contextmanager
 def full_disks(story: Story) -> Iterator[None]:
     story.fill_disks(FULL_MIB)
     yield
@@ -126,14 +122,12 @@ def full_disks(story: Story) -> Iterator[None]:
         member.free_disk()
 
 
-@contextmanager
 def absent_archive(story: Story) -> Iterator[None]:
     story.cluster.bucket.is_away = True
     yield
     story.cluster.bucket.is_away = False
 
 
-@contextmanager
 def new_leader(story: Story) -> Iterator[None]:
     """The leader is killed once it has recorded a removal, or should have."""
     while story.status().get("state") != "pending" and time.monotonic() < story.due_at + 2:
@@ -144,7 +138,7 @@ def new_leader(story: Story) -> Iterator[None]:
     yield
 
 
-Fault = Callable[[Story], AbstractContextManager[None]]
+Fault = Callable[[Story], Iterator[None]]
 # Of a pair, the earlier one comes first.
 FAULTS: list[Fault] = [
     old_backup,
@@ -178,14 +172,13 @@ def play(run: Run, seed: int) -> None:
     with ExitStack() as faults:
         for fault in pair:
             run.report.note(f"the fault: {fault.__name__.replace('_', ' ')}")
-            faults.enter_context(fault(story))
+            faults.enter_context(contextmanager(fault)(story))
         story.hold(story.late)
         if causes := [CAUSES[fault] for fault in pair if fault in CAUSES]:
             story.check_ends_or_alerts("|".join(causes))
         else:
             story.check_ends()
     run.report.note("both are undone")
-    for member in cluster.members:
-        member.await_ready()
+    cluster.await_ready()
     story.check_ends()
     story.check_nothing_kept_is_lost()

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import base64
 import io
 import json
-import os
 import subprocess
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -15,7 +13,7 @@ from http.client import HTTPResponse
 from journeys.cluster import Cluster, Member
 from journeys.oracle import Row, Stream, rows_of, rows_of_loki
 from journeys.report import Failure, expect
-from journeys.web import BROKEN, CATEGORIZED, LOKI, Line, url
+from journeys.web import BROKEN, CATEGORIZED, LOKI, UPGRADE, Line, url
 
 TEXT, CLOSE = 1, 8
 # A tail is as patient as a client without a timeout: it is the member that has to end it.
@@ -23,9 +21,7 @@ FOR_EVER = 3_600
 
 
 def open_websocket(line: Line, query: str, start_ns: int) -> HTTPResponse:
-    upgrade = {"Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Version": "13"}
-    upgrade["Sec-WebSocket-Key"] = base64.b64encode(os.urandom(16)).decode()
-    return line.request(url(f"{LOKI}/tail", query=query, start=start_ns, limit=0), None, upgrade | CATEGORIZED)
+    return line.request(url(f"{LOKI}/tail", query=query, start=start_ns, limit=0), None, UPGRADE | CATEGORIZED)
 
 
 def websocket_messages(source: io.BufferedReader) -> Iterator[bytes]:

@@ -20,6 +20,8 @@ RECORDS = "/api/v1/records"
 LOKI = "/api/loki/api/v1"
 # With this, an entry of Loki's routes has its position and sender.
 CATEGORIZED = {"X-Loki-Response-Encoding-Flags": "categorize-labels"}
+UPGRADE = {"Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Version": "13"}
+UPGRADE["Sec-WebSocket-Key"] = "A" * 22 + "=="
 BROKEN = (OSError, HTTPException)
 
 

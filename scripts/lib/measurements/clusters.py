@@ -16,7 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from local_nodes import BIN, Node, leader_first, loadgen, new_nodes, wait_until
+from local_nodes import BIN, Node, bytes_in, leader_first, loadgen, new_nodes, wait_until
 from rounds import spread
 
 from measurements.comparing import RATE, Figures, Settings, chosen, compare, judge, judge_rate, rate
@@ -83,9 +83,6 @@ def join(rounds: int = 7) -> None:
     # Without an archive, every segment comes from the leader.
     settings: Settings = {"storage.tiering.enable_auto_archival": False}
 
-    def fetched_mib() -> int:
-        return sum(file.stat().st_size for file in joiner.data.glob("segments/*.seg")) >> 20
-
     def measure(state: signal.Signals) -> Figures:
         joiner.process.send_signal(state)
         return rate("put", "--connections", 64, "--url", leader.url, "--warmup", 0.1, "--duration", 1)
@@ -103,9 +100,9 @@ def join(rounds: int = 7) -> None:
         )
         launcher, env = ["taskset", "-c", str(second_cpu)], {"PATH": os.environ["PATH"]}
         joiner.start(stack, [], settings, env, ["--peers", leader.address], launcher=launcher)
-        wait_until("the new node fetches segments", lambda: fetched_mib() > 1)
+        wait_until("the new node fetches segments", lambda: bytes_in(joiner.data, "segments/*.seg") >> 20 > 1)
         judge_rate("joining", compare({"alone": signal.SIGSTOP, "joining": signal.SIGCONT}, rounds, measure), 0.9)
-        print(f"the new node has fetched {fetched_mib()} MiB")
+        print(f"the new node has fetched {bytes_in(joiner.data, 'segments/*.seg') >> 20} MiB")
 
 
 def median_ms(node: Node, *load: object) -> float:

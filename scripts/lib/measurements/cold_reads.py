@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 
 from cold_ledger import TIERED, Ledger, key_lines, lines_of, wait_long
-from local_nodes import BIN, SAMPLE, free_port, relay_to
+from local_nodes import BIN, SAMPLE, free_port, relay_to, spawn
 
 from measurements.comparing import judge
 
@@ -32,7 +32,7 @@ def start_seaweed(stack: ExitStack) -> int:
         -s3 -s3.ip.bind 127.0.0.1 -s3.port.iceberg 0 -s3.localSocket {place}/s3.sock""".split()
     command += [f"{flag}={port}" for flag, port in ports.items()]
     env = ACCOUNT | {"PATH": os.environ["PATH"]}
-    stack.callback(stack.enter_context(subprocess.Popen(command, env=env, stderr=subprocess.DEVNULL)).kill)
+    spawn(stack, command, env=env, stderr=subprocess.DEVNULL)
     create = ["curl", "-sf", "-X", "PUT", "--aws-sigv4", "aws:amz:us-east-1:s3", "-u", ":".join(ACCOUNT.values())]
     create += ["-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", f"http://127.0.0.1:{ports['-s3.port']}/ledger"]
     wait_long("SeaweedFS makes a bucket", lambda: subprocess.run(create, env=env, check=False).returncode == 0)

@@ -73,7 +73,7 @@ def questions(node: AskedNode, scanned: AskedNode, events: Events) -> dict[str, 
         return 0 < total(node.series(query, time=events.end_ns(), **DASHBOARD)) <= events.count
 
     def exports_all() -> bool:
-        return node.export_csv(BIN / "scribe", STREAM, CSV_COLUMNS).count(b"\n") == events.count + 1
+        return node.export_csv(STREAM, CSV_COLUMNS).count(b"\n") == events.count + 1
 
     by_verb = f"sum by (verb) (count_over_time({SELECTOR} | json [1h]))"
     tops = {column: dashboard_top(column, events) for column in COLUMNS}

@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-import base64
 import contextlib
 import json
 import statistics
 import struct
-import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
+from journeys.flood_cases import b64
+from journeys.report import same
 from local_nodes import Connection, Node, running, scribe
 
 from measurements.comparing import judge
@@ -31,15 +31,6 @@ def _key(number: int) -> bytes:
     return b"q/%09d" % number
 
 
-def _b64(key: bytes) -> str:
-    return base64.b64encode(key).decode()
-
-
-def _expect(seen: object, expected: object) -> None:
-    if seen != expected:
-        sys.exit(f"wrong answer: {seen!r} instead of {expected!r}")
-
-
 class _Node:
     """One connection to a node whose live keys are `live`."""
 
@@ -50,11 +41,8 @@ class _Node:
 
     def call(self, path: str, body: bytes | None = None, kind: str = "application/json") -> dict[str, Any]:
         began = time.perf_counter()
-        status, text = self.connection.call("GET" if body is None else "POST", path, body, Content_Type=kind)
+        answer: dict[str, Any] = self.connection.json("GET" if body is None else "POST", path, body, kind)
         self.ms += (time.perf_counter() - began) * 1000
-        if status >= 300:
-            sys.exit(f"{path}: {status} {text!r}")
-        answer: dict[str, Any] = json.loads(text)
         return answer
 
     def write(self, op: int, numbers: Sequence[int]) -> None:
@@ -66,22 +54,22 @@ class _Node:
         self.ms = ms
 
     def etcd(self, method: str, **fields: object) -> dict[str, Any]:
-        request = {"key": _b64(b"q/"), "range_end": _b64(b"q0"), **fields}
+        request = {"key": b64(b"q/"), "range_end": b64(b"q0"), **fields}
         return self.call(f"/v3/kv/{method}", json.dumps(request).encode())
 
     def first_key(self) -> None:
-        _expect(self.etcd("range", limit=1)["kvs"][0]["key"], _b64(_key(self.live[0])))
+        same(self.etcd("range", limit=1)["kvs"][0]["key"], b64(_key(self.live[0])))
 
     def count(self) -> None:
-        _expect(int(self.etcd("range", count_only=True)["count"]), LIVE)
+        same(int(self.etcd("range", count_only=True)["count"]), LIVE)
 
     def pinned_page(self) -> None:
         """The page behind the first key, after a key of it was deleted."""
-        revision = self.etcd("range", key=_b64(b"other"), range_end="")["header"]["revision"]
+        revision = self.etcd("range", key=b64(b"other"), range_end="")["header"]["revision"]
         self.write(DELETE, self.live[2:3])
         self.ms = 0
-        page = self.etcd("range", key=_b64(_key(self.live[0]) + b"\0"), limit=5, revision=revision)
-        _expect([kv["key"] for kv in page["kvs"]], [_b64(_key(number)) for number in self.live[1:6]])
+        page = self.etcd("range", key=b64(_key(self.live[0]) + b"\0"), limit=5, revision=revision)
+        same([kv["key"] for kv in page["kvs"]], [b64(_key(number)) for number in self.live[1:6]])
         self.write(PUT, self.live[2:3])
 
     def http_list(self) -> None:
@@ -90,10 +78,10 @@ class _Node:
         while page["next_cursor"]:
             page = self.call(f"/api/v1/kv?prefix=q/&cursor={page['next_cursor']}")
             items += page["items"]
-        _expect([item["key"].encode() for item in items], [_key(number) for number in self.live])
+        same([item["key"].encode() for item in items], [_key(number) for number in self.live])
 
     def range_delete(self) -> None:
-        _expect(int(self.etcd("deleterange")["deleted"]), LIVE)
+        same(int(self.etcd("deleterange")["deleted"]), LIVE)
         self.write(PUT, self.live)
 
     def queue(self) -> None:
@@ -122,7 +110,7 @@ def _running(server: Node, live: list[int]) -> Iterator[_Node]:
     with running(server, {"storage.segment_size": "128MiB"}) as connection:
         node = _Node(connection, live)
         # The first timed read shall not pay for the connection.
-        node.etcd("range", key=_b64(b"other"), range_end="")
+        node.etcd("range", key=b64(b"other"), range_end="")
         yield node
         node.connection.close()
         server.stop()

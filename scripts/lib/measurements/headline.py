@@ -36,7 +36,7 @@ COSTS = {
 def peers(flags: str) -> Any:
     with tempfile.NamedTemporaryFile() as file:
         command = [sys.executable, f"{ROOT}/scripts/peers", *flags.split(), "--json", file.name]
-        if code := subprocess.call(command, env=os.environ | {"BIN": str(BIN)}):
+        if code := subprocess.call(command):
             sys.exit(code)
         return json.load(file)
 

@@ -17,6 +17,7 @@ from functools import partial
 from pathlib import Path
 
 from key_proof_nodes import ON, Member, proof_path
+from local_nodes import bytes_in
 
 from measurements.comparing import TEMPORARY, Figures, compare, judge, judge_rate, rate
 
@@ -74,8 +75,7 @@ def measure(parent: Path, records: int, is_on: bool) -> Figures:
             present = [json.loads(node.get(f"/api/v1/records/{seq}"))["key"].encode() for seq in seqs]
             figures |= proofs(node, "absent", [b"absent/%d" % number for number in range(PROOFS)])
             figures |= proofs(node, "present", present)
-            on_disk = sum(file.stat().st_size for file in (node.data / "keymap").glob("*"))
-            figures["bytes a record in keymap/"] = on_disk / records
+            figures["bytes a record in keymap/"] = bytes_in(node.data, "keymap/*") / records
     os.sync()
     return figures
 

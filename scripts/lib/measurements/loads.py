@@ -14,7 +14,19 @@ from functools import partial
 from pathlib import Path
 
 from cold_ledger import Ledger, new_ledger, wait_long
-from local_nodes import BIN, SAMPLE, Node, cpu_seconds, loadgen, node_program, old_programs, running, scribe, wait_until
+from local_nodes import (
+    BIN,
+    SAMPLE,
+    Node,
+    bytes_in,
+    cpu_seconds,
+    loadgen,
+    node_program,
+    old_programs,
+    running,
+    scribe,
+    wait_until,
+)
 from processors import with_processors
 from rounds import spread
 from slow_disk import SlowDisk
@@ -138,7 +150,7 @@ def cost_of_settings(events: Path, count: int, rounds: int) -> None:
             return {
                 "CPU µs an event": cpu_us(node, count, partial(load_events, node, events, count, "--storage")),
                 "peak MiB": node.peak_mib(),
-                "segment bytes": sum(path.stat().st_size for path in node.data.glob("segments/*.seg")),
+                "segment bytes": bytes_in(node.data, "segments/*.seg"),
             }
 
     compare(ENVIRONMENTS, rounds, measure)

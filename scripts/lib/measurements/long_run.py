@@ -9,12 +9,12 @@ import shutil
 import sys
 import tempfile
 import time
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from pathlib import Path
 
 from cold_ledger import TIERED, Ledger
 from journeys.events import rfc3339
-from local_nodes import kernel_figure
+from local_nodes import bytes_in, kernel_figure
 
 from measurements.comparing import TEMPORARY, judge, load_events
 
@@ -92,12 +92,3 @@ def long_run(parent: Path = TEMPORARY, *, count: int = 1_000_000_000, minutes: i
         node.scribe("export", "--stream", "long", "--until", 1, "--evidence", bundle := node.dir / "evidence")
         node.scribe("verify", bundle, "--key", key, "--stream", "long", "--since", 0, "--until", 1)
         judge(json.dumps(OLDEST) in (bundle / "records.ndjson").read_text(), "the oldest record is proven")
-
-
-def bytes_in(folder: Path, pattern: str) -> int:
-    total = 0
-    for file in folder.glob(pattern):
-        # Files leave meanwhile.
-        with suppress(FileNotFoundError):
-            total += file.stat().st_size * file.is_file()
-    return total

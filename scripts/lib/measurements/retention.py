@@ -18,7 +18,7 @@ from statistics import mean
 
 from cold_ledger import TIERED, lines_of
 from journeys.promises import with_notice
-from local_nodes import SAMPLE, Connection, Node, background, cpu_seconds, running, wait_until
+from local_nodes import SAMPLE, Connection, Node, background, bytes_in, cpu_seconds, running, wait_until
 
 from measurements.comparing import Figures, compare, judge, load_events, running_copy
 
@@ -45,8 +45,7 @@ def new_node() -> Iterator[tuple[Node, Connection]]:
 def prepare(node: Node, connection: Connection, stream: str = "logs") -> None:
     """Make the stream's events old enough, with a digest, sealed and archived."""
     connection.json("POST", f"/api/v1/proofs/streams/{stream}", b"{}")
-    sealed = connection.json("POST", "/api/v1/seal", b"{}")["sealed"]
-    wait_until("all is archived", lambda: node.status()["records"]["archived"] >= sealed, DONE_SECS)
+    node.archive_all(DONE_SECS)
     time.sleep(1)
 
 
@@ -78,10 +77,9 @@ def cost_of_mix(events: Path, mix: str, count: int) -> None:
             if kept_every and sent % kept_every == 0:
                 connection.json("POST", "/api/v1/events/audit", next(lines))
         prepare(node, connection)
-        files = node.data / "segments"
-        stored, cpu = sum(path.stat().st_size for path in files.glob("*.seg")), cpu_seconds(node)
+        stored, cpu = bytes_in(node.data, "segments/*.seg"), cpu_seconds(node)
         expire(connection)
-        left, cpu = sum(path.stat().st_size for path in files.glob("*.seg")), cpu_seconds(node) - cpu
+        left, cpu = bytes_in(node.data, "segments/*.seg"), cpu_seconds(node) - cpu
     print(f"{mix:<32}{stored / count:8.2f}{left / count:8.2f}{cpu * 1e6 / count:8.2f}", flush=True)
 
 

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import itertools
 import json
-import subprocess
 import sys
 from contextlib import closing
 from functools import partial
 from pathlib import Path
 
 from asked_node import AskedNode
-from local_nodes import BIN, SAMPLE, Connection, Node, loadgen, new_nodes, old_programs
+from audit_events import events_in
+from local_nodes import SAMPLE, Connection, Node, loadgen, new_nodes, old_programs
 
 from measurements import count_costs, lane_costs
 from measurements.comparing import Figures, compare
@@ -81,7 +81,7 @@ def search_cpu(
     --long instead compares long counts and searches with OLD_BIN: their CPU time, and their speed from the disk and
     from a bucket 250 ms away. That needs two idle cores, and 24 copies are enough.
     """
-    lines = subprocess.check_output([BIN / "scribe-loadgen", "events", "--file", events, "--print"]).splitlines()
+    lines = events_in(events)
     if long:
         lane_costs.compare(lines, copies, rounds, old_programs())
         return

@@ -12,7 +12,6 @@ import sys
 import time
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any
 from urllib.parse import quote
 
 import cold_ledger
@@ -40,11 +39,8 @@ class Ledger(cold_ledger.Ledger):
         self.start(settings, self.programs)
         return time.monotonic() - began
 
-    def json(self, path: str, body: bytes | None = None, content_type: str = "application/json") -> Any:
-        return self.connection.json("GET" if body is None else "POST", path, body, content_type)
-
     def send(self, stream: str, lines: list[bytes]) -> None:
-        self.json(f"/api/v1/events/{stream}", b"\n".join(lines), "text/plain")
+        self.connection.json("POST", f"/api/v1/events/{stream}", b"\n".join(lines), "text/plain")
 
     def disk_bytes(self, *parts: str) -> int:
         files = (file for part in parts for file in (self.node.data / part).rglob("*"))
@@ -108,7 +104,7 @@ def event_start(*, rounds: int = 3) -> None:
         ledger = Ledger(stack, BIN, TIERED)
         for segments in range(1, 20_001):
             ledger.send(f"stream-{segments % 5}", [b"an event"] * 3)
-            ledger.json("/api/v1/seal", b"{}")
+            ledger.connection.json("POST", "/api/v1/seal", b"{}")
             if segments % 500 == 0 or segments == 20:
                 ledger.archive()
             if segments in (20, 20_000):
@@ -133,7 +129,7 @@ def event_start(*, rounds: int = 3) -> None:
             page = ledger.json(f"/api/v1/events?limit=1000&after={page['next']}")
         print(f"all {streams:,}: {time.monotonic() - began:.3f} s")
         began = time.monotonic()
-        keys = ledger.json("/v3/kv/range", b'{"key":"AA==","range_end":"AA==","count_only":true}')
+        keys = ledger.connection.json("POST", "/v3/kv/range", b'{"key":"AA==","range_end":"AA==","count_only":true}')
         print(f"counting {keys['count']} keys: {time.monotonic() - began:.3f} s")
 
 
@@ -171,7 +167,7 @@ def read_drawn(ledger: Ledger, draw: random.Random, streams: list[str], keys: li
         ranges.append(json.dumps({**request, "limit": 20, "revision": at + 1}).encode())
     said = [(path, *ledger.connection.call("GET", path)) for path in paths]
     times = re.compile(rb'"(\w*time\w*|cursor|next_cursor|detail)":("(\\.|[^"])*"|\d+)')
-    of_etcd = [ledger.json("/v3/kv/range", request) | {"header": None} for request in ranges]
+    of_etcd = [ledger.connection.json("POST", "/v3/kv/range", request) | {"header": None} for request in ranges]
     return [*((path, status, times.sub(b"", body)) for path, status, body in said), *of_etcd]
 
 

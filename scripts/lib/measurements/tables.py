@@ -15,7 +15,7 @@ from statistics import median
 from asked_node import AskedNode
 from audit_events import CSV_COLUMNS, SELECTOR, STREAM, copy_events
 from cold_ledger import lines_of, wait_long
-from local_nodes import BIN, SAMPLE, Connection, Node, loadgen, new_nodes, old_programs, output_of
+from local_nodes import BIN, SAMPLE, Connection, Node, bytes_in, loadgen, new_nodes, old_programs, output_of
 from rounds import in_turn
 
 from measurements.comparing import chosen, judge, judge_ratio
@@ -36,10 +36,6 @@ def count_by(name: str, selector: str = SELECTOR) -> Question:
 
 def search(query: str) -> Question:
     return lambda node: list(node.events(query))
-
-
-def export(node: AskedNode) -> object:
-    return node.export_csv(BIN / "scribe", STREAM, CSV_COLUMNS)
 
 
 def scattered_events(node: AskedNode) -> object:
@@ -90,7 +86,7 @@ SETS: dict[str, tuple[Callable[[list[bytes]], Iterator[Request]], float, float, 
             "a fragment in auditID": (search(IN_ID), 0.4),
             "a fragment anywhere": (search(f'{SELECTOR} |= "{FRAGMENT}"'), 0.75),
             "uncached events": (scattered_events, 1.35),
-            "an export": (export, 1.35),
+            "an export": (lambda node: node.export_csv(STREAM, CSV_COLUMNS), 1.35),
         },
     ),
     "pushes": (
@@ -116,11 +112,6 @@ def unconverted(node: AskedNode) -> int:
     return int(node.get("/metrics")["search"].get("unconverted_segments", 0))
 
 
-def is_idle(node: AskedNode) -> bool:
-    metrics = node.get("/metrics")
-    return not (metrics["archive"]["lag_segments"] or metrics["search"]["unfiltered_segments"] or unconverted(node))
-
-
 def fill(node: Node, requests: list[Request]) -> dict[str, float]:
     """Send and seal the events, and wait until the node is idle. Returns what that has cost."""
     asked = AskedNode(node.url, node.process.pid)
@@ -129,17 +120,15 @@ def fill(node: Node, requests: list[Request]) -> dict[str, float]:
         for path, body in requests:
             connection.json("POST", path, body, "application/json" if path.endswith("push") else "text/plain")
         answered = asked.cpu_seconds()
-        connection.json("POST", "/api/v1/seal", b"{}")
-    wait_long("the node is idle", lambda: is_idle(asked))
 
-    def kib(*patterns: str) -> float:
-        return sum(file.stat().st_size for pattern in patterns for file in node.data.glob(pattern)) / 1024
+    node.archive_all()
+    asked.wait_for_filters()
 
     return {
         "CPU ms during the load": (answered - began) * 1000,
         "CPU ms until idle": (asked.cpu_seconds() - began) * 1000,
-        "KiB of segments and filters": kib("segments/*.seg", "search/*"),
-        "KiB in the archive": kib("archive/*/segments/*"),
+        "KiB of segments and filters": bytes_in(node.data, "segments/*.seg", "search/*") / 1024,
+        "KiB in the archive": bytes_in(node.data, "archive/*/segments/*") / 1024,
     }
 
 
@@ -207,7 +196,9 @@ def tables_upgrade(events: int = 2_000_000) -> None:
             start(node, old_programs())
         wait_long("all members serve", lambda: all(node.serves() for node in nodes))
         loadgen("events", "--shape=audit", "--stream", STREAM, "--count", events, "--lasting", "--url", nodes[0].url)
-        wait_long("all is archived", lambda: all(map(is_idle, asked())))
+        nodes[0].archive_all()
+        for each in asked():
+            each.wait_for_filters()
         before = [ask(asked()[0]) for ask in questions]
         judge(all(before), "each question has an answer before the upgrade")
         for node in nodes:

@@ -54,4 +54,4 @@ def retry_keys(run: Run) -> None:
     report.check(asked <= ledger.segments / 4, "a new member takes the leader's stubs", f"it asked for {asked} objects")
     check_retry(member, "at a new member")
     ledger.find(ledger.some_id(), member)
-    ledger.cluster.scribe(ledger.cluster.admin, [member], "verify", member.disk / "data", exits=0)
+    member.scribe("verify", member.disk / "data", exits=0)

@@ -3,18 +3,17 @@
 from __future__ import annotations
 
 import itertools
-import json
 import random
 import subprocess
 from functools import partial
 
 from cold_ledger import key_lines
-from local_nodes import BIN, Node
+from local_nodes import BIN, Node, spawn
 
 from journeys.cluster import Cluster, Member, Run
 from journeys.crew import Crew
 from journeys.events import draw_events
-from journeys.oracle import Stream, rows_of
+from journeys.oracle import Stream
 from journeys.protocols import PROTOCOLS
 from journeys.report import expect, wait_for
 from journeys.senders import store
@@ -43,8 +42,7 @@ def survive_faults(run: Run) -> None:
     def check(when: str) -> None:
         for member in cluster.members:
             for stream in streams:
-                done = cluster.scribe(stream.key, [member], "export", "--stream", stream.name, exits=0)
-                stream.check_rows(rows_of(map(json.loads, done.stdout.splitlines())), stream.acknowledged)
+                stream.check_export(member)
         run.report.note(f"every member has all {sum(len(stream.events) for stream in streams):,} events {when}", "ok")
 
     leader, follower, _ = cluster.by_role()
@@ -52,13 +50,9 @@ def survive_faults(run: Run) -> None:
     check("that a follower took")
     follower.fill_disk()
     load(leader)
-    for member in cluster.members:
-        member.kill()
+    cluster.kill()
     follower.free_disk()
-    for member in cluster.members:
-        member.start(cluster.members)
-    for member in cluster.members:
-        member.await_ready()
+    cluster.start(cluster.members)
     load(follower)
     check("after a full disk and a kill of all")
     cluster.check_digests(streams[0].name)
@@ -71,8 +65,7 @@ def killed_load(run: Run) -> None:
     program, flags = str(BIN / "scribe-loadgen"), [str(file), "--url", node.url, "--in-order"]
     node.start(run.stack, [])
     node.wait_ready()
-    load = run.stack.enter_context(subprocess.Popen([program, "load", *flags]))
-    run.stack.callback(load.kill)
+    load = spawn(run.stack, [program, "load", *flags])
     wait_for(run.bounds.heal, "the load has begun", lambda: node.status()["records"]["applied"])
     node.kill()
     expect(load.poll() is None, "that the load still runs at the kill", "its end")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from alert_nodes import Node, Site, build_shim
+from alert_nodes import Node, Site
 
 from journeys.cluster import Run
 
@@ -25,7 +25,6 @@ def check_offset(run: Run, node: Node, gauge: str, secs: int, advice: str) -> No
 
 
 def alone(run: Run) -> None:
-    build_shim(run.home)
     for clock, gauge, secs in [("+8h", "ahead", 8 * 3_600), ("+365d", "offset", 365 * DAY_SECS)]:
         node = Site(run.stack, run.home / gauge).single()
         node.restart(clock)
@@ -48,7 +47,6 @@ def alone(run: Run) -> None:
 
 def one_of_three(run: Run, clock: str) -> None:
     """Node 1 has the wrong clock from the founding on."""
-    build_shim(run.home)
     wrong, second, third = nodes = Site(run.stack, run.home / "site").plan(3)
     for node in nodes:
         node.launch(clock if node is wrong else "")

@@ -59,11 +59,7 @@ class ColdLedger:
         store(self.node, self.stream, self.events(1))
         self.cluster.seal()
 
-        def archive() -> dict[str, int]:
-            return dict(self.node.status()["archive"])
-
-        patience = self.run.bounds.heal + self.segments / 10
-        wait_for(patience, "the segments are cold", lambda: archive()["cold_segments"] >= self.segments, archive)
+        self.cluster.await_cold(self.segments, self.segments / 10)
         self.await_quiet()
 
     def await_quiet(self) -> None:
@@ -118,5 +114,4 @@ class ColdLedger:
         stream.check_rows(rows_of(records), stream.acknowledged, lambda event: event.id == wanted)
 
     def export(self) -> None:
-        done = self.cluster.scribe(self.stream.key, [self.node], "export", "--stream", self.stream.name, exits=0)
-        self.stream.check_rows(rows_of(map(json.loads, done.stdout.splitlines())), self.stream.acknowledged)
+        self.stream.check_export(self.node)

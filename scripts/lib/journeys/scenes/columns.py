@@ -45,8 +45,7 @@ class Site(Promises):
         ]
         # A cold stream is scanned when its blocks are smaller than the segment's columns. An array adds no column.
         values = [json.dumps({**event, "traces": [self.draw.randbytes(150).hex()]}) for event in events]
-        stored = self.cluster.leader().door().call(f"/api/v1/events/{stream}", "\n".join(values).encode()).json()
-        self.batches.append(batch := Batch(stream, word, stored["first_seq"], values))
+        batch = self.store(stream, word, values)
         self.rows += [Row(batch, user, own_time) for user, own_time in drawn]
         return batch
 
@@ -65,7 +64,7 @@ class Site(Promises):
         for member in self.cluster.members:
             for stream in (PLAIN, WRAPPED, LOGS):
                 expected = f"{member} counts {stream} from columns, {state}"
-                wait_for(self.run.bounds.heal, expected, partial(come_from_columns, member, stream))
+                self.cluster.wait(expected, partial(come_from_columns, member, stream))
         self.report.note(f"all counts are right: {state}", "ok")
 
 

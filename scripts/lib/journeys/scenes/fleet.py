@@ -12,11 +12,13 @@ from contextlib import closing
 from functools import partial
 from typing import Any
 
-from journeys.cluster import PROGRAMS, Cluster, Member, Run
+from local_nodes import BIN
+
+from journeys.cluster import Cluster, Member, Run
 from journeys.crew import Crew
 from journeys.log_shippers import LogShippers
 from journeys.report import expect
-from journeys.scenes.slow import KIB, MIB, write
+from journeys.scenes.slow import KIB, MIB, check_served, write
 from journeys.shippers import TEXT, random_text
 from journeys.web import BROKEN, Answer
 
@@ -29,7 +31,7 @@ STALL_SECS = 30
 
 def start_loadgen(cluster: Cluster, name: str, members: Sequence[Member], words: str) -> subprocess.Popen[bytes]:
     urls = ",".join(f"https://{member.address}" for member in members)
-    command = [str(PROGRAMS / "scribe-loadgen"), *words.split(), "--json", f"--url={urls}", f"--cacert={cluster.ca}"]
+    command = [str(BIN / "scribe-loadgen"), *words.split(), "--json", f"--url={urls}", f"--cacert={cluster.ca}"]
     return cluster.spawn(name, command, cluster.admin, subprocess.PIPE)
 
 
@@ -44,7 +46,6 @@ def slow_leader(run: Run) -> None:
     slow = cluster.leader()
     assert slow.slow_disk
     shippers, crew = LogShippers(cluster), Crew(report)
-    run.stack.callback(crew.is_over.set)
     crew.repeat("the application", shippers.log_line, 0.02)
     words = f"events --fleet --rate {FLEET_REQUESTS_PER_SEC} --duration {FLEET_SECS} --verify"
     fleet = start_loadgen(cluster, "fleet", cluster.members, words)
@@ -62,8 +63,7 @@ def slow_leader(run: Run) -> None:
     time.sleep(max(0, began + KILL_SECS - time.monotonic()))
     (killed := cluster.leader()).kill()
     time.sleep(3)
-    killed.start([])
-    killed.await_ready()
+    killed.run()
     slow.slow_disk.limit(None)
     slow.await_ready()
     crew.finish()
@@ -96,13 +96,12 @@ def wrong_mtu(run: Run) -> None:
     time.sleep(2)
     # A follower is healthy itself, and says that its leader takes no writes.
     for member, code in ((leader, 1), (follower, 0)):
-        health = cluster.scribe(cluster.admin, [member], "health")
+        health = member.scribe("health")
         said = " ".join((health.stdout + health.stderr).split())
         is_right = health.returncode == code and "MTU" in said
         report.check(is_right, f"scribe health at {member} exits with {code}, and names the cause", said)
     cluster.network.widen(leader.id)
-    for member in cluster.members:
-        member.await_ready()
+    cluster.await_ready()
     report.within(run.bounds.heal, "writes go on", lambda: write(leader, b"afterwards").is_ok)
 
 
@@ -132,7 +131,6 @@ def slow_uploads(run: Run) -> None:
     statuses: list[int] = []
     writes: list[Answer] = []
     uploaders, sender = Crew(report), Crew(report)
-    run.stack.callback(sender.is_over.set)
     for number in range(40):
         uploaders.once(f"upload {number}", lambda: statuses.append(upload_slowly(node, body, 125_000)))
     for size in (100, MIB):
@@ -140,12 +138,7 @@ def slow_uploads(run: Run) -> None:
     uploaders.finish()
     sender.finish()
 
-    failed, slowest = [str(each) for each in writes if not each.is_ok], max(each.secs for each in writes)
-    report.check(
-        not failed and slowest < run.bounds.write,
-        f"quick senders are served within {run.bounds.write:g} s",
-        f"{len(failed)} of {len(writes)} failed, and the slowest took {slowest:.2f} s {''.join(failed[:1])}",
-    )
+    check_served(run, "quick senders are served", writes, run.bounds.write)
     seen = Counter(statuses)
     report.check(set(seen) <= {0, 200, 503} and seen[200] >= 8, "at least 8 uploads finish", dict(seen))
     stored = len(node.door().records(query=f'{{stream="uploads"}} |= "{body[:40].decode()}"'))

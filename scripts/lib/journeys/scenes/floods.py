@@ -14,7 +14,7 @@ from journeys.cluster import MEMORY_MIB, Run
 from journeys.flood import Flood, call_all, flooding
 from journeys.flood_cases import GRANTS, LARGE_KEYS, SMALL_KEY, TIERS, Case, all_cases, data_of, leadership
 from journeys.neighbour import Neighbour
-from journeys.report import expect, wait_for
+from journeys.report import expect
 from journeys.routes import bare_call, routes_of
 from journeys.web import url
 from journeys.wires import GRPC, Call, Caller
@@ -82,11 +82,8 @@ class Floods:
                 self.cluster.archive_all()
         self._store(leadership())
 
-        def archive() -> dict[str, int]:
-            return dict(self.node.status()["archive"])
-
         # The newest segment stays on the node.
-        wait_for(run.bounds.heal, "the first segment is cold", lambda: archive()["cold_segments"], archive)
+        self.cluster.await_cold(1)
         self.cluster.bucket.delay = 0.02
         self.cases = all_cases([self._position_of(key) for key in LARGE_KEYS], self._position_of(SMALL_KEY))
 
@@ -140,8 +137,7 @@ class Floods:
             # What one failure leaves behind must not fail the next floods.
             self.node.process.kill()
             self.node.process.wait()
-            self.node.start([])
-            self.node.await_ready()
+            self.node.run()
 
     def _await_height(self, wave: Wave, flood: Flood) -> list[str]:
         def is_at_height() -> bool:

@@ -51,7 +51,7 @@ class Story(Promises):
         """Store any bytes, and return the first position."""
         body = b"".join(struct.pack("<BBHI", 1, 0, 0, len(value)) + value for value in values)
         headers = {"Content-Type": "application/vnd.scribe.batch"}
-        first = int(self.cluster.leader().door().call(f"/api/v1/events/{stream}", body, headers).json()["first_seq"])
+        first = int(self.cluster.call(f"/api/v1/events/{stream}", body, headers).json()["first_seq"])
         for seq, value in enumerate(values, first):
             if stream not in (DEBUG, RIVALS) and b"chatter" not in value:
                 self.owed[seq] = Owed(stream, value, "ops", "expires" if stream == LOGS else "kept")
@@ -63,11 +63,11 @@ class Story(Promises):
     def strike(self, mishap: Mishap) -> None:
         self.receiver.mishaps.put(mishap)
         self.post(APP)
-        wait_for(self.run.bounds.heal, "the receiver gets a request", mishap.is_over.is_set)
+        self.cluster.wait("the receiver gets a request", mishap.is_over.is_set)
 
     def check_exit(self, code: int, when: str, says: str = "") -> None:
         process = self.forwarder.process
-        wait_for(self.run.bounds.heal, f"the forwarder exits {when}", lambda: process.poll() is not None)
+        self.cluster.wait(f"the forwarder exits {when}", lambda: process.poll() is not None)
         said = (self.run.home / "forward.log").read_text().strip().rpartition("\n")[2]
         self.report.check(
             process.returncode == code and says in said, f"exit code {code} {when}", (process.poll(), said)
@@ -100,8 +100,7 @@ def kills(story: Story) -> None:
     story.strike(Mishap(leader.kill, 200, is_stored=True))
     story.post(APP)
     story.check("the forwarder outlasts the leader")
-    leader.start(story.cluster.members)
-    leader.await_ready()
+    leader.run(story.cluster.members)
 
     before = len(lines)
     story.strike(Mishap(forwarder.process.terminate, 200, is_stored=True))
@@ -219,7 +218,7 @@ def catches_up(run: Run) -> None:
     for stream, count in backlogs.items():
         for _ in range(count // 1_000):
             body = "\n".join(itertools.islice(samples, 1_000)).encode()
-            cluster.leader().door().call(f"/api/v1/events/{stream}", body).json()
+            cluster.call(f"/api/v1/events/{stream}", body).json()
     cluster.archive_all()
 
     def forward(stream: str, *flags: str) -> subprocess.Popen[bytes]:

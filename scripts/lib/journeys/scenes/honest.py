@@ -52,7 +52,7 @@ class Honest:
         self._append("noise", [noise(draw, 5_000).text.encode() for _ in range(500)])
         self.ann.add_events()
         self.cluster.archive_all()
-        wait_for(run.bounds.heal, "the first segment is cold", lambda: self.node.status()["archive"]["cold_segments"])
+        self.cluster.await_cold(1)
 
     def _append(self, name: str, lines: Sequence[bytes]) -> None:
         answer = self.node.door().call(f"{EVENTS}/bob-{name}", b"\n".join(lines))
@@ -112,7 +112,7 @@ class Honest:
         wait_for(self.run.bounds.answer, f"the {name} have ended", lambda: self._in_flight() == 0, self._in_flight)
 
     def _back_up(self, name: str) -> None:
-        self.cluster.scribe(self.cluster.admin, [self.node], "backup", "--to", self.run.home / name, exits=0)
+        self.node.scribe("backup", "--to", self.run.home / name, exits=0)
 
     def _probe(self) -> None:
         status, _ = call_once(f"http://127.0.0.1:{self.monitor_port}", "/livez", None, self.run.bounds.answer)

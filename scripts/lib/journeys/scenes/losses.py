@@ -17,8 +17,8 @@ from journeys.events import draw_events, rfc3339
 from journeys.excuses import Excuses
 from journeys.oracle import Stream, Tenant, rows_of
 from journeys.readers import Reader, json_lines
-from journeys.report import expect, wait_for
-from journeys.scenes.scrub import ARCHIVE, check_exit, seal_and_archive, with_bucket
+from journeys.report import expect
+from journeys.scenes.scrub import check_exit, with_bucket
 from journeys.senders import store
 from journeys.web import LOKI, RECORDS, url
 
@@ -49,16 +49,12 @@ class Ledger:
                 for stream, count in [(self.intact, 0 if segment == 2 else 200), (self.hit, 600)]:
                     self.times.append((now_ms(), self.intact.acknowledged))
                     self.write(stream, count)
-            seal_and_archive(cluster)
-        wait_for(run.bounds.heal, "segments are cold", lambda: self.node.status()["archive"]["cold_segments"] >= 4)
+            cluster.archive_all()
+        cluster.await_cold(4)
 
     def write(self, stream: Stream, count: int) -> None:
         if count:
             store(self.node, stream, draw_events(self.run.samples, self.draw, count))
-
-    def start(self) -> None:
-        self.node.start([])
-        self.node.await_ready()
 
     def check_times(self) -> None:
         """Search and count the intact stream from and up to each time around the loss."""
@@ -100,7 +96,7 @@ def stay_local(run: Run) -> None:
     damage_object(bucket, flipped, len(bucket.objects[flipped].content) * 6 // 10)
     damage_object(bucket, gone, None)
     cluster.settings["ledger.digest_secs"] = 2
-    ledger.start()
+    node.run()
     damage.await_passes(cluster, 2)
     run.report.check(integrity(node)["archive"]["damaged"] == 2, "both are alerted", integrity(node)["summary"])
     later = now_ms(), ledger.hit.acknowledged
@@ -116,23 +112,25 @@ def stay_local(run: Run) -> None:
     ledger.check_evidence(ledger.hit, later, "--witness", cluster.witness)
 
     run.report.note("the object comes back, two entries and the node are lost, and the ledger is restored")
-    seal_and_archive(cluster)
+    cluster.archive_all()
     node.kill()
     bucket.objects[gone] = whole
     damage_object(bucket, name_in(bucket, "manifest", 0), None)
     damage_object(bucket, name_in(bucket, "manifest", 3), 100)
     shutil.rmtree(node.disk / "data")
-    done = with_bucket(cluster, "restore", "--from", ARCHIVE, "--data-dir", node.disk / "data", "--skip-damaged")
+    done = with_bucket(
+        cluster, "restore", "--from", cluster.archive, "--data-dir", node.disk / "data", "--skip-damaged"
+    )
     check_exit(cluster, done, 3, "was reconstructed from the archived segment", "restore --skip-damaged")
     # The witness does not know the new epoch.
     cluster.settings["ledger.witnesses"] = []
-    ledger.start()
+    node.run()
     ledger.write(ledger.intact, 5)
     cluster.keys_file.write_bytes(node.door().call("/api/v1/keys").body)
     ledger.check_times()
     ledger.check_loss_is_named()
     ledger.check_evidence(ledger.intact, ledger.times[9])
-    seal_and_archive(cluster)
+    cluster.archive_all()
 
 
 def idle_streams(run: Run) -> None:

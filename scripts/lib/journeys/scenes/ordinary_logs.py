@@ -101,14 +101,12 @@ class Site(Promises):
         drawn = [(FIRST_SECOND + second, "ann") for second in (DAY_SECS - 1, DAY_SECS, 2 * DAY_SECS)]
         drawn += [(self.draw.choice(seconds), self.draw.choice(USERS)) for _ in range(count)]
         values = [FORMS[stream].write(second, user, word) for second, user in drawn]
-        door, body = self.cluster.leader().door(), "\n".join(values).encode()
-        stored = door.call(f"/api/v1/events/{stream}", body, {"Content-Type": "text/plain"}).json()
-        self.batches.append(batch := Batch(stream, word, stored["first_seq"], values))
+        batch = self.store(stream, word, values, {"Content-Type": "text/plain"})
         self.matches[batch] = sum(user == "ann" and (at - FIRST_SECOND) // DAY_SECS == 1 for at, user in drawn)
         return batch
 
     def ask(self, member: Member, *arguments: str) -> tuple[str, str]:
-        done = self.cluster.scribe(self.cluster.admin, [member], *arguments, *THAT_DAY, exits=0)
+        done = member.scribe(*arguments, *THAT_DAY, exits=0)
         return done.stdout, done.stderr
 
     def check_answers(self, state: str) -> None:

@@ -104,8 +104,7 @@ def slow_to_parse(run: Run) -> None:
     for what, answer in answers.items():
         is_right = answer.status == 400 and b"regular expression" in answer.body and answer.secs < run.bounds.refusal
         run.report.check(is_right, f"{what} gets 400 within {run.bounds.refusal:g} s", answer)
-    greed = Greed(run.report, [scene.node], bob, [*calls.values()] * 4)
-    run.stack.callback(greed.leave)
+    greed = Greed([scene.node], bob, [*calls.values()] * 4)
     with scene.ann_is_served("8 such callers"):
         time.sleep(2)
     greed.leave()
@@ -148,25 +147,21 @@ def slow_to_match(run: Run) -> None:
     store_noise(scene.node, stream, 2_000)
     download = url(RECORDS, query=f"{stream.selector} {SLOW_PATTERN}", format="ndjson")
 
-    greed = Greed(report, [scene.node], stream, costly_calls(stream) * 2)
-    run.stack.callback(greed.leave)
+    greed = Greed([scene.node], stream, costly_calls(stream) * 2)
     with scene.ann_is_served("24 costly searches"):
         scene.expect_busy(8)
         scene.cluster.check_digests(scene.ann.name)
     report.check(not greed.statuses[400], "the limits allow these searches", f"the statuses {dict(greed.statuses)}")
     scene.check_stops(greed.leave(), "their callers have left")
 
-    greed = Greed(report, [scene.node], stream, [download])
-    run.stack.callback(greed.leave)
+    greed = Greed([scene.node], stream, [download])
     scene.expect_busy(7)
     scene.check_stops(greed.leave(), "the caller of a download without a match has left")
 
     scene.check_names_the_event("a slow pattern on 4 MB", noise(scene.draw, 4_000_000), SLOW_PATTERN, "large")
 
-    greed = Greed(report, [scene.node], stream, costly_calls(stream)[:4])
-    run.stack.callback(greed.leave)
+    greed = Greed([scene.node], stream, costly_calls(stream)[:4])
     scene.expect_busy(2)
-    revoked = scene.cluster.scribe(scene.cluster.admin, [scene.node], "access", "revoke", "bob")
-    expect(revoked.returncode == 0, "that bob's key is revoked", revoked.stderr)
+    scene.node.scribe("access", "revoke", "bob", exits=0)
     scene.check_stops(time.monotonic(), "their key is revoked")
     scene.cluster.check_memory()

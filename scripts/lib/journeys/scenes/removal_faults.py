@@ -7,7 +7,7 @@ import time
 
 from journeys.cluster import ARCHIVE_DIR, Cluster, Member, Run
 from journeys.promises import Promises, has, with_notice
-from journeys.report import expect, wait_for
+from journeys.report import expect
 from journeys.seeded_removals import AWAY, COLD, DAMAGED, DISK_MIB, FULL_MIB, SMALL_DISK, flipped_bit
 
 # Long enough to act within it on a loaded machine.
@@ -102,7 +102,7 @@ def full_disk(run: Run) -> None:
     site.send(LOGS)
     site.expire(LOGS)
     site.fill_disks(FULL_MIB)
-    held = cluster.scribe(cluster.admin, [node], "retention", "hold", "case-17", KEPT, "--reason", "lawsuit")
+    held = node.scribe("retention", "hold", "case-17", KEPT, "--reason", "lawsuit")
     run.report.check(held.returncode == 0, "a hold is taken", held.stderr or "it is")
     site.check_ends()
     run.report.note(f"the node takes writes again after {node.await_ready():.1f} s", "ok")
@@ -135,8 +135,7 @@ def start_ahead(run: Run) -> None:
     for days_ahead in (40, 0):
         node.kill()
         node.clock.set(days_ahead)
-        node.start([])
-        wait_for(run.bounds.heal, "the node is ready", node.is_ready, node.readiness)
+        node.run()
         site.send(KEPT)
     site.send(LOGS).is_kept = False
     cluster.archive_all()
@@ -155,7 +154,7 @@ def hold_on_part(run: Run) -> None:
     site.scribe("erase", free.first, held.first, "--reason", "leak")
     restart(is_on=False)
     # The first hold has to be accepted while retention is off.
-    done = cluster.scribe(cluster.admin, [node], "retention", "hold", "case-17", HELD, "--reason", "lawsuit", exits=0)
+    done = node.scribe("retention", "hold", "case-17", HELD, "--reason", "lawsuit", exits=0)
     run.report.check(f"delays erasures in {KEPT}" in done.stderr, "the hold names what it delays", done.stderr)
     restart(is_on=True)
     filed = json.loads(site.scribe("--format=json", "erase", "--query", free.word, "--yes", "--reason", "leak"))

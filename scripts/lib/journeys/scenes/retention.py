@@ -73,7 +73,7 @@ def remove_and_prove(run: Run) -> None:
     site, backup = Site(run, "1B"), run.home / "backup"
     cluster, (secret, expiring, label) = site.cluster, (new_id(site.draw) for _ in range(3))
     push = json.dumps({"streams": [{"stream": {"app": label}, "values": [["1", expiring]]}]}).encode()
-    cluster.leader().door().call(f"/api/v1/events/{LOGS}/loki/api/v1/push", push, {"Content-Type": "application/json"})
+    cluster.call(f"/api/v1/events/{LOGS}/loki/api/v1/push", push, {"Content-Type": "application/json"})
     for _ in range(3):
         site.send(LOGS, expiring, 1, padding=20_000)
         site.send(KEPT, "kept", 5)
@@ -86,9 +86,9 @@ def remove_and_prove(run: Run) -> None:
     erased = site.send(KEPT, secret, 1, PACKED_PADDING)
     site.check_in_logs(expiring)
     site.check_in_logs(secret)
-    value = cluster.leader().door().call(url(RECORDS, from_=erased, limit=1)).json()["records"][0]["value"]
+    value = cluster.call(url(RECORDS, from_=erased, limit=1)).json()["records"][0]["value"]
     site.scribe("put", "password", secret)
-    old = cluster.leader().door().call("/api/v1/kv/password/history").json()["versions"][0]["seq"]
+    old = cluster.call("/api/v1/kv/password/history").json()["versions"][0]["seq"]
     expect("current value" in site.scribe("erase", old, "--reason", "leak", exits=1), "a current value stays", old)
     site.scribe("put", "password", "new")
     site.scribe("backup", "--to", backup)
@@ -194,7 +194,7 @@ def kill_at_each_step(run: Run) -> None:
             return sum(f"segments/{segment:020}" in name for name in bucket.objects)
 
     def has_edition(segment: int) -> bool:
-        rows = cluster.leader().door().call(url("/api/v1/segments", from_=segment, limit=1))
+        rows = cluster.call(url("/api/v1/segments", from_=segment, limit=1))
         return rows.is_ok and rows.json()[0]["edition"] > 0
 
     steps: dict[str, Callable[[int], bool]] = {
@@ -211,9 +211,7 @@ def kill_at_each_step(run: Run) -> None:
         site.check_in_logs(secret)
         site.send(LOGS, secret, 300)
         cluster.seal()
-        segment = next(
-            row["id"] for row in cluster.leader().door().call("/api/v1/segments").json() if seq < row["end_seq"]
-        )
+        segment = next(row["id"] for row in cluster.call("/api/v1/segments").json() if seq < row["end_seq"])
         site.scribe("erase", seq, "--reason", "leak")
         site.wait(f"{step} is reached", partial(is_reached, segment))
         victims = cluster.members if number % 2 else [cluster.leader()]

@@ -13,19 +13,7 @@ from journeys.cluster import Cluster, Run
 from journeys.damage import damage_file, damage_object, integrity, name_in
 from journeys.events import draw_events
 from journeys.oracle import Stream
-from journeys.report import wait_for
 from journeys.senders import store
-
-ARCHIVE = "s3://ledger"
-
-
-def seal_and_archive(cluster: Cluster) -> None:
-    sealed = cluster.seal()
-
-    def is_archived() -> bool:
-        return all(member.status()["records"]["archived"] >= sealed for member in cluster.members)
-
-    wait_for(cluster.run.bounds.heal, "all is archived", is_archived)
 
 
 def with_bucket(cluster: Cluster, *arguments: object) -> subprocess.CompletedProcess[str]:
@@ -47,7 +35,7 @@ def filled(run: Run, members: int) -> Cluster:
     stream = Stream("ann-audit", cluster.create_key("ann"))
     for _ in range(6):
         store(cluster.leader(), stream, draw_events(run.samples, draw, 1_000))
-        seal_and_archive(cluster)
+        cluster.archive_all(at_all_members=True)
     return cluster
 
 
@@ -56,7 +44,7 @@ def finds_and_repairs(run: Run) -> None:
     bucket, (one, two, three) = cluster.bucket, cluster.members
 
     def verify_all() -> subprocess.CompletedProcess[str]:
-        return cluster.scribe(cluster.admin, [one], "verify", "--all", "--state", run.home / "state.json")
+        return one.scribe("verify", "--all", "--state", run.home / "state.json")
 
     damage.await_passes(cluster, 1)
     damage.check_no_false_alarm(cluster)
@@ -81,12 +69,11 @@ def finds_and_repairs(run: Run) -> None:
         member.resume()
     damage.await_passes(cluster, 2)
     one.kill()
-    one.start(cluster.members)
-    one.await_ready()
+    one.run(cluster.members)
     for member in cluster.members:
         is_alerted = b"scribe_storage_damaged_segments 1" in member.door().call("/metrics/prometheus").body
         run.report.check(is_alerted, f"without a good copy, {member} alerts", integrity(member)["summary"])
-    check_exit(cluster, cluster.scribe(cluster.admin, [one], "health"), 0, "damaged and not repaired", "health")
+    check_exit(cluster, one.scribe("health"), 0, "damaged and not repaired", "health")
     check_exit(cluster, verify_all(), 1, "is damaged", "verify --all")
     bucket.objects[name] = whole
     damage.check_repairs(cluster, everywhere)
@@ -95,7 +82,7 @@ def finds_and_repairs(run: Run) -> None:
 def cannot_tell(run: Run) -> None:
     cluster = filled(run, 1)
     bucket, node, draw = cluster.bucket, cluster.members[0], random.Random(0)
-    hidden, verify = name_in(bucket, "segments", 2), ["verify", "--archive", ARCHIVE]
+    hidden, verify = name_in(bucket, "segments", 2), ["verify", "--archive", cluster.archive]
 
     def answer_with(reply: Reply, times: int = 1_000_000) -> None:
         replies = itertools.repeat(reply, times)
@@ -120,5 +107,7 @@ def cannot_tell(run: Run) -> None:
     bucket.refuse = lambda _: error(503, "SlowDown") if draw.random() < 0.2 else None
     check_exit(cluster, with_bucket(cluster, *verify), 0, "verified", "with 20 % of SlowDown, verify --archive")
     answer_with(error(404, "NoSuchKey"), 3)
-    done = with_bucket(cluster, "restore", "--from", ARCHIVE, "--data-dir", run.home / "restored", "--skip-damaged")
+    done = with_bucket(
+        cluster, "restore", "--from", cluster.archive, "--data-dir", run.home / "restored", "--skip-damaged"
+    )
     check_exit(cluster, done, 0, "restored into", "after three 404s, restore --skip-damaged")

@@ -36,6 +36,12 @@ def write_backlog(leader: Member, mebibytes: int, text_of: Callable[[int], bytes
     return max(int(write(leader, text_of(MIB)).json()["last_seq"]) for _ in range(mebibytes))
 
 
+def check_served(run: Run, what: str, writes: list[Answer], secs: float) -> None:
+    failed, slowest = [str(each) for each in writes if not each.is_ok], max(each.secs for each in writes)
+    seen = f"{len(failed)} of {len(writes)} failed, and the slowest took {slowest:.2f} s {''.join(failed[:1])}"
+    run.report.check(not failed and slowest < secs, f"{what} within {secs:g} s", seen)
+
+
 def has_applied(member: Member, seq: int) -> bool:
     return bool(member.status().get("records", {}).get("applied", 0) > seq)
 
@@ -120,7 +126,6 @@ def ready_means_answering(run: Run) -> None:
     last = write_backlog(leader, 48, partial(random_text, random.Random(0)))
     writes: list[Answer] = []
     writer = Crew(report)
-    run.stack.callback(writer.is_over.set)
     writer.repeat("the writer", lambda: writes.append(write(leader, b"meanwhile")), 0.2)
 
     check_not_ready(cluster, slow)
@@ -132,12 +137,7 @@ def ready_means_answering(run: Run) -> None:
     check_refused(run, f"the removal of the sound {sound}", removal, slow)
     writer.finish()
     writes.append(write(leader, b"afterwards"))
-    failed, slowest = [str(each) for each in writes if not each.is_ok], max(each.secs for each in writes)
-    report.check(
-        not failed and slowest < run.bounds.settle,
-        f"writes go on, each within {run.bounds.settle:g} s",
-        f"{len(failed)} of {len(writes)} failed, and the slowest took {slowest:.1f} s {''.join(failed[:1])}",
-    )
+    check_served(run, "writes go on, each", writes, run.bounds.settle)
     expect(not has_applied(slow, last), f"that {slow} was behind all the while", "that it has caught up")
 
     cluster.network.widen(slow.id)
@@ -154,7 +154,6 @@ def check_not_ready(cluster: Cluster, slow: Member) -> None:
     report, reads = cluster.run.report, [read(slow)]
     expect(reads[0].status == 503, f"that {slow} is too far behind for a linearizable read", reads[0])
     reader = Crew(report)
-    cluster.run.stack.callback(reader.is_over.set)
     reader.repeat("the reader", lambda: reads.append(read(slow)), 0.5)
     with suppress(Failure):
         wait_for(GRACE_SECS, f"{slow} is not ready", lambda: slow.readiness().status == 503)
@@ -162,7 +161,7 @@ def check_not_ready(cluster: Cluster, slow: Member) -> None:
     for _ in range(10):
         time.sleep(0.5)
         probes.append(slow.readiness())
-    health = cluster.scribe(cluster.admin, [slow], "health")
+    health = slow.scribe("health")
     reader.finish()
     expect(not any(each.is_ok for each in reads), f"that all reads at {slow} fail", list(map(str, reads)))
     report.check(

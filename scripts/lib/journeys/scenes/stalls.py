@@ -6,7 +6,7 @@ import re
 import subprocess
 import time
 
-from alert_nodes import Node, Site, build_shim
+from alert_nodes import Node, Site
 from local_nodes import BIN, background, leader_first, new_nodes
 
 from journeys.cluster import Run
@@ -16,7 +16,6 @@ ROUND_TRIP_MS = 250
 
 def start(run: Run, count: int) -> list[Node]:
     """The leader comes first."""
-    build_shim(run.home)
     nodes = Site(run.stack, run.home / "site").cluster(count)
     run.report.within(run.bounds.heal, "all nodes serve", lambda: all(node.serves() for node in nodes))
     return nodes

@@ -117,11 +117,10 @@ def invented_names(run: Run) -> None:
     # A node that stops writes its counts without waiting for the minute to end.
     node.process.terminate()
     node.process.wait(run.bounds.command)
-    node.start([])
-    node.await_ready()
+    node.run()
 
     def trail(who: str, event: str) -> list[Any]:
-        done = ann.cluster.scribe(ann.cluster.admin, [node], "audit", "--format=json", "--who", who, "--event", event)
+        done = node.scribe("audit", "--format=json", "--who", who, "--event", event)
         expect(done.returncode in (0, 1), "that the audit trail can be read", done.stderr)
         return [json.loads(line) for line in done.stdout.splitlines()]
 

@@ -6,12 +6,14 @@ import shutil
 from functools import partial
 from typing import Any
 
+from local_nodes import bytes_in
+
 from journeys.cluster import Member, Run
 from journeys.events import new_id
 from journeys.removals import DONE_SECS, RETENTION
 from journeys.report import expect, wait_for
 from journeys.scenes.cold import ColdLedger
-from journeys.scenes.scrub import ARCHIVE, check_exit, with_bucket
+from journeys.scenes.scrub import check_exit, with_bucket
 from journeys.senders import store
 
 DISK_MIB = 64
@@ -58,7 +60,7 @@ def write_once(run: Run) -> None:
     erased, _ = (node.door().call(f"/api/v1/events/{name}", b"secret").json()["first_seq"] for name in ("kept", "logs"))
     cluster.archive_all()
     for change in (["erase", erased], ["retention", "set", "logs", "1s"]):
-        done = cluster.scribe(cluster.admin, [node], *change, "--reason", "journey")
+        done = node.scribe(*change, "--reason", "journey")
         check_exit(cluster, done, 0, "write-once", f"scribe {change[0]}")
 
     def retention() -> Any:
@@ -88,7 +90,7 @@ def outgrown(run: Run) -> None:
         ledger.node = member
         ledger.export()
         verify = ["verify", "--url", f"https://{member.address}", "--samples", 200, "--state", run.home / "state.json"]
-        check_exit(cluster, cluster.scribe(cluster.admin, [member], *verify), 0, "", f"scribe verify of {member}")
+        check_exit(cluster, member.scribe(*verify), 0, "", f"scribe verify of {member}")
         cold = member.status()["archive"]["cold_segments"]
         run.report.check(cold >= ledger.segments, f"{member} keeps stubs", cold)
         store(member, ledger.stream, ledger.events(1))
@@ -100,15 +102,14 @@ def outgrown(run: Run) -> None:
     cluster.members.pop().kill()
     check_exit(cluster, with_bucket(cluster, "verify", second.disk / "data"), 0, "", "scribe verify of its directory")
     shutil.rmtree(data := first.disk / "data")
-    restore = ["restore", "--from", ARCHIVE, "--data-dir", data]
+    restore = ["restore", "--from", cluster.archive, "--data-dir", data]
     check_exit(cluster, with_bucket(cluster, *restore), 3, "--local-bytes-max", "a restore of all files")
     expect(not any(data.glob("segments/*")), "a refusal before the first download", "files")
     check_exit(cluster, with_bucket(cluster, *restore, "--local-bytes-max", 1), 0, "", "a restore of stubs")
     # The witness and the state file do not know the new epoch's key.
     cluster.settings["ledger.witnesses"] = []
     (run.home / "state.json").unlink()
-    first.start([])
-    first.await_ready()
+    first.run()
     check_serves(first)
 
 
@@ -119,7 +120,7 @@ def filters_return(run: Run) -> None:
     ledger.await_quiet()
 
     def filter_bytes() -> int:
-        return sum(file.stat().st_size for file in (ledger.node.disk / "data/search").glob("segment-*[0-9]"))
+        return bytes_in(ledger.node.disk, "data/search/segment-*[0-9]")
 
     def absent_id() -> int:
         return ledger.measure(partial(ledger.find, new_id(ledger.draw))).requests
