@@ -38,6 +38,10 @@ pub const HTTP2: &[u8] = b"h2";
 /// Every builder names this provider: rustls panics when it has to choose one and a dependency has brought a second.
 fn provider() -> Arc<CryptoProvider> {
     static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
+        #[expect(
+            deprecated,
+            reason = "ring lacks post-quantum key exchange, but the other provider needs cmake"
+        )]
         let mut provider = rustls::crypto::ring::default_provider();
         // AES-128 comes first: it has fewer rounds than AES-256 and is as strong as the key exchange.
         provider.cipher_suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
