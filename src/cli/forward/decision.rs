@@ -13,6 +13,13 @@
 /// Attempts in a run. If half of the receivers refuse everything, two runs miss the others once in 10^12 events.
 const RUN: u32 = 20;
 
+/// Successes before a request grows again after a timeout. They double with each growth that times out.
+const SUCCESSES_MIN: u32 = 4;
+const SUCCESSES_MAX: u32 = 256;
+
+/// Timeouts in a row that show a size to be too large although it has worked before.
+const TIMEOUTS_MAX: u32 = 3;
+
 /// The status of a request that the receiver has hung up on.
 pub(super) const HUNG_UP: u16 = 0;
 
@@ -32,7 +39,7 @@ pub(super) enum Response {
     Accepted,
     /// The body may be the cause. With the status, or [`HUNG_UP`].
     Refused(u16),
-    /// A smaller request may be in time, but no event is given up for that.
+    /// By the forwarder or at a gateway. A smaller request may be in time, but no event is given up for that.
     TimedOut,
     Unavailable,
 }
@@ -41,7 +48,9 @@ impl Response {
     pub const fn of_status(status: u16) -> Self {
         match status {
             200..=299 => Self::Accepted,
-            400 | 403 | 413 | 422 | 500 => Self::Refused(status),
+            400 | 403 | 406 | 413 | 422 | 500 => Self::Refused(status),
+            // A gateway answers 502 when the receiver hangs up, and 524 is Cloudflare's timeout.
+            408 | 502 | 504 | 524 => Self::TimedOut,
             _ => Self::Unavailable,
         }
     }
@@ -74,16 +83,62 @@ struct Suspect {
     feed_works: bool,
 }
 
+/// How many envelopes the receiver takes in time. It may store a request that times out, so each attempt at more can cost repeats.
+#[derive(Clone, Copy, Debug)]
+struct InTime {
+    count_max: usize,
+    /// The most envelopes that have been in time.
+    proven: usize,
+    /// Timeouts in a row of requests within `proven`.
+    timeouts: u32,
+    /// Requests of `count_max` envelopes that were in time, and how many it takes to double that.
+    successes: u32,
+    successes_needed: u32,
+}
+
+impl InTime {
+    const UNKNOWN: Self =
+        Self { count_max: usize::MAX, proven: 0, timeouts: 0, successes: 0, successes_needed: SUCCESSES_MIN };
+
+    fn note_success(&mut self, count: usize) {
+        (self.proven, self.timeouts) = (self.proven.max(count), 0);
+        self.successes += u32::from(count >= self.count_max);
+        if self.successes >= self.successes_needed {
+            (self.count_max, self.successes) = (self.count_max.saturating_mul(2), 0);
+        }
+    }
+
+    fn note_timeout(&mut self, count: usize) {
+        if count <= self.proven {
+            // One sick receiver behind a balancer fails requests of any size. Halving for it would end at single events.
+            (self.timeouts, self.successes_needed) = (self.timeouts + 1, SUCCESSES_MIN);
+            if self.timeouts < TIMEOUTS_MAX {
+                return;
+            }
+            self.proven = count / 2;
+        } else if self.proven >= count / 2 {
+            self.successes_needed = (self.successes_needed * 2).min(SUCCESSES_MAX);
+        }
+        (self.count_max, self.successes) = (count.div_ceil(2), 0);
+    }
+}
+
 /// What earlier responses have shown.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Attempts {
-    /// The most envelopes of the next request. A refusal halves it, and a success doubles it.
-    pub count_max: usize,
+    /// A bound on the envelopes of a request. A refusal halves it, and a success doubles it.
+    count_max: usize,
+    in_time: InTime,
     suspect: Option<Suspect>,
 }
 
 impl Attempts {
-    pub const NONE: Self = Self { count_max: usize::MAX, suspect: None };
+    pub const NONE: Self = Self { count_max: usize::MAX, in_time: InTime::UNKNOWN, suspect: None };
+
+    /// The most envelopes of the next request.
+    pub fn count_max(&self) -> usize {
+        self.count_max.min(self.in_time.count_max)
+    }
 
     /// The status for the notice, if that is the next request for the event at this position.
     pub fn notice_due(&self, seq: u64) -> Option<u16> {
@@ -94,8 +149,11 @@ impl Attempts {
 
     pub fn decide(&mut self, sent: Sent, response: Response) -> Step {
         let count = if let Sent::Batch(count) = sent { count } else { 1 };
-        if matches!(response, Response::Refused(_) | Response::TimedOut) {
-            self.count_max = count.div_ceil(2);
+        match response {
+            Response::Refused(_) => self.count_max = count.div_ceil(2),
+            Response::TimedOut => self.in_time.note_timeout(count),
+            Response::Accepted => self.in_time.note_success(count),
+            Response::Unavailable => {}
         }
         match (sent, response) {
             (Sent::Notice, _) => self.after_notice(response),

@@ -224,7 +224,7 @@ impl<D: Destination> Receiver<D> {
         {
             Some((event, status)) => (envelopes.refusal(event, status), Sent::Notice),
             None => {
-                let (body, count) = envelopes.request(first, self.attempts.count_max);
+                let (body, count) = envelopes.request(first, self.attempts.count_max());
                 (
                     body,
                     event.filter(|_| count == 1).map_or(Sent::Batch(count), |event| Sent::Event(event.seq.0)),
@@ -272,7 +272,7 @@ impl<D: Destination> Receiver<D> {
 /// A refusal pauses the feed only if the request had no content, so its reason quotes no event.
 fn cause_of_pause(Outcome { response, why, reason, .. }: &Outcome) -> String {
     let advice = match response {
-        Response::Refused(403) => {
+        Response::Refused(403 | 406) => {
             "check the credentials in --header-file, and whether a firewall accepts the format of --as"
         }
         Response::Refused(400..500) => "check --as and the receiver",

@@ -1,5 +1,5 @@
 //! While at most half of the receivers are sick, an event that a healthy receiver would take arrives whole, and one that none takes
-//! holds the feed for a bounded time.
+//! holds the feed for a bounded time. That also holds behind a gateway which gives up on large requests.
 
 use std::ops::Range;
 
@@ -19,11 +19,47 @@ struct Site {
     /// The requests, by number, to which the healthy receivers give this response too.
     outages: Vec<(Range<usize>, Response)>,
     bytes_max: usize,
+    /// The most envelopes that a gateway waits for, and the status that it answers beyond them.
+    gateway: (usize, u16),
     /// The size of each, and the status with which every receiver refuses it.
     events: Vec<(usize, Option<u16>)>,
+    read_status: fn(u16) -> Response,
+}
+
+fn read_status(status: u16) -> Response {
+    if status == HUNG_UP { Response::Refused(status) } else { Response::of_status(status) }
 }
 
 impl Site {
+    /// One healthy receiver that takes everything.
+    fn plain(events: usize) -> Self {
+        let (receivers, outages, events) = (vec![None], Vec::new(), vec![(1, None); events]);
+        Self {
+            receivers,
+            seed: None,
+            outages,
+            bytes_max: usize::MAX,
+            gateway: (usize::MAX, 504),
+            events,
+            read_status,
+        }
+    }
+
+    /// The envelopes of all requests, and their number, for pages of 1,000 events.
+    fn cost(&self) -> (usize, usize) {
+        let (mut attempts, mut next, mut sent, mut requests) = (Attempts::NONE, 0, 0, 0);
+        while next < self.events.len() {
+            let count = attempts.count_max().min(1_000 - next % 1_000);
+            if let Step::Advance(done) =
+                attempts.decide(Sent::Batch(count), self.respond(requests, next..next + count))
+            {
+                next += done;
+            }
+            (sent, requests) = (sent + count, requests + 1);
+        }
+        (sent, requests)
+    }
+
     fn outage_at(&self, request: usize) -> Option<Response> {
         self.outages.iter().find(|(requests, _)| requests.contains(&request)).map(|(_, response)| *response)
     }
@@ -32,9 +68,11 @@ impl Site {
         let events = &self.events[events];
         let too_large =
             (events.iter().map(|(bytes, _)| bytes).sum::<usize>() > self.bytes_max).then_some(413);
+        let too_slow = (events.len() > self.gateway.0).then_some(self.gateway.1);
         too_large
+            .or(too_slow)
             .or_else(|| events.iter().find_map(|(_, status)| *status))
-            .map_or(Response::Accepted, Response::Refused)
+            .map_or(Response::Accepted, self.read_status)
     }
 
     fn respond(&self, request: usize, events: Range<usize>) -> Response {
@@ -47,7 +85,7 @@ impl Site {
         let (mut attempts, mut next, mut request, mut held_for, mut has_notice) =
             (Attempts::NONE, 0, 0, 0, false);
         while next < self.events.len() {
-            let (sent, count) = match attempts.count_max.min(self.events.len() - next) {
+            let (sent, count) = match attempts.count_max().min(self.events.len() - next) {
                 _ if attempts.notice_due(next as u64).is_some() => (Sent::Notice, 0),
                 1 => (Sent::Event(next as u64), 1),
                 count => (Sent::Batch(count), count),
@@ -70,7 +108,7 @@ impl Site {
 }
 
 fn sites() -> impl Strategy<Value = Site> {
-    let status = || prop::sample::select(vec![400, 403, 413, 422, 500, HUNG_UP]);
+    let status = || prop::sample::select(vec![400, 403, 406, 413, 422, 500, HUNG_UP]);
     let failure = move || prop_oneof![4 => status().prop_map(Response::Refused), 1 => Just(Response::TimedOut), 1 => Just(Response::Unavailable)];
     let receivers = (prop::collection::vec(failure(), 0..5), 0..3usize).prop_flat_map(|(sick, more)| {
         let healthy = vec![None; sick.len().max(1) + more];
@@ -82,8 +120,17 @@ fn sites() -> impl Strategy<Value = Site> {
         placed.map(|(at, (delay, length, response))| (at + delay..at + delay + length, response)).collect()
     });
     let events = prop::collection::vec((1..100usize, prop::option::weighted(0.1, status())), 1..40);
-    (receivers, any::<Option<u64>>(), outages, 80..2_000usize, events).prop_map(
-        |(receivers, seed, outages, bytes_max, events)| Site { receivers, seed, outages, bytes_max, events },
+    let gateway = (1..80usize, prop::sample::select(vec![408, 502, 504, 524]));
+    (receivers, any::<Option<u64>>(), outages, 80..2_000usize, gateway, events).prop_map(
+        |(receivers, seed, outages, bytes_max, gateway, events)| Site {
+            receivers,
+            seed,
+            outages,
+            bytes_max,
+            gateway,
+            events,
+            read_status,
+        },
     )
 }
 
@@ -122,8 +169,41 @@ fn the_property_finds_both_faults_of_the_released_rule() {
 #[test]
 fn nothing_is_given_up_while_everything_is_refused_or_an_event_only_times_out() {
     for response in [Response::Refused(403), Response::TimedOut] {
-        let (receivers, events) = (vec![Some(response)], vec![(1, None); 3]);
-        let site = Site { receivers, seed: None, outages: Vec::new(), bytes_max: 9, events };
+        let site = Site { receivers: vec![Some(response)], ..Site::plain(3) };
         assert_eq!(site.forward(Attempts::decide), Err("the feed is stuck"));
+    }
+}
+
+/// 0.1.5 waited for ever at a gateway's timeout, and at an event that a firewall blocks with 406.
+#[test]
+fn the_property_finds_statuses_that_are_taken_for_an_outage() {
+    let read_status =
+        |status| if matches!(status, 406 | 504) { Response::Unavailable } else { read_status(status) };
+    let behind_gateway = Site { gateway: (5, 504), ..Site::plain(20) };
+    let behind_firewall = Site { events: vec![(1, Some(406))], ..Site::plain(0) };
+    for site in [behind_gateway, behind_firewall] {
+        assert_eq!(site.forward(Attempts::decide), Ok(()));
+        assert_eq!(Site { read_status, ..site }.forward(Attempts::decide), Err("the feed is stuck"));
+    }
+}
+
+#[test]
+fn a_backlog_behind_a_gateway_is_sent_about_once() {
+    for in_time in [3, 70, 400, 750] {
+        let (sent, _) = Site { gateway: (in_time, 504), ..Site::plain(100_000) }.cost();
+        assert!(sent < 110_000, "{sent} envelopes where {in_time} are in time");
+    }
+}
+
+#[test]
+fn requests_stay_large_beside_a_sick_receiver_and_grow_again_after_an_outage() {
+    let sick = |healthy| [vec![Some(Response::TimedOut)], vec![None; healthy]].concat();
+    for site in [
+        Site { receivers: sick(1), ..Site::plain(100_000) },
+        Site { receivers: sick(2), seed: Some(1), ..Site::plain(100_000) },
+        Site { outages: vec![(5..50, Response::TimedOut)], ..Site::plain(100_000) },
+    ] {
+        let (_, requests) = site.cost();
+        assert!(requests < 500, "{requests} requests, with {:?}", site.receivers);
     }
 }
