@@ -21,7 +21,7 @@ pub(super) const NAME_PREFIX: &str = "oidc:";
 const CLIENT_CLAIMS: [&str; 4] = ["azp", "appid", "cid", "client_id"];
 
 const UNVERIFIED: &str =
-    "the identity provider marks the token's email address as unverified (email_verified)";
+    "the identity provider marks the token's email address as unverified (email_verified or xms_edov)";
 const NO_CLAIM: &str = "the token has no groups claim. Have the identity provider send the groups, or correct \
                         security.oidc.groups_claim";
 const NO_GROUP: &str = "none of the token's groups is listed in security.oidc.groups";
@@ -84,7 +84,7 @@ impl OidcRules {
             return Grants::none(UNVERIFIED);
         }
         let Some(groups) = groups.filter(|groups| !groups.is_null()) else { return Grants::none(NO_CLAIM) };
-        let roles = BTreeSet::from_iter(texts(groups).filter_map(|group| self.groups.role_of(group)));
+        let roles = BTreeSet::from_iter(group_names(groups).filter_map(|group| self.groups.role_of(group)));
         if roles.is_empty() { Grants::none(NO_GROUP) } else { Grants::among(roles.into_iter()) }
     }
 
@@ -95,10 +95,18 @@ impl OidcRules {
     }
 }
 
+/// The groups in a claim: a string, the strings of an array, or the keys of an object, as Zitadel sends its roles.
+fn group_names(claim: &Value) -> impl Iterator<Item = &str> {
+    let keys =
+        claim.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null() && **value != false);
+    texts(claim).chain(keys.map(|(name, _)| name.as_str()))
+}
+
 /// Whether the claim with this name is an address that anybody may have typed in.
 fn is_unverified(claims: &Value, name: &str) -> bool {
-    // Some providers send the flag as a string.
-    name == "email" && (claims["email_verified"] == false || claims["email_verified"] == "false")
+    // Some providers send the flag as a string. Entra ID has a flag of its own.
+    let is_off = |flag: &Value| *flag == false || flag == "false" || flag == "0" || *flag == 0;
+    name == "email" && (is_off(&claims["email_verified"]) || is_off(&claims["xms_edov"]))
 }
 
 impl Identity {
@@ -247,6 +255,23 @@ mod tests {
             let refusal = Scope::Of(identity(&claims)).admit(Need::Identity).unwrap_err();
             assert_eq!(refusal.message(), format!("oidc:ann has no grants: {why}"));
         }
+    }
+
+    #[test]
+    fn the_keys_of_an_object_are_groups_for_sign_in_only() {
+        let roles = json!({"Security Team": {"2938": "example.com"}, "admin": {}, "ledger-admins": false});
+        assert_eq!(identity(&json!({"groups": roles})).grants.to_string(), "read-only");
+        let file = TokenVerifier::new(&jwks("one"), rules("idp", "sub").token).unwrap();
+        let token = token(&json!({"alg": "EdDSA"}), &json!({"groups": roles}));
+        let service = file.verify(token.as_bytes(), &key::hash(token.as_bytes()), 0).unwrap();
+        assert_eq!(service.grants.to_string(), "no grant");
+    }
+
+    #[test]
+    fn an_address_that_entra_id_has_not_verified_is_no_name() {
+        let name = |flag| identity(&json!({"email": "ops@example.com", "xms_edov": flag})).name.to_string();
+        assert_eq!([json!(false), json!("0")].map(name), ["oidc:ann"; 2]);
+        assert_eq!([json!(true), json!(null)].map(name), ["oidc:ops@example.com"; 2]);
     }
 
     /// The shapes follow each provider's documentation. Our client ID is "ledger", and another application's is "wiki".
