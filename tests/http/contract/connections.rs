@@ -356,6 +356,25 @@ fn http2_with_prior_knowledge(server: &mut dyn Server) {
         }
         server.client().get(path).is_problem(404, "not-found");
     }
+    // Some cloud balancers send an empty frame in each upload. The connection used to end at the hundredth.
+    let mut client = server.client();
+    client.send(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").unwrap();
+    for stream in (1..300_u32).step_by(2) {
+        let frame = |kind: u8, flags: u8, payload: &[u8]| {
+            [&[0, 0, payload.len() as u8, kind, flags][..], &stream.to_be_bytes(), payload].concat()
+        };
+        let headers = b"\x02\x03PUT\x86\x01\x01x\x04\x07/padded";
+        client
+            .send(&[frame(1, 4, headers), frame(0, 0, b"abc"), frame(0, 0, b""), frame(0, 1, b"")].concat())
+            .unwrap();
+        let mut head = [0; 9];
+        while head[3] != 1 {
+            std::io::Read::read_exact(&mut client.stream, &mut head).expect("the connection stays open");
+            let mut payload = vec![0; usize::from(head[1]) << 8 | usize::from(head[2])];
+            std::io::Read::read_exact(&mut client.stream, &mut payload).unwrap();
+        }
+    }
+    assert_eq!(server.client().get("/padded").is(200).body, b"abc");
 }
 
 fn stops_gracefully(server: &mut dyn Server) {
