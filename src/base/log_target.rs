@@ -6,7 +6,9 @@
 const ROOT: &str = "scribe_ledger";
 
 /// Modules that have moved since a release, with the targets that they keep.
-const MOVED: [(&str, &str); 7] = [
+const MOVED: [(&str, &str); 9] = [
+    ("scribe_ledger_engine::membership::changes", "scribe_ledger::membership::admin"),
+    ("scribe_ledger_engine::membership::rejoin", "scribe_ledger::membership"),
     ("scribe_ledger_replication::cluster::raise", "scribe_ledger::cluster::segment_size"),
     ("scribe_ledger_engine::node::sizes", "scribe_ledger::node::segment_size"),
     ("scribe_ledger_engine::archiver::archive::adding", "scribe_ledger::archiver::archive"),

@@ -47,7 +47,7 @@ enum MemberCommand {
         #[arg(value_parser = node_id)]
         id: NodeId,
     },
-    /// Promote a read replica to a voter.
+    /// Promote a read replica to a voter; it must be running and up to date.
     Promote {
         /// Node ID, as shown by `scribe member list`.
         #[arg(value_parser = node_id)]
@@ -108,8 +108,17 @@ async fn ask(client: &Client, command: &MemberCommand) -> Result<(Json, String),
             (answer, done)
         }
         MemberCommand::Promote { id } => {
-            let voters = voters_with(&client.get_json(NODES).await?["members"], *id)?;
-            (client.post_json("/change-membership", &json!(voters)).await?, format!("node {id} is a voter"))
+            // `/change-membership` is no fallback: it removes every voter that a stale list lacks.
+            let answer = match client.post_json(&format!("{NODES}/{id}/promote"), &json!({})).await {
+                Err(error) if error.is_not_found() => {
+                    return Err(Failure::Failed(format!(
+                        "node {id} was not promoted: this server runs an older version, which cannot promote a single member \
+                         safely. Finish the rolling upgrade first"
+                    )));
+                }
+                answer => answer?,
+            };
+            (answer, format!("node {id} is a voter"))
         }
         MemberCommand::Transfer { id } => {
             let answer = client.post_json("/api/v1/cluster/transfer-leader", &json!({ "to": id })).await?;
@@ -123,50 +132,4 @@ async fn ask(client: &Client, command: &MemberCommand) -> Result<(Json, String),
 fn role_of(members: &Json, id: NodeId) -> Option<&str> {
     let mut members = members.as_array()?.iter();
     members.find(|member| member["node_id"].as_u64() == Some(id))?["role"].as_str()
-}
-
-/// Who votes, and `id`: the call that has it vote takes all of them.
-fn voters_with(members: &Json, id: NodeId) -> Result<Vec<NodeId>, Failure> {
-    if role_of(members, id).is_none() {
-        let what = format!("node {id} is not a member: add it with scribe member add {id} HOST:PORT");
-        return Err(Failure::Failed(what));
-    }
-    let mut voters = vec![id];
-    for member in members.as_array().into_iter().flatten() {
-        // Leaving out a member that is being promoted would remove it.
-        let is_pending = member["promotion_pending"] == true;
-        match (member["node_id"].as_u64(), member["role"].as_str()) {
-            (Some(other), Some(role)) if other != id && (role != "learner" || is_pending) => {
-                voters.push(other)
-            }
-            _ => {}
-        }
-    }
-    voters.sort_unstable();
-    Ok(voters)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_promotion_keeps_a_member_whose_own_is_pending() {
-        let members = json!([
-            { "node_id": 1, "role": "leader" }, { "node_id": 2, "role": "learner", "promotion_pending": true },
-            { "node_id": 3, "role": "learner" },
-        ]);
-        assert_eq!(voters_with(&members, 3).unwrap(), [1, 2, 3]);
-    }
-
-    #[test]
-    fn a_replica_votes_beside_those_that_do() {
-        let members = json!([
-            { "node_id": 1, "role": "follower" }, { "node_id": 2, "role": "leader" },
-            { "node_id": 3, "role": "learner" }, { "node_id": 4, "role": "learner" },
-        ]);
-        assert_eq!(voters_with(&members, 3).unwrap(), [1, 2, 3]);
-        assert_eq!(voters_with(&members, 2).unwrap(), [1, 2], "who votes already changes nothing");
-        assert!(voters_with(&members, 5).unwrap_err().message().unwrap().contains("member add 5"));
-    }
 }

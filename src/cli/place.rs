@@ -30,7 +30,7 @@ use super::Failure;
 #[derive(Debug, Args)]
 pub(super) struct ConfigArgs {
     /// Node configuration file, for object store settings (storage.s3) and, in a restore, the ledger's name
-    /// (ledger.origin) and storage.tiering. Environment variables also apply.
+    /// (ledger.origin), storage.tiering and the archive to compare a backup with. Environment variables also apply.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 }

@@ -69,6 +69,11 @@ pub(super) fn is_of_bucket(variable: &str) -> bool {
     is_of_aws(variable) || key_of(variable).is_some_and(|key| key.starts_with("storage.s3"))
 }
 
+/// Whether a variable sets something of `[storage]`.
+pub(super) fn is_of_storage(variable: &str) -> bool {
+    key_of(variable).is_some_and(|key| key.starts_with("storage."))
+}
+
 /// Whether a variable sets something of `[storage.tiering]`.
 pub(super) fn is_of_tiering(variable: &str) -> bool {
     key_of(variable).is_some_and(|key| key.starts_with("storage.tiering"))

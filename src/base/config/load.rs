@@ -9,10 +9,10 @@ use std::{
 use proof::error::{Error, Result};
 
 use super::{
-    Config, Given, S3Config, SetLimits, TieringConfig,
+    Config, Given, S3Config, SetLimits, StorageConfig, TieringConfig,
     args::NodeArgs,
     check::{check, reconcile},
-    environment::{environment_layer, is_of_bucket, is_of_tiering},
+    environment::{environment_layer, is_of_bucket, is_of_storage, is_of_tiering},
     file::{file_layer, file_part_layer, profile_layer},
     layers::{Layer, Origin, Settings, invalid},
     paths, profile, render,
@@ -111,6 +111,19 @@ impl S3Config {
             None => Layer::default(),
         };
         Ok(Settings::merge(&[environment.usual, file, environment.layer]))
+    }
+}
+
+impl StorageConfig {
+    /// `[storage]` as a node with this file and environment has it, for a restore.
+    #[doc(hidden)]
+    pub fn load(file: Option<&Path>, environment: impl Iterator<Item = (String, String)>) -> Result<Self> {
+        let environment = environment_layer(environment.filter(|(name, _)| is_of_storage(name)))?;
+        let file = match file {
+            Some(file) => file_part_layer(&paths::resolve(file)?, "storage")?,
+            None => Layer::default(),
+        };
+        Ok(Settings::merge(&[file, environment.layer]).config.storage)
     }
 }
 

@@ -8,6 +8,10 @@ pub const IDENTITY_FILE: &str = "identity.json";
 pub const INCARNATION_FILE: &str = "incarnation";
 /// Where members reached the node when it last ran.
 pub const LAST_ADDRESS_FILE: &str = "raft-address";
+/// The length of the lease that this member grants a leader, which the next start waits out.
+pub const LEASE_FILE: &str = "leader-lease";
+/// Exists while this member is a read replica, so that `--rejoin` keeps that role.
+pub const READ_REPLICA_FILE: &str = "read-replica";
 /// When a backup was last taken from the node.
 pub const LAST_BACKUP_FILE: &str = "last-backup";
 /// The key that signs this member's checkpoints.

@@ -55,8 +55,7 @@ impl Identity {
     /// Which life of its ledger the cluster is: 1 for one that founded it, one more with each restore.
     #[must_use]
     pub fn epoch(&self) -> u32 {
-        let epoch = self.cluster_id.split_once('-').and_then(|(_, epoch)| epoch.parse().ok());
-        epoch.unwrap_or(1)
+        epoch_of(&self.cluster_id)
     }
 
     /// The id that the cluster was given, without its epoch.
@@ -64,6 +63,12 @@ impl Identity {
     pub fn cluster(&self) -> &str {
         self.cluster_id.split_once('-').map_or(&self.cluster_id, |(cluster, _)| cluster)
     }
+}
+
+/// See [`Identity::epoch`].
+#[must_use]
+pub fn epoch_of(cluster_id: &str) -> u32 {
+    cluster_id.split_once('-').and_then(|(_, epoch)| epoch.parse().ok()).unwrap_or(1)
 }
 
 /// Who wants to use a directory.
@@ -87,7 +92,8 @@ pub struct Fresh {
     pub incarnation: Option<u64>,
 }
 
-/// Reads who the directory belongs to, or claims an empty one.
+/// Reads who the directory belongs to, or claims an empty one. A server that adopts an embedded ledger gets the identity that
+/// [`finish_adoption`] will write.
 ///
 /// # Errors
 /// [`Code::InvalidConfig`] when it is another's, [`Code::Corrupt`] when that cannot be told,
@@ -97,8 +103,6 @@ pub fn open(env: &Env, data_dir: &Path, node_id: NodeId, claim: Claim, fresh: Fr
     if let Some(mut identity) = find(env, data_dir)? {
         if check(&identity, data_dir, node_id, claim)? == Ownership::Adopted {
             identity.embedded = false;
-            write(env, data_dir, &identity)?;
-            crate::info!(data_dir = %data_dir.display(), "adopted embedded ledger");
         }
         return Ok(identity);
     }
@@ -123,6 +127,19 @@ pub fn open(env: &Env, data_dir: &Path, node_id: NodeId, claim: Claim, fresh: Fr
     let identity = Identity { format: DIRECTORY_FORMAT, node_id, cluster_id, incarnation, joined, embedded };
     write(env, data_dir, &identity)?;
     Ok(identity)
+}
+
+/// Makes an embedded ledger's directory the server's for good. Call it once the server has opened the ledger, so that a start
+/// which fails leaves the ledger to its program.
+///
+/// # Errors
+/// As [`find`] and [`write()`].
+pub fn finish_adoption(env: &Env, data_dir: &Path, identity: &Identity) -> Result<()> {
+    if !identity.embedded && find(env, data_dir)?.is_some_and(|stored| stored.embedded) {
+        write(env, data_dir, identity)?;
+        crate::info!(data_dir = %data_dir.display(), "adopted embedded ledger");
+    }
+    Ok(())
 }
 
 /// Who the directory belongs to, if it does to anybody.
@@ -212,8 +229,22 @@ pub fn incarnation(env: &Env, data_dir: &Path) -> Result<u64> {
     }
     create(&*env.io, data_dir)?;
     let drawn = env.rng.next_u64().max(1);
-    SmallFile::new(&*env.io, data_dir, INCARNATION_FILE).replace(format!("{drawn:016x}").as_bytes())?;
-    Ok(drawn)
+    write_incarnation(env, data_dir, drawn).map(|()| drawn)
+}
+
+/// Lets the directory keep its incarnation when its identity is removed.
+///
+/// # Errors
+/// [`Code::Io`], [`Code::DiskFull`].
+pub fn keep_incarnation(env: &Env, data_dir: &Path, identity: &Identity) -> Result<()> {
+    match read_incarnation(env, data_dir) == Some(identity.incarnation) {
+        true => Ok(()),
+        false => write_incarnation(env, data_dir, identity.incarnation),
+    }
+}
+
+fn write_incarnation(env: &Env, data_dir: &Path, incarnation: u64) -> Result<()> {
+    SmallFile::new(&*env.io, data_dir, INCARNATION_FILE).replace(format!("{incarnation:016x}").as_bytes())
 }
 
 /// Nobody has heard of one that cannot be read.
@@ -259,6 +290,8 @@ mod tests {
         assert_eq!(open(&env, dir.path(), 1, Claim::Embedded, Fresh::default()).unwrap(), first);
 
         let adopted = open(&env, dir.path(), 1, ADOPTING, Fresh::default()).unwrap();
+        assert_eq!(find(&env, dir.path()).unwrap().as_ref(), Some(&first), "the start may still fail");
+        finish_adoption(&env, dir.path(), &adopted).unwrap();
         assert_eq!(adopted, Identity { embedded: false, ..first });
         assert_eq!(open(&env, dir.path(), 1, SERVER, Fresh::default()).unwrap(), adopted);
         assert!(refused(1, Claim::Embedded).message().contains("belongs to node 1 of a server"));

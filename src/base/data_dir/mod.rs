@@ -57,7 +57,11 @@ pub fn refuse_unfinished_restore(io: &dyn Io, data_dir: &Path) -> Result<()> {
     )
 }
 
-fn refuse_unfinished_recovery(io: &dyn Io, data_dir: &Path) -> Result<()> {
+/// Refuses a directory in which a recovery has begun and not ended.
+///
+/// # Errors
+/// As [`refuse_unfinished_restore`].
+pub fn refuse_unfinished_recovery(io: &dyn Io, data_dir: &Path) -> Result<()> {
     refuse_if_marked(
         io,
         data_dir,

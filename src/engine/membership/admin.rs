@@ -1,29 +1,28 @@
 //! Changes of the cluster: done here where this member leads, by the leader otherwise.
 //!
 //! ```text
-//! HTTP, joining nodes ─► wish ─► Admin ── this member leads ──► checks ─► raft: membership, leadership
+//! HTTP, joining nodes ─► wish ─► Admin ── this member leads ──► changes ─► raft: membership, leadership
 //!                                  └───── another does ─► Lane::Control ─► the same there
 //! ```
 //!
 //! Every wish may be repeated: what holds already is done. A node that is added does not vote until it has caught up
-//! ([`promote_who_caught_up`]).
+//! (`changes`).
 
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
-use base::env::Network;
-use futures_util::future::join_all;
+use base::{env::Network, planted::is_planted};
 use proof::{
     error::{Code, Error, Result},
     types::NodeId,
 };
 use replication::{
-    cluster::transport::Objection,
-    raft::{Change, Consensus, Consistency, Member, Refusal},
+    cluster::{transport::Objection, vitals},
+    raft::{Consensus, Consistency, Member},
 };
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    bootstrap::Report,
+    bootstrap::{Addresses, Report},
     control::{ChangeRequest, ControlReply, ControlRequest, Unanswered, ask},
 };
 
@@ -36,8 +35,8 @@ const ADOPTION_PATIENCE: Duration = Duration::from_secs(15);
 /// Between two looks for a leader, or at how far a member has come.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Entries that a member may lack and count as caught up: a fraction of a second of a busy ledger.
-const CAUGHT_UP_ENTRIES: u64 = 64;
+/// How long an answer waits for this member to learn what the leader knows.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Whether this member's cluster may be given up for another one, as an unused ledger of a single node is.
 pub trait Stay: fmt::Debug + Send + Sync {
@@ -51,12 +50,13 @@ pub trait Stay: fmt::Debug + Send + Sync {
 /// Administers the cluster of this member. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Admin {
-    consensus: Consensus,
+    pub(super) consensus: Consensus,
     network: Arc<dyn Network>,
-    cluster_id: Arc<str>,
-    me: NodeId,
+    pub(super) cluster_id: Arc<str>,
+    pub(super) ledger_id: Option<Arc<str>>,
+    pub(super) me: NodeId,
     stay: Arc<dyn Stay>,
-    patience: Duration,
+    pub(super) patience: Duration,
 }
 
 impl Admin {
@@ -70,22 +70,92 @@ impl Admin {
         patience: Duration,
     ) -> Self {
         let me = consensus.id();
-        Self { consensus, network, cluster_id: cluster_id.into(), me, stay, patience }
+        Self { consensus, network, cluster_id: cluster_id.into(), ledger_id: None, me, stay, patience }
     }
 
-    /// Adds the node that answers at an address; `expected` is the id it is to have. Whether there was anything to do.
+    /// With the id of the ledger that the cluster continues, where that is known.
+    #[must_use]
+    pub fn of_ledger(self, ledger_id: Option<String>) -> Self {
+        Self { ledger_id: ledger_id.map(Arc::from), ..self }
+    }
+
+    /// Adds the node that answers at an address, as a read replica or a future voter; `expected` is the id it is to have.
+    /// Whether there was anything to do.
     ///
     /// # Errors
     /// [`Code::Unavailable`] when nobody answers there; [`Code::Conflict`] when it is not the node expected, has a
-    /// ledger of its own or another secret, or its id was used before; those of [`Admin::fulfil`].
+    /// ledger of its own, another secret or another role, or its id was used before; those of [`Admin::fulfil`].
     pub async fn add(&self, expected: NodeId, address: &str, stays_learner: bool) -> Result<bool> {
-        if self.consensus.was_removed(expected) {
-            return Err(conflict(was_removed(expected)));
+        self.catch_up().await.map_err(|error| no_leader(error.message()))?;
+        self.check_role(expected, stays_learner)?;
+        let changed = self.add_as(expected, address, stays_learner).await?;
+        if is_planted(self.consensus.sabotage().ignore_replica_role) {
+            return Ok(changed);
         }
-        let known = self.consensus.member(expected);
-        if known.is_some_and(|member| member.raft_addr == address || member.http_addr == address) {
-            return Ok(false);
+        // The node may have been promoted meanwhile.
+        self.check_role(expected, stays_learner)?;
+        if stays_learner && !self.stays_learner(expected) {
+            return Err(conflict(format!(
+                "node {expected} has not become a read replica: it was removed, or it is joining as a voter under a leader of \
+                 an older version. Check with scribe member list"
+            )));
         }
+        Ok(changed)
+    }
+
+    /// As [`Admin::add`] of a read replica, but a voter stays a voter without an error: scripts repeat `/add-learner`.
+    ///
+    /// # Errors
+    /// As [`Admin::add`].
+    pub async fn add_learner(&self, expected: NodeId, address: &str) -> Result<bool> {
+        self.catch_up().await.map_err(|error| no_leader(error.message()))?;
+        self.add_as(expected, address, true).await
+    }
+
+    /// Refuses a member that has the other role, by what is known here.
+    ///
+    /// # Errors
+    /// [`Code::Conflict`].
+    pub fn check_role(&self, id: NodeId, stays_learner: bool) -> Result<()> {
+        match stays_learner {
+            true if self.votes(id) => Err(conflict(format!(
+                "node {id} is a voting member and cannot become a read replica: remove it, then add it as a read replica \
+                 with a new id, started without --peers"
+            ))),
+            false if self.stays_learner(id) => Err(conflict(format!(
+                "node {id} is already a read replica: to give it a vote, run scribe member promote {id}"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    async fn add_as(&self, id: NodeId, address: &str, stays_learner: bool) -> Result<bool> {
+        if self.consensus.was_removed(id) {
+            return Err(conflict(was_removed(id)));
+        }
+        let known = self
+            .consensus
+            .member(id)
+            .filter(|known| known.raft_addr == address || known.http_addr == address);
+        let changed = known.is_none() || stays_learner && !self.stays_learner(id) && !self.votes(id);
+        let node = match known {
+            // The member may be down. The leader still decides, since what is known here may not be committed.
+            Some(Member { raft_addr, http_addr, incarnation, .. }) => Report {
+                id,
+                incarnation,
+                addresses: Addresses { raft_addr, http_addr },
+                cluster: None,
+                has_state: true,
+            },
+            None => self.adopted(id, address).await?,
+        };
+        self.fulfil(ChangeRequest::Add { node, stays_learner, by_operator: true, replaces: None }).await?;
+        self.catch_up().await.map_err(|error| outcome_unknown(error.message()))?;
+        Ok(changed)
+    }
+
+    /// The node at an address, once it belongs to this cluster.
+    async fn adopted(&self, expected: NodeId, address: &str) -> Result<Report> {
         let mut node = self.one_that_belongs(expected, address).await?;
         if let Some(theirs) = node.cluster.as_ref().filter(|theirs| *theirs.cluster_id != *self.cluster_id) {
             return Err(conflict(format!(
@@ -95,7 +165,7 @@ impl Admin {
         }
         // What it is told to be reached at counts, not what it thinks.
         node.addresses.raft_addr = address.into();
-        self.fulfil(ChangeRequest::Add { node, stays_learner }).await.map(|()| true)
+        Ok(node)
     }
 
     /// What the node at an address says of itself once it belongs to a cluster: to this one, if it belonged to none. It
@@ -121,7 +191,7 @@ impl Admin {
     }
 
     /// What the node at an address says of itself, which has to be the one expected.
-    async fn who_is_at(&self, expected: NodeId, address: &str) -> Result<Report> {
+    pub(super) async fn who_is_at(&self, expected: NodeId, address: &str) -> Result<Report> {
         let who =
             ask(&*self.network, base::env::ANYBODY, address, &ControlRequest::Who, ANSWER_PATIENCE).await;
         let who = who.map_err(|Unanswered { error, objection, .. }| match objection {
@@ -175,7 +245,7 @@ impl Admin {
     pub async fn remove(&self, id: NodeId) -> Result<bool> {
         if !self.is_member(id) {
             // This member may have yet to hear of it.
-            self.consensus.read_barrier(Consistency::Linearizable).await?;
+            self.catch_up().await?;
         }
         match (self.is_member(id), self.consensus.was_removed(id)) {
             (true, _) => self.fulfil(ChangeRequest::Remove(vec![id])).await.map(|()| true),
@@ -185,6 +255,22 @@ impl Admin {
                 format!("node {id} is not a member of this cluster, and never was"),
             )),
         }
+    }
+
+    /// Gives a member a vote, and changes no other member. Whether there was anything to do.
+    ///
+    /// # Errors
+    /// [`Code::Conflict`] for a node that is no member, is down or lags; those of [`Admin::fulfil`].
+    pub async fn promote(&self, id: NodeId) -> Result<bool> {
+        let request = match is_planted(self.consensus.sabotage().promote_by_list) {
+            true => ChangeRequest::Voters([self.consensus.positions().voters, vec![id]].concat()),
+            false => ChangeRequest::Promote(id),
+        };
+        self.try_to_catch_up().await;
+        let changed = !self.consensus.positions().is_committed_voter(id);
+        self.fulfil(request).await?;
+        self.try_to_catch_up().await;
+        Ok(changed)
     }
 
     /// Whether a node is a member that votes.
@@ -252,6 +338,7 @@ impl Admin {
                 None => ControlReply::NotLed(None),
                 Some((leader, _)) if *leader == self.me => self.answer(change_request.clone()).await,
                 Some((leader, member)) => {
+                    self.check_understood(&change_request, *leader, member).await?;
                     let question = ControlRequest::Change(change_request.clone());
                     let reply =
                         ask(&*self.network, *leader, &member.raft_addr, &question, self.patience).await;
@@ -269,7 +356,11 @@ impl Admin {
                 ControlReply::Refused { why, .. } => doubt.insert(why).clone(),
                 ControlReply::NotLed(_) => "no leader is known".to_owned(),
             };
-            if doubt.is_some() && self.holds(&change_request) {
+            // Only a removal shows for certain here: this member's view of voters and leader may be stale or not committed.
+            if let ChangeRequest::Remove(ids) = &change_request
+                && doubt.is_some()
+                && ids.iter().all(|id| self.consensus.was_removed(*id))
+            {
                 return Ok(());
             }
             if Instant::now() >= give_up {
@@ -283,201 +374,33 @@ impl Admin {
         }
     }
 
-    /// Whether this member can see that a change is in force. New members and voters show before they are committed.
-    fn holds(&self, change_request: &ChangeRequest) -> bool {
-        match change_request {
-            ChangeRequest::Lead(id) => self.leads(*id),
-            ChangeRequest::Remove(ids) => ids.iter().all(|id| self.consensus.was_removed(*id)),
-            ChangeRequest::Add { .. } | ChangeRequest::Voters(_) => false,
-        }
-    }
-
-    /// Fulfils a wish if this member leads.
-    pub async fn answer(&self, change_request: ChangeRequest) -> ControlReply {
-        if !self.consensus.is_leader() {
-            return ControlReply::NotLed(self.consensus.positions().leader_id);
-        }
-        match self.lead(change_request).await {
-            Ok(()) => ControlReply::Done,
-            Err(Ok(Refusal::NotLeader { leader })) => ControlReply::NotLed(leader),
-            Err(Ok(Refusal::Unknown(why))) => ControlReply::Refused { retry: true, why },
-            Err(Err(error)) => ControlReply::refused(&error),
-        }
-    }
-
-    async fn lead(&self, change_request: ChangeRequest) -> std::result::Result<(), Result<Refusal>> {
-        let refused = |error| Err(Err(error));
-        match change_request {
-            ChangeRequest::Add { node, stays_learner } => self.lead_add(node, stays_learner).await,
-            ChangeRequest::Remove(ids) => {
-                let positions = self.consensus.positions();
-                let members: BTreeSet<NodeId> =
-                    ids.into_iter().filter(|id| positions.members.contains_key(id)).collect();
-                if members.is_empty() {
-                    return Ok(());
-                }
-                if positions.voters.iter().all(|voter| members.contains(voter)) {
-                    return refused(conflict(
-                        "cannot remove the last voter: a cluster needs at least one".into(),
-                    ));
-                }
-                let stay =
-                    positions.voters.iter().copied().filter(|voter| !members.contains(voter)).collect();
-                self.check_quorum(&stay).await.map_err(Err)?;
-                if members.contains(&self.me) {
-                    // The next leader makes the change.
-                    let fitness = |voter: &&NodeId| {
-                        (self.consensus.is_answered_by(**voter), positions.replicated.get(voter))
-                    };
-                    let Some(heir) = stay.iter().max_by_key(fitness) else { return Ok(()) };
-                    self.consensus.transfer_leadership(*heir, self.patience).await.map_err(Err)?;
-                    return Err(Ok(Refusal::NotLeader { leader: Some(*heir) }));
-                }
-                self.consensus.change(Change::Remove(members)).await.map_err(Ok)
-            }
-            ChangeRequest::Voters(ids) => {
-                let (ids, positions) = (BTreeSet::from_iter(ids), self.consensus.positions());
-                if ids.iter().eq(positions.voters.iter()) {
-                    return Ok(());
-                }
-                if let Some(stranger) = ids.iter().find(|id| !positions.members.contains_key(id)) {
-                    return refused(conflict(format!("node {stranger} is not a member: add it first")));
-                }
-                if ids.is_empty() {
-                    return refused(conflict("a cluster needs at least one voter".into()));
-                }
-                self.check_quorum(&ids).await.map_err(Err)?;
-                self.consensus.change(Change::Replace(ids)).await.map_err(Ok)
-            }
-            ChangeRequest::Lead(id) if id == self.me => Ok(()),
-            ChangeRequest::Lead(id) if !self.votes(id) => {
-                let why = if self.is_member(id) { "does not vote" } else { "is not a member" };
-                refused(conflict(format!("node {id} {why}, so it cannot lead")))
-            }
-            ChangeRequest::Lead(id) => {
-                self.consensus.transfer_leadership(id, self.patience).await.map_err(Err)
-            }
-        }
-    }
-
-    /// Refuses voters most of whom do not answer or lag: the change could not be committed, nor could anything after it.
-    async fn check_quorum(&self, voters: &BTreeSet<NodeId>) -> Result<()> {
-        let ask = async |voter: NodeId| {
-            let answers = self.consensus.answers(voter).await;
-            (voter, answers, answers && self.consensus.is_near_the_end(voter).await)
-        };
-        let (mut silent, mut slow) = (BTreeSet::new(), Vec::new());
-        for (voter, answers, is_near) in join_all(voters.iter().copied().map(ask)).await {
-            if !answers {
-                silent.insert(voter);
-            } else if !is_near {
-                slow.push(self.consensus.describe_lag(voter));
-            }
-        }
-        if (silent.len() + slow.len()) * 2 < voters.len() {
+    /// Refuses a request that the leader's version cannot read.
+    async fn check_understood(
+        &self,
+        change_request: &ChangeRequest,
+        leader: NodeId,
+        at: &Member,
+    ) -> Result<()> {
+        if !matches!(change_request, ChangeRequest::Promote(_)) {
             return Ok(());
         }
-        let why = match silent.len() * 2 < voters.len() {
-            true => format!(
-                "writes would stop: the remaining voters {voters:?} need a slow member for a quorum ({}); wait until it \
-                 has caught up, or remove it first",
-                slow.join(", ")
-            ),
-            false => format!(
-                "there would be no quorum: of the remaining voters {voters:?}, these do not answer: {silent:?}; start \
-                 them, or remove them first"
-            ),
-        };
-        Err(conflict(why))
-    }
-
-    async fn lead_add(&self, node: Report, stays_learner: bool) -> std::result::Result<(), Result<Refusal>> {
-        let Report { id, incarnation, addresses, .. } = node;
-        let member = Member {
-            raft_addr: addresses.raft_addr,
-            http_addr: addresses.http_addr,
-            incarnation,
-            stays_learner,
-        };
-        if self.consensus.was_removed(id) {
-            return Err(Err(conflict(was_removed(id))));
-        }
-        match self.consensus.member(id) {
-            Some(known) if known.incarnation != 0 && known.incarnation != incarnation => {
-                Err(Err(conflict(format!(
-                    "node id {id} is taken by the member at {}: start the joining node under a new --node-id",
-                    known.raft_addr
-                ))))
-            }
-            // A replica stays one; who votes does not become one by asking again.
-            Some(known)
-                if (&known.raft_addr, &known.http_addr, known.incarnation)
-                    == (&member.raft_addr, &member.http_addr, incarnation) =>
-            {
-                Ok(())
-            }
-            Some(known) => {
-                let member = Member { stays_learner: known.stays_learner, ..member };
-                self.consensus.change(Change::Add(id, member)).await.map_err(Ok)
-            }
-            None => {
-                self.make_room_at(&member.raft_addr, id).await?;
-                self.consensus.change(Change::Add(id, member)).await.map_err(Ok)
-            }
+        match vitals::ask(&*self.network, leader, at).await {
+            Some(vitals) if !vitals.promotes_by_id => Err(conflict(format!(
+                "the leader, member {leader}, runs an older version, which cannot promote a single member safely. Finish the \
+                 rolling upgrade, or run scribe member transfer with the id of an upgraded voter"
+            ))),
+            _ => Ok(()),
         }
     }
 
-    /// A member that the new node `id` answers in place of is not there any more: it leaves first, so that the cluster
-    /// does not wait for both. That is what becomes of a node whose disk was lost.
-    async fn make_room_at(&self, address: &str, id: NodeId) -> std::result::Result<(), Result<Refusal>> {
-        let members = self.consensus.positions().members;
-        let Some(old) = members.iter().find(|(_, member)| member.raft_addr == address).map(|(old, _)| *old)
-        else {
-            return Ok(());
-        };
-        if self.consensus.answers(old).await {
-            return Err(Err(conflict(format!(
-                "node {id} advertises {address}, which member {old} already uses: set another address \
-                 (network.raft_tcp_port, network.advertise_raft_addr)"
-            ))));
-        }
-        base::info!(
-            old,
-            new = id,
-            address,
-            "removing a member because a different node now answers at its address"
-        );
-        self.consensus.change(Change::Remove(BTreeSet::from([old]))).await.map_err(Ok)
+    /// Waits until this member knows of every change that was committed before the call.
+    async fn catch_up(&self) -> Result<()> {
+        self.consensus.read_barrier(Consistency::Linearizable).await
     }
-}
 
-/// Makes voters of those who have caught up and are no replicas, while this member leads, until its task is ended.
-pub async fn promote_who_caught_up(consensus: Consensus) {
-    loop {
-        sleep(PAUSE * 4).await;
-        if !consensus.is_leader() {
-            continue;
-        }
-        let positions = consensus.positions();
-        let waits = |(id, member): (&NodeId, &Member)| {
-            let last = positions.replicated.get(id)?.checked_sub(1)?;
-            let is_close = positions.proposed.saturating_sub(last + 1) <= CAUGHT_UP_ENTRIES;
-            (!member.stays_learner && !positions.voters.contains(id) && is_close).then_some((*id, last))
-        };
-        let mut ready = BTreeSet::new();
-        for (id, last) in positions.members.iter().filter_map(waits) {
-            // A voter that lacks what it is thought to have would be missing from the quorum for ever.
-            if consensus.still_has(id, last).await && consensus.is_near_the_end(id).await {
-                ready.insert(id);
-            }
-        }
-        if ready.is_empty() {
-            continue;
-        }
-        match consensus.change(Change::Promote(ready.clone())).await {
-            Ok(()) => base::debug!(?ready, "promoted caught-up members to voters"),
-            Err(why) => base::debug!(?why, ?ready, "failed to promote members; retrying"),
-        }
+    /// As [`Admin::catch_up`], where only the list of members in the answer depends on it.
+    async fn try_to_catch_up(&self) {
+        let _ = timeout(CATCH_UP_TIMEOUT, self.catch_up()).await;
     }
 }
 
@@ -489,7 +412,7 @@ pub fn was_removed(id: NodeId) -> String {
     )
 }
 
-fn conflict(why: String) -> Error {
+pub(super) fn conflict(why: String) -> Error {
     Error::new(Code::Conflict, why)
 }
 

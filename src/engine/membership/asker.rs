@@ -12,7 +12,6 @@ use tokio::{sync::watch, time::sleep};
 
 use super::{
     PAUSE,
-    bootstrap::Report,
     control::{ChangeRequest, ControlReply, ControlRequest, ask},
     discovery::Seen,
 };
@@ -39,15 +38,6 @@ impl Asker {
             _ => Err(format!("the node at {address} knows of no leader")),
         };
         self.until_answered(ControlRequest::Change(change_request), note, judge).await.unwrap_or(Ok(()))
-    }
-
-    /// The cluster of the first member that answers; none when there is nobody to ask.
-    pub async fn cluster_id(&self, note: &StartNote) -> Option<String> {
-        let judge = |reply, address: &str| match reply {
-            ControlReply::Me(Report { cluster: Some(cluster), .. }) => Ok(cluster.cluster_id),
-            _ => Err(format!("the node at {address} belongs to no cluster")),
-        };
-        self.until_answered(ControlRequest::Who, note, judge).await
     }
 
     /// `judge` gives the answer, or why a reply is none.

@@ -46,13 +46,30 @@ pub enum ChangeRequest {
         // The name on the wire is that of the first release.
         #[serde(rename = "is_replica")]
         stays_learner: bool,
+        /// Whether an operator has chosen that role. A node that asks for itself inherits the role of a member that it replaces.
+        #[serde(default)]
+        by_operator: bool,
+        /// The member whose data directory the node has. Leaders of 0.1.5 and earlier ignore it.
+        #[serde(default)]
+        replaces: Option<Predecessor>,
     },
+    /// This member is to vote, beside those that do. Leaders of 0.1.5 and earlier cannot read it.
+    Promote(NodeId),
     /// Members are to leave.
     Remove(Vec<NodeId>),
     /// These are to be the voters, and no others.
     Voters(Vec<NodeId>),
     /// Another voter is to lead.
     Lead(NodeId),
+}
+
+/// Whose data directory a node has that rejoins.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Predecessor {
+    /// The old member.
+    pub node_id: NodeId,
+    /// Its cluster, which a restore or recovery may have ended since.
+    pub cluster_id: String,
 }
 
 /// An answer.
@@ -159,13 +176,25 @@ mod tests {
             })
     }
 
+    #[test]
+    fn a_request_of_an_earlier_version_is_read() {
+        let node = r#"{"id":4,"incarnation":1,"addresses":{"raft_addr":"a:1","http_addr":"a:2"},"cluster":null,"has_state":false}"#;
+        let request = decode(format!(r#"{{"Add":{{"node":{node},"is_replica":true}}}}"#).as_bytes()).unwrap();
+        assert!(matches!(
+            request,
+            ChangeRequest::Add { stays_learner: true, by_operator: false, replaces: None, .. }
+        ));
+    }
+
     proptest! {
         #[test]
         fn messages_read_back(node in any_report(), ids in prop::collection::vec(any::<u64>(), 0..5), flag: bool, text in ".{0,30}") {
+            let replaces = ids.first().map(|id| Predecessor { node_id: *id, cluster_id: text.clone() });
             let asks = [
                 ControlRequest::Who,
                 ControlRequest::Adopt { cluster_id: text.clone() },
-                ControlRequest::Change(ChangeRequest::Add { node: node.clone(), stays_learner: flag }),
+                ControlRequest::Change(ChangeRequest::Add { node: node.clone(), stays_learner: flag, by_operator: !flag, replaces }),
+                ControlRequest::Change(ChangeRequest::Promote(ids.len() as u64)),
                 ControlRequest::Change(ChangeRequest::Remove(ids.clone())),
                 ControlRequest::Change(ChangeRequest::Voters(ids.clone())),
                 ControlRequest::Change(ChangeRequest::Lead(ids.len() as u64)),

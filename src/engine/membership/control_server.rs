@@ -25,7 +25,7 @@ use tokio::{sync::watch, time::timeout};
 use super::{
     admin::{Admin, Stay},
     bootstrap::Report,
-    control::{ControlReply, ControlRequest, decode, encode},
+    control::{ChangeRequest, ControlReply, ControlRequest, decode, encode},
 };
 
 type IsDroppable = Arc<dyn Fn() -> bool + Send + Sync>;
@@ -180,8 +180,10 @@ impl ControlServer {
         };
         let node = self.0.node.lock().clone();
         let Some(Attached { admin, .. }) = node else { return ControlReply::NotLed(None) };
-        match admin.is_member(from) {
-            // A member has looked for the leader itself; whoever is none yet cannot.
+        let is_joining =
+            matches!(&change_request, ChangeRequest::Add { node, .. } if node.id == from && !node.has_state);
+        match admin.is_member(from) && !is_joining {
+            // A member has looked for the leader itself; a node without a log cannot.
             true => admin.answer(change_request).await,
             false => admin
                 .fulfil(change_request)

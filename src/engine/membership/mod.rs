@@ -18,11 +18,13 @@ pub mod admission;
 pub mod announcement;
 mod asker;
 pub mod bootstrap;
+mod changes;
 pub mod control;
 mod control_server;
 pub mod discovery;
 mod moved;
 mod peer_survey;
+mod rejoin;
 pub mod roll_call;
 
 use std::{collections::BTreeMap, future::Future, net::SocketAddr, path::Path, sync::Arc, time::Duration};
@@ -51,16 +53,17 @@ use tokio::{
 };
 
 use self::{
-    admin::{Admin, promote_who_caught_up},
+    admin::Admin,
     admission::{admit, part_from_the_removed},
     announcement::Presence,
     asker::Asker,
     bootstrap::{Addresses, BootstrapOptions, ClusterClaim, Decision, Me, Report},
-    control::ChangeRequest,
+    changes::promote_who_caught_up,
     control_server::{ControlServer, Intent},
     discovery::{Discovery, DiscoverySettings},
     moved::{keep_in_touch, update_own_address},
     peer_survey::PeerSurvey,
+    rejoin::remember_role,
 };
 use crate::node::{
     Bootstrap, ExistingLedger, Identity, NodeInfo, StartNote, abandon, claim, claim_to_join,
@@ -86,6 +89,8 @@ pub struct Membership {
     asking: JoinSet<Option<()>>,
     /// The request to be counted in, which is among those.
     joining: Option<AbortHandle>,
+    /// The member whose directory this node has emptied, until the node has started.
+    replaced: Option<NodeId>,
     refused: watch::Sender<Option<Error>>,
 }
 
@@ -165,6 +170,7 @@ impl Membership {
             attached: JoinSet::new(),
             asking: JoinSet::new(),
             joining: None,
+            replaced: None,
             refused: watch::Sender::new(None),
         }
     }
@@ -200,8 +206,7 @@ impl Membership {
             .as_ref()
             .filter(|found| self.config.node.rejoin && found.identity.node_id != self.config.node.id)
         {
-            self.leave_as(&old.identity, note).await?;
-            abandon(&self.env, &data_dir)?;
+            self.replace(old, note).await?;
             found = None;
         }
         if let Some(found) = found.take_if(|found| found.has_log || found.identity.joined) {
@@ -219,22 +224,15 @@ impl Membership {
                     announced: self.discovery.as_ref().map(Discovery::seen),
                     ..self.asker(Vec::new())
                 };
-                self.ask_to_join(asker, note);
+                self.ask_to_join(asker, note)?;
             }
             return Ok(bootstrap);
         }
-        let options = BootstrapOptions {
-            bootstrap: self.config.node.bootstrap,
-            rejoin: self.config.node.rejoin,
-            expect: self.config.cluster.bootstrap_expect,
-            finds_others: self.config.cluster.finds_others(),
-        };
         // The directory was claimed, and the node stopped before there was a log.
         let founds = found.map(|found| found.identity.cluster_id);
-        let survey =
-            PeerSurvey::new(self.env.clone(), &self.config, &self.raft_addr(), self.discovery.as_ref());
+        let survey = self.survey();
         let (intent, members, founders) = match survey
-            .decide(&self.me(founds), options, &self.control, note)
+            .decide(&self.me(founds), self.options(), &self.control, note)
             .await
         {
             Decision::Join { cluster_id, members } => (Intent::Joins(cluster_id), members, None),
@@ -282,6 +280,19 @@ impl Membership {
         }
     }
 
+    fn survey(&self) -> PeerSurvey {
+        PeerSurvey::new(self.env.clone(), &self.config, &self.raft_addr(), self.discovery.as_ref())
+    }
+
+    fn options(&self) -> BootstrapOptions {
+        BootstrapOptions {
+            bootstrap: self.config.node.bootstrap,
+            rejoin: self.config.node.rejoin,
+            expect: self.config.cluster.bootstrap_expect,
+            finds_others: self.config.cluster.finds_others(),
+        }
+    }
+
     fn me(&self, founds: Option<String>) -> Me {
         let Report { id, incarnation, addresses, .. } = self.control.report();
         Me { id, incarnation, addresses, founds }
@@ -318,19 +329,20 @@ impl Membership {
         self.belongs(&cluster_id, false);
         let bootstrap = Bootstrap::Join { cluster_id: cluster_id.clone(), incarnation: Some(incarnation) };
         base::info!(cluster_id, "joining a cluster");
-        self.ask_to_join(self.asker(members), note);
+        self.ask_to_join(self.asker(members), note)?;
         Ok(bootstrap)
     }
 
     /// Meanwhile the node starts: the cluster may need its vote to have a leader who can count it in.
-    fn ask_to_join(&mut self, asker: Asker, note: &StartNote) {
-        let change_request = ChangeRequest::Add { node: self.control.report(), stays_learner: false };
+    fn ask_to_join(&mut self, asker: Asker, note: &StartNote) -> Result<()> {
+        let change_request = self.request_to_join(None)?;
         let (refused, note) = (self.refused.clone(), note.clone());
         self.joining = Some(self.asking.spawn(self.env.tasks.named("ask-to-join", async move {
             if let Err(error) = asker.ask(change_request, &note).await {
                 refused.send_replace(Some(error));
             }
         })));
+        Ok(())
     }
 
     /// Asks these members, or else the listed peers.
@@ -372,22 +384,6 @@ impl Membership {
         }
     }
 
-    /// Has the cluster take the member out that this directory was.
-    async fn leave_as(&self, old: &Identity, note: &StartNote) -> Result<()> {
-        let (asker, new) = (self.asker(Vec::new()), self.config.node.id);
-        // After a restore or recovery the old id may be a new member's.
-        if asker.cluster_id(note).await.is_some_and(|cluster_id| cluster_id != old.cluster_id) {
-            base::info!(
-                old = old.node_id,
-                new,
-                "rejoining with a new node ID; the old ID was used in another cluster"
-            );
-            return Ok(());
-        }
-        base::info!(old = old.node_id, new, "rejoining with a new node ID; removing the old ID first");
-        asker.ask(ChangeRequest::Remove(vec![old.node_id]), note).await
-    }
-
     /// The started node takes part in the cluster from here on.
     pub fn attach(&mut self, info: &NodeInfo) -> Admin {
         let consensus = info.consensus().clone();
@@ -398,7 +394,8 @@ impl Membership {
         let cluster_id = info.identity.cluster_id.clone();
         let patience = self.config.consensus.leader_patience;
         let (network, stay) = (self.env.network.clone(), Arc::new(self.control.clone()));
-        let admin = Admin::new(consensus.clone(), network, &cluster_id, stay, patience);
+        let admin =
+            Admin::new(consensus.clone(), network, &cluster_id, stay, patience).of_ledger(info.ledger_id());
         if let Some(transport) = &self.transport {
             let consensus = consensus.clone();
             transport.set_admission(Arc::new(move |hello| admit(&consensus, hello)));
@@ -406,6 +403,18 @@ impl Membership {
         let tasks = self.env.tasks.clone();
         self.attached.spawn(tasks.named("promote", promote_who_caught_up(consensus.clone())));
         let (env, data_dir) = (self.env.clone(), self.config.node.data_dir.clone());
+        self.attached.spawn(
+            tasks.named("remember-role", remember_role(env.clone(), data_dir.clone(), consensus.clone())),
+        );
+        // A leader of an earlier version has only added this node.
+        if let Some(old) = self.replaced.take().filter(|old| admin.is_member(*old)) {
+            let admin = admin.clone();
+            self.attached.spawn(tasks.named("remove-predecessor", async move {
+                if let Err(error) = admin.remove(old).await {
+                    base::warn!(%error, "the old node ID is still a member: run scribe member remove {old}");
+                }
+            }));
+        }
         let here = self.control.report().addresses;
         let say = update_own_address(here, env, data_dir, consensus.clone(), admin.clone());
         self.attached.spawn(tasks.named("say-address", say));

@@ -124,7 +124,9 @@ pub async fn update_own_address(
         let Member { incarnation, .. } = known;
         let node = Report { id: me, incarnation, addresses, cluster: None, has_state: true };
         // Whatever refuses it passes: it is asked again.
-        let _ = admin.fulfil(ChangeRequest::Add { node, stays_learner: false }).await;
+        let _ = admin
+            .fulfil(ChangeRequest::Add { node, stays_learner: false, by_operator: false, replaces: None })
+            .await;
         sleep(PAUSE).await;
     }
 }

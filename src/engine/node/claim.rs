@@ -10,8 +10,8 @@ use base::{
         Lock, SmallFile, create,
         files::{
             ABANDONING_FILE, ADMIN_KEY_FILE, CATCHING_UP_FILE, HIGH_WATER_FILE, IDENTITY_FILE, KEY_MAP_DIR,
-            LAST_ADDRESS_FILE, LAST_BACKUP_FILE, REMOVALS_CHECKPOINT_FILE, SEARCH_DIR, SEGMENTS_DIR,
-            SIGNING_KEY_FILE, STAGING_FILE, WAL_DIR,
+            LAST_ADDRESS_FILE, LAST_BACKUP_FILE, LEASE_FILE, REMOVALS_CHECKPOINT_FILE, SEARCH_DIR,
+            SEGMENTS_DIR, SIGNING_KEY_FILE, STAGING_FILE, WAL_DIR,
         },
         identity, lock,
     },
@@ -109,6 +109,7 @@ pub fn abandon(env: &Env, data_dir: &Path) -> Result<()> {
         ADMIN_KEY_FILE,
         LAST_ADDRESS_FILE,
         LAST_BACKUP_FILE,
+        LEASE_FILE,
         HIGH_WATER_FILE,
         CATCHING_UP_FILE,
         REMOVALS_CHECKPOINT_FILE,

@@ -22,7 +22,7 @@ use std::{
 
 use base::{
     config::{Config, ExtraConfig, S3Config},
-    data_dir::signing_key,
+    data_dir::{identity::finish_adoption, signing_key},
     env::Env,
     planted::is_planted,
     runtime::Task,
@@ -213,6 +213,9 @@ async fn attempt(
         }
     };
     start.finish_recovery(&storage, &mut joined, is_recovered)?;
+    if config.node.adopt_embedded {
+        finish_adoption(env, &config.node.data_dir, &start.identity)?;
+    }
     start.agree_on_settings(&storage.state, &joined.consensus).await?;
     start.assemble(lock, storage, joined, archiver).await.map(Some)
 }

@@ -7,7 +7,7 @@
 use std::{sync::Arc, time::Duration};
 
 use base::env::Network;
-use proof::{error::Result, types::NodeId};
+use proof::types::NodeId;
 use store::state::{State, settings::Settings};
 use tokio::time::sleep;
 
@@ -39,11 +39,13 @@ pub async fn raise_feature_level(
         if level <= settings.feature_level {
             continue;
         }
-        match propose(&consensus, Settings { feature_level: level, ..settings }).await {
-            Ok(()) => {
-                base::info!(level, "feature level enabled: all members support it")
-            }
-            Err(error) => base::debug!(%error, level, "failed to raise the feature level"),
+        let Ok(entry) = (Settings { feature_level: level, ..settings }).encode() else { continue };
+        let outcome = consensus.commit(entry).await;
+        // The state decides: an entry may be refused, or be committed although its outcome is unknown.
+        if state.has_level(level) {
+            base::info!(level, "feature level enabled: all members support it");
+        } else {
+            base::debug!(?outcome, level, "failed to raise the feature level");
         }
     }
 }
@@ -51,12 +53,6 @@ pub async fn raise_feature_level(
 /// The highest level that this member and all others understand; 0 if one is not connected.
 fn known_to_all(mine: u32, others: impl Iterator<Item = (NodeId, Option<u32>)>) -> u32 {
     others.map(|(_, level)| level.unwrap_or(0)).fold(mine, u32::min)
-}
-
-async fn propose(consensus: &Consensus, settings: Settings) -> Result<()> {
-    // The next poll shows whether the level has risen.
-    let _ = consensus.commit(settings.encode()?).await;
-    Ok(())
 }
 
 #[cfg(test)]

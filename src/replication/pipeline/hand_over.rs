@@ -1,6 +1,6 @@
 //! Hands leadership to a member that does better: one whose disk has room while this one's is full or stalled, for writes
 //! then go on there; one whose clock is right while this one's is far off, for entries get the leader's time; one that
-//! keeps up with the load while this one is [slow](super::slowness); one that reaches the archive while this one cannot.
+//! keeps up with the load while this one is [slow](super::slowness); one that can write to the archive while this one cannot.
 //!
 //! ```text
 //!  leads, and lacks something ─► look, look, look, look ─► ask the voters ─► one does better, and has the log ─► it leads
@@ -73,7 +73,7 @@ pub async fn hand_over_to_better(
             false => (own_fitness(&consensus, &room, &slowness), consensus.is_leader()),
         };
         // A leader without the archive hands over as a slow one does, so that its successor keeps the lead for a while.
-        let with_archive = Some(archive.reached_by())
+        let with_archive = Some(archive.writers())
             .filter(|members| !members.is_empty() && mine == Fitness::WHOLE && slowness.may_hand_over());
         let mine = if with_archive.is_some() { Fitness::SLOW } else { mine };
         if !leads || mine == Fitness::WHOLE {
@@ -88,7 +88,7 @@ pub async fn hand_over_to_better(
         // A try that fails is not repeated sooner.
         looks = 0;
         let why = match with_archive {
-            Some(_) => "the archive is unreachable from this member",
+            Some(_) => "this member cannot write to the archive",
             None if is_stalled => "storage is stalled",
             None => mine.what_is_lacking(),
         };

@@ -6,7 +6,7 @@
 //! A member that is full lets its leader wait with entries, and only with those: it still votes, still hears
 //! heartbeats, and the leader's quorum goes on without it.
 
-use std::{fmt, io, sync::Arc, time::Duration};
+use std::{fmt, io, sync::Arc};
 
 use base::env::{Lane, Network, PeerHandler};
 use openraft::{
@@ -14,15 +14,15 @@ use openraft::{
     async_runtime::watch::WatchReceiver,
     raft::{AppendEntriesRequest, AppendError},
 };
-use parking_lot::Mutex;
 use proof::types::NodeId;
-use tokio::{sync::watch, time::Instant};
+use tokio::sync::watch;
 
 use super::{
     Stall, TypeConfig, Vote,
     catch_up::Behind,
     follower_acks::FollowerAcks,
     gone::SHORT_LEASE_LEVEL,
+    lease::Lease,
     read_index::ReadIndex,
     room::{Room, check_log},
     rpc::{Appended, HINT_LEVEL, Reply, Request},
@@ -45,22 +45,12 @@ struct Deps {
 
 /// What keeps a request from reaching openraft.
 pub struct Gates {
-    pub leases: Leases,
+    pub lease: Arc<Lease>,
     pub ties: Arc<TieBreak>,
     pub stall: watch::Receiver<Option<Stall>>,
     pub succession: Arc<Succession>,
     /// See [`Replica::needs_segments`].
     pub needs_segments: bool,
-}
-
-/// Leases that this member has granted and openraft does not know of: until they are over it votes for nobody, since its
-/// vote could elect another while a leader still reads under one of them.
-pub struct Leases {
-    /// How long the longest lasts that any version of this program reads under.
-    pub longest: Duration,
-    /// When the last of them is over. Before a restart this member may have granted one, which its own clock has
-    /// forgotten.
-    pub end: Mutex<Option<Instant>>,
 }
 
 /// Answers from now on.
@@ -98,14 +88,14 @@ fn handler(deps: Arc<Deps>, lane: Lane) -> PeerHandler {
                 raft,
                 reads,
                 behind,
-                gates: Gates { leases, ties, stall, succession, needs_segments },
+                gates: Gates { lease, ties, stall, succession, needs_segments },
                 ..
             } = &*deps;
             // Requests would pile up in memory for as long as the disk hangs. The leader's window bounds the appends that wait.
             if lane == Lane::Urgent {
                 check_log(stall)?;
             }
-            let may_vote = leases.end.lock().is_none_or(|end| Instant::now() >= end);
+            let may_vote = lease.may_vote();
             let not_yet = || {
                 io::Error::new(
                     io::ErrorKind::NotConnected,
@@ -136,7 +126,7 @@ fn handler(deps: Arc<Deps>, lane: Lane) -> PeerHandler {
                     if lane == Lane::Append {
                         deps.room.wait_for(&append, raft, &*deps.replica, stall).await?;
                     }
-                    Reply::Append(deps.append(from, append).await?)
+                    Reply::Append { appended: deps.append(from, append).await?, lease: lease.grant() }
                 }
                 Request::TransferLeader(ask) if *needs_segments && ask.to_node_id() == raft.node_id() => {
                     Reply::TransferLeader(Err("this member is fetching segments".into()))
@@ -157,13 +147,6 @@ fn handler(deps: Arc<Deps>, lane: Lane) -> PeerHandler {
 }
 
 impl Deps {
-    /// A leader of an older version reads under a lease that openraft does not keep for it here any more.
-    fn note_long_lease(&self, leader: NodeId) {
-        if self.network.feature_level(leader).is_some_and(|level| level < SHORT_LEASE_LEVEL) {
-            *self.gates.leases.end.lock() = Some(Instant::now() + self.gates.leases.longest);
-        }
-    }
-
     /// The vote of the leader that hands over to this candidate, if this member follows that leader. A term has one leader,
     /// and its heir stands in the next term.
     fn handed_over_by(&self, candidate: &Vote) -> Option<Vote> {
@@ -185,7 +168,9 @@ impl Deps {
             Err(AppendError::HigherVote(vote)) => return Ok(Appended::HigherVote(vote)),
         };
         self.acks.note_leader();
-        self.note_long_lease(leader);
+        if self.network.feature_level(leader).is_some_and(|level| level < SHORT_LEASE_LEVEL) {
+            self.gates.lease.grant_legacy();
+        }
         Ok(appended)
     }
 }

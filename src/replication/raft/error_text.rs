@@ -14,7 +14,9 @@ pub(super) fn of_write(error: &ClientWriteError<TypeConfig>) -> String {
         ClientWriteError::LogEntryDiscarded(_) => {
             "another member was elected leader before a quorum had the entry".into()
         }
-        ClientWriteError::PreconditionFailed(_) => "the log changed while the request was in progress".into(),
+        ClientWriteError::PreconditionFailed(_) => {
+            "the leader or the members changed while the request was in progress".into()
+        }
         ClientWriteError::ChangeMembershipError(error) => match error {
             ChangeMembershipError::InProgress(_) => "another membership change is in progress".into(),
             ChangeMembershipError::EmptyMembership(_) => "no voter would be left".into(),

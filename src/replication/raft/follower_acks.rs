@@ -37,6 +37,15 @@ struct Answered {
     sent: Moment,
 }
 
+/// The lease that a follower has granted.
+#[derive(Clone, Copy, Debug)]
+struct Granted {
+    /// The leader's term, and the lease's end in that term.
+    until: (u64, Instant),
+    /// The length that the follower reported last.
+    length: Duration,
+}
+
 /// What a follower has said to have on disk.
 #[derive(Clone, Copy, Debug)]
 struct Kept {
@@ -52,6 +61,7 @@ pub struct FollowerAcks {
     me: NodeId,
     moments: AtomicU64,
     newest: Mutex<BTreeMap<NodeId, Answered>>,
+    leases: Mutex<BTreeMap<NodeId, Granted>>,
     news: Notify,
     /// What each follower has said to have.
     kept: Mutex<BTreeMap<NodeId, Kept>>,
@@ -69,6 +79,7 @@ impl FollowerAcks {
             me,
             moments: AtomicU64::default(),
             newest: Mutex::default(),
+            leases: Mutex::default(),
             news: Notify::new(),
             kept: Mutex::default(),
             lost: Mutex::default(),
@@ -90,6 +101,20 @@ impl FollowerAcks {
         *known = answered.max(*known);
         drop(newest);
         self.news.notify_waiters();
+    }
+
+    /// A follower has answered what was sent to it at `sent`, in `term`, with a lease of this length.
+    pub fn note_lease(&self, follower: NodeId, term: u64, sent: Moment, length: Duration) {
+        let granted = Granted { until: (term, sent.at + length), length };
+        let mut leases = self.leases.lock();
+        let known = leases.entry(follower).or_insert(granted);
+        *known = Granted { until: granted.until.max(known.until), length };
+    }
+
+    /// The shortest lease that a follower reports.
+    #[must_use]
+    pub fn shortest_lease(&self) -> Option<Duration> {
+        self.leases.lock().values().map(|granted| granted.length).min()
     }
 
     /// A follower has answered what was sent to it at `sent`, in `term`, that it has the entries up to `index` on disk.
@@ -138,10 +163,12 @@ impl FollowerAcks {
         self.leader.lock().is_some_and(|at| at.elapsed() < patience)
     }
 
-    /// Whether a quorum of each of these configurations has answered in `term` what was sent in the last `lease`.
+    /// Whether a quorum of each of these configurations has granted a lease in `term` that still lasts. A follower that
+    /// reports no lease does not count.
     #[must_use]
-    pub fn within(&self, lease: Duration, term: u64, configs: &[BTreeSet<NodeId>]) -> bool {
-        self.has_quorum(configs, |answered| answered.term == term && answered.sent.at.elapsed() < lease)
+    pub fn has_lease(&self, term: u64, configs: &[BTreeSet<NodeId>]) -> bool {
+        let (leases, now) = (self.leases.lock(), Instant::now());
+        self.has_quorum(configs, &leases, |granted| granted.until.0 == term && now < granted.until.1)
     }
 
     /// Waits until a quorum of each of these configurations has answered in `term` what was sent after `begin`; whether
@@ -154,7 +181,7 @@ impl FollowerAcks {
         patience: Duration,
     ) -> bool {
         let counts = |answered: &Answered| answered.term == term && answered.sent > begin;
-        self.wait_until(patience, || self.has_quorum(configs, counts)).await
+        self.wait_until(patience, || self.has_quorum(configs, &self.newest.lock(), counts)).await
     }
 
     /// Waits until a member has answered what was sent from now on; whether it has within `patience`.
@@ -185,9 +212,13 @@ impl FollowerAcks {
         self.newest.lock().get(&id).is_some_and(|answered| answered.sent.at.elapsed() < patience)
     }
 
-    fn has_quorum(&self, configs: &[BTreeSet<NodeId>], counts: impl Fn(&Answered) -> bool) -> bool {
-        let newest = self.newest.lock();
-        let vouches = |voter: &&NodeId| **voter == self.me || newest.get(*voter).is_some_and(&counts);
+    fn has_quorum<T>(
+        &self,
+        configs: &[BTreeSet<NodeId>],
+        answers: &BTreeMap<NodeId, T>,
+        counts: impl Fn(&T) -> bool,
+    ) -> bool {
+        let vouches = |voter: &&NodeId| **voter == self.me || answers.get(*voter).is_some_and(&counts);
         configs.iter().all(|voters| voters.iter().filter(vouches).count() * 2 > voters.len())
     }
 }
@@ -205,19 +236,21 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_lease_counts_from_what_was_sent_and_is_of_its_term() {
         let (acks, three) = (FollowerAcks::new(1), configs([&[1, 2, 3]]));
-        assert!(!acks.within(LEASE, 5, &three), "alone");
+        assert!(!acks.has_lease(5, &three), "alone");
         assert!(!acks.leader_within(LEASE), "never");
         acks.note_leader();
         assert!(acks.leader_within(LEASE));
-        assert!(acks.within(LEASE, 5, &configs([&[1]])), "it is the quorum");
+        assert!(acks.has_lease(5, &configs([&[1]])), "it is the quorum");
         let sent = acks.now();
         tokio::time::advance(LEASE / 2).await;
         acks.note(2, 5, sent);
-        assert!(acks.within(LEASE, 5, &three) && !acks.within(LEASE, 6, &three));
-        assert!(!acks.within(LEASE, 5, &configs([&[1, 2, 3, 4, 5]])));
-        assert!(!acks.within(LEASE, 5, &configs([&[1, 2, 3], &[1, 3, 4]])), "one of two configurations");
+        assert!(!acks.has_lease(5, &three), "an older version reports no lease");
+        acks.note_lease(2, 5, sent, LEASE);
+        assert!(acks.has_lease(5, &three) && !acks.has_lease(6, &three));
+        assert!(!acks.has_lease(5, &configs([&[1, 2, 3, 4, 5]])));
+        assert!(!acks.has_lease(5, &configs([&[1, 2, 3], &[1, 3, 4]])), "one of two configurations");
         tokio::time::advance(LEASE / 2).await;
-        assert!(!acks.within(LEASE, 5, &three), "not from when the answer came");
+        assert!(!acks.has_lease(5, &three), "not from when the answer came");
         assert!(!acks.leader_within(LEASE));
         assert!(!acks.has_answered_within(LEASE, 2) && acks.has_answered_within(LEASE * 2, 2));
         assert!(!acks.has_answered_within(LEASE * 2, 3), "never");
@@ -230,6 +263,20 @@ mod tests {
         acks.note(3, 5, newer);
         acks.note(3, 5, older);
         assert_eq!(acks.newest.lock()[&3].sent, newer);
+    }
+
+    /// A leader with a longer election timeout than the others' served stale reads after they had replaced it.
+    #[tokio::test(start_paused = true)]
+    async fn each_follower_counts_for_its_own_lease() {
+        let (acks, five) = (FollowerAcks::new(1), configs([&[1, 2, 3, 4, 5]]));
+        for (follower, leases) in [(2, 1), (3, 2), (4, 10)] {
+            acks.note_lease(follower, 5, acks.now(), LEASE * leases);
+        }
+        assert_eq!(acks.shortest_lease(), Some(LEASE));
+        tokio::time::advance(LEASE).await;
+        assert!(acks.has_lease(5, &five));
+        tokio::time::advance(LEASE).await;
+        assert!(!acks.has_lease(5, &five));
     }
 
     #[tokio::test(start_paused = true)]

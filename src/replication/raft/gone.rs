@@ -34,19 +34,19 @@ pub async fn replace_who_is_gone(consensus: Consensus, network: Arc<dyn Network>
     let (mut connected, mut tried) = (None, (None, 0));
     loop {
         let Some((leader, turns_before, voters)) = consensus.turn() else {
-            sleep(consensus.lease).await;
+            sleep(consensus.lease.length).await;
             continue;
         };
         let level = network.feature_level(leader);
         connected = level.map(|level| (leader, level)).or(connected);
         let heard = consensus.acks.leader_at();
-        let its_turn = heard.map(|heard| heard + consensus.lease + TURN * turns_before);
+        let its_turn = heard.map(|heard| heard + consensus.lease.length + TURN * turns_before);
         if let Some(its_turn) = its_turn.filter(|its_turn| *its_turn > Instant::now()) {
             sleep_until(its_turn).await;
             continue;
         }
         let was_connected = connected.is_some_and(|(id, level)| id == leader && level >= SHORT_LEASE_LEVEL);
-        if its_turn.is_some() && level.is_none() && was_connected {
+        if its_turn.is_some() && level.is_none() && was_connected && consensus.lease.may_vote() {
             if tried.0 != heard {
                 base::info!(leader, "lost connection to the leader; starting an election");
                 tried = (heard, 0);

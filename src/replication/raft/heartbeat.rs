@@ -4,21 +4,22 @@
 //! than one interval would never count. openraft is given the timeout, and this task sets the pace. Leases do not depend on
 //! either: they count from when a heartbeat was sent.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use openraft::{Raft, ServerState, async_runtime::watch::WatchReceiver};
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{Instant, sleep_until};
 
-use super::{TypeConfig, roles::RoleChanges, state_machine::StateMachine};
+use super::{TypeConfig, follower_acks::FollowerAcks, roles::RoleChanges, state_machine::StateMachine};
 
-/// Sends heartbeats while this member leads others, until consensus stops.
+/// Sends heartbeats while this member leads others, until consensus stops. A follower with a shorter election timeout
+/// gets as many within it as a valid configuration would send.
 pub async fn send_heartbeats(
     raft: Raft<TypeConfig, StateMachine>,
+    acks: Arc<FollowerAcks>,
     mut changes: RoleChanges,
     every: Duration,
 ) {
-    let (roles, mut ticks) = (raft.server_metrics(), interval(every));
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (roles, mut next) = (raft.server_metrics(), Instant::now());
     loop {
         let has_followers = {
             let now = roles.borrow_watched();
@@ -27,7 +28,11 @@ pub async fn send_heartbeats(
         let has_stopped = tokio::select! {
             biased;
             changed = changes.changed() => changed.is_err(),
-            _ = ticks.tick(), if has_followers => raft.trigger().heartbeat().await.is_err(),
+            () = sleep_until(next), if has_followers => {
+                // A lease is 5/4 of the timeout, and heartbeats may be a third of the timeout apart.
+                next = Instant::now() + acks.shortest_lease().map_or(every, |lease| every.min(lease * 4 / 15));
+                raft.trigger().heartbeat().await.is_err()
+            }
         };
         if has_stopped {
             return;

@@ -15,7 +15,7 @@ use proof::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::{Consensus, network::Metrics};
+use super::{Consensus, network::Metrics, outages::Absence, types::LogId};
 
 const SAMPLE_EVERY: Duration = Duration::from_millis(250);
 
@@ -81,23 +81,38 @@ impl Consensus {
         self.lag_at(applied.map_or(0, |id| id.index + 1)).max(self.unrecorded_for())
     }
 
+    /// How many entries the cluster is known to have committed, and how many this member has applied.
+    pub(super) fn committed_and_applied(&self) -> (u64, u64) {
+        let metrics = self.raft.metrics();
+        let (metrics, one_past) =
+            (metrics.borrow_watched(), |id: Option<LogId>| id.map_or(0, |id| id.index + 1));
+        (one_past(metrics.cluster_committed.max(metrics.local_committed)), one_past(metrics.last_applied))
+    }
+
+    /// The lag up to which a member is ready.
+    pub(super) fn lag_max(&self) -> Duration {
+        self.patience.max(Duration::from_secs(1))
+    }
+
     /// Whether this member is near enough to the log's end for linearizable reads.
     ///
     /// # Errors
-    /// [`Code::Unavailable`] when it lags by more than a read waits.
+    /// [`Code::Unavailable`] when it lags by more than a read waits, or has not caught up since it lost its leader for as long.
     pub fn check_lag(&self) -> Result<()> {
-        let lag = self.lag();
-        if lag <= self.patience.max(Duration::from_secs(1))
-            || self.decides_alone()
-            || is_planted(self.sabotage.ready_while_behind)
-        {
+        let (lag, absence) = (self.lag(), *self.absence.lock());
+        let why = if self.decides_alone() || is_planted(self.sabotage.ready_while_behind) {
             return Ok(());
-        }
-        let why = format!(
-            "this member is at least {} s behind the cluster and cannot answer linearizable reads; check its disk and its \
-             link to the leader",
-            lag.as_secs()
-        );
+        } else if lag > self.lag_max() {
+            format!(
+                "this member is at least {} s behind the cluster and cannot answer linearizable reads; check its disk and its \
+                 link to the leader",
+                lag.as_secs()
+            )
+        } else if absence != Absence::None && !self.is_leader() {
+            "this member was cut off from the leader, and is still catching up".to_owned()
+        } else {
+            return Ok(());
+        };
         Err(Error::new(Code::Unavailable, why).retry_after(Duration::from_secs(1)))
     }
 

@@ -10,6 +10,7 @@ use std::{
 
 use openraft::{
     ChangeMembers,
+    async_runtime::watch::WatchReceiver,
     errors::{ClientWriteError, RaftError},
     raft::Precondition,
 };
@@ -46,6 +47,32 @@ pub enum Change {
     Replace(BTreeSet<NodeId>),
     /// Takes members out.
     Remove(BTreeSet<NodeId>),
+    /// Takes a member out that does not vote and adds another, in one entry.
+    SwapLearner {
+        /// Who leaves.
+        old: NodeId,
+        /// Who comes.
+        new: (NodeId, Member),
+    },
+}
+
+/// The committed membership, as a leader with a quorum has just seen it. A change that is decided on it is made only if the
+/// membership is still this one.
+#[derive(Clone, Debug)]
+pub struct Settled {
+    /// All members.
+    pub members: BTreeMap<NodeId, Member>,
+    /// Those that vote.
+    pub voters: BTreeSet<NodeId>,
+    preconditions: [Precondition<TypeConfig>; 2],
+}
+
+impl Settled {
+    /// Whether a node is a member that gets no vote unless it is promoted.
+    #[must_use]
+    pub fn is_read_replica(&self, id: NodeId) -> bool {
+        !self.voters.contains(&id) && self.members.get(&id).is_some_and(|member| member.stays_learner)
+    }
 }
 
 /// The members that a segment's boundary names, for whoever needs them before consensus runs.
@@ -67,36 +94,69 @@ const DRAIN_MAX: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(5);
 
 impl Consensus {
-    /// Makes a change and waits until it is in force.
+    /// Makes a change that depends on no earlier look at the members, and waits until it is in force.
     ///
     /// # Errors
     /// Who leads, where this member does not; what the outcome is unknown for.
     pub async fn change(&self, change: Change) -> std::result::Result<(), Refusal> {
-        let still_leads = self.confirmed_lead().await?;
+        self.change_from(&self.settled().await?, change).await
+    }
+
+    /// Confirms that this member leads, and waits until no change of the members is in progress.
+    ///
+    /// # Errors
+    /// Who leads, where this member does not or cannot commit. The request has changed nothing then.
+    pub async fn settled(&self) -> std::result::Result<Settled, Refusal> {
+        let (still_leads, give_up) = (self.confirmed_lead().await?, Instant::now() + self.patience);
         self.finish_what_was_begun().await;
-        // A leader that has been taken out leads until it has told the others. openraft's core does not survive a change
-        // that is given to it then.
-        if self.raft.is_leader() && !self.raft.voter_ids().any(|voter| voter == self.me) {
-            return Err(Refusal::NotLeader { leader: None });
+        while self.raft.is_leader() && Instant::now() < give_up {
+            let committed = {
+                let metrics = self.raft.metrics();
+                let metrics = metrics.borrow_watched();
+                let is_committed = metrics.membership_config == metrics.committed_membership_config;
+                is_committed.then(|| metrics.membership_config.clone())
+            };
+            let Some(stored) = committed.filter(|stored| stored.membership().get_joint_config().len() == 1)
+            else {
+                sleep(PAUSE).await;
+                continue;
+            };
+            let voters = BTreeSet::from_iter(stored.voter_ids());
+            // A leader that has been taken out leads until it has told the others. openraft's core does not survive a change
+            // that is given to it then.
+            if !voters.contains(&self.me) {
+                break;
+            }
+            let members = stored.nodes().map(|(id, member)| (*id, member.clone())).collect();
+            let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: *stored.log_id() };
+            return Ok(Settled { members, voters, preconditions: [still_leads, unchanged] });
         }
+        Err(Refusal::NotLeader { leader: None })
+    }
+
+    /// Makes a change if the membership is still `settled`, and waits until the change is in force.
+    ///
+    /// # Errors
+    /// As [`Consensus::change`].
+    pub async fn change_from(&self, settled: &Settled, change: Change) -> std::result::Result<(), Refusal> {
         let (changes, keeps_who_leaves) = match change {
-            Change::Add(id, member) if self.member(id).is_some() => {
+            Change::Add(id, member) if settled.members.contains_key(&id) => {
                 (ChangeMembers::SetNodes(BTreeMap::from([(id, member)])), true)
             }
             Change::Add(id, member) => (ChangeMembers::AddNodes(BTreeMap::from([(id, member)])), true),
             Change::Promote(ids) => (ChangeMembers::AddVoterIds(ids), true),
             Change::Replace(ids) => (ChangeMembers::ReplaceAllVoters(ids), false),
-            Change::Remove(ids) => {
-                let voters: BTreeSet<NodeId> =
-                    self.raft.voter_ids().filter(|voter| ids.contains(voter)).collect();
-                let removed = match voters.is_empty() {
-                    true => ChangeMembers::RemoveNodes(ids),
-                    false => ChangeMembers::RemoveVoters(voters),
-                };
-                (removed, false)
+            Change::Remove(ids) => match &ids & &settled.voters {
+                voters if voters.is_empty() => (ChangeMembers::RemoveNodes(ids), false),
+                voters => (ChangeMembers::RemoveVoters(voters), false),
+            },
+            Change::SwapLearner { old, new } => {
+                let both = [ChangeMembers::RemoveNodes([old].into()), ChangeMembers::AddNodes([new].into())];
+                (ChangeMembers::Batch(both.into()), true)
             }
         };
-        let result = self.raft.change_membership_if(changes, keeps_who_leaves, [still_leads]).await;
+        let result =
+            self.raft.change_membership_if(changes, keeps_who_leaves, settled.preconditions.clone()).await;
         result.map(drop).map_err(|error| match error {
             RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
                 Refusal::NotLeader { leader: forward.leader_id }

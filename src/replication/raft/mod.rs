@@ -26,6 +26,7 @@ mod gone;
 mod heartbeat;
 mod joint;
 mod lag;
+mod lease;
 mod log_events;
 pub mod log_store;
 mod members;
@@ -89,7 +90,7 @@ pub use self::{
     clocks::Clocks,
     gone::replace_who_is_gone,
     joint::finish_changes,
-    members::{Change, HEIR_BEHIND_MAX, Member, members_in},
+    members::{Change, HEIR_BEHIND_MAX, Member, Settled, members_in},
     replay::check_continues,
     reseed::reseed,
     round_trips::{NEAR, RoundTrips},
@@ -101,11 +102,12 @@ pub use self::{
     window::{Flight, Window},
 };
 use self::{
-    answers::{Gates, Leases},
+    answers::Gates,
     catch_up::{Behind, Offer},
     follower_acks::FollowerAcks,
     heartbeat::send_heartbeats,
     lag::{CommitTimes, sample_commits},
+    lease::Lease,
     log_store::{EntryBytes, LogStore},
     network::Peers,
     purge::{Keep, purge_what_is_sealed},
@@ -142,8 +144,8 @@ pub struct Consensus {
     acks: Arc<FollowerAcks>,
     removed: watch::Receiver<BTreeSet<NodeId>>,
     patience: Duration,
-    /// For how long a leader may read without asking, after a quorum has heard it.
-    lease: Duration,
+    /// The lease that this member grants, and the longest that it reads under.
+    lease: Arc<Lease>,
     /// A leader that no quorum has answered for so long is on its own; before that no other is elected.
     silence_max: Duration,
     too_far_ahead: TooFarAhead,
@@ -156,6 +158,7 @@ pub struct Consensus {
     role_changes: roles::RoleChanges,
     leader_changes: Arc<AtomicU64>,
     last_outage: Arc<Mutex<Option<Instant>>>,
+    absence: Arc<Mutex<outages::Absence>>,
     stall: watch::Sender<Option<Stall>>,
     is_replication_stalled: Arc<AtomicBool>,
     succession: Arc<Succession>,
@@ -189,6 +192,7 @@ impl Consensus {
         sabotage: Sabotage,
     ) -> Result<Self> {
         let clocks = Arc::new(Clocks::new(env.clock.clone(), config.limits.clock_skew_max_ms));
+        let lease = Arc::new(Lease::open(env.io.clone(), config, wal.state().last.is_some(), sabotage)?);
         let (me, keep, config) = (config.node.id, Keep::from(&config.wal), &config.consensus);
         let mut log = LogStore::new(wal.clone(), me, sabotage).with_timeline(replica.timeline());
         let offer = Offer::new(boundaries.clone(), wal.clone());
@@ -207,15 +211,13 @@ impl Consensus {
         let patience = config.leader_patience;
         let timeout = config.election_timeout_ms;
         // openraft waits for a lease, which is its longest timeout, and then for a timeout: from twice to two and a half
-        // times the configured one. Members of older versions read under a lease of twice that.
-        let (timeout_min, lease, longest_lease) = (timeout * 3 / 4, timeout * 5 / 4, timeout * 2);
-        let longest_lease = Duration::from_millis(longest_lease);
-        let waits_for_lease = wal.state().last.is_some();
+        // times the configured one.
+        let (timeout_min, silence_max, lease_end) = (timeout * 3 / 4, lease.legacy_length, lease.end());
         let heartbeat_every = Duration::from_millis(config.heartbeat_interval_ms.max(1));
         let config = Config {
             cluster_name: "scribe".into(),
             election_timeout_min: timeout_min,
-            election_timeout_max: lease,
+            election_timeout_max: lease.length.as_millis() as u64,
             // Only the timeout of a heartbeat (see `heartbeat`), which openraft wants below its shortest election timeout.
             heartbeat_interval: timeout * 2 / 3,
             enable_heartbeat: false,
@@ -228,7 +230,7 @@ impl Consensus {
             // A former leader would stand for election at its start, whatever lease it may have granted since.
             enable_leader_restore: Some(false),
             // Not before the lease that it may have granted is over, see below.
-            enable_elect: !waits_for_lease && !needs_segments,
+            enable_elect: lease_end.is_none() && !needs_segments,
             ..Config::default()
         };
         let config = Arc::new(config.validate().map_err(|e| Error::new(Code::InvalidConfig, e.to_string()))?);
@@ -236,7 +238,6 @@ impl Consensus {
         let stopped = |e: &dyn fmt::Display| Error::new(Code::Internal, format!("consensus stopped: {e}"));
         let metrics = Arc::<OnceLock<_>>::default();
         let acks = Arc::new(FollowerAcks::new(me));
-        let lease = Duration::from_millis(lease);
         let (ties, stall) = (Arc::new(TieBreak::new(me)), watch::Sender::new(None));
         let round_trips = Arc::<RoundTrips>::default();
         let peers = Peers {
@@ -246,7 +247,7 @@ impl Consensus {
             me,
             metrics: metrics.clone(),
             acks: acks.clone(),
-            unheard: Arc::new(Unheard::new(me, longest_lease * 2, lease * 2)),
+            unheard: Arc::new(Unheard::new(me, silence_max * 2, lease.length * 2)),
             sabotage,
         };
         let start = Raft::new(me, config, peers, log, state_machine);
@@ -262,14 +263,21 @@ impl Consensus {
                 .let_run("ask-for-segments", behind.clone().ask_for_segments(raft.metrics(), me, newest));
         }
         let reads = ReadIndex::new(raft.clone(), env, acks.clone(), patience, sabotage);
-        let lease_end = waits_for_lease.then(|| Instant::now() + longest_lease);
-        let leases = Leases { longest: longest_lease, end: Mutex::new(lease_end) };
         let succession = Arc::<Succession>::default();
-        let gates =
-            Gates { leases, ties, stall: stall.subscribe(), succession: succession.clone(), needs_segments };
+        let gates = Gates {
+            lease: lease.clone(),
+            ties,
+            stall: stall.subscribe(),
+            succession: succession.clone(),
+            needs_segments,
+        };
         answers::serve(env.network.clone(), &raft, &reads, behind, replica, acks.clone(), gates);
         let role_changes = roles::watch(&raft, &env.tasks);
-        env.tasks.let_run("heartbeat", send_heartbeats(raft.clone(), role_changes.clone(), heartbeat_every));
+        env.tasks.let_run(
+            "heartbeat",
+            send_heartbeats(raft.clone(), acks.clone(), role_changes.clone(), heartbeat_every),
+        );
+        env.tasks.let_run("store-lease", roles::until_stopped(role_changes.clone(), lease.clone().store()));
         let commit_times = Arc::<CommitTimes>::default();
         env.tasks.let_run("lag", sample_commits(raft.metrics(), commit_times.clone()));
         if let Some(end) = lease_end.filter(|_| !needs_segments) {
@@ -303,6 +311,7 @@ impl Consensus {
             role_changes,
             leader_changes: Arc::default(),
             last_outage: Arc::default(),
+            absence: Arc::default(),
             stall,
             is_replication_stalled: Arc::default(),
             succession,
@@ -310,7 +319,7 @@ impl Consensus {
             network: env.network.clone(),
             tasks: env.tasks.clone(),
             lease,
-            silence_max: longest_lease,
+            silence_max,
             sabotage,
         };
         env.tasks.let_run("outages", outages::watch(consensus.clone()));
@@ -405,8 +414,11 @@ impl Consensus {
             }
             Consistency::Lease if self.raft.is_leader() => {
                 let (term, configs) = term_and_voters(&self.raft);
+                let has_lease =
+                    || is_planted(self.sabotage.assume_own_lease) || self.acks.has_lease(term, &configs);
+                // openraft checks this member's own lease, during which it votes for nobody either.
                 match self.raft.get_read_log_id(ReadPolicy::LeaseRead).await {
-                    Ok((index, _)) if self.acks.within(self.lease, term, &configs) => *index.log_id(),
+                    Ok((index, _)) if has_lease() => *index.log_id(),
                     // The lease has run out, or never began: a round of heartbeats says the same.
                     _ => self.reads.get().await.map_err(|why| unconfirmed(&why))?,
                 }
@@ -495,8 +507,8 @@ impl Consensus {
 }
 
 /// A member that was just started votes for nobody, itself included, while a leader may still read under the lease that
-/// it granted before: its own vote and that of one who was cut off would elect another. openraft waits out its own lease, but not
-/// the longer one of older versions.
+/// it granted before: its own vote and that of one who was cut off would elect another. openraft waits out only the lease that
+/// is configured now.
 async fn stand_for_election_from(raft: Raft<TypeConfig, StateMachine>, lease_end: Instant) {
     tokio::time::sleep_until(lease_end).await;
     raft.runtime_config().elect(true);

@@ -143,10 +143,13 @@ impl Peer {
         let sent = acks.now();
         let answer = self.send(lane, Request::Append(append), RPCTypes::AppendEntries, patience);
         Box::pin(async move {
-            let Reply::Append(reply) = answer.await? else { return Err(unexpected(id)) };
+            let Reply::Append { appended: reply, lease } = answer.await? else { return Err(unexpected(id)) };
             unheard.note_answer(id, term);
             if !matches!(reply, Appended::HigherVote(_)) {
                 acks.note(id, term, sent);
+            }
+            if let Some(lease) = lease {
+                acks.note_lease(id, term, sent, lease);
             }
             check_kept(&acks, id, term, sent, &reply, (previous, last))?;
             Ok(match reply {

@@ -29,3 +29,12 @@ pub fn watch(raft: &Raft<TypeConfig, StateMachine>, tasks: &Tasks) -> RoleChange
     });
     changes
 }
+
+/// Runs `work` until it ends or consensus stops.
+pub async fn until_stopped(mut changes: RoleChanges, work: impl Future<Output = ()>) {
+    tokio::select! {
+        biased;
+        () = async { while changes.changed().await.is_ok() {} } => {}
+        () = work => {}
+    }
+}

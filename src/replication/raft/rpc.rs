@@ -2,6 +2,14 @@
 //!
 //! Each is one rkyv archive, read in place after validation, as entries are. The frame around it, its
 //! length and who may send it, are the transport's. Log entries travel as the log stores them.
+//!
+//! ```text
+//! answer that accepts an append = [lease in milliseconds, u32] | archive
+//! ```
+//!
+//! An archive is read from its end, so earlier versions pass over the lease, and it needs no feature level.
+
+use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest, VoteResponse};
@@ -51,7 +59,12 @@ pub enum Reply {
     /// To both kinds of vote.
     Vote(VoteResponse<TypeConfig>),
     /// To an append.
-    Append(Appended),
+    Append {
+        appended: Appended,
+        /// For how long the member now votes for nobody else. Only sent with [`Appended::All`] and [`Appended::UpTo`], and not
+        /// by 0.1.5 or earlier.
+        lease: Option<Duration>,
+    },
     /// Whether leadership is taken, or why not.
     TransferLeader(Result<(), String>),
     /// The entry to be applied first; none where the member asked does not lead.
@@ -260,21 +273,27 @@ impl Reply {
     /// # Errors
     /// [`Code::Internal`] when memory is short.
     pub fn encode(self) -> Result<Bytes> {
+        let lease_ms = match &self {
+            Self::Append { appended: Appended::All | Appended::UpTo(_), lease: Some(lease) } => {
+                u32::try_from(lease.as_millis()).ok()
+            }
+            _ => None,
+        };
         let message = match self {
             Self::Vote(reply) => WireReply::Vote {
                 vote: codec::encode_vote(&reply.vote).into(),
                 granted: reply.vote_granted,
                 last: reply.last_log_id.map(to_pair),
             },
-            Self::Append(Appended::All) => WireReply::Appended,
-            Self::Append(Appended::UpTo(up_to)) => WireReply::AppendedUpTo(up_to.map(to_pair)),
-            Self::Append(Appended::Conflict(hint)) if hint.is_empty() => WireReply::Conflict,
-            Self::Append(Appended::Conflict(hint)) => {
-                WireReply::ConflictWithHint(hint.into_iter().map(to_pair).collect())
-            }
-            Self::Append(Appended::HigherVote(vote)) => {
-                WireReply::HigherVote(codec::encode_vote(&vote).into())
-            }
+            Self::Append { appended, .. } => match appended {
+                Appended::All => WireReply::Appended,
+                Appended::UpTo(up_to) => WireReply::AppendedUpTo(up_to.map(to_pair)),
+                Appended::Conflict(hint) if hint.is_empty() => WireReply::Conflict,
+                Appended::Conflict(hint) => {
+                    WireReply::ConflictWithHint(hint.into_iter().map(to_pair).collect())
+                }
+                Appended::HigherVote(vote) => WireReply::HigherVote(codec::encode_vote(&vote).into()),
+            },
             Self::TransferLeader(Ok(())) => WireReply::LeaderTaken,
             Self::TransferLeader(Err(why)) => WireReply::LeaderRefused(why),
             Self::ReadIndex(index) => WireReply::ReadIndex(index.map(to_pair)),
@@ -284,7 +303,11 @@ impl Reply {
                 WireReply::NewerLeader(codec::encode_vote(&vote).into())
             }
         };
-        encode(&message, HEAD_BYTES)
+        let archive = encode(&message, HEAD_BYTES)?;
+        Ok(match lease_ms {
+            Some(lease_ms) => [&lease_ms.to_le_bytes()[..], &archive].concat().into(),
+            None => archive,
+        })
     }
 
     /// Reads what [`Reply::encode`] wrote.
@@ -292,20 +315,29 @@ impl Reply {
     /// # Errors
     /// [`Code::Malformed`] for anything else.
     pub fn decode(message: &[u8]) -> Result<Self> {
+        let accepted = |appended| {
+            // These archives consist of their root alone.
+            let lease_ms = message
+                .split_first_chunk()
+                .filter(|(_, archive)| archive.len() == size_of::<ArchivedWireReply>());
+            let lease = lease_ms.map(|(ms, _)| Duration::from_millis(u32::from_le_bytes(*ms).into()));
+            Self::Append { appended, lease }
+        };
+        let refused = |appended| Self::Append { appended, lease: None };
         Ok(match rkyv::access::<ArchivedWireReply, rancor::Error>(message).map_err(malformed)? {
             ArchivedWireReply::Vote { vote: known, granted, last } => {
                 let last = last.as_ref().map(|pair| log_id!(pair));
                 Self::Vote(VoteResponse::new(vote(known)?, last, *granted))
             }
-            ArchivedWireReply::Appended => Self::Append(Appended::All),
+            ArchivedWireReply::Appended => accepted(Appended::All),
             ArchivedWireReply::AppendedUpTo(up_to) => {
-                Self::Append(Appended::UpTo(up_to.as_ref().map(|pair| log_id!(pair))))
+                accepted(Appended::UpTo(up_to.as_ref().map(|pair| log_id!(pair))))
             }
-            ArchivedWireReply::Conflict => Self::Append(Appended::Conflict(Vec::new())),
+            ArchivedWireReply::Conflict => refused(Appended::Conflict(Vec::new())),
             ArchivedWireReply::ConflictWithHint(hint) => {
-                Self::Append(Appended::Conflict(hint.iter().map(|pair| log_id!(pair)).collect()))
+                refused(Appended::Conflict(hint.iter().map(|pair| log_id!(pair)).collect()))
             }
-            ArchivedWireReply::HigherVote(higher) => Self::Append(Appended::HigherVote(vote(higher)?)),
+            ArchivedWireReply::HigherVote(higher) => refused(Appended::HigherVote(vote(higher)?)),
             ArchivedWireReply::LeaderTaken => Self::TransferLeader(Ok(())),
             ArchivedWireReply::LeaderRefused(why) => Self::TransferLeader(Err(why.to_string())),
             ArchivedWireReply::ReadIndex(index) => Self::ReadIndex(index.as_ref().map(|pair| log_id!(pair))),
@@ -368,15 +400,20 @@ mod tests {
         }
 
         #[test]
-        fn replies_read_back(vote in any_vote(), id in prop::option::of(any_id()), granted: bool, kind in 0..4) {
+        fn replies_read_back(vote in any_vote(), id in prop::option::of(any_id()), granted: bool, kind in 0..4, lease_ms: Option<u32>) {
             let append = match kind {
                 0 => Appended::All,
                 1 => Appended::UpTo(id),
                 2 => Appended::Conflict(id.into_iter().collect()),
                 _ => Appended::HigherVote(vote),
             };
-            match Reply::decode(&Reply::Append(append.clone()).encode().unwrap()).unwrap() {
-                Reply::Append(read) => prop_assert_eq!(read, append),
+            let lease = lease_ms.map(|ms| Duration::from_millis(ms.into()));
+            let encode = |lease| Reply::Append { appended: append.clone(), lease }.encode().unwrap();
+            prop_assert!(encode(lease).ends_with(&encode(None)), "earlier versions read the same answer");
+            match Reply::decode(&encode(lease)).unwrap() {
+                Reply::Append { appended, lease: read } => {
+                    prop_assert_eq!((appended, read), (append, lease.filter(|_| kind < 2)));
+                }
                 other => prop_assert!(false, "{:?}", other),
             }
             let standing = match kind {

@@ -13,6 +13,14 @@ pub struct Sabotage {
     pub join_running_round: Planted,
     /// A leader answers reads under a lease without looking at the lease.
     pub skip_lease: Planted,
+    /// A leader assumes that all members keep its own lease, as 0.1.5 did.
+    pub assume_own_lease: Planted,
+    /// A member that restarts with a shorter election timeout does not wait out its earlier lease.
+    pub forget_granted_lease: Planted,
+    /// A promotion sends the voters that the asked member knows as the whole set, as 0.1.5 did.
+    pub promote_by_list: Planted,
+    /// A replacement does not inherit the role of a read replica, and `--learner` does not set it, as in 0.1.5.
+    pub ignore_replica_role: Planted,
     /// A follower answers reads without asking the leader.
     pub read_anywhere: Planted,
     /// Reads do not wait until the entry that they need is applied.

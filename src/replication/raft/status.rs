@@ -174,6 +174,12 @@ impl Consensus {
         self.removed.clone()
     }
 
+    /// Changes with this member's role, the leader and the membership, and closes when consensus has stopped.
+    #[must_use]
+    pub fn role_changes(&self) -> watch::Receiver<()> {
+        self.role_changes.clone()
+    }
+
     /// Who leads, by what this member knows, and where that member is reached.
     #[must_use]
     pub fn leader(&self) -> Option<(NodeId, Member)> {

@@ -1,5 +1,7 @@
 //! A member whose data is lost, or not to be trusted, comes back under a new id.
 
+use std::path::Path;
+
 use support::{
     process::Spec,
     trio::{Trio, common_leader, wait_members, wait_same_trees, wait_voters},
@@ -55,4 +57,38 @@ fn a_member_comes_back_under_a_new_id_on_its_old_directory_and_on_an_empty_one()
     trio.nodes[leader].kill();
     common_leader(&[&seven, &eight]);
     seven.put("after", "value");
+}
+
+/// 0.1.5 removed the old member, or emptied its directory, before it knew that the node could join.
+#[test]
+fn a_rejoin_that_cannot_work_changes_nothing() {
+    let trio = Trio::start(&[]);
+    let (home, peers) = (trio.home.path(), trio.peers());
+    trio.nodes[0].put("key", "value");
+    let refused = |dir: &Path, flags: &[&str], code, says| {
+        let mut spec = Spec::new(home, 7).flags(&["--rejoin"]).flags(flags);
+        spec.dir = dir.into();
+        let node = spec.start();
+        node.wait_says(says);
+        assert_eq!(node.wait_ended(), Some(code), "{says}");
+        assert!(
+            dir.join("identity.json").exists() && dir.join("wal").read_dir().unwrap().count() > 0,
+            "{says}"
+        );
+    };
+    let (live, copy) = (&trio.nodes[trio.followers()[0]].spec.dir, home.join("copy"));
+    refused(live, &["--peers", &peers], 1, "uses the data directory");
+    std::fs::create_dir_all(copy.join("wal")).unwrap();
+    std::fs::copy(live.join("identity.json"), copy.join("identity.json")).unwrap();
+    std::fs::write(copy.join("wal/stands-for-the-log"), "").unwrap();
+    refused(&copy, &["--peers", &peers], 3, "which is still running");
+
+    let other = Spec::new(home, 9).start_ready();
+    other.put("mine", "stays");
+    let spec = other.spec.clone();
+    other.stop();
+    refused(&spec.dir, &[], 2, "no cluster is configured");
+    refused(&spec.dir, &["--peers", &peers], 2, "does not continue that ledger");
+    assert_eq!(spec.start_ready().get("/mine").is(200).body, b"stays");
+    wait_members(&trio.nodes.iter().collect::<Vec<_>>(), &[1, 2, 3]);
 }

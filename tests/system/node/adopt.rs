@@ -61,3 +61,19 @@ fn the_flag_changes_nothing_elsewhere() {
     let ledger = Ledger::temp().unwrap();
     assert_eq!(ledger.put("a", "1").unwrap(), Seq(0));
 }
+
+/// The directory was made the server's before the server had opened the ledger.
+#[test]
+fn a_start_that_fails_leaves_the_ledger_to_its_program() {
+    let dir = tempfile::tempdir().unwrap();
+    let ledger = Ledger::open(dir.path()).unwrap();
+    ledger.put("a", "1").unwrap();
+    ledger.close().unwrap();
+    // Only a server reads this file.
+    std::fs::write(dir.path().join("signing.key"), "damaged").unwrap();
+    let mut node = Command::new(support::programs::path("scribe-node"));
+    let failed =
+        node.args(["--adopt-embedded", "--http-port", "0", "--data-dir"]).arg(dir.path()).output().unwrap();
+    assert!(String::from_utf8_lossy(&failed.stderr).contains("signing.key"), "{failed:?}");
+    Ledger::open(dir.path()).unwrap().close().unwrap();
+}

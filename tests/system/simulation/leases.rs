@@ -15,7 +15,7 @@ const TTL: Duration = Duration::from_secs(2);
 fn a_lease_never_ends_within_its_ttl_of_an_answered_keepalive() {
     for_each_seed(3, |seed| {
         sim::runtime(seed).block_on(async {
-            let mut cluster = Cluster::new(seed, 3).losing_one_in(200).start().await;
+            let mut cluster = Cluster::new(seed, 3).losing_one_in(200).with_drawn_settings().start().await;
             cluster.write("first", 1).await;
             let (mut promised, mut renewals) = (Instant::now(), 0);
             for _ in 0..80 {

@@ -7,7 +7,7 @@ use super::{Call, Result, malformed};
 use crate::api::{
     node_view::{MemberView, Status},
     ops::{
-        members::{add_member, check_role, make_leader, remove_member},
+        members::{Role, add_member, make_leader, remove_member},
         status::{members_as_seen, reload, status_of},
     },
     request::admin_body::is_address,
@@ -44,8 +44,7 @@ pub(crate) async fn add_node(call: &Call, request: pb::AddNodeRequest) -> Result
     if !is_address(&request.address) {
         return Err(malformed("address must be HOST:PORT, as in \"127.0.0.1:9001\""));
     }
-    check_role(&call.app, id, request.learner)?;
-    let added = add_member(&call.app, &call.scope, id, &request.address, request.learner).await?;
+    let added = add_member(&call.app, &call.scope, id, &request.address, Role::of(request.learner)).await?;
     Ok(pb::ChangeResponse { changed: added.changed, members: members(call) })
 }
 

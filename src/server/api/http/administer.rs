@@ -21,7 +21,7 @@ use serde_json::json as json_value;
 use crate::api::{
     app::{App, Reply},
     extensions::Scoped,
-    ops::members::{Added, BYTES_MAX, add_member, change, check_role, make_leader, remove_member},
+    ops::members::{Added, BYTES_MAX, Role, add_member, change, make_leader, promote_member, remove_member},
     request::{
         admin_body::{self, Object, parse_id},
         body::{RequestBody, identity_only},
@@ -44,8 +44,7 @@ pub async fn add_node(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts:
         Ok((fields.id("node_id")?, fields.address("address")?.to_owned(), fields.flag("learner")?))
     };
     let (id, address, stays_learner) = read(&app, &parts, body, parse).await?;
-    check_role(&app, id, stays_learner)?;
-    add(&app, &scope, id, &address, stays_learner).await
+    add(&app, &scope, id, &address, Role::of(stays_learner)).await
 }
 
 /// `POST /add-learner`: as [`add_node`], but the member does not vote until `/change-membership` says so.
@@ -66,11 +65,11 @@ pub async fn add_learner(
         Ok((fields.id("node_id")?, fields.address("rpc_addr")?.to_owned()))
     };
     let (id, rpc_addr) = read(&app, &parts, body, parse).await?;
-    add(&app, &scope, id, &rpc_addr, true).await
+    add(&app, &scope, id, &rpc_addr, Role::Learner).await
 }
 
-async fn add(app: &App, scope: &Scope, id: NodeId, address: &str, stays_learner: bool) -> Reply {
-    let Added { changed, is_done } = add_member(app, scope, id, address, stays_learner).await?;
+async fn add(app: &App, scope: &Scope, id: NodeId, address: &str, role: Role) -> Reply {
+    let Added { changed, is_done } = add_member(app, scope, id, address, role).await?;
     let status = if is_done { StatusCode::OK } else { StatusCode::ACCEPTED };
     let mut reply = members(app, id, changed)?;
     *reply.status_mut() = status;
@@ -88,14 +87,36 @@ pub async fn remove_node(
     parts: Parts,
 ) -> Reply {
     no_query(&parts)?;
-    let id = parse_id(&id).ok_or_else(|| {
-        Problem::new(Code::Malformed, format!("invalid node id {id:?}: expected {NODE_ID_FORM}"))
-    })?;
+    let id = id_in_path(&id)?;
     let changed = remove_member(&app, &scope, id).await?;
     // The node has left. A member that handed leadership over to remove itself may not have applied that yet.
     let mut members = app.node.members();
     members.retain(|member| member.node_id != id);
     json::ok(&json_value!({ "node_id": id, "changed": changed, "members": members }))
+}
+
+/// `POST /api/v1/cluster/nodes/{id}/promote`
+///
+/// # Errors
+/// The problem to answer with.
+pub async fn promote_node(
+    State(app): State<Arc<App>>,
+    Scoped(scope): Scoped,
+    Path(id): Path<String>,
+    parts: Parts,
+    body: Body,
+) -> Reply {
+    no_query(&parts)?;
+    read(&app, &parts, body, json_or_nothing).await?;
+    let id = id_in_path(&id)?;
+    let changed = promote_member(&app, &scope, id).await?;
+    members(&app, id, changed)
+}
+
+fn id_in_path(id: &str) -> Result<NodeId, Problem> {
+    parse_id(id).ok_or_else(|| {
+        Problem::new(Code::Malformed, format!("invalid node id {id:?}: expected {NODE_ID_FORM}"))
+    })
 }
 
 /// `POST /api/v1/cluster/transfer-leader`

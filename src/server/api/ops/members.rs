@@ -1,4 +1,4 @@
-//! Adds and removes members, and transfers leadership.
+//! Adds, promotes and removes members, and transfers leadership.
 
 use std::time::Duration;
 
@@ -31,23 +31,19 @@ const CATCH_UP_PATIENCE: Duration = Duration::from_secs(60);
 /// How long another node's HTTP server has to say where its node traffic is.
 const HTTP_PATIENCE: Duration = Duration::from_secs(2);
 
-/// Refuses to add a member again in another role than it has.
-pub(crate) fn check_role(app: &App, id: NodeId, stays_learner: bool) -> Result<(), Problem> {
-    let admin = app.backend.admin()?;
-    if stays_learner && admin.votes(id) {
-        let why = format!(
-            "node {id} is a voting member and cannot become a read replica: remove it, then add it as a read replica \
-             with a new id"
-        );
-        return Err(Problem::new(Code::Conflict, why));
+/// The role that a node is added in.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    Voter,
+    ReadReplica,
+    /// `/add-learner`: a read replica, unless the node votes already.
+    Learner,
+}
+
+impl Role {
+    pub(crate) const fn of(is_read_replica: bool) -> Self {
+        if is_read_replica { Self::ReadReplica } else { Self::Voter }
     }
-    if !stays_learner && admin.stays_learner(id) {
-        let why = format!(
-            "node {id} is already a read replica: to promote it, list it among the voters in POST /change-membership"
-        );
-        return Err(Problem::new(Code::Conflict, why));
-    }
-    Ok(())
 }
 
 /// What became of a node that was added.
@@ -63,17 +59,21 @@ pub(crate) async fn add_member(
     scope: &Scope,
     id: NodeId,
     address: &str,
-    stays_learner: bool,
+    role: Role,
 ) -> Result<Added, Problem> {
     let admin = app.backend.admin()?;
-    let event = || change(scope, if stays_learner { "add_learner" } else { "add" }).on(id);
-    let changed = match app.guard.audited(event(), admin.add(id, address, stays_learner)).await {
+    let event = || change(scope, if role == Role::Voter { "add" } else { "add_learner" }).on(id);
+    let add = |address: String| async move {
+        match role {
+            Role::Learner => admin.add_learner(id, &address).await,
+            _ => admin.add(id, &address, role == Role::ReadReplica).await,
+        }
+    };
+    let changed = match app.guard.audited(event(), add(address.to_owned())).await {
         // Nobody speaks the members' protocol there: it may be the node's HTTP server.
         Err(error) if error.code() == Code::Unavailable => {
             match ask_http(id, address, app.guard.members().of(address), &app.tls).await {
-                Some(raft_addr) => {
-                    app.guard.audited(event(), admin.add(id, &raft_addr, stays_learner)).await?
-                }
+                Some(raft_addr) => app.guard.audited(event(), add(raft_addr)).await?,
                 None => {
                     // A member that has moved may have yet to start where it is now.
                     let taken = if admin.is_where_it_was(id).await { admin.address(id) } else { None };
@@ -83,7 +83,11 @@ pub(crate) async fn add_member(
         }
         result => result?,
     };
-    let is_done = stays_learner || admin.votes_within(id, CATCH_UP_PATIENCE).await;
+    let is_done = role != Role::Voter || admin.votes_within(id, CATCH_UP_PATIENCE).await;
+    if !is_done {
+        // Another operator may have made the node a read replica meanwhile.
+        admin.check_role(id, false)?;
+    }
     Ok(Added { changed, is_done })
 }
 
@@ -140,6 +144,11 @@ async fn ask_http(id: NodeId, address: &str, pass: Option<String>, tls: &NodeTls
 /// Removes a member; whether it was one.
 pub async fn remove_member(app: &App, scope: &Scope, id: NodeId) -> Result<bool> {
     app.guard.audited(change(scope, "remove").on(id), app.backend.admin()?.remove(id)).await
+}
+
+/// Gives a member a vote; whether it had none.
+pub(crate) async fn promote_member(app: &App, scope: &Scope, id: NodeId) -> Result<bool> {
+    app.guard.audited(change(scope, "promote").on(id), app.backend.admin()?.promote(id)).await
 }
 
 /// Transfers leadership to a member; whether another one had it.

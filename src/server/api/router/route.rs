@@ -151,6 +151,7 @@ pub(crate) fn table() -> Vec<Row> {
         row("/cluster/nodes").get(Members, cluster::members),
         row("/api/v1/cluster/nodes").get(Members, cluster::members).post(Administer, administer::add_node),
         row("/api/v1/cluster/nodes/{id}").delete(Administer, administer::remove_node),
+        row("/api/v1/cluster/nodes/{id}/promote").post(Administer, administer::promote_node),
         row("/api/v1/cluster/transfer-leader").post(Administer, administer::transfer_leader),
         row("/init").post(Administer, administer::init),
         row("/add-learner").post(Administer, administer::add_learner),

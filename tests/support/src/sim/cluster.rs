@@ -20,7 +20,7 @@ use scribe_ledger::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Cable, Machine, Spoiling, processors_of};
+use super::{Cable, Machine, Spoiling, Tuning, processors_of};
 use crate::wait::{PATIENCE, STEP, holds_within};
 
 /// A simulated cluster. `cluster[at]` is the node of a member that runs.
@@ -85,6 +85,11 @@ impl Cluster {
         self
     }
 
+    /// With members that draw their Raft and batch settings at each start.
+    pub fn with_drawn_settings(self) -> Self {
+        self.with(|machine| *machine.tuning.lock() = Tuning::Drawn)
+    }
+
     /// With a network that loses one message in so many; none for 0.
     pub fn losing_one_in(self, count: u64) -> Self {
         self.network.lose_one_in(count);
@@ -110,7 +115,8 @@ impl Cluster {
             network: Arc::new(cable),
             tasks: Tasks::default(),
         };
-        let start = Node::start(env, &machine.config, machine.bootstrap.clone(), machine.start_options());
+        let config = machine.tuning.lock().apply(&machine.config, &self.rng);
+        let start = Node::start(env, &config, machine.bootstrap.clone(), machine.start_options());
         machine.while_powered(Box::pin(start)).await
     }
 

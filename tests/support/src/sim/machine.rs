@@ -10,12 +10,13 @@ use std::{
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use scribe_ledger::{
     config::{Config, ExtraConfig, WalConfig},
     env::{Clock, Io},
     node::{Bootstrap, StartOptions},
     raft::{Member, Sabotage},
-    sim::SimIo,
+    sim::{SimIo, SimRng},
     state::settings::FEATURE_LEVEL,
     types::NodeId,
     wal::{self, Driver, WalOptions},
@@ -30,6 +31,43 @@ use crate::way::{Behind, Call, Way};
 /// When simulations begin, in milliseconds since 1970.
 const BASE_MS: u64 = 1_700_000_000_000;
 
+/// The Raft and batch settings of a member's next start.
+#[derive(Clone, Copy, Debug, Default)]
+pub enum Tuning {
+    /// Those of its configuration.
+    #[default]
+    Configured,
+    /// Drawn anew at each start.
+    Drawn,
+    /// Those of its configuration, with this election timeout.
+    ElectionTimeoutMs(u64),
+}
+
+impl Tuning {
+    /// The configuration of one start. Members may have any mix of valid settings.
+    pub fn apply(self, config: &Config, rng: &SimRng) -> Config {
+        let (mut config, pick) =
+            (config.clone(), |among: &[u64]| among[rng.below(among.len() as u64) as usize]);
+        let Config { consensus, pipeline, .. } = &mut config;
+        match self {
+            Self::Configured => {}
+            Self::ElectionTimeoutMs(ms) => {
+                (consensus.election_timeout_ms, consensus.heartbeat_interval_ms) = (ms, ms / 4)
+            }
+            Self::Drawn => {
+                consensus.election_timeout_ms = pick(&[100, 150, 300, 300, 300, 600, 3_000]);
+                consensus.heartbeat_interval_ms = consensus.election_timeout_ms / pick(&[3, 4, 5]);
+                consensus.max_payload_entries = pick(&[1, 3, 300, 300]);
+                pipeline.batch_ops_max = pick(&[1, 4, 16_384]) as usize;
+                pipeline.batch_bytes_max = pick(&[1 << 10, 512 << 10]) as usize;
+                pipeline.batch_linger = Duration::from_millis(pick(&[0, 0, 1, 20]));
+                pipeline.inflight_entries_max = pick(&[1, 2, 4, 32]) as usize;
+            }
+        }
+        config
+    }
+}
+
 /// One member's machine. A change of its fields takes effect at the next start.
 pub struct Machine {
     pub id: NodeId,
@@ -38,6 +76,7 @@ pub struct Machine {
     pub io: Arc<dyn Io>,
     pub clock: Arc<MemberClock>,
     pub config: Config,
+    pub tuning: Mutex<Tuning>,
     pub extra: ExtraConfig,
     pub bootstrap: Bootstrap,
     pub feature_level: u32,
@@ -68,6 +107,7 @@ impl Machine {
             disk,
             clock: Arc::default(),
             config: config(id),
+            tuning: Mutex::default(),
             extra: ExtraConfig::default(),
             bootstrap,
             feature_level: FEATURE_LEVEL,

@@ -12,6 +12,6 @@ pub use self::{
     cable::{Cable, MARK, Spoiling},
     cluster::Cluster,
     log::Warnings,
-    machine::{Machine, MemberClock, address, config, processors_of},
+    machine::{Machine, MemberClock, Tuning, address, config, processors_of},
     seeds::{fault_points, for_all_seeds, for_each_seed, seed_count, seed_range, seeds},
 };

@@ -30,14 +30,16 @@ use scribe_ledger::{
     wal::{Driver, WalOptions},
 };
 use support::{
-    sim::MemberClock,
+    sim::{MemberClock, Tuning},
     way::{Behind, Call, Way},
 };
 use tokio::sync::watch;
 
 use crate::archive::nodes::disks::Disks;
 
-pub const HOSTS: usize = 4;
+pub const HOSTS: usize = 6;
+
+const NODE_ID_MAX: NodeId = 16;
 
 pub fn address(at: usize) -> String {
     format!("host-{at}:9001")
@@ -143,13 +145,23 @@ impl Site {
         process.disks.own.restart();
     }
 
+    /// Cuts the link between two nodes until [`Site::heal`].
+    pub fn cut(&self, one: NodeId, other: NodeId) {
+        self.network.cut(one, other);
+        self.network.cut(other, one);
+    }
+
+    pub fn heal(&self) {
+        self.network.heal();
+    }
+
     /// Frees the nodes, each of which refers to the site.
     pub fn close(&self) {
         for process in std::mem::take(&mut *self.processes.lock()).into_iter().flatten() {
             process.serving.lock().take();
             process.admission.lock().take();
         }
-        (1..=HOSTS as NodeId + 1).for_each(|id| self.network.unplug(id));
+        (1..=NODE_ID_MAX).for_each(|id| self.network.unplug(id));
     }
 
     /// The seams of a new process on a host.
@@ -171,7 +183,7 @@ impl Site {
     }
 
     pub fn start_node(self: &Arc<Self>, at: usize, config: Config, disk: &SimIo) {
-        let env = self.launch(at, config.node.id, disk);
+        let (env, config) = (self.launch(at, config.node.id, disk), Tuning::Drawn.apply(&config, &self.rng));
         let (process, sabotage) = (self.process(at).unwrap(), self.sabotage);
         tokio::spawn(async move {
             let mut is_over = process.is_over.subscribe();

@@ -1,9 +1,11 @@
-//! The procedures of docs/recovery.md and docs/cluster.md. Any of the nodes stop at any step, and start again in any order.
+//! The procedures of docs/recovery.md and docs/cluster.md. Any of the nodes stop at any step, and start again in any order,
+//! each time with other Raft and batch settings.
 //!
 //! - One epoch never has two histories.
 //! - Every write that the source held or the new epoch acknowledged is in the ledger.
 //! - The procedure can be finished as the manual says, and no node exits meanwhile.
 
+mod commands;
 mod host;
 mod operator;
 

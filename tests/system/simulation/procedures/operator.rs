@@ -105,6 +105,11 @@ impl Operator {
         self.services[at] = None;
     }
 
+    /// Whether a host's node is started again when it stops.
+    pub fn is_started(&self, at: usize) -> bool {
+        self.services[at].is_some()
+    }
+
     /// Has the next steps of this host interrupted a few times.
     pub fn interrupt(&mut self, at: usize) {
         self.unlucky = (at, 1 + self.site.rng.below(3));
@@ -241,10 +246,15 @@ impl Operator {
         .await;
     }
 
-    /// Stops clients and interruptions, and checks that all nodes have one ledger with every acknowledged write.
+    /// Stops clients and interruptions, and checks that all nodes vote and have the ledger.
     pub async fn settle(&mut self) {
         (self.unlucky.1, *self.site.planned.lock()) = (0, None);
         self.wait_for_voters().await;
+        self.check_ledger().await;
+    }
+
+    /// Checks that all nodes have one ledger with every acknowledged write.
+    pub async fn check_ledger(&mut self) {
         self.wait_for_writes(5).await;
         self.has_clients = false;
         sleep(Duration::from_secs(3)).await;

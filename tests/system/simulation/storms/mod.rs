@@ -1,5 +1,6 @@
 //! Three or five real members in one process, on simulated disks, clocks and cables, in every kind of trouble, with
-//! clients at all of them; and bugs that are planted to see whether this would find them.
+//! clients at all of them; and bugs that are planted to see whether this would find them. Each member draws its Raft and
+//! batch settings at every start: the promises hold for any mix.
 //!
 //! ```text
 //! seed ─► world: members that start, fail, start again ◄─ storm: cuts, pauses, power, disks, members that change
@@ -48,7 +49,7 @@ struct Summary {
 }
 
 async fn live(seed: u64, planted: Planted, scenario: Scenario) -> Result<Summary, String> {
-    let world = World::start(seed, planted, scenario.founders());
+    let world = World::start(seed, planted, scenario.founders(), scenario.tuning());
     if !holds_within(world.cluster.patience, STEP, || world.leader().is_some()).await {
         return Err("the group does not form".into());
     }

@@ -33,6 +33,8 @@ found!(
     skip_read_round by Storm,
     join_running_round by Storm,
     skip_lease by Storm,
+    assume_own_lease by Storm,
+    forget_granted_lease by RestartWithShorterTimeout,
     read_anywhere by Storm,
     skip_apply_wait by Storm,
     skip_vote_sync by RestartAfterVote,

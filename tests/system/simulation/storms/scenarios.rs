@@ -11,7 +11,10 @@ use scribe_ledger::{
     sim::SimRng,
     types::NodeId,
 };
-use support::{sim::address, wait::holds_within};
+use support::{
+    sim::{Tuning, address},
+    wait::holds_within,
+};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
@@ -31,6 +34,8 @@ pub enum Scenario {
     ChangeHalfWay,
     /// Whoever renewed a leader's lease last starts again, and is asked for its vote.
     RestartInLease,
+    /// The same, while a rolling restart lowers the election timeout to a tenth.
+    RestartWithShorterTimeout,
     /// Whoever has just elected a leader loses its power, and is asked for its vote by another.
     RestartAfterVote,
     /// A leader hears one follower and no more, and all followers hear each other.
@@ -46,10 +51,11 @@ const REPLACED_WITHIN: Duration = Duration::from_secs(4);
 
 impl Scenario {
     /// Those that are played without a planted bug, too, beside the storms.
-    pub const RARE: [Self; 5] = [
+    pub const RARE: [Self; 6] = [
         Self::OppositeChanges,
         Self::ChangeHalfWay,
         Self::RestartInLease,
+        Self::RestartWithShorterTimeout,
         Self::RestartAfterVote,
         Self::OneFollowerLeft,
     ];
@@ -58,8 +64,20 @@ impl Scenario {
     pub fn founders(self) -> Option<NodeId> {
         match self {
             Self::Storm => None,
-            Self::ChangeHalfWay | Self::RestartInLease | Self::RestartAfterVote => Some(3),
+            Self::ChangeHalfWay
+            | Self::RestartInLease
+            | Self::RestartWithShorterTimeout
+            | Self::RestartAfterVote => Some(3),
             Self::OppositeChanges | Self::OneFollowerLeft => Some(5),
+        }
+    }
+
+    /// The members' settings. The times of a scenario are made for its own.
+    pub const fn tuning(self) -> Tuning {
+        match self {
+            Self::Storm => Tuning::Drawn,
+            Self::RestartWithShorterTimeout => Tuning::ElectionTimeoutMs(1_500),
+            _ => Tuning::Configured,
         }
     }
 
@@ -82,7 +100,10 @@ impl Scenario {
             Self::Storm => {}
             Self::OppositeChanges => scene.opposite_changes().await,
             Self::ChangeHalfWay => scene.change_half_way().await,
-            Self::RestartInLease => scene.restart_in_lease().await,
+            Self::RestartInLease => scene.restart_in_lease(None).await,
+            Self::RestartWithShorterTimeout => {
+                scene.restart_in_lease(Some(Tuning::ElectionTimeoutMs(150))).await
+            }
             Self::RestartAfterVote => scene.restart_after_vote().await,
             Self::OneFollowerLeft => scene.one_follower_left().await,
         }
@@ -197,7 +218,7 @@ impl Scene {
         self.next_leader(self.leader).await;
     }
 
-    async fn restart_in_lease(self) {
+    async fn restart_in_lease(self, tuning: Option<Tuning>) {
         let Self { world, journal, rng, leader, node, others } = &self;
         let (apart, kept) = (others[0], others[1]);
         let cut = |id: NodeId| {
@@ -205,6 +226,11 @@ impl Scene {
             world.cluster.network.cut(id, *leader);
         };
         cut(apart);
+        if let Some(tuning) = tuning {
+            others.iter().for_each(|id| world.tune(*id, tuning));
+            world.power_cut(apart, ms(0));
+            sleep(ms(1_500)).await;
+        }
         // It would stand for election by now, if the other one heard no leader either.
         sleep(ms(1_200 + rng.below(600))).await;
         cut(kept);

@@ -28,7 +28,7 @@ use scribe_ledger::{
     types::{NodeId, Seq},
     wal,
 };
-use support::sim::{Cluster, Machine};
+use support::sim::{Cluster, Machine, Tuning};
 use tokio::time::sleep;
 
 /// Bugs to find.
@@ -65,7 +65,7 @@ pub struct World {
 
 impl World {
     /// Begins a group of so many founders, or of as many as the seed says.
-    pub fn start(seed: u64, planted: Planted, founders: Option<NodeId>) -> Arc<Self> {
+    pub fn start(seed: u64, planted: Planted, founders: Option<NodeId>, tuning: Tuning) -> Arc<Self> {
         let rng = SimRng::new(seed);
         let drawn = [3, 3, 5][rng.below(3) as usize];
         let founders = founders.unwrap_or(drawn);
@@ -85,6 +85,7 @@ impl World {
             machine.processors = support::sim::processors_of(seed);
             machine.keep_log_for_followers(keep_bytes);
             configure(&mut machine.config);
+            *machine.tuning.lock() = tuning;
         });
         cluster.spoiling.one_in.store(spoils_one_in, Relaxed);
         cluster.excuses = &["injected", "power is off", "no space", "No space"];
@@ -150,6 +151,11 @@ impl World {
         self.off_ms[place(id)].store(off.as_millis() as u64, Relaxed);
         self.cluster.network.unplug(id);
         self.machine(id).power_off();
+    }
+
+    /// Sets what a member's next start runs with.
+    pub fn tune(&self, id: NodeId, tuning: Tuning) {
+        *self.machine(id).tuning.lock() = tuning;
     }
 
     /// Limits what the disk of a member's log carries; 0 = no limit.
