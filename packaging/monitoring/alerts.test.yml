@@ -487,6 +487,17 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="ScribeArchiveHoldsOtherLedger", alertstate="firing", instance="a", job="scribe-ledger", severity="critical"}', value: 1}
 
+  - name: an older backup is started with the archive
+    interval: 1m
+    input_series:
+      - {series: 'scribe_archive_ahead_records{job="scribe-ledger", instance="a"}', values: '0x4 80x90'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeRestoreBehindArchive", alertstate="firing"}', eval_time: 5m}
+      - expr: 'ALERTS{alertname="ScribeRestoreBehindArchive", alertstate="firing"}'
+        eval_time: 7m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeRestoreBehindArchive", alertstate="firing", instance="a", job="scribe-ledger", severity="critical"}', value: 1}
+
   - name: sealing does not keep up
     interval: 1m
     input_series:

@@ -90,6 +90,15 @@ groups:
           summary: "The archive configured on {{ $labels.instance }} belongs to a different ledger"
           runbook: "If the node has lost its volume, run `scribe restore` or add it to its cluster; otherwise configure another archive. Do not empty this one: docs/recovery.md#a-lost-volume."
 
+      - alert: ScribeRestoreBehindArchive
+        expr: scribe_archive_ahead_records{job="scribe-ledger"} > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} was restored without {{ $value }} records that its archive has, and archives nothing"
+          runbook: "The old cluster is not fenced, and may still accept writes. Restore the archive instead, or configure a new archive. `scribe status` prints the command: docs/recovery.md#restore-a-backup."
+
       - alert: ScribeDown
         expr: max by (job) (up{job="scribe-ledger"}) == 0
         for: 1m

@@ -462,6 +462,24 @@ def volume_lost(site: Site, watch: Watch) -> None:
     node.restart()
 
 
+@causes("ScribeRestoreBehindArchive")
+def older_backup_restored(site: Site, watch: Watch) -> None:
+    node = site.single()
+    node.archive_segments(1)
+    node.scribe("backup", "--to", site.dir / "backup")
+    node.archive_segments(2)
+
+    def restore(source: Path) -> None:
+        node.stop()
+        shutil.rmtree(node.data)
+        scribe("restore", "--from", source, "--data-dir", node.data)
+        node.restart()
+
+    with watch.fault():
+        restore(site.dir / "backup")
+    restore(site.archive)
+
+
 @causes("ScribeBackupOld")
 def no_backup(site: Site, watch: Watch) -> None:
     node = site.single()

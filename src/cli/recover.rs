@@ -139,7 +139,8 @@ fn has_most(args: &RecoverArgs, epoch: u32, survey: &Survey) -> Result<(), Failu
     if *claimed > epoch && !args.others_are_lost {
         return Err(Failure::Undecided(format!(
             "another cluster continues this ledger and has claimed epoch {claimed} of the archive in {place}. Join it \
-             with an empty data directory. If that cluster is also lost, restore the archive or pass --others-are-lost. \
+             with an empty data directory. If that cluster is also lost, restore the archive, or pass --others-are-lost \
+             and give the node a new archive. \
              Nothing was changed"
         )));
     }

@@ -1,5 +1,6 @@
 //! `scribe restore`: an archive, or a copy of `scribe backup` → a node's directory.
 
+mod compare;
 mod pinned;
 mod signed;
 
@@ -25,14 +26,14 @@ use proof::{
     proof::key::{VerifierKey, check_key_name},
     retention::Excused,
     time::{Iso, apart_in_words},
-    types::{NodeId, TimestampMs},
+    types::{NodeId, SegmentId, Seq, TimestampMs},
 };
 use replication::transfer::{from_archive, room::KeyedShare};
 use scribe_verify::trust_of;
 use serde::Deserialize;
 use serde_json::json;
 use store::{
-    archive::{Epoch, LedgerId, layout},
+    archive::{Epoch, LedgerId, layout, manifest::Behind},
     segment::{Loss, parse_name},
     wal::{Driver, WalOptions},
 };
@@ -122,6 +123,8 @@ struct Done {
     unproven: Vec<String>,
     /// The signing keys that the source lists.
     listed_keys: Vec<VerifierKey>,
+    /// What the node's archive has beyond the source.
+    behind: Option<Behind>,
 }
 
 pub(super) fn run<W: Write>(
@@ -132,10 +135,11 @@ pub(super) fn run<W: Write>(
     let ledger = ledger(args)?;
     let trust = trust_of(&args.key, args.keys.as_deref(), None)?;
     let is_backup = is_copy(Path::new(&args.from));
-    let Done { restored, report, named, stubs, losses, left_out, unproven, listed_keys } = match is_backup {
-        true => from_copy(args, &trust, &ledger)?,
-        false => from_archive(args, &trust, &ledger, timeout)?,
-    };
+    let Done { restored, report, named, stubs, losses, left_out, unproven, listed_keys, behind } =
+        match is_backup {
+            true => from_copy(args, &trust, &ledger)?,
+            false => from_archive(args, &trust, &ledger, timeout)?,
+        };
     let there = Plan::open(real_env().io, &args.data_dir).ok();
     let mut excused = unjudged_removals(there.as_ref());
     excused.unchecked.extend(unproven);
@@ -171,6 +175,7 @@ pub(super) fn run<W: Write>(
                 "first_segment": segments.start,
                 "unknown_keys": unsigned.unknown_keys,
             })),
+            "archive_ahead_records": behind.as_ref().map(Behind::records),
             "dropped_keys": dropped_keys,
             "unchecked": excused.unchecked,
         }))?,
@@ -206,7 +211,7 @@ pub(super) fn run<W: Write>(
                 }
                 None => "hashes are consistent, but no signed checkpoint covers the records".to_owned(),
             };
-            let archive = if left_out.is_some() && stubs == 0 {
+            let archive = if (left_out.is_some() || behind.is_some()) && stubs == 0 {
                 "a new, empty archive"
             } else {
                 "its archive settings"
@@ -229,10 +234,15 @@ pub(super) fn run<W: Write>(
                     "  the node's archive must be {from}: the records of {stubs} are only there\n"
                 ))?;
             }
-            if is_backup && left_out.is_none() {
+            if let Some(behind) = &behind {
                 printer.text(&format!(
-                    "  the backup ends at {}: if the archive has newer records, restore from the archive instead, or give the \
-                     node a new archive\n",
+                    "  the configured archive has {} that this ledger lacks, so the node will not use it; see the warning\n",
+                    counted(behind.records(), "record")
+                ))?;
+            } else if is_backup && left_out.is_none() {
+                printer.text(&format!(
+                    "  the backup ends at {}: if the archive has newer records, the node will not use it. Then restore from \
+                     the archive instead, or give the node a new archive\n",
                     Iso(report.last_timestamp_ms)
                 ))?;
             }
@@ -371,6 +381,10 @@ fn from_archive(
     let tiering = process_environment()
         .and_then(|environment| TieringConfig::load(args.config.file().as_deref(), environment.into_iter()))
         .map_err(|error| Failure::Usage(error.to_string()))?;
+    let own = |id: SegmentId| {
+        archived.entries().get(usize::try_from(id.0).ok()?).map(|entry| (entry.digest, entry.end_seq))
+    };
+    let (origin, behind) = compare::with_archive(args, &runtime, origin, own, Seq(archived.records()));
     let restore = begin(&env, args, origin.with_signers(&signers))?;
     let share = runtime.block_on(from_archive::sample(&store, archived.entries()));
     plan_room(&restore, &archived, share, args.local_bytes_max.unwrap_or(tiering.local_bytes_max), &tiering)?;
@@ -399,6 +413,7 @@ fn from_archive(
         left_out,
         unproven,
         listed_keys: keys_named_by(archived.boundary()),
+        behind,
     })
 }
 
@@ -455,6 +470,11 @@ fn from_copy(args: &RestoreArgs, trust: &Trust, ledger: &LedgerConfig) -> Result
         origin = Origin::of_copy(&copy, args.cluster_id, &signers).map_err(failed)?;
     }
     accept(args, copy.losses())?;
+    let own = |id: SegmentId| {
+        let segment = (id.0 < copy.segments()).then(|| copy.segment(id.0))?.ok()?;
+        Some((segment.original_digest().ok()?, segment.summary().end_seq))
+    };
+    let (origin, behind) = compare::with_archive(args, &runtime, origin, own, Seq(copy.records()));
     let restore = begin(&env, args, origin.with_signers(&signers))?.skipping_damage(args.skip_damaged);
     restore.copy(&copy).map_err(|error| damaged(args, error))?;
     let there = Plan::open(env.io.clone(), &restore.segments()).map_err(failed)?;
@@ -475,6 +495,7 @@ fn from_copy(args: &RestoreArgs, trust: &Trust, ledger: &LedgerConfig) -> Result
         left_out,
         unproven,
         listed_keys: keys_named_by(copy.boundary()),
+        behind,
     })
 }
 

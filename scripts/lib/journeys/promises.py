@@ -194,9 +194,12 @@ class Promises(Remains):
     def _delete_fork(self, sentence: str) -> None:
         if not (fork := FORK.search(sentence)):
             return
-        place, bucket = next((place for place in self.copies if str(place) in sentence), None), self.cluster.bucket
-        kinds = re.compile(rf"{fork[2]}/(?:manifest|segments)/(\d+)")
-        names = {name for name in self.names_in(place) if (of := kinds.match(name)) and int(of[1]) >= int(fork[1])}
+        place = next((place for place in self.copies if str(place) in sentence), None)
+        self.delete_from(int(fork[1]), fork[2], place, sentence)
+
+    def delete_from(self, segment: int, epoch: str, place: Path | None, sentence: str) -> None:
+        bucket, kinds = self.cluster.bucket, re.compile(rf"{epoch}/(?:manifest|segments)/(\d+)")
+        names = {name for name in self.names_in(place) if (of := kinds.match(name)) and int(of[1]) >= segment}
         if place:
             for name in sorted(names, reverse=True):
                 (place / name).unlink()

@@ -65,8 +65,16 @@ def old_backup(story: Story) -> Iterator[None]:
     """The backup lacks what the operator has saved since. The notice gives the time to do it again."""
     story.cluster.lose_volumes()
     story.out_of_reach |= story.archived_names() - story.backed_up
-    story.restore(story.backup, story.cluster.members[0])
+    story.restore(story.backup, first := story.cluster.members[0])
     story.due_at = time.monotonic() + story.notice_secs
+
+    def refusal() -> str:
+        return str(first.status().get("archive", {}).get("error"))
+
+    story.cluster.wait("the node leaves the newer archive alone", lambda: "is behind the archive" in refusal(), refusal)
+    # The operator gives the newer records up, so that the backup may take the archive over.
+    segments = len(list(story.backup.glob("segment-*")))
+    story.delete_from(segments, "epoch-0000000001", next(iter(story.copies), None), refusal())
     story.save()
     story.rejoin()
     yield

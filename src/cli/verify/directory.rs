@@ -18,6 +18,7 @@ use proof::{
     evidence::{CHECKPOINT_FILE, Directory, RECORDS_FILE, Rejection, Trust, is_bundle},
     plural::counted,
 };
+use store::archive::layout;
 use verify::{Archived, Note, Plan, Progress, Report, digests::DigestCheck};
 
 use super::{
@@ -128,8 +129,9 @@ pub(super) fn verify<W: Write>(
             "that {RECORDS_FILE} is authentic; it is not verified because the directory has no proof for it"
         ));
     }
-    // A node's own, where it is not told of another place.
-    let archive = Some(dir.join(ARCHIVE_DIR)).filter(|archive| archive.is_dir());
+    // A node's own, where it is not told of another place. A member that has never led has archived nothing there.
+    let archive =
+        Some(dir.join(ARCHIVE_DIR)).filter(|archive| archive.join(layout::fence().as_str()).exists());
     let terms = Terms {
         named: &signatures.named,
         unsigned: unsigned.as_ref(),

@@ -14,7 +14,8 @@
 //!
 //! The cluster claims the archive when its leader begins, and looks whether it still has it before each segment. A cluster
 //! that was restored has the archive under its own epoch; the one before it, which may run on, finds that claim, says so
-//! and archives no more. An entry that it writes at that very moment lies in its own epoch, where nobody goes on from it.
+//! and archives no more. A cluster from a backup or a recovery first compares, and claims no archive that has more records. An entry that a fenced cluster
+//! writes at that very moment lies in its own epoch, where nobody goes on from it.
 //! A restored ledger's id is in its link, the record that its epoch begins with.
 //!
 //! Whatever fails is tried again, later and later; nothing waits for it. Between uploads a leader reads the whole manifest,
@@ -25,6 +26,7 @@
 
 mod adding;
 mod auditing;
+mod handover;
 
 use std::{mem, path::PathBuf, sync::Arc, time::Duration};
 
@@ -64,8 +66,7 @@ use super::{
     failed::is_of_one_segment,
     last_store::LastStore,
     leftovers::is_rewritten,
-    reach::Reach,
-    resume::{Followed, Start, read},
+    resume::{Followed, Start, compare, read},
     room::Room,
     work::{Target, keep_checkpoint, look, probed, remember},
 };
@@ -156,6 +157,7 @@ pub struct Archive {
     log_moves: bool,
     /// The object of the segment behind the tip, if that is uploaded already.
     ahead: Option<adding::Ahead>,
+    handover: handover::Handover,
 }
 
 impl Archive {
@@ -166,6 +168,7 @@ impl Archive {
         // A ledger has the id of the cluster that bootstrapped it.
         let manifest = (*epoch == Epoch::FIRST).then(|| Manifest::new(store.clone(), *cluster, *epoch));
         Self {
+            handover: handover::Handover::new(options.retry_max),
             deps,
             options,
             manifest,
@@ -195,12 +198,13 @@ impl Archive {
         // What a crash has left; before the next segment is packed it is removed otherwise.
         let _ = remove(&*self.deps.io, &self.options.data_dir.join(STAGING_FILE));
         let mut backoff = Backoff::new(RETRY_MIN, self.options.retry_max);
-        let (mut look_at, mut reach) = (Instant::now() + self.options.retry_max, Reach::default());
+        let mut look_at = Instant::now() + self.options.retry_max;
         loop {
             let step = self.next();
             self.ahead.take_if(|_| !matches!(step, Step::Add(_) | Step::Propose(_)));
             let step = match step {
                 Step::Rest if Instant::now() < look_at => {
+                    self.offer_to_lead().await;
                     sleep(PAUSE).await;
                     continue;
                 }
@@ -208,12 +212,11 @@ impl Archive {
                 step => step,
             };
             self.deps.progress.note_busy(true);
-            let done = self.act(step).await;
+            let done = self.act_watched(step).await;
             self.deps.progress.note_busy(false);
             match done {
                 Ok(()) => {
                     backoff.reset();
-                    reach = Reach::default();
                     look_at = Instant::now() + self.options.retry_max;
                     if self.deps.progress.note_ok() != Condition::Ok {
                         base::info!(archive = self.deps.store.place(), "archive is reachable");
@@ -222,25 +225,13 @@ impl Archive {
                 Err(error) => {
                     self.ahead = None;
                     self.fail(step, &error);
-                    self.look_for_successors(&mut reach).await;
+                    self.look_for_successors(step, &error).await;
                     backoff.wait_unless(self.options.room.is_short()).await;
                     // Where there is nothing else to do, whether it is back is found out by looking.
                     look_at = Instant::now();
                 }
             }
         }
-    }
-
-    /// After a failure, a leader checks the store as followers do. One that refuses only uploads would refuse a successor's, too.
-    async fn look_for_successors(&self, reach: &mut Reach) {
-        let ArchiveDeps { consensus, peers, store, executor, progress, .. } = &self.deps;
-        let reached = peers.archive_reached();
-        let can_hand_over = consensus.is_leader() && consensus.positions().voters.len() > 1;
-        if can_hand_over && executor.run(look(store.clone(), self.store)).await.is_err() {
-            return progress.note_reached_by(reach.fail(Instant::now(), reached));
-        }
-        *reach = Reach::default();
-        progress.note_reached_by(Vec::new());
     }
 
     fn next(&mut self) -> Step {
@@ -412,6 +403,7 @@ impl Archive {
     async fn read(&mut self) -> Result<()> {
         let (manifest, archived) = (self.manifest()?, self.deps.state.archived());
         let has_archived = archived.epoch == self.deps.epoch.0;
+        self.check_not_behind(&manifest).await?;
         let begins = self.tip.next == SegmentId(0);
         let start = match begins && !is_planted(self.deps.consensus.sabotage().read_whole_manifest) {
             true => Start::Newest { archived: if has_archived { archived.end } else { 0 } },
@@ -465,6 +457,14 @@ impl Archive {
         self.has_gap = has_gap;
         self.read_at = Some(Instant::now());
         Ok(())
+    }
+
+    /// Refuses to take an archive over that has records which this restored ledger lacks.
+    async fn check_not_behind(&self, manifest: &Manifest) -> Result<()> {
+        let ArchiveDeps { state, executor, progress, .. } = &self.deps;
+        let behind = executor.run(compare(self.target(), manifest.clone(), state.clone())).await?;
+        progress.note_missing_records(behind.as_ref().map_or(0, |behind| behind.records()));
+        behind.map_or(Ok(()), |behind| Err(Error::new(Code::Io, behind.describe())))
     }
 
     /// Puts the checkpoint of the manifest's end back, if it is missing. No upload waits for one that is damaged or refused.

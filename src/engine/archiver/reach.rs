@@ -1,4 +1,4 @@
-//! Whether a leader alone has lost the store. Nothing is archived or evicted then, so it hands over (`pipeline::hand_over`).
+//! Whether a leader alone cannot archive. Nothing is archived or evicted then, so it hands over (`pipeline::hand_over`).
 
 use std::time::Duration;
 
@@ -19,12 +19,12 @@ pub(super) struct Reach {
 }
 
 impl Reach {
-    /// Counts a failed check, and gives the members that should lead instead. `reached` says when each had last reached the store
+    /// Counts a failed check, and gives the members that should lead instead. `written` says when each had last written to the store
     /// before that check began. Only a success between two failures counts: an outage for all begins and ends for one member first.
-    pub(super) fn fail(&mut self, now: Instant, reached: Vec<(NodeId, Instant)>) -> Vec<NodeId> {
+    pub(super) fn fail(&mut self, now: Instant, written: Vec<(NodeId, Instant)>) -> Vec<NodeId> {
         self.failures = self.failures.saturating_add(1);
         let since = *self.since.get_or_insert(now) + REPORT_DELAY_MAX;
-        reached
+        written
             .into_iter()
             .filter(|(_, at)| self.failures >= FAILURES_MIN && since < *at)
             .map(|(id, _)| id)
@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_successor_has_reached_the_store_since_several_failures_began() {
+    fn a_successor_has_written_to_the_store_since_several_failures_began() {
         let (mut reach, start) = (Reach::default(), Instant::now());
         let at = |secs| start + Duration::from_secs(secs);
         let successors =

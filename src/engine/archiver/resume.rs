@@ -1,18 +1,25 @@
 //! How a leader finds the end of the manifest, without reading the entries before it: those are the audit's.
 //!
 //! ```text
-//! claim ─► a restored ledger: carry over ─► the last archived entry, or the store's newest ─► the entries behind it
+//! a restored ledger: compare ─► claim ─► carry over ─► the last archived entry, or the store's newest ─► the entries behind it
 //! ```
 
+use std::sync::Arc;
+
 use base::memory;
-use proof::{error::Result, types::SegmentId};
+use proof::{
+    error::Result,
+    types::{SegmentId, Seq},
+};
 use store::{
     archive::{
         Entry, Epoch, Manifest, ObjectRef, Tip,
-        manifest::{Fork, Gap},
+        fence::holder,
+        manifest::{Behind, Fork, Gap, Own},
         store::PAGE_NAMES_MAX,
     },
     sealed::Segments,
+    state::{State, link::Link},
 };
 
 use super::work::{Target, other_ledger};
@@ -41,6 +48,31 @@ pub(super) struct Followed {
     pub(super) has_gap: bool,
 }
 
+fn digest_and_end(segments: &Segments, id: SegmentId) -> Option<Own> {
+    let segment = segments.get(usize::try_from(id.0).ok()?)?;
+    Some((segment.original_digest().ok()?, segment.summary().end_seq))
+}
+
+/// What the archive has beyond a restored ledger that is about to claim it. Writes nothing.
+pub(super) async fn compare(target: Target, manifest: Manifest, state: Arc<State>) -> Result<Option<Behind>> {
+    let (own, archived) = (target.claim, state.archived());
+    // What the old cluster has uploaded since a restore from its archive must not block the new one.
+    if own.epoch == Epoch::FIRST || archived.is_of_restore_before(own.epoch.0) {
+        return Ok(None);
+    }
+    let has_archived = archived.epoch == own.epoch.0;
+    // The claim itself tells a cluster that it has been fenced.
+    if holder(&*target.store)
+        .await?
+        .is_some_and(|holder| holder == own || has_archived && holder.excludes(own))
+    {
+        return Ok(None);
+    }
+    let restored = state.newest(&Link::key(own.epoch.0))?.map_or(Seq(0), |link| link.seq);
+    let segments = state.sealed().segments();
+    manifest.behind(|id| digest_and_end(&segments, id), restored).await
+}
+
 /// Claims the archive, and reads the manifest to its end; nothing where it is another store than the probed one. What
 /// it says of segments that are sealed here has to be of the same ones. The manifest of a restored ledger begins with what
 /// the epoch before it has.
@@ -54,7 +86,7 @@ pub(super) async fn read(
         return Ok(None);
     }
     let here = |id: SegmentId| segments.get(usize::try_from(id.0).ok()?);
-    let own = |id| Some((here(id)?.original_digest().ok()?, here(id)?.summary().end_seq));
+    let own = |id| digest_and_end(&segments, id);
     let edition = |id| {
         let segment = here(id).filter(|segment| !segment.flags().is_salvaged)?;
         Some((segment.edition(), segment.stub().map(|stub| ObjectRef::of_stub(id, stub))))

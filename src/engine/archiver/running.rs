@@ -6,7 +6,10 @@ use std::{sync::Arc, time::Duration};
 
 use base::env::Clock;
 use proof::error::Result;
-use store::archive::{Store, fence::Claim, running::renew_if_fenced};
+use store::{
+    archive::{Epoch, Store, fence::Claim, running::renew_if_fenced},
+    state::archived::Archived,
+};
 use tokio::time::sleep;
 
 use super::{executor::ArchiveExecutor, ledger::Ledger};
@@ -42,7 +45,18 @@ impl Running {
         }
     }
 
+    fn has_stubs(&self) -> bool {
+        self.ledger.state.sealed().segments().iter().any(|segment| segment.stub().is_some())
+    }
+
     async fn renew(&mut self) -> Result<()> {
+        // A ledger from a backup that has never archived needs no object, and must not delay the erasures of the archive's owner.
+        if self.claim.epoch != Epoch::FIRST
+            && self.ledger.state.archived() == Archived::default()
+            && !self.has_stubs()
+        {
+            return Ok(());
+        }
         let Some(manifest) = self.ledger.manifest(&self.store)? else { return Ok(()) };
         let (claim, now_ms) = (self.claim, self.clock.now_ms());
         let renew =

@@ -32,7 +32,7 @@ use base::{
     backoff::{Backoff, Retries},
     env::Clock,
 };
-use futures_util::future::join_all;
+use futures_util::{FutureExt, future::join_all};
 use proof::{
     error::{Code, Error, Result},
     retention::RETENTION_KEY,
@@ -58,7 +58,7 @@ use super::{
 /// Between two looks.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Segments that leave at once. On a full disk they leave singly, because each stub may need the reserve.
+/// Segments that leave at once; the store paces their downloads. On a full disk they leave singly, because each stub may need the reserve.
 const EVICTIONS_MAX: usize = 4;
 
 /// After search filters have failed to leave for a cause that they share.
@@ -411,12 +411,20 @@ impl Tier {
 
     /// Evicts segments, or sets them aside. An error means that no other could leave either.
     async fn evict(&mut self, manifest: Manifest, ids: Vec<SegmentId>) -> Result<()> {
-        let TierDeps { consensus, ledger: Ledger { state, .. }, node, executor, room, .. } = &self.deps;
+        let TierDeps { consensus, ledger: Ledger { state, .. }, node, executor, room, progress, .. } =
+            &self.deps;
         let others = consensus.positions().members.into_keys().filter(|member| member != node).collect();
         let (there, memory) =
             (executor.run(shared_store(manifest.clone(), others)).await?, Memory::of(state));
         let each = |&id| {
-            executor.run(evict(state.clone(), room.clone(), manifest.clone(), there, id, memory.clone()))
+            let eviction = evict(state.clone(), room.clone(), manifest.clone(), there, id, memory.clone());
+            // On a narrow link the downloads take turns, and each one that ends shows that eviction has not stalled.
+            executor.run(eviction).inspect(|eviction| {
+                if matches!(eviction, Ok(Eviction::Done(_))) {
+                    progress.note_evicted();
+                    progress.note_evicting(None);
+                }
+            })
         };
         let mut evictions = Vec::from_iter(join_all(ids.iter().map(each)).await.into_iter().zip(ids));
         // An eviction may have used it.

@@ -45,7 +45,7 @@ use store::{
         },
         search::SearchFilterSizes,
     },
-    state::{Sizes, State, settings::Settings},
+    state::{Sizes, State, link::Link, settings::Settings},
     tree::{HighWaterMark, Tree},
     wal::{Disk, Wal, WalHealth, WalMetrics},
 };
@@ -136,6 +136,15 @@ impl NodeInfo {
     /// When each member worked on these records, for traces.
     pub async fn timings(&self, records: &[Seq]) -> BTreeMap<NodeId, BTreeMap<Seq, Timings>> {
         timings::of_all_members(&self.consensus, &*self.network, &self.gauges.timeline, records).await
+    }
+
+    /// The id of its ledger, which is that of the ledger's first cluster; `None` if the link to that cluster cannot be read.
+    #[must_use]
+    pub fn ledger_id(&self) -> Option<String> {
+        match self.identity.epoch() {
+            1 => Some(self.identity.cluster_id.clone()),
+            epoch => Some(Link::decode(&self.state.newest(&Link::key(epoch)).ok()??.value).ok()?.ledger),
+        }
     }
 
     /// Where it stands in its group.
@@ -574,6 +583,7 @@ pub(super) fn vitals(
         let no_archive = archive.and_then(|(what, why)| Some(Trouble { what: what.into(), why: why? }));
         let reached_at =
             serving.get().and_then(|node| node.archive.ok_at().filter(|_| node.archive.failure().is_none()));
+        let written_at = serving.get().and_then(|node| node.archive.written_at());
         let disk_free_bytes = wal.disk().map(|disk| disk.free);
         let leads = serving.get().filter(|node| node.consensus.is_leader());
         let cosigned = leads.map(|node| node.witnesses.cosigned.all()).unwrap_or_default();
@@ -589,6 +599,9 @@ pub(super) fn vitals(
             no_writes,
             no_archive,
             archive_reached_ms_ago: reached_at.and_then(|at| at.elapsed().as_millis().try_into().ok()),
+            archive_written_ms_ago: written_at.and_then(|at| at.elapsed().as_millis().try_into().ok()),
+            seeks_archive_writer: serving.get().is_some_and(|node| node.archive.seeks_writer()),
+            promotes_by_id: true,
             disk_free_bytes,
             cosigned,
             authentication,

@@ -134,6 +134,8 @@ pub(super) struct NextEpoch<'a> {
     pub(super) link: Link,
     /// Whether a second record revokes the API keys of the ledger before.
     pub(super) revokes_access: bool,
+    /// What the new cluster begins with: nothing is archived, since its archive may be another one.
+    pub(super) archived: Archived,
 }
 
 impl NextEpoch<'_> {
@@ -148,8 +150,7 @@ impl NextEpoch<'_> {
         let at = LogId { term: at.term.saturating_add(1), index: LogIndex(at.index.0.saturating_add(1)) };
         let (membership, vote) = reseed(node_id, incarnation, at)?;
         self.boundary.membership = membership;
-        // The archive of the new cluster may be another one: how far that goes is for itself to say.
-        self.boundary.archived = Archived::default();
+        self.boundary.archived = self.archived;
         self.boundary.forwarded = Forwarded::default();
         self.boundary.attested_end = self.boundary.attested_end.min(self.last.summary().id().0 + 1);
         let old_keys = Vec::from_iter(self.boundary.signers.drain(..).map(|signer| signer.key));

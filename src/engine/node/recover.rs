@@ -54,7 +54,7 @@ use store::{
     archive::{Epoch, LedgerId, Manifest, fence},
     sealed::Sealed,
     segment::{BlockCache, Segment, file_name},
-    state::{State, boundary::Boundary, link::Link, settings::FEATURE_LEVEL},
+    state::{State, archived::Archived, boundary::Boundary, link::Link, settings::FEATURE_LEVEL},
     tree::{HighWater, HighWaterMark, Tree},
     wal::{RecoveredWal, Wal, WalOptions},
 };
@@ -487,6 +487,7 @@ impl Recovery {
         };
         let next = NextEpoch {
             revokes_access: false,
+            archived: Archived::default(),
             env: &self.env,
             data_dir: self.data_dir(),
             last: &newest,

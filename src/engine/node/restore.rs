@@ -44,7 +44,7 @@ use store::{
     archive::{Entry, Epoch, fetched, object::unpack},
     sealed::cold::access_records::AccessRecords,
     segment::{BlockCache, Segment, file_name, parse_stub_name, remove, stub_name},
-    state::{boundary::Boundary, link::Link, signers::inherited},
+    state::{archived::Archived, boundary::Boundary, link::Link, signers::inherited},
     wal::WalOptions,
 };
 use verify::{Keeper, Report};
@@ -266,6 +266,11 @@ impl Restore {
             identity,
             link,
             revokes_access: self.revokes_access,
+            archived: if self.origin.takes_over {
+                Archived::of_restore(self.origin.epoch.0)
+            } else {
+                Archived::default()
+            },
         };
         let restored = next.begin(wal, ledger).await?;
         SmallFile::new(&*self.env.io, &self.data_dir, RESTORING_FILE).remove()?;

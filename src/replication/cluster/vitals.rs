@@ -84,8 +84,14 @@ pub struct Vitals {
     pub no_writes: Option<Trouble>,
     /// Why it cannot archive; nothing while it can, or is not to.
     pub no_archive: Option<Trouble>,
-    /// How long ago its archive last answered; nothing while that fails, and from a version that does not tell.
+    /// How long ago its archive last answered; nothing while that fails. Only leaders of 0.1.5 go by it.
     pub archive_reached_ms_ago: Option<u64>,
+    /// How long ago it last proved that it can write to its archive; nothing after a failure, and from a version that does not tell.
+    pub archive_written_ms_ago: Option<u64>,
+    /// Whether it leads and cannot archive, so that the other voters should try a write.
+    pub seeks_archive_writer: bool,
+    /// Whether it understands a request to promote one member.
+    pub promotes_by_id: bool,
     /// What is free on the disk of its log; nothing from a version or a system that does not tell.
     pub disk_free_bytes: Option<u64>,
     /// While it leads: the newest checkpoints that witnesses have cosigned.
@@ -187,11 +193,11 @@ impl PeerVitals {
         others.get(&id).filter(|heard| heard.at.elapsed() < SILENCE_MAX)?.vitals.clone()
     }
 
-    /// The members that answer and whose archives work, each with the time at which its archive last answered.
+    /// The members that answer and can write to their archives, each with the time of its last test write.
     #[must_use]
-    pub fn archive_reached(&self) -> Vec<(NodeId, Instant)> {
+    pub fn archive_written(&self) -> Vec<(NodeId, Instant)> {
         let reached = |(id, heard): (&NodeId, &LastReport)| {
-            let ago = Duration::from_millis(heard.vitals.as_ref()?.archive_reached_ms_ago?);
+            let ago = Duration::from_millis(heard.vitals.as_ref()?.archive_written_ms_ago?);
             Some((*id, heard.at.checked_sub(ago)?))
         };
         self.0
@@ -325,7 +331,8 @@ mod tests {
             let cosigned = trouble.clone().into_iter().collect();
             let vitals = Vitals {
                 trouble, applied, lag_ms: clock_ms, catching_up, clock_ms, no_writes, no_archive, disk_free_bytes, cosigned,
-                archive_reached_ms_ago: clock_ms, authentication: Some(true), records: applied, grpc_port: Some(2379), ledger_offset_ms: Some(-1),
+                archive_reached_ms_ago: clock_ms, archive_written_ms_ago: clock_ms, seeks_archive_writer: true, promotes_by_id: true,
+                authentication: Some(true), records: applied, grpc_port: Some(2379), ledger_offset_ms: Some(-1),
                 version: Some("0.1.1".into()), segment_bytes_offer: disk_free_bytes, idempotency_keys_offer: clock_ms,
                 retention: Some(RetentionReport { cleared: Some(applied), ..RetentionReport::default() }),
             };

@@ -162,7 +162,8 @@ fn taken(store: &dyn Store, own: Claim, holder: Claim) -> StoreError {
     } else {
         format!(
             "epoch {} of the ledger in {place} belongs to the cluster {cluster}, not to {}: both were restored from the \
-             same archive. Configure a different archive for one of them, or restore it again to start a new epoch",
+             same ledger. Configure a different archive for one of them, or start a new epoch: scribe restore --from \
+             {place} --data-dir NEW_DIR",
             epoch.0, own.cluster
         )
     };

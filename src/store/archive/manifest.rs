@@ -9,6 +9,7 @@
 //! node archives, nor the tree: that a root is right is for whoever verifies segments to say.
 
 mod add;
+mod behind;
 mod carry;
 mod deletion_cache;
 mod derive;
@@ -28,6 +29,7 @@ use proof::{
 
 pub use self::{
     add::{Source, Uploaded},
+    behind::Behind,
     deletion_cache::DeletionCache,
     fork::{Fork, Own},
 };

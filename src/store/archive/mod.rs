@@ -14,7 +14,7 @@
 //! ledger.id                                        whose archive it is, and which one      marker
 //! writer.fence                                     which cluster may write, in which epoch      fence
 //! members/<node>.member                            which members have this archive and let files go        pipeline::tier
-//! probe/…                                          what a start tries out                  probe
+//! probe/…                                          test writes                             probe
 //! search/<id>-<digest>.v<n>                        a segment's search filter, optional     archiver::search_filters
 //! epoch-0000000001/cluster.running                 a fenced cluster still runs             running
 //! epoch-0000000001/segments/<id>-<BLAKE3>.seg      a packed segment                        object
@@ -46,6 +46,7 @@ pub mod running;
 #[cfg(feature = "s3")]
 pub mod s3;
 pub mod store;
+pub mod throttle;
 pub mod writer;
 
 pub use dir_store::DirectoryStore;

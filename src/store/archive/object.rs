@@ -329,7 +329,7 @@ fn damaged(store: &dyn Store, name: &Name, what: &str) -> Error {
 pub(super) const ADVICE: &str = "Do not delete anything. Recover the object from a copy of the archive, or upload it again from a member that has \
      the segment's file (docs/recovery.md, \"A damaged object\")";
 
-/// Pieces of an object that are under way at once.
+/// Pieces of an object that are under way at once, if the [link](super::throttle) carries them.
 const PIECES: usize = 3;
 
 /// All of an object that has so many bytes, piece by piece and in order: while one is dealt with the next are coming.
@@ -339,9 +339,13 @@ pub(super) fn pieces<'a>(
     bytes: u64,
 ) -> impl Stream<Item = super::store::Result<Bytes>> + 'a {
     let step = u64::from(RANGE_BYTES_MAX);
-    let piece = move |number| {
-        let offset = number * step;
-        store.get_range(name, offset, (bytes - offset).min(step) as u32)
+    let piece = move |number: u64| async move {
+        let (offset, length) = (number * step, (bytes - number * step).min(step));
+        let download = store.get_range(name, offset, length as u32);
+        match store.throttle() {
+            Some(throttle) => throttle.run(length, download).await,
+            None => download.await,
+        }
     };
     stream::iter(0..bytes.div_ceil(step)).map(piece).buffered(PIECES)
 }

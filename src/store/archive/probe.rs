@@ -11,6 +11,7 @@
 
 use base::env::Rng;
 use bytes::Bytes;
+use proof::{error::StoreCause, types::NodeId};
 
 use super::{
     layout,
@@ -62,6 +63,22 @@ pub async fn try_out(store: &dyn Store, rng: &dyn Rng) -> Result<Vec<String>> {
         }
         Err(error) => Err(error),
     }
+}
+
+/// Proves that this node can write to the store now. A write-once store gets a new small object each time.
+///
+/// # Errors
+/// As the store's.
+pub async fn test_write(store: &dyn Store, node: NodeId, rng: &dyn Rng) -> Result<()> {
+    let token = hex::encode(random(rng));
+    let body = || Bytes::from(format!("{token}\n")).into();
+    if !store.is_write_once() {
+        match store.put_again(&layout::probe(&format!("member-{node}.txt")), body()).await {
+            Err(error) if error.store_cause() == Some(StoreCause::Locked) => {}
+            written => return written,
+        }
+    }
+    store.put_once(&layout::probe(&format!("member-{node}-{token}.txt")), body()).await.map(drop)
 }
 
 fn warnings(store: &dyn Store, keeps_what_is_there: bool, compares_before_it_sets: bool) -> Vec<String> {

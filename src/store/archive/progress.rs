@@ -134,8 +134,12 @@ struct Now {
     busy_since: Option<Instant>,
     /// None until the store has been probed.
     is_write_once: Option<bool>,
-    /// The members that reach the store while this one cannot.
-    reached_by: Vec<NodeId>,
+    /// While this member leads and cannot archive: the members that can write to the store.
+    writers: Option<Vec<NodeId>>,
+    /// When this member's last test write worked.
+    written_at: Option<Instant>,
+    /// The records that the archive has beyond this restored ledger.
+    missing_records: u64,
     /// Since when a file is to leave and none has, and the last failure.
     evicting: Option<(Instant, Option<String>)>,
     /// Archived segments whose files are due to leave; none without tiered storage.
@@ -262,15 +266,43 @@ impl Progress {
         self.now.lock().is_write_once
     }
 
-    /// Records which members reach the store while this one cannot.
-    pub fn note_reached_by(&self, members: Vec<NodeId>) {
-        self.now.lock().reached_by = members;
+    /// Records that this leader cannot archive, with the members that can write to the store; `None` ends that.
+    pub fn note_writers(&self, members: Option<Vec<NodeId>>) {
+        self.now.lock().writers = members;
     }
 
-    /// The members that reach the store while this one cannot. One of them should lead.
+    /// Whether this leader cannot archive, and a successor might.
     #[must_use]
-    pub fn reached_by(&self) -> Vec<NodeId> {
-        self.now.lock().reached_by.clone()
+    pub fn seeks_writer(&self) -> bool {
+        self.now.lock().writers.is_some()
+    }
+
+    /// The members that can write to the store while this one cannot archive. One of them should lead.
+    #[must_use]
+    pub fn writers(&self) -> Vec<NodeId> {
+        self.now.lock().writers.clone().unwrap_or_default()
+    }
+
+    /// Records whether a test write has just worked.
+    pub fn note_written(&self, has_worked: bool) {
+        self.now.lock().written_at = has_worked.then(Instant::now);
+    }
+
+    /// When the last test write worked, unless something has failed since.
+    #[must_use]
+    pub fn written_at(&self) -> Option<Instant> {
+        self.now.lock().written_at
+    }
+
+    /// Records by how many records this restored ledger is behind the archive.
+    pub fn note_missing_records(&self, records: u64) {
+        self.now.lock().missing_records = records;
+    }
+
+    /// By how many records this restored ledger is behind the archive, as its leader has found.
+    #[must_use]
+    pub fn missing_records(&self) -> u64 {
+        self.now.lock().missing_records
     }
 
     /// Records whose ledger the archive holds.
@@ -334,7 +366,7 @@ impl Progress {
     pub fn note_ok(&self) -> Condition {
         let mut now = self.now.lock();
         now.why = None;
-        now.reached_by.clear();
+        now.missing_records = 0;
         now.ok_at = Some(Instant::now());
         std::mem::replace(&mut now.condition, Condition::Ok)
     }
@@ -346,6 +378,7 @@ impl Progress {
             count.fetch_add(1, Relaxed);
         }
         let mut now = self.now.lock();
+        now.written_at = None;
         let why = now.why.replace(error.message().to_owned());
         (std::mem::replace(&mut now.condition, Condition::Failing(failure)), why)
     }

@@ -16,7 +16,7 @@ use futures_util::future::BoxFuture;
 use proof::error::{Code, Error, StoreCause};
 use tokio::sync::watch;
 
-use super::name::Name;
+use super::{name::Name, throttle::Throttle};
 
 /// The most bytes that one call of [`Store::get_range`] gives.
 pub const RANGE_BYTES_MAX: u32 = 8 << 20;
@@ -50,6 +50,11 @@ pub trait Store: fmt::Debug + Send + Sync {
     /// What was said of the last request that was not answered in time, while none has been since: others would wait for
     /// nothing. None where silence is not told.
     fn silence(&self) -> Option<String> {
+        None
+    }
+
+    /// What paces the downloads of whole objects; none where requests have no timeout.
+    fn throttle(&self) -> Option<&Throttle> {
         None
     }
 

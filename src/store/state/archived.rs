@@ -21,7 +21,7 @@ use super::entry::{self, KIND_ARCHIVED};
 /// How far the archive reaches. Nothing is archived by default.
 #[derive(Archive, Serialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Archived {
-    /// Which life of the ledger has archived it, from 1; 0 where nothing is.
+    /// Which life of the ledger has archived it, from 1. Where nothing is archived: 0, or see [`Archived::of_restore`].
     pub epoch: u32,
     /// One past the newest archived segment.
     pub end: u64,
@@ -37,6 +37,18 @@ impl Archived {
     #[must_use]
     pub const fn before(epoch: u32, end: SegmentId, end_seq: Seq) -> Self {
         Self { epoch, end: end.0, end_seq: end_seq.0 }
+    }
+
+    /// Nothing is archived yet by a cluster that was restored from this epoch of an archive, and may take that archive over.
+    #[must_use]
+    pub const fn of_restore(epoch: u32) -> Self {
+        Self { epoch, end: 0, end_seq: 0 }
+    }
+
+    /// Whether this is [`Archived::of_restore`] in a cluster of `epoch`.
+    #[must_use]
+    pub const fn is_of_restore_before(&self, epoch: u32) -> bool {
+        0 < self.epoch && self.epoch < epoch
     }
 
     /// Takes a newer word for this one. What is archived stays so: a word that says less changes nothing, and neither

@@ -39,6 +39,8 @@ pub struct Origin {
     pub(super) window: IdempotencyWindow,
     /// Replaces the footer's list of signers, which nobody has signed.
     pub(super) trusted_signers: Option<Vec<VerifierKey>>,
+    /// Whether the new cluster claims its archive even if that has more records by then: late uploads of the old cluster.
+    pub(super) takes_over: bool,
 }
 
 impl Origin {
@@ -61,6 +63,7 @@ impl Origin {
             digest: last.digest,
             signed_as: None,
             trusted_signers: None,
+            takes_over: true,
             window: IdempotencyWindow::at(archived.boundary()).unwrap_or_default(),
         })
     }
@@ -72,6 +75,25 @@ impl Origin {
         let from = format!("{} up to segment {}", self.from, self.last);
         // The window was that of a segment which is left out.
         Self { from, signed_as, window: IdempotencyWindow::default(), ..self }
+    }
+
+    /// The ledger, by the id of the cluster that founded it.
+    #[must_use]
+    pub const fn ledger(&self) -> LedgerId {
+        self.ledger
+    }
+
+    /// Notes that the node's archive has records which this source lacks, as it may if the source is a copy of that archive.
+    #[must_use]
+    pub fn behind_archive(self) -> Self {
+        Self { takes_over: false, ..self }
+    }
+
+    /// Begins an epoch behind the last one of the node's archive, which the source may not know of.
+    #[must_use]
+    pub fn after(self, last: Option<Epoch>) -> Self {
+        let next = last.map_or(self.next_epoch, |last| Epoch(last.0.saturating_add(1)));
+        Self { next_epoch: self.next_epoch.max(next), ..self }
     }
 
     /// Lets the new epoch inherit these signing keys alone, if there are any.
@@ -128,6 +150,7 @@ impl Origin {
             digest,
             signed_as: None,
             trusted_signers: None,
+            takes_over: false,
             window: IdempotencyWindow::default(),
         })
     }

@@ -48,6 +48,7 @@ use super::{
         Body, Condition, Object, Page, Put, RANGE_BYTES_MAX, Result, SMALL_BYTES_MAX, Store, StoreError,
         Swap, Trouble, Version,
     },
+    throttle::Throttle,
 };
 
 mod body;
@@ -81,6 +82,7 @@ pub struct S3Store {
     /// Whether a lock has refused a write.
     is_write_once: AtomicBool,
     encryption: Encryption,
+    throttle: Throttle,
 }
 
 impl S3Store {
@@ -107,6 +109,7 @@ impl S3Store {
             has_versions: AtomicBool::new(false),
             is_write_once: AtomicBool::new(false),
             encryption: Encryption::default(),
+            throttle: Throttle::default(),
         })
     }
 
@@ -307,6 +310,10 @@ impl Store for S3Store {
 
     fn is_write_once(&self) -> bool {
         self.is_write_once.load(Relaxed)
+    }
+
+    fn throttle(&self) -> Option<&Throttle> {
+        Some(&self.throttle)
     }
 
     fn silence(&self) -> Option<String> {

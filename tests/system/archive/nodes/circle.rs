@@ -80,7 +80,7 @@ fn is_verified(archive: &Path, records: u64) -> Value {
 }
 
 /// All files of an archive by their paths in it, with their bytes.
-fn files(archive: &Path, under: &str) -> Vec<(PathBuf, Vec<u8>)> {
+pub fn files(archive: &Path, under: &str) -> Vec<(PathBuf, Vec<u8>)> {
     let mut found = Vec::new();
     let mut dirs = vec![archive.join(under)];
     while let Some(dir) = dirs.pop() {

@@ -98,6 +98,7 @@ impl Cloud {
         let certs = self.home.path().join("certs");
         exits_with(&scribe().args(["certs", "init"]).arg(&certs).output().unwrap(), 0);
         let pem = |name| PemFile::read("a test's file", certs.join(name)).unwrap();
+        #[expect(deprecated, reason = "the provider that the product uses")]
         let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
         let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
         let config =

@@ -24,6 +24,8 @@ pub const ARCHIVE: &str = "/archive";
 pub struct Route {
     /// Nothing gets through.
     pub is_cut: AtomicBool,
+    /// Only reads get through.
+    pub is_read_only: AtomicBool,
     /// The member's power goes when it has changed the archive so often from now on; 0 = never.
     pub dies_after: AtomicU64,
     /// The route is cut when so many more entries have been read; 0 = never.
@@ -101,6 +103,9 @@ impl Way for Disks {
         }
         if self.own.is_down() || self.route.is_cut.load(Relaxed) {
             return Err(io::Error::new(io::ErrorKind::TimedOut, "the archive is not reached"));
+        }
+        if call.changes() && self.route.is_read_only.load(Relaxed) {
+            return Err(io::ErrorKind::PermissionDenied.into());
         }
         if let Some((text, kind)) = &*self.route.refuses.lock()
             && path.to_string_lossy().contains(text)

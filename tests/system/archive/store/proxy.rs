@@ -31,7 +31,9 @@ async fn a_bucket_is_reached_through_the_proxy_of_the_environment() {
     let proxy = server.options().endpoint;
     verify(&server, &endpoint, &[("HTTP_PROXY", &proxy)], 0);
     let before = server.requests();
-    verify(&server, &endpoint, &[("HTTP_PROXY", &proxy), ("NO_PROXY", "127.0.0.1")], 3);
+    for no_proxy in ["127.0.0.1", "*"] {
+        verify(&server, &endpoint, &[("HTTP_PROXY", &proxy), ("NO_PROXY", no_proxy)], 3);
+    }
     assert_eq!(server.requests(), before);
 }
 

@@ -129,6 +129,11 @@ fn trouble(node: &NodeInfo) -> Vec<Stat> {
                 archive.busy_for().as_secs_f64(),
             ),
             (
+                "ahead_records",
+                "Records in the archive that this restored ledger lacks; it archives nothing while there are any.",
+                archive.missing_records() as f64,
+            ),
+            (
                 "other_ledger",
                 "1 if the archive belongs to a different ledger, otherwise 0.",
                 f64::from(u8::from(archive.other_ledger().is_some())),
