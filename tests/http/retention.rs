@@ -5,7 +5,11 @@ mod erase_by_query;
 mod readers;
 mod verifiers;
 
-use std::{fs, path::Path, process::Output};
+use std::{
+    fs,
+    path::Path,
+    process::{Command, Output},
+};
 
 use serde_json::{Value, json};
 use support::{
@@ -212,12 +216,15 @@ fn objects_stay_while_an_earlier_epoch_has_records_of_its_own() {
     let home = tempfile::tempdir().unwrap();
     let archive = home.path().join("archive");
     let node = with_archived_secret(home.path(), archive.to_str().unwrap());
-    exits_with(&run(&node, "backup --no-seal --to backup"), 0);
+    // A node from a backup would not take over an archive that has more records. One from a copy of the archive does.
+    assert!(
+        Command::new("cp").arg("-r").args([&archive, &home.path().join("copy")]).status().unwrap().success()
+    );
     send(&node, "audit", "only in the first epoch");
     seal_and_archive(&node);
     node.stop();
     fs::remove_dir_all(&node.spec.dir).unwrap();
-    exits_with(&run(&node, "restore --from backup --data-dir node1"), 0);
+    exits_with(&run(&node, "restore --from copy --data-dir node1"), 0);
 
     let settings =
         [("STORAGE_ARCHIVE_DIR", archive.to_str().unwrap()), ("LEDGER_RETENTION_NOTICE_SECS", "0")];

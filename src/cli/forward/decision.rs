@@ -89,7 +89,7 @@ struct InTime {
     count_max: usize,
     /// The most envelopes that have been in time.
     proven: usize,
-    /// Timeouts in a row of requests within `proven`.
+    /// Timeouts since the last success.
     timeouts: u32,
     /// Requests of `count_max` envelopes that were in time, and how many it takes to double that.
     successes: u32,
@@ -109,14 +109,15 @@ impl InTime {
     }
 
     fn note_timeout(&mut self, count: usize) {
+        self.timeouts += 1;
         if count <= self.proven {
             // One sick receiver behind a balancer fails requests of any size. Halving for it would end at single events.
-            (self.timeouts, self.successes_needed) = (self.timeouts + 1, SUCCESSES_MIN);
+            self.successes_needed = SUCCESSES_MIN;
             if self.timeouts < TIMEOUTS_MAX {
                 return;
             }
             self.proven = count / 2;
-        } else if self.proven >= count / 2 {
+        } else if self.timeouts == 1 && self.proven >= count / 2 {
             self.successes_needed = (self.successes_needed * 2).min(SUCCESSES_MAX);
         }
         (self.count_max, self.successes) = (count.div_ceil(2), 0);
