@@ -6,7 +6,12 @@
 const ROOT: &str = "scribe_ledger";
 
 /// Modules that have moved since a release, with the targets that they keep.
-const MOVED: [(&str, &str); 9] = [
+const MOVED: [(&str, &str); 14] = [
+    ("scribe_ledger_replication::pipeline::replicate::entry_clock", "scribe_ledger::pipeline::entry_clock"),
+    ("scribe_ledger_replication::pipeline::replicate::hand_over", "scribe_ledger::pipeline::hand_over"),
+    ("scribe_ledger_replication::pipeline::apply::map", "scribe_ledger::pipeline::map"),
+    ("scribe_ledger_replication::pipeline::seal::seal_signer", "scribe_ledger::pipeline::seal_signer"),
+    ("scribe_ledger_replication::pipeline::seal::search_filters", "scribe_ledger::pipeline::search_filters"),
     ("scribe_ledger_engine::membership::changes", "scribe_ledger::membership::admin"),
     ("scribe_ledger_engine::membership::rejoin", "scribe_ledger::membership"),
     ("scribe_ledger_replication::cluster::raise", "scribe_ledger::cluster::segment_size"),

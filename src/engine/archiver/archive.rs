@@ -1,4 +1,4 @@
-//! Stage 8, archive: the leader copies sealed segments to the archive, one after the other, and says so in the log.
+//! Stage 6, archive: the leader copies sealed segments to the archive, one after the other, and says so in the log.
 //!
 //! ```text
 //!  sealed (of several voters: attested) ─► pack ─► upload, read back ─► checkpoint ─► entry of the manifest

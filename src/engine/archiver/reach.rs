@@ -1,4 +1,4 @@
-//! Whether a leader alone cannot archive. Nothing is archived or evicted then, so it hands over (`pipeline::hand_over`).
+//! Whether a leader alone cannot archive. Nothing is archived or evicted then, so it hands over (`pipeline::replicate::hand_over`).
 
 use std::time::Duration;
 

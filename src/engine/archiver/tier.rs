@@ -1,4 +1,4 @@
-//! Stage 9, tier: files of archived segments leave this node when they need more room than they are given.
+//! Follows the archive: files of archived segments leave this node when they need more room than they are given.
 //!
 //! ```text
 //!  above local_bytes_max ─► the oldest of age ─► marker: this ledger's store, which every member has marked

@@ -11,7 +11,7 @@ use proof::{
     stream_name::StreamName,
     types::{Seq, TimestampMs},
 };
-use replication::pipeline::waiting_room::Patience;
+use replication::pipeline::ingest::waiting_room::Patience;
 use store::state::batch::EventDraft;
 
 use super::{Appended, Batch, Ledger, wait::wait};

@@ -28,7 +28,7 @@ use replication::{
         timings,
         vitals::{PeerVitals, Trouble, Vitals},
     },
-    pipeline::{Gauges, entry_clock::EntryClock, gauge::Reading, ingest::Ingest},
+    pipeline::{Gauges, gauge::Reading, ingest::Ingest, replicate::entry_clock::EntryClock},
     raft::{Consensus, Positions},
     transfer::{fetch::Progress as FetchProgress, repair::Repairs},
 };

@@ -9,8 +9,8 @@ use proof::{
     types::Seq,
 };
 use replication::pipeline::{
+    apply::map::{AppliedHead, MapDeps, MapKeys, Mapping, Proposal},
     background::Recovery,
-    map::{AppliedHead, MapDeps, MapKeys, Mapping, Proposal},
     worker,
 };
 use store::{

@@ -1,6 +1,6 @@
 //! Ledger time, the time that a record would get now, and what a node says when it differs from the clock.
 //!
-//! `pipeline::entry_clock` decides that time, and `raft::clocks` whose clock is right.
+//! `pipeline::replicate::entry_clock` decides that time, and `raft::clocks` whose clock is right.
 
 use std::time::Duration;
 

@@ -45,7 +45,7 @@ use replication::{
         Gauges,
         apply::Apply,
         background::{Background, BackgroundDeps},
-        packing::OwnEntries,
+        replicate::packing::OwnEntries,
     },
     raft::{Consensus, Consistency, Member, Sabotage},
     transfer::{

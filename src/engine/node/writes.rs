@@ -7,7 +7,7 @@
 //! ```
 //!
 //! This module refuses nothing itself: admission (`pipeline::ingest`) and whoever looks for a leader
-//! (`pipeline::forward`) do, each by the same parts.
+//! (`pipeline::replicate::forward`) do, each by the same parts.
 
 use std::time::Duration;
 

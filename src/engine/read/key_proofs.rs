@@ -1,4 +1,4 @@
-//! Key proofs from this member's key map, and the ledger's heads. `pipeline/map` builds the map.
+//! Key proofs from this member's key map, and the ledger's heads. `pipeline::apply::map` builds the map.
 
 use std::{
     ops::{ControlFlow, Range},
@@ -18,7 +18,7 @@ use proof::{
     },
     types::Seq,
 };
-use replication::pipeline::map::{AppliedHead, Checked, Mapping};
+use replication::pipeline::apply::map::{AppliedHead, Checked, Mapping};
 use store::{
     key_map::Snapshot,
     sealed::Missing,

@@ -3,7 +3,7 @@
 //! Takes a size and a root, gives a signature line if this member has signed as many records itself and its own tree
 //! has the same root. This module never takes the other's word for anything, and it may be asked for what it has not
 //! reached: it waits a moment then. This module does not own who asks (`cosign`, `enrol`), nor when this member signs
-//! for itself (`pipeline::prove`), which is only what was recovered, applied and proven.
+//! for itself (`pipeline::apply::prove`), which is only what was recovered, applied and proven.
 //!
 //! [`Question::Sign`]: super::message::Question::Sign
 //! [`Question::Enrol`]: super::message::Question::Enrol

@@ -18,10 +18,12 @@ use tokio::sync::watch;
 
 use super::{
     Gauges,
-    index::{FeedIndex, MergeIndex},
-    prove::{Marks, Prove},
-    seal::Seal,
-    seal_signer::SealSigner,
+    apply::prove::{Marks, Prove},
+    seal::{
+        Seal,
+        index::{FeedIndex, MergeIndex},
+        seal_signer::SealSigner,
+    },
     worker::{self, Notifier, RepairHook, Running},
 };
 use crate::raft::{Boundaries, Boundary};

@@ -15,7 +15,7 @@ use store::{
 };
 use tokio::{sync::oneshot, time::Instant};
 
-use super::{budget::Reservation, gauge::Stay};
+use super::{gauge::Stay, ingest::budget::Reservation};
 use crate::raft::Flight;
 
 /// What `batch` receives.

@@ -1,4 +1,4 @@
-//! The way in: the story of one record, a chapter a file.
+//! The way in: the story of one record, a folder for each stage.
 //!
 //! ```text
 //!            permit               ≤ ops, bytes          ≤ 4 entries in flight, ≤ 64 far apart
@@ -15,44 +15,27 @@
 //! ```
 //!
 //! Positions, in this order always: proposed ≥ committed ≥ applied ≥ proven ≥ sealed ≥ archived.
-//! With `ledger.key_proofs`, [`map`] follows apply too. [`search_filters`] follows seal.
+//!
+//! | stage | workers that only follow it |
+//! |---|---|
+//! | 1. [`ingest`] | |
+//! | 2. [`batch`] | |
+//! | 3. [`replicate`] | |
+//! | 4. [`apply`] | [`apply::prove`]; [`apply::map`], with `ledger.key_proofs` |
+//! | 5. [`seal`] | [`seal::index`], [`seal::search_filters`] |
+//! | 6. archive, which is `engine::archiver` because it also reads and repairs | its `tier` |
 //!
 //! A stage knows its messages and the handle of the next stage, never another stage. Only `batch` has a
 //! queue; what may wait in it is bounded in bytes by the permits of `ingest`.
 
-mod age;
 pub mod apply;
 pub mod background;
-pub mod backpressure;
 pub mod batch;
-pub mod budget;
-pub mod disk_space;
-pub mod end_segment;
-pub mod entry_clock;
-pub mod forward;
-pub mod founding;
-mod full_disk;
-pub mod gathering;
 pub mod gauge;
-mod hand_over;
-pub mod index;
 pub mod ingest;
-mod lone_writer;
-pub mod map;
 pub mod message;
-mod no_quorum;
-pub mod packing;
-pub mod prove;
-mod queue;
 pub mod replicate;
-mod reserve;
 pub mod seal;
-mod seal_signer;
-pub mod search_filters;
-mod slowness;
-pub mod stage;
-mod stalled;
-pub mod waiting_room;
 pub mod worker;
 
 use std::sync::{Arc, atomic::AtomicBool};
@@ -68,19 +51,25 @@ use store::{archive::Progress, state::State, wal::Wal};
 use tokio::sync::watch;
 
 use self::{
-    backpressure::Backpressure,
-    batch::BatchStage,
-    disk_space::DiskSpace,
-    end_segment::EndSegment,
-    entry_clock::EntryClock,
-    forward::{Accept, Forward, Numbers, Proposer},
+    batch::{
+        BatchStage, full_disk, gathering, no_quorum,
+        stage::{self, Running},
+        stalled,
+    },
     gauge::{Gauge, Reading},
-    ingest::{Ingest, IngestDeps},
-    packing::OwnEntries,
-    replicate::{Replicate, ReplicateDeps},
-    reserve::Bypass,
-    slowness::Slowness,
-    stage::Running,
+    ingest::{
+        Ingest, IngestDeps, backpressure::Backpressure, disk_space::DiskSpace, end_segment::EndSegment,
+        reserve::Bypass,
+    },
+    replicate::{
+        Replicate, ReplicateDeps,
+        entry_clock::EntryClock,
+        forward::{self, Accept, Forward, Numbers, Proposer},
+        hand_over,
+        packing::{self, OwnEntries},
+        slowness::Slowness,
+    },
+    seal::age,
 };
 use crate::raft::{Boundaries, Consensus};
 

@@ -340,7 +340,7 @@ mod tests {
 
     #[test]
     fn only_a_steady_load_for_which_nobody_waits_lingers_longer() {
-        use crate::pipeline::prove::Prove;
+        use crate::pipeline::apply::prove::Prove;
         let mut busy = BusyRounds::default();
         for (slept, is_awaited) in [(Duration::from_secs(1), false), (Prove::BUSY_LINGER, true)] {
             for _ in 0..BusyRounds::STEADY {

@@ -9,7 +9,7 @@
 //! More than half of the voters whose clocks are near each other are right, whatever the others say. Where there is no
 //! such majority every member goes by its own clock. Between two answers a clock is taken to go on like this machine's
 //! monotonic one, so that a clock that jumps is noticed at once. Nothing here stops anybody: time in the ledger goes on
-//! whatever clocks do (`pipeline::entry_clock`).
+//! whatever clocks do (`pipeline::replicate::entry_clock`).
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

@@ -7,7 +7,7 @@
 //!
 //! A member numbers what it forwards, anew in each life of its process, and says with every entry below which number it
 //! has heard of all: outcomes are kept for the others. (Ongaro's thesis, section 6.3, with members in place of
-//! clients.) It does not own sending (`pipeline::forward`), nor clients' idempotency keys (`idempotency`), which it
+//! clients.) It does not own sending (`pipeline::replicate::forward`), nor clients' idempotency keys (`idempotency`), which it
 //! would push out.
 
 use std::collections::BTreeMap;

@@ -9,7 +9,11 @@ use replication::{
         attest::attest_what_is_sealed, cosign::collect_signatures, enrol::enrol_own_key,
         level::raise_feature_level, raise::raise_sizes,
     },
-    pipeline::{Pipeline, PipelineDeps, founding::Founding, seal::packing_of, search_filters::BuildFilters},
+    pipeline::{
+        Pipeline, PipelineDeps,
+        ingest::founding::Founding,
+        seal::{packing_of, search_filters::BuildFilters},
+    },
     raft::{Consensus, Positions, finish_changes, replace_who_is_gone},
 };
 use store::state::State;

@@ -16,7 +16,7 @@ use proof::{
     error::{Code, Error, Result},
     stream_name::StreamName,
 };
-use replication::pipeline::waiting_room::WAIT_MAX;
+use replication::pipeline::ingest::waiting_room::WAIT_MAX;
 
 use crate::api::{
     grpc::{

@@ -13,7 +13,7 @@ use proof::{
     types::Seq,
 };
 use prost::encoding::{DecodeContext, decode_key};
-use replication::pipeline::waiting_room::Patience;
+use replication::pipeline::ingest::waiting_room::Patience;
 
 use super::{
     Call, Result, bulk, kv,

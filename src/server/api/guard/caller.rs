@@ -13,7 +13,7 @@ use hyper::{
     header::{CACHE_CONTROL, HeaderValue},
 };
 use proof::error::Code;
-use replication::pipeline::waiting_room::Patience;
+use replication::pipeline::ingest::waiting_room::Patience;
 
 use super::{Guard, Policy, credentials::credentials};
 use crate::api::{

@@ -14,7 +14,7 @@ use proof::{
     time::LedgerTime,
     types::{NodeId, Seq},
 };
-use replication::{pipeline::map::Progress, raft::Member};
+use replication::{pipeline::apply::map::Progress, raft::Member};
 use store::sealed::LostRecords;
 
 use super::{

@@ -12,8 +12,8 @@ use proof::{
     stream_name::{SEQ_DIGITS, StreamName},
 };
 use replication::pipeline::{
+    ingest::waiting_room::{Patience, Seat},
     message::Size,
-    waiting_room::{Patience, Seat},
 };
 use store::state::batch::{Draft, EventDraft, OpHead};
 use tokio::time::Instant;

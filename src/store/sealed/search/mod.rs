@@ -5,7 +5,7 @@
 //! ```
 //!
 //! No file stays open, and only its segment's `times` stay in memory: a lookup opens it, and reads its head and a few pages. The stage
-//! `pipeline::search_filters` writes the files, and `archiver::search_filters` moves them to and from the archive.
+//! `pipeline::seal::search_filters` writes the files, and `archiver::search_filters` moves them to and from the archive.
 
 mod build;
 mod columns;

@@ -11,21 +11,21 @@ use proof::{
 use store::state::batch::{Batch, BatchView, Draft};
 use tokio::time::Instant;
 
-use super::{forward::Forward, message::sole_answer};
+use crate::pipeline::{message::sole_answer, replicate::forward::Forward};
 
 /// Whether a follower's entry may use the leader's reserve. Digests may too, but only a leader writes them.
-pub(super) fn is_of_retention(batch: &BatchView) -> bool {
+pub(crate) fn is_of_retention(batch: &BatchView) -> bool {
     batch.len() == 1 && batch.op(0).key == RETENTION_KEY
 }
 
 /// Whether a write was refused for want of room, so that nothing of it was written.
-pub(super) fn lacks_room<T>(result: &Result<T>) -> bool {
+pub(crate) fn lacks_room<T>(result: &Result<T>) -> bool {
     result.as_ref().is_err_and(|error| error.code() == Code::DiskFull)
 }
 
 /// The way to the leader's log that passes the batches by.
 #[derive(Debug)]
-pub(super) struct Bypass(pub Forward);
+pub(crate) struct Bypass(pub Forward);
 
 impl Bypass {
     /// Writes a request as an entry of its own, and gives its first position.

@@ -4,8 +4,11 @@ use std::time::Duration;
 
 use proof::error::Error;
 
-use super::{forward::outcome_unknown, message::ToBatch, stage::Inbox};
-use crate::raft::Consensus;
+use super::stage::Inbox;
+use crate::{
+    pipeline::{message::ToBatch, replicate::forward::outcome_unknown},
+    raft::Consensus,
+};
 
 /// How long entries in flight still have: the other members' disks may commit them.
 const GRACE: Duration = Duration::from_millis(500);

@@ -4,19 +4,25 @@
 //! proposed at once, alone; while entries are in flight, arrivals gather into the next one, so that batches grow
 //! exactly as fast as the disk makes them wait. What gathers and when it closes is decided in `gathering`.
 
+pub(super) mod full_disk;
+pub mod gathering;
+mod lone_writer;
+pub(super) mod no_quorum;
+mod queue;
+pub mod stage;
+pub(super) mod stalled;
+
 use std::sync::Arc;
 
 use store::wal::Wal;
 use tokio::time::Instant;
 
-use super::{
+use self::{
     gathering::{Bounds, Gathering},
-    gauge::Gauge,
     lone_writer::LoneWriter,
-    message::ToBatch,
-    replicate::Replicate,
     stage::Stage,
 };
+use super::{gauge::Gauge, message::ToBatch, replicate::Replicate};
 use crate::raft::RoundTrips;
 
 /// The stage.

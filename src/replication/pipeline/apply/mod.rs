@@ -3,6 +3,9 @@
 //! Takes entries' bytes from Raft's state machine, on every member alike, gives outcomes. This module never waits: a
 //! state machine that blocks would hold up elections.
 
+pub mod map;
+pub mod prove;
+
 use std::sync::Arc;
 
 use base::{runtime::entry_work, trace::Timeline};
@@ -29,7 +32,7 @@ use store::state::{
     signers::Enrolment,
 };
 
-use super::{gauge::Gauge, packing::OwnEntries, worker::Notifier};
+use super::{gauge::Gauge, replicate::packing::OwnEntries, worker::Notifier};
 use crate::raft::Replica;
 
 /// The stage.

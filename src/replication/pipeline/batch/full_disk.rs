@@ -9,10 +9,8 @@ use std::time::Duration;
 
 use store::wal::{DiskFull, Wal, WalHealth};
 
-use super::{
-    message::{ToBatch, disk_full, waits_for_room},
-    stage::Inbox,
-};
+use super::stage::Inbox;
+use crate::pipeline::message::{ToBatch, disk_full, waits_for_room};
 
 /// How long they wait for room that may be made at once, by a purge for example.
 const GRACE: Duration = Duration::from_millis(500);

@@ -4,6 +4,12 @@
 //! quorum and applies them; where another member leads, it sends them there (`forward`). This module has no queue of
 //! its own: what is in flight is bounded by `batch`, in entries, and by `ingest`, in bytes.
 
+pub mod entry_clock;
+pub mod forward;
+pub(super) mod hand_over;
+pub mod packing;
+pub(super) mod slowness;
+
 use std::sync::{Arc, Weak};
 
 use base::{
@@ -17,13 +23,15 @@ use store::state::{State, batch::packed::pack, outcome::Outcome};
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::{
+use self::{
     entry_clock::EntryClock,
     forward::{Forward, outcome_unknown},
+    packing::OwnEntries,
+};
+use super::{
+    batch::stage::Inbox,
     gauge::{Gauge, Stay},
     message::{Closed, InFlight, ToBatch, refuse},
-    packing::{self, OwnEntries},
-    stage::Inbox,
 };
 use crate::raft::{Consensus, Proposal, Refusal};
 

@@ -1,4 +1,4 @@
-//! Stage 7, index: feeds the index with what is sealed, several segments at a time, and merges what it was fed.
+//! Follows the seal: feeds the index with what is sealed, several segments at a time, and merges what it was fed.
 //!
 //! Nobody waits for it: until a segment is in the index, its own filter and key table answer. Feeding and merging have a
 //! thread each, because a merge may take minutes. The stage does not own the index nor when a run is due
@@ -11,7 +11,7 @@ use proof::error::Result;
 use store::sealed::{Sealed, UNINDEXED_MAX};
 use tokio::time::Instant;
 
-use super::{
+use crate::pipeline::{
     gauge::Gauge,
     worker::{Next, Notifier, Worker},
 };

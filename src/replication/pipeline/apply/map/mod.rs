@@ -1,4 +1,4 @@
-//! The stage of `ledger.key_proofs`: feeds the key map, checks the ledger's heads against it, and computes the next head.
+//! Follows apply, with `ledger.key_proofs`: feeds the key map, checks the ledger's heads against it, and computes the next head.
 //!
 //! ```text
 //! memtables, key tables ─► KeyMap ─► matches an applied head ─► Progress::checked ─► key proofs
@@ -27,7 +27,7 @@ use tokio::{sync::watch, time::Instant};
 
 use self::keys::KeyHashes;
 pub use self::mapping::{AppliedHead, Checked, Mapping, Progress};
-use super::worker::{Next, Worker};
+use crate::pipeline::worker::{Next, Worker};
 
 /// The least time between two heads.
 const HEAD_EVERY: Duration = Duration::from_millis(100);

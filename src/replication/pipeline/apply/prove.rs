@@ -1,4 +1,4 @@
-//! Stage 5, prove: hashes what is applied into the tree, and signs how far it has come.
+//! Follows apply: hashes what is applied into the tree, and signs how far it has come.
 //!
 //! Takes applied records from the state, gives leaf hashes to the [`Tree`] and signed checkpoints to whoever watches.
 //! Nobody's answer waits for it but those that asked for a receipt. This module does not own the tree, the key, nor
@@ -26,7 +26,7 @@ use store::{
 };
 use tokio::{sync::watch, time::Instant};
 
-use super::{
+use crate::pipeline::{
     gauge::Gauge,
     worker::{Next, Notifier, Worker},
 };

@@ -26,12 +26,14 @@ use base::{
 use proof::error::Error;
 use tokio::time::Instant;
 
-use super::{
-    gauge::Gauge,
-    message::{Closed, Size, Ticket, Write},
-    queue::{Queue, Queued},
+use super::queue::{Queue, Queued};
+use crate::{
+    pipeline::{
+        gauge::Gauge,
+        message::{Closed, Size, Ticket, Write},
+    },
+    raft::NEAR,
 };
-use crate::raft::NEAR;
 
 /// Small requests in one entry that are a crowd: fewer get their part of the distance.
 const CROWD: u32 = 16;
@@ -298,7 +300,10 @@ mod tests {
 
     use super::*;
     use crate::{
-        pipeline::{budget::Budget, message::Written, waiting_room::WAIT_MAX},
+        pipeline::{
+            ingest::{budget::Budget, waiting_room::WAIT_MAX},
+            message::Written,
+        },
         raft::Window,
     };
 

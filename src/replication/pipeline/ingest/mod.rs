@@ -5,6 +5,14 @@
 //! is bounded however slow the disk is; and on the leader it waits while too much is applied and not yet sealed, so that
 //! apply never has to.
 
+pub mod backpressure;
+pub mod budget;
+pub mod disk_space;
+pub mod end_segment;
+pub mod founding;
+pub(super) mod reserve;
+pub mod waiting_room;
+
 use std::{
     sync::{
         Arc, OnceLock,
@@ -28,22 +36,24 @@ use proof::{
 use store::{state::batch::Draft, wal::Wal};
 use tokio::{sync::oneshot, time::Instant};
 
-use super::{
+use self::{
     backpressure::Backpressure,
     budget::{Budget, Reservation},
     disk_space::check_log,
     end_segment::EndSegment,
     founding::Founding,
+    reserve::{Bypass, lacks_room},
+    waiting_room::{WAIT_MAX, WaitingRoom},
+};
+use super::{
+    batch::stage::Inbox,
     gauge::{Gauge, Stay},
     message::{Size, ToBatch, Write, Written},
-    reserve::{Bypass, lacks_room},
-    stage::Inbox,
-    waiting_room::{WAIT_MAX, WaitingRoom},
 };
 use crate::raft::Consensus;
 
 /// What a request costs beside its bytes: its task, its channels, its place in tables.
-pub(super) const REQUEST_OVERHEAD_BYTES: usize = 512;
+const REQUEST_OVERHEAD_BYTES: usize = 512;
 
 /// The entrance of the pipeline. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -212,11 +222,11 @@ impl Ingest {
         Box::pin(self.0.bypass.write(draft)).await
     }
 
-    pub(super) fn waiting_room(&self) -> &WaitingRoom {
+    fn waiting_room(&self) -> &WaitingRoom {
         &self.0.waiting_room
     }
 
-    pub(super) fn has_room_to_spare(&self) -> bool {
+    fn has_room_to_spare(&self) -> bool {
         self.0.budget.has_room_to_spare()
     }
 

@@ -38,15 +38,19 @@ use tokio::{
 
 use self::reply::Reply;
 pub use self::{accept::Accept, numbers::Numbers};
-use super::{
-    entry_clock::EntryClock,
-    full_disk::out_of_room,
-    message::{waits_for_quorum, waits_for_room},
-    no_quorum::{Lost, lost_quorum},
-    stalled::stays_stalled,
-    waiting_room::WAIT_MAX,
+use super::entry_clock::EntryClock;
+use crate::{
+    pipeline::{
+        batch::{
+            full_disk::out_of_room,
+            no_quorum::{Lost, lost_quorum},
+            stalled::stays_stalled,
+        },
+        ingest::waiting_room::WAIT_MAX,
+        message::{waits_for_quorum, waits_for_room},
+    },
+    raft::{Consensus, Proposal, Refusal},
 };
-use crate::raft::{Consensus, Proposal, Refusal};
 
 /// Between two looks for a leader.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -135,7 +139,7 @@ impl Forward {
 
     /// As [`Forward::deliver`], for requests that have waited behind other entries: that time counts as waiting for a leader.
     /// A leader that has no room is asked again until `deadline`.
-    pub(super) async fn deliver_since(
+    pub(crate) async fn deliver_since(
         &self,
         batch: Bytes,
         since: Instant,
@@ -276,7 +280,7 @@ fn provably_unsent(kind: io::ErrorKind) -> bool {
 }
 
 /// What whoever waits for a write is told when nobody can know whether it happened.
-pub(super) fn outcome_unknown(why: &str) -> Error {
+pub(crate) fn outcome_unknown(why: &str) -> Error {
     Error::new(
         Code::OutcomeUnknown,
         format!("the write may or may not be in the ledger ({why}): retry it with the same Idempotency-Key"),

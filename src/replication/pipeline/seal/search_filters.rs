@@ -12,7 +12,7 @@ use proof::{
 use store::{sealed::search::Build, state::State, wal::Driver};
 use tokio::time::Instant;
 
-use super::worker::{self, Next, Notifier, Running, Worker};
+use crate::pipeline::worker::{self, Next, Notifier, Running, Worker};
 
 /// How often the directory is compared with what it should hold, and failed builds are tried again.
 const REVIEW_EVERY: Duration = Duration::from_secs(30);

@@ -8,7 +8,8 @@ use std::time::Duration;
 use proof::error::{Code, Error, Result};
 use store::wal::{Wal, WalHealth};
 
-use super::{backpressure::Backpressure, message::disk_full};
+use super::backpressure::Backpressure;
+use crate::pipeline::message::disk_full;
 
 /// The disk under the log and the segments. Cheap to clone.
 #[derive(Clone, Debug)]

@@ -1,4 +1,4 @@
-//! Stage 6, seal: turns full segments that are proven into files.
+//! Stage 5, seal: turns full segments that are proven into files.
 //!
 //! Takes closed segments from the state, oldest first, gives immutable files to `sealed` and boundaries to consensus,
 //! which then gives up the log before them. This module does not own where a segment ends (`state`), its format
@@ -7,6 +7,11 @@
 //! A crash at any moment leaves a segment whole or not at all; the one that was lost is cut again, the same, when
 //! the log is replayed. A segment never ends behind what this member's own log has on disk, although a follower may
 //! have applied more: a start takes such a log for one that has lost its end.
+
+pub(super) mod age;
+pub mod index;
+pub(super) mod seal_signer;
+pub mod search_filters;
 
 use std::{
     sync::{
@@ -32,9 +37,9 @@ use store::{
 };
 use tokio::sync::watch;
 
+use self::seal_signer::SealSigner;
 use super::{
     gauge::Gauge,
-    seal_signer::SealSigner,
     worker::{Next, Notifier, Worker},
 };
 use crate::raft::Boundary;

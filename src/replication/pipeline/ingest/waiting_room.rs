@@ -21,7 +21,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::ingest::{Ingest, Permit};
+use super::{Ingest, Permit};
 
 /// How long a request waits in all before it is in an entry. OpenTelemetry's exporters give up after 10 s.
 pub const WAIT_MAX: Duration = Duration::from_secs(8);
@@ -213,7 +213,7 @@ impl Seat {
     /// The most that one request can ever be given.
     #[must_use]
     pub fn bytes_max(&self) -> usize {
-        self.ingest.waiting_room().budget_bytes.saturating_sub(super::ingest::REQUEST_OVERHEAD_BYTES)
+        self.ingest.waiting_room().budget_bytes.saturating_sub(super::REQUEST_OVERHEAD_BYTES)
     }
 
     /// Waits until the request may hold `bytes` in all.

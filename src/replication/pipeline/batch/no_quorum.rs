@@ -12,11 +12,11 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{
-    message::{ToBatch, no_quorum, waits_for_quorum},
-    stage::Inbox,
+use super::stage::Inbox;
+use crate::{
+    pipeline::message::{ToBatch, no_quorum, waits_for_quorum},
+    raft::Consensus,
 };
-use crate::raft::Consensus;
 
 /// Between two looks.
 const LOOK: Duration = Duration::from_millis(250);

@@ -10,12 +10,14 @@ use proof::error::{Error, Result};
 use store::state::batch::{Batch, Draft};
 use tokio::{sync::oneshot, time::Instant};
 
-use super::{
-    budget::Reservation,
-    gauge::Stay,
-    message::{Size, Ticket, Waiting, Written, queue_too_long},
+use crate::{
+    pipeline::{
+        gauge::Stay,
+        ingest::budget::Reservation,
+        message::{Size, Ticket, Waiting, Written, queue_too_long},
+    },
+    raft::Window,
 };
-use crate::raft::Window;
 
 /// What is in flight takes about this long at most. With the wait before it, that stays below a usual sender's timeout of 15 s.
 const IN_FLIGHT_TIME: Duration = Duration::from_secs(4);

@@ -10,7 +10,7 @@ use proof::{
 use store::tree::{Checkpoints, SealedCheckpoint};
 
 /// Signs what is sealed. A failure stops nothing: only verifiers need the file.
-pub(super) struct SealSigner {
+pub(crate) struct SealSigner {
     signer: Signer,
     data_dir: PathBuf,
     /// Empty until `prove` has checked the recovered tree. Nothing may be signed before that.
@@ -20,12 +20,12 @@ pub(super) struct SealSigner {
 }
 
 impl SealSigner {
-    pub(super) const fn new(signer: Signer, data_dir: PathBuf, proven: Checkpoints) -> Self {
+    pub(crate) const fn new(signer: Signer, data_dir: PathBuf, proven: Checkpoints) -> Self {
         Self { signer, data_dir, proven, signed: Seq(0), is_failing: false }
     }
 
     /// Signs the tree of `size` records, unless that is done.
-    pub(super) fn cover(&mut self, io: &dyn Io, size: Seq, root: Hash) {
+    pub(crate) fn cover(&mut self, io: &dyn Io, size: Seq, root: Hash) {
         if size <= self.signed || self.proven.borrow().is_none() {
             return;
         }
@@ -40,7 +40,7 @@ impl SealSigner {
     }
 
     /// Whether the last write failed.
-    pub(super) const fn is_failing(&self) -> bool {
+    pub(crate) const fn is_failing(&self) -> bool {
         self.is_failing
     }
 }

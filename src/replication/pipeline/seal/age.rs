@@ -8,8 +8,7 @@ use std::{sync::Arc, time::Duration};
 
 use store::state::{State, entry::seal_entry};
 
-use super::entry_clock::EntryClock;
-use crate::raft::Consensus;
+use crate::{pipeline::replicate::entry_clock::EntryClock, raft::Consensus};
 
 /// How often it looks, as a part of the age: a segment ends that much late at most.
 const LOOKS_PER_AGE: u32 = 8;

@@ -17,11 +17,13 @@ use store::archive::Progress;
 use tokio::time::sleep;
 
 use super::{
-    disk_space::DiskSpace,
     forward::{Forward, Offer},
     slowness::{LOOK_EVERY, Slowness},
 };
-use crate::raft::{Consensus, HEIR_BEHIND_MAX, Positions};
+use crate::{
+    pipeline::ingest::disk_space::DiskSpace,
+    raft::{Consensus, HEIR_BEHIND_MAX, Positions},
+};
 
 /// So many looks in a row find something lacking before the lead is given up. Room may be made at once, by a purge for
 /// example; and whoever has just taken the lead keeps it for as long, so that members whose disks are about to be full do

@@ -26,10 +26,12 @@ use store::state::{
 
 use super::{Offer, Proposer, reply::Reply};
 use crate::pipeline::{
-    backpressure::Backpressure,
-    disk_space::DiskSpace,
-    reserve::{is_of_retention, lacks_room},
-    slowness::Slowness,
+    ingest::{
+        backpressure::Backpressure,
+        disk_space::DiskSpace,
+        reserve::{is_of_retention, lacks_room},
+    },
+    replicate::slowness::Slowness,
 };
 
 /// How long an entry waits here for room. Its requests have waited at their own member already, which sends the entry again

@@ -12,8 +12,11 @@ use proof::{
 use store::state::{State, entry::seal_entry};
 use tokio::time::timeout;
 
-use super::{backpressure::Backpressure, forward::Forward};
-use crate::raft::{Consensus, Consistency};
+use super::backpressure::Backpressure;
+use crate::{
+    pipeline::replicate::forward::Forward,
+    raft::{Consensus, Consistency},
+};
 
 /// Ends the open segment on request. Cheap to clone.
 #[derive(Clone, Debug)]

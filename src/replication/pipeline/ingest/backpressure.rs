@@ -22,8 +22,7 @@ use proof::{
 use store::state::State;
 use tokio::time::{Instant, timeout};
 
-use super::message::Size;
-use crate::raft::Boundaries;
+use crate::{pipeline::message::Size, raft::Boundaries};
 
 /// No writer waits longer for room.
 const WAIT_MAX: Duration = Duration::from_secs(10);
@@ -62,7 +61,7 @@ impl Backpressure {
     }
 
     /// Whether large requests are delayed, or wait for room.
-    pub(super) fn is_active(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         self.state.is_full_with(self.bytes_max / SLOWDOWN_PARTS, self.bytes_max)
     }
 
