@@ -440,7 +440,7 @@ fn tasks_and_threads_are_watched() {
         ),
         ("server/access.rs", "wrapped"),
         ("membership/mod.rs", "it is waited for"),
-        ("pipeline/batch/stage.rs", "wrapped"),
+        ("pipeline/batch/mod.rs", "wrapped"),
         ("pipeline/worker.rs", "wrapped"),
         ("wal", "a panic poisons the log, and is noted"),
         ("verify", "no node"),

@@ -13,10 +13,16 @@ use store::{
     },
     wal::DiskFull,
 };
-use tokio::{sync::oneshot, time::Instant};
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::Instant,
+};
 
 use super::{gauge::Stay, ingest::budget::Reservation};
 use crate::raft::Flight;
+
+/// The way into `batch`. It has no bound of its own: every write holds a permit of `ingest` until it is answered.
+pub type Inbox = mpsc::UnboundedSender<ToBatch>;
 
 /// What `batch` receives.
 #[derive(Debug)]

@@ -48,14 +48,10 @@ use base::{
 };
 use hdrhistogram::Histogram;
 use store::{archive::Progress, state::State, wal::Wal};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 
 use self::{
-    batch::{
-        BatchStage, full_disk, gathering, no_quorum,
-        stage::{self, Running},
-        stalled,
-    },
+    batch::{BatchStage, Running, gathering, give_up},
     gauge::{Gauge, Reading},
     ingest::{
         Ingest, IngestDeps, backpressure::Backpressure, disk_space::DiskSpace, end_segment::EndSegment,
@@ -135,7 +131,7 @@ pub struct Pipeline {
     /// What brings new entries; ends first.
     proposing: [Task; 2],
     /// What answers those who would wait too long.
-    answering: [Task; 3],
+    answering: Task,
 }
 
 /// What the stages up to the answer stand on.
@@ -175,7 +171,7 @@ impl Pipeline {
     pub fn start(config: &Config, deps: PipelineDeps, gauges: &Gauges) -> Self {
         let PipelineDeps { wal, consensus, state, boundaries, network, tasks, disk_is_full, life, .. } = deps;
         let Config { pipeline, limits, storage, .. } = config;
-        let (inbox, queue) = stage::inbox();
+        let (inbox, queue) = mpsc::unbounded_channel();
         let clock = Arc::new(EntryClock::new(consensus.clocks().clone(), limits.clock_skew_max_ms));
         let age =
             age::end_old_segments(consensus.clone(), state.clone(), clock.clone(), storage.segment_age());
@@ -222,12 +218,10 @@ impl Pipeline {
             replicate,
             gauges.batch.clone(),
         );
-        let batch = stage::spawn(batch, queue, &tasks);
-        let full_disk = tasks.spawn("full-disk", full_disk::answer_who_waits(wal.clone(), inbox.clone()));
+        let batch = batch.spawn(queue, &tasks);
         let patience = config.consensus.leader_patience;
-        let no_quorum = no_quorum::answer_who_waits(consensus.clone(), patience, lost, inbox.clone());
-        let no_quorum = tasks.spawn("no-quorum", no_quorum);
-        let stalled = tasks.spawn("stalled", stalled::answer_who_waits(consensus.clone(), inbox.clone()));
+        let give_up = give_up::watch(wal.clone(), consensus.clone(), patience, lost, inbox.clone());
+        let give_up = tasks.spawn("give-up", give_up);
         let gauge = gauges.ingest.clone();
         let ingest = Ingest::new(
             config,
@@ -241,14 +235,7 @@ impl Pipeline {
                 bypass: Bypass(forward),
             },
         );
-        Self {
-            ingest,
-            clock,
-            accept,
-            batch,
-            proposing: [age, hand_over],
-            answering: [full_disk, no_quorum, stalled],
-        }
+        Self { ingest, clock, accept, batch, proposing: [age, hand_over], answering: give_up }
     }
 
     /// The entrance.

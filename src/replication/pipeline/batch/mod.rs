@@ -4,26 +4,33 @@
 //! proposed at once, alone; while entries are in flight, arrivals gather into the next one, so that batches grow
 //! exactly as fast as the disk makes them wait. What gathers and when it closes is decided in `gathering`.
 
-pub(super) mod full_disk;
 pub mod gathering;
+pub(super) mod give_up;
 mod lone_writer;
-pub(super) mod no_quorum;
 mod queue;
-pub mod stage;
-pub(super) mod stalled;
 
 use std::sync::Arc;
 
+use base::runtime::Tasks;
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, Shared},
+};
 use store::wal::Wal;
-use tokio::time::Instant;
+use tokio::{
+    sync::{mpsc::UnboundedReceiver, watch},
+    time::Instant,
+};
 
 use self::{
     gathering::{Bounds, Gathering},
     lone_writer::LoneWriter,
-    stage::Stage,
 };
 use super::{gauge::Gauge, message::ToBatch, replicate::Replicate};
 use crate::raft::RoundTrips;
+
+/// Most messages taken before the stage acts.
+const TAKE_MAX: usize = 4_096;
 
 /// The stage.
 pub struct BatchStage {
@@ -56,11 +63,40 @@ impl BatchStage {
             gauge,
         }
     }
-}
 
-impl Stage for BatchStage {
-    type Message = ToBatch;
-    const NAME: &'static str = "batch";
+    /// Runs the stage on the current runtime until it is stopped, or until it panics, which `tasks` is told.
+    pub fn spawn(self, inbox: UnboundedReceiver<ToBatch>, tasks: &Tasks) -> Running {
+        Running::spawn(tasks, |close| self.run(inbox, close))
+    }
+
+    /// Takes what has queued and acts on it, until `close` turns true and nothing is left.
+    async fn run(mut self, mut inbox: UnboundedReceiver<ToBatch>, mut close: watch::Receiver<bool>) {
+        let mut taken = Vec::with_capacity(TAKE_MAX);
+        let mut closing = *close.borrow();
+        // Kept from turn to turn, because the time to wake is mostly the same.
+        let mut timer = std::pin::pin!(tokio::time::sleep_until(Instant::now()));
+        while !(closing && inbox.is_empty() && self.is_empty()) {
+            while self.awake_until().is_some_and(|until| inbox.is_empty() && Instant::now() < until) {
+                // The runtime polls its sockets before it comes back here.
+                tokio::task::yield_now().await;
+            }
+            let wake_at = self.wake_at();
+            if let Some(at) = wake_at.filter(|at| *at != timer.deadline()) {
+                timer.as_mut().reset(at);
+            }
+            tokio::select! {
+                // Messages before ticks before closing, always in this order: a simulated run must not toss coins.
+                biased;
+                count = inbox.recv_many(&mut taken, TAKE_MAX) => if count == 0 { closing = true },
+                () = &mut timer, if wake_at.is_some() => {}
+                changed = close.changed(), if !closing => closing = changed.is_err() || *close.borrow(),
+            }
+            for message in taken.drain(..) {
+                self.take(message);
+            }
+            self.act(Instant::now()).await;
+        }
+    }
 
     fn take(&mut self, message: ToBatch) {
         let now = Instant::now();
@@ -98,11 +134,74 @@ impl Stage for BatchStage {
         self.gathering.wake_at().into_iter().chain(self.gathering.overdue_at()).min()
     }
 
+    /// Until when a message is so likely that the thread should not go to sleep.
     fn awake_until(&self) -> Option<Instant> {
         self.lone_writer.as_ref()?.expected_by()
     }
 
     fn is_empty(&self) -> bool {
         !self.gathering.gathers() && (self.gathering.inflight() == 0 || self.given_up)
+    }
+}
+
+/// The stage on its task.
+#[derive(Debug)]
+pub struct Running {
+    close: watch::Sender<bool>,
+    ended: Shared<BoxFuture<'static, Option<String>>>,
+}
+
+impl Running {
+    fn spawn<F>(tasks: &Tasks, run: impl FnOnce(watch::Receiver<bool>) -> F) -> Self
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let (close, closed) = watch::channel(false);
+        let ended = tokio::spawn(tasks.named("batch", run(closed))).map(|ended| match ended {
+            Ok(Some(())) => None,
+            Ok(None) => Some("stage batch panicked".into()),
+            Err(error) => Some(error.to_string()),
+        });
+        Self { close, ended: ended.boxed().shared() }
+    }
+
+    /// Waits until the stage has stopped and says why, if there is a why. May be asked again.
+    pub async fn stopped(&self) -> Option<String> {
+        self.ended.clone().await
+    }
+
+    /// Lets the stage finish what it holds, then stops it.
+    pub async fn stop(&self) -> Option<String> {
+        // The receiver is gone when the stage has already stopped.
+        let _ = self.close.send(true);
+        self.stopped().await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_stop_waits_until_the_stage_has_finished() {
+        let (finish, mut finished) = tokio::sync::oneshot::channel();
+        let running = Running::spawn(&Tasks::default(), async |mut close| {
+            close.changed().await.unwrap();
+            tokio::task::yield_now().await;
+            finish.send(()).unwrap();
+        });
+        assert_eq!((running.stop().await, finished.try_recv()), (None, Ok(())));
+    }
+
+    /// The node asks why the stage has stopped and then stops the pipeline, which asks again.
+    #[tokio::test]
+    async fn a_stage_that_panicked_says_so_as_often_as_it_is_asked() {
+        let tasks = Tasks::default();
+        let running = Running::spawn(&tasks, async |_| panic!("a planted bug"));
+        for why in [running.stopped().await, running.stop().await] {
+            assert_eq!(why.as_deref(), Some("stage batch panicked"));
+        }
+        let told = tasks.panicked().await;
+        assert!(told.task == "batch" && told.why.contains("a planted bug"), "{told}");
     }
 }

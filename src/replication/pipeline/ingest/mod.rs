@@ -46,9 +46,8 @@ use self::{
     waiting_room::{WAIT_MAX, WaitingRoom},
 };
 use super::{
-    batch::stage::Inbox,
     gauge::{Gauge, Stay},
-    message::{Size, ToBatch, Write, Written},
+    message::{Inbox, Size, ToBatch, Write, Written},
 };
 use crate::raft::Consensus;
 
@@ -72,7 +71,7 @@ enum Allowance {
 pub(super) struct IngestDeps {
     pub wal: Wal,
     pub consensus: Consensus,
-    pub batch: Inbox<ToBatch>,
+    pub batch: Inbox,
     pub gauge: Arc<Gauge>,
     pub unsealed: Backpressure,
     pub end_segment: EndSegment,
@@ -86,7 +85,7 @@ struct Admission {
     stopping: AtomicBool,
     wal: Wal,
     consensus: Consensus,
-    batch: Inbox<ToBatch>,
+    batch: Inbox,
     gauge: Arc<Gauge>,
     unsealed: Backpressure,
     end_segment: EndSegment,

@@ -41,11 +41,7 @@ pub use self::{accept::Accept, numbers::Numbers};
 use super::entry_clock::EntryClock;
 use crate::{
     pipeline::{
-        batch::{
-            full_disk::out_of_room,
-            no_quorum::{Lost, lost_quorum},
-            stalled::stays_stalled,
-        },
+        batch::give_up::{Lost, lost_quorum, out_of_room, stays_stalled},
         ingest::waiting_room::WAIT_MAX,
         message::{waits_for_quorum, waits_for_room},
     },

@@ -29,9 +29,8 @@ use self::{
     packing::OwnEntries,
 };
 use super::{
-    batch::stage::Inbox,
     gauge::{Gauge, Stay},
-    message::{Closed, InFlight, ToBatch, refuse},
+    message::{Closed, InFlight, Inbox, ToBatch, refuse},
 };
 use crate::raft::{Consensus, Proposal, Refusal};
 
@@ -51,7 +50,7 @@ pub(super) struct ReplicateDeps {
     pub clock: Arc<EntryClock>,
     pub forward: Forward,
     /// Hears of every entry that is answered.
-    pub settled: Inbox<ToBatch>,
+    pub settled: Inbox,
     pub compression: WalCompression,
     pub own_entries: OwnEntries,
     pub gauge: Arc<Gauge>,
