@@ -2,6 +2,10 @@
 //!
 //! Without the feature `simulation` a switch has no bits and always reads as off, so a release has none of the bugs' code.
 
+mod sabotage;
+
+pub use self::sabotage::Sabotage;
+
 /// Whether a bug is planted.
 #[cfg(feature = "simulation")]
 pub type Planted = bool;

@@ -17,13 +17,13 @@ use std::{
 use base::{
     backoff::{Backoff, Retries},
     env::Clock,
-    planted::is_planted,
+    planted::{Sabotage, is_planted},
 };
 use proof::{
     error::{Code, Result},
     types::SegmentId,
 };
-use replication::raft::{Consensus, Sabotage};
+use replication::raft::Consensus;
 use store::{
     segment::Packing,
     state::{State, settings::LEVEL_TABLES},

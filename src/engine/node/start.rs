@@ -24,7 +24,7 @@ use base::{
     config::{Config, ExtraConfig, S3Config},
     data_dir::{identity::finish_adoption, signing_key},
     env::Env,
-    planted::is_planted,
+    planted::{Sabotage, is_planted},
     runtime::Task,
     trace::Timeline,
 };
@@ -47,7 +47,7 @@ use replication::{
         background::{Background, BackgroundDeps},
         replicate::packing::OwnEntries,
     },
-    raft::{Consensus, Consistency, Member, Sabotage},
+    raft::{Consensus, Consistency, Member},
     transfer::{
         catch_up::CatchUp,
         fetch::{FetchOptions, Fetcher, Progress as FetchProgress, Tiering},

@@ -26,7 +26,7 @@ mod walk;
 
 use std::sync::Arc;
 
-use base::memory::Meter;
+use base::{memory::Meter, planted::Sabotage};
 use proof::{error::Result, types::Seq};
 use replication::raft::Consensus;
 pub use replication::raft::Consistency;
@@ -60,13 +60,20 @@ pub struct Reader {
     state: Arc<State>,
     caches: Arc<lineage::Caches>,
     on_removed: OnRemoved,
+    sabotage: Sabotage,
 }
 
 impl Reader {
     /// Reads of what `state` holds, as fresh as `consensus` can vouch for.
     #[must_use]
     pub fn new(consensus: Consensus, state: Arc<State>) -> Self {
-        Self { consensus, state, caches: Arc::default(), on_removed: OnRemoved::default() }
+        Self {
+            sabotage: consensus.sabotage(),
+            consensus,
+            state,
+            caches: Arc::default(),
+            on_removed: OnRemoved::default(),
+        }
     }
 
     /// Waits until this node may answer a read of this consistency.

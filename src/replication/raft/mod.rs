@@ -41,7 +41,6 @@ mod roles;
 mod room;
 mod round_trips;
 mod rpc;
-mod sabotage;
 mod stall;
 pub mod state_machine;
 mod status;
@@ -84,6 +83,9 @@ use proof::{
 use store::{state::outcome::Outcome, wal::Wal};
 use tokio::{sync::watch, time::Instant};
 
+#[doc(hidden)]
+pub use base::planted::Sabotage;
+
 pub use self::{
     alone::Alone,
     catch_up::{Ahead, TooFarAhead},
@@ -94,7 +96,6 @@ pub use self::{
     replay::check_continues,
     reseed::reseed,
     round_trips::{NEAR, RoundTrips},
-    sabotage::Sabotage,
     stall::Stall,
     state_machine::{Boundaries, Boundary, Replica},
     status::Positions,

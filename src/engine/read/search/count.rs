@@ -349,7 +349,7 @@ impl Searcher {
         let stretches = match (clock, counter.edges()) {
             (Some(clock), [first, .., last]) => {
                 let zones = self.zones(&source, clock, Seq(0)..self.end, *first..*last).await?;
-                let trusts_all = is_planted(self.reader.consensus.sabotage().trust_cut_zones);
+                let trusts_all = is_planted(self.reader.sabotage.trust_cut_zones);
                 let is_known =
                     |zone: &&Zone| (zone.is_certain || trusts_all) && counter.is_one_interval(&zone.times);
                 let known = zones.iter().rev().filter(is_known);

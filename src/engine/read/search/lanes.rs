@@ -98,7 +98,7 @@ impl Pace {
         if reader.on_removed != OnRemoved::SEARCH {
             // Digests have one thread.
             Self::ALONE
-        } else if is_planted(reader.consensus.sabotage().tiny_lanes) {
+        } else if is_planted(reader.sabotage.tiny_lanes) {
             Self { alone_until: 0, piece: (1, 128 << 10), is_tiny: true, ..Self::ALONE }
         } else {
             Self { alone_until: 16 << 20, ..Self::ALONE }
@@ -296,7 +296,7 @@ impl Searcher {
         let scan = &mut *scan.lock();
         let (order, mut is_whole) = (scan.wants.order, !read.is_empty());
         let (mut positions, mut work, mut wasted) = (0, 0, 0);
-        let skips_rest = is_planted(self.reader.consensus.sabotage().skip_rest_of_lane);
+        let skips_rest = is_planted(self.reader.sabotage.skip_rest_of_lane);
         for (Lane { scan: lane, piece, memory }, has_succeeded) in read {
             let lane = &mut *lane.lock();
             scan.stats.add(lane.stats);

@@ -37,7 +37,7 @@ impl Searcher {
             |times: &SegmentTimes| times.has_unreadable || wants_untimed && times.has_untimed;
         self.choose_by_times(source, clock, positions, |known, all, numbers| {
             let mut found = known.find(numbers.clone(), |times| times.overlaps(wanted));
-            if !is_planted(self.reader.consensus.sabotage().skip_by_own_times_alone) {
+            if !is_planted(self.reader.sabotage.skip_by_own_times_alone) {
                 found.extend(known.find(arrived_within(all, numbers, wanted), goes_by_arrival));
             }
             found.sort_unstable();

@@ -118,7 +118,7 @@ impl Searcher {
         let (source, read) = (wants.source.clone(), joined(read));
         let (mut segments, unsealed) =
             self.segments_with_unreadable(&source, clock, positions, first.since_ns);
-        if is_planted(self.reader.consensus.sabotage().forget_sealed_unreadable) {
+        if is_planted(self.reader.sabotage.forget_sealed_unreadable) {
             segments.clear();
         }
         let (segments, since_ns) = (self.unexpired(&source, segments).await?, first.since_ns);

@@ -15,12 +15,15 @@ use std::{
     time::Duration,
 };
 
-use base::{backoff::Backoff, planted::is_planted};
+use base::{
+    backoff::Backoff,
+    planted::{Sabotage, is_planted},
+};
 use proof::{
     error::{Code, Error},
     types::SegmentId,
 };
-use replication::{cluster::vitals::RetentionReport, raft::Sabotage};
+use replication::cluster::vitals::RetentionReport;
 use store::archive::store::is_locked;
 use tokio::time::Instant;
 

@@ -68,7 +68,7 @@ impl Scan<dyn Sink> {
         };
         let sieve = self.sieve.get_or_insert_with(|| Box::new(Sieve::new(matcher)));
         let stream_of = |run: &EventRun| stream_name(&prefixes[&run.stream]);
-        let reads_times = !is_planted(self.reader.consensus.sabotage().slim_without_times);
+        let reads_times = !is_planted(self.reader.sabotage.slim_without_times);
         let of_streams =
             wanted.runs.iter().filter(|_| reads_times).map(|run| (stream_of(run), positions(run)));
         let seen = self.sink.samples().and_then(|samples| samples.seen(of_streams));

@@ -1,9 +1,9 @@
 //! Bugs that simulations plant, to see whether they find them.
 
-use base::planted::Planted;
+use super::Planted;
 
 /// Bugs of a member among others; empty in a release. The log has its own
-/// ([`store::wal::Sabotage`]).
+/// (`store::wal::Sabotage`).
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sabotage {
