@@ -59,7 +59,7 @@ pub struct ExtraConfig {
 }
 
 /// Which limits the operator or a profile has set. Those of an entry then hold even where they equal the default, which grows on
-/// a disk with slow syncs.
+/// a disk with slow syncs or with many processors.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -68,6 +68,8 @@ pub struct SetLimits {
     pub batch_bytes: bool,
     /// `pipeline.batch_ops_max`
     pub batch_ops: bool,
+    /// `pipeline.inflight_entries_max`
+    pub inflight_entries: bool,
     /// `storage.segment_size`, whose default never changes an existing ledger.
     pub segment_size: bool,
     /// `limits.idempotency_keys_max`, likewise.

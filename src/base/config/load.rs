@@ -80,6 +80,7 @@ impl Settings {
         settings.extra.set_limits = SetLimits {
             batch_bytes: is_set("pipeline.batch_bytes_max"),
             batch_ops: is_set("pipeline.batch_ops_max"),
+            inflight_entries: is_set("pipeline.inflight_entries_max"),
             segment_size: is_set("storage.segment_size"),
             idempotency_keys: is_set("limits.idempotency_keys_max"),
         };

@@ -1,7 +1,7 @@
 //! The way in: the story of one record, a folder for each stage.
 //!
 //! ```text
-//!            permit               ≤ ops, bytes          ≤ 4 entries in flight, ≤ 64 far apart
+//!            permit               ≤ ops, bytes          ≤ 4 entries or 16 MiB in flight
 //!  client ──────────► ingest ─────────────────► batch ─────────────────────────► replicate
 //!  the room a request    │ ≤ pipeline.ingest_bytes_max                               │ Raft: log, sync,
 //!  holds is given back   │ of requests, from here                                    │ quorum

@@ -12,6 +12,8 @@
 //! processors, one large entry is in flight beside small requests, and keeps a distance from the next. That leaves the small ones about
 //! half of the machine. With more processors, the small ones need only one place of their own.
 //!
+//! Four entries in flight leave many processors waiting for syncs. There, large entries are bounded by bytes instead.
+//!
 //! Where syncs are slow, few entries pass in a second, so large entries grow. On a fast disk that would delay the small requests.
 //!
 //! Waiting for the entry in flight costs nothing while a disk is the limit. Between distant voters it would cost a second round
@@ -48,6 +50,9 @@ const FAR_INFLIGHT_MAX: usize = 64;
 /// Large entries grow by their configured size for each such time that a sync takes.
 const GROWTH_STEP: Duration = Duration::from_millis(4);
 const GROWTH_MAX: usize = 8;
+/// Bytes of large entries in flight with many processors, and the most that this may be of the pipeline's budget.
+const WIDE_BYTES: usize = 16 << 20;
+const WIDE_BUDGET_PARTS: usize = 4;
 /// The least time between two searches for overdue requests, each of which looks at all that wait.
 const OVERDUE_EVERY: Duration = Duration::from_millis(50);
 
@@ -60,6 +65,8 @@ pub struct Bounds {
     inflight_max: usize,
     /// Small and large entries in flight while there are requests of both sizes.
     shares: (usize, usize),
+    /// Large entries may exceed their number while they have no more bytes than this. 0 where the number holds.
+    wide_bytes: usize,
     /// Whether large entries keep a distance beside a crowd of small requests.
     keeps_distance: bool,
     /// Whether `ops_max` and `bytes_max` may grow for large entries.
@@ -70,13 +77,15 @@ pub struct Bounds {
 }
 
 impl Bounds {
-    /// For a node with so many processors. A size that is set, or is not the default, never grows.
+    /// For a node with so many processors. A limit that is set, or is not the default, never grows.
     #[must_use]
     pub fn new(config: &PipelineConfig, set: SetLimits, processors: usize) -> Self {
         let (default, inflight_max) = (Config::default().pipeline, config.inflight_entries_max);
         let has_many = processors >= MANY_PROCESSORS;
         let large = if has_many { inflight_max.saturating_sub(1).max(1) } else { 1 };
+        let is_wide = has_many && !set.inflight_entries && inflight_max == default.inflight_entries_max;
         Self {
+            wide_bytes: if is_wide { WIDE_BYTES.min(config.ingest_bytes_max / WIDE_BUDGET_PARTS) } else { 0 },
             ops_max: config.batch_ops_max,
             bytes_max: config.batch_bytes_max,
             linger: config.batch_linger,
@@ -125,17 +134,17 @@ impl Bounds {
         }
     }
 
-    /// Whether a lane has a next entry and room for it, where so many may be in flight.
-    fn may_go(&self, lane: &Queue, inflight_max: usize) -> bool {
-        lane.inflight < inflight_max && lane.next_fits(self.bytes_max)
+    /// Whether a lane has a next entry, and its window has room for that.
+    fn may_go(&self, lane: &Queue) -> bool {
+        lane.next_fits(self.bytes_max)
     }
 
     /// Whether that entry is to go now.
-    fn is_due(&self, lane: &Queue, inflight_max: usize, now: Instant) -> bool {
+    fn is_due(&self, lane: &Queue, now: Instant) -> bool {
         let full = lane.ops >= self.ops_max || lane.bytes >= self.bytes_max;
         let idle = lane.inflight == 0 && self.linger.is_zero();
         let waited = self.due_at(lane).is_some_and(|at| now >= at);
-        self.may_go(lane, inflight_max) && (full || idle || waited)
+        self.may_go(lane) && (full || idle || waited)
     }
 }
 
@@ -179,13 +188,24 @@ impl Gathering {
         self.large_bounds = self.bounds.grown(sync);
     }
 
-    /// How many small entries may be in flight, and how many large ones.
-    const fn inflight_max(&self) -> (usize, usize) {
-        let Bounds { inflight_max, shares, .. } = self.bounds;
-        match self.has_small() && self.large.is_in_use() {
+    /// Whether one more small entry may be in flight, and whether one more large one may.
+    fn has_places(&self) -> (bool, bool) {
+        let Self { small, large, large_bounds, .. } = self;
+        let Bounds { inflight_max, shares, wide_bytes, .. } = self.bounds;
+        let (small_max, large_max) = match self.has_small() && large.is_in_use() {
             true => shares,
             false => (inflight_max, inflight_max),
-        }
+        };
+        let has_room = self.inflight() < inflight_max;
+        let has_wide_room = wide_bytes > 0 && self.inflight() < FAR_INFLIGHT_MAX;
+        let may_widen = || {
+            large.inflight + shares.0 < FAR_INFLIGHT_MAX
+                && large.may_widen(large_bounds.bytes_max, wide_bytes)
+        };
+        (
+            small.inflight < small_max && (has_room || has_wide_room),
+            (large.inflight < large_max && has_room) || (has_wide_room && may_widen()),
+        )
     }
 
     /// Takes a request in, or refuses it if it would wait too long.
@@ -205,16 +225,13 @@ impl Gathering {
     pub fn close(&mut self, now: Instant) -> Option<Closed> {
         self.small.drop_cancelled();
         self.large.drop_cancelled();
-        let (small_max, large_max) = self.inflight_max();
+        let (has_small_place, has_large_place) = self.has_places();
         self.large_from.take_if(|from| *from <= now);
         let Self { bounds, large_bounds, small, large, .. } = self;
         let inflight = small.inflight + large.inflight;
-        if inflight >= bounds.inflight_max {
-            return None;
-        }
-        let (lane, bounds, size) = if bounds.is_due(small, small_max, now) {
+        let (lane, bounds, size) = if has_small_place && bounds.is_due(small, now) {
             (small, bounds, Size::Small)
-        } else if self.large_from.is_none() && large_bounds.is_due(large, large_max, now) {
+        } else if has_large_place && self.large_from.is_none() && large_bounds.is_due(large, now) {
             (large, large_bounds, Size::Large)
         } else {
             return None;
@@ -266,11 +283,12 @@ impl Gathering {
     #[must_use]
     pub fn wake_at(&self) -> Option<Instant> {
         let Self { bounds, large_bounds, small, large, large_from, .. } = self;
-        let (small_max, large_max) = self.inflight_max();
+        let (has_small_place, has_large_place) = self.has_places();
         // A lane that may have no more in flight is woken when an entry is settled.
-        let small = bounds.due_at(small).filter(|_| bounds.may_go(small, small_max));
-        let large = large_from.or(bounds.due_at(large)).filter(|_| large_bounds.may_go(large, large_max));
-        small.into_iter().chain(large).min().filter(|_| self.inflight() < bounds.inflight_max)
+        let small = bounds.due_at(small).filter(|_| has_small_place && bounds.may_go(small));
+        let large =
+            large_from.or(bounds.due_at(large)).filter(|_| has_large_place && large_bounds.may_go(large));
+        small.into_iter().chain(large).min()
     }
 
     /// Whether small requests are there, or several were a moment ago and are likely to come back.
@@ -313,6 +331,7 @@ mod tests {
         linger: Duration::ZERO,
         inflight_max: 2,
         shares: (1, 1),
+        wide_bytes: 0,
         keeps_distance: true,
         grows_ops: false,
         grows_bytes: false,
@@ -564,7 +583,9 @@ mod tests {
     #[test]
     fn with_many_processors_large_entries_take_all_places_but_one_and_keep_no_distance() {
         for (processors, large, next) in [(2, 1, 0), (3, 1, 0), (4, 3, 1), (128, 3, 1)] {
-            let mut gathering = Gathering::new(defaults(SetLimits::default(), processors));
+            let mut set = SetLimits::default();
+            set.inflight_entries = true;
+            let mut gathering = Gathering::new(defaults(set, processors));
             let (gauge, now) = (Gauge::new("batch"), Instant::now());
             (0..16 * CROWD).for_each(|_| gathering.add(write(1), &gauge, now));
             (0..9).for_each(|_| gathering.add(write_of(1, &vec![0; 500 << 10]), &gauge, now));
@@ -574,6 +595,53 @@ mod tests {
             gathering.settled(closed[1].ticket, later);
             assert_eq!(std::iter::from_fn(|| gathering.close(later)).count(), next, "{processors}");
         }
+    }
+
+    /// Keeps a stage saturated with requests of 500 KiB, on a disk that takes `each` for an entry and 3 ms for a sync.
+    fn saturated(bounds: Bounds, each: Duration) -> (Gathering, Instant) {
+        let (mut gathering, gauge, mut now) = (Gathering::new(bounds), Gauge::new("batch"), Instant::now());
+        let (mut in_flight, mut disk_free) = (std::collections::VecDeque::new(), now);
+        for _ in 0..150 {
+            if let Some((ticket, done)) = in_flight.pop_front() {
+                now = done;
+                gathering.settled(ticket, now);
+            }
+            for _ in 0..4 {
+                if gathering.large.ops < 8 {
+                    let (write, answer) = request(1, &vec![0; 500 << 10], now);
+                    std::mem::forget(answer);
+                    gathering.add(write, &gauge, now);
+                }
+            }
+            while let Some(closed) = gathering.close(now) {
+                disk_free = disk_free.max(now) + each;
+                in_flight.push_back((closed.ticket, disk_free + Duration::from_millis(3)));
+            }
+        }
+        (gathering, now)
+    }
+
+    #[test]
+    fn many_processors_bound_large_entries_by_bytes_unless_their_number_is_set_or_the_disk_is_slow() {
+        let (unset, mut set, fast) = (SetLimits::default(), SetLimits::default(), Duration::from_micros(200));
+        set.inflight_entries = true;
+        let small_budget = PipelineConfig { ingest_bytes_max: 32 << 20, ..Config::default().pipeline };
+        for (bounds, each, expected) in [
+            (defaults(unset, 4), fast, 32),
+            (defaults(unset, 3), fast, 4),
+            (defaults(set, 16), fast, 4),
+            (Bounds::new(&small_budget, unset, 16), fast, 16),
+            (defaults(unset, 16), Duration::from_millis(200), 4),
+        ] {
+            assert_eq!(saturated(bounds, each).0.inflight(), expected, "{bounds:?}");
+        }
+    }
+
+    #[test]
+    fn a_small_request_has_a_place_beside_a_wide_window() {
+        let (mut gathering, now) = saturated(defaults(SetLimits::default(), 16), Duration::from_micros(200));
+        gathering.add(write(1), &Gauge::new("batch"), now);
+        assert_eq!(gathering.close(now).unwrap().ticket.size, Size::Small);
     }
 
     #[test]

@@ -25,6 +25,9 @@ const IN_FLIGHT_BYTES_AT_FIRST: u64 = 2 << 20;
 /// A disk with slow syncs would gain nothing from smaller entries.
 const IN_FLIGHT_BYTES_MIN: u64 = 128 << 10;
 
+/// Entries beyond their configured number are in flight only while all pass within this time.
+const WIDE_TIME: Duration = Duration::from_millis(500);
+
 /// Rates of so many entries say how fast the queue moves. The highest counts, so one slow entry refuses nobody.
 const RATES: usize = 4;
 
@@ -61,6 +64,8 @@ pub(super) struct Queue {
     window: Window,
     /// Bytes a second, measured by the newest entries that left requests behind. Empty once an entry has left none.
     rates: VecDeque<f64>,
+    /// What passes in [`WIDE_TIME`], at the rate of the last entry.
+    wide_bytes: u64,
 }
 
 impl Queue {
@@ -75,6 +80,7 @@ impl Queue {
             closed: None,
             window,
             rates: VecDeque::new(),
+            wide_bytes: 0,
         }
     }
 
@@ -125,11 +131,21 @@ impl Queue {
         self.window.bytes().min(configured as u64) as usize
     }
 
-    /// Whether there is a next entry, and the window has room for it, where an entry gathers up to `bytes_max`.
+    /// The size of the next entry, if there is one, where an entry gathers up to `bytes_max`.
+    fn next_bytes(&self, bytes_max: usize) -> Option<u64> {
+        let oldest = self.backlog.front()?;
+        Some(oldest.draft.bytes().max(self.bytes.min(self.entry_bytes_max(bytes_max))) as u64)
+    }
+
+    /// Whether there is a next entry, and the window has room for it.
     pub fn next_fits(&self, bytes_max: usize) -> bool {
-        let bytes =
-            |oldest: &Queued| oldest.draft.bytes().max(self.bytes.min(self.entry_bytes_max(bytes_max)));
-        self.backlog.front().is_some_and(|oldest| self.window.fits(bytes(oldest) as u64))
+        self.next_bytes(bytes_max).is_some_and(|bytes| self.window.fits(bytes))
+    }
+
+    /// Whether what is in flight, with the next entry, has at most `wide_bytes` and passes quickly.
+    pub fn may_widen(&self, bytes_max: usize, wide_bytes: usize) -> bool {
+        let limit = self.wide_bytes.min(wide_bytes as u64);
+        self.next_bytes(bytes_max).is_some_and(|bytes| self.window.in_flight() + bytes <= limit)
     }
 
     /// Takes the next entry out.
@@ -161,6 +177,7 @@ impl Queue {
     pub fn settled(&mut self, ticket: Ticket, now: Instant) {
         self.inflight -= 1;
         let rate = self.window.answered(ticket.flight, now);
+        self.wide_bytes = (rate * WIDE_TIME.as_secs_f64()) as u64;
         if !self.is_in_use() || !ticket.is_saturated {
             self.rates.clear();
         } else {
