@@ -242,15 +242,16 @@ impl Drop for Staged {
 pub async fn check(store: &dyn Store, object: &ObjectRef) -> Result<()> {
     read_twice(|| async {
         check_size(store, object).await?;
-        check_bytes(store, object).await
+        check_bytes(store, object, RANGE_BYTES_MAX.into()).await
     })
     .await
 }
 
-/// As [`check`], with both requests at once, since the object was just written.
+/// As [`check`], with all requests at once, since the object was just written.
 pub(super) async fn check_new(store: &dyn Store, object: &ObjectRef) -> Result<()> {
     read_twice(|| async {
-        let (size, bytes) = join(check_size(store, object), check_bytes(store, object)).await;
+        let bytes = check_bytes(store, object, read_back_piece_bytes(object.bytes));
+        let (size, bytes) = join(check_size(store, object), bytes).await;
         size.and(bytes)
     })
     .await
@@ -291,10 +292,10 @@ async fn check_size(store: &dyn Store, object: &ObjectRef) -> Result<()> {
     if store.head(&name).await? == object.bytes { Ok(()) } else { Err(not_itself(store, &name)) }
 }
 
-async fn check_bytes(store: &dyn Store, object: &ObjectRef) -> Result<()> {
+async fn check_bytes(store: &dyn Store, object: &ObjectRef, piece_bytes: u64) -> Result<()> {
     let name = object.name();
     let mut hasher = blake3::Hasher::new();
-    let mut pieces = pin!(pieces(store, &name, object.bytes));
+    let mut pieces = pin!(pieces_of(store, &name, object.bytes, piece_bytes));
     while let Some(piece) = pieces.next().await {
         let piece = piece?;
         without_blocking_others(piece.len(), || hasher.update(&piece));
@@ -329,8 +330,22 @@ fn damaged(store: &dyn Store, name: &Name, what: &str) -> Error {
 pub(super) const ADVICE: &str = "Do not delete anything. Recover the object from a copy of the archive, or upload it again from a member that has \
      the segment's file (docs/recovery.md, \"A damaged object\")";
 
-/// Pieces of an object that are under way at once, if the [link](super::throttle) carries them.
-const PIECES: usize = 3;
+/// Bytes of an object that are under way at once, if the [link](super::throttle) carries them.
+const UNDER_WAY_BYTES: u64 = 3 * RANGE_BYTES_MAX as u64;
+
+/// The smallest piece of a new object that is read back in parallel. A smaller one would cost a request and save little time.
+const READ_BACK_PIECE_BYTES_MIN: u64 = 2 << 20;
+
+/// The size of the pieces in which a new object is read back. The next upload waits for that, and one connection is slow.
+fn read_back_piece_bytes(object_bytes: u64) -> u64 {
+    let largest = u64::from(RANGE_BYTES_MAX);
+    if object_bytes <= largest {
+        return largest;
+    }
+    object_bytes
+        .div_ceil(UNDER_WAY_BYTES / READ_BACK_PIECE_BYTES_MIN)
+        .clamp(READ_BACK_PIECE_BYTES_MIN, largest)
+}
 
 /// All of an object that has so many bytes, piece by piece and in order: while one is dealt with the next are coming.
 pub(super) fn pieces<'a>(
@@ -338,7 +353,15 @@ pub(super) fn pieces<'a>(
     name: &'a Name,
     bytes: u64,
 ) -> impl Stream<Item = super::store::Result<Bytes>> + 'a {
-    let step = u64::from(RANGE_BYTES_MAX);
+    pieces_of(store, name, bytes, RANGE_BYTES_MAX.into())
+}
+
+fn pieces_of<'a>(
+    store: &'a dyn Store,
+    name: &'a Name,
+    bytes: u64,
+    step: u64,
+) -> impl Stream<Item = super::store::Result<Bytes>> + 'a {
     let piece = move |number: u64| async move {
         let (offset, length) = (number * step, (bytes - number * step).min(step));
         let download = store.get_range(name, offset, length as u32);
@@ -347,7 +370,7 @@ pub(super) fn pieces<'a>(
             None => download.await,
         }
     };
-    stream::iter(0..bytes.div_ceil(step)).map(piece).buffered(PIECES)
+    stream::iter(0..bytes.div_ceil(step)).map(piece).buffered((UNDER_WAY_BYTES / step) as usize)
 }
 
 /// Reads a range of an object in pieces that a store gives at once. Memory grows as they come.
@@ -460,5 +483,16 @@ impl Cold {
         without_blocking_others(HEAVY_BYTES, || {
             unpack(&Segment::from_file(object, Path::new(name.as_str()), BlockCache::scratch())?, file)
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_small_object_is_read_back_in_one_request_and_a_large_one_in_few_more() {
+        let requests = |mib: u64| (mib << 20).div_ceil(read_back_piece_bytes(mib << 20));
+        assert_eq!([1, 8, 9, 16, 24, 60, 256].map(requests), [1, 1, 5, 8, 12, 12, 32]);
     }
 }
