@@ -442,6 +442,7 @@ fn tasks_and_threads_are_watched() {
         ("membership/mod.rs", "it is waited for"),
         ("pipeline/batch/mod.rs", "wrapped"),
         ("pipeline/worker.rs", "wrapped"),
+        ("pipeline/seal/writers.rs", "the seal takes each result, and a panic with it"),
         ("wal", "a panic poisons the log, and is noted"),
         ("verify", "no node"),
         ("cli/import", "no node, and a reader that panics fails the import"),

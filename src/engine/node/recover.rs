@@ -423,6 +423,7 @@ impl Recovery {
             wal: wal.clone(),
             compression: self.extra.compression,
             key_proofs: false,
+            processors: 1,
             driver,
             tasks: &self.env.tasks,
         };

@@ -332,6 +332,7 @@ impl Start<'_> {
             wal: wal.clone(),
             compression: options.extra.compression,
             key_proofs: options.extra.key_proofs,
+            processors: options.processors,
             driver: options.wal.driver,
             tasks: &env.tasks,
         };

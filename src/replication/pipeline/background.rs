@@ -7,7 +7,11 @@ use std::{
     sync::{Arc, OnceLock, atomic::AtomicBool},
 };
 
-use base::{config::Compression, runtime::Tasks, threads::Priority};
+use base::{
+    config::Compression,
+    runtime::Tasks,
+    threads::{MANY_PROCESSORS, Priority},
+};
 use proof::{error::Result, proof::key::Signer, types::Seq};
 use store::{
     state::{State, boundary},
@@ -20,9 +24,10 @@ use super::{
     Gauges,
     apply::prove::{Marks, Prove},
     seal::{
-        Seal,
+        OVERLAPPED, PRIORITY, Seal,
         index::{FeedIndex, MergeIndex},
         seal_signer::SealSigner,
+        writers::Writers,
     },
     worker::{self, Notifier, RepairHook, Running},
 };
@@ -48,6 +53,8 @@ pub struct BackgroundDeps<'a> {
     pub compression: Compression,
     /// Whether reads wait for the key map and for `prove`, which then go before `seal` and `index`.
     pub key_proofs: bool,
+    /// The processors that the node counts on.
+    pub processors: usize,
     /// Whether stages get threads.
     pub driver: Driver,
     /// Reports a stage that panics.
@@ -89,6 +96,7 @@ impl Background {
             wal,
             compression,
             key_proofs,
+            processors,
             driver,
             tasks,
         } = deps;
@@ -134,6 +142,13 @@ impl Background {
         )
         .compressing(compression)
         .signing(signer.map(|signer| SealSigner::new(signer, data_dir.to_owned(), checkpoint.subscribe())));
+        let seal = match (processors >= MANY_PROCESSORS, driver) {
+            (false, _) => seal,
+            (true, Driver::Thread) => {
+                seal.overlapping(Writers::with_threads(OVERLAPPED, priority.unwrap_or(PRIORITY), &to_seal)?)
+            }
+            (true, _) => seal.overlapping(Writers::default()),
+        };
         let seal = worker::spawn_at(priority, seal, to_seal, driver, start_repair.clone(), tasks);
         let prove = prove.with_timeline(gauges.timeline.clone());
         let prove = worker::spawn(prove, notifier.clone(), driver, start_repair, tasks);

@@ -101,6 +101,8 @@ pub use reader::{Segment, StoredRecord};
 pub use scan::{KeyEntry, Records, StoredKeys, Versions};
 pub use stub::{StubObject, Tail as StubTail};
 pub use walk::{LentRecord, RecordWalk};
+#[doc(hidden)]
+pub use writer::Unnamed;
 pub use writer::{FinishInfo, SegmentWriter};
 
 pub use self::{

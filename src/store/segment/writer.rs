@@ -65,7 +65,6 @@ pub struct FinishInfo<'a> {
 pub struct SegmentWriter {
     io: Arc<dyn Io>,
     path: PathBuf,
-    unfinished: PathBuf,
     head: SegmentHead,
     header: [u8; HEADER_BYTES],
     sink: Sink,
@@ -81,6 +80,31 @@ pub struct SegmentWriter {
     raw_bytes: u64,
     first_timestamp_ms: Option<TimestampMs>,
     last_timestamp_ms: TimestampMs,
+}
+
+/// A whole segment that no reader takes for one yet. Dropping it leaves an unfinished file.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Unnamed {
+    io: Arc<dyn Io>,
+    path: PathBuf,
+    summary: SegmentSummary,
+    filter: Option<Vec<u8>>,
+}
+
+impl Unnamed {
+    /// Gives the file its name, durably. Returns its summary, and the file of its search filter if one was built.
+    ///
+    /// # Errors
+    /// As [`SegmentWriter::finish`].
+    pub fn rename(self) -> Result<(SegmentSummary, Option<Vec<u8>>)> {
+        let Self { io, path, summary, filter } = self;
+        io.rename(&unfinished(&path), &path)
+            .map_err(|error| Error::io(format!("renaming a temporary file to {}", path.display()), &error))?;
+        // From here on this process finds the segment; after the next line every one does.
+        sync_dir_of(&*io, &path)?;
+        Ok((summary, filter))
+    }
 }
 
 impl SegmentWriter {
@@ -118,10 +142,9 @@ impl SegmentWriter {
         let events = (!streams.is_empty()).then(|| EventEncoder::new(head.first_seq, prefixes));
         let header = head.encode_with(events.is_some(), 0);
         Ok(Self {
-            sink: Sink::new(file, unfinished.clone(), &header)?,
+            sink: Sink::new(file, unfinished, &header)?,
             io,
             path: path.to_path_buf(),
-            unfinished,
             head,
             header,
             block: RecordBlock::default(),
@@ -363,7 +386,16 @@ impl SegmentWriter {
     ///
     /// # Errors
     /// As [`SegmentWriter::finish`].
-    pub fn finish_with_filter(mut self, info: FinishInfo<'_>) -> Result<(SegmentSummary, Option<Vec<u8>>)> {
+    pub fn finish_with_filter(self, info: FinishInfo<'_>) -> Result<(SegmentSummary, Option<Vec<u8>>)> {
+        self.finish_unnamed(info)?.rename()
+    }
+
+    /// Writes what remains and makes the file durable, under its temporary name.
+    ///
+    /// # Errors
+    /// As [`SegmentWriter::finish`].
+    #[doc(hidden)]
+    pub fn finish_unnamed(mut self, info: FinishInfo<'_>) -> Result<Unnamed> {
         self.close_records()?;
         if info.idempotency.len() > IDEMPOTENCY_BYTES_MAX {
             return Err(self.too_large("idempotency outcomes"));
@@ -393,13 +425,8 @@ impl SegmentWriter {
         let summary = self.write_footer(facts)?;
         self.sink.sync()?;
         // From here on the file is whole; what a crash can still lose is its name.
-        self.io.rename(&self.unfinished, &self.path).map_err(|error| {
-            Error::io(format!("renaming a temporary file to {}", self.path.display()), &error)
-        })?;
-        // From here on this process finds the segment; after the next line every one does.
-        sync_dir_of(&*self.io, &self.path)?;
         let filter = self.sink.search_filter.take().map(|filter| filter.finish(&summary.digest));
-        Ok((summary, filter))
+        Ok(Unnamed { io: self.io, path: self.path, summary, filter })
     }
 
     fn too_large(&self, what: &str) -> Error {

@@ -527,10 +527,17 @@ impl State {
     /// The segment that has to become a file next, and one past its last record.
     #[must_use]
     pub fn oldest_closed(&self) -> Option<(Arc<ClosedSegment>, Seq)> {
+        self.closed_behind(0)
+    }
+
+    /// The same for the closed segment behind so many older ones.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn closed_behind(&self, older: usize) -> Option<(Arc<ClosedSegment>, Seq)> {
         let View { open, closed, .. } = &**self.view.load();
-        let oldest = closed.last()?;
-        let next = closed.len().checked_sub(2).map_or(open, |next| &closed[next].table);
-        Some((Arc::clone(oldest), next.first_seq()))
+        let at = closed.len().checked_sub(older + 1)?;
+        let next = at.checked_sub(1).map_or(open, |next| &closed[next].table);
+        Some((Arc::clone(&closed[at]), next.first_seq()))
     }
 
     /// Lets go of the oldest closed segment: its records are sealed. It may stay readable for a while, until newer

@@ -4,16 +4,21 @@
 //! which then gives up the log before them. This module does not own where a segment ends (`state`), its format
 //! (`segment`), nor the index, which it wakes.
 //!
+//! With many processors two files are written at once, but they are named and installed in order, so a crash leaves no gap.
+//!
 //! A crash at any moment leaves a segment whole or not at all; the one that was lost is cut again, the same, when
 //! the log is replayed. A segment never ends behind what this member's own log has on disk, although a follower may
 //! have applied more: a start takes such a log for one that has lost its end.
 
 pub(super) mod age;
 pub mod index;
+mod job;
 pub(super) mod seal_signer;
 pub mod search_filters;
+pub(super) mod writers;
 
 use std::{
+    collections::VecDeque,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -27,25 +32,31 @@ use proof::{
     proof::Hash,
     types::Seq,
 };
-use search::piece_filter::{Outlined, Outliner};
 use store::{
     sealed::UNINDEXED_MAX,
-    segment::{FinishInfo, Packing, RecordRef, SegmentHead, SegmentWriter, file_name},
-    state::{ClosedSegment, SpanRun, State, batch::OpView, boundary},
-    tree::{SegmentTree, Tree, ValueCommitment},
+    segment::{Packing, file_name, remove, unfinished},
+    state::{ClosedSegment, State, boundary},
+    tree::Tree,
     wal::Wal,
 };
 use tokio::sync::watch;
 
-use self::seal_signer::SealSigner;
+use self::{
+    job::{Job, Written},
+    seal_signer::SealSigner,
+    writers::{Pending, Writers},
+};
 use super::{
-    gauge::Gauge,
+    gauge::{Gauge, Stay},
     worker::{Next, Notifier, Worker},
 };
 use crate::raft::Boundary;
 
-/// Records taken out of the memtable at a time.
-const SPAN_RECORDS: usize = 4_096;
+/// Segments that a machine with many processors writes at once.
+pub(super) const OVERLAPPED: usize = 2;
+
+/// Records wait for the seal in memory, up to a bound; whoever sends some waits for an answer.
+pub(super) const PRIORITY: Priority = Priority::Less;
 
 /// How soon a log that is not on disk as far as it was applied is looked at again.
 const LOG_RETRY: Duration = Duration::from_millis(2);
@@ -66,6 +77,19 @@ pub struct Seal {
     packing: Packing,
     /// None in an embedded ledger.
     signer: Option<SealSigner>,
+    writers: Writers,
+    /// Segments that are written at once.
+    at_once: usize,
+    /// Of the oldest closed segments, in their order.
+    started: VecDeque<Started>,
+}
+
+/// A segment that is being written, or waits for its turn to be named.
+struct Started {
+    closed: Arc<ClosedSegment>,
+    end: Seq,
+    pending: Pending,
+    _stay: Stay,
 }
 
 /// How segments are stored, as `storage.compression` says.
@@ -101,6 +125,9 @@ impl Seal {
             disk_is_full,
             packing: Packing::None,
             signer: None,
+            writers: Writers::default(),
+            at_once: 1,
+            started: VecDeque::new(),
         }
     }
 
@@ -108,6 +135,11 @@ impl Seal {
     #[must_use]
     pub fn compressing(self, compression: Compression) -> Self {
         Self { packing: packing_of(compression), ..self }
+    }
+
+    /// Writes [`OVERLAPPED`] segments at once.
+    pub(super) fn overlapping(self, writers: Writers) -> Self {
+        Self { writers, at_once: OVERLAPPED, ..self }
     }
 
     pub(super) fn signing(self, signer: Option<SealSigner>) -> Self {
@@ -123,85 +155,62 @@ impl Seal {
         if signer.is_failing() { Next::In(FULL_DISK_RETRY) } else { Next::Notified }
     }
 
-    /// Writes the segment's file, and gives the root of the tree at its end.
-    fn write(&self, closed: &ClosedSegment, first: Seq, end: Seq) -> Result<Hash> {
+    /// Starts the jobs of the next segments that are ready, until `count_max` are started. Says when to look again.
+    fn start_jobs(&mut self, count_max: usize) -> Next {
         let sealed = self.state.sealed();
-        let path = sealed.dir().join(file_name(closed.id));
-        let head = SegmentHead {
-            id: closed.id,
-            first_seq: first,
-            feature_level: closed.settings.feature_level,
-            segment_bytes: closed.settings.segment_bytes,
-        };
-        let SegmentTree { leaves, frontier_before, root_after, subtrees, high_subtrees } =
-            self.tree.of_segment(first, end)?;
-        let commitments = self.tree.commitments(first, end);
-        let mut writer = SegmentWriter::create_with(Arc::clone(sealed.io()), &path, head, &closed.streams())?
-            .compressing(self.packing)
-            .filtering();
-        writer.reserve(leaves.len());
-        let mut next = first;
-        let mut outliner = Outliner::new(sealed.search_filters().settings().0);
-        while next < end {
-            let count_max = SPAN_RECORDS.min((end.0 - next.0) as usize);
-            let span = closed.span(next, count_max);
-            let mut events = Vec::with_capacity(span.len());
-            for run in span.runs() {
-                let leaves =
-                    &leaves[(run.first_seq.0 - first.0) as usize..(run.end_seq().0 - first.0) as usize];
-                push_run(&mut writer, run, leaves, &commitments, &mut events)?;
+        while self.started.len() < count_max
+            && let Some((closed, end)) = self.state.closed_behind(self.started.len())
+        {
+            // An index whose disk fails holds up reads, not writes.
+            let waits_for_index = sealed.unindexed() >= UNINDEXED_MAX && sealed.index_trouble().is_none();
+            if end > self.tree.size() || waits_for_index {
+                // `prove` and `index` ring when they have come further.
+                break;
             }
-            outliner.add(&events);
-            next = next.plus(span.len() as u64);
+            if !self.wal.has_reached(closed.last_log) {
+                return Next::In(LOG_RETRY);
+            }
+            let (stay, packing) = (self.gauge.enter(1, 0), self.packing);
+            let job =
+                Job { sealed: sealed.clone(), tree: self.tree.clone(), closed: closed.clone(), end, packing };
+            self.started.push_back(Started { closed, end, pending: self.writers.start(job), _stay: stay });
         }
-        writer.set_outline(outliner.finish());
-        writer.annotate(&closed.notes(), &closed.leases)?;
-        let bytes = |hashes: &[Hash]| hashes.iter().map(|hash| hash.0).collect::<Vec<_>>();
-        let (_, filter) = writer.finish_with_filter(FinishInfo {
-            first_log: closed.first_log,
-            last_log: closed.last_log,
-            frontier_before: &frontier_before.encode(),
-            root_after: root_after.0,
-            subtrees: &bytes(&subtrees),
-            high_subtrees: &bytes(&high_subtrees),
-            idempotency: &closed.answers,
-            boundary: &closed.boundary,
-        })?;
-        if let Some(filter) = filter {
-            sealed.search_filters().offer(closed.id, filter);
-        }
-        Ok(root_after)
+        Next::Notified
     }
-}
 
-/// Appends records to a segment, given their leaf hashes, and adds those that may be events to `events`.
-fn push_run<'a>(
-    writer: &mut SegmentWriter,
-    run: &'a SpanRun,
-    leaves: &[Hash],
-    commitments: &[ValueCommitment],
-    events: &mut Vec<Outlined<'a>>,
-) -> Result<()> {
-    writer.share(run.entry());
-    let mut pushed = 0;
-    if let Some(prefix) = run.event_prefix() {
-        let before = events.len();
-        let values = run.values().zip(leaves).map(|((seq, value), leaf)| {
-            events.push(Outlined::event(prefix, seq, run.timestamp_ms, value));
-            (value, &leaf.0, run.sender(seq))
-        });
-        pushed = writer.push_keyless(prefix, run.first_seq, run.timestamp_ms, values)?;
-        events.truncate(before + pushed);
+    /// Gives up all jobs after the oldest has failed. The later ones' files would take the room that the oldest needs.
+    fn give_up_jobs(&mut self) {
+        let sealed = self.state.sealed();
+        for (at, Started { closed, pending, .. }) in self.started.drain(..).enumerate() {
+            if at > 0 {
+                pending.discard();
+                // The next attempt removes what is left.
+                let _ = remove(&**sealed.io(), &unfinished(&sealed.dir().join(file_name(closed.id))));
+            }
+        }
     }
-    let rest = run.first_seq.plus(pushed as u64);
-    let mut commitments = commitments[commitments.partition_point(|(at, _)| *at < rest)..].iter().peekable();
-    for ((seq, timestamp_ms, OpView { op, key, value }), leaf) in run.iter_from(rest).zip(&leaves[pushed..]) {
-        let value_commitment = commitments.next_if(|(at, _)| *at == seq).map(|(_, commit)| &commit.0);
-        let record = RecordRef { seq, op, timestamp_ms, key, value, value_commitment };
-        writer.push_sent(&record, &leaf.0, run.sender(seq))?;
-        events.extend(Outlined::of(op, seq, timestamp_ms, key, value));
+
+    /// Hands the oldest closed segment over to its file, which has its name.
+    fn install(&mut self, closed: &ClosedSegment, end: Seq, root: Hash) -> Result<()> {
+        let sealed = self.state.sealed();
+        // The signature comes first, so that a copy made right after `scribe seal` has it.
+        if let Some(signer) = &mut self.signer {
+            signer.cover(&**sealed.io(), end, root);
+        }
+        let segment = sealed.install(closed.id)?;
+        let summary = segment.summary();
+        // If a quorum has another, the node ends here, and so does every start: the entry that says so is behind the
+        // segment.
+        self.state.check_sealed(closed.id, summary.into())?;
+        base::debug!(id = %closed.id, first = %closed.first_seq(), end = %end, bytes = segment.stored_bytes(), "segment sealed");
+        // Readers find its records in the file before they lose them in memory.
+        self.state.release_oldest_closed();
+        self.tree.release(end);
+        let membership = boundary::Boundary::decode(&closed.boundary)?.membership;
+        self.boundaries.send_replace(Some(Boundary { log: closed.last_log, membership }));
+        self.index.notify();
+        Ok(())
     }
-    Ok(())
 }
 
 impl Worker for Seal {
@@ -209,25 +218,30 @@ impl Worker for Seal {
     const LINGER: Duration = Duration::ZERO;
     // What is not sealed at a stop is in the log.
     const FINISHES: bool = false;
-    // Records wait for it in memory, up to a bound; whoever sends some waits for an answer.
-    const PRIORITY: Option<Priority> = Some(Priority::Less);
+    const PRIORITY: Option<Priority> = Some(PRIORITY);
 
     fn work(&mut self) -> Result<Next> {
-        let Some((closed, end)) = self.state.oldest_closed() else { return Ok(self.sign_newest()) };
-        let sealed = self.state.sealed();
-        // An index whose disk fails holds up reads, not writes.
-        let waits_for_index = sealed.unindexed() >= UNINDEXED_MAX && sealed.index_trouble().is_none();
-        if end > self.tree.size() || waits_for_index {
-            // `prove` and `index` ring when they have come further.
-            return Ok(Next::Notified);
+        if self.state.oldest_closed().is_none() {
+            return Ok(self.sign_newest());
         }
-        if !self.wal.has_reached(closed.last_log) {
-            return Ok(Next::In(LOG_RETRY));
-        }
-        let first = closed.first_seq();
-        let _stay = self.gauge.enter(1, 0);
-        let root = match self.write(&closed, first, end) {
-            Ok(root) => root,
+        let at_once = if self.disk_is_full.load(Ordering::Relaxed) { 1 } else { self.at_once };
+        let next = self.start_jobs(at_once);
+        let Some((result, closed, end)) = self
+            .started
+            .front()
+            .and_then(|oldest| Some((oldest.pending.result()?, oldest.closed.clone(), oldest.end)))
+        else {
+            return Ok(next);
+        };
+        let named = result.and_then(|Written { file, root }| {
+            if at_once > 1 {
+                // The writer that has become free does not wait for the syncs that follow.
+                self.start_jobs(at_once + 1);
+            }
+            Ok((file.rename()?.1, root))
+        });
+        let (filter, root) = match named.inspect_err(|_| self.give_up_jobs()) {
+            Ok(named) => named,
             // What was written of it is written anew; until then it is in memory and in the log, and in the end
             // writers wait.
             Err(error) if error.code() == Code::DiskFull => {
@@ -240,22 +254,11 @@ impl Worker for Seal {
         };
         // From here on the segment is on disk under its name: recovery begins behind it.
         self.disk_is_full.store(false, Ordering::Relaxed);
-        // The signature comes first, so that a copy made right after `scribe seal` has it.
-        if let Some(signer) = &mut self.signer {
-            signer.cover(&**sealed.io(), end, root);
+        if let Some(filter) = filter {
+            self.state.sealed().search_filters().offer(closed.id, filter);
         }
-        let segment = sealed.install(closed.id)?;
-        let summary = segment.summary();
-        // If a quorum has another, the node ends here, and so does every start: the entry that says so is behind the
-        // segment.
-        self.state.check_sealed(closed.id, summary.into())?;
-        base::debug!(id = %closed.id, first = %first, end = %end, bytes = segment.stored_bytes(), "segment sealed");
-        // Readers find its records in the file before they lose them in memory.
-        self.state.release_oldest_closed();
-        self.tree.release(end);
-        let membership = boundary::Boundary::decode(&closed.boundary)?.membership;
-        self.boundaries.send_replace(Some(Boundary { log: closed.last_log, membership }));
-        self.index.notify();
+        self.install(&closed, end, root).inspect_err(|_| self.give_up_jobs())?;
+        self.started.pop_front();
         Ok(Next::Now)
     }
 }
