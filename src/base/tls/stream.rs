@@ -102,6 +102,18 @@ impl Stream {
         }
     }
 
+    /// Whether the peer has closed its sending half, as far as the runtime has heard. Reads nothing.
+    #[must_use]
+    pub fn has_peer_closed(&self) -> bool {
+        let socket = match self {
+            Self::Plain(socket) => socket,
+            Self::Tls(stream) => &stream.get_ref().0.socket,
+        };
+        let ready = pin!(socket.ready(tokio::io::Interest::READABLE));
+        let ready = ready.poll(&mut Context::from_waker(std::task::Waker::noop()));
+        matches!(ready, Poll::Ready(Ok(ready)) if ready.is_read_closed())
+    }
+
     /// Asks the system itself, because the runtime may not have heard yet.
     pub fn socket_has_unread(socket: &TcpStream) -> bool {
         let same = socket.as_fd().try_clone_to_owned().map(std::net::TcpStream::from);

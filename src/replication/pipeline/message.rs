@@ -31,6 +31,8 @@ pub enum ToBatch {
     Write(Write),
     /// replicate → batch: an entry in flight has been answered.
     Settled(Ticket),
+    /// ingest → batch: a sender has stopped waiting for a slow answer.
+    Departure,
     /// full disk, no quorum → batch: for some time nothing has got through. Whoever waits gets one of these.
     GiveUp {
         /// For what is in no entry yet.
@@ -69,6 +71,9 @@ pub struct Ticket {
     pub flight: Flight,
     /// Whether requests stayed behind when it closed, so that its time tells how fast the queue moves.
     pub is_saturated: bool,
+    /// How many requests it has, and the deadline of the oldest.
+    pub requests: usize,
+    pub deadline: Instant,
 }
 
 /// An admitted request.

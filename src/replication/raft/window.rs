@@ -40,6 +40,11 @@ impl Window {
         Self { target, limits, bytes, in_flight: 0, delivered: 0, measured: None }
     }
 
+    /// The next measurement aims at this time.
+    pub const fn set_target(&mut self, target: Duration) {
+        self.target = target;
+    }
+
     /// The limit now.
     #[must_use]
     pub const fn bytes(&self) -> u64 {

@@ -218,7 +218,9 @@ impl Gathering {
         let lane = if is_small { &mut self.small } else { &mut self.large };
         let stay = gauge.enter(ops as u64, bytes as u64);
         lane.push(Queued { draft, reply, room, since: now, deadline, _stay: stay });
-        self.overdue_at = Some(self.overdue_at.map_or(deadline, |at| at.min(deadline)));
+        // Late arrivals do not make the search for overdue requests more frequent.
+        let refused_at = lane.refused_at(deadline).max(deadline.min(now + OVERDUE_EVERY));
+        self.overdue_at = Some(self.overdue_at.map_or(refused_at, |at| at.min(refused_at)));
     }
 
     /// Takes the next entry out if it is time for it.
@@ -248,6 +250,7 @@ impl Gathering {
 
     /// An entry in flight has been answered.
     pub fn settled(&mut self, ticket: Ticket, now: Instant) {
+        let was_shedding = self.shedding();
         match ticket.size {
             Size::Small => self.small.settled(ticket, now),
             Size::Large => {
@@ -257,6 +260,24 @@ impl Gathering {
                 self.large_from = (self.bounds.keeps_distance && self.crowd > 1).then(|| now + distance);
             }
         }
+        if self.shedding() != was_shedding {
+            base::warn!(
+                "senders time out before their writes are answered; until the overload is over, writes that have waited \
+                 1.5 s are refused with 503"
+            );
+            self.overdue_at = Some(now);
+        }
+    }
+
+    /// Whether small requests are shed, and whether large ones are.
+    const fn shedding(&self) -> [bool; 2] {
+        [self.small.overload.is_shedding(), self.large.overload.is_shedding()]
+    }
+
+    /// A sender has stopped waiting for a slow answer.
+    pub const fn note_departure(&mut self) {
+        self.small.overload.note_departure();
+        self.large.overload.note_departure();
     }
 
     /// Answers everybody who is in no entry yet.
@@ -310,6 +331,9 @@ impl Gathering {
 }
 
 #[cfg(test)]
+mod herd_tests;
+
+#[cfg(test)]
 mod tests {
     use base::quota::Holder;
     use proof::error::{Code, Result};
@@ -343,9 +367,9 @@ mod tests {
         Bounds { inflight_max, shares: (inflight_max - 1, 1), ..BOUNDS }
     }
 
-    type Answer = oneshot::Receiver<Result<Written>>;
+    pub(super) type Answer = oneshot::Receiver<Result<Written>>;
 
-    fn request(ops: usize, value: &[u8], now: Instant) -> (Write, Answer) {
+    pub(super) fn request(ops: usize, value: &[u8], now: Instant) -> (Write, Answer) {
         let mut draft = Draft::new();
         for _ in 0..ops {
             draft.put(b"key", value).unwrap();
@@ -366,7 +390,7 @@ mod tests {
     /// For tests in which only the number of entries in flight matters.
     fn ticket(size: Size) -> Ticket {
         let flight = Window::new(Duration::ZERO, 0, 0..=0).send(0, Instant::now());
-        Ticket { size, flight, is_saturated: false }
+        Ticket { size, flight, is_saturated: false, requests: 1, deadline: Instant::now() + WAIT_MAX }
     }
 
     fn write(ops: usize) -> Write {
@@ -575,7 +599,7 @@ mod tests {
         }
     }
 
-    fn defaults(set: SetLimits, processors: usize) -> Bounds {
+    pub(super) fn defaults(set: SetLimits, processors: usize) -> Bounds {
         Bounds::new(&Config::default().pipeline, set, processors)
     }
 

@@ -7,6 +7,7 @@
 pub mod gathering;
 pub(super) mod give_up;
 mod lone_writer;
+mod overload;
 mod queue;
 
 use std::sync::Arc;
@@ -108,6 +109,7 @@ impl BatchStage {
                     lone.note_answer(now);
                 }
             }
+            ToBatch::Departure => self.gathering.note_departure(),
             ToBatch::GiveUp { refused, unknown } => {
                 self.gathering.refuse_all(&refused);
                 self.next.answer_unknown(&unknown);

@@ -3,6 +3,7 @@
 //! Under lasting overload, a request that waits long is written after its sender has given up and sent it again. So the
 //! wait is bounded three ways: a request is refused at its deadline; it is refused at once where the queue is measured to
 //! move too slowly for that; and no more is in flight, beyond recall, than the disks and links carry in a few seconds.
+//! Both times shrink while senders [leave](super::overload).
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -10,10 +11,11 @@ use proof::error::{Error, Result};
 use store::state::batch::{Batch, Draft};
 use tokio::{sync::oneshot, time::Instant};
 
+use super::overload::Overload;
 use crate::{
     pipeline::{
         gauge::Stay,
-        ingest::budget::Reservation,
+        ingest::{budget::Reservation, waiting_room::WAIT_MAX},
         message::{Size, Ticket, Waiting, Written, queue_too_long},
     },
     raft::Window,
@@ -24,6 +26,10 @@ const IN_FLIGHT_TIME: Duration = Duration::from_secs(4);
 const IN_FLIGHT_BYTES_AT_FIRST: u64 = 2 << 20;
 /// A disk with slow syncs would gain nothing from smaller entries.
 const IN_FLIGHT_BYTES_MIN: u64 = 128 << 10;
+
+/// The wait and the time in flight while requests are shed. Together they stay below a timeout of five seconds.
+const SHEDDING_WAIT: Duration = Duration::from_millis(1_500);
+const SHEDDING_IN_FLIGHT_TIME: Duration = Duration::from_secs(2);
 
 /// Entries beyond their configured number are in flight only while all pass within this time.
 const WIDE_TIME: Duration = Duration::from_millis(500);
@@ -66,6 +72,7 @@ pub(super) struct Queue {
     rates: VecDeque<f64>,
     /// What passes in [`WIDE_TIME`], at the rate of the last entry.
     wide_bytes: u64,
+    pub overload: Overload,
 }
 
 impl Queue {
@@ -81,6 +88,7 @@ impl Queue {
             window,
             rates: VecDeque::new(),
             wide_bytes: 0,
+            overload: Overload::None,
         }
     }
 
@@ -98,8 +106,15 @@ impl Queue {
         self.backlog.front().map(|oldest| oldest.deadline)
     }
 
+    /// When a request with this deadline is refused.
+    pub fn refused_at(&self, deadline: Instant) -> Instant {
+        let earlier = deadline.checked_sub(WAIT_MAX.saturating_sub(SHEDDING_WAIT));
+        earlier.filter(|_| self.overload.is_shedding()).unwrap_or(deadline)
+    }
+
     /// Queues a request, or refuses it if what is ahead will take until after its deadline.
     pub fn push(&mut self, request: Queued) {
+        self.overload.expire(request.since);
         if self.rates.len() == RATES && !self.backlog.is_empty() {
             let rate = self.rates.iter().copied().fold(0.0, f64::max);
             let ahead = self.bytes as u64 + self.window.in_flight();
@@ -152,7 +167,7 @@ impl Queue {
     pub fn take(&mut self, ops_max: usize, bytes_max: usize, now: Instant) -> (Batch, Vec<Waiting>, Ticket) {
         let bytes_max = self.entry_bytes_max(bytes_max);
         let mut batch = Batch::default();
-        let mut waiting = Vec::new();
+        let (mut waiting, deadline) = (Vec::new(), self.deadline().unwrap_or(now));
         while let Some(first) = self.backlog.front() {
             let (ops, bytes) = (first.draft.len(), first.draft.bytes());
             // A first request always goes in, however large: one request is never split.
@@ -170,12 +185,21 @@ impl Queue {
         self.inflight += 1;
         self.closed = Some(now);
         let flight = self.window.send(batch.bytes() as u64, now);
-        (batch, waiting, Ticket { size: self.size, flight, is_saturated: !self.backlog.is_empty() })
+        let (is_saturated, requests) = (!self.backlog.is_empty(), waiting.len());
+        (batch, waiting, Ticket { size: self.size, flight, is_saturated, requests, deadline })
     }
 
     /// An entry in flight has been answered.
     pub fn settled(&mut self, ticket: Ticket, now: Instant) {
         self.inflight -= 1;
+        // A request's deadline counts from its arrival, so this includes its wait for room.
+        let took = (now + WAIT_MAX).saturating_duration_since(ticket.deadline);
+        self.overload.note_answers(ticket.requests, took, now);
+        self.window.set_target(if self.overload.is_shedding() {
+            SHEDDING_IN_FLIGHT_TIME
+        } else {
+            IN_FLIGHT_TIME
+        });
         let rate = self.window.answered(ticket.flight, now);
         self.wide_bytes = (rate * WIDE_TIME.as_secs_f64()) as u64;
         if !self.is_in_use() || !ticket.is_saturated {
@@ -190,7 +214,10 @@ impl Queue {
     pub fn refuse_overdue(&mut self, now: Instant) -> Option<Instant> {
         for _ in 0..self.backlog.len() {
             match self.pop()? {
-                request if request.deadline <= now => request.refuse(queue_too_long()),
+                request if self.refused_at(request.deadline) <= now => {
+                    self.overload.note_refusal(now);
+                    request.refuse(queue_too_long());
+                }
                 request => {
                     self.ops += request.draft.len();
                     self.bytes += request.draft.bytes();
@@ -198,7 +225,7 @@ impl Queue {
                 }
             }
         }
-        self.backlog.iter().map(|request| request.deadline).min()
+        self.backlog.iter().map(|request| self.refused_at(request.deadline)).min()
     }
 
     pub fn refuse_all(&mut self, why: &Error) {

@@ -98,6 +98,9 @@ struct Admission {
 /// Requests that lay out their own entry. Smaller ones may share an entry, and many larger ones at once would take much memory.
 const PREPARED_BYTES: std::ops::Range<usize> = 256 << 10..4 << 20;
 
+/// A sender that leaves sooner has not timed out: it may never read its answers.
+pub const DEPARTURE_AFTER: Duration = Duration::from_secs(1);
+
 const FOR_EVER: Duration = Duration::from_secs(365 * 86_400);
 
 /// Room in the pipeline for one request; given back when it is answered or given up.
@@ -263,13 +266,37 @@ impl Ingest {
         self.0.end_segment.end().await
     }
 
+    /// A sender has closed its connection after it had waited for [`DEPARTURE_AFTER`]. Its write goes on.
+    pub fn note_departure(&self) {
+        self.0.note_departure();
+    }
+
     /// Refuses every request from here on; those admitted go on.
     pub fn close(&self) {
         self.0.stopping.store(true, Ordering::Release);
     }
 }
 
+/// Reports a caller that drops a write after waiting for [`DEPARTURE_AFTER`].
+struct Unanswered<'a> {
+    admission: &'a Admission,
+    deadline: Instant,
+}
+
+impl Drop for Unanswered<'_> {
+    fn drop(&mut self) {
+        if Instant::now() + WAIT_MAX >= self.deadline + DEPARTURE_AFTER {
+            self.admission.note_departure();
+        }
+    }
+}
+
 impl Admission {
+    fn note_departure(&self) {
+        // A stage that has stopped sheds nothing.
+        let _ = self.batch.send(ToBatch::Departure);
+    }
+
     async fn check_first_record(&self) -> Result<()> {
         match self.founding.get().filter(|founding| !founding.is_over()) {
             // Boxed, so that the future of an ordinary write stays small.
@@ -359,7 +386,10 @@ impl Permit {
         let lost = |_| Err(Error::new(Code::OutcomeUnknown, "the node stopped before it could answer"));
         // The request may have spent a part of its time before it was submitted.
         let waited = || WAIT_MAX.max(self.wait_max).saturating_sub(deadline.duration_since(Instant::now()));
-        let answer = answer.await.unwrap_or_else(lost).map_err(|error| match error.code() {
+        let unanswered = Unanswered { admission: &self.admission, deadline };
+        let answer = answer.await;
+        std::mem::forget(unanswered);
+        let answer = answer.unwrap_or_else(lost).map_err(|error| match error.code() {
             // The queue stood still for another reason than load.
             Code::Overloaded if self.admission.consensus.had_outage_within(waited()) => {
                 let why = "no leader with a quorum was found in time; nothing was written";

@@ -46,6 +46,7 @@ use super::{
     listeners::Accepted,
     opening::{Opened, open},
     response_body::{NARROW_QUEUE_BYTES, ResponseBody},
+    timed_out::TimedOut,
     websocket,
 };
 use crate::api::{
@@ -201,6 +202,7 @@ async fn run_http1(
         async move {
             let (shared, signs, channel, slot) = &*context;
             signs.is_search.store(route::is_search(request.uri().path()), Relaxed);
+            signs.is_write.store(!request.method().is_safe(), Relaxed);
             answer(shared, signs, peer, port, channel, (slot, None), request).await
         }
     });
@@ -216,6 +218,7 @@ async fn run_http1(
     let watched = |stream, unread| {
         TokioIo::new(Watched {
             slot: Some(Arc::clone(&slot)),
+            writes: Some((Arc::clone(&shared), TimedOut::default())),
             ..Watched::new(stream, unread, &signs, usize::MAX)
         })
     };
@@ -326,6 +329,8 @@ pub(super) struct Watched {
     departure: Departure,
     /// Of HTTP/1.1, whose buffers grow with its reads.
     slot: Option<Arc<Slot>>,
+    /// Of HTTP/1.1, which does not cancel the write of a sender that has left.
+    writes: Option<(Arc<Shared>, TimedOut)>,
 }
 
 impl AsyncRead for Watched {
@@ -370,6 +375,7 @@ impl Watched {
             read_bytes: 0,
             departure: Departure::default(),
             slot: None,
+            writes: None,
         }
     }
 
@@ -429,6 +435,13 @@ impl AsyncWrite for Watched {
         if poll.is_ready() && self.signs.is_searching() && self.unread.len() < self.read_bytes_max() {
             let Self { departure, stream, unread, signs, .. } = &mut *self;
             departure.check(cx, stream, unread, signs.written_bytes.load(Relaxed))?;
+        }
+        if let Self { writes: Some((shared, timed_out)), stream, signs, .. } = &mut *self
+            && signs.is_writing()
+            && timed_out.check(cx, signs.written_bytes.load(Relaxed), || stream.has_peer_closed())
+            && let Ok(live) = shared.server.app.backend.live()
+        {
+            live.ingest.note_departure();
         }
         poll
     }

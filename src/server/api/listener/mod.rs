@@ -9,4 +9,5 @@ pub mod listeners;
 mod opening;
 mod response_body;
 pub mod serve;
+mod timed_out;
 mod websocket;

@@ -54,6 +54,8 @@ pub(crate) struct Signs {
     pub queued_bytes: AtomicUsize,
     /// The last request of HTTP/1.1 is a search, which stops when its client leaves.
     pub is_search: AtomicBool,
+    /// The last request of HTTP/1.1 may be a write, by its method.
+    pub is_write: AtomicBool,
     /// The messages of a WebSocket, from its 101 until hyper lets go of the connection.
     pub upgrade: Mutex<Option<Body>>,
     /// A request began since the last tick.
@@ -88,6 +90,11 @@ impl Signs {
     /// Whether a search is being answered.
     pub fn is_searching(&self) -> bool {
         self.is_search.load(Relaxed) && self.answering.load(Relaxed) + self.sending.load(Relaxed) > 0
+    }
+
+    /// Whether a write waits for its answer.
+    pub fn is_writing(&self) -> bool {
+        self.is_write.load(Relaxed) && self.answering.load(Relaxed) > 0
     }
 
     /// Waits for [`Signs::stop`].
