@@ -211,19 +211,26 @@ pub(super) fn run<W: Write>(
                 }
                 None => "hashes are consistent, but no signed checkpoint covers the records".to_owned(),
             };
-            let archive = if (left_out.is_some() || behind.is_some()) && stubs == 0 {
-                "a new, empty archive"
-            } else {
-                "its archive settings"
+            let needs_new_archive = (left_out.is_some() || behind.is_some()) && stubs == 0;
+            let start = match needs_new_archive {
+                true => {
+                    "set storage.archive_dir or storage.s3.prefix to a new, empty archive, and then start the node"
+                }
+                false => "start the node with its archive settings",
             };
             printer.text(&format!(
                 "restored into {dir}: {proven}\n  node {id} of the new cluster {cluster}, in epoch {epoch}; record {} \
-                 links it to {}\n  verifier key: {key}\n  start the node with {archive}: scribe-node {}--node-id {id} \
-                 --data-dir {dir}\n",
+                 links it to {}\n  verifier key: {key}\n  {start}: scribe-node{} --node-id {id} --data-dir {dir}\n",
                 link.size,
                 link.origin,
-                args.config.flag().map_or_else(String::new, |path| format!("--config {} ", path.display())),
+                config_flag(args),
             ))?;
+            if !is_backup && !needs_new_archive && args.config.flag().is_none() {
+                printer.text(
+                    "  add the node's --config: without archive settings, the node archives into its own data directory, and \
+                     does not fence the old cluster\n",
+                )?;
+            }
             for key in &dropped_keys {
                 let key = printable(key.as_bytes(), usize::MAX);
                 printer.text(&format!("  not inherited: the unverified signing key {key}; if it is yours, keep it to verify old receipts\n"))?;
@@ -264,6 +271,11 @@ pub(super) fn run<W: Write>(
         }
         None => lost::check("the restored ledger", &losses),
     }
+}
+
+/// The restore's `--config`, for a command that it advises.
+fn config_flag(args: &RestoreArgs) -> String {
+    args.config.flag().map_or_else(String::new, |path| format!(" --config {}", path.display()))
 }
 
 /// Warns if a new epoch has begun ahead of this machine's clock.

@@ -13,7 +13,7 @@ use store::archive::{
 };
 use tokio::runtime::Runtime;
 
-use super::RestoreArgs;
+use super::{RestoreArgs, config_flag};
 use crate::cli::{bar, place};
 
 /// How long an archive may delay a restore.
@@ -46,7 +46,7 @@ pub(super) fn with_archive(
     };
     match runtime.block_on(compare) {
         Ok((_, Some(behind))) => {
-            bar::say(&format!("warning: {}", behind.describe()));
+            bar::say(&format!("warning: {}", behind.describe(&config_flag(args))));
             (origin.behind_archive(), Some(behind))
         }
         Ok((last_epoch, None)) => (origin.after(last_epoch), None),

@@ -464,7 +464,7 @@ impl Archive {
         let ArchiveDeps { state, executor, progress, .. } = &self.deps;
         let behind = executor.run(compare(self.target(), manifest.clone(), state.clone())).await?;
         progress.note_missing_records(behind.as_ref().map_or(0, |behind| behind.records()));
-        behind.map_or(Ok(()), |behind| Err(Error::new(Code::Io, behind.describe())))
+        behind.map_or(Ok(()), |behind| Err(Error::new(Code::Io, behind.describe(""))))
     }
 
     /// Puts the checkpoint of the manifest's end back, if it is missing. No upload waits for one that is damaged or refused.

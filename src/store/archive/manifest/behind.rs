@@ -36,23 +36,23 @@ impl Behind {
         self.newest.end.0 - self.newest.shared.0
     }
 
-    /// The figures, the consequences and the ways out.
+    /// The figures, the consequences and the ways out. The commands end with `flags`.
     #[must_use]
-    pub fn describe(&self) -> String {
+    pub fn describe(&self, flags: &str) -> String {
         let Self { place, newest, superset, restored } = self;
         let (epoch, lacking) = (newest.epoch.0, counted(self.records(), "record"));
         let restore = match superset {
             Some(fork) if fork == newest => format!(
-                "To keep those records, restore the archive instead: scribe restore --from {place} --data-dir NEW_DIR"
+                "To keep those records, restore the archive instead: scribe restore --from {place} --data-dir NEW_DIR{flags}"
             ),
             Some(Fork { epoch: Epoch(earlier), end, .. }) => format!(
                 "Epoch {earlier} has {}, all restored ones included. To go on from there, stop the cluster of epoch {epoch} \
-                 and run: scribe restore --from {place} --epoch {earlier} --data-dir NEW_DIR",
+                 and run: scribe restore --from {place} --epoch {earlier} --data-dir NEW_DIR{flags}",
                 counted(end.0, "record")
             ),
             None => format!(
                 "The archive lacks {} of this ledger, too. To go on from the archive instead, run: scribe restore --from \
-                 {place} --data-dir NEW_DIR",
+                 {place} --data-dir NEW_DIR{flags}",
                 counted(restored.0.saturating_sub(newest.shared.0), "record")
             ),
         };
