@@ -41,7 +41,7 @@ fn a_profile_is_chosen_by_flag_over_environment_over_file() {
     assert_eq!(start.config().pipeline.inflight_entries_max, 2);
     let start = start.env("SCRIBE_PROFILE", "high-throughput");
     assert_eq!(start.config().profile, "high-throughput");
-    assert_eq!(start.config().pipeline.inflight_entries_max, 8);
+    assert_eq!(start.config().pipeline.batch_ops_max, 65_536);
     let start = start.args(&["--profile", "high-durability"]);
     assert_eq!(start.config().profile, "high-durability");
     assert_eq!(start.config().wal.io, WalIo::Direct);

@@ -27,8 +27,8 @@ const SMALL_SYNC_BYTES: f64 = 128e3;
 /// Commits that take longer than this have made the node put fewer entries in flight.
 const THROTTLED_COMMIT_SECS: f64 = 1.0;
 
-const LARGER_SYNCS: &str = "syncs are slow. Use a faster disk, or write more per sync: set wal.compression = \"on\", pipeline.batch_bytes_max \
-     = \"8MiB\" and pipeline.batch_ops_max = 65536 on every member";
+const LARGER_SYNCS: &str = "syncs are slow. Use a faster disk, or write more per sync: keep wal.compression on, and set \
+     pipeline.batch_bytes_max = \"8MiB\" and pipeline.batch_ops_max = 65536 on every member";
 const MORE_CORES: &str = "give the node more cores of its own, or send larger requests; if it has idle cores, raise node.worker_threads";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

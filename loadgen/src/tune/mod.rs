@@ -110,15 +110,17 @@ fn members(text: &str) -> Result<u16, String> {
 
 /// The candidates for a goal, the likeliest first. Settings that would hide each other's effect are one candidate. None weakens
 /// durability or turns the archive off.
-fn candidates(goal: Goal, members: u16) -> Vec<String> {
+fn candidates(goal: Goal) -> Vec<String> {
     let cores = crate::Machine::this().cores;
-    let is_compressed_by_default = members > 1 || cores >= MANY_PROCESSORS;
-    let compression = if is_compressed_by_default { "wal.compression=off" } else { "wal.compression=on" };
+    let compression = "wal.compression=off";
+    // With many processors, 32 large entries are in flight already.
+    let inflight =
+        format!("pipeline.inflight_entries_max={}", if cores >= MANY_PROCESSORS { 64 } else { 16 });
     let workers = format!("node.worker_threads={cores}");
     let all: &[&str] = match goal {
         Goal::Throughput => &[
             "pipeline.batch_bytes_max=8MiB pipeline.batch_ops_max=65536 wal.group_bytes_max=32MiB",
-            "pipeline.inflight_entries_max=16",
+            &inflight,
             compression,
             "wal.io=uring",
             "wal.io=buffered",
@@ -151,11 +153,7 @@ fn settings(args: &TuneArgs) -> Result<Vec<Vec<Setting>>, String> {
         let is_open = args.goal == Goal::Throughput && args.profile == profile::BALANCED;
         let profile =
             is_open.then(|| Ok(vec![Setting { key: "profile".into(), value: "high-throughput".into() }]));
-        return candidates(args.goal, args.spawn)
-            .iter()
-            .map(|candidate| parse(candidate))
-            .chain(profile)
-            .collect();
+        return candidates(args.goal).iter().map(|candidate| parse(candidate)).chain(profile).collect();
     }
     Ok(args.set.iter().flat_map(|knob| &knob.0).map(|setting| vec![setting.clone()]).collect())
 }
@@ -337,7 +335,7 @@ mod tests {
     #[test]
     fn every_goal_has_knobs_that_make_a_file_for_the_node() {
         for &goal in Goal::value_variants() {
-            for candidate in [1, 3].into_iter().flat_map(|members| candidates(goal, members)) {
+            for candidate in candidates(goal) {
                 let text = config("low-disk", &parse(&candidate).unwrap());
                 let layer = bytes_layer(text.as_bytes(), |_| Origin::Default).unwrap();
                 assert_eq!(layer.profile(), Some("low-disk"));

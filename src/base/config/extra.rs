@@ -133,10 +133,10 @@ pub enum Compression {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WalCompression {
-    /// While the cluster has another member, and on a single node with four or more processors.
+    /// As `On`, except that a single node with up to three processors compresses only entries of 64 KiB or more.
     #[default]
     Auto,
-    /// Also on a single node.
+    /// Every entry that is large enough to shrink.
     On,
     /// Never. The node still reads compressed entries.
     Off,

@@ -87,8 +87,8 @@ pub(super) static EXTRA_KEYS: &[ExtraKey] = &[
         "wal.compression",
         wal_compression,
         Kind::OneOf { names: &["auto", "on", "off"], planned: &[] },
-        "Compress WAL entries with zstd, on disk and between members: auto, on or off. auto compresses in a cluster, \
-         and on a single node with four or more processors."
+        "Compress WAL entries with zstd, on disk and between members: auto, on or off. With auto, a single node with up \
+         to three processors compresses only entries of 64 KiB or more."
     ),
     key!(
         Restart,

@@ -197,7 +197,7 @@ pub static KEYS: &[Key] = &[
         "How long to wait for more writes before committing a batch, when no other batch is in flight. Rounded up to a \
          millisecond."
     ),
-    key!(Restart, pipeline.inflight_entries_max, int(1, 1_024), "Maximum number of write batches in flight (proposed but not yet applied)."),
+    key!(Restart, pipeline.inflight_entries_max, int(1, 1_024), "Maximum number of write batches in flight (proposed but not yet applied). Unless this is set, four or more processors allow 16 MiB of large batches."),
     key!(
         Restart,
         pipeline.ingest_bytes_max,

@@ -12,6 +12,10 @@ use store::state::{
 
 use crate::raft::Consensus;
 
+/// A single node with few processors packs entries from this size on. Smaller ones come from light load or single writes, which
+/// no disk's bandwidth limits.
+const BULK_BYTES_MIN: usize = 64 << 10;
+
 /// What the setting comes to on a node with so many processors: with many, a single node's disk is the limit sooner than its CPU.
 #[must_use]
 pub fn in_force(setting: WalCompression, processors: usize) -> WalCompression {
@@ -27,7 +31,7 @@ pub fn is_wanted(setting: WalCompression, bytes: usize, state: &State, consensus
         && state.has_level(LEVEL_PACKED)
         && match setting {
             WalCompression::On => true,
-            WalCompression::Auto => consensus.has_other_members(),
+            WalCompression::Auto => bytes >= BULK_BYTES_MIN || consensus.has_other_members(),
             _ => false,
         }
 }

@@ -20,10 +20,14 @@ async fn put(node: &Node, number: u64, bytes: usize) -> bool {
 
 /// Whether a write through this node shrinks on its way into the log.
 async fn packs(cluster: &Cluster, at: usize, number: u64) -> bool {
+    packs_bytes(cluster, at, number, 10_000).await
+}
+
+async fn packs_bytes(cluster: &Cluster, at: usize, number: u64, bytes: usize) -> bool {
     cluster.wait_settled().await;
     let stored = || cluster[at].info().consensus().entry_bytes().1;
     let before = stored();
-    put(&cluster[at], number, 10_000).await;
+    put(&cluster[at], number, bytes).await;
     cluster.wait_settled().await;
     stored() - before < 5_000
 }
@@ -51,6 +55,15 @@ fn the_setting_of_the_member_that_was_asked_decides() {
             cluster.check();
         });
     }
+}
+
+#[test]
+fn a_small_single_node_packs_bulk() {
+    sim::runtime(1).block_on(async {
+        let cluster = members(&[Auto]).with(|machine| machine.processors = 2).start().await;
+        assert!(packs_bytes(&cluster, 0, 0, 70_000).await);
+        cluster.check();
+    });
 }
 
 #[test]
