@@ -38,6 +38,8 @@ class Bucket(Server):
         self.versions: dict[tuple[str, str], bytes] = {}
         self.is_locked, self.is_write_once = False, False
         self.delay, self.is_away = 0.0, False
+        # Of each connection.
+        self.bytes_per_sec = float("inf")
         # Gives the reply to a request for this name, if that is not to be served. A listing has no name.
         self.refuse: Callable[[str], Reply | None] = lambda _: None
         self.requests, self.at_once, self.most_at_once = 0, 0, 0
@@ -129,6 +131,7 @@ class BucketHandler(Handler):
             bucket.at_once -= 1
             bucket.last_request = time.monotonic()
             status, headers, content = self.reply(body)
+        time.sleep((len(body) + len(content) * (self.command != "HEAD")) / bucket.bytes_per_sec)
         self.answer(status, headers, content)
 
     def reply(self, body: bytes) -> Reply:

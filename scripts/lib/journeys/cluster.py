@@ -17,8 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from local_nodes import BIN, Node, cpu_seconds, free_port
-from processors import with_processors
-from slow_disk import SlowDisk
+from simulated_host import SlowDisk, with_processors
 
 from journeys.bucket import Bucket
 from journeys.machine import CLIENTS, IS_ISOLATED, Clock, Network, control_group, fill_disk, mount_disk

@@ -17,7 +17,7 @@ from cold_ledger import wait_long
 from journeys.machine import Host, Network, can_be_slow, isolate
 from journeys.shippers import random_text
 from local_nodes import BIN, SAMPLE, Node, cpu_seconds, kernel_figure, leader_first, loadgen, wait_until
-from slow_disk import SlowDisk
+from simulated_host import SlowDisk
 
 from measurements.comparing import Figures, Settings, chosen, compare
 

@@ -27,9 +27,8 @@ from local_nodes import (
     scribe,
     wait_until,
 )
-from processors import with_processors
 from rounds import spread
-from slow_disk import SlowDisk
+from simulated_host import SlowDisk, with_processors
 
 from measurements.comparing import (
     RATE,
