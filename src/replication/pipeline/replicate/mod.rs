@@ -12,10 +12,7 @@ pub(super) mod slowness;
 
 use std::sync::{Arc, Weak};
 
-use base::{
-    config::WalCompression,
-    runtime::{Tasks, entry_work, without_blocking_others},
-};
+use base::runtime::{Tasks, entry_work, without_blocking_others};
 use parking_lot::Mutex;
 use proof::error::{Error, Result};
 use store::state::{State, batch::packed::pack, outcome::Outcome};
@@ -26,7 +23,7 @@ use tokio::time::Instant;
 use self::{
     entry_clock::EntryClock,
     forward::{Forward, outcome_unknown},
-    packing::OwnEntries,
+    packing::{OwnEntries, Packing},
 };
 use super::{
     gauge::{Gauge, Stay},
@@ -51,7 +48,7 @@ pub(super) struct ReplicateDeps {
     pub forward: Forward,
     /// Hears of every entry that is answered.
     pub settled: Inbox,
-    pub compression: WalCompression,
+    pub packing: Packing,
     pub own_entries: OwnEntries,
     pub gauge: Arc<Gauge>,
     pub tasks: Tasks,
@@ -86,7 +83,7 @@ impl Replicate {
     /// Proposes a batch. Every request in it will be answered exactly once.
     pub async fn propose(&self, closed: Closed) {
         let Closed { batch, waiting, alone, since, deadline, ticket } = closed;
-        let ReplicateDeps { consensus, state, clock, settled, gauge, compression, tasks, .. } = &self.0.deps;
+        let ReplicateDeps { consensus, state, clock, settled, gauge, packing, tasks, .. } = &self.0.deps;
         let bytes = batch.bytes();
         let stay = gauge.enter(1, bytes as u64);
         base::debug!(bytes, requests = waiting.len(), "proposing an entry");
@@ -105,7 +102,7 @@ impl Replicate {
         if leads {
             self.note_in_flight(&waiting);
         }
-        let packs = packing::is_wanted(*compression, entry.len(), state, consensus);
+        let packs = packing.is_wanted(entry.len(), state, consensus);
         let encoded = Encoded { entry, leads, alone, since, deadline, waiting, stay };
         if packs && bytes >= PACKED_APART_BYTES {
             tasks.let_run("pack", self.clone().send(encoded, packs));

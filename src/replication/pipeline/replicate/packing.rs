@@ -1,14 +1,18 @@
 //! Decides which entries are [packed](store::state::batch::packed), and spares their author the unpacking.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
-use base::{config::WalCompression, threads::MANY_PROCESSORS};
+use base::{backoff::Backoff, config::WalCompression, threads::MANY_PROCESSORS};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use store::state::{
-    State,
-    batch::packed::{LEVEL_PACKED, PLAIN_BYTES},
+use store::{
+    state::{
+        State,
+        batch::packed::{LEVEL_PACKED, PLAIN_BYTES},
+    },
+    wal::Wal,
 };
+use tokio::time::Instant;
 
 use crate::raft::Consensus;
 
@@ -16,24 +20,95 @@ use crate::raft::Consensus;
 /// no disk's bandwidth limits.
 const BULK_BYTES_MIN: usize = 64 << 10;
 
-/// What the setting comes to on a node with so many processors: with many, a single node's disk is the limit sooner than its CPU.
-#[must_use]
-pub fn in_force(setting: WalCompression, processors: usize) -> WalCompression {
-    match setting {
-        WalCompression::Auto if processors >= MANY_PROCESSORS => WalCompression::On,
-        setting => setting,
+/// Such a node decides anew at this interval.
+const INTERVAL: Duration = Duration::from_millis(500);
+
+/// The log's writer has no time to spare when it is busy for this share of an interval.
+const BUSY_SHARE: f64 = 0.9;
+
+/// The first pause after the disk was too slow for plain entries, and the longest.
+const RETRY_PAUSE_MIN: Duration = Duration::from_secs(5);
+const RETRY_PAUSE_MAX: Duration = Duration::from_mins(15);
+
+/// Decides for each entry.
+#[derive(Debug)]
+pub struct Packing {
+    setting: WalCompression,
+    wal: Wal,
+    switch: Mutex<Switch>,
+}
+
+impl Packing {
+    /// With many processors, a single node's disk is the limit sooner than its CPU, so `auto` always packs.
+    #[must_use]
+    pub fn new(setting: WalCompression, processors: usize, wal: Wal) -> Self {
+        let is_always = setting == WalCompression::Auto && processors >= MANY_PROCESSORS;
+        let switch = Mutex::new(Switch::new(Instant::now()));
+        Self { setting: if is_always { WalCompression::On } else { setting }, wal, switch }
+    }
+
+    /// Whether a batch entry of so many bytes is to be packed now.
+    pub fn is_wanted(&self, bytes: usize, state: &State, consensus: &Consensus) -> bool {
+        let is_plain = || {
+            let is_seal_behind = state.closed_behind(1).is_some();
+            self.switch.lock().is_plain(Instant::now(), is_seal_behind, || self.writing_time())
+        };
+        PLAIN_BYTES.contains(&bytes)
+            && state.has_level(LEVEL_PACKED)
+            && match self.setting {
+                WalCompression::On => true,
+                WalCompression::Auto => {
+                    consensus.has_other_members() || (bytes >= BULK_BYTES_MIN && !is_plain())
+                }
+                _ => false,
+            }
+    }
+
+    /// How long the log's writer has been busy in all.
+    fn writing_time(&self) -> Duration {
+        let syncs = self.wal.metrics().sync_us;
+        Duration::from_micros((syncs.mean() * syncs.len() as f64) as u64)
     }
 }
 
-/// Whether a batch entry of so many bytes is to be packed now.
-pub fn is_wanted(setting: WalCompression, bytes: usize, state: &State, consensus: &Consensus) -> bool {
-    PLAIN_BYTES.contains(&bytes)
-        && state.has_level(LEVEL_PACKED)
-        && match setting {
-            WalCompression::On => true,
-            WalCompression::Auto => bytes >= BULK_BYTES_MIN || consensus.has_other_members(),
-            _ => false,
+/// Stops a small single node from packing while the seal needs the cores and the disk carries plain entries.
+///
+/// The time of a sync does not show the disk's bandwidth, so only an attempt can. Failed attempts become rare.
+#[derive(Debug)]
+struct Switch {
+    is_plain: bool,
+    /// The last decision, and the writer's busy time until then.
+    decided: (Instant, Duration),
+    retry_at: Instant,
+    attempts: Backoff,
+}
+
+impl Switch {
+    fn new(now: Instant) -> Self {
+        let attempts = Backoff::new(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX);
+        Self { is_plain: false, decided: (now, Duration::ZERO), retry_at: now, attempts }
+    }
+
+    fn is_plain(
+        &mut self,
+        now: Instant,
+        is_seal_behind: bool,
+        writing_time: impl FnOnce() -> Duration,
+    ) -> bool {
+        let (then, written_for) = self.decided;
+        if now - then < INTERVAL {
+            return self.is_plain;
         }
+        self.decided = (now, writing_time());
+        let has_time = self.decided.1.saturating_sub(written_for) < (now - then).mul_f64(BUSY_SHARE);
+        match (self.is_plain, has_time) {
+            (true, false) => self.retry_at = now + self.attempts.fail_at(now),
+            (true, true) if is_seal_behind => self.attempts.reset(),
+            _ => {}
+        }
+        self.is_plain = is_seal_behind && has_time && now >= self.retry_at;
+        self.is_plain
+    }
 }
 
 /// The plain bytes of the packed entries that this member has proposed and not applied. Cheap to clone; all clones are the same.
@@ -76,6 +151,24 @@ impl Drop for Kept {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The intervals of an hour in which entries are plain, where those keep the writer busy for this share.
+    fn plain_intervals(is_seal_behind: bool, plain_share: f64) -> usize {
+        let (mut now, mut written_for) = (Instant::now(), Duration::ZERO);
+        let mut switch = Switch::new(now);
+        let is_plain = |_: &u32| {
+            now += INTERVAL;
+            written_for += INTERVAL.mul_f64(if switch.is_plain { plain_share } else { 0.5 });
+            switch.is_plain(now, is_seal_behind, || written_for)
+        };
+        (0..7_200).filter(is_plain).count()
+    }
+
+    #[test]
+    fn entries_are_plain_only_while_the_seal_is_behind_and_a_slow_disk_is_tried_seldom() {
+        assert_eq!((plain_intervals(true, 0.7), plain_intervals(false, 0.7)), (7_200, 0));
+        assert!((1..15).contains(&plain_intervals(true, 1.0)));
+    }
 
     #[test]
     fn only_the_very_buffer_finds_its_plain_bytes_and_only_while_they_are_kept() {
