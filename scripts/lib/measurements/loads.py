@@ -57,7 +57,6 @@ ENVIRONMENTS = {
     "defaults": {},
     "a memory limit of 1 GiB": {"SCRIBE_NODE_MEMORY_LIMIT": "1GiB"},
     "storage.compression = best": {"SCRIBE_STORAGE_COMPRESSION": "best"},
-    "wal.compression = on": {"SCRIBE_WAL_COMPRESSION": "on"},
     "no transparent huge pages": {"MIMALLOC_ALLOW_THP": "0"},
 }
 KEY_READS, EVENT_READS = 40_000, 3_000
