@@ -12,7 +12,18 @@ from urllib.parse import quote
 
 from cold_ledger import TIERED, new_ledger
 from journeys.bucket import Bucket
-from local_nodes import BIN, Connection, cpu_seconds, kernel_figure, loadgen, old_programs, output_of, wait_until
+from local_nodes import (
+    BIN,
+    Connection,
+    cpu_seconds,
+    kernel_figure,
+    leader_first,
+    loadgen,
+    new_nodes,
+    old_programs,
+    output_of,
+    wait_until,
+)
 
 from measurements.comparing import Figures, Settings, compare, judge
 
@@ -126,3 +137,34 @@ def lasting_load(minutes: float = 10.0) -> None:
             0 <= events - report["records"] <= unanswered,
             f"the stream has {events:,} events, of {report['records']:,} acknowledged and {unanswered:,} unanswered",
         )
+
+
+def lasting_cluster(minutes: float = 10.0) -> None:
+    """2,000 senders at 0.9 of the lasting rate of three members, whose leader is killed halfway and started again.
+
+    The members write up to 2 GB a minute.
+    """
+    with new_nodes(3) as nodes, ExitStack() as stack, ThreadPoolExecutor() as pool:
+        urls = ",".join(node.url for node in nodes)
+        load = (*EVENTS, "--connections", 2000, "--batch", 100, "--url", urls)
+        rate = loadgen(*load, "--duration", 20, "--lasting", "--stream", "probe")["lasting_records_per_sec"]
+        print(f"{rate:,.0f} events a second last", flush=True)
+        steady = ("--duration", 60 * minutes, "--rate", round(0.9 * rate / 100), "--warmup", 0)
+        # The load generator fails if an acknowledged event is missing or wrong.
+        run = pool.submit(loadgen, *load, *steady, "--verify")
+        memory, end = list[list[int]](), time.monotonic() + 60 * minutes
+        killed = None
+        while time.monotonic() < end:
+            memory.append([kernel_figure(node.process.pid, "status", "VmRSS") >> 10 for node in nodes])
+            if not killed and end - time.monotonic() < 30 * minutes:
+                (killed := leader_first(nodes)[0]).kill()
+                time.sleep(5)
+                killed.start(stack, [peer.address for peer in nodes])
+            time.sleep(2)
+        for node, values in zip(nodes, zip(*memory)):
+            early, late = median(values[: len(values) // 3]), median(values[-len(values) // 3 :])
+            said = f"MiB of memory on node {node.id}: {early:.0f} at first, {late:.0f} at last, {max(values)} at most"
+            judge(late <= early + 128, said)
+        report = run.result()
+        said = f"{report['records']:,} events acknowledged and read back, {report['records_per_sec']:,.0f} a second"
+        judge(report["records_per_sec"] >= 0.85 * rate, f"{said}; failed requests: {report['errors']}")

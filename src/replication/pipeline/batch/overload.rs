@@ -3,8 +3,8 @@
 //! After an outage all senders begin at once. A queue of seconds then stores each request after its sender has timed out, the
 //! sender retries, and the queue never drains. A short queue answers in time whatever it stores.
 //!
-//! Shedding refuses writes that a longer queue would have stored, and some senders never retry. So it needs both late answers
-//! and senders that leave, in two periods in a row. A period ends only with an answer, so a stall or an election lies within one.
+//! Shedding refuses writes that a longer queue would have stored, and some senders never retry. So after a late answer, senders
+//! have to leave in two periods in a row. A period ends only with an answer, so a stall or an election lies within one.
 
 use std::time::Duration;
 
@@ -24,10 +24,9 @@ const CALM_AFTER: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(super) enum Overload {
-    /// The last answer was in time.
     #[default]
     None,
-    /// All answers of this period were late.
+    /// Answers in time do not end a period: senders that cancel their writes come and go in waves.
     Late {
         since: Instant,
         answers: usize,
@@ -64,15 +63,17 @@ impl Overload {
             |follows_overload| Self::Late { since: now, answers: 0, departures: 0, follows_overload };
         match self {
             Self::Shedding { .. } => {}
-            _ if took < LATE_AFTER => *self = Self::None,
+            Self::None if took < LATE_AFTER => {}
             Self::None => *self = period(false),
             Self::Late { since, answers, departures, follows_overload } => {
                 *answers += count;
                 let is_overloaded = *departures >= DEPARTURES_MIN.max(*answers / ANSWERS_PER_DEPARTURE_MAX);
                 if now - *since >= PERIOD {
-                    let is_lasting = is_overloaded && *follows_overload;
-                    *self =
-                        if is_lasting { Self::Shedding { last_shed: now } } else { period(is_overloaded) };
+                    *self = match (is_overloaded, *follows_overload) {
+                        (true, true) => Self::Shedding { last_shed: now },
+                        (true, false) => period(true),
+                        (false, _) => Self::None,
+                    };
                 }
             }
         }
@@ -82,6 +83,23 @@ impl Overload {
     pub fn expire(&mut self, now: Instant) {
         if matches!(self, Self::Shedding { last_shed } if now - *last_shed >= CALM_AFTER) {
             *self = Self::None;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each wave of HTTP/2 senders finds an empty queue, and its first answers are quick.
+    #[test]
+    fn waves_of_senders_are_lasting_overload() {
+        let (mut overload, start) = (Overload::None, Instant::now());
+        for second in 2..=12 {
+            let took = Duration::from_secs(second % 6);
+            overload.note_answers(100, took, start + Duration::from_secs(second));
+            (0..400).filter(|_| took.as_secs() == 5).for_each(|_| overload.note_departure());
+            assert_eq!(overload.is_shedding(), second == 12);
         }
     }
 }
