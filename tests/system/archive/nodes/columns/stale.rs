@@ -175,6 +175,7 @@ fn each_object_is_downloaded_once_newest_first_through_outages_and_restarts() {
         sleep(Duration::from_secs(30)).await;
         assert_eq!(downloads().len(), 10, "an upload that fails needs no second download");
 
+        let first_leader = group.leader().unwrap();
         traffic.takes_no_segments.store(true, Relaxed);
         group.write("waiting", 1).await;
         sleep(Duration::from_secs(5)).await;
@@ -185,6 +186,7 @@ fn each_object_is_downloaded_once_newest_first_through_outages_and_restarts() {
         traffic.takes_no_segments.store(false, Relaxed);
         group.tend_until("the second outage begins", |_| downloads().len() == 20).await;
         let leader = group.leader().unwrap();
+        assert_ne!(leader, first_leader, "a leader that cannot upload hands over");
         group.power_cut(leader).await;
         traffic.outage_after.store(0, Relaxed);
         let have_times =
@@ -193,9 +195,9 @@ fn each_object_is_downloaded_once_newest_first_through_outages_and_restarts() {
         restart_all(&mut group).await;
         sleep(Duration::from_secs(30)).await;
 
-        // The power cut has cost the one filter that was not uploaded yet.
+        // The handover and the power cut have each cost the one filter that was not uploaded yet.
         let mut all = downloads();
-        assert_eq!(all.len(), SEGMENTS + 1, "{all:?}");
+        assert_eq!(all.len(), SEGMENTS + 2, "{all:?}");
         all.dedup();
         assert_eq!(all, Vec::from_iter((0..SEGMENTS).rev()));
     });
