@@ -43,6 +43,8 @@ pub struct Sabotage {
     pub skip_append_sync: Planted,
     /// A start applies the last entry that it replays twice.
     pub replay_twice: Planted,
+    /// The second of two segments that are sealed at once has its name before the first.
+    pub name_out_of_order: Planted,
     /// Nobody remembers which entries members have forwarded.
     pub forget_forwarded: Planted,
     /// Entries that come from other members get a time of an hour later.

@@ -426,6 +426,7 @@ impl Recovery {
             processors: 1,
             driver,
             tasks: &self.env.tasks,
+            sabotage: base::planted::Sabotage::default(),
         };
         let stages = Background::start(deps, &Gauges::default())?;
         let sealing = async {

@@ -335,6 +335,7 @@ impl Start<'_> {
             processors: options.processors,
             driver: options.wal.driver,
             tasks: &env.tasks,
+            sabotage: options.sabotage,
         };
         let background = Background::start(deps, &gauges)?;
         let link = match is_planted(options.sabotage.inherit_membership) {
@@ -367,7 +368,8 @@ impl Start<'_> {
             config.storage.unsealed_bytes_max,
             storage.own_entries.clone(),
         );
-        let apply = apply.before_epoch(storage.link != EpochLink::Reached);
+        let apply =
+            apply.before_epoch(storage.link != EpochLink::Reached).with_processors(options.processors);
         let apply = Arc::new(apply.with_timeline(gauges.timeline.clone()));
         let founders = match self.bootstrap {
             // A node that has joined a cluster never bootstraps one, whatever it is told now.

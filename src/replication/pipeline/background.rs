@@ -59,6 +59,8 @@ pub struct BackgroundDeps<'a> {
     pub driver: Driver,
     /// Reports a stage that panics.
     pub tasks: &'a Tasks,
+    /// Planted bugs.
+    pub sabotage: base::planted::Sabotage,
 }
 
 /// The running stages.
@@ -99,6 +101,7 @@ impl Background {
             processors,
             driver,
             tasks,
+            sabotage,
         } = deps;
         let priority = key_proofs.then_some(Priority::Low);
         let [notifier, to_seal, to_index, to_merge]: [Notifier; 4] = Default::default();
@@ -147,7 +150,7 @@ impl Background {
             (true, Driver::Thread) => {
                 seal.overlapping(Writers::with_threads(OVERLAPPED, priority.unwrap_or(PRIORITY), &to_seal)?)
             }
-            (true, _) => seal.overlapping(Writers::default()),
+            (true, _) => seal.overlapping(Writers::default()).planting(sabotage.name_out_of_order),
         };
         let seal = worker::spawn_at(priority, seal, to_seal, driver, start_repair.clone(), tasks);
         let prove = prove.with_timeline(gauges.timeline.clone());

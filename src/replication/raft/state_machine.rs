@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, io, sync::Arc};
 
 use base::trace::Timeline;
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt};
+use futures_util::{FutureExt, Stream, StreamExt};
 use openraft::{
     EntryPayload, OptionalSend, RaftSnapshotBuilder,
     storage::{EntryResponder, RaftStateMachine},
@@ -17,7 +17,15 @@ use store::{state::outcome::Outcome, wal};
 
 use tokio::sync::watch;
 
-use super::{Entry, LogId, Proposal, TypeConfig, catch_up::Offer, codec, types::plain_bytes};
+use super::{
+    Entry, LogId, Proposal, TypeConfig,
+    catch_up::Offer,
+    codec,
+    types::{plain_bytes, stored_bytes},
+};
+
+/// Committed entries are unpacked together up to this plain size.
+const UNPACK_BYTES_MAX: u64 = 8 << 20;
 
 /// What applies committed entries, in order, each exactly once a process.
 pub trait Replica: Send + Sync + 'static {
@@ -27,6 +35,12 @@ pub trait Replica: Send + Sync + 'static {
     /// Bytes that no proposer could have written, an entry of a newer feature level, a disk that does not give
     /// what the entry's conditions ask for. Each stops this member: applying on would make it another ledger.
     fn apply(&self, proposal: Bytes) -> Result<Outcome>;
+
+    /// Whether [`Replica::unpack`] is faster than unpacking each proposal as it is applied.
+    fn unpacks_ahead(&self) -> bool;
+
+    /// Replaces packed proposals, which are applied next, by their plain form.
+    fn unpack(&self, proposals: Vec<&mut Bytes>);
 
     /// Every entry ends here, those that are not proposals too: its place, its plain bytes, and a way to the membership
     /// in force, encoded.
@@ -145,6 +159,14 @@ impl StateMachine {
         self.applied = Some(entry.log_id);
         Ok(outcome)
     }
+
+    fn apply_and_answer(&mut self, (entry, responder): EntryResponder<TypeConfig>) -> io::Result<()> {
+        let outcome = self.apply_entry(entry).map_err(io::Error::other)?;
+        if let Some(responder) = responder {
+            responder.send(outcome);
+        }
+        Ok(())
+    }
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
@@ -160,11 +182,25 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
         while let Some(item) = entries.next().await {
-            let (entry, responder) = item?;
-            let outcome = self.apply_entry(entry).map_err(io::Error::other)?;
-            if let Some(responder) = responder {
-                responder.send(outcome);
+            let first = item?;
+            let mut bytes = plain_bytes(&first.0);
+            if bytes == stored_bytes(&first.0) || !self.replica.unpacks_ahead() {
+                self.apply_and_answer(first)?;
+                continue;
             }
+            let mut ready = vec![first];
+            while bytes < UNPACK_BYTES_MAX
+                && let Some(next) = entries.next().now_or_never().flatten().transpose()?
+            {
+                bytes += plain_bytes(&next.0);
+                ready.push(next);
+            }
+            let proposals = ready.iter_mut().filter_map(|(entry, _)| match &mut entry.payload {
+                EntryPayload::Normal(proposal) => Some(&mut proposal.bytes),
+                EntryPayload::Blank | EntryPayload::Membership(_) => None,
+            });
+            self.replica.unpack(proposals.collect());
+            ready.into_iter().try_for_each(|item| self.apply_and_answer(item))?;
         }
         Ok(())
     }

@@ -8,7 +8,11 @@ pub mod prove;
 
 use std::sync::Arc;
 
-use base::{runtime::entry_work, trace::Timeline};
+use base::{
+    runtime::entry_work,
+    threads::{MANY_PROCESSORS, parallel},
+    trace::Timeline,
+};
 use bytes::Bytes;
 use proof::{
     error::{Code, Error, Result},
@@ -20,7 +24,7 @@ use store::state::{
     attestation::{ATTESTATION_LEVEL, Attestation},
     batch::{
         BatchView,
-        packed::{LEVEL_PACKED, plain_len},
+        packed::{LEVEL_PACKED, plain_form, plain_len},
     },
     entry::{
         KIND_ARCHIVED, KIND_BATCH, KIND_FORWARDED, KIND_PACKED, KIND_SEAL, KIND_SEALED, KIND_SETTINGS,
@@ -35,6 +39,9 @@ use store::state::{
 use super::{gauge::Gauge, replicate::packing::OwnEntries, worker::Notifier};
 use crate::raft::Replica;
 
+/// Below this plain size of all, entries are unpacked sooner than other threads wake.
+const PARALLEL_BYTES_MIN: usize = 128 << 10;
+
 /// The stage.
 #[derive(Debug)]
 pub struct Apply {
@@ -46,6 +53,7 @@ pub struct Apply {
     own_entries: OwnEntries,
     timeline: Timeline,
     is_before_epoch: bool,
+    has_many_processors: bool,
 }
 
 impl Apply {
@@ -69,6 +77,7 @@ impl Apply {
             own_entries,
             timeline: Timeline::default(),
             is_before_epoch: false,
+            has_many_processors: false,
         }
     }
 
@@ -82,6 +91,12 @@ impl Apply {
     #[must_use]
     pub fn before_epoch(self, is_before_epoch: bool) -> Self {
         Self { is_before_epoch, ..self }
+    }
+
+    /// With many processors, a follower unpacks entries in parallel. That is most of its work in this stage.
+    #[must_use]
+    pub fn with_processors(self, processors: usize) -> Self {
+        Self { has_many_processors: processors >= MANY_PROCESSORS, ..self }
     }
 
     fn apply_by_kind(&self, entry: Bytes) -> Result<Outcome> {
@@ -135,6 +150,31 @@ impl Replica for Apply {
         let outcome = self.apply_by_kind(entry);
         timer.applied(first..self.state.applied());
         outcome
+    }
+
+    fn unpacks_ahead(&self) -> bool {
+        self.has_many_processors && self.feature_level >= LEVEL_PACKED
+    }
+
+    fn unpack(&self, mut proposals: Vec<&mut Bytes>) {
+        proposals.retain_mut(|entry| {
+            if let Some(plain) = self.own_entries.take(entry) {
+                **entry = plain;
+            }
+            plain_len(entry) != entry.len()
+        });
+        let bytes = proposals.iter().map(|entry| plain_len(entry)).sum();
+        if proposals.len() < 2 || bytes < PARALLEL_BYTES_MIN {
+            return;
+        }
+        let _stay = self.gauge.enter(0, 0);
+        let unpacked = entry_work(bytes, || parallel::map(&proposals, |entry| plain_form(entry)));
+        // A damaged entry stays as it is, and fails in its turn.
+        for (entry, plain) in proposals.into_iter().zip(unpacked) {
+            if let Some(plain) = plain {
+                *entry = plain;
+            }
+        }
     }
 
     fn is_before_epoch(&self) -> bool {

@@ -26,7 +26,11 @@ use std::{
     time::Duration,
 };
 
-use base::{config::Compression, threads::Priority};
+use base::{
+    config::Compression,
+    planted::{NOT_PLANTED, Planted, is_planted},
+    threads::Priority,
+};
 use proof::{
     error::{Code, Result},
     proof::Hash,
@@ -82,6 +86,7 @@ pub struct Seal {
     at_once: usize,
     /// Of the oldest closed segments, in their order.
     started: VecDeque<Started>,
+    name_out_of_order: Planted,
 }
 
 /// A segment that is being written, or waits for its turn to be named.
@@ -128,6 +133,7 @@ impl Seal {
             writers: Writers::default(),
             at_once: 1,
             started: VecDeque::new(),
+            name_out_of_order: NOT_PLANTED,
         }
     }
 
@@ -140,6 +146,18 @@ impl Seal {
     /// Writes [`OVERLAPPED`] segments at once.
     pub(super) fn overlapping(self, writers: Writers) -> Self {
         Self { writers, at_once: OVERLAPPED, ..self }
+    }
+
+    pub(super) fn planting(self, name_out_of_order: Planted) -> Self {
+        Self { name_out_of_order, ..self }
+    }
+
+    /// The planted bug. The name is taken back, so that only a crash shows the gap.
+    fn name_second_for_a_moment(&self) {
+        let (sealed, Some(second)) = (self.state.sealed(), self.started.get(1)) else { return };
+        let (io, path) = (sealed.io(), sealed.dir().join(file_name(second.closed.id)));
+        drop(io.rename(&unfinished(&path), &path).and_then(|()| io.sync_dir(sealed.dir())));
+        drop(io.rename(&path, &unfinished(&path)));
     }
 
     pub(super) fn signing(self, signer: Option<SealSigner>) -> Self {
@@ -233,6 +251,9 @@ impl Worker for Seal {
         else {
             return Ok(next);
         };
+        if is_planted(self.name_out_of_order) {
+            self.name_second_for_a_moment();
+        }
         let named = result.and_then(|Written { file, root }| {
             if at_once > 1 {
                 // The writer that has become free does not wait for the syncs that follow.

@@ -55,6 +55,15 @@ pub fn unpack(packed: &[u8]) -> Result<Bytes> {
     unpacked().ok_or_else(|| Error::new(Code::Corrupt, "invalid batch entry: decompression failed"))
 }
 
+/// The plain form of a packed entry, also behind the mark of a forwarded one. None for any other entry, and for a damaged one.
+#[must_use]
+pub fn plain_form(entry: &Bytes) -> Option<Bytes> {
+    match forwarded::Mark::split(entry) {
+        Ok((mark, batch)) => Some(mark.before(&unpack(&batch).ok()?)),
+        Err(_) => unpack(entry).ok(),
+    }
+}
+
 /// The length that an entry of any kind has without packing, also behind the mark of a forwarded one.
 #[must_use]
 pub fn plain_len(entry: &[u8]) -> usize {
@@ -158,6 +167,8 @@ mod tests {
             prop_assert_eq!(unpack(&restamp(&packed, time).unwrap()).unwrap(), restamp(&plain, time).unwrap());
             let mark = Mark { member: 2, life: 3, number: 4, settled: 1 };
             prop_assert_eq!(plain_len(&mark.before(&packed)), mark.before(&plain).len());
+            prop_assert_eq!(plain_form(&mark.before(&packed)), Some(mark.before(&plain)));
+            prop_assert_eq!((plain_form(&packed), plain_form(&plain)), (Some(plain.clone()), None));
             prop_assert_eq!((plain_len(&packed), plain_len(&plain)), (plain.len(), plain.len()));
             prop_assert!(tail_weight(&packed) >= 4 * packed.len() && tail_weight(&plain) == plain.len());
         }
