@@ -1,16 +1,20 @@
 //! `scribe-loadgen compare`: two saved runs side by side.
 
 use std::{
+    collections::BTreeSet,
     path::{Path, PathBuf},
     process::ExitCode,
 };
 
 use base::wire::text::{as_utf8, without_mark};
 use clap::Args;
+use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
 use crate::{
-    Failure, print,
+    Failure,
+    measured::MemberSettings,
+    print,
     report::{Grid, units},
 };
 
@@ -138,7 +142,32 @@ fn setup_differences(a: &Json, b: &Json) -> Differences {
         let [a, b] = [a, b].map(|run| run.pointer(pointer).filter(|value| !value.is_null()));
         (a? != b?).then_some((pointer[1..].replace('/', " "), a?.clone(), b?.clone()))
     });
-    differing.collect()
+    differing.chain(setting_differences(a, b)).collect()
+}
+
+/// The tuning settings that differ. A setting has one value where a run's members agree, and else one for each member.
+fn setting_differences(a: &Json, b: &Json) -> Differences {
+    let members = |run: &Json| {
+        let own = std::iter::once(run).chain(targets(run).map(|(_, target)| &target["run"]));
+        own.filter_map(|run| Vec::<MemberSettings>::deserialize(&run["members"]).ok())
+            .find(|all| !all.is_empty())
+    };
+    let (Some(a), Some(b)) = (members(a), members(b)) else { return Vec::new() };
+    let value = |members: &[MemberSettings], name: &str| -> Json {
+        let of = |member: &MemberSettings| {
+            member.settings.get(name).map_or("the default", |value| value).to_owned()
+        };
+        match members.iter().all(|member| of(member) == of(&members[0])) {
+            true => of(&members[0]).into(),
+            false => members.iter().map(|member| (format!("node {}", member.node_id), of(member))).collect(),
+        }
+    };
+    let names: BTreeSet<&String> = a.iter().chain(&b).flat_map(|member| member.settings.keys()).collect();
+    names
+        .into_iter()
+        .map(|name| (name.clone(), value(&a, name), value(&b, name)))
+        .filter(|(_, a, b)| a != b)
+        .collect()
 }
 
 /// Each figure of either run, with its two values.
@@ -232,6 +261,19 @@ mod tests {
         assert_eq!(workload_differences(&a, &b), []);
         b["connections"] = 8.into();
         assert_eq!(workload_differences(&a, &b), [("connections".to_owned(), json!(64), json!(8))]);
+    }
+
+    #[test]
+    fn settings_that_changed_are_shown_with_the_members_that_have_them() {
+        let run = |values: [&str; 2]| {
+            let member =
+                |id: usize| json!({"node_id": id, "profile": "p", "settings": {"wal.io": values[id - 1]}});
+            json!({"members": [member(1), member(2)]})
+        };
+        let (even, mixed) = (run(["direct"; 2]), run(["direct", "uring"]));
+        let changed = ("wal.io".to_owned(), json!("direct"), json!({"node 1": "direct", "node 2": "uring"}));
+        assert_eq!(setup_differences(&even, &mixed), [changed]);
+        assert_eq!((setup_differences(&even, &even), setup_differences(&even, &json!({}))), (vec![], vec![]));
     }
 
     #[test]

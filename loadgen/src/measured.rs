@@ -5,6 +5,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use hdrhistogram::Histogram;
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 
 /// The kind of failure under which [`Measured::not_sent`] is counted.
@@ -141,6 +142,8 @@ pub struct ServerCost {
     /// `version` and `profile` of its status.
     pub version: Option<String>,
     pub profile: Option<String>,
+    /// How each member of its cluster is tuned, as far as the server knows.
+    pub members: Vec<MemberSettings>,
     /// The file system that its data is on, such as `ext4 on /dev/vda`.
     pub file_system: Option<String>,
     /// How long things stayed in each stage during the run, in the order of the pipeline, and how long the
@@ -148,6 +151,22 @@ pub struct ServerCost {
     pub stages: Vec<StageTimes>,
     /// Known only where the run was asked to wait for it.
     pub storage: Option<Storage>,
+}
+
+/// A member's profile, and its tuning settings that differ from the defaults.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberSettings {
+    pub node_id: u64,
+    pub profile: String,
+    pub settings: BTreeMap<String, String>,
+}
+
+impl MemberSettings {
+    /// The profile and the settings in one line.
+    pub fn text(&self) -> String {
+        let settings = self.settings.iter().map(|(name, value)| format!(", {name} = {value}"));
+        format!("profile {}{}", self.profile, settings.collect::<String>()).replace(char::is_control, " ")
+    }
 }
 
 /// Bytes and CPU time for each record, once all records are sealed and archived.
@@ -343,6 +362,15 @@ impl Measured {
     pub fn most_frequent_failure(&self) -> Option<String> {
         let kind = self.most_frequent_kind()?;
         Some(self.details.get(kind).map_or_else(|| kind.to_owned(), |detail| format!("{kind}: {detail}")))
+    }
+
+    /// How each member was tuned, by the server that knows most of them.
+    pub fn members(&self) -> &[MemberSettings] {
+        self.servers
+            .iter()
+            .map(|server| &server.members[..])
+            .max_by_key(|members| members.len())
+            .unwrap_or_default()
     }
 
     /// What the run did, by name, in the order in which it is shown.

@@ -31,6 +31,7 @@ const LOG_LINES: usize = 5;
 pub struct Nodes {
     program: PathBuf,
     profile: Option<String>,
+    ready_max: Duration,
     running: Arc<Mutex<Vec<Running>>>,
 }
 
@@ -115,7 +116,17 @@ impl Nodes {
         let program = program
             .canonicalize()
             .map_err(|error| format!("{}: {error} (--node-binary PATH)", program.display()))?;
-        Ok(Self { program, profile: profile.map(str::to_owned), running: Arc::default() })
+        Ok(Self {
+            program,
+            profile: profile.map(str::to_owned),
+            ready_max: READY_MAX,
+            running: Arc::default(),
+        })
+    }
+
+    /// The same nodes, with another limit for a start.
+    pub fn ready_within(&self, ready_max: Duration) -> Self {
+        Self { ready_max, ..self.clone() }
     }
 
     /// Starts a node and waits until it is ready.
@@ -259,7 +270,7 @@ impl Nodes {
     }
 
     fn wait_until_ready(&self, pid: u32, log: &Path) -> Result<String, String> {
-        let deadline = Instant::now() + READY_MAX;
+        let deadline = Instant::now() + self.ready_max;
         loop {
             let said = fs::read_to_string(log).unwrap_or_default();
             if let Some(address) = said.lines().find_map(ready_address) {
@@ -268,7 +279,7 @@ impl Nodes {
             let ended = self.ended(pid);
             if ended.is_some() || Instant::now() >= deadline {
                 let why = ended.map_or_else(
-                    || format!("the node was not ready within {} s", READY_MAX.as_secs()),
+                    || format!("the node was not ready within {} s", self.ready_max.as_secs()),
                     |status| format!("the node exited before it was ready ({status})"),
                 );
                 self.stop_one(pid);

@@ -12,11 +12,12 @@ use std::{
 };
 
 use client::authority_of;
+use serde::Deserialize;
 use serde_json::Value as Json;
 
 use crate::{
     http::Target,
-    measured::{ServerCost, StageTimes},
+    measured::{MemberSettings, ServerCost, StageTimes},
     process::{CPU_SECS_MIN, Process},
     scrape::Scrape,
 };
@@ -86,8 +87,7 @@ impl Watched {
         // The processor first: answering questions costs some of it.
         let after = Reading::take(&url, process, answer_time);
         // One that did not answer is not asked again.
-        let status = after.scrape.as_ref().and_then(|_| get(&url, "/api/v1/status", answer_time));
-        let status = status.and_then(|text| serde_json::from_str::<Json>(&text).ok());
+        let status = after.scrape.as_ref().and_then(|_| status(&url, answer_time));
         let text = |name: &str| Some(status.as_ref()?.get(name)?.as_str()?.to_owned());
         let counter = |reading: &Reading, name| Some(reading.scrape.as_ref()?.counter(name).unwrap_or(0));
         let pid = process.map(|process| process.pid);
@@ -114,6 +114,12 @@ impl Watched {
             records: counted("scribe_records_total"),
             version: text("version"),
             profile: text("profile"),
+            members: status.as_ref().and_then(|status| status["members"].as_array()).map_or_else(
+                Vec::new,
+                |members| {
+                    members.iter().filter_map(|member| MemberSettings::deserialize(member).ok()).collect()
+                },
+            ),
             file_system: process.and_then(Process::data_file_system),
             stages: before
                 .scrape
@@ -150,6 +156,11 @@ fn stages(before: &Scrape, after: &Scrape) -> Vec<StageTimes> {
 
 fn address_of(url: &str) -> Option<SocketAddr> {
     authority_of(url).ok()?.to_socket_addrs().ok()?.next()
+}
+
+/// A node's status document.
+pub fn status(url: &str, answer_time: Duration) -> Option<Json> {
+    serde_json::from_str(&get(url, "/api/v1/status", answer_time)?).ok()
 }
 
 /// The body of an answer 200.

@@ -296,8 +296,7 @@ impl Stepper {
 }
 
 fn sealed_and_archived(url: &str) -> [u64; 2] {
-    let status = crate::server::get(url, "/api/v1/status", Duration::from_secs(5));
-    let status: Json = status.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
+    let status = crate::server::status(url, Duration::from_secs(5)).unwrap_or_default();
     ["sealed", "archived"].map(|name| status["records"][name].as_u64().unwrap_or(0))
 }
 

@@ -50,11 +50,6 @@ fn command(start: &Start) -> Result<(bool, String), String> {
 }
 
 #[test]
-fn a_file_given_as_a_profile_is_pointed_to_the_right_flag() {
-    start().args(&["--profile", "my.toml"]).refused(&["use --config"]);
-}
-
-#[test]
 fn the_commands_answer_and_leave_the_disk_alone() {
     assert_eq!(command(&start()).unwrap(), (false, String::new()));
     let valid = command(&start().args(&["--validate-config"])).unwrap();

@@ -6,6 +6,7 @@ mod every_key;
 mod files;
 mod layers;
 mod names;
+mod profiles;
 mod rules;
 
 use std::fs;

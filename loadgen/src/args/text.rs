@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use base::config::value::parse_duration_or_seconds;
+use base::config::{NodeArgs, Settings, profile::Profile, value::parse_duration_or_seconds};
 
 /// More than no time.
 pub fn time(text: &str) -> Result<Duration, String> {
@@ -18,6 +18,15 @@ pub fn time_or_none(text: &str) -> Result<Duration, String> {
         Some(time) if time.as_secs() <= 1_000_000 => Ok(time),
         _ => Err("expected at most 1000000 seconds".to_owned()),
     }
+}
+
+/// A built-in profile, or the absolute path of a valid file, since nodes run in directories of their own.
+pub fn profile(text: &str) -> Result<String, String> {
+    let args = NodeArgs { profile: Some(text.to_owned()), ..NodeArgs::default() };
+    let said = |error: proof::error::Error| error.message().to_owned();
+    Settings::load(&args, std::iter::empty()).map_err(said)?.notes.iter().for_each(|note| crate::note(note));
+    let Some(path) = Profile::load(text, None).map_err(said)?.path else { return Ok(text.to_owned()) };
+    std::path::absolute(path).map(|path| path.display().to_string()).map_err(|error| error.to_string())
 }
 
 /// Requests a second.

@@ -57,8 +57,8 @@ pub struct CheckArgs {
     /// Maximum number of nodes to start; targets that need more are skipped.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=3))]
     spawn: u16,
-    /// Tuning profile for the nodes [default: balanced].
-    #[arg(long)]
+    /// Tuning profile for the nodes: a built-in one, or a TOML file of your own [default: balanced].
+    #[arg(long, value_name = "NAME|FILE", value_parser = crate::args::text::profile)]
     profile: Option<String>,
     /// Run each workload with only a few records, and check correctness but not speed.
     #[arg(long)]

@@ -45,6 +45,7 @@ pub fn json(measured: &Measured, machine: &Machine) -> Json {
         "client_cpu_cores": measured.client_cpu_cores,
         "server": measured.servers.first().map(server),
         "servers": measured.servers.iter().map(server).collect::<Vec<_>>(),
+        "members": measured.members(),
         "growth": measured.growth.iter().map(tenth).collect::<Vec<_>>(),
         "truth": measured.truth.as_ref().map(|truth| match truth {
             Ok(truth) => truth::json(truth),

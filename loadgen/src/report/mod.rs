@@ -168,6 +168,7 @@ pub mod tests {
                 records: Some(4_000),
                 version: Some("0.1.0".to_owned()),
                 profile: Some("balanced".to_owned()),
+                members: Vec::new(),
                 file_system: Some("ext4 on /dev/vda".to_owned()),
                 stages: vec![StageTimes {
                     name: "apply".to_owned(),

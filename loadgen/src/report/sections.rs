@@ -43,6 +43,13 @@ pub fn run(out: &mut String, measured: &Measured, machine: &Machine) {
     for server in &measured.servers {
         server_section(out, server, machine);
     }
+    let members =
+        Vec::from_iter(measured.members().iter().map(|of| (format!("node {}", of.node_id), of.text())));
+    if !members.is_empty() {
+        out.push_str("<section>\n");
+        facts(out, "Settings that differ from the defaults", &members);
+        out.push_str("</section>\n");
+    }
 }
 
 /// What was to be done.

@@ -27,6 +27,11 @@ pub fn table(measured: &Measured, machine: &Machine) -> String {
         cost(&mut out, server, machine);
         stages(&mut out, &server.stages);
     }
+    if measured.members().iter().any(|member| !member.settings.is_empty()) {
+        for member in measured.members() {
+            out.row(&format!("node {}", member.node_id), &member.text());
+        }
+    }
     if let Some(read) = measured.plan.get("read_back") {
         let rate = units::rate(read["events_per_sec"].as_f64().unwrap_or_default());
         let [p50, p99] = ["p50", "p99"]

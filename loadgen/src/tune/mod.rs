@@ -1,12 +1,15 @@
 //! `scribe-loadgen tune`: which settings make this machine better at the user's records?
 //!
 //! `search` decides what is measured, `trial` measures it on a fresh node, and `gain` tells a gain from noise. This file
-//! owns the command line, the clock and the file that is written. `profiles` compares the built-in profiles by the same
-//! trials.
+//! owns the command line, the clock and the file that is written. `profiles` compares profiles by the same
+//! trials, and `failover` searches for Raft's timeouts.
 
-mod gain;
+mod elections;
+mod failover;
+pub mod gain;
 pub mod profiles;
 mod search;
+mod settings;
 mod trial;
 
 use std::{
@@ -18,17 +21,18 @@ use std::{
 };
 
 use base::{config::profile, threads::MANY_PROCESSORS};
-use clap::{Args, builder::PossibleValuesParser};
+use clap::Args;
 use serde_json::{Value as Json, json};
 
 use self::{
     gain::{Gain, ROUNDS_MIN},
-    search::{Bench, Candidate, Found, Knob, Setting},
+    search::{Bench, Candidate, Found},
+    settings::{Knob, Setting, config, name},
     trial::{Cluster, Figures, Goal, Load, Trial, spread_text},
 };
 use crate::{
     Failure,
-    args::text::{time, time_or_none},
+    args::text::{self, time, time_or_none},
     corpus::Input,
     nodes::{self, Nodes},
     note, print,
@@ -43,13 +47,14 @@ pub struct TuneArgs {
     /// Total time limit; trials that would exceed it are not started.
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = time)]
     time: Duration,
-    /// Configuration file to write if better settings are found; must not exist yet.
+    /// Profile to write if better settings are found; must not exist yet.
     #[arg(long, value_name = "FILE", default_value = "tuned.toml")]
     output: PathBuf,
-    /// Baseline profile to compare against.
-    #[arg(long, default_value = profile::BALANCED, value_parser = PossibleValuesParser::new(profile::ALL.iter().copied()))]
+    /// Baseline to compare against: a built-in profile, or a TOML file of your own.
+    #[arg(long, value_name = "NAME|FILE", default_value = profile::BALANCED, value_parser = text::profile)]
     profile: String,
-    /// Try these values of a setting instead of the built-in candidates; may be repeated.
+    /// Try these values of a setting instead of the built-in candidates; may be repeated. Separate keys by
+    /// spaces to try them together.
     #[arg(long, value_name = "KEY=VALUE,…")]
     set: Vec<Knob>,
     /// Number of concurrent senders.
@@ -60,8 +65,9 @@ pub struct TuneArgs {
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     #[arg(help_heading = "Trial options")]
     batch: u32,
-    /// Number of nodes per trial: 1 or 3. The load goes to the leader.
+    /// Number of nodes per trial: 1 or 3; the default for --goal failover is 3. The load goes to the leader.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = members)]
+    #[arg(default_value_if("goal", "failover", "3"))]
     #[arg(help_heading = "Trial options")]
     spawn: u16,
     /// Simulated round-trip time between members, such as 30ms; requires --spawn 3.
@@ -80,7 +86,7 @@ pub struct TuneArgs {
 struct TrialArgs {
     #[command(flatten)]
     input: Input,
-    /// Duration of each throughput or latency trial; should be at least three times the request latency.
+    /// Duration of each throughput, latency or failover trial; should be at least three times the request latency.
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = time)]
     #[arg(help_heading = "Trial options")]
     trial: Duration,
@@ -136,6 +142,7 @@ fn candidates(goal: Goal) -> Vec<String> {
             "wal.io=buffered",
         ],
         Goal::Disk => &["storage.compression=best"],
+        Goal::Failover => &[],
         Goal::Memory => {
             &["storage.max_cache_size=32MiB", "storage.segment_size=16MiB", "wal.tail_bytes_max=4MiB"]
         }
@@ -143,19 +150,25 @@ fn candidates(goal: Goal) -> Vec<String> {
     all.iter().map(|&candidate| candidate.to_owned()).collect()
 }
 
-fn parse(candidate: &str) -> Result<Vec<Setting>, String> {
-    let knobs = candidate.split(' ').map(str::parse::<Knob>).collect::<Result<Vec<_>, _>>()?;
-    Ok(knobs.into_iter().flat_map(|knob| knob.0).collect())
-}
-
+/// The candidates to race. Those without an effect are named and left out.
 fn settings(args: &TuneArgs) -> Result<Vec<Vec<Setting>>, String> {
-    if args.set.is_empty() {
+    let mut knobs = args.set.clone();
+    if knobs.is_empty() {
+        knobs = candidates(args.goal).iter().map(|candidate| candidate.parse()).collect::<Result<_, _>>()?;
         let is_open = args.goal == Goal::Throughput && args.profile == profile::BALANCED;
-        let profile =
-            is_open.then(|| Ok(vec![Setting { key: "profile".into(), value: "high-throughput".into() }]));
-        return candidates(args.goal).iter().map(|candidate| parse(candidate)).chain(profile).collect();
+        knobs.extend(is_open.then(|| Knob(vec![vec![Setting::new("profile", "high-throughput")]])));
     }
-    Ok(args.set.iter().flat_map(|knob| &knob.0).map(|setting| vec![setting.clone()]).collect())
+    let mut effective = Vec::new();
+    for candidate in knobs.into_iter().flat_map(|knob| knob.0) {
+        match settings::why_no_effect(&args.profile, &candidate, args.spawn) {
+            Ok(None) => effective.push(candidate),
+            Ok(Some(why)) => note(&format!("skipping {}, which has no effect: {why}", name(&candidate))),
+            Err(why) => return Err(format!("a node would refuse {}: {why}", name(&candidate))),
+        }
+    }
+    Some(effective)
+        .filter(|all| !all.is_empty())
+        .ok_or_else(|| "no setting is left to try: name others with --set".into())
 }
 
 /// Trials on real nodes, against the clock.
@@ -202,17 +215,6 @@ impl Bench for OnNodes<'_> {
     }
 }
 
-fn name(settings: &[Setting]) -> String {
-    settings.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
-}
-
-/// A configuration file. A profile among the settings takes the baseline's place.
-fn config(profile: &str, settings: &[Setting]) -> String {
-    let baseline = Setting { key: "profile".to_owned(), value: profile.to_owned() };
-    let baseline = settings.iter().all(|setting| setting.key != "profile").then_some(&baseline);
-    baseline.into_iter().chain(settings).map(|setting| format!("{setting}\n")).collect()
-}
-
 /// Searches, shows what was found, and writes the file if there is a confirmed gain.
 ///
 /// # Errors
@@ -222,13 +224,21 @@ pub fn tune(args: &TuneArgs) -> Result<ExitCode, Failure> {
     // A file that cannot be written is refused before the search, not after it.
     create(output, "").map_err(Failure::Usage)?;
     let _ = fs::remove_file(output);
-    let settings = settings(args).map_err(Failure::Usage)?;
+    let bisects = goal == Goal::Failover && args.set.is_empty();
+    let settings = if bisects { Vec::new() } else { settings(args).map_err(Failure::Usage)? };
     let cluster = Cluster { members: args.spawn, round_trip: args.rtt.unwrap_or_default() };
     if args.rtt.is_some() && cluster.members == 1 {
         return Err(Failure::Usage("--rtt simulates latency between members and needs --spawn 3".to_owned()));
     }
+    if goal == Goal::Failover && cluster.members == 1 {
+        return Err(Failure::Usage("--goal failover needs --spawn 3".to_owned()));
+    }
     let trial = args.trials.prepare(goal, args.connections, args.batch, cluster)?;
     let (nodes, _stop_all) = nodes::supervised(args.trials.node_binary.as_deref(), None)?;
+    if bisects {
+        let time = args.trials.trial.max(args.time / failover::TRIALS_PER_TIME);
+        return failover::tune(args, &trial.lasting(time), &nodes);
+    }
     let (profile, time) = (args.profile.as_str(), args.time);
     let mut bench =
         OnNodes { nodes: &nodes, trial: &trial, profile, began, time, longest: Duration::ZERO, trials: 0 };
@@ -237,12 +247,11 @@ pub fn tune(args: &TuneArgs) -> Result<ExitCode, Failure> {
 
     let confirmed =
         found.together.as_ref().and_then(|all| Some((all, all.gain(goal).filter(|gain| gain.is_real())?)));
-    if let Some((all, gain)) = confirmed {
-        let (figure, rounds) = (goal.figure(), all.rounds.len());
-        let head =
-            format!("# By scribe-loadgen tune. Gain in {figure}: {}, in {rounds} rounds.\n", gain.text());
-        create(output, &(head + &config(profile, &all.settings))).map_err(Failure::Failed)?;
-    }
+    let write = |(all, gain): (&Candidate, Gain)| {
+        let comment = format!("Gain in {}: {}, in {} rounds.", goal.figure(), gain.text(), all.rounds.len());
+        write_profile(args, &comment, &all.settings)
+    };
+    let wrote = confirmed.map(write).transpose()?;
     let is_judged = |candidate: &Candidate| candidate.gain(goal).is_some();
     let is_open = |candidate: &Candidate| !is_judged(candidate) && candidate.failure.is_none();
     let best = found.best(goal).filter(|_| confirmed.is_none());
@@ -256,11 +265,8 @@ pub fn tune(args: &TuneArgs) -> Result<ExitCode, Failure> {
         });
         print(&document.to_string())?;
     } else {
-        let verdict = match confirmed {
-            Some(_) => format!(
-                "wrote {0}: start a node with --config {0}, or copy its lines into each member's configuration file and restart",
-                output.display()
-            ),
+        let verdict = match wrote {
+            Some(wrote) => wrote,
             None if !found.tried.iter().any(is_judged)
                 || found.tried.iter().chain(&found.together).any(is_open) =>
             {
@@ -281,6 +287,23 @@ pub fn tune(args: &TuneArgs) -> Result<ExitCode, Failure> {
         )));
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Writes the baseline with these settings, and says how to use the file.
+fn write_profile(args: &TuneArgs, comment: &str, winners: &[Setting]) -> Result<String, Failure> {
+    let (text, others) = settings::as_profile(&args.profile, winners).map_err(Failure::Failed)?;
+    create(&args.output, &format!("# By scribe-loadgen tune. {comment}\n{text}")).map_err(Failure::Failed)?;
+    let file = args.output.display();
+    Ok(match others.is_empty() {
+        true if profile::is_file(&file.to_string()) => {
+            format!("wrote {file}: restart each member with --profile {file}")
+        }
+        true => format!("wrote {file}: restart each member with --profile ./{file}"),
+        false => format!(
+            "wrote {file}. A profile cannot hold {}, so merge the file into each member's configuration, and restart",
+            others.join(", ")
+        ),
+    })
 }
 
 fn create(path: &Path, text: &str) -> Result<(), String> {
@@ -336,7 +359,7 @@ mod tests {
     fn every_goal_has_knobs_that_make_a_file_for_the_node() {
         for &goal in Goal::value_variants() {
             for candidate in candidates(goal) {
-                let text = config("low-disk", &parse(&candidate).unwrap());
+                let text = config("low-disk", &candidate.parse::<Knob>().unwrap().0[0]);
                 let layer = bytes_layer(text.as_bytes(), |_| Origin::Default).unwrap();
                 assert_eq!(layer.profile(), Some("low-disk"));
             }

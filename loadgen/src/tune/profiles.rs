@@ -5,32 +5,40 @@ use std::{
     time::{Duration, Instant},
 };
 
-use base::config::profile;
-use clap::{Args, builder::PossibleValuesParser};
+use base::config::profile::{self, Tuning};
+use clap::Args;
 use client::ClientError;
 use serde_json::{Value as Json, json};
 
 use super::{
-    OnNodes, TrialArgs, config, document,
+    OnNodes, TrialArgs, document,
     gain::ROUNDS_MIN,
-    search::{self, Candidate, Setting},
+    search::{self, Candidate},
+    settings::{self, Setting, config},
     trial::{Cluster, Goal, spread_text},
 };
 use crate::{
-    Failure, block_on, credentials,
+    Failure,
+    args::text,
+    block_on, credentials,
     nodes::{self, Node, Nodes},
     note, print,
-    report::Grid,
+    report::{Grid, units},
 };
 
 /// Each profile, what it is to be better at, and the senders and the batch of its load.
-const WORKLOADS: [(&str, Goal, u16, u32); 5] = [
+const WORKLOADS: [(&str, Goal, u16, u32); 6] = [
     ("low-latency", Goal::Latency, 32, 100),
     ("high-throughput", Goal::Throughput, 32, 1000),
     ("low-disk", Goal::Disk, 4, 4096),
     ("small-machine", Goal::Memory, 4, 4096),
     (HIGH_DURABILITY, Goal::Throughput, 4, 4096),
+    ("fast-failover", Goal::Failover, 4, 1000),
 ];
+/// This profile is measured once, between members that are so far apart. A cluster has so long to elect a leader.
+const MULTI_REGION: &str = "multi-region";
+const FAR: Duration = Duration::from_millis(400);
+const FAR_START_TIME: Duration = Duration::from_secs(30);
 /// This profile is also measured by how long a write to a quiet node stays out of the archive.
 const HIGH_DURABILITY: &str = "high-durability";
 /// How long that is waited for: somewhat longer than the profile's `storage.tiering.max_lag_secs`.
@@ -39,9 +47,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Args)]
 pub struct ProfilesArgs {
-    /// Measure only these profiles.
-    #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
-    #[arg(value_parser = PossibleValuesParser::new(profile::ALL[1..].iter().copied()))]
+    /// Measure only these built-in profiles, or TOML files of your own.
+    #[arg(long, value_name = "NAME|FILE,…", value_delimiter = ',', value_parser = other_than_balanced)]
     only: Vec<String>,
     /// Number of trials per profile, alternating with trials of `balanced`.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u16).range(ROUNDS_MIN as i64..=1000))]
@@ -51,19 +58,53 @@ pub struct ProfilesArgs {
     trials: TrialArgs,
 }
 
+fn other_than_balanced(asked: &str) -> Result<String, String> {
+    match asked {
+        profile::BALANCED => Err("balanced is what the others are compared with".to_owned()),
+        _ => text::profile(asked),
+    }
+}
+
+/// The workloads for a user's file: those of throughput and latency, and those for which it changes a setting.
+fn workloads_of(file: &str) -> Result<Vec<(&str, Goal, u16, u32)>, String> {
+    let loaded = settings::loaded(file, &[])?;
+    let changed = Tuning::of(&loaded.config, &loaded.extra).settings;
+    if changed.is_empty() {
+        return Err(format!("{file} changes no setting, so there is nothing to compare"));
+    }
+    let changes =
+        |starts: &[&str]| changed.keys().any(|key| starts.iter().any(|start| key.starts_with(start)));
+    let is_wanted = |goal| match goal {
+        Goal::Throughput | Goal::Latency => true,
+        Goal::Disk => changes(&["storage.compression"]),
+        Goal::Memory => {
+            changes(&["storage.max_cache", "storage.segment_size", "storage.unsealed", "wal.tail"])
+        }
+        Goal::Failover => changes(&["consensus."]),
+    };
+    let wanted =
+        WORKLOADS.into_iter().filter(|(name, goal, ..)| *name != HIGH_DURABILITY && is_wanted(*goal));
+    Ok(wanted.map(|(_, goal, connections, batch)| (file, goal, connections, batch)).collect())
+}
+
 /// Measures the profiles and prints their figures.
 ///
 /// # Errors
 /// A node does not start, or a request fails.
 pub fn compare(args: &ProfilesArgs) -> Result<ExitCode, Failure> {
     let is_chosen = |name: &str| args.only.is_empty() || args.only.iter().any(|only| only == name);
+    let mut workloads = Vec::from_iter(WORKLOADS.into_iter().filter(|(name, ..)| is_chosen(name)));
+    for file in args.only.iter().filter(|asked| profile::is_file(asked)) {
+        workloads.extend(workloads_of(file).map_err(Failure::Usage)?);
+    }
     let (nodes, _stop_all) = nodes::supervised(args.trials.node_binary.as_deref(), None)?;
     let (mut rows, mut documents) = (Vec::new(), serde_json::Map::new());
     // These two nodes only wait, so the other profiles are measured meanwhile.
     let quiet =
         is_chosen(HIGH_DURABILITY).then(|| watch_lags(&nodes)).transpose().map_err(Failure::Failed)?;
-    for (name, goal, connections, batch) in WORKLOADS.into_iter().filter(|(name, ..)| is_chosen(name)) {
-        let trial = args.trials.prepare(goal, connections, batch, Cluster::ONE_NODE)?;
+    for (name, goal, connections, batch) in workloads {
+        let cluster = Cluster { members: if goal == Goal::Failover { 3 } else { 1 }, ..Cluster::ONE_NODE };
+        let trial = args.trials.prepare(goal, connections, batch, cluster)?;
         let (began, time, longest) = (Instant::now(), Duration::MAX, Duration::ZERO);
         let mut bench = OnNodes {
             nodes: &nodes,
@@ -74,18 +115,44 @@ pub fn compare(args: &ProfilesArgs) -> Result<ExitCode, Failure> {
             longest,
             trials: 0,
         };
-        let mut candidate =
-            Candidate::new(vec![Setting { key: "profile".to_owned(), value: name.to_owned() }]);
+        let mut candidate = Candidate::new(vec![Setting::new("profile", name)]);
         for number in 0..args.rounds.into() {
             search::round(vec![&mut candidate], number, |_| true, &mut bench).map_err(Failure::Failed)?;
             if let Some(why) = &candidate.failure {
                 return Err(Failure::Failed(format!("{name}: {why}")));
             }
         }
-        rows.extend(rows_of(name, goal, &candidate));
+        rows.extend(rows_of(name.rsplit('/').next().unwrap_or(name), goal, &candidate));
         let mut document = document(goal, &candidate);
         document["figures"] = json!(goal.figures());
-        documents.insert(name.to_owned(), document);
+        match documents.get_mut(name).and_then(|first| first["other_workloads"].as_array_mut()) {
+            Some(others) => others.push(document),
+            None => {
+                document["other_workloads"] = json!([]);
+                documents.insert(name.to_owned(), document);
+            }
+        }
+    }
+    if is_chosen(MULTI_REGION) {
+        let trial =
+            args.trials.prepare(Goal::Throughput, 32, 100, Cluster { members: 3, round_trip: FAR })?;
+        let [own, baseline] = [MULTI_REGION, profile::BALANCED].map(|name| {
+            note(&format!("starting three members with {name}, {} ms apart", FAR.as_millis()));
+            trial.run(&nodes.ready_within(FAR_START_TIME), &config(name, &[])).map(|figures| figures[0])
+        });
+        let own = own.map_err(|why| Failure::Failed(format!("{MULTI_REGION}: {why}")))?;
+        let baseline = baseline.inspect_err(|why| note(&format!("{}: {why}", profile::BALANCED))).ok();
+        let figure = format!("records/s, {} ms apart", FAR.as_millis());
+        rows.push(vec![
+            MULTI_REGION.into(),
+            figure,
+            units::short(own),
+            baseline.map_or("failed".into(), units::short),
+        ]);
+        documents.insert(
+            MULTI_REGION.into(),
+            json!({"records_per_sec": own, "baseline_records_per_sec": baseline}),
+        );
     }
     if let Some(watching) = quiet {
         note("waiting for the archives of two quiet nodes");
@@ -162,7 +229,7 @@ mod tests {
     fn every_profile_has_a_workload() {
         for name in profile::ALL {
             let known = WORKLOADS.iter().any(|(own, ..)| own == name);
-            assert!(known || *name == profile::BALANCED, "{name}");
+            assert!(known || [profile::BALANCED, MULTI_REGION].contains(name), "{name}");
         }
     }
 }

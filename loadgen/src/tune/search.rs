@@ -3,13 +3,9 @@
 //! Settings race against the baseline in interleaved rounds, and those that show no gain drop out. Of many settings one
 //! wins by luck now and then, so the winners are measured again, together and in new rounds.
 
-use std::{fmt, str::FromStr};
-
-use base::config::{file::bytes_layer, layers::Origin};
-use serde_json::Value as Json;
-
 use super::{
     gain::{GAIN_MIN, Gain, ROUNDS_MIN},
+    settings::Setting,
     trial::{Figures, Goal},
 };
 
@@ -19,47 +15,6 @@ const RACE_SHARE: f64 = 0.7;
 const CONFIRMATION_TRIALS: usize = 2 * ROUNDS_MIN + 1;
 /// A candidate that is so many times better is worth a confirmation even if the race has not proved it.
 const PROMISING: f64 = 1.1;
-
-/// One line of a configuration file.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Setting {
-    pub key: String,
-    pub value: String,
-}
-
-impl fmt::Display for Setting {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { key, value } = self;
-        if value.parse::<u64>().is_ok() || value.parse::<bool>().is_ok() {
-            write!(f, "{key} = {value}")
-        } else {
-            write!(f, "{key} = {}", Json::from(value.as_str()))
-        }
-    }
-}
-
-/// A setting with the values to try: `wal.io=buffered,uring`.
-#[derive(Clone, Debug)]
-pub struct Knob(pub Vec<Setting>);
-
-impl FromStr for Knob {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let (key, values) =
-            text.split_once('=').ok_or("expected KEY=VALUE,…, such as wal.io=buffered,uring")?;
-        if key.trim() == "profile" {
-            return Err("choose the profile with --profile".to_owned());
-        }
-        let setting = |value: &str| {
-            let setting = Setting { key: key.trim().to_owned(), value: value.trim().to_owned() };
-            bytes_layer(setting.to_string().as_bytes(), |_| Origin::Default)
-                .map(|_| setting)
-                .map_err(|error| error.message().to_owned())
-        };
-        values.split(',').map(setting).collect::<Result<_, _>>().map(Self)
-    }
-}
 
 /// What measures for a search.
 pub trait Bench {
@@ -301,14 +256,5 @@ mod tests {
         let (best, gain) = unconfirmed.best(Goal::Throughput).unwrap();
         assert!(best.settings[0].key == "a" && gain > 0.9, "{gain}");
         assert!(found(&[("a", "100"), ("b", "90")], 100).best(Goal::Throughput).is_none());
-    }
-
-    #[test]
-    fn knobs_are_checked_as_the_node_checks_them() {
-        let Knob(settings) = "wal.io=buffered, uring".parse().unwrap();
-        assert_eq!(settings[1].to_string(), "wal.io = \"uring\"");
-        for bad in ["wal.io", "wal.io=fast", "wal.oi=uring", "profile=low-disk", "=1"] {
-            assert!(bad.parse::<Knob>().is_err(), "{bad}");
-        }
     }
 }

@@ -5,7 +5,7 @@ use std::{thread, time::Duration};
 use clap::{Parser, ValueEnum};
 use proof::plural::counted;
 
-use super::gain::spread;
+use super::{elections, gain::spread};
 use crate::{
     args::{Cli, Command},
     corpus::Input,
@@ -42,6 +42,8 @@ pub enum Goal {
     Disk,
     /// The node's peak memory under the load.
     Memory,
+    /// How long writes wait when the leader fails, without needless elections under the load.
+    Failover,
 }
 
 impl Goal {
@@ -55,6 +57,7 @@ impl Goal {
             }
             Self::Disk => ["bytes kept a record", "with the log", "records/s", LASTING],
             Self::Memory => ["peak MiB", "records/s", "p99 ms", LASTING],
+            Self::Failover => ["ms after the leader hangs", "ms after it dies", "records/s", "p99 ms"],
         }
     }
 
@@ -134,15 +137,31 @@ impl Trial {
         let line_bytes = corpus.body_bytes(0, corpus.lines()) as u64 / corpus.lines();
         let count = |bytes: u64| Limit::Count(load.count.unwrap_or(bytes.div_ceil(line_bytes)));
         task.plan.limit = match goal {
-            Goal::Throughput | Goal::Latency => Limit::Time(load.time),
+            Goal::Throughput | Goal::Latency | Goal::Failover => Limit::Time(load.time),
             Goal::Disk => count(DISK_INPUT_BYTES),
             Goal::Memory => count(MEMORY_INPUT_BYTES),
         };
-        (task.storage, task.lasting) = (goal == Goal::Disk, true);
+        (task.storage, task.lasting) = (goal == Goal::Disk, goal != Goal::Failover);
         for plan in [&mut task.plan, &mut singles.plan] {
             plan.last_answers = plan.timeout;
         }
         Ok(Self { goal, cluster: load.cluster, load: task, singles })
+    }
+
+    /// The same with a load of this length.
+    pub const fn lasting(mut self, time: Duration) -> Self {
+        self.load.plan.limit = Limit::Time(time);
+        self
+    }
+
+    /// Loads fresh nodes that have this configuration file.
+    ///
+    /// # Errors
+    /// As [`Trial::run`], or the load has caused an election.
+    pub fn keeps_leader(&self, nodes: &Nodes, config: &str) -> Result<(), String> {
+        let group = self.start(nodes, config)?;
+        let loaded = self.load_without_election(&group);
+        nodes.discard(&group).and(loaded).map(drop)
     }
 
     /// Measures fresh nodes that have this configuration file.
@@ -150,12 +169,34 @@ impl Trial {
     /// # Errors
     /// A node does not start or ends by itself, or a request fails.
     pub fn run(&self, nodes: &Nodes, config: &str) -> Result<Figures, String> {
-        let group = match self.cluster {
-            Cluster { members: 1, .. } => vec![nodes.start_with(config)?],
-            Cluster { members, round_trip } => nodes.start_cluster(members, Some(config), round_trip)?,
-        };
-        let figures = self.measure(group.iter().find(|node| leads(node)).unwrap_or(&group[0]));
-        nodes.discard(&group).and(figures)
+        let group = self.start(nodes, config)?;
+        if self.goal != Goal::Failover {
+            let figures = elections::leader(&group).and_then(|leader| self.measure(leader));
+            return nodes.discard(&group).and(figures);
+        }
+        let figures = self.load_without_election(&group).and_then(|load| {
+            let [hangs, dies] = elections::failover_ms(&group)?;
+            Ok([hangs, dies, load.per_sec(load.records()), load.latency_at(0.99).as_secs_f64() * 1e3])
+        });
+        // One member was killed on purpose.
+        drop(nodes.discard(&group));
+        figures
+    }
+
+    fn start(&self, nodes: &Nodes, config: &str) -> Result<Vec<Node>, String> {
+        match self.cluster {
+            Cluster { members: 1, .. } => Ok(vec![nodes.start_with(config)?]),
+            Cluster { members, round_trip } => nodes.start_cluster(members, Some(config), round_trip),
+        }
+    }
+
+    fn load_without_election(&self, group: &[Node]) -> Result<Measured, String> {
+        let (leader, term) = (elections::leader(group)?, elections::term(group)?);
+        let load = run(&self.load, self.load.plan.limit, leader);
+        match elections::term(group)?.saturating_sub(term) {
+            0 => load,
+            count => Err(format!("the load caused {}", counted(count, "election"))),
+        }
     }
 
     /// Loads the node until its rate is steady, and returns how long a request then takes. Each load ends with a seal.
@@ -201,6 +242,7 @@ fn figures(goal: Goal, load: &Measured, singles: Option<&Measured>) -> Option<Fi
         Goal::Latency => [ms(singles?, 0.5)?, ms(singles?, 0.99)?, rate],
         Goal::Disk => [server.storage?.kept(), server.storage?.data_dir, rate],
         Goal::Memory => [peak_mib?, rate, ms(load, 0.99)?],
+        Goal::Failover => return None,
     };
     Some([first, second, third, load.lasting_per_sec?])
 }
@@ -209,13 +251,6 @@ fn figures(goal: Goal, load: &Measured, singles: Option<&Measured>) -> Option<Fi
 fn command(words: &str) -> Result<Command, String> {
     let line = format!("scribe-loadgen {words} --url http://127.0.0.1:1");
     Ok(Cli::try_parse_from(line.split(' ')).map_err(|error| error.to_string())?.command)
-}
-
-fn leads(node: &Node) -> bool {
-    let status = crate::server::get(&node.url, "/api/v1/status", Duration::from_secs(5));
-    status
-        .and_then(|text| serde_json::from_str::<serde_json::Value>(&text).ok())
-        .is_some_and(|status| status["role"] == "leader")
 }
 
 fn run(task: &Task, limit: Limit, node: &Node) -> Result<Measured, String> {

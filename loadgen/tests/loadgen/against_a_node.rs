@@ -352,6 +352,9 @@ async fn settings_are_tuned_and_only_gains_are_written() {
     let report = json(&tune("storage.compression=off,best").await);
     assert_eq!(report["together"]["above_noise"], true, "{report}");
     let written = fs::read_to_string(&file).unwrap();
-    assert!(written.ends_with("profile = \"small-machine\"\nstorage.compression = \"best\"\n"), "{written}");
+    assert!(
+        written.ends_with("profile = \"small-machine\"\n\n[storage]\ncompression = \"best\"\n"),
+        "{written}"
+    );
     assert_eq!(tune("storage.compression=best").await.status.code(), Some(2), "the file is not overwritten");
 }

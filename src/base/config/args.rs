@@ -32,8 +32,9 @@ pub struct NodeArgs {
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
 
-    /// Tuning profile: balanced, low-latency, high-throughput, high-durability, low-disk or small-machine.
-    #[arg(long, value_name = "NAME")]
+    /// Tuning profile: balanced, low-latency, high-throughput, high-durability, low-disk, small-machine, fast-failover,
+    /// multi-region, or a TOML file of your own.
+    #[arg(long, value_name = "NAME|FILE")]
     pub profile: Option<String>,
 
     /// Unique node ID, a positive integer; node2 means 2.

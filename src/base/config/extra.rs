@@ -70,9 +70,9 @@ pub struct SetLimits {
     pub batch_ops: bool,
     /// `pipeline.inflight_entries_max`
     pub inflight_entries: bool,
-    /// `storage.segment_size`, whose default never changes an existing ledger.
+    /// `storage.segment_size`, unless a profile has set it: only the operator's own setting changes an existing ledger.
     pub segment_size: bool,
-    /// `limits.idempotency_keys_max`, likewise.
+    /// `limits.idempotency_keys_max`, whose default never changes an existing ledger.
     pub idempotency_keys: bool,
 }
 

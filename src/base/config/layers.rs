@@ -16,7 +16,8 @@ use super::{
     foreign::foreign,
     kind::{Kind, Raw, Value, quote},
     manuals::{self, Meaning, Unit},
-    schema::{Held, Key, SECTIONS, all_keys, environment_name, find, find_extra, is_section},
+    profile,
+    schema::{Held, Key, SECTIONS, all_keys, environment_name, find, find_extra, is_section, value_in},
     value::{digits, parse_host, two_readings, within_quotes},
 };
 use crate::spelling::LIKENESS_MIN;
@@ -89,6 +90,7 @@ pub struct Layer {
     notes: Vec<String>,
     /// What the node's id was read from, where that was a name.
     node_name: String,
+    is_profile: bool,
 }
 
 impl Layer {
@@ -202,6 +204,24 @@ impl Layer {
         self.settings.iter().any(|setting| setting.key == key)
     }
 
+    pub(super) fn of_profile(self) -> Self {
+        Self { is_profile: true, ..self }
+    }
+
+    /// The first setting with such a key: the name that it was given by, and where.
+    pub(super) fn first_name(&self, is_wanted: impl Fn(&str) -> bool) -> Option<(&str, &Origin)> {
+        let found = self.settings.iter().find(|setting| is_wanted(setting.key))?;
+        Some((&found.spelling, &found.origin))
+    }
+
+    /// Each key by its present name, with its value in TOML.
+    #[doc(hidden)]
+    pub fn written(&self) -> impl Iterator<Item = (&'static str, String)> {
+        self.settings
+            .iter()
+            .filter_map(|setting| Some((setting.key, find(setting.key)?.0.kind.write(&setting.value))))
+    }
+
     /// The profile that the layer asks for.
     #[must_use]
     pub fn profile(&self) -> Option<&str> {
@@ -235,6 +255,11 @@ impl Layer {
 
 /// Reads a value, or says what is accepted and why this one is not.
 fn read(key: &Key, scale: u64, raw: &Raw) -> Result<Value, String> {
+    if let ("profile", Raw::Text(asked) | Raw::Untyped(asked)) = (key.name, raw)
+        && profile::is_file(asked)
+    {
+        return Ok(Value::Text(asked.clone()));
+    }
     let kind = in_units_of(key.kind, scale);
     let value = kind.read(raw).or_else(|| key.read_unset(raw)).map(|value| match value {
         Value::Int(number) => Value::Int(number * scale),
@@ -254,12 +279,11 @@ fn read(key: &Key, scale: u64, raw: &Raw) -> Result<Value, String> {
                 (Kind::OneOf { names, planned }, Raw::Text(text) | Raw::Untyped(text)) => {
                     if planned.contains(&&text[..]) {
                         format!("not implemented yet: expected {accepts}")
-                    } else if key.name == "profile" && (text.ends_with(".toml") || text.contains('/')) {
-                        format!("expected {accepts}; for a configuration file, use --config")
                     } else {
+                        let or_file = if key.name == "profile" { ", or a file whose name ends in .toml" } else { "" };
                         let near = nearest(text, names.iter().copied());
                         format!(
-                            "expected {accepts}{}",
+                            "expected {accepts}{or_file}{}",
                             near.map(|near| format!(" (did you mean {near}?)")).unwrap_or_default()
                         )
                     }
@@ -393,6 +417,8 @@ pub struct Settings {
     pub memory_limit: Option<u64>,
     /// Keys whose default follows that limit.
     pub(super) fitted: Vec<&'static str>,
+    /// Keys whose value is the profile's. Those of a profile's file have the origin [`Origin::File`].
+    pub(super) of_profile: Vec<&'static str>,
 }
 
 impl Settings {
@@ -408,11 +434,12 @@ impl Settings {
             overridden: Vec::new(),
             memory_limit: None,
             fitted: Vec::new(),
+            of_profile: Vec::new(),
         };
         for layer in layers {
             settings.lay(layer);
         }
-        for setting in layers.iter().flat_map(|layer| &layer.settings) {
+        for setting in layers.iter().filter(|layer| !layer.is_profile).flat_map(|layer| &layer.settings) {
             let is_in_force =
                 find(setting.key).is_some_and(|(key, _)| settings.value_of(key) == setting.value);
             if matches!(setting.origin, Origin::File { .. }) && !is_in_force {
@@ -437,7 +464,7 @@ impl Settings {
     /// The value of a setting.
     #[must_use]
     pub fn value_of(&self, key: &Key) -> Value {
-        find_extra(key).map_or_else(|| key.value_in(&self.config), |extra| (extra.get)(&self.extra))
+        value_in(key, &self.config, &self.extra)
     }
 
     fn set(&mut self, key: &Key, value: &Value) {
@@ -464,6 +491,8 @@ impl Settings {
             };
             self.set(key, &setting.value);
             self.origins[at] = setting.origin.clone();
+            self.of_profile.retain(|name| *name != key.name);
+            self.of_profile.extend(layer.is_profile.then_some(key.name));
             self.spellings[at].clone_from(&setting.spelling);
             if matches!(key.kind, Kind::NodeId) {
                 self.config.node.name = Given(layer.node_name.clone());

@@ -13,7 +13,7 @@ use super::{
     args::NodeArgs,
     check::{check, reconcile},
     environment::{environment_layer, is_of_bucket, is_of_storage, is_of_tiering},
-    file::{file_layer, file_part_layer, profile_layer},
+    file::{file_layer, file_part_layer},
     layers::{Layer, Origin, Settings, invalid},
     paths, profile, render,
     schema::all_keys,
@@ -42,7 +42,7 @@ fn without_extra(settings: Settings, caller: &str) -> Config {
 }
 
 impl Settings {
-    /// All settings of this command line and environment, and where each came from; reads at most one file, writes none.
+    /// All settings of this command line and environment, and where each came from; reads the configuration and the profile, and writes nothing.
     ///
     /// # Errors
     /// `InvalidConfig`, with one message that names the key, the bad value, where it came from and what
@@ -63,13 +63,10 @@ impl Settings {
         let flags = args.layer()?;
         let environment = environment_layer(environment)?;
         let asked = args.config.clone().or_else(|| environment.config_file.map(PathBuf::from));
-        let file = match asked {
-            Some(asked) => file_layer(&paths::resolve(&asked)?)?,
-            None => Layer::default(),
-        };
-        let asked = [&flags, &environment.layer, &file].into_iter().find_map(Layer::profile);
-        let profile = profile_layer(asked.unwrap_or(profile::BALANCED))?;
-        let mut settings = Self::merge(&[profile, environment.usual, file, environment.layer, flags]);
+        let path = asked.as_deref().map(paths::resolve).transpose()?;
+        let file = path.as_deref().map(file_layer).transpose()?.unwrap_or_default();
+        let [base, own] = profile::asked_by([&flags, &environment.layer, &file], path.as_deref())?.layers;
+        let mut settings = Self::merge(&[base, own, environment.usual, file, environment.layer, flags]);
         settings.fit_into(memory_limit);
         reconcile(&mut settings);
         settings.config.network.raft_port_given_by = match settings.origin("network.raft_tcp_port") {
@@ -81,7 +78,8 @@ impl Settings {
             batch_bytes: is_set("pipeline.batch_bytes_max"),
             batch_ops: is_set("pipeline.batch_ops_max"),
             inflight_entries: is_set("pipeline.inflight_entries_max"),
-            segment_size: is_set("storage.segment_size"),
+            segment_size: is_set("storage.segment_size")
+                && !settings.of_profile.contains(&"storage.segment_size"),
             idempotency_keys: is_set("limits.idempotency_keys_max"),
         };
         check(&settings)?;

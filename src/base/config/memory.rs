@@ -11,12 +11,13 @@ const BASE_BYTES: u64 = 160 * MIB;
 const NEEDED_MIN: u64 = 320 * MIB;
 
 const LIMIT_KEY: &str = "node.memory_limit";
+const SEGMENT_KEY: &str = "storage.segment_size";
 
 /// The settings that follow the limit.
 const KEYS: [&str; 6] = [
     "pipeline.ingest_bytes_max",
     "limits.max_batch_request_bytes",
-    "storage.segment_size",
+    SEGMENT_KEY,
     "storage.unsealed_bytes_max",
     "storage.max_cache_size",
     "wal.tail_bytes_max",
@@ -58,7 +59,7 @@ impl Config {
 
 impl Settings {
     /// Lowers the defaults that do not fit into `node.memory_limit`, or else into the `found` one. Whatever a layer has set
-    /// stays.
+    /// stays, but for a profile's segment size.
     pub(super) fn fit_into(&mut self, found: Option<u64>) {
         self.memory_limit = found;
         match self.extra.memory_limit {
@@ -71,7 +72,27 @@ impl Settings {
             _ => {}
         }
         let row = self.limit().and_then(|limit| DEFAULTS_BELOW.iter().find(|(below, _)| limit < below * MIB));
-        let Some((_, values)) = row else { return };
+        if let Some((_, values)) = row {
+            self.fit_defaults(values);
+        }
+        self.fit_segments_of_profile(
+            row.map_or(Config::default().storage.segment_size, |(_, values)| values[2] * MIB),
+        );
+    }
+
+    /// A ledger's segment size can never be lowered. So a profile's size is halved until it fits, down to the default.
+    fn fit_segments_of_profile(&mut self, default_bytes: u64) {
+        let Some(limit) = self.limit().filter(|_| self.of_profile.contains(&SEGMENT_KEY)) else { return };
+        let mut bytes = self.config.storage.segment_size;
+        while bytes > default_bytes && self.config.memory_needed(bytes) > limit {
+            bytes = (bytes / 2 / MIB * MIB).max(default_bytes);
+        }
+        if std::mem::replace(&mut self.config.storage.segment_size, bytes) != bytes {
+            self.fitted.push(SEGMENT_KEY);
+        }
+    }
+
+    fn fit_defaults(&mut self, values: &[u64; KEYS.len()]) {
         let [ingest, request, segment, unsealed, cache, tail] = std::array::from_fn(|at| {
             let is_default = *self.origin(KEYS[at]) == Origin::Default;
             self.fitted.extend(is_default.then_some(KEYS[at]));
@@ -152,6 +173,20 @@ mod tests {
         assert!(render::in_force(&settings).contains(line));
         let said = settings.fitted_defaults().unwrap();
         assert!(said.contains("wal.tail_bytes_max = \"4MiB\"") && !said.contains("max_cache_size"), "{said}");
+    }
+
+    #[test]
+    fn a_profiles_segments_shrink_to_fit_and_are_no_offer_to_an_existing_ledger() {
+        let profile = ("PROFILE", "high-throughput");
+        for (mib, segment_mib) in [(512, 16), (3_072, 64), (4_096, 128), (5_120, 256)] {
+            let Settings { config, extra, .. } = within(mib, &[profile]);
+            assert_eq!(
+                (config.storage.segment_size, extra.set_limits.segment_size),
+                (segment_mib * MIB, false)
+            );
+        }
+        let Settings { config, extra, .. } = within(3_072, &[profile, ("STORAGE_SEGMENT_SIZE", "256MiB")]);
+        assert_eq!((config.storage.segment_size, extra.set_limits.segment_size), (256 * MIB, true));
     }
 
     #[test]

@@ -158,15 +158,17 @@ pub(super) fn find_extra(key: &Key) -> Option<&'static extra::ExtraKey> {
     extra::EXTRA_KEYS.iter().find(|extra| extra.key.name == key.name)
 }
 
+/// The value of any setting.
+pub(super) fn value_in(key: &Key, config: &Config, extra: &ExtraConfig) -> Value {
+    find_extra(key).map_or_else(|| key.value_in(config), |row| (row.get)(extra))
+}
+
 /// The names of the settings that differ from their defaults.
 #[doc(hidden)]
 #[must_use]
 pub fn changed_names(config: &Config, extra: &ExtraConfig) -> Vec<&'static str> {
     let (usual, usual_extra) = (Config::default(), ExtraConfig::default());
-    let is_changed = |key: &&Key| match find_extra(key) {
-        Some(row) => (row.get)(extra) != (row.get)(&usual_extra),
-        None => key.value_in(config) != key.value_in(&usual),
-    };
+    let is_changed = |key: &&Key| value_in(key, config, extra) != value_in(key, &usual, &usual_extra);
     all_keys().filter(is_changed).map(|key| key.name).collect()
 }
 

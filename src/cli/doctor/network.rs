@@ -105,14 +105,10 @@ async fn handshake_time(socket: TcpStream) -> Option<Duration> {
 }
 
 fn distance_advice(round_trip: Duration, election_timeout_ms: u64) -> Option<String> {
-    let needed_ms = round_trip.as_millis() * 2;
-    if needed_ms > u128::from(election_timeout_ms) {
-        let needed_ms = needed_ms.next_multiple_of(100);
-        return Some(format!("set consensus.election_timeout_ms to {needed_ms} or more on all members"));
-    }
-    (round_trip > FAR).then(|| {
-        "every write waits for this round trip: keep a majority of the members close together".into()
-    })
+    let close =
+        || "every write waits for this round trip: keep a majority of the members close together".into();
+    base::config::profile::election_advice(round_trip, election_timeout_ms)
+        .or_else(|| (round_trip > FAR).then(close))
 }
 
 #[cfg(test)]

@@ -1,6 +1,9 @@
 //! The members of a cluster as a table, and which of them an upgrade waits for.
 
-use std::io::{self, Write};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::{self, Write},
+};
 
 use serde_json::Value as Json;
 
@@ -56,11 +59,33 @@ impl<W: Write> Printer<W> {
                 "this node is too old to report versions: ask one that runs 0.1.1 or newer"
             );
         }
+        for line in differing_settings(members) {
+            writeln!(self.out, "{}", self.looks.paint(Paint::Doubtful, &line))?;
+        }
         match document["feature_level"].as_u64() {
             Some(level) => writeln!(self.out, "{}", level_text(level, members)),
             None => Ok(()),
         }
     }
+}
+
+/// A line for each tuning setting in which the members differ. Members that do not report theirs are left out.
+fn differing_settings(members: &[Json]) -> Vec<String> {
+    let known = || members.iter().filter_map(|member| Some((member, member["settings"].as_object()?)));
+    let names: BTreeSet<&String> = known().flat_map(|(_, settings)| settings.keys()).collect();
+    let line = |name: &String| {
+        let mut by_value = BTreeMap::<String, Vec<String>>::new();
+        for (member, settings) in known() {
+            let value = settings.get(name).map_or_else(|| "the default".to_owned(), text_of);
+            by_value.entry(value).or_default().push(text_of(&member["node_id"]));
+        }
+        let values = by_value.iter().map(|(value, ids)| {
+            format!("{value} on {} {}", if ids.len() == 1 { "node" } else { "nodes" }, ids.join(", "))
+        });
+        let name = text_of(&name.as_str().into());
+        (by_value.len() > 1).then(|| format!("{name} differs: {}", values.collect::<Vec<_>>().join("; ")))
+    };
+    names.into_iter().filter_map(line).collect()
 }
 
 /// The ledger's level and, if some member supports a higher one, the members that are older or not connected.
@@ -100,6 +125,19 @@ mod tests {
         status["feature_level"] = 7.into();
         let text = printed(Format::Table, |p| p.cluster(&status).unwrap());
         assert_eq!(text.lines().nth(3), Some("feature level 7"));
+    }
+
+    #[test]
+    fn members_whose_settings_differ_are_named() {
+        let members = [
+            json!({"node_id": 1, "settings": {"wal.io": "direct", "consensus.election_timeout_ms": "250"}}),
+            json!({"node_id": 2, "settings": {"wal.io": "direct"}}),
+            json!({"node_id": 3, "settings": {"wal.io": "direct"}}),
+            json!({"node_id": 4}),
+        ];
+        let said = "consensus.election_timeout_ms differs: 250 on node 1; the default on nodes 2, 3";
+        assert_eq!(differing_settings(&members), [said]);
+        assert!(differing_settings(&members[1..]).is_empty());
     }
 
     #[test]

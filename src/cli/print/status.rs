@@ -33,7 +33,11 @@ impl<W: Write> Printer<W> {
         };
         let up = lasting(status["uptime_ms"].as_u64().unwrap_or_default() / 1_000);
         let _ = writeln!(out, "node {} ({}), {leader}", field("/node_id"), field("/role"));
-        let _ = writeln!(out, "version {}, profile {}, up for {up}\n", field("/version"), field("/profile"));
+        let _ = writeln!(out, "version {}, profile {}, up for {up}", field("/version"), field("/profile"));
+        for (name, value) in status["settings"].as_object().into_iter().flatten() {
+            let _ = writeln!(out, "  {} = {}", text_of(&name.as_str().into()), text_of(value));
+        }
+        out.push('\n');
 
         for (name, is_well, says) in self.conditions(status) {
             let paint = if is_well { Paint::Good } else { Paint::Bad };

@@ -12,6 +12,7 @@ use std::{
 };
 
 use base::{
+    config::profile::Tuning,
     env::{Clock, Network, Traffic},
     trace::Timings,
 };
@@ -69,8 +70,8 @@ const SHUTDOWN: &str = "shutdown";
 pub struct NodeInfo {
     /// Who the node is.
     pub identity: Identity,
-    /// Name of its configuration profile.
-    pub profile: String,
+    /// Its profile and tuning settings.
+    pub tuning: Arc<Tuning>,
     /// Stores its segments as tables.
     pub conversion: Arc<Conversion>,
     pub(super) consensus: Consensus,
@@ -108,7 +109,11 @@ pub struct NodeInfo {
 
 /// Whether a node can do its work, reads at least.
 fn health(consensus: &Consensus, wal: &Wal) -> Result<()> {
-    let no_quorum = |why: &str| Err(Error::new(Code::NoQuorum, why));
+    let no_quorum = |why: &str| {
+        let why =
+            consensus.distance_advice().map_or_else(|| why.to_owned(), |advice| format!("{why}; {advice}"));
+        Err(Error::new(Code::NoQuorum, why))
+    };
     if let WalHealth::Poisoned { why } = wal.health() {
         return Err(Error::new(Code::Unavailable, format!("the write-ahead log has failed: {why}")));
     }
@@ -609,6 +614,7 @@ pub(super) fn vitals(
             ledger_offset_ms: leads.map(NodeInfo::ledger_offset_ms),
             grpc_port: serving.get().and_then(|node| node.grpc_port),
             version: Some(env!("CARGO_PKG_VERSION").into()),
+            tuning: serving.get().map(|node| Tuning::clone(&node.tuning)),
             segment_bytes_offer: serving.get().and_then(|node| node.offers.get(&Size::SegmentBytes).copied()),
             idempotency_keys_offer: serving
                 .get()

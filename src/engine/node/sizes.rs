@@ -6,7 +6,7 @@ use store::state::settings::Settings;
 
 const MIB: u64 = 1 << 20;
 
-/// A default is no offer: the ledger may have been given small sizes on purpose, for members that join later.
+/// A default is no offer, nor is a profile's size: the ledger may have been given small sizes on purpose, for members that join later.
 pub(super) fn offers(config: &Config, extra: &ExtraConfig) -> Offers {
     let (bytes, set) = (config.storage.segment_size, extra.set_limits);
     let segments = (set.segment_size && fits(config, extra, bytes)).then_some((Size::SegmentBytes, bytes));
@@ -50,7 +50,9 @@ fn warn_of_segment_size(config: &Config, extra: &ExtraConfig, in_force: u64) {
     } else if configured < in_force {
         "the size cannot be lowered".to_owned()
     } else if configured > in_force && !extra.set_limits.segment_size {
-        "to raise the size, set it explicitly on every member".to_owned()
+        "a default or a profile sizes only a new ledger. To raise the size for good, set it explicitly on every member, in the \
+         configuration file"
+            .to_owned()
     } else {
         return;
     };

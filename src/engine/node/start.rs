@@ -467,7 +467,16 @@ impl Start<'_> {
     }
 
     async fn wait_for_log(&self, storage: &Storage, joined: &Joined) -> Result<Waited> {
-        self.options.note.set("waiting to catch up with the cluster's leader");
+        const WAITING: &str = "waiting to catch up with the cluster's leader";
+        self.options.note.set(WAITING);
+        let explain_distance = async {
+            loop {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                if let Some(advice) = joined.consensus.distance_advice() {
+                    self.options.note.set(format!("{WAITING}; {advice}"));
+                }
+            }
+        };
         let may_serve = storage.link == EpochLink::Reached;
         let has_records = may_serve && storage.state.settings().is_some();
         let repaired = epoch_link::until_readable(storage.state.sealed(), &self.identity, &joined.repairs);
@@ -483,6 +492,7 @@ impl Start<'_> {
             panicked = self.env.tasks.panicked() => Err(Error::new(Code::Internal, panicked.to_string())),
             why = joined.catch_up.wants_restart() => Ok(Waited::FetchedSegments(why)),
             () = nobody_leads_for(patience, &joined.consensus), if has_records => Ok(Waited::NoLeader),
+            never = explain_distance => never,
         }
     }
 

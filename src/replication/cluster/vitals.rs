@@ -10,7 +10,7 @@
 
 use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 
-use base::{env::Network, planted::is_planted};
+use base::{config::profile::Tuning, env::Network, planted::is_planted};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
@@ -106,6 +106,8 @@ pub struct Vitals {
     pub ledger_offset_ms: Option<i64>,
     /// The version of its program; nothing from 0.1.0.
     pub version: Option<String>,
+    /// Its profile and settings; nothing while it starts, and from a version that does not tell.
+    pub tuning: Option<Tuning>,
     /// The [segment size](super::raise) that it would have the ledger raised to, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub segment_bytes_offer: Option<u64>,
@@ -272,6 +274,7 @@ pub async fn keep_asking(
     others: PeerVitals,
     cosigned: Cosigned,
 ) {
+    let mut has_warned = false;
     loop {
         let Positions { members, voters, committed, .. } = consensus.positions();
         let (clocks, round_trips) = (consensus.clocks(), consensus.round_trips());
@@ -299,6 +302,12 @@ pub async fn keep_asking(
         });
         join_all(asked).await;
         round_trips.follow(&voters, |id| members.contains_key(&id));
+        let advice = consensus.distance_advice();
+        if !mem::replace(&mut has_warned, advice.is_some())
+            && let Some(advice) = advice
+        {
+            base::warn!("elections and writes may fail: {advice}");
+        }
         clocks.log_changes();
         others.keep(&members);
         sleep(PAUSE).await;
@@ -333,7 +342,7 @@ mod tests {
                 trouble, applied, lag_ms: clock_ms, catching_up, clock_ms, no_writes, no_archive, disk_free_bytes, cosigned,
                 archive_reached_ms_ago: clock_ms, archive_written_ms_ago: clock_ms, seeks_archive_writer: true, promotes_by_id: true,
                 authentication: Some(true), records: applied, grpc_port: Some(2379), ledger_offset_ms: Some(-1),
-                version: Some("0.1.1".into()), segment_bytes_offer: disk_free_bytes, idempotency_keys_offer: clock_ms,
+                version: Some("0.1.1".into()), tuning: Some(Tuning::default()), segment_bytes_offer: disk_free_bytes, idempotency_keys_offer: clock_ms,
                 retention: Some(RetentionReport { cleared: Some(applied), ..RetentionReport::default() }),
             };
             prop_assert_eq!(Vitals::decode(&vitals.encode().unwrap()), Some(vitals));

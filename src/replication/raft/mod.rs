@@ -149,6 +149,7 @@ pub struct Consensus {
     lease: Arc<Lease>,
     /// A leader that no quorum has answered for so long is on its own; before that no other is elected.
     silence_max: Duration,
+    election_timeout_ms: u64,
     too_far_ahead: TooFarAhead,
     /// See [`Replica::needs_segments`]. Such a member keeps its log and votes, but neither applies nor leads.
     needs_segments: bool,
@@ -321,6 +322,7 @@ impl Consensus {
             tasks: env.tasks.clone(),
             lease,
             silence_max,
+            election_timeout_ms: timeout,
             sabotage,
         };
         env.tasks.let_run("outages", outages::watch(consensus.clone()));

@@ -8,8 +8,11 @@ use std::{
     time::Duration,
 };
 
+use base::config::profile::election_advice;
 use parking_lot::Mutex;
 use proof::types::NodeId;
+
+use super::Consensus;
 
 /// Round trips that are kept of each member.
 const SAMPLES_MAX: usize = 16;
@@ -52,6 +55,19 @@ impl RoundTrips {
     #[must_use]
     pub fn to_farthest_voter(&self) -> Duration {
         Duration::from_micros(self.farthest_voter_us.load(Relaxed))
+    }
+}
+
+impl Consensus {
+    /// What to set, if a voter is too far away for the election timeout.
+    #[must_use]
+    pub fn distance_advice(&self) -> Option<String> {
+        let (round_trip, timeout_ms) = (self.round_trips.to_farthest_voter(), self.election_timeout_ms);
+        let advice = election_advice(round_trip, timeout_ms)?;
+        Some(format!(
+            "a round trip to another voter takes {} ms, too long for an election timeout of {timeout_ms} ms: {advice}",
+            round_trip.as_millis()
+        ))
     }
 }
 

@@ -66,6 +66,7 @@ fn status_and_health(server: &mut dyn Server) {
         "/stages",
         "/version",
         "/profile",
+        "/settings",
         "/uptime_ms",
     ] {
         assert!(status.pointer(pointer).is_some(), "{pointer} in {status}");

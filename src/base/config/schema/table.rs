@@ -103,7 +103,7 @@ pub static KEYS: &[Key] = &[
         effect: Effect::Restart,
         kind: Kind::OneOf { names: profile::ALL, planned: &[] },
         doc: "Tuning profile that provides the defaults: balanced, low-latency, high-throughput, high-durability, \
-             low-disk or small-machine.",
+             low-disk, small-machine, fast-failover, multi-region, or a TOML file of your own.",
         older: &[],
         secret: false,
         held: Held::Config {

@@ -71,7 +71,7 @@ impl Start<'_> {
             scrubs: Scrubs::open(env, config, &self.options.extra, archiver.reread.is_some()),
             witnessed: Witnessed::new(self.options.extra.digest_secs),
             identity: self.identity.clone(),
-            profile: config.profile.clone(),
+            tuning: Arc::new(base::config::profile::Tuning::of(config, &self.options.extra)),
             consensus: joined.consensus.clone(),
             state: state.clone(),
             wal,

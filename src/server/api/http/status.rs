@@ -214,6 +214,7 @@ mod tests {
             "/version",
             "/feature_level",
             "/profile",
+            "/settings",
             "/uptime_ms",
             "/leader_id",
             "/term",

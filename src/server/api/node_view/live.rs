@@ -74,7 +74,8 @@ impl NodeView for NodeInfo {
             members: NodeView::members(self),
             version: env!("CARGO_PKG_VERSION"),
             feature_level: self.feature_level(),
-            profile: self.profile.clone(),
+            profile: self.tuning.profile.clone(),
+            settings: Some(self.tuning.settings.clone()),
             uptime_ms: ms(self.uptime()),
         }
     }
@@ -147,6 +148,10 @@ impl NodeView for NodeInfo {
                 false => self.others().version(*id),
             },
             feature_level_max: self.feature_level_max(*id),
+            tuning: match *id == self.identity.node_id {
+                true => Some((*self.tuning).clone()),
+                false => self.others().newest(*id).and_then(|vitals| vitals.tuning),
+            },
             grpc_port: self.grpc_port(*id),
             disk_free_bytes: match *id == self.identity.node_id {
                 true => self.disk().map(|disk| disk.free),

@@ -5,6 +5,7 @@ mod live;
 
 use std::{collections::BTreeMap, time::Duration};
 
+use base::config::profile::Tuning;
 use engine::node::{NoWrites, Reason};
 use proof::{
     error::{Code, Error},
@@ -53,6 +54,9 @@ pub struct MemberView {
     pub version: Option<String>,
     /// The highest feature level that it supports; `None` while it is not connected.
     pub feature_level_max: Option<u32>,
+    /// Its `profile` and `settings`; left out while they are not known here.
+    #[serde(flatten)]
+    pub tuning: Option<Tuning>,
     /// Its second port on the host of `http_addr`, for etcd's `MemberList`; `None` when none is known here.
     #[serde(skip)]
     pub grpc_port: Option<u16>,
@@ -159,8 +163,10 @@ pub struct Status {
     pub version: &'static str,
     /// The ledger's feature level, which a program has to support to open it; `null` while the node starts.
     pub feature_level: Option<u32>,
-    /// Name of the profile in force.
+    /// Name or file of the profile in force.
     pub profile: String,
+    /// The tuning settings that differ from their defaults; `null` while the node starts.
+    pub settings: Option<BTreeMap<String, String>>,
     /// Time since start.
     pub uptime_ms: u64,
 }
