@@ -25,15 +25,18 @@ FAILOVER_MS = {signal.SIGKILL: 1_000, signal.SIGSTOP: 1_500}
 
 
 @contextmanager
-def cluster(round_trip_ms: int | None) -> Iterator[tuple[ExitStack, list[Node]]]:
+def cluster(round_trip_ms: int | None, profile: str = "balanced") -> Iterator[tuple[ExitStack, list[Node]]]:
     """Run three voters, without a relay for None. The leader comes first."""
-    with new_nodes(3, None if round_trip_ms is None else round_trip_ms / 1000) as nodes, ExitStack() as stack:
+    with (
+        new_nodes(3, None if round_trip_ms is None else round_trip_ms / 1000, BIN, profile) as nodes,
+        ExitStack() as stack,
+    ):
         if round_trip_ms:
             time.sleep(2.5)  # Members measure their round trips once a second.
         yield stack, leader_first(nodes)
 
 
-def failover(rounds: int = 10, load: str = "10m") -> None:
+def failover(rounds: int = 10, load: str = "10m", *, profile: str = "balanced") -> None:
     """How long a write waits when the leader dies or stands still, and whether a bulk load causes an election.
 
     `load` is the length of that load, and 0 leaves it out.
@@ -58,10 +61,10 @@ def failover(rounds: int = 10, load: str = "10m") -> None:
             leader.process.send_signal(signal.SIGCONT)
         else:
             leader.process.wait()
-            leader.start(stack, [node.address for node in nodes])
+            leader.start(stack, [node.address for node in nodes], {"profile": profile})
         return ms
 
-    with cluster(None) as (stack, nodes):
+    with cluster(None, profile) as (stack, nodes):
         for fault, bound in FAILOVER_MS.items():
             times = [wait_ms(fault) for _ in range(rounds)]
             judge(
