@@ -169,13 +169,28 @@ def lose() -> None:
         judge(at_voter and at_replica, "a voter and the replica have every acknowledged write")
 
 
+def too_far() -> None:
+    with tempfile.TemporaryDirectory() as place, ExitStack() as stack:
+        nodes = [Node(Path(place), number + 1, 0.4) for number in range(3)]
+        for node in nodes:
+            node.start(stack, [peer.address for peer in nodes])
+
+        def all_advise() -> bool:
+            said = [(node.ask("/readyz?verbose")[1], (node.dir / "log").read_text()) for node in nodes]
+            return all("election_timeout_ms to" in text for texts in said for text in texts)
+
+        wait_until("each node's log and readiness name the setting", all_advise, 60, 0.5)
+        judge(True, "400 ms apart, each node with the defaults says what to set")
+
+
 def regions(*parts: str) -> None:
     """The latency and rate of members that a delaying relay puts far apart, and the loss of a region.
 
     latency  64 writers at the leader and at a follower, 30 ms apart: at most 1.3 and 2.5 round trips
     bulk     32 bulk connections 30 ms apart: at least 70 % of the rate through the same relay without delay
     lose     three voters and a read replica 80 ms apart: latencies, then the leader's region falls silent under load
+    too-far  three new nodes 400 ms apart say why they elect nobody
     """
-    known = {"latency": latency, "bulk": bulk, "lose": lose}
+    known = {"latency": latency, "bulk": bulk, "lose": lose, "too-far": too_far}
     for name in chosen(parts, known):
         known[name]()

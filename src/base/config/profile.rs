@@ -154,6 +154,17 @@ pub fn election_advice(round_trip: Duration, election_timeout_ms: u64) -> Option
     })
 }
 
+/// The same with its reason, for a node's log and readiness.
+#[doc(hidden)]
+#[must_use]
+pub fn distance_warning(round_trip: Duration, election_timeout_ms: u64) -> Option<String> {
+    Some(format!(
+        "a round trip between members takes {} ms, too long for an election timeout of {election_timeout_ms} ms: {}",
+        round_trip.as_millis(),
+        election_advice(round_trip, election_timeout_ms)?
+    ))
+}
+
 /// How a node is tuned.
 #[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

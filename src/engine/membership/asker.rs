@@ -1,14 +1,17 @@
 //! How a node that is no member yet asks for a change: one member after the other, until one answers.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use base::{backoff::LogThrottle, env::Network};
+use base::{backoff::LogThrottle, config::profile::distance_warning, env::Network};
 use proof::{
     error::{Code, Error, Result},
     types::NodeId,
 };
 use replication::cluster::peer::ANSWER_TIMEOUT;
-use tokio::{sync::watch, time::sleep};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
 
 use super::{
     PAUSE,
@@ -24,6 +27,7 @@ pub(super) struct Asker {
     pub members: Vec<(NodeId, String)>,
     /// Where further members announce themselves.
     pub announced: Option<watch::Receiver<Seen>>,
+    pub election_timeout_ms: u64,
 }
 
 impl Asker {
@@ -48,11 +52,22 @@ impl Asker {
         judge: impl Fn(ControlReply, &str) -> Result<T, String>,
     ) -> Option<T> {
         let mut log = LogThrottle::new(usize::MAX, LOG_AGAIN_AFTER);
+        let mut round_trips = BTreeMap::<String, Duration>::new();
         while !self.members.is_empty() || self.announced.is_some() {
             for (id, address) in self.known_members() {
+                let asked = Instant::now();
                 let reply = ask(&*self.network, id, &address, &question, ANSWER_TIMEOUT).await;
+                // A node that waits to join has no vitals. The first answer may have waited for its connection.
+                let mut too_far = None;
+                if matches!(reply, Ok(ControlReply::NotLed(None))) {
+                    let shortest = round_trips.get(&address).map(|earlier| asked.elapsed().min(*earlier));
+                    round_trips.insert(address.clone(), shortest.unwrap_or_else(|| asked.elapsed()));
+                    too_far =
+                        shortest.and_then(|shortest| distance_warning(shortest, self.election_timeout_ms));
+                }
+                let explained = |why| too_far.iter().fold(why, |why, advice| format!("{why}; {advice}"));
                 let reply = reply.map_err(|unanswered| unanswered.error.message().to_owned());
-                match reply.and_then(|reply| judge(reply, &address)) {
+                match reply.and_then(|reply| judge(reply, &address)).map_err(explained) {
                     Ok(answer) => return Some(answer),
                     Err(why) if log.is_new(&why) => {
                         base::info!(why, "waiting for the cluster");

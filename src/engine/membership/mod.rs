@@ -352,7 +352,8 @@ impl Membership {
             false => members.into_iter().map(|(id, member)| (id, member.raft_addr)).collect(),
         };
         members.retain(|(_, address)| *address != self.raft_addr());
-        Asker { network: self.env.network.clone(), members, announced: None }
+        let election_timeout_ms = self.config.consensus.election_timeout_ms;
+        Asker { network: self.env.network.clone(), members, announced: None, election_timeout_ms }
     }
 
     /// Waits until the cluster has refused this node, and says why: it was not counted in, or it was removed, or its id

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use base::config::profile::election_advice;
+use base::config::profile::distance_warning;
 use parking_lot::Mutex;
 use proof::types::NodeId;
 
@@ -62,12 +62,7 @@ impl Consensus {
     /// What to set, if a voter is too far away for the election timeout.
     #[must_use]
     pub fn distance_advice(&self) -> Option<String> {
-        let (round_trip, timeout_ms) = (self.round_trips.to_farthest_voter(), self.election_timeout_ms);
-        let advice = election_advice(round_trip, timeout_ms)?;
-        Some(format!(
-            "a round trip to another voter takes {} ms, too long for an election timeout of {timeout_ms} ms: {advice}",
-            round_trip.as_millis()
-        ))
+        distance_warning(self.round_trips.to_farthest_voter(), self.election_timeout_ms)
     }
 }
 
