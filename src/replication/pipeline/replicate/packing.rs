@@ -20,6 +20,9 @@ use crate::raft::Consensus;
 /// no disk's bandwidth limits.
 const BULK_BYTES_MIN: usize = 64 << 10;
 
+/// The seal is behind when two segments wait for it, or one if so much is unsealed.
+const BEHIND_BYTES: u64 = 128 << 20;
+
 /// Such a node decides anew at this interval.
 const INTERVAL: Duration = Duration::from_millis(500);
 
@@ -50,7 +53,8 @@ impl Packing {
     /// Whether a batch entry of so many bytes is to be packed now.
     pub fn is_wanted(&self, bytes: usize, state: &State, consensus: &Consensus) -> bool {
         let is_plain = || {
-            let is_seal_behind = state.closed_behind(1).is_some();
+            let waiting = if state.unsealed_bytes() >= BEHIND_BYTES { 0 } else { 1 };
+            let is_seal_behind = state.closed_behind(waiting).is_some();
             self.switch.lock().is_plain(Instant::now(), is_seal_behind, || self.writing_time())
         };
         PLAIN_BYTES.contains(&bytes)
