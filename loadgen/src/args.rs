@@ -13,9 +13,12 @@ use crate::{
     compare::CompareArgs,
     corpus::Input,
     http::Patience,
+    judge::Thresholds,
+    merge::MergeArgs,
     peer::command::PeerArgs,
     run::Protocol,
     run::pacing::Arrivals,
+    searches::QueryArgs,
     tune::{TuneArgs, profiles::ProfilesArgs},
     workload::{forms::Form, keys::Order, requests::Format, values::Sizes},
 };
@@ -36,7 +39,7 @@ pub struct Cli {
 const EXIT_CODES: &str = "\
 Exit codes:
     0  success: all checks passed
-    1  failure: no responses, an acknowledged write lost or wrong, a target missed, or most --rate requests not sent
+    1  failure: no responses, an acknowledged write lost or wrong, a target or threshold missed, or most requests failed
     2  usage error; nothing was run
   130  interrupted by Ctrl-C (143 for SIGTERM, 129 for SIGHUP); partial results are reported";
 
@@ -64,11 +67,13 @@ pub enum Command {
     Load(LoadArgs),
     /// Check that the server has every record of an NDJSON file or a write journal; exits 1 on a mismatch.
     Verify(VerifyArgs),
-    /// Check this build against its performance targets, or a running cluster against your own; exits 1 if a target is
-    /// missed.
+    /// Check this build against its performance targets, or a running cluster against your own, or find its capacity;
+    /// exits 1 if a target is missed.
     Check(CheckArgs),
-    /// Compare two runs that were saved with --json.
+    /// Compare runs that were saved with --json; with --worse-max, exits 1 on a regression.
     Compare(CompareArgs),
+    /// Join the saved runs of several generators into one.
+    Merge(MergeArgs),
     /// Benchmark settings on this machine, and write those that measurably help to a TOML file.
     Tune(TuneArgs),
     /// Compare each tuning profile with `balanced`, on the profile's intended workload.
@@ -82,8 +87,8 @@ pub struct Common {
     pub choice: KeyChoice,
     #[command(flatten)]
     pub length: Length,
-    /// Number of connections; --sweep adds more as needed [default: 4 for bulk and for events without --fleet, otherwise
-    /// 64].
+    /// Number of connections [default: 4 for bulk and for events without --fleet, otherwise 64; with --rate or --sweep, up to
+    /// 512 as the rate needs].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..), help_heading = "Load options")]
     pub connections: Option<u16>,
     /// Pipelined requests per HTTP/1.1 connection; the server handles them in order [default: 1].
@@ -170,9 +175,11 @@ pub struct KeyChoice {
     pub seed: u64,
 }
 
-/// How a run is shown.
+/// How a run is judged and shown.
 #[derive(Debug, Args)]
 pub struct Output {
+    #[command(flatten)]
+    pub thresholds: Thresholds,
     /// Print one line of JSON.
     #[arg(long, help_heading = "Output options")]
     pub json: bool,
@@ -216,9 +223,6 @@ pub struct Pacing {
     /// Increase the rate in steps to find the highest rate that the server sustains.
     #[arg(long, conflicts_with_all = ["rate", "count"], help_heading = "Rate options")]
     pub sweep: bool,
-    /// Highest acceptable p99 latency in a sweep [default: 10ms].
-    #[arg(long, value_name = "TIME", value_parser = time, help_heading = "Rate options")]
-    pub p99_max: Option<Duration>,
     /// Starting rate of a sweep, in requests per second [default: 100].
     #[arg(long, value_name = "PER_SEC", value_parser = rate, help_heading = "Rate options")]
     pub from: Option<f64>,
@@ -341,11 +345,13 @@ pub struct EventsArgs {
     #[command(flatten)]
     pub footprint: Footprint,
     /// Print the events instead of sending them: one pass over the input, or --count events.
-    #[arg(long, conflicts_with_all = ["duration", "verify", "storage", "lasting", "json", "report", "sweep"])]
+    #[arg(long, conflicts_with_all = ["duration", "verify", "storage", "lasting", "json", "report", "sweep", "query"])]
     pub print: bool,
     /// At the end, read the stream back and report the read rate; exits 1 when an event is lost or wrong.
     #[arg(long, conflicts_with = "keyed")]
     pub verify: bool,
+    #[command(flatten)]
+    pub searches: QueryArgs,
     #[command(flatten)]
     pub common: Common,
 }

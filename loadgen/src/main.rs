@@ -3,7 +3,7 @@
 //!
 //! `args` is what can be asked for, `plan` what it means; `run`, `sweep`, `load`, `verify` and `truth` carry it
 //! out, `embedded` without any server, `check` holds runs against targets, `need` judges a running cluster, `tune` compares
-//! settings, `report` shows what was measured, and `compare` sets two reports side by side.
+//! settings, `report` shows what was measured, `judge` holds a run to its thresholds, and `compare` and `merge` read saved runs.
 //! The program shares the machine's cores with the server it measures, so it speaks raw HTTP and runs on one
 //! thread by default.
 
@@ -17,12 +17,14 @@ mod event_file;
 mod fleet;
 mod http;
 mod journal;
+mod judge;
 mod lasting;
 mod ledger;
 mod lines;
 mod load;
 mod machine;
 mod measured;
+mod merge;
 mod need;
 mod nodes;
 mod observe;
@@ -33,7 +35,9 @@ mod progress;
 mod relay;
 mod report;
 mod run;
+mod saved;
 mod scrape;
+mod searches;
 mod server;
 mod shipper;
 mod signals;
@@ -134,7 +138,10 @@ fn main() -> ExitCode {
     }
     let measures = !matches!(
         cli.command,
-        Command::Verify(_) | Command::Compare(_) | Command::Events(EventsArgs { print: true, .. })
+        Command::Verify(_)
+            | Command::Compare(_)
+            | Command::Merge(_)
+            | Command::Events(EventsArgs { print: true, .. })
     );
     if cfg!(debug_assertions) && measures {
         note("this is an unoptimized build, unfit for measurements: build with --release");
@@ -147,6 +154,7 @@ fn main() -> ExitCode {
         },
         Command::Check(args) => check::check(&args),
         Command::Compare(args) => compare::compare(&args),
+        Command::Merge(args) => merge::merge(&args),
         Command::Tune(args) => tune::tune(&args),
         Command::Profiles(args) => tune::profiles::compare(&args),
         Command::Embedded(args) => run_embedded(&args),
@@ -193,6 +201,9 @@ fn perform(task: Result<Task, String>) -> Result<ExitCode, Failure> {
     prepare(&Plan { connections: task.plan.connections + quiet, ..task.plan.clone() })?;
     if task.plan.peer.is_none() && (task.fill || task.plan.workload != Workload::Get) {
         warn_of_other_records(&task.plan, quiet > 0)?;
+    }
+    if let Some(query) = &task.query {
+        query.try_once(&task.plan)?;
     }
     if task.fill {
         fill_keys(&task)?;
@@ -263,13 +274,14 @@ fn warn_of_other_records(plan: &Plan, is_fleet: bool) -> Result<(), Failure> {
 /// Runs a task and shows what it measured.
 fn measure(task: Task) -> Result<ExitCode, Failure> {
     let mut bar = Bar::new(task.quiet || task.json);
-    let (measured, failure) = carry_out(&task, &mut bar)?;
+    let (mut measured, failure) = carry_out(&task, &mut bar)?;
+    measured.missed = task.thresholds.misses(&measured);
     show(task.report.as_deref(), task.json, &measured)?;
-    judge(&measured, failure)
+    exit_code(&measured, failure)
 }
 
-/// Whether the run is good: something was answered, and nothing that was acknowledged is lost or wrong.
-fn judge(measured: &Measured, failure: Option<Failure>) -> Result<ExitCode, Failure> {
+/// Whether the run is good: it kept its thresholds, and nothing that was acknowledged is lost or wrong.
+fn exit_code(measured: &Measured, failure: Option<Failure>) -> Result<ExitCode, Failure> {
     let answered = measured.reads.is_some() || measured.writes.is_some() || measured.precondition_failed > 0;
     let broken = matches!(&measured.truth, Some(Ok(truth)) if !truth.holds());
     match failure {
@@ -281,10 +293,9 @@ fn judge(measured: &Measured, failure: Option<Failure>) -> Result<ExitCode, Fail
         None if measured.nothing_written() => {
             Err(Failure::Failed("in the measured time, not one write was acknowledged".to_owned()))
         }
-        None if measured.misses_its_rate() => Err(Failure::Failed(format!(
-            "most requests were not sent, so the rate was not measured; {}",
-            report::why_not_sent(measured)
-        ))),
+        None if !measured.missed.is_empty() => {
+            Err(Failure::Failed(format!("missed: {}", measured.missed.join("; "))))
+        }
         None if answered && !broken => Ok(ExitCode::SUCCESS),
         None => Ok(ExitCode::FAILURE),
     }
@@ -293,10 +304,11 @@ fn judge(measured: &Measured, failure: Option<Failure>) -> Result<ExitCode, Fail
 /// Runs a workload in this process and shows what it measured.
 fn run_embedded(args: &EmbeddedArgs) -> Result<ExitCode, Failure> {
     let plan = embedded::Plan::of(args).map_err(Failure::Usage)?;
-    let Output { json, report, quiet } = &args.output;
-    let measured = embedded::run(&plan, &mut Bar::new(*quiet || *json)).map_err(Failure::Failed)?;
+    let Output { json, report, quiet, thresholds } = &args.output;
+    let mut measured = embedded::run(&plan, &mut Bar::new(*quiet || *json)).map_err(Failure::Failed)?;
+    measured.missed = thresholds.misses(&measured);
     show(report.as_deref(), *json, &measured)?;
-    judge(&measured, None)
+    exit_code(&measured, None)
 }
 
 /// Runs a task, and reads back what was acknowledged if that is a part of it. Gives also why the run ended
@@ -316,8 +328,14 @@ fn carry_out_alone(task: &Task, observer: &mut dyn Observer) -> Result<(Measured
     let storage = storage
         .map(|watch| unless_interrupted(watch.after_earlier_conversions(), "nothing was measured"))
         .transpose()?;
+    let mut load = || run::run(task.plan.clone(), observer).map_err(Failure::Failed);
+    let (outcome, searches) = match &task.query {
+        Some(query) => query.beside(&task.plan, load).map(|(outcome, searches)| (outcome, Some(searches)))?,
+        None => (load(), None),
+    };
     let Outcome { mut measured, late_us, spec, entries, acknowledged, writes_end, failure, interrupted } =
-        run::run(task.plan.clone(), observer).map_err(Failure::Failed)?;
+        outcome?;
+    measured.searches = searches;
     let mut failure = failure.map(Failure::Failed);
     measured.plan = task.about.clone();
     match task.plan.limit {
@@ -437,14 +455,23 @@ fn measured_of(task: &Task, observer: &mut dyn Observer) -> Result<Measured, Str
 
 /// Prints a run's report, and writes its page.
 fn show(report: Option<&Path>, as_json: bool, measured: &Measured) -> Result<(), Failure> {
-    let machine = Machine::this();
+    show_on(&Machine::this(), report, as_json, measured)
+}
+
+/// The same for a run on another machine.
+fn show_on(
+    machine: &Machine,
+    report: Option<&Path>,
+    as_json: bool,
+    measured: &Measured,
+) -> Result<(), Failure> {
     if as_json {
-        print(&report::json(measured, &machine).to_string())?;
+        print(&report::json(measured, machine).to_string())?;
     } else {
-        print(&report::table(measured, &machine))?;
+        print(&report::table(measured, machine))?;
     }
     let Some(path) = report else { return Ok(()) };
-    report::write_page(path, &Page::of_run(measured, &machine).html()).map_err(Failure::Failed)
+    report::write_page(path, &Page::of_run(measured, machine).html()).map_err(Failure::Failed)
 }
 
 /// Writes every key once, so that reads find something.

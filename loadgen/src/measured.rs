@@ -15,7 +15,7 @@ pub const NOT_SENT: &str = "not sent: more was offered than was taken";
 pub const NOT_CONNECTED: &str = "connect: ";
 
 /// A finished run.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Measured {
     /// What was run, in the order in which it is shown: workload, targets, pacing, keys, sizes, seed.
     pub plan: Map<String, Json>,
@@ -60,6 +60,50 @@ pub struct Measured {
     pub quiet: Option<Box<Measured>>,
     /// Records a second until the node's buffers were empty, where the run was asked to wait for that.
     pub lasting_per_sec: Option<f64>,
+    /// How each member was tuned.
+    pub members: Vec<MemberSettings>,
+    /// Known for an open loop with a success.
+    pub queueing: Option<Queueing>,
+    /// The searches beside the load.
+    pub searches: Option<Searches>,
+    /// The thresholds that the run has missed, in words.
+    pub missed: Vec<String>,
+}
+
+/// Where the successful requests of an open loop spent their time.
+#[derive(Clone, Copy, Debug)]
+pub struct Queueing {
+    /// From when they were due until a connection was free.
+    pub queued_p99_us: u64,
+    /// From then until the answer: the least, the median and the most.
+    pub service_us: [u64; 3],
+    /// The share of the connections that the rate needs at the median.
+    pub slots_used: f64,
+}
+
+impl Queueing {
+    /// Whether the connections were too few for a server that answered about as quickly as it can. One that slows down fills any number.
+    pub fn lacks_connections(&self) -> bool {
+        let [least, median, _] = self.service_us;
+        self.slots_used > 0.8 && median <= 4 * least
+    }
+}
+
+/// What became of `--query`.
+#[derive(Clone, Debug)]
+pub struct Searches {
+    pub answered: Option<Operations>,
+    pub failed: u64,
+    /// Answers that found nothing.
+    pub empty: u64,
+    pub first_failure: Option<String>,
+}
+
+impl Searches {
+    pub fn failed_share(&self) -> f64 {
+        ratio(self.failed, self.failed + self.answered.as_ref().map_or(0, |answered| answered.requests))
+            .unwrap_or(0.0)
+    }
 }
 
 /// One kind of operation.
@@ -69,6 +113,8 @@ pub struct Operations {
     pub requests: u64,
     /// Records written, or keys read.
     pub records: u64,
+    /// Failed requests, whose waits are among the latencies. Those are then lower bounds.
+    pub failed: u64,
     /// Time to the answer: from sending it in a closed loop, from when it should have been sent in an
     /// open one.
     pub latency_us: Histogram<u64>,
@@ -101,7 +147,7 @@ impl Latencies {
 }
 
 /// One interval of a run.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Tick {
     /// Its end, since measuring began.
     pub at: Duration,
@@ -129,7 +175,9 @@ pub struct ServerCost {
     /// Processor cores in use on average.
     pub cpu_cores: Option<f64>,
     pub rss_bytes: Option<u64>,
+    /// Since the server's start, and during the run.
     pub peak_rss_bytes: Option<u64>,
+    pub run_peak_rss_bytes: Option<u64>,
     /// Bytes that the process sent to its disks.
     pub disk_bytes: Option<u64>,
     /// Bytes of its log, padding included, as it counts them itself: what its records cost. The bytes above
@@ -312,6 +360,39 @@ impl Measured {
         self.refused.iter().filter(|(kind, _)| kind.starts_with(NOT_CONNECTED)).map(|(_, count)| count).sum()
     }
 
+    /// The share of the requests that failed. A failed condition or an absent key is an answer.
+    #[must_use]
+    pub fn failed_share(&self) -> f64 {
+        let failed = self.failed() - self.not_connected();
+        ratio(failed, failed + self.requests() + self.precondition_failed).unwrap_or(0.0)
+    }
+
+    /// The share of the time in stretches that have failures and no success. A closed loop sends few requests in those.
+    #[must_use]
+    pub fn failed_time_share(&self) -> f64 {
+        let stretches = self
+            .timeline
+            .split(|tick| tick.requests > 0)
+            .filter(|ticks| ticks.iter().any(|tick| tick.failed > 0));
+        let within =
+            |tick: &Tick| tick.at.min(self.elapsed).saturating_sub(tick.at.saturating_sub(tick.length));
+        stretches.flatten().map(within).sum::<Duration>().as_secs_f64() / self.elapsed.as_secs_f64().max(1e-9)
+    }
+
+    /// The longest stretch without a success in a closed loop, whose percentiles hardly show it. Known to a tick.
+    #[must_use]
+    pub fn hidden_pause(&self) -> Option<Duration> {
+        let stretches = self
+            .timeline
+            .split(|tick| tick.requests > 0)
+            .map(|ticks| ticks.iter().map(|tick| tick.length).sum());
+        let is_closed =
+            self.plan.get("loop").is_none_or(|kind| kind == "closed") && self.precondition_failed == 0;
+        stretches
+            .max()
+            .filter(|pause| is_closed && *pause >= Duration::from_secs(1) && *pause > self.latency_at(0.99))
+    }
+
     /// Whether a run at a fixed rate has sent under half of its requests.
     #[must_use]
     pub fn misses_its_rate(&self) -> bool {
@@ -362,15 +443,6 @@ impl Measured {
     pub fn most_frequent_failure(&self) -> Option<String> {
         let kind = self.most_frequent_kind()?;
         Some(self.details.get(kind).map_or_else(|| kind.to_owned(), |detail| format!("{kind}: {detail}")))
-    }
-
-    /// How each member was tuned, by the server that knows most of them.
-    pub fn members(&self) -> &[MemberSettings] {
-        self.servers
-            .iter()
-            .map(|server| &server.members[..])
-            .max_by_key(|members| members.len())
-            .unwrap_or_default()
     }
 
     /// What the run did, by name, in the order in which it is shown.

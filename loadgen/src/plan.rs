@@ -2,7 +2,7 @@
 
 use std::{
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, Once},
     time::Duration,
 };
 
@@ -16,11 +16,13 @@ use crate::{
     corpus::{Corpus, Input},
     fleet,
     http::Target,
-    peer,
+    judge::Thresholds,
+    note, peer, process,
     run::{
         Http, LAST_ANSWERS, Limit, Plan, Protocol, Workload,
         pacing::{Arrivals, Pace},
     },
+    searches::Query,
     shipper::Shipper,
     sweep::Search,
     workload::{
@@ -40,6 +42,12 @@ const CAS_KEY_SPACE_DEFAULT: u64 = 10_000;
 const DURATION_DEFAULT: Duration = Duration::from_secs(10);
 const STEP_DEFAULT: Duration = Duration::from_secs(3);
 const STREAMS_DEFAULT: u16 = 16;
+/// An open loop has connections for answers this slow, so that a distant or slow server does not queue requests here.
+const LATENCY_MIN: Duration = Duration::from_secs(1);
+/// Repeats of a smaller file lie within a compressor's reach.
+const SMALL_FILE_BYTES: usize = 4 << 20;
+pub const SMALL_FILE_WARNING: &str = "the file has less than 4 MiB and is sent repeatedly. Repeats compress far better than real \
+     events, so bytes, CPU time and rates are too good: use a larger sample";
 
 /// What is to be done.
 #[derive(Clone, Debug)]
@@ -58,6 +66,9 @@ pub struct Task {
     pub sweep: Option<Search>,
     /// What runs beside it in a fleet.
     pub quiet_senders: Option<Box<Task>>,
+    /// The search that is sent beside it.
+    pub query: Option<Query>,
+    pub thresholds: Thresholds,
     pub json: bool,
     /// Where to write a page about it.
     pub report: Option<PathBuf>,
@@ -85,6 +96,7 @@ pub fn task_of(command: &Command) -> Result<Task, String> {
         | Command::Verify(_)
         | Command::Check(_)
         | Command::Compare(_)
+        | Command::Merge(_)
         | Command::Tune(_)
         | Command::Profiles(_) => Err("this command is not a server workload".to_owned()),
     }
@@ -180,6 +192,16 @@ pub fn events(args: &EventsArgs) -> Result<Task, String> {
         {
             task.plan.limit = Limit::Count(corpus.lines());
         }
+        let is_repeated = !matches!(task.plan.limit, Limit::Count(count) if count <= corpus.lines());
+        if input.file.is_some()
+            && is_repeated
+            && !args.print
+            && corpus.body_bytes(0, corpus.lines()) < SMALL_FILE_BYTES
+        {
+            static WARNED: Once = Once::new();
+            WARNED.call_once(|| note(&format!("warning: {SMALL_FILE_WARNING}")));
+            task.about.insert("small_file_repeated".to_owned(), true.into());
+        }
         task.plan.corpus = Some(Arc::new(corpus));
     }
     if args.form != Form::Ndjson {
@@ -210,6 +232,19 @@ pub fn events(args: &EventsArgs) -> Result<Task, String> {
         task.about.insert("connections".to_owned(), task.plan.connections.into());
         task.about.insert("fleet".to_owned(), true.into());
         task.quiet_senders = Some(Box::new(fleet::quiet_senders(&task)?));
+    }
+    if let Some(query) = args.searches.query() {
+        if task.sweep.is_some() {
+            return Err(
+                "--query cannot be used with --sweep: check --url finds the highest rate beside a query"
+                    .to_owned(),
+            );
+        }
+        task.about.extend([
+            ("query".to_owned(), query.text.as_str().into()),
+            ("query_rate".to_owned(), query.rate.into()),
+        ]);
+        task.query = Some(query);
     }
     Ok(task)
 }
@@ -264,12 +299,14 @@ fn task(common: &Common, parts: &Parts<'_>) -> Result<Task, String> {
     if pacing.arrivals.is_some() && pacing.rate.is_none() && !pacing.sweep {
         return Err("--arrivals needs an open loop: --rate or --sweep".to_owned());
     }
-    let bounds_a_sweep = pacing.p99_max.is_some() || pacing.from.is_some() || pacing.to.is_some();
+    let bounds_a_sweep = pacing.from.is_some() || pacing.to.is_some();
     if bounds_a_sweep && !pacing.sweep {
-        return Err("--p99-max, --from and --to are for --sweep".to_owned());
+        return Err("--from and --to are for --sweep".to_owned());
     }
     let arrivals = pacing.arrivals.unwrap_or(Arrivals::Constant);
-    let sweep = if pacing.sweep { Some(Search::new(pacing, common.connections.is_some())?) } else { None };
+    let (batch, thresholds) =
+        (matches!(workload, Workload::Bulk { .. } | Workload::File { .. }), common.output.thresholds);
+    let sweep = pacing.sweep.then(|| Search::new(common, batch)).transpose()?;
     let truthful = parts.truthful;
     let verify = truthful.is_some_and(|truthful| truthful.verify);
     let journal = truthful.and_then(|truthful| truthful.journal.clone());
@@ -279,10 +316,9 @@ fn task(common: &Common, parts: &Parts<'_>) -> Result<Task, String> {
     if sweep.is_some() && common.output.report.is_some() {
         return Err("--report covers a single run and cannot be used with --sweep".to_owned());
     }
-    let batch = matches!(workload, Workload::Bulk { .. } | Workload::File { .. });
     let duration =
         common.length.duration.unwrap_or(if sweep.is_some() { STEP_DEFAULT } else { DURATION_DEFAULT });
-    let plan = Plan {
+    let mut plan = Plan {
         workload,
         peer: None,
         protocol: common.protocol,
@@ -311,6 +347,9 @@ fn task(common: &Common, parts: &Parts<'_>) -> Result<Task, String> {
         keep: verify,
         journal,
     };
+    if let Some(rate) = pacing.rate.filter(|_| common.connections.is_none()) {
+        add_connections(&mut plan, rate, thresholds.p99_max.unwrap_or_default().max(LATENCY_MIN));
+    }
     let about = about(parts.name, common, &plan);
     Ok(Task {
         plan,
@@ -321,6 +360,8 @@ fn task(common: &Common, parts: &Parts<'_>) -> Result<Task, String> {
         lasting: false,
         sweep,
         quiet_senders: None,
+        query: None,
+        thresholds,
         json: common.output.json,
         report: common.output.report.clone(),
         quiet: common.output.quiet,
@@ -421,9 +462,17 @@ fn about(name: &str, common: &Common, plan: &Plan) -> Map<String, Json> {
     about
 }
 
-/// How many connections carry `rate` requests a second that each take `latency`, within what one process can well open.
-pub fn connections_for(rate: f64, latency: Duration) -> usize {
-    (rate * latency.as_secs_f64()).ceil().clamp(4.0, 512.0) as usize
+/// Adds connections until they carry `rate` requests a second that each take `latency`, within what one process can well open.
+/// Returns whether it added any.
+pub fn add_connections(plan: &mut Plan, rate: f64, latency: Duration) -> bool {
+    let each = (plan.slots() / plan.connections) as f64;
+    let wanted = (rate / each * latency.as_secs_f64()).ceil().min(512.0) as usize;
+    let adds =
+        wanted > plan.connections && process::allow_open_files(crate::files_for(plan, wanted)).is_none();
+    if adds {
+        plan.connections = wanted;
+    }
+    adds
 }
 
 /// The plan that writes every key of another once, so that its reads find something.
@@ -476,6 +525,11 @@ mod tests {
         assert_eq!(get.records.keys.order(), Order::Uniform);
         let lease = "?consistency=lease";
         assert_eq!((get.read_query.as_str(), get.limit), (lease, Limit::Time(DURATION_DEFAULT)));
+        let connections = |words| task_of(words).unwrap().plan.connections;
+        assert_eq!(
+            ["bulk --rate 42", "bulk --rate 1", "bulk --rate 42 --connections 2"].map(connections),
+            [42, 4, 2]
+        );
         let sweep = task_of("put --sweep").unwrap();
         assert_eq!(sweep.plan.limit, Limit::Time(STEP_DEFAULT));
         let file = task_of("bulk --file f").unwrap().plan;
@@ -521,6 +575,8 @@ mod tests {
             ("put --sweep --from 10 --to 5", "--to"),
             ("put --sweep --rate 5", "--rate"),
             ("put --from 5", "--sweep"),
+            ("put --failed-max 101", "percentage"),
+            ("events --query {} --sweep", "check --url"),
             ("put --count 5 --duration 5", "--duration"),
             ("put --rate 0", "requests a second"),
             ("put --http 3", "3"),

@@ -40,6 +40,9 @@ struct Watched {
     url: String,
     process: Option<Process>,
     before: Reading,
+    /// The process's peak memory before the run, and the most that was sampled since.
+    peak_before: Option<u64>,
+    sampled_rss: Option<u64>,
 }
 
 /// All counters at one time.
@@ -60,9 +63,30 @@ impl ServerWatch {
                 Some(pid) => Some(Process { pid }),
                 None => address_of(&url).and_then(Process::listening_at),
             };
-            Watched { before: Reading::take(&url, process, answer_time), url, process }
+            let before = Reading::take(&url, process, answer_time);
+            // A node has a data directory. Whatever else listens at its address only forwards to it.
+            let is_node = before
+                .scrape
+                .as_ref()
+                .is_none_or(|scrape| scrape.value("process_start_time_seconds", None).is_some());
+            let process = process.filter(|process| pid.is_some() || !is_node || process.data_dir().is_some());
+            let before = if process.is_some() {
+                before
+            } else {
+                Reading { scrape: before.scrape, ..Reading::default() }
+            };
+            let (peak_before, sampled_rss) =
+                (process.and_then(Process::peak_rss_bytes), process.and_then(Process::rss_bytes));
+            Watched { before, url, process, peak_before, sampled_rss }
         });
         Self { servers, began: Instant::now(), answer_time }
+    }
+
+    /// The kernel's peak counts from a process's start, so a lower one of this run is known only from samples.
+    pub fn sample_memory(&mut self) {
+        for server in &mut self.servers {
+            server.sampled_rss = server.sampled_rss.max(server.process.and_then(Process::rss_bytes));
+        }
     }
 
     /// Takes the second reading, and gives the differences.
@@ -83,7 +107,7 @@ pub fn all_at_once<T: Send, R: Send>(of: Vec<T>, work: impl Fn(T) -> R + Sync) -
 
 impl Watched {
     fn cost(self, elapsed_secs: f64, answer_time: Duration) -> ServerCost {
-        let Self { url, process, before } = self;
+        let Self { url, process, before, peak_before, sampled_rss } = self;
         // The processor first: answering questions costs some of it.
         let after = Reading::take(&url, process, answer_time);
         // One that did not answer is not asked again.
@@ -98,6 +122,8 @@ impl Watched {
             return ServerCost { url, pid, ended: true, ..ServerCost::default() };
         }
         let counted = |name| counter(&after, name)?.checked_sub(counter(&before, name)?);
+        let (rss_bytes, peak_rss_bytes) =
+            (process.and_then(Process::rss_bytes), process.and_then(Process::peak_rss_bytes));
         ServerCost {
             pid,
             ended: false,
@@ -106,8 +132,13 @@ impl Watched {
                 .zip(before.cpu_secs)
                 .filter(|_| elapsed_secs >= CPU_SECS_MIN)
                 .map(|(now, then)| (now - then).max(0.0) / elapsed_secs.max(1e-9)),
-            rss_bytes: process.and_then(Process::rss_bytes),
-            peak_rss_bytes: process.and_then(Process::peak_rss_bytes),
+            rss_bytes,
+            peak_rss_bytes,
+            run_peak_rss_bytes: if peak_rss_bytes > peak_before {
+                peak_rss_bytes
+            } else {
+                sampled_rss.max(rss_bytes)
+            },
             disk_bytes: after.disk_bytes.zip(before.disk_bytes).and_then(|(now, then)| now.checked_sub(then)),
             log_bytes: counted("scribe_wal_written_bytes_total"),
             syncs: counted(SYNCS),

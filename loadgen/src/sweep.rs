@@ -13,24 +13,22 @@ use std::{fmt::Write, sync::mpsc, thread, time::Duration};
 use serde_json::{Map, Value as Json, json};
 
 use crate::{
-    args::Pacing,
+    args::Common,
     credentials,
     measured::{Measured, Operations},
     observe::Silent,
     plan::{self, Task},
-    process,
     run::{
-        self, Http, Limit, Plan, Workload,
+        self, Limit, Plan, Workload,
         pacing::{Arrivals, Pace},
     },
     signals::Signal,
 };
 
 const P99_MAX_DEFAULT: Duration = Duration::from_millis(10);
+const BATCH_P99_MAX_DEFAULT: Duration = Duration::from_secs(1);
 const FROM_DEFAULT: f64 = 100.0;
 const TO_DEFAULT: f64 = 1e6;
-/// What of the offered rate has to be answered.
-const ACHIEVED_MIN: f64 = 0.97;
 /// Steps rise by this factor until one breaks.
 const FACTOR: f64 = 2.0;
 /// The search ends when what is borne and what is not are this close.
@@ -53,33 +51,39 @@ pub struct Search {
     from: f64,
     to: f64,
     p99_max: Duration,
+    /// The percentage of a step's requests that may fail.
+    failed_max: f64,
     arrivals: Arrivals,
     /// The user has chosen the number of connections.
     has_fixed_connections: bool,
 }
 
 impl Search {
-    pub fn new(pacing: &Pacing, has_fixed_connections: bool) -> Result<Self, String> {
+    pub fn new(common: &Common, is_batched: bool) -> Result<Self, String> {
+        let (pacing, thresholds) = (&common.pacing, common.output.thresholds);
         let from = pacing.from.unwrap_or(FROM_DEFAULT);
         let to = pacing.to.unwrap_or(TO_DEFAULT.max(from));
         if to < from {
             return Err(format!("--to {to} is below --from {from}"));
         }
-        let p99_max = pacing.p99_max.unwrap_or(P99_MAX_DEFAULT);
+        let p99_max =
+            thresholds.p99_max.unwrap_or(if is_batched { BATCH_P99_MAX_DEFAULT } else { P99_MAX_DEFAULT });
         Ok(Self {
             from,
             to,
             p99_max,
+            failed_max: thresholds.failed_max.unwrap_or(0.0),
             arrivals: pacing.arrivals.unwrap_or(Arrivals::Constant),
-            has_fixed_connections,
+            has_fixed_connections: common.connections.is_some(),
         })
     }
 }
 
 /// Where a search is. Pure: it is told how steps went and says which comes next.
 #[derive(Clone, Copy, Debug)]
-struct Position {
-    search: Search,
+pub struct Position {
+    from: f64,
+    to: f64,
     borne: Option<f64>,
     broken: Option<f64>,
     /// Broke once.
@@ -87,26 +91,26 @@ struct Position {
 }
 
 impl Position {
-    const fn new(search: Search) -> Self {
-        Self { search, borne: None, broken: None, doubtful: None }
+    pub const fn starting_at(from: f64) -> Self {
+        Self { from, to: TO_DEFAULT, borne: None, broken: None, doubtful: None }
     }
 
     /// The next rate to try, `None` when the knee is found.
-    fn next(&self) -> Option<f64> {
+    pub fn next(&self) -> Option<f64> {
         if self.doubtful.is_some() {
             return self.doubtful;
         }
         match (self.borne, self.broken) {
-            (None, None) => Some(self.search.from),
-            (Some(borne), None) if borne >= self.search.to => None,
-            (Some(borne), None) => Some((borne * FACTOR).min(self.search.to)),
+            (None, None) => Some(self.from),
+            (Some(borne), None) if borne >= self.to => None,
+            (Some(borne), None) => Some((borne * FACTOR).min(self.to)),
             // Not even the first was borne: the knee is below.
             (None, Some(broken)) => (broken > 1.0).then(|| (broken / FACTOR).max(1.0)),
             (Some(borne), Some(broken)) => (broken / borne > CLOSE).then(|| (borne * broken).sqrt()),
         }
     }
 
-    fn told(&mut self, rate: f64, bears: bool) {
+    pub fn told(&mut self, rate: f64, bears: bool) {
         match self.doubtful.take() {
             _ if bears => self.borne = Some(rate),
             Some(_) => self.broken = Some(rate),
@@ -141,12 +145,12 @@ impl Step {
         }
         // The wait for the last answer is no part of the time in which requests were offered.
         let time = step_time(plan);
-        let achieved = latency.len() as f64 / time.as_secs_f64();
+        let achieved = measured.requests() as f64 / time.as_secs_f64();
         let p99_us = latency.value_at_quantile(0.99);
         let client = measured.client_cpu_cores;
         let broke = if latency.is_empty() {
             Some("nothing answered")
-        } else if (latency.len() as f64) < (latency.len() + measured.failed()) as f64 * ACHIEVED_MIN {
+        } else if measured.failed_share() * 100.0 > search.failed_max {
             Some("less answered than offered")
         } else if u128::from(p99_us) > search.p99_max.as_micros() {
             Some("p99 above the bound")
@@ -157,7 +161,7 @@ impl Step {
             if client.is_some_and(|cores| cores > plan.threads as f64 * BUSY) {
                 TOO_FEW_THREADS
             } else if quickest < search.p99_max
-                && offered * quickest.as_secs_f64() > slots(plan) as f64 * BUSY
+                && offered * quickest.as_secs_f64() > plan.slots() as f64 * BUSY
             {
                 TOO_FEW_CONNECTIONS
             } else {
@@ -210,10 +214,20 @@ const fn step_time(plan: &Plan) -> Duration {
     }
 }
 
-/// Requests that can be in flight.
-const fn slots(plan: &Plan) -> usize {
-    let (Http::One { depth: each } | Http::Two { streams: each }) = plan.http;
-    plan.connections * each
+/// No lower rate helps a client that may not write.
+///
+/// # Errors
+/// The server has answered 401 or 403.
+pub fn stop_if_denied(measured: &Measured) -> Result<(), String> {
+    let Some(kind) =
+        measured.refused.keys().find(|kind| kind.starts_with("401 ") || kind.starts_with("403 "))
+    else {
+        return Ok(());
+    };
+    let detail = measured.details.get(kind).map_or("", String::as_str);
+    Err(format!(
+        "the server refuses the requests with {kind} ({detail}): pass an API key with the grants, in --api-key-file or SCRIBE_API_KEY"
+    ))
 }
 
 const HEADER: &str = "   offered   achieved    p50 µs    p99 µs  p99.9 µs   failed  client  server";
@@ -249,9 +263,10 @@ impl Stepper {
         }
         self.plan.first_write = outcome.writes_end;
         let measured = outcome.measured;
+        stop_if_denied(&measured)?;
         if measured.requests() > 0 {
             // The median includes the wait for a connection; the time that a connection took for a request does not.
-            let of_connection = slots(&self.plan) as f64 / measured.per_sec(measured.requests());
+            let of_connection = self.plan.slots() as f64 / measured.per_sec(measured.requests());
             let of_connection = Duration::try_from_secs_f64(of_connection).unwrap_or(Duration::MAX);
             self.quickest = self.quickest.min(measured.latency_at(0.5)).min(of_connection);
         }
@@ -260,15 +275,7 @@ impl Stepper {
 
     /// Adds connections until the rate could not use them up within the bound. Returns whether it added any.
     fn add_connections(&mut self, rate: f64) -> bool {
-        let each = slots(&self.plan) / self.plan.connections;
-        let wanted = plan::connections_for(rate / each as f64, self.search.p99_max);
-        let adds = !self.search.has_fixed_connections
-            && wanted > self.plan.connections
-            && process::allow_open_files(crate::files_for(&self.plan, wanted)).is_none();
-        if adds {
-            self.plan.connections = wanted;
-        }
-        adds
+        !self.search.has_fixed_connections && plan::add_connections(&mut self.plan, rate, self.search.p99_max)
     }
 
     /// A long step, and how many records were sealed and archived during it. A node that has not sealed by itself after a
@@ -309,7 +316,7 @@ pub fn sweep(
     search: Search,
     mut say: impl FnMut(&str) -> Result<(), String>,
 ) -> Result<Swept, String> {
-    let mut position = Position::new(search);
+    let mut position = Position { to: search.to, ..Position::starting_at(search.from) };
     let mut stepper = Stepper { plan: task.plan, search, quickest: Duration::MAX, interrupted: None };
     stepper.plan.warmup = stepper.plan.warmup.max(WARMUP);
     stepper.plan.allow_latency(search.p99_max);
@@ -395,14 +402,7 @@ mod tests {
     use super::*;
 
     fn search(from: f64, to: f64, bears: impl Fn(f64) -> bool) -> (Position, Vec<f64>) {
-        let p99_max = P99_MAX_DEFAULT;
-        let mut position = Position::new(Search {
-            from,
-            to,
-            p99_max,
-            arrivals: Arrivals::Constant,
-            has_fixed_connections: false,
-        });
+        let mut position = Position { to, ..Position::starting_at(from) };
         let mut tried = Vec::new();
         while let Some(rate) = position.next() {
             tried.push(rate);
@@ -430,6 +430,23 @@ mod tests {
         let broke =
             |ms| Step::of(40.0, &measured, &task.plan, &task.sweep.unwrap(), Duration::from_millis(ms)).broke;
         assert_eq!([broke(200), broke(2)], [Some(TOO_FEW_CONNECTIONS), Some("less answered than offered")]);
+    }
+
+    #[test]
+    fn a_step_with_a_few_refusals_is_not_borne_and_a_denial_ends_the_sweep() {
+        let step = |words: &str, measured: &Measured| {
+            let words = Vec::from_iter(words.split(' ').map(str::to_owned));
+            let Ok(crate::Understood::OfServers(task)) = crate::understood(&words) else { panic!() };
+            Step::of(40.0, measured, &task.plan, &task.sweep.unwrap(), Duration::ZERO).broke
+        };
+        let mut measured = crate::report::tests::measured();
+        assert_eq!(step("put --sweep", &measured), Some("less answered than offered"));
+        assert_eq!(
+            (step("put --sweep --failed-max 1", &measured), stop_if_denied(&measured)),
+            (None, Ok(()))
+        );
+        measured.refused.insert("401 unauthenticated".to_owned(), 1);
+        assert!(stop_if_denied(&measured).unwrap_err().contains("API key"));
     }
 
     #[test]

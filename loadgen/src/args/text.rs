@@ -35,6 +35,17 @@ pub fn rate(text: &str) -> Result<f64, String> {
     rate.ok_or_else(|| "expected requests a second, 0.001 to 100000000".to_owned())
 }
 
+/// A percentage, with or without its sign.
+pub fn percent(text: &str) -> Result<f64, String> {
+    let percent = text.trim_end_matches('%').parse().ok().filter(|percent| (0.0..=100.0).contains(percent));
+    percent.ok_or_else(|| "expected a percentage from 0 to 100, such as 0.1 or 5%".to_owned())
+}
+
+/// A number of bytes, or one with a unit.
+pub fn size(text: &str) -> Result<u64, String> {
+    base::config::value::parse_size(text).ok_or_else(|| "expected a size such as 20GiB".to_owned())
+}
+
 /// A share of a whole.
 pub fn ratio(text: &str) -> Result<f64, String> {
     text.parse().ok().filter(|ratio| (0.0..=1.0).contains(ratio)).ok_or_else(|| "expected 0 to 1".to_owned())

@@ -160,11 +160,10 @@ fn finish(args: &CheckArgs, all: &[Checked], reference: Option<&Reference>) -> R
     }
     if let Some(path) = &args.report {
         let page = Page {
-            title: format!("Targets: {}", summary.text(args.quick)),
-            machine: &machine,
             verdicts: all.iter().flat_map(show::verdicts).collect(),
             compared: all.iter().flat_map(show::compared).collect(),
             runs: all.iter().flat_map(show::runs).collect(),
+            ..Page::empty(format!("Targets: {}", summary.text(args.quick)), &machine)
         };
         report::write_page(path, &page.html()).map_err(Failure::Failed)?;
     }

@@ -1,123 +1,59 @@
-//! `scribe-loadgen compare`: two saved runs side by side.
+//! `scribe-loadgen compare`: saved runs side by side, and whether the later ones are worse.
 
-use std::{
-    collections::BTreeSet,
-    path::{Path, PathBuf},
-    process::ExitCode,
-};
+mod figures;
 
-use base::wire::text::{as_utf8, without_mark};
+use std::{collections::BTreeSet, path::PathBuf, process::ExitCode};
+
 use clap::Args;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
+use self::figures::{Row, has_figures, side_by_side, targets};
 use crate::{
     Failure,
+    args::text::percent,
     measured::MemberSettings,
     print,
-    report::{Grid, units},
+    report::Grid,
+    saved::{self, WORKLOAD},
 };
 
 #[derive(Debug, Args)]
 pub struct CompareArgs {
-    /// The earlier run: the --json output of a benchmark, `load` or `check`.
+    /// The earlier runs: the --json output of a benchmark, `load` or `check`. Append several runs to the file (>>) to compare
+    /// medians, and to see their spread.
     #[arg(value_name = "A.json")]
     a: PathBuf,
-    /// The later run.
+    /// The later runs.
     #[arg(value_name = "B.json")]
     b: PathBuf,
+    /// Exit with 1 if a rate, p50, p99, cost per record or the number of failures is worse in B by more than this percentage,
+    /// and beyond the spread of the runs.
+    #[arg(long, value_name = "PERCENT", value_parser = percent)]
+    worse_max: Option<f64>,
     /// Print one line of JSON.
     #[arg(long)]
     json: bool,
 }
 
-/// The figures of a run: name, place in its document, and how a value is shown.
-type Shown = fn(f64) -> String;
-const MICROS: Shown = |us| units::seconds(us / 1e6);
-const BYTES: Shown = |bytes| units::bytes(bytes as u64);
-const FIGURES: &[(&str, &str, Shown)] = &[
-    ("records/s", "/records_per_sec", units::rate),
-    ("lasting records/s", "/lasting_records_per_sec", units::rate),
-    ("requests/s", "/requests_per_sec", units::rate),
-    ("write p50", "/write_latency_us/p50", MICROS),
-    ("write p99", "/write_latency_us/p99", MICROS),
-    ("write max", "/write_latency_us/max", MICROS),
-    ("quiet senders' p50", "/quiet_senders/write_latency_us/p50", MICROS),
-    ("quiet senders' p99", "/quiet_senders/write_latency_us/p99", MICROS),
-    ("read p50", "/read_latency_us/p50", MICROS),
-    ("read p99", "/read_latency_us/p99", MICROS),
-    ("read max", "/read_latency_us/max", MICROS),
-    ("p50", "/latency_us/p50", MICROS),
-    ("p99", "/latency_us/p99", MICROS),
-    ("knee, requests/s", "/knee/offered_per_sec", units::rate),
-    ("p99 at the knee", "/knee/p99_us", MICROS),
-    ("generator's cores", "/client_cpu_cores", units::three_digits),
-    ("server's cores", "/server/cpu_cores", units::three_digits),
-    ("server's peak memory", "/server/peak_rss_bytes", BYTES),
-    ("syncs", "/server/syncs", |count| units::count(count as u64)),
-    ("log bytes a record", "/server/log_bytes_per_record", units::rate),
-    ("bytes kept a record", "/server/bytes_per_record/kept", units::rate),
-    ("bytes written a record", "/server/bytes_per_record/written", units::rate),
-    ("CPU a record", "/server/cpu_us_per_record", MICROS),
-];
-
-/// The fields that make a workload what it is. The address and the seed do not.
-const WORKLOAD: &str = "command workload shape file form keyed format batch append connections threads protocol http pipeline \
-    streams leader_aware loop rate arrivals events_per_sec p99_max_us warmup_secs keys key_space key_bytes value_bytes prefix \
-    read_ratio create_only consistency fill fleet";
 /// Version 0.1.2 did not record these.
 const LENGTH: [&str; 2] = ["duration_secs", "count"];
 const SETUP: [&str; 6] =
     ["/machine/cpu", "/machine/cores", "/server/version", "/server/profile", "/url", "/verdict"];
 
-struct Figure {
-    name: String,
-    value: f64,
-    shown: Shown,
-}
-
 /// What differs, by name.
 type Differences = Vec<(String, Json, Json)>;
 
-fn read(path: &Path) -> Result<Json, String> {
-    let name = path.display();
-    let bytes = std::fs::read(path).map_err(|error| format!("failed to read {name}: {error}"))?;
-    let document: Json = serde_json::from_slice(without_mark(&as_utf8(&bytes))).map_err(|error| {
-        format!("{name} is not one JSON document ({error}): save a run with --json > FILE")
-    })?;
-    if !document["command"].is_string() || figures(&document).is_empty() {
-        return Err(format!(
-            "{name} has no benchmark results: expected the --json output of a benchmark, load, or check without --quick"
-        ));
+/// The runs of one side, which all have the same workload.
+fn read(path: &std::path::Path) -> Result<Vec<Json>, String> {
+    let runs = saved::read(path)?;
+    if !runs.iter().all(has_figures) {
+        return Err(saved::no_results(path));
     }
-    Ok(document)
-}
-
-/// The targets of a check, by name.
-fn targets(document: &Json) -> impl Iterator<Item = (&str, &Json)> {
-    document["targets"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(|target| Some((target["name"].as_str()?, target)))
-}
-
-fn figures(document: &Json) -> Vec<Figure> {
-    let own = FIGURES.iter().filter_map(|&(name, pointer, shown)| {
-        Some(Figure { name: name.to_owned(), value: document.pointer(pointer)?.as_f64()?, shown })
-    });
-    let failed = document["errors"].as_object().map(|errors| Figure {
-        name: "failed requests".to_owned(),
-        value: errors.values().filter_map(Json::as_f64).fold(0.0, |sum, count| sum + count),
-        shown: |count| units::count(count as u64),
-    });
-    let of_targets = targets(document).flat_map(|(name, target)| {
-        target.as_object().into_iter().flatten().filter_map(move |(figure, finding)| {
-            let value = finding.get("measured")?.as_f64()?;
-            Some(Figure { name: format!("{name} {figure}"), value, shown: units::rate })
-        })
-    });
-    own.chain(failed).chain(of_targets).collect()
+    match runs.iter().find_map(|run| workload_differences(&runs[0], run).pop()) {
+        Some((name, a, b)) => Err(format!("{} mixes workloads: {name} is {a} and {b}", path.display())),
+        None => Ok(runs),
+    }
 }
 
 fn workload_differences(a: &Json, b: &Json) -> Differences {
@@ -170,57 +106,80 @@ fn setting_differences(a: &Json, b: &Json) -> Differences {
         .collect()
 }
 
-/// Each figure of either run, with its two values.
-fn side_by_side(a: &Json, b: &Json) -> Vec<(Figure, [Option<f64>; 2])> {
-    let mut rows: Vec<_> =
-        figures(a).into_iter().map(|figure| ([Some(figure.value), None], figure)).collect();
-    for figure in figures(b) {
-        match rows.iter_mut().find(|(_, known)| known.name == figure.name) {
-            Some((values, _)) => values[1] = Some(figure.value),
-            None => rows.push(([None, Some(figure.value)], figure)),
-        }
+/// A median would hide that one later run has failed, or has left no result.
+fn broken_runs(a: &[Json], b: &[Json]) -> Option<String> {
+    let is_broken = |run: &&Json| {
+        let has_exited = run["servers"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .any(|server| server["ended_during_the_run"] == true);
+        has_exited
+            || run["missed"][0].is_string()
+            || run["nothing_written"] == true
+            || run["truth"]["good"] == false
+    };
+    let [earlier, later] = [a, b].map(|runs| runs.iter().filter(is_broken).count());
+    if later * a.len() > earlier * b.len() {
+        return Some(format!(
+            "{later} of the {} later runs missed a threshold, or lost their server or a write",
+            b.len()
+        ));
     }
-    rows.into_iter().map(|(values, figure)| (figure, values)).collect()
+    (b.len() < a.len()).then(|| {
+        format!(
+            "there are {} earlier runs, but only {} later ones: see whether one has failed",
+            a.len(),
+            b.len()
+        )
+    })
 }
 
-/// From A to B, as a share of A.
-fn change([a, b]: [Option<f64>; 2]) -> Option<f64> {
-    Some(b? / a? - 1.0).filter(|change| change.is_finite())
-}
-
-/// Prints both runs' figures, and what differs between their workloads.
+/// Prints both sides' figures, and what differs between their workloads and settings.
 ///
 /// # Errors
-/// A file cannot be read, or holds no run.
+/// A file cannot be read or holds no run, or different workloads are to be judged.
 pub fn compare(args: &CompareArgs) -> Result<ExitCode, Failure> {
     let (a, b) = (read(&args.a).map_err(Failure::Usage)?, read(&args.b).map_err(Failure::Usage)?);
     let (rows, workload, setup) =
-        (side_by_side(&a, &b), workload_differences(&a, &b), setup_differences(&a, &b));
+        (side_by_side([&a, &b]), workload_differences(&a[0], &b[0]), setup_differences(&a[0], &b[0]));
+    if let Some((name, a, b)) = workload.first().filter(|_| args.worse_max.is_some()) {
+        return Err(Failure::Usage(format!(
+            "--worse-max needs the same workload on both sides, but {name} is {a} and {b}"
+        )));
+    }
+    let worse = |is_within| {
+        let rows = rows.iter().filter(|row| (row.is_within_spread() == Some(true)) == is_within);
+        Vec::from_iter(rows.filter_map(|row| row.worse_than(args.worse_max?)))
+    };
+    let (mut missed, doubtful) = (worse(false), worse(true));
+    missed.extend(args.worse_max.and_then(|_| broken_runs(&a, &b)));
+    let code = if missed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     if args.json {
-        let figures = rows.iter().map(|(figure, values)| {
-            json!({"name": figure.name, "a": values[0], "b": values[1], "change": change(*values)})
+        let figures = rows.iter().map(|row| {
+            let [a, b] = row.spreads().map(|spread| spread.map(|[median, ..]| median));
+            json!({
+                "name": row.name, "a": a, "b": b, "change": row.change(), "a_runs": row.values[0], "b_runs": row.values[1],
+                "within_spread": row.is_within_spread(),
+            })
         });
         let list = |differences: &Differences| -> Json {
             differences.iter().map(|(name, a, b)| json!({"name": name, "a": a, "b": b})).collect()
         };
         let document = json!({
-            "command": "compare", "figures": figures.collect::<Json>(), "same_workload": workload.is_empty(),
-            "workload_differences": list(&workload), "setup_differences": list(&setup),
+            "command": "compare", "missed": missed, "worse_within_spread": doubtful, "figures": figures.collect::<Json>(),
+            "same_workload": workload.is_empty(), "workload_differences": list(&workload), "setup_differences": list(&setup),
         });
-        return print(&document.to_string()).map(|()| ExitCode::SUCCESS);
+        return print(&document.to_string()).map(|()| code);
     }
     let plain = |text: &str| text.replace(char::is_control, " ");
-    let row = |(figure, values): &(Figure, [Option<f64>; 2])| {
-        let [a, b] = values.map(|value| value.map_or_else(|| "-".to_owned(), figure.shown));
-        vec![
-            plain(&figure.name),
-            a,
-            b,
-            change(*values).map(|share| format!("{:+}%", (share * 100.0).round() as i64)).unwrap_or_default(),
-        ]
-    };
-    let head = ["figure", &args.a.to_string_lossy(), &args.b.to_string_lossy(), "change"].map(plain).into();
-    let mut text = Grid { title: String::new(), head, rows: rows.iter().map(row).collect() }.text("");
+    let mut text: String = missed.iter().map(|miss| format!("MISSED   {}\n", plain(miss))).collect();
+    text.extend(
+        doubtful.iter().map(|miss| format!("warning  {}, but within the spread: add runs\n", plain(miss))),
+    );
+    let head =
+        ["figure", &args.a.to_string_lossy(), &args.b.to_string_lossy(), "change", ""].map(plain).into();
+    text += &Grid { title: String::new(), head, rows: rows.iter().map(Row::cells).collect() }.text("");
     let list = |differences: &Differences| {
         let value = |value: &Json| if value.is_null() { "not set".to_owned() } else { value.to_string() };
         let lines = differences
@@ -237,7 +196,7 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, Failure> {
     if !setup.is_empty() {
         text += &format!("also different:\n{}", list(&setup));
     }
-    print(&text).map(|()| ExitCode::SUCCESS)
+    print(&text).map(|()| code)
 }
 
 #[cfg(test)]
@@ -255,8 +214,8 @@ mod tests {
         (b["records_per_sec"], b["url"], b["duration_secs"]) =
             (json!(4_500.0), json!("http://other:1"), json!(5));
         b["read_latency_us"] = Json::Null;
-        let rows = side_by_side(&a, &b);
-        let of = |name: &str| change(rows.iter().find(|(figure, _)| figure.name == name).unwrap().1);
+        let rows = side_by_side([&a, &b].map(std::slice::from_ref));
+        let of = |name: &str| rows.iter().find(|row| row.name == name).unwrap().change();
         assert_eq!([of("records/s"), of("write p99"), of("read p99")], [Some(0.5), Some(0.0), None]);
         assert_eq!(workload_differences(&a, &b), []);
         b["connections"] = 8.into();
@@ -277,6 +236,14 @@ mod tests {
     }
 
     #[test]
+    fn one_later_run_that_failed_or_is_missing_is_a_miss() {
+        let (good, mut crashed) = (vec![run(); 3], vec![run(); 3]);
+        crashed[2]["missed"] = json!(["78% of the requests failed"]);
+        let misses = [&good[..], &crashed, &good[1..]].map(|later| broken_runs(&good, later).is_some());
+        assert_eq!((misses, broken_runs(&crashed, &crashed)), ([false, true, true], None));
+    }
+
+    #[test]
     fn checks_are_compared_target_by_target() {
         let check = |rate: u32, batch: u32| {
             let target =
@@ -284,18 +251,8 @@ mod tests {
             json!({"command": "check", "targets": [target]})
         };
         let (a, b) = (check(100, 1), check(25, 2));
-        let [(figure, values)] = &side_by_side(&a, &b)[..] else { panic!() };
-        assert_eq!((figure.name.as_str(), change(*values)), ("bulk records_per_sec", Some(-0.75)));
+        let [row] = &side_by_side([&a, &b].map(std::slice::from_ref))[..] else { panic!() };
+        assert_eq!((row.name.as_str(), row.change()), ("bulk records_per_sec", Some(-0.75)));
         assert_eq!(workload_differences(&a, &b)[0].0, "bulk batch");
-    }
-
-    #[test]
-    fn a_file_is_read_as_a_shell_saved_it_or_refused_by_cause() {
-        let (file, text) = (tempfile::NamedTempFile::new().unwrap(), format!("\u{feff}{}\r\n", run()));
-        let saved = |bytes: &[u8]| std::fs::write(&file, bytes).map(|()| read(file.path())).unwrap();
-        assert!(saved(text.as_bytes()).is_ok());
-        assert!(saved(&text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).is_ok());
-        assert!(saved(b"throughput 5 records/s").unwrap_err().contains("--json"));
-        assert!(saved(b"[1]").unwrap_err().contains("no benchmark results"));
     }
 }

@@ -7,7 +7,6 @@ use std::{
 };
 
 use hdrhistogram::Histogram;
-use serde_json::Map;
 
 use crate::{
     measured::{Measured, Operations, Tick},
@@ -30,7 +29,7 @@ pub struct Count {
 
 impl Default for Count {
     fn default() -> Self {
-        let none = || Operations { requests: 0, records: 0, latency_us: tally::histogram() };
+        let none = || Operations { requests: 0, records: 0, failed: 0, latency_us: tally::histogram() };
         Self { writes: none(), reads: none(), absent: 0, failed: BTreeMap::new() }
     }
 }
@@ -120,28 +119,12 @@ impl Count {
         let writes_begun = self.writes.requests > 0;
         let some = |operations: Operations| (operations.requests > 0).then_some(operations);
         Measured {
-            plan: Map::new(),
-            command: Vec::new(),
-            began_unix_ms: 0,
-            elapsed: Duration::ZERO,
             writes: some(self.writes),
             reads: some(self.reads),
             refused: self.failed,
-            unknown: BTreeMap::new(),
-            not_sent: 0,
-            details: BTreeMap::new(),
             writes_begun,
-            precondition_failed: 0,
             absent: self.absent,
-            bytes_sent: 0,
-            bytes_received: 0,
-            client_cpu_cores: None,
-            timeline: Vec::new(),
-            servers: Vec::new(),
-            growth: Vec::new(),
-            quiet: None,
-            lasting_per_sec: None,
-            truth: None,
+            ..Measured::default()
         }
     }
 }

@@ -74,6 +74,7 @@ pub struct Offer {
     connections: usize,
     /// The mean time from when a request was due, and from when it was sent.
     latency: f64,
+    median: f64,
     service: f64,
     bytes_per_sec: f64,
     /// p99 of the syncs of the nodes that took the load.
@@ -98,6 +99,7 @@ impl Offer {
             late: late_us.unwrap_or(0.0) / 1e6,
             connections: plan.connections,
             latency,
+            median: measured.latency_at(0.5).as_secs_f64(),
             service: latency.min(plan.connections as f64 / measured.per_sec(measured.requests())),
             bytes_per_sec: measured.per_sec(measured.bytes_sent),
             is_rate_limited,
@@ -239,7 +241,9 @@ fn by_incident(offer: &Offer, nodes: &[NodeLoad]) -> Option<Limit> {
             LOOK,
         );
     }
-    if !offer.failure.is_empty() || 4.0 * offer.latency > offer.p99_max || nodes.is_empty() {
+    // A long pause raises the mean, but not the median.
+    let is_uneven = offer.median > 0.0 && 10.0 * offer.median < offer.latency.min(offer.p99_max);
+    if !offer.failure.is_empty() || 4.0 * offer.latency > offer.p99_max && !is_uneven || nodes.is_empty() {
         return None;
     }
     if 2.0 * offer.slow_sync > offer.p99_max {

@@ -42,11 +42,22 @@ struct Member {
 
 pub struct Members {
     all: Vec<Member>,
+    /// The least free disk space of any member, at the start.
+    pub free_bytes: Option<u64>,
     /// Events over a rate limit wait and are not refused. The limit shows when a request for metrics gets 429.
     is_rate_limited: AtomicBool,
 }
 
 pub struct Reading(Instant, Scrape);
+
+/// What the cluster has sealed and archived: records, and their bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct Stored {
+    pub sealed: f64,
+    pub member_bytes: f64,
+    pub archived: f64,
+    pub archive_bytes: f64,
+}
 
 /// What one node did during the load. Shares are 0 to 1, and times are means in seconds.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -63,6 +74,8 @@ pub struct NodeLoad {
     /// Unknown before version 0.1.3.
     pub cpu_busy: Option<f64>,
     pub cpu_cores: f64,
+    /// How busy its machine was, whoever used it.
+    pub machine_busy: f64,
     /// The share of the time in which the log was being written or synced.
     pub disk_busy: f64,
     pub sync_secs: f64,
@@ -112,7 +125,9 @@ impl Members {
                 members.push(member);
             }
         }
-        Self { all: members, is_rate_limited: AtomicBool::new(false) }
+        let listed = statuses.iter().flat_map(|(_, status)| status["members"].as_array()).flatten();
+        let free_bytes = listed.filter_map(|member| member["disk_free_bytes"].as_u64()).min();
+        Self { all: members, free_bytes, is_rate_limited: AtomicBool::new(false) }
     }
 
     pub fn is_rate_limited(&self) -> bool {
@@ -121,6 +136,35 @@ impl Members {
 
     pub fn read(&self) -> Vec<Option<Reading>> {
         self.read_within(ANSWER_TIME_MAX)
+    }
+
+    /// Only the member that archives counts the archive's bytes, so all members' are added.
+    pub fn stored(&self) -> Option<Stored> {
+        let readings: Vec<Scrape> =
+            self.read().into_iter().flatten().map(|Reading(_, scrape)| scrape).collect();
+        let each = |name| readings.iter().filter_map(move |scrape| scrape.value(name, None));
+        let furthest = readings.iter().max_by_key(|scrape| scrape.counter("scribe_storage_sealed"))?;
+        let own = |name| furthest.value(name, None);
+        Some(Stored {
+            sealed: own("scribe_storage_sealed")?,
+            member_bytes: own("scribe_storage_segment_bytes")? + own("scribe_storage_index_bytes")?,
+            archived: each("scribe_archive_archived").fold(0.0, f64::max),
+            archive_bytes: each("scribe_archive_stored_bytes_total").sum(),
+        })
+    }
+
+    /// Waits until no member holds writes back or has a queue of them, for at most `time`.
+    pub fn wait_for_backlog(&self, time: Duration) {
+        let is_busy = |Reading(_, scrape): &Reading| {
+            let is_queued =
+                |stage| scrape.value("scribe_stages_oldest_ms", Some(("stage", stage))) > Some(200.0);
+            scrape.counter("scribe_storage_backpressure") == Some(1)
+                || ["batch", "replicate"].into_iter().any(is_queued)
+        };
+        let end = Instant::now() + time;
+        while Instant::now() < end && self.read_within(INTERVAL_MIN).iter().flatten().any(is_busy) {
+            std::thread::sleep(INTERVAL_MIN / 4);
+        }
     }
 
     fn read_within(&self, timeout: Duration) -> Vec<Option<Reading>> {
@@ -224,6 +268,8 @@ impl NodeLoad {
             takes_load: member.takes_load,
             cpu_busy: shares.into_iter().flatten().reduce(f64::max).map(|share| share.min(1.0)),
             cpu_cores,
+            machine_busy: per_sec("scribe_cpu_machine_idle_seconds_total")
+                .map_or(0.0, |idle| (1.0 - idle).max(0.0)),
             // A sync is counted only when it has ended.
             disk_busy: (sum(SYNCS, None).max(log_behind_secs) / secs).min(1.0),
             sync_secs: mean(SYNCS, None),

@@ -173,7 +173,7 @@ pub fn task_of(args: &PeerArgs) -> Result<Task, String> {
         journal: None,
     };
     let about = about(args, &plan);
-    let Output { json, report, quiet } = &args.output;
+    let Output { json, report, quiet, thresholds } = &args.output;
     Ok(Task {
         plan,
         fill: is_read,
@@ -183,6 +183,8 @@ pub fn task_of(args: &PeerArgs) -> Result<Task, String> {
         lasting: false,
         sweep: None,
         quiet_senders: None,
+        query: None,
+        thresholds: *thresholds,
         json: *json,
         report: report.clone(),
         quiet: *quiet,

@@ -164,6 +164,33 @@ fn latency_by_percentile(measured: &Measured) -> Option<Chart> {
     })
 }
 
+/// The p99 of each run of a search for the capacity: its rate, its p99, whether it was reached, and a text.
+pub fn latency_by_rate(mut runs: Vec<(f64, u64, bool, String)>, bound: Duration) -> Chart {
+    const TITLE: &str = "Latency against rate";
+    runs.retain(|(_, p99_us, ..)| *p99_us > 0);
+    runs.sort_by(|a, b| a.0.total_cmp(&b.0));
+    let points = || {
+        runs.iter().map(|(rate, p99_us, is_reached, text)| (*rate, *p99_us as f64 / 1e6, *is_reached, text))
+    };
+    let x = Axis::counts(runs.last().map_or(0.0, |(rate, ..)| *rate));
+    let y = Axis::seconds(points().map(|(_, p99, ..)| p99).chain([bound.as_secs_f64()]));
+    let mut plot = Plot::new(TITLE, LEFT, HEIGHT, x, y);
+    plot.level(bound.as_secs_f64(), "--p99-max");
+    plot.line(
+        "c1",
+        points().filter(|(_, _, is_reached, _)| *is_reached).map(|(rate, p99, ..)| Some((rate, p99))),
+    );
+    for (rate, p99, is_reached, text) in points() {
+        plot.dot(if is_reached { "c1" } else { "bad" }, rate, p99, text);
+    }
+    Chart {
+        title: TITLE.to_owned(),
+        note: "The p99 of each run, by the events a second that it offered. A short run can reach a rate that does not last.".to_owned(),
+        legend: vec![("c1", "reached".to_owned()), ("bad", "missed".to_owned())],
+        svg: plot.finish(),
+    }
+}
+
 fn span(from: f64, to: f64) -> String {
     format!("{} s to {} s", units::three_digits(from), units::three_digits(to))
 }

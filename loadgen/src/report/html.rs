@@ -11,9 +11,11 @@ use std::{
 use proof::plural::counted;
 
 use super::{
+    charts::Chart,
     compared::Compared,
     escape::escape,
-    sections::{facts, plan, run, shown},
+    grid::Grid,
+    sections::{facts, figure, plan, run, shown},
     units,
 };
 use crate::{machine::Machine, measured::Measured};
@@ -24,6 +26,11 @@ const STYLE: &str = include_str!("style.css");
 pub struct Page<'a> {
     pub title: String,
     pub machine: &'a Machine,
+    /// Named lines that stand before all else, such as a miss; and a table and a plot that belong to them.
+    pub summary: Vec<(&'static str, String)>,
+    pub is_missed: bool,
+    pub table: Option<Grid>,
+    pub chart: Option<Chart>,
     /// What was judged, when something was: stands before the runs.
     pub verdicts: Vec<Verdict>,
     /// What runs are like beside each other, before each is shown by itself.
@@ -57,11 +64,39 @@ impl<'a> Page<'a> {
         ];
         let title = parts.into_iter().flatten().collect::<Vec<_>>().join(", ");
         Self {
-            title,
-            machine,
-            verdicts: Vec::new(),
-            compared: Vec::new(),
+            summary: measured.missed.iter().map(|miss| ("MISSED", miss.clone())).collect(),
+            is_missed: !measured.missed.is_empty(),
             runs: vec![(String::new(), measured)],
+            ..Self::empty(title, machine)
+        }
+    }
+
+    /// A page with only its title.
+    pub fn empty(title: String, machine: &'a Machine) -> Self {
+        let (summary, verdicts, compared, runs) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        Self { title, machine, summary, is_missed: false, table: None, chart: None, verdicts, compared, runs }
+    }
+
+    fn summary(&self, out: &mut String) {
+        if !self.summary.is_empty() {
+            let _ =
+                write!(out, "<section class=\"summary {}\">", if self.is_missed { "bad" } else { "good" });
+            facts(
+                out,
+                "",
+                &Vec::from_iter(self.summary.iter().map(|(name, text)| ((*name).to_owned(), text.clone()))),
+            );
+            out.push_str("</section>\n");
+        }
+        if let Some(chart) = &self.chart {
+            out.push_str("<section class=\"charts\">\n");
+            figure(out, chart);
+            out.push_str("</section>\n");
+        }
+        if let Some(table) = &self.table {
+            out.push_str("<section>\n");
+            table.html(out);
+            out.push_str("</section>\n");
         }
     }
 
@@ -78,6 +113,7 @@ impl<'a> Page<'a> {
              <title>{title}</title>\n<style>\n{STYLE}</style>\n</head>\n<body>\n<main>\n<header><h1>{title}</h1>{}</header>\n",
             self.when()
         );
+        self.summary(&mut out);
         if !self.verdicts.is_empty() {
             verdicts(&mut out, &self.verdicts);
         }
@@ -304,8 +340,7 @@ mod tests {
             margin: text(),
         };
         let html = Page {
-            title: text(),
-            machine: &machine,
+            summary: vec![("MISSED", text())],
             verdicts: vec![verdict],
             compared: vec![Compared {
                 title: text(),
@@ -313,6 +348,7 @@ mod tests {
                 load: vec![(HOSTILE, &measured)],
             }],
             runs: vec![(text(), &measured)],
+            ..Page::empty(text(), &machine)
         }
         .html();
         assert!(!html.contains("<script") && !html.contains('\0'));

@@ -12,7 +12,9 @@ use crate::{
 
 /// The plan's names first, then what was measured; where both have a name, the measured one stands.
 pub fn json(measured: &Measured, machine: &Machine) -> Json {
-    let mut out = measured.plan.clone();
+    // A miss comes first.
+    let mut out = Map::from_iter((!measured.missed.is_empty()).then(|| ("missed".to_owned(), Json::Null)));
+    out.extend(measured.plan.clone());
     let mut errors: Map<String, Json> =
         measured.refused.iter().chain(&measured.unknown).fold(Map::new(), |mut errors, (kind, count)| {
             let sum = errors.get(kind).and_then(Json::as_u64).unwrap_or(0) + count;
@@ -36,6 +38,12 @@ pub fn json(measured: &Measured, machine: &Machine) -> Json {
         "unknown": measured.unknown,
         "not_sent": measured.not_sent,
         "why_not_sent": (measured.not_sent > 0).then(|| super::why_not_sent(measured)),
+        "missed": measured.missed,
+        "queued_p99_us": measured.queueing.map(|queueing| queueing.queued_p99_us),
+        "searches": measured.searches.as_ref().map(|searches| json!({
+            "latency_us": searches.answered.as_ref().and_then(latency), "failed": searches.failed, "empty": searches.empty,
+            "first_failure": searches.first_failure,
+        })),
         "details": measured.details,
         "nothing_written": measured.nothing_written(),
         "precondition_failed": measured.precondition_failed,
@@ -45,7 +53,7 @@ pub fn json(measured: &Measured, machine: &Machine) -> Json {
         "client_cpu_cores": measured.client_cpu_cores,
         "server": measured.servers.first().map(server),
         "servers": measured.servers.iter().map(server).collect::<Vec<_>>(),
-        "members": measured.members(),
+        "members": measured.members,
         "growth": measured.growth.iter().map(tenth).collect::<Vec<_>>(),
         "truth": measured.truth.as_ref().map(|truth| match truth {
             Ok(truth) => truth::json(truth),
@@ -81,6 +89,14 @@ fn latency(operations: &Operations) -> Option<Json> {
     out.insert("requests".to_owned(), operations.requests.into());
     let names = SHOWN.map(|(_, name, _)| name).into_iter().chain(["max"]);
     out.extend(names.zip(values).map(|(name, us)| (name.to_owned(), us.into())));
+    out.insert("records".to_owned(), operations.records.into());
+    out.insert("failed".to_owned(), operations.failed.into());
+    out.insert("at_least".to_owned(), (operations.failed > 0).into());
+    let buckets = operations
+        .latency_us
+        .iter_recorded()
+        .map(|bucket| json!([bucket.value_iterated_to(), bucket.count_at_value()]));
+    out.insert("histogram".to_owned(), buckets.collect());
     Some(Json::Object(out))
 }
 
@@ -95,6 +111,7 @@ fn server(server: &ServerCost) -> Json {
         "cpu_cores": server.cpu_cores,
         "rss_bytes": server.rss_bytes,
         "peak_rss_bytes": server.peak_rss_bytes,
+        "run_peak_rss_bytes": server.run_peak_rss_bytes,
         "disk_bytes": server.disk_bytes,
         "disk_bytes_per_record": server.disk_bytes_per_record(),
         "log_bytes": server.log_bytes,

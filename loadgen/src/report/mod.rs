@@ -17,14 +17,15 @@ mod stages;
 mod table;
 pub mod units;
 
-use std::path::Path;
+use std::{path::Path, time::Duration};
 
 use hdrhistogram::Histogram;
 use proof::plural::counted;
 
-use crate::measured::{Measured, Storage};
+use crate::measured::{Measured, Queueing, Searches, Storage};
 
 pub use self::{
+    charts::latency_by_rate,
     compared::Compared,
     grid::Grid,
     growth::tables as growth_tables,
@@ -48,6 +49,10 @@ fn percentiles(histogram: &Histogram<u64>) -> Option<[u64; 5]> {
 /// Why an open loop did not send all of its requests, and what lifts that limit.
 pub fn why_not_sent(measured: &Measured) -> String {
     let number = |name: &str| measured.plan.get(name).and_then(serde_json::Value::as_u64).unwrap_or(1);
+    // A merged run has the words of a generator that knew.
+    if let Some(why) = measured.plan.get("why_not_sent").and_then(serde_json::Value::as_str) {
+        return why.replace(char::is_control, " ");
+    }
     if measured.not_connected() > 0 || measured.servers.iter().any(|server| server.ended) {
         return "a server exited or could not be reached during the run: see its log".to_owned();
     }
@@ -57,11 +62,68 @@ pub fn why_not_sent(measured: &Measured) -> String {
     if measured.client_cpu_cores.is_some_and(|cores| cores > 0.85 * number("threads") as f64) {
         return "the generator was the limit, with its threads busy: raise --threads".to_owned();
     }
-    format!(
-        "the generator was the limit, with its {} waiting for responses: raise --connections. If \
-         that does not help, the server cannot sustain this rate",
-        counted(number("connections"), "connection")
-    )
+    // A server that has stopped answering leaves the last ticks without a success.
+    let silent = measured.timeline.iter().rev().take_while(|tick| tick.requests == 0).map(|tick| tick.length);
+    let silent = silent.sum::<Duration>().as_secs_f64();
+    match measured.queueing {
+        Some(of)
+            if silent > 1.0 + 2.0 * of.service_us[2] as f64 / 1e6
+                || !of.lacks_connections() && !measured.unknown.is_empty() && silent > 1.0 =>
+        {
+            format!("the server answered nothing in the last {}: see its log", units::seconds(silent))
+        }
+        Some(of) if of.lacks_connections() => format!(
+            "the generator was the limit, with its {} waiting for responses: raise --connections. If that does not \
+             help, the server cannot sustain this rate",
+            counted(number("connections"), "connection")
+        ),
+        Some(Queueing { service_us: [least, median, most], .. }) => format!(
+            "the server was the limit: its answers slowed from {} to {} at the median, and {} at most",
+            units::micros(least),
+            units::micros(median),
+            units::micros(most)
+        ),
+        None => "the server answered nothing: see its log".to_owned(),
+    }
+}
+
+/// Why the percentiles mislead: they hide a pause, or too few connections made the wait for one a large part of them.
+fn caveat(measured: &Measured) -> Option<String> {
+    if let Some(pause) = measured.hidden_pause() {
+        let pause = units::seconds(pause.as_secs_f64());
+        return Some(format!(
+            "nothing succeeded for {pause}, which only a run with --rate shows in its percentiles"
+        ));
+    }
+    let queued_us = measured.queueing.filter(Queueing::lacks_connections)?.queued_p99_us;
+    (u128::from(queued_us) * 4 > measured.latency_at(0.99).as_micros()).then(|| {
+        format!(
+            "p99 includes {} that requests waited here for a free connection: raise --connections",
+            units::micros(queued_us)
+        )
+    })
+}
+
+/// What became of the searches, in one line.
+pub fn searches(searches: &Searches) -> String {
+    let mut parts = Vec::new();
+    if let Some(answered) = &searches.answered {
+        let at_least = if answered.failed > 0 { "at least " } else { "" };
+        let [p50, p99] =
+            [0.5, 0.99].map(|quantile| units::micros(answered.latency_us.value_at_quantile(quantile)));
+        parts.push(format!(
+            "{} answered, p50 {at_least}{p50}, p99 {at_least}{p99}",
+            units::count(answered.requests)
+        ));
+    }
+    parts.extend((searches.empty > 0).then(|| format!("{} found nothing", units::count(searches.empty))));
+    parts.extend(
+        searches
+            .first_failure
+            .as_ref()
+            .map(|why| format!("{} failed, the first: {why}", units::count(searches.failed))),
+    );
+    if parts.is_empty() { "none was due".to_owned() } else { parts.join("; ") }
 }
 
 /// What is kept of a record, in words.
@@ -89,8 +151,6 @@ pub fn try_page(path: &Path) -> Result<(), String> {
 
 #[cfg(test)]
 pub mod tests {
-    use std::time::Duration;
-
     use serde_json::{Map, json};
 
     use super::*;
@@ -133,7 +193,8 @@ pub mod tests {
             (from..to).for_each(|us| histogram.record(us).unwrap());
             histogram
         };
-        let operations = |requests, records, latency_us| Operations { requests, records, latency_us };
+        let operations =
+            |requests, records, latency_us| Operations { requests, records, failed: 0, latency_us };
         let plan =
             json!({"command": "mixed", "url": "http://127.0.0.1:8001", "connections": 64, "read_ratio": 0.5});
         Measured {
@@ -162,6 +223,7 @@ pub mod tests {
                 cpu_cores: Some(0.5),
                 rss_bytes: Some(200 << 20),
                 peak_rss_bytes: Some(288 << 20),
+                run_peak_rss_bytes: Some(288 << 20),
                 disk_bytes: Some(800_000),
                 log_bytes: Some(600_000),
                 syncs: Some(50),
@@ -178,9 +240,8 @@ pub mod tests {
                 }],
             }],
             growth: vec![tenth(1), tenth(2)],
-            quiet: None,
-            lasting_per_sec: None,
             truth: Some(Ok(Truth { acknowledged: 4_000, ..Truth::default() })),
+            ..Measured::default()
         }
     }
 }

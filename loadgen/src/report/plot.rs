@@ -142,8 +142,11 @@ impl Plot {
         let (x, low, high, text) = (self.at_x(x), self.at_y(y.0), self.at_y(y.1), escape(text));
         let _ = write!(self.body, r#"<path class="tick {class}" d="M{x:.1} {low:.1}V{high:.1}"/>"#);
         if !text.is_empty() {
-            let (x, y) = (x + 3.0, high + 9.0);
-            let _ = write!(self.body, r#"<text class="small" x="{x:.1}" y="{y:.1}">{text}</text>"#);
+            // A text that would leave the drawing stands left of the line.
+            let fits = x + 6.0 * text.chars().count() as f64 + 3.0 < WIDTH;
+            let (class, x, y) =
+                if fits { ("small", x + 3.0, high + 9.0) } else { ("small end", x - 3.0, high + 9.0) };
+            let _ = write!(self.body, r#"<text class="{class}" x="{x:.1}" y="{y:.1}">{text}</text>"#);
         }
     }
 

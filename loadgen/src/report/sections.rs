@@ -44,7 +44,7 @@ pub fn run(out: &mut String, measured: &Measured, machine: &Machine) {
         server_section(out, server, machine);
     }
     let members =
-        Vec::from_iter(measured.members().iter().map(|of| (format!("node {}", of.node_id), of.text())));
+        Vec::from_iter(measured.members.iter().map(|of| (format!("node {}", of.node_id), of.text())));
     if !members.is_empty() {
         out.push_str("<section>\n");
         facts(out, "Settings that differ from the defaults", &members);
@@ -88,8 +88,9 @@ fn cards(out: &mut String, measured: &Measured, machine: &Machine) {
     }
     for (name, operations) in measured.kinds() {
         if let Some([p50, _, p99, ..]) = percentiles(&operations.latency_us) {
-            card("", &units::micros(p50), &format!("{name} p50"));
-            card("", &units::micros(p99), &format!("{name} p99"));
+            let at_least = if operations.failed > 0 { ", at least" } else { "" };
+            card("", &units::micros(p50), &format!("{name} p50{at_least}"));
+            card("", &units::micros(p99), &format!("{name} p99{at_least}"));
         }
     }
     let failed = measured.failed();
@@ -124,7 +125,9 @@ fn results(out: &mut String, measured: &Measured) {
         let _ = write!(out, "<th class=\"n\">{name}");
     }
     out.push_str("<th class=\"n\">max</tr></thead><tbody>\n");
-    for (name, operations) in measured.kinds() {
+    let searches =
+        measured.searches.iter().filter_map(|searches| Some(("searches", searches.answered.as_ref()?)));
+    for (name, operations) in measured.kinds().chain(searches) {
         result(out, name, operations);
     }
     out.push_str("</tbody></table></div>\n");
@@ -145,6 +148,10 @@ fn results(out: &mut String, measured: &Measured) {
         ),
         ("measured for".to_owned(), units::seconds(measured.elapsed.as_secs_f64())),
     ];
+    rows.extend(super::caveat(measured).map(|caveat| ("latency".to_owned(), caveat)));
+    rows.extend(
+        measured.searches.as_ref().map(|searches| ("searches".to_owned(), super::searches(searches))),
+    );
     for (name, kinds) in [("refused", &measured.refused), ("outcome unknown", &measured.unknown)] {
         for (kind, count) in kinds {
             let detail = measured.details.get(kind);
@@ -189,6 +196,9 @@ fn result(out: &mut String, name: &str, operations: &Operations) {
     };
     let mut cells = vec![units::count(operations.requests), units::count(operations.records)];
     match percentiles(&operations.latency_us) {
+        Some(values) if operations.failed > 0 => {
+            cells.extend(values.map(|us| format!("≥ {}", units::micros(us))))
+        }
         Some(values) => cells.extend(values.map(units::micros)),
         None => cells.extend(std::iter::repeat_n("–".to_owned(), SHOWN.len() + 1)),
     }
@@ -217,6 +227,7 @@ fn server_section(out: &mut String, server: &ServerCost, machine: &Machine) {
     known("process", server.pid.map(|pid| pid.to_string()));
     known("CPU", server.cpu_cores.map(|cores| format!("{cores:.2} of {}", counted(machine.cores, "core"))));
     known("memory at the end", server.rss_bytes.map(units::bytes));
+    known("peak memory during the run", server.run_peak_rss_bytes.map(units::bytes));
     known("peak memory since startup", server.peak_rss_bytes.map(units::bytes));
     known("written to its log", server.log_bytes.map(units::bytes));
     known("log bytes a record", server.log_bytes_per_record().map(units::rate));

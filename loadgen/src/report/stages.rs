@@ -8,7 +8,9 @@ use super::{
 };
 use crate::measured::StageTimes;
 
-const LEFT: f64 = 78.0;
+/// The room for the names of the stages, and that for each letter.
+const LEFT_MIN: f64 = 78.0;
+const LETTER_WIDTH: f64 = 7.0;
 const ROW_HEIGHT: f64 = 54.0;
 /// Of a row, what its highest bar takes.
 const BAR_SHARE: f64 = 0.74;
@@ -27,7 +29,9 @@ pub fn chart(stages: &[StageTimes]) -> Option<Chart> {
     if rows.is_empty() {
         return None;
     }
-    let mut plot = Plot::new("Time in each stage", LEFT, count * ROW_HEIGHT + 40.0, x, y);
+    let letters = rows.iter().map(|(stage, _)| stage.name.chars().count().min(24)).max().unwrap_or(0);
+    let left = LEFT_MIN.max(letters as f64 * LETTER_WIDTH + 12.0);
+    let mut plot = Plot::new("Time in each stage", left, count * ROW_HEIGHT + 40.0, x, y);
     for (row, (stage, buckets)) in rows.iter().enumerate() {
         let floor = count - 1.0 - row as f64;
         let highest = buckets.iter().map(|bucket| bucket.share).fold(0.0, f64::max);

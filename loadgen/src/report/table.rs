@@ -17,8 +17,15 @@ const NUMBER_WIDTH: usize = 10;
 /// Everything that was measured, aligned, without a line for what is not known.
 pub fn table(measured: &Measured, machine: &Machine) -> String {
     let mut out = Lines(String::new());
+    measured.missed.iter().for_each(|miss| out.row("MISSED", miss));
     throughput(&mut out, measured);
     latencies(&mut out, measured);
+    if let Some(caveat) = super::caveat(measured) {
+        out.row("", &caveat);
+    }
+    if let Some(searches) = &measured.searches {
+        out.row("searches", &super::searches(searches));
+    }
     failures(&mut out, measured);
     if let Some(cores) = measured.client_cpu_cores {
         out.row("client", &format!("CPU {}", share(cores, machine)));
@@ -27,8 +34,8 @@ pub fn table(measured: &Measured, machine: &Machine) -> String {
         cost(&mut out, server, machine);
         stages(&mut out, &server.stages);
     }
-    if measured.members().iter().any(|member| !member.settings.is_empty()) {
-        for member in measured.members() {
+    if measured.members.iter().any(|member| !member.settings.is_empty()) {
+        for member in &measured.members {
             out.row(&format!("node {}", member.node_id), &member.text());
         }
     }
@@ -100,7 +107,13 @@ fn latencies(out: &mut Lines, measured: &Measured) {
             );
             headed = true;
         }
-        let requests = counted(units::count(operations.requests), "request");
+        let mut requests = counted(units::count(operations.requests), "request");
+        if operations.failed > 0 {
+            requests = format!(
+                "at least: {requests}, and the waits of {} that failed",
+                units::count(operations.failed)
+            );
+        }
         out.columns(&format!("  {name}"), percentiles.map(units::micros), &requests);
     }
 }
@@ -164,7 +177,7 @@ fn cost(out: &mut Lines, server: &ServerCost, machine: &Machine) {
     }
     if let Some(rss) = server.rss_bytes {
         let peak = server
-            .peak_rss_bytes
+            .run_peak_rss_bytes
             .map_or_else(String::new, |peak| format!(", at most {}", units::bytes(peak)));
         out.row("  memory", &format!("{}{peak}", units::bytes(rss)));
     }
@@ -182,7 +195,7 @@ fn cost(out: &mut Lines, server: &ServerCost, machine: &Machine) {
         out.row("  kept", &super::kept(storage));
         out.row("  written", &format!("{:.0} bytes per record, including archiving", storage.written));
         out.row(
-            "  CPU time",
+            "  CPU/record",
             &format!("{:.2} µs per record, including sealing, search filters and archiving", storage.cpu_us),
         );
         if let Some(conversion) = storage.conversion() {

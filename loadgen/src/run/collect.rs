@@ -7,16 +7,16 @@ use std::{
 };
 
 use hdrhistogram::Histogram;
-use serde_json::Map;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::{
     LAST_ANSWERS, Limit, Plan,
+    pacing::Arrivals,
     shared::{Clock, Phase, Shared},
     tally::Tally,
 };
 use crate::{
-    measured::{Measured, ServerCost, Tick},
+    measured::{Measured, Queueing, ServerCost, Tick},
     observe::{Observer, Totals},
     process::{CPU_SECS_MIN, Process},
     server::ServerWatch,
@@ -143,6 +143,7 @@ impl Collector {
                     } else if now.1 - answered.1 >= stall && end.failure.is_none() {
                         let secs = stall.as_secs_f64();
                         end.failure = Some(format!("the server answered nothing for {secs} s (--stall)"));
+                        self.shared.is_stalled.store(true, Ordering::Relaxed);
                         self.shared.enter(Phase::Aborting);
                     }
                     if abort_at.is_some_and(|at| now.1 >= at) {
@@ -226,9 +227,10 @@ impl Collector {
         self.answered = answered;
         let warming_up = !self.measured();
         let (requests, records) = interval.answered();
-        let mut latency = interval.reads.latency_us;
-        // All histograms have the same bounds, so that adding them cannot fail.
-        let _ = latency.add(&interval.writes.latency_us);
+        let mut both = interval.reads;
+        both.absorb(&interval.writes);
+        let latency = both.all_latencies();
+        self.measuring.iter_mut().for_each(|measuring| measuring.servers.sample_memory());
         if !warming_up {
             at_time = at.saturating_duration_since(self.clock.measure_from);
         }
@@ -271,7 +273,7 @@ impl Collector {
             self.tick(Instant::now().max(self.ticked_at + TICK_MIN), observer);
         }
         observer.done();
-        let total = self.total;
+        let mut total = self.total;
         let late = &total.late_us;
         let late_us = (!late.is_empty())
             .then(|| [late.value_at_quantile(0.5), late.value_at_quantile(0.99), late.max()]);
@@ -282,11 +284,33 @@ impl Collector {
             Limit::Count(_) | Limit::File if total.failed > 0 => now,
             Limit::Count(_) | Limit::File => self.clock.measure_from,
         };
+        // The last request of an open loop stands for a whole interval, however soon it is answered.
+        let plan = &self.shared.plan;
+        let intervals = plan
+            .pace
+            .filter(|pace| pace.arrivals == Arrivals::Constant)
+            .map_or(Duration::ZERO, |pace| Duration::from_secs_f64(total.answered().0 as f64 / pace.rate));
         let elapsed = total.last_done.map_or(Duration::ZERO, |done| {
-            done.max(at_least).saturating_duration_since(self.clock.measure_from)
+            done.max(at_least).saturating_duration_since(self.clock.measure_from).max(intervals)
         });
+        let service = &total.service_us;
+        let queueing = plan.pace.filter(|_| !service.is_empty()).map(|pace| Queueing {
+            queued_p99_us: total.queued_us.value_at_quantile(0.99),
+            service_us: [service.min(), service.value_at_quantile(0.5), service.max()],
+            slots_used: pace.rate * service.value_at_quantile(0.5) as f64 / 1e6 / plan.slots() as f64,
+        });
+        // A kind without any success has no latencies of its own, and its waits must not vanish.
+        if total.reads.latency_us.is_empty() {
+            total.writes.absorb(&total.reads);
+        }
+        let members = self
+            .cost
+            .servers
+            .iter()
+            .map(|server| server.members.clone())
+            .max_by_key(Vec::len)
+            .unwrap_or_default();
         let measured = Measured {
-            plan: Map::new(),
             command: std::env::args().collect(),
             began_unix_ms: self.began_unix_ms,
             elapsed,
@@ -304,10 +328,9 @@ impl Collector {
             client_cpu_cores: self.cost.client_cpu_cores,
             timeline: self.timeline,
             servers: self.cost.servers,
-            growth: Vec::new(),
-            quiet: None,
-            lasting_per_sec: None,
-            truth: None,
+            members,
+            queueing,
+            ..Measured::default()
         };
         (measured, late_us)
     }

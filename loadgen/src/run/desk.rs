@@ -12,6 +12,7 @@ use client::ClientError;
 use serde::Deserialize;
 
 use super::{
+    Workload,
     feed::{Feed, Work},
     shared::Shared,
     tally::{Success, Tally},
@@ -78,6 +79,7 @@ pub struct Flight {
     pub asked: Asked,
     /// What latency counts from.
     pub since: Instant,
+    pub sent: Instant,
     pub bytes: u64,
 }
 
@@ -129,11 +131,29 @@ impl Desk {
         }
     }
 
-    /// Requests that were due and will never be sent.
-    pub fn missed(&self, count: u64) {
-        let mut tally = self.tally();
-        tally.not_sent += count;
-        tally.failed += count;
+    /// Counts the requests that were due and will never be sent, each with its wait until now.
+    pub fn count_unsent(&self, now: Instant) {
+        let read_ratio = match self.shared.plan.workload {
+            Workload::Get => 1.0,
+            Workload::Mixed { read_ratio } => read_ratio,
+            _ => 0.0,
+        };
+        let (mut tally, mut reads) = (self.tally(), 0.0);
+        for due in self.feed.missed(now).filter(|due| self.shared.measures(*due)) {
+            reads = reads % 1.0 + read_ratio;
+            tally.waited(reads >= 1.0, micros(now - due));
+            tally.not_sent += 1;
+            tally.failed += 1;
+        }
+    }
+
+    /// In an open loop, notes which part of a request's time was the server's.
+    fn split_time(&self, flight: &Flight, done: Instant) {
+        if self.shared.plan.pace.is_some() && self.shared.measures(flight.since) {
+            let mut tally = self.tally();
+            tally.queued_us.saturating_record(micros(flight.sent.saturating_duration_since(flight.since)));
+            tally.service_us.saturating_record(micros(done.saturating_duration_since(flight.sent)));
+        }
     }
 
     /// An answer has come.
@@ -158,6 +178,7 @@ impl Desk {
         if error.slug() == "not-found" && matches!(asked, Asked::Read) && !self.shared.plan.filled {
             // Nobody has said that every key is there.
             if self.shared.measures(since) {
+                self.split_time(flight, done);
                 let mut tally = self.tally();
                 tally.absent += 1;
                 tally.success(&Success::of(flight, bytes_of(head), 0, done));
@@ -211,6 +232,7 @@ impl Desk {
     /// A request was answered with success; of another system's records nobody knows the position.
     fn done(&self, flight: &Flight, seq: u64, bytes_received: usize, done: Instant) {
         let Flight { asked, since, .. } = *flight;
+        self.split_time(flight, done);
         let success = Success::of(flight, bytes_received, asked.writes().map_or(1, |(_, count)| count), done);
         let success = self.shared.measures(since).then_some(success);
         let Some((first, count)) = asked.writes() else {
@@ -265,6 +287,7 @@ impl Desk {
     fn failed(&self, flight: &Flight, kind: String, detail: Option<&str>, not_written: bool) {
         if self.shared.measures(flight.since) {
             let mut tally = self.tally();
+            tally.waited(flight.asked.is_read(), micros(flight.since.elapsed()));
             if let Some(detail) = detail {
                 tally.explain(&kind, detail);
             }

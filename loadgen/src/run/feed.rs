@@ -7,7 +7,7 @@ use std::{
     cell::{Cell, RefCell},
     collections::VecDeque,
     rc::Rc,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     task::Waker,
     time::{Duration, Instant},
 };
@@ -242,16 +242,18 @@ impl Feed {
         Call::WhenSomeoneWaits
     }
 
-    /// What was due and has never been sent, unless the run was ended before its time.
-    pub fn missed(&self, now: Instant) -> u64 {
+    /// When each request was due that has never been sent, unless somebody has ended the run before its time.
+    pub fn missed(&self, now: Instant) -> impl Iterator<Item = Instant> + use<> {
         let inner = self.inner.borrow();
-        if self.shared.phase() != Phase::Going && !inner.is_too_late(now) {
-            return 0;
-        }
-        match (&inner.schedule, self.shared.plan.limit) {
-            (Some(schedule), Limit::Time(_)) => schedule.clone().missed(now),
-            _ => 0,
-        }
+        let is_stalled = self.shared.is_stalled.load(Ordering::Relaxed);
+        let is_cut_short = self.shared.phase() != Phase::Going && !inner.is_too_late(now) && !is_stalled;
+        let is_timed = matches!(self.shared.plan.limit, Limit::Time(_));
+        inner
+            .schedule
+            .clone()
+            .filter(|_| is_timed && !is_cut_short)
+            .into_iter()
+            .flat_map(move |schedule| schedule.missed(now))
     }
 }
 

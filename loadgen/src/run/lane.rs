@@ -116,7 +116,6 @@ struct Sent {
     flight: Flight,
     /// Where it begins, counted in bytes of the connection.
     at: u64,
-    since_sent: Instant,
 }
 
 pub struct Lane {
@@ -270,11 +269,12 @@ impl Lane {
         let flight = Flight {
             asked: Asked::of(&turn.work),
             since: turn.due.unwrap_or(since_sent),
+            sent: since_sent,
             bytes: (self.out.len() - from) as u64,
         };
         let at = self.written + (from - self.out_at) as u64;
-        self.sent.push_back(Sent { flight, at, since_sent });
-        self.watched.oldest.set(self.sent.front().map(|sent| sent.since_sent));
+        self.sent.push_back(Sent { flight, at });
+        self.watched.oldest.set(self.sent.front().map(|sent| sent.flight.sent));
     }
 
     /// Appends the request of HTTP.
@@ -404,7 +404,7 @@ impl Lane {
                 break;
             }
         }
-        self.watched.oldest.set(self.sent.front().map(|sent| sent.since_sent));
+        self.watched.oldest.set(self.sent.front().map(|sent| sent.flight.sent));
         Ok(())
     }
 
@@ -418,7 +418,7 @@ impl Lane {
                 self.resume_at = Some(done + pause);
             }
         }
-        self.watched.oldest.set(self.sent.front().map(|sent| sent.since_sent));
+        self.watched.oldest.set(self.sent.front().map(|sent| sent.flight.sent));
         Ok(())
     }
 

@@ -183,6 +183,12 @@ impl Plan {
         }
     }
 
+    /// Requests that can be in flight.
+    pub const fn slots(&self) -> usize {
+        let (Http::One { depth: each } | Http::Two { streams: each }) = self.http;
+        self.connections * each
+    }
+
     /// How long making a connection may take.
     pub fn connect_time(&self) -> Duration {
         self.timeout.min(CONNECT_TIME_MAX)

@@ -119,13 +119,9 @@ impl Schedule {
         due
     }
 
-    /// How many requests were due before the end, or before `now`, and have not been taken.
-    pub fn missed(mut self, now: Instant) -> u64 {
-        let mut missed = 0;
-        while let Due::At(_) = self.take(now) {
-            missed += 1;
-        }
-        missed
+    /// The requests that were due before the end, or before `now`, and have not been taken.
+    pub fn missed(mut self, now: Instant) -> impl Iterator<Item = Instant> {
+        std::iter::from_fn(move || if let Due::At(due) = self.take(now) { Some(due) } else { None })
     }
 }
 
@@ -181,8 +177,8 @@ mod tests {
         assert_eq!(schedule.take(begin), Due::NotBefore(second));
         // A stall: all that should have been sent is due at once, each at its own time.
         assert_eq!(schedule.take(begin + Duration::from_secs(5)), Due::At(second));
-        assert_eq!(schedule.clone().missed(begin + Duration::from_millis(350)), 2);
-        assert_eq!(schedule.clone().missed(end), 8);
+        assert_eq!(schedule.clone().missed(begin + Duration::from_millis(350)).count(), 2);
+        assert_eq!(schedule.clone().missed(end).count(), 8);
         for _ in 0..8 {
             assert!(matches!(schedule.take(end), Due::At(_)));
         }

@@ -4,7 +4,7 @@ use std::{
     collections::HashMap,
     sync::{
         Mutex, OnceLock, PoisonError,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
@@ -59,6 +59,8 @@ pub struct Shared {
     pub answered: AtomicU64,
     /// Records acknowledged, those of the warm-up too.
     pub acknowledged: AtomicU64,
+    /// The run was given up because nothing was answered.
+    pub is_stalled: AtomicBool,
     /// Where writes go, when that is asked of the servers.
     pub leader: Option<Leader>,
     /// The newest position of every key that conditional writes have seen.
@@ -77,6 +79,7 @@ impl Shared {
             begun: AtomicU64::new(0),
             answered: AtomicU64::new(0),
             acknowledged: AtomicU64::new(0),
+            is_stalled: AtomicBool::new(false),
             leader,
             seen: Mutex::new(HashMap::new()),
             file: file.map(Mutex::new),

@@ -210,7 +210,8 @@ async fn exchange(
     if let (Some(batch), &Work::Bulk { first, count }) = (plan.append_batch, &turn.work) {
         let request = grpc::head("Append", live.scheme, &live.authority).map_err(not_built)?;
         let since = turn.due.unwrap_or_else(Instant::now);
-        let flight = flight.insert(Flight { asked: Asked::of(&turn.work), since, bytes: 0 });
+        let flight =
+            flight.insert(Flight { asked: Asked::of(&turn.work), since, sent: Instant::now(), bytes: 0 });
         let batches = (0..count)
             .step_by(batch as usize)
             .map(|sent| grpc::batch(plan, first + sent, batch.min(count - sent)))
@@ -231,7 +232,7 @@ async fn exchange(
     }
     .map_err(not_built)?;
     let since = turn.due.unwrap_or_else(Instant::now);
-    *flight = Some(Flight { asked: Asked::of(&turn.work), since, bytes });
+    *flight = Some(Flight { asked: Asked::of(&turn.work), since, sent: Instant::now(), bytes });
     let answer = two::exchange(live.sender, request, body).await?;
     if let Some(ask) = ask {
         return Ok(Said::Peers(etcd::reply(ask, &answer)));

@@ -20,33 +20,65 @@ pub fn histogram() -> Histogram<u64> {
     Histogram::new_with_bounds(1, LATENCY_US_MAX, 3).expect("these bounds are valid")
 }
 
-/// Requests answered with success.
+/// The reads, or the writes.
 #[derive(Clone, Debug)]
 pub struct Answered {
     pub records: u64,
+    /// Of the requests that were answered with success.
     pub latency_us: Histogram<u64>,
+    /// How long the others had waited when they were refused or given up.
+    pub failed_us: Histogram<u64>,
 }
 
 impl Answered {
-    fn new() -> Self {
-        Self { records: 0, latency_us: histogram() }
+    pub fn new() -> Self {
+        Self { records: 0, latency_us: histogram(), failed_us: histogram() }
     }
 
-    fn absorb(&mut self, other: &Self) {
+    pub fn absorb(&mut self, other: &Self) {
         self.records += other.records;
         // All histograms have the same bounds, so that adding them cannot fail.
-        let _ = self.latency_us.add(&other.latency_us);
+        let _ = (self.latency_us.add(&other.latency_us), self.failed_us.add(&other.failed_us));
     }
 
     fn clear(&mut self) {
         self.records = 0;
         self.latency_us.reset();
+        self.failed_us.reset();
     }
 
-    /// As the report wants it; `None` when there was nothing.
+    /// The latencies of all requests. A failed one would have taken at least its wait, so long waits raise the percentiles. Quick
+    /// failures lower none: each percentile is the higher of that of all requests and that of the successes alone.
+    pub fn all_latencies(&self) -> Histogram<u64> {
+        let mut all = self.latency_us.clone();
+        let _ = all.add(&self.failed_us);
+        if self.failed_us.is_empty() || self.latency_us.is_empty() {
+            return all;
+        }
+        let (mut raised, mut so_far, mut successes) = (histogram(), 0, 0);
+        for bucket in all.iter_recorded() {
+            let us = bucket.value_iterated_to();
+            so_far += bucket.count_at_value();
+            successes += self.latency_us.count_at(us);
+            let by_successes =
+                u128::from(successes) * u128::from(all.len()) / u128::from(self.latency_us.len());
+            match so_far.min(by_successes as u64) - raised.len() {
+                0 => {}
+                count => raised.saturating_record_n(us, count),
+            }
+        }
+        raised
+    }
+
+    /// As the report wants it; `None` without a success.
     pub fn operations(self) -> Option<Operations> {
-        let requests = self.latency_us.len();
-        (requests > 0).then_some(Operations { requests, records: self.records, latency_us: self.latency_us })
+        let (requests, failed) = (self.latency_us.len(), self.failed_us.len());
+        (requests > 0).then(|| Operations {
+            requests,
+            records: self.records,
+            failed,
+            latency_us: self.all_latencies(),
+        })
     }
 }
 
@@ -81,6 +113,9 @@ pub struct Tally {
     pub last_done: Option<Instant>,
     /// In an open loop, how late requests were sent of which only this program was the cause.
     pub late_us: Histogram<u64>,
+    /// In an open loop, the two parts of a request's time: until it was sent, and from then on.
+    pub queued_us: Histogram<u64>,
+    pub service_us: Histogram<u64>,
 }
 
 impl Tally {
@@ -99,6 +134,8 @@ impl Tally {
             failed: 0,
             last_done: None,
             late_us: histogram(),
+            queued_us: histogram(),
+            service_us: histogram(),
         }
     }
 
@@ -109,6 +146,11 @@ impl Tally {
         self.bytes_sent += success.bytes_sent;
         self.bytes_received += success.bytes_received;
         self.last_done = self.last_done.max(Some(success.done));
+    }
+
+    /// A request has failed after this wait.
+    pub fn waited(&mut self, read: bool, wait_us: u64) {
+        if read { &mut self.reads } else { &mut self.writes }.failed_us.saturating_record(wait_us);
     }
 
     pub fn refused(&mut self, kind: String, count: u64) {
@@ -148,6 +190,7 @@ impl Tally {
         self.failed += other.failed;
         self.last_done = self.last_done.max(other.last_done);
         let _ = self.late_us.add(&other.late_us);
+        let _ = (self.queued_us.add(&other.queued_us), self.service_us.add(&other.service_us));
     }
 
     /// Empties it without giving its memory back.
@@ -165,6 +208,8 @@ impl Tally {
         self.failed = 0;
         self.last_done = None;
         self.late_us.reset();
+        self.queued_us.reset();
+        self.service_us.reset();
     }
 
     /// Requests answered with success, and their records.
@@ -175,7 +220,28 @@ impl Tally {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
+
+    proptest! {
+        #[test]
+        fn no_percentile_is_better_than_that_of_the_successes_or_of_all(
+            successes in prop::collection::vec(1..100_000u64, 1..300),
+            failures in prop::collection::vec(prop_oneof![1..50u64, 1..10_000_000u64], 0..300),
+        ) {
+            let (mut answered, mut all) = (Answered::new(), histogram());
+            successes.iter().for_each(|us| answered.latency_us.saturating_record(*us));
+            failures.iter().for_each(|us| answered.failed_us.saturating_record(*us));
+            successes.iter().chain(&failures).for_each(|us| all.saturating_record(*us));
+            let shown = answered.all_latencies();
+            prop_assert_eq!((shown.len(), shown.max()), (all.len(), all.max()));
+            for quantile in [0.5, 0.9, 0.99, 0.999] {
+                let least = all.value_at_quantile(quantile).max(answered.latency_us.value_at_quantile(quantile));
+                prop_assert!(shown.value_at_quantile(quantile) >= least, "{quantile}");
+            }
+        }
+    }
 
     #[test]
     fn what_is_absorbed_is_there_and_what_is_cleared_is_gone() {

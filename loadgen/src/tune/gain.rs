@@ -34,6 +34,12 @@ impl Gain {
         self.mean >= GAIN_MIN && self.low > 0.0
     }
 
+    /// The same as the change of a cost: a gain of 25 % is 20 % less.
+    pub fn of_cost(self) -> Self {
+        let [mean, low, high] = [self.mean, self.high, self.low].map(|gain| (1.0 + gain).recip() - 1.0);
+        Self { mean, low, high }
+    }
+
     pub fn text(self) -> String {
         let [mean, low, high] = [self.mean, self.low, self.high].map(|share| share * 100.0);
         format!("{mean:+.0}% ({low:+.0} to {high:+.0})")
@@ -62,6 +68,7 @@ mod tests {
         assert!(!is_real(&[1.01; 20]), "too small");
         assert!(!is_real(&[0.5; 5]), "a loss");
         assert_eq!(Gain::of(&[1.25; 3]).unwrap().text(), "+25% (+25 to +25)");
+        assert_eq!(Gain { mean: 0.72, low: 0.25, high: 1.0 }.of_cost().text(), "-42% (-50 to -20)");
     }
 
     #[test]

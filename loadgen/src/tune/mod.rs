@@ -248,7 +248,12 @@ pub fn tune(args: &TuneArgs) -> Result<ExitCode, Failure> {
     let confirmed =
         found.together.as_ref().and_then(|all| Some((all, all.gain(goal).filter(|gain| gain.is_real())?)));
     let write = |(all, gain): (&Candidate, Gain)| {
-        let comment = format!("Gain in {}: {}, in {} rounds.", goal.figure(), gain.text(), all.rounds.len());
+        let comment = format!(
+            "Change of {}: {}, in {} rounds.",
+            goal.figure(),
+            goal.change(gain).text(),
+            all.rounds.len()
+        );
         write_profile(args, &comment, &all.settings)
     };
     let wrote = confirmed.map(write).transpose()?;
@@ -271,7 +276,8 @@ pub fn tune(args: &TuneArgs) -> Result<ExitCode, Failure> {
                 || found.tried.iter().chain(&found.together).any(is_open) =>
             {
                 let best = best.map_or_else(String::new, |(best, gain)| {
-                    format!("\nbest so far, not confirmed: {} ({:+.0}%)", name(&best.settings), gain * 100.0)
+                    let change = goal.change(Gain { mean: gain, low: gain, high: gain }).mean * 100.0;
+                    format!("\nbest so far, not confirmed: {} ({change:+.0}%)", name(&best.settings))
                 });
                 format!("no advice: not every setting finished {ROUNDS_MIN} rounds; raise --time{best}")
             }
@@ -326,7 +332,7 @@ fn document(goal: Goal, candidate: &Candidate) -> Json {
 fn table(goal: Goal, found: &Found) -> String {
     let row = |title: String, candidate: &Candidate| {
         let gain = match candidate.gain(goal) {
-            Some(gain) => gain.text(),
+            Some(gain) => goal.change(gain).text(),
             None if candidate.failure.is_some() => "failed".to_owned(),
             None if candidate.is_dropped => "dropped for time".to_owned(),
             None => "too few rounds".to_owned(),
@@ -343,7 +349,7 @@ fn table(goal: Goal, found: &Found) -> String {
     };
     let tried = found.tried.iter().map(|candidate| row(name(&candidate.settings), candidate));
     let together = found.together.iter().map(|all| row("the winners together".to_owned(), all));
-    let head = ["setting", "rounds", goal.figure(), "baseline", "gain (95% interval)"];
+    let head = ["setting", "rounds", goal.figure(), "baseline", "change (95% interval)"];
     Grid { title: String::new(), head: head.map(str::to_owned).into(), rows: tried.chain(together).collect() }
         .text("")
 }

@@ -122,7 +122,9 @@ pub fn compare(args: &ProfilesArgs) -> Result<ExitCode, Failure> {
                 return Err(Failure::Failed(format!("{name}: {why}")));
             }
         }
-        rows.extend(rows_of(name.rsplit('/').next().unwrap_or(name), goal, &candidate));
+        let of_file =
+            name.rsplit_once('/').map(|(_, file)| format!("{file}, {}", format!("{goal:?}").to_lowercase()));
+        rows.extend(rows_of(of_file.as_deref().unwrap_or(name), goal, &candidate));
         let mut document = document(goal, &candidate);
         document["figures"] = json!(goal.figures());
         match documents.get_mut(name).and_then(|first| first["other_workloads"].as_array_mut()) {
@@ -169,7 +171,7 @@ pub fn compare(args: &ProfilesArgs) -> Result<ExitCode, Failure> {
     if args.trials.json {
         print(&json!({"command": "profiles", "profiles": documents}).to_string())?;
     } else {
-        let head = ["profile", "figure", "median (range)", profile::BALANCED, "gain (95% interval)"];
+        let head = ["profile", "figure", "median (range)", profile::BALANCED, "change (95% interval)"];
         print(&Grid { title: String::new(), head: head.map(str::to_owned).into(), rows }.text(""))?;
     }
     Ok(ExitCode::SUCCESS)
@@ -184,7 +186,7 @@ fn rows_of(name: &str, goal: Goal, candidate: &Candidate) -> Vec<Vec<String>> {
             figure.to_owned(),
             spread_text(candidate.rounds.iter().map(|(own, _)| own[at])),
             spread_text(candidate.rounds.iter().map(|(_, baseline)| baseline[at])),
-            gain.map(|gain| gain.text()).unwrap_or_default(),
+            gain.map(|gain| goal.change(gain).text()).unwrap_or_default(),
         ]
     };
     let mut figures = Vec::from_iter(goal.figures().into_iter().enumerate());

@@ -5,7 +5,10 @@ use std::{thread, time::Duration};
 use clap::{Parser, ValueEnum};
 use proof::plural::counted;
 
-use super::{elections, gain::spread};
+use super::{
+    elections,
+    gain::{Gain, spread},
+};
 use crate::{
     args::{Cli, Command},
     corpus::Input,
@@ -69,6 +72,11 @@ impl Goal {
     /// The name of the goal's own figure.
     pub const fn figure(self) -> &'static str {
         self.own(&self.figures())
+    }
+
+    /// A gain as the change of the goal's own figure.
+    pub fn change(self, gain: Gain) -> Gain {
+        if self == Self::Throughput { gain } else { gain.of_cost() }
     }
 
     /// How many times better the goal's own figure is than the baseline's.

@@ -9,5 +9,6 @@ mod engine;
 mod operator;
 mod peers;
 mod reports;
+mod sick_server;
 mod stub;
 mod tool;

@@ -135,3 +135,37 @@ async fn a_lasting_rate_waits_for_the_eviction_and_a_plain_run_seals_nothing() {
         "{status}"
     );
 }
+
+#[tokio::test]
+async fn searches_run_beside_a_load_and_two_generators_merge() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = node(dir.path(), &[]);
+    let (url, load) = (node.url(), "events --batch 10 --rate 20 --duration 4 --json --query-rate 5 --query");
+    let refused = run(&format!("{load} {{stream="), &url).await;
+    assert_eq!((refused.status.code(), &node.status().unwrap()["records"]["applied"]), (Some(2), &0.into()));
+    let words = format!("{load} {{stream=\"loadgen\"}}");
+    let runs = <[_; 2]>::from(tokio::join!(run(&words, &url), run(&words, &url)));
+    let searches = &json(&runs[0])["searches"];
+    assert!(searches["latency_us"]["requests"].as_u64() > searches["empty"].as_u64(), "{searches}");
+    let file = dir.path().join("runs.json");
+    fs::write(&file, [&runs[0].stdout[..], &runs[1].stdout].concat()).unwrap();
+    let merged = json(&loadgen(&["merge", "--json", file.to_str().unwrap()]).await);
+    assert!(merged["records"] == 1_600 && merged["records_per_sec"].as_f64() <= Some(400.0), "{merged}");
+}
+
+#[tokio::test]
+async fn the_search_for_the_capacity_keeps_to_its_storage() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = node(dir.path(), &[]);
+    let output = run("check --batch 10 --duration 1s --store-max 1MiB --json", &node.url()).await;
+    assert!(
+        stderr(&output).contains("other senders may get 503. It stores up to 1.00 MiB"),
+        "{}",
+        stderr(&output)
+    );
+    let found = document(&output);
+    assert_eq!(output.status.success(), found["capacity_events_per_sec"].is_number(), "{found}");
+    assert!(found["warnings"].to_string().contains("--store-max") || !output.status.success(), "{found}");
+    // An event takes over 100 bytes with its copy in the archive.
+    assert!(node.status().unwrap()["records"]["applied"].as_u64() < Some(10_000));
+}

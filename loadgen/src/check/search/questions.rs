@@ -9,6 +9,7 @@ use std::{
 use client::Client;
 use serde::Deserialize;
 
+use crate::searches::encoded;
 use crate::{
     check::bounds::What,
     workload::events::{Shape, event},
@@ -136,10 +137,6 @@ impl Questions {
             Err(error) => Err(format!("{name}: {error}")),
         }
     }
-}
-
-fn encoded(query: &str) -> String {
-    query.bytes().map(|byte| format!("%{byte:02x}")).collect()
 }
 
 /// Up to `limit` matching events, page by page.
