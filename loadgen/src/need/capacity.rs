@@ -11,7 +11,8 @@ use std::{
 use super::{
     DURATION_DEFAULT, Need, NeedArgs,
     footprint::Footprint,
-    members::Members,
+    limit::{self, Limit, Offer, Part},
+    members::{Members, NodeLoad},
     offer,
     verdict::{Capacity, Step, Verdict},
 };
@@ -74,6 +75,8 @@ struct Search<'a> {
     footprint: Footprint,
     p99_max: Duration,
     steps: Vec<Step>,
+    /// That of the last miss which has shown one.
+    limit: Option<Limit>,
     /// Events that may have been stored.
     events: f64,
 }
@@ -85,6 +88,16 @@ impl Search<'_> {
         if let Some(Failure::Interrupted(signal, _)) = verdict.interrupted.take() {
             return Err(Failure::Interrupted(signal, "the capacity was not found"));
         }
+        // A cluster that leaves a member behind lasts only until another one fails.
+        if let Some(backlog) =
+            verdict.loads.iter().find_map(NodeLoad::backlog).filter(|_| verdict.miss.is_none())
+        {
+            let offer = Offer::of(&self.task.plan, &verdict.measured, self.p99_max, false);
+            (verdict.miss, verdict.limit) = (Some(backlog), Some(limit::name(&offer, &verdict.loads)));
+        }
+        // Just above the capacity, the limit may not show.
+        let is_known = |limit: &&Limit| limit.part != Part::Unknown || self.limit.is_none();
+        self.limit = verdict.limit.as_ref().filter(is_known).cloned().or(self.limit.take());
         let measured = &verdict.measured;
         sweep::stop_if_denied(measured).map_err(Failure::Failed)?;
         let unknown = measured.unknown.values().sum::<u64>() * self.task.plan.workload.batch();
@@ -116,7 +129,8 @@ pub fn find(
 ) -> Result<Verdict, Failure> {
     let (bytes_max, began) = (announce(args, members, stream)? as f64, Instant::now());
     let footprint = Footprint::begin(&task.plan, members);
-    let mut search = Search { args, task, members, footprint, p99_max, steps: Vec::new(), events: 0.0 };
+    let mut search =
+        Search { args, task, members, footprint, p99_max, steps: Vec::new(), limit: None, events: 0.0 };
     let (batch, step) = (task.plan.workload.batch() as f64, STEP.max(3 * p99_max.min(STEP)));
     let mut position = Position::starting_at(FIRST_REQUESTS_PER_SEC);
     let (mut missed, mut reached, mut is_storage_spent) = (None, None, false);
@@ -156,8 +170,7 @@ pub fn find(
             (reached, missed) = (Some((rate * LOWER).min(taken * 0.95).max(rate / 2.0)), Some(verdict));
         }
     }
-    let (limit, why_not_more) =
-        missed.as_ref().map_or((None, None), |above| (above.limit.clone(), above.miss.clone()));
+    let why_not_more = missed.as_ref().and_then(|above| above.miss.clone());
     let is_found = confirmed.is_some();
     let Some(mut verdict) = confirmed.or(missed) else {
         return Err(Failure::Failed(format!(
@@ -165,7 +178,7 @@ pub fn find(
             units::bytes(bytes_max as u64)
         )));
     };
-    verdict.limit = limit;
+    verdict.limit = search.limit.filter(|_| why_not_more.is_some());
     verdict.footprint = Some(search.footprint);
     verdict.capacity = Some(Capacity { is_found, why_not_more, is_storage_spent, steps: search.steps });
     Ok(verdict)

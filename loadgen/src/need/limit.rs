@@ -16,7 +16,10 @@ use crate::{
 
 /// A processor that is busy for this share of the time has nothing left.
 const CPU_FULL: f64 = 0.85;
-/// The same for the log's disk, which sealing uses meanwhile.
+/// A node that uses so many cores of a machine that is so busy competes for them, for example with other members.
+const MACHINE_FULL: f64 = 0.9;
+const COMPETING_CORES: f64 = 0.4;
+/// As [`CPU_FULL`] for the log's disk, which sealing uses meanwhile.
 const DISK_FULL: f64 = 0.7;
 /// A commit that takes longer than so many syncs waits for something else.
 const SYNCS_PER_COMMIT: f64 = 5.0;
@@ -199,6 +202,13 @@ fn by_busy_part(offer: &Offer, nodes: &[NodeLoad]) -> Option<Limit> {
     if let Some(node) = worst(nodes, cpu_busy).filter(|node| cpu_busy(node) >= CPU_FULL) {
         let (url, percent, cores) = (&node.url, cpu_busy(node) * 100.0, node.cpu_cores);
         let evidence = format!("{url} had its CPU {percent:.0}% busy, and used {cores:.1} cores itself");
+        return limit(Part::Cpu, evidence, MORE_CORES);
+    }
+    let competes = |node: &&NodeLoad| node.machine_busy >= MACHINE_FULL && node.cpu_cores >= COMPETING_CORES;
+    if let Some(node) = nodes.iter().filter(|node| !node.is_learner).find(competes) {
+        let (name, percent, cores) = (node.name(), node.machine_busy * 100.0, node.cpu_cores);
+        let evidence =
+            format!("the machine of {name} was {percent:.0}% busy, and the node used {cores:.1} cores of it");
         return limit(Part::Cpu, evidence, MORE_CORES);
     }
     if offer.late > offer.p99_max / 2.0 && offer.late > offer.service {

@@ -153,12 +153,16 @@ impl Members {
         })
     }
 
-    /// Waits until no member holds writes back or has a queue of them, for at most `time`.
+    /// Waits until no member lags, holds writes back or has a queue of them, for at most `time`.
     pub fn wait_for_backlog(&self, time: Duration) {
         let is_busy = |Reading(_, scrape): &Reading| {
             let is_queued =
                 |stage| scrape.value("scribe_stages_oldest_ms", Some(("stage", stage))) > Some(200.0);
-            scrape.counter("scribe_storage_backpressure") == Some(1)
+            let lag = |member: &Member| {
+                scrape.value("scribe_members_lag_seconds", Some(("member", &member.id?.to_string())))
+            };
+            self.all.iter().any(|member| lag(member) > Some(BEHIND_SECS / 4.0))
+                || scrape.counter("scribe_storage_backpressure") == Some(1)
                 || ["batch", "replicate"].into_iter().any(is_queued)
         };
         let end = Instant::now() + time;

@@ -6,7 +6,7 @@ use std::{
 };
 
 use rustix::process::{Pid, Signal, kill_process};
-use serde_json::json;
+use serde_json::{Value as Json, json};
 
 use crate::{block_on, credentials, nodes::Node, server};
 
@@ -32,8 +32,18 @@ pub fn leader(group: &[Node]) -> Result<&Node, String> {
     Err("the members agree on no leader".to_owned())
 }
 
+/// How many elections there have been, but for those that a leader has asked for. One whose seal lags under a saturating load hands
+/// over whatever the timeout is, and logs its `heir`.
+pub fn count(group: &[Node]) -> Result<u64, String> {
+    let logs = group.iter().map(|node| std::fs::read_to_string(node.dir.join("log")).unwrap_or_default());
+    let is_transfer =
+        |line: &&str| serde_json::from_str::<Json>(line).is_ok_and(|entry| !entry["heir"].is_null());
+    let transfers: usize = logs.map(|log| log.lines().filter(is_transfer).count()).sum();
+    Ok(term(group)?.saturating_sub(transfers as u64))
+}
+
 /// The highest term of any member. Each election raises it.
-pub fn term(group: &[Node]) -> Result<u64, String> {
+fn term(group: &[Node]) -> Result<u64, String> {
     let terms = group.iter().filter_map(|node| server::status(&node.url, ANSWER_TIME)?["term"].as_u64());
     terms.max().ok_or_else(|| "no member answers".to_owned())
 }

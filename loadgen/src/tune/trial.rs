@@ -199,9 +199,9 @@ impl Trial {
     }
 
     fn load_without_election(&self, group: &[Node]) -> Result<Measured, String> {
-        let (leader, term) = (elections::leader(group)?, elections::term(group)?);
+        let (leader, before) = (elections::leader(group)?, elections::count(group)?);
         let load = run(&self.load, self.load.plan.limit, leader);
-        match elections::term(group)?.saturating_sub(term) {
+        match elections::count(group)?.saturating_sub(before) {
             0 => load,
             count => Err(format!("the load caused {}", counted(count, "election"))),
         }
