@@ -97,6 +97,7 @@ mod tests {
             Measured {
                 timeline: (0..10).map(second).collect(),
                 elapsed: Duration::from_secs(10),
+                precondition_failed: 0,
                 ..measured()
             }
         };
