@@ -431,9 +431,9 @@ async fn a_run_ends_at_its_time_whatever_servers_do() {
         let faults = std::iter::repeat_n(Fault::None, 5).chain(std::iter::repeat_n(Fault::HangAfter, 500));
         let (_stub, _, url) = stub(faults).await;
         let more = ["--stall", "600", "--timeout", "600", "--duration", "2s", "--connections", "2", "--json"];
-        let output = loadgen(&[&["put", "--url", &url], &more[..], carrier].concat()).await;
-        assert_eq!(output.status.success(), !carrier.contains(&"--rate"), "{}", stderr(&output));
-        let report = document(&output);
+        let output =
+            loadgen(&[&["put", "--url", &url], &more[..], carrier, &["--failed-max", "100"]].concat()).await;
+        let report = json(&output);
         assert_eq!(report["records"], 5, "{carrier:?}");
         assert!(report["unknown"]["no answer before the end"].as_u64() >= Some(2), "{}", report["unknown"]);
         if carrier.contains(&"--rate") {

@@ -17,10 +17,10 @@ use scribe_ledger::{
     env::{Clock, Env, Rng, real::NoPeers},
     error::Code,
     events::StreamName,
-    node::{Bootstrap, Ended, Node},
+    node::{Bootstrap, Ended, Node, StartOptions},
     pipeline::message::Written,
     proof::{Hash, frontier::Frontier},
-    raft::Member,
+    raft::{self, Member},
     read::{Reader, Record},
     runtime::Tasks,
     segment::{BlockCache, Segment},
@@ -134,10 +134,17 @@ struct History {
     checkpoint: Option<(Seq, Hash)>,
 }
 
+/// Bugs of the log, and of the rest of the node.
+#[derive(Clone, Copy, Default)]
+struct Planted {
+    wal: Sabotage,
+    node: raft::Sabotage,
+}
+
 struct World {
     io: SimIo,
     rng: SimRng,
-    sabotage: Sabotage,
+    sabotage: Planted,
     history: Arc<Mutex<History>>,
     now_ms: u64,
 }
@@ -178,7 +185,7 @@ fn config(rng: &SimRng) -> Config {
 }
 
 impl World {
-    fn new(seed: u64, sabotage: Sabotage) -> Self {
+    fn new(seed: u64, sabotage: Planted) -> Self {
         let rng = SimRng::new(seed);
         let io = SimIo::new(rng.next_u64());
         Self { io, rng, sabotage, history: Arc::default(), now_ms: 1_700_000_000_000 }
@@ -209,7 +216,10 @@ impl World {
     async fn start(&self, env: Env) -> Result<Node, scribe_ledger::error::Error> {
         let config = config(&SimRng::new(self.now_ms));
         let options =
-            WalOptions { sabotage: self.sabotage, ..WalOptions::new(config.wal.clone(), Driver::Task) };
+            WalOptions { sabotage: self.sabotage.wal, ..WalOptions::new(config.wal.clone(), Driver::Task) };
+        // Many processors widen the window and overlap the seal.
+        let processors = support::sim::processors_of(self.now_ms);
+        let options = StartOptions { processors, sabotage: self.sabotage.node, ..options.into() };
         Node::start(
             env,
             &config,
@@ -476,7 +486,7 @@ impl World {
 }
 
 /// Plays one seed. `Err` says which promise was broken.
-fn play(seed: u64, sabotage: Sabotage) -> Result<Summary, String> {
+fn play(seed: u64, sabotage: Planted) -> Result<Summary, String> {
     let mut world = World::new(seed, sabotage);
     let lives = 2 + world.rng.below(4);
     for _ in 0..lives {
@@ -502,7 +512,7 @@ fn play(seed: u64, sabotage: Sabotage) -> Result<Summary, String> {
 }
 
 /// As [`play`], with a panic as one more way to fail.
-fn play_caught(seed: u64, sabotage: Sabotage) -> Result<Summary, String> {
+fn play_caught(seed: u64, sabotage: Planted) -> Result<Summary, String> {
     let played = std::panic::catch_unwind(|| play(seed, sabotage));
     played.unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
@@ -517,7 +527,7 @@ fn nothing_promised_is_lost() {
     let seeds = support::sim::seeds(SEEDS);
     let (mut records, mut answered, mut lives) = (0, 0, 0);
     for seed in seeds {
-        match play_caught(seed, Sabotage::default()) {
+        match play_caught(seed, Planted::default()) {
             Ok(summary) => {
                 records += summary.records;
                 answered += summary.answered;
@@ -538,7 +548,7 @@ fn nothing_promised_is_lost() {
 /// Nobody waits for the closing group of an idle log, so nobody but the node can notice that it failed.
 #[test]
 fn a_disk_that_fails_while_the_log_is_idle_stops_the_node() {
-    let mut world = World::new(1, Sabotage::default());
+    let mut world = World::new(1, Planted::default());
     let io = world.io.clone();
     let why = world.process(async |world, env| {
         let node = world.start(env).await.unwrap();
@@ -554,7 +564,7 @@ fn a_disk_that_fails_while_the_log_is_idle_stops_the_node() {
 #[test]
 fn a_seed_is_the_same_history_every_time() {
     for seed in [3, 17, 99] {
-        assert_eq!(play(seed, Sabotage::default()), play(seed, Sabotage::default()), "seed {seed}");
+        assert_eq!(play(seed, Planted::default()), play(seed, Planted::default()), "seed {seed}");
     }
 }
 
@@ -563,7 +573,7 @@ fn a_seed_is_the_same_history_every_time() {
 #[test]
 fn a_clock_set_wrong_for_a_while_neither_repeats_retries_nor_stops_writes() {
     const YEAR_MS: u64 = 365 * 24 * 3_600_000;
-    let mut world = World::new(1, Sabotage::default());
+    let mut world = World::new(1, Planted::default());
     world.process(async |world, env| {
         let clock = Arc::new(sim::SimClock::new(1_700_000_000_000));
         let node = world.start(Env { clock: clock.clone(), ..env }).await.unwrap();
@@ -583,8 +593,8 @@ fn a_clock_set_wrong_for_a_while_neither_repeats_retries_nor_stops_writes() {
     });
 }
 
-/// Plants a bug in the log and expects the node's own promises to break, the same way each time.
-fn is_caught(name: &str, sabotage: Sabotage) {
+/// Plants a bug and expects the node's own promises to break, the same way each time.
+fn is_caught(name: &str, sabotage: Planted) {
     let caught = (0..2_000).find_map(|seed| Some((seed, play_caught(seed, sabotage).err()?)));
     let Some((seed, broken)) = caught else { panic!("{name}: 2,000 seeds did not notice") };
     assert_eq!(
@@ -597,20 +607,38 @@ fn is_caught(name: &str, sabotage: Sabotage) {
 
 #[test]
 fn answering_before_the_sync_is_caught() {
-    is_caught("ack_before_sync", Sabotage { ack_before_sync: true, ..Sabotage::default() });
+    is_caught(
+        "ack_before_sync",
+        Planted { wal: Sabotage { ack_before_sync: true, ..Sabotage::default() }, ..Planted::default() },
+    );
 }
 
 #[test]
 fn forgetting_to_sync_the_directory_is_caught() {
-    is_caught("skip_dir_sync", Sabotage { skip_dir_sync: true, ..Sabotage::default() });
+    is_caught(
+        "skip_dir_sync",
+        Planted { wal: Sabotage { skip_dir_sync: true, ..Sabotage::default() }, ..Planted::default() },
+    );
 }
 
 #[test]
 fn going_on_after_a_failed_sync_is_caught() {
-    is_caught("retry_after_error", Sabotage { retry_after_error: true, ..Sabotage::default() });
+    is_caught(
+        "retry_after_error",
+        Planted { wal: Sabotage { retry_after_error: true, ..Sabotage::default() }, ..Planted::default() },
+    );
 }
 
 #[test]
 fn believing_bytes_without_their_sum_is_caught() {
-    is_caught("skip_sums", Sabotage { skip_sums: true, ..Sabotage::default() });
+    is_caught(
+        "skip_sums",
+        Planted { wal: Sabotage { skip_sums: true, ..Sabotage::default() }, ..Planted::default() },
+    );
+}
+
+#[test]
+fn naming_the_second_of_two_segments_first_is_caught() {
+    let node = raft::Sabotage { name_out_of_order: true, ..raft::Sabotage::default() };
+    is_caught("name_out_of_order", Planted { node, ..Planted::default() });
 }

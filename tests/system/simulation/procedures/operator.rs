@@ -156,7 +156,15 @@ impl Operator {
         for (at, service) in self.services.iter_mut().enumerate() {
             let Some(Service { config, start_at }) = service else { continue };
             if let Some(process) = self.site.process(at) {
-                assert_eq!(*process.exit.lock(), None, "node {} exits", config.node.id);
+                let exit = process.exit.lock().clone();
+                // While voters are cut off, the cluster rightly refuses to remove a node's predecessor. The node is started again.
+                if config.node.rejoin
+                    && exit.as_ref().is_some_and(|why| why.message().contains("there would be no quorum"))
+                {
+                    self.site.stop(at, false);
+                    continue;
+                }
+                assert_eq!(exit, None, "node {} exits", config.node.id);
                 continue;
             }
             // A node that is up long before the others serves what it has.

@@ -41,7 +41,6 @@ found!(
     leave_joint by ChangeHalfWay,
     skip_append_sync by Storm,
     replay_twice by Storm,
-    name_out_of_order by Storm,
     forget_forwarded by Storm,
     stamp_wrong_time by Storm,
     forget_answers by Storm,
