@@ -149,14 +149,15 @@ fn a_helper_that_panics_leaves_the_writer_to_fill_its_files() {
     let (done, results) = reports();
     trap.in_spares.store(true, Relaxed);
     // Uses up what is filled, and meets the panic itself once the helper has. Entries are small: files for large ones are not filled.
-    let mut index = 0;
+    // The writer does not wait for a helper that gets no core, so no number of entries is enough.
+    let (mut index, began) = (0, std::time::Instant::now());
     let why = loop {
         wal.append(vec![entry(index, 3_000)], done()).unwrap();
         match results.recv_timeout(PATIENCE).expect("the writer does not wait for a helper that fell") {
             Ok(()) => index += 1,
             Err(why) => break why,
         }
-        assert!(index < 160, "files are made although filling them panics");
+        assert!(began.elapsed() < PATIENCE, "files are made although filling them panics");
     };
     assert!(why.contains("panicked: planted"), "{why}");
     assert!(closes(&wal).is_err());
