@@ -143,6 +143,7 @@ fn a_task_that_panics_answers_everyone_and_says_so() {
 }
 
 #[test]
+#[allow(clippy::disallowed_methods, reason = "the helper is a real thread")]
 fn a_helper_that_panics_leaves_the_writer_to_fill_its_files() {
     let (trap, env) = Trap::new();
     let wal = open(&env, Driver::Thread);
