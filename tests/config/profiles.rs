@@ -75,7 +75,10 @@ fn every_built_in_profile_can_be_copied_and_no_tuning_key_is_a_path_or_a_secret(
         let (_dir, path) = saved(text(name).unwrap());
         let [copied, built_in] =
             [&path[..], name].map(|asked| start().args(&["--profile", asked]).load().unwrap());
-        assert!(all_keys().skip(1).all(|key| copied.value_of(key) == built_in.value_of(key)), "{name}");
+        assert!(
+            all_keys().all(|key| key.name == "profile" || copied.value_of(key) == built_in.value_of(key)),
+            "{name}"
+        );
         assert_eq!(copied.extra, built_in.extra, "a segment size is no offer in either");
     }
     assert!(!all_keys().any(|key| is_tuning_key(key.name) && (key.is_path() || key.secret)));
