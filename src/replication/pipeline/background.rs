@@ -7,11 +7,7 @@ use std::{
     sync::{Arc, OnceLock, atomic::AtomicBool},
 };
 
-use base::{
-    config::Compression,
-    runtime::Tasks,
-    threads::{MANY_PROCESSORS, Priority},
-};
+use base::{config::Compression, runtime::Tasks, threads::Priority};
 use proof::{error::Result, proof::key::Signer, types::Seq};
 use store::{
     state::{State, boundary},
@@ -145,12 +141,13 @@ impl Background {
         )
         .compressing(compression)
         .signing(signer.map(|signer| SealSigner::new(signer, data_dir.to_owned(), checkpoint.subscribe())));
-        let seal = match (processors >= MANY_PROCESSORS, driver) {
-            (false, _) => seal,
-            (true, Driver::Thread) => {
-                seal.overlapping(Writers::with_threads(OVERLAPPED, priority.unwrap_or(PRIORITY), &to_seal)?)
-            }
-            (true, _) => seal.overlapping(Writers::default()).planting(sabotage.name_out_of_order),
+        let seal = match (processors, driver) {
+            (..=1, _) => seal,
+            (_, Driver::Thread) => seal.overlapping(
+                Writers::with_threads(OVERLAPPED, priority.unwrap_or(PRIORITY), &to_seal)?,
+                processors,
+            ),
+            _ => seal.overlapping(Writers::default(), processors).planting(sabotage.name_out_of_order),
         };
         let seal = worker::spawn_at(priority, seal, to_seal, driver, start_repair.clone(), tasks);
         let prove = prove.with_timeline(gauges.timeline.clone());

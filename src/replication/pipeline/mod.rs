@@ -176,7 +176,8 @@ impl Pipeline {
         let age =
             age::end_old_segments(consensus.clone(), state.clone(), clock.clone(), storage.segment_age());
         let age = tasks.spawn("age", age);
-        let unsealed = Backpressure::new(state.clone(), boundaries, disk_is_full, storage.unsealed_bytes_max);
+        let unsealed = Backpressure::new(state.clone(), boundaries, disk_is_full, storage.unsealed_bytes_max)
+            .sealing_at_once(seal::at_once(deps.processors));
         let (lost, watch_lost) = watch::channel(false);
         let proposer =
             Proposer::new(consensus.clone(), state.clone(), clock.clone(), wal.clone(), watch_lost);

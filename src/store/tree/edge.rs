@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use base::threads::parallel;
 use proof::{
     proof::{Hash, growth::Growth},
     types::Seq,
@@ -14,6 +15,12 @@ const CHUNK_LEAVES: u64 = 1 << 14;
 
 /// The commitment of the value at a position.
 pub type ValueCommitment = (Seq, Hash);
+
+fn root_of(leaves: &[Hash]) -> Hash {
+    let mut growth = Growth::default();
+    growth.extend(leaves, |_, _| ());
+    growth.root()
+}
 
 /// The hashes of the tree that are not in segments yet.
 #[derive(Debug)]
@@ -71,11 +78,20 @@ impl Edge {
             }
         }
         let Self { growth, subtrees, high, .. } = self;
-        growth.extend(leaves, |level, root| match level {
+        let mut closed = |level, root| match level {
             1 => subtrees.push_back(root),
             2 => high.push(root),
             _ => {}
-        });
+        };
+        // Whole tiles do not depend on each other, so all cores hash them.
+        let to_next_tile = (growth.size().next_multiple_of(SUBTREE_LEAVES) - growth.size()) as usize;
+        let (before, leaves) = leaves.split_at(to_next_tile.min(leaves.len()));
+        let (tiles, after) = leaves.as_chunks::<{ SUBTREE_LEAVES as usize }>();
+        growth.extend(before, &mut closed);
+        for root in parallel::map(tiles, |tile| root_of(tile)) {
+            growth.append_subtree(SUBTREE_LEAVES.ilog2() as u8, root, &mut closed);
+        }
+        growth.extend(after, closed);
         self.commitments.extend(commitments);
     }
 

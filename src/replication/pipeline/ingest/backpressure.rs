@@ -51,18 +51,31 @@ pub struct Backpressure {
     /// Whether the next one has no room.
     disk_is_full: Arc<AtomicBool>,
     bytes_max: u64,
+    /// How many segments the seal writes at once.
+    sealed_at_once: usize,
 }
 
 impl Backpressure {
     /// At most about `bytes_max` of `state` that are not sealed.
     #[must_use]
     pub fn new(state: Arc<State>, sealed: Boundaries, disk_is_full: Arc<AtomicBool>, bytes_max: u64) -> Self {
-        Self { state, sealed, disk_is_full, bytes_max }
+        Self { state, sealed, disk_is_full, bytes_max, sealed_at_once: 1 }
+    }
+
+    /// For a seal that writes so many segments at once. No request is slowed down before all of them are closed.
+    #[must_use]
+    pub fn sealing_at_once(self, sealed_at_once: usize) -> Self {
+        Self { sealed_at_once, ..self }
     }
 
     /// Whether large requests are delayed, or wait for room.
     pub(crate) fn is_active(&self) -> bool {
-        self.state.is_full_with(self.bytes_max / SLOWDOWN_PARTS, self.bytes_max)
+        self.state.is_full_with(self.slowdown_bytes(), self.bytes_max)
+    }
+
+    /// A segment of small events takes half of the default bound, so a delay could keep the seal's second writer waiting.
+    fn slowdown_bytes(&self) -> u64 {
+        self.state.closed_behind(self.sealed_at_once - 1).map_or(0, |_| self.bytes_max / SLOWDOWN_PARTS)
     }
 
     fn is_full(&self) -> bool {
@@ -89,7 +102,7 @@ impl Backpressure {
     pub async fn wait_for_room(&self, bytes: usize, wait_max: Duration) -> Result<()> {
         let (bytes_max, slowdown_bytes) = match Size::of(bytes) {
             Size::Small => (self.bytes_max + self.bytes_max / KEPT_FOR_SMALL, 0),
-            Size::Large => (self.bytes_max, self.bytes_max / SLOWDOWN_PARTS),
+            Size::Large => (self.bytes_max, self.slowdown_bytes()),
         };
         if !self.state.is_full_with(slowdown_bytes, bytes_max) {
             return Ok(());
@@ -254,6 +267,16 @@ mod tests {
             write(&backpressure.state);
         }
         sealing.await.unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn no_request_is_delayed_while_the_seal_has_a_free_writer() {
+        let (backpressure, _seal) = backpressure();
+        let backpressure = backpressure.sealing_at_once(5);
+        while !backpressure.is_full() {
+            assert!(wait(&backpressure, REQUEST_BYTES).await.is_zero());
+            write(&backpressure.state);
+        }
     }
 
     #[tokio::test(start_paused = true)]

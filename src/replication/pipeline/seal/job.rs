@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use base::threads::parallel;
 use proof::{error::Result, proof::Hash, types::Seq};
 use search::piece_filter::{Outlined, Outliner};
 use store::{
@@ -11,8 +12,9 @@ use store::{
     tree::{SegmentTree, Tree, ValueCommitment},
 };
 
-/// Records taken out of the memtable at a time.
+/// Records taken out of the memtable at a time, for each of up to so many cores. The seal waits for its helpers once for each span.
 const SPAN_RECORDS: usize = 4_096;
+const SPAN_CORES_MAX: usize = 8;
 
 /// A segment that is closed and proven.
 pub(super) struct Job {
@@ -52,7 +54,8 @@ impl Job {
         let mut next = first;
         let mut outliner = Outliner::new(sealed.search_filters().settings().0);
         while next < end {
-            let count_max = SPAN_RECORDS.min((end.0 - next.0) as usize);
+            let count_max =
+                (SPAN_RECORDS * parallel::width().min(SPAN_CORES_MAX)).min((end.0 - next.0) as usize);
             let span = closed.span(next, count_max);
             let mut events = Vec::with_capacity(span.len());
             for run in span.runs() {

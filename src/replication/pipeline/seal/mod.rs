@@ -29,7 +29,7 @@ use std::{
 use base::{
     config::Compression,
     planted::{NOT_PLANTED, Planted, is_planted},
-    threads::Priority,
+    threads::{MANY_PROCESSORS, Priority},
 };
 use proof::{
     error::{Code, Result},
@@ -58,6 +58,15 @@ use crate::raft::Boundary;
 
 /// Segments that a machine with many processors writes at once.
 pub(super) const OVERLAPPED: usize = 2;
+
+/// From this backlog on, a smaller machine does the same: one writer would leave a core idle while the backlog drains. The default
+/// bound on unsealed records never allows that much.
+const OVERLAP_BACKLOG_BYTES: u64 = 384 << 20;
+
+/// Segments that a machine writes at once, whatever its backlog.
+pub(super) const fn at_once(processors: usize) -> usize {
+    if processors >= MANY_PROCESSORS { OVERLAPPED } else { 1 }
+}
 
 /// Records wait for the seal in memory, up to a bound; whoever sends some waits for an answer.
 pub(super) const PRIORITY: Priority = Priority::Less;
@@ -143,9 +152,9 @@ impl Seal {
         Self { packing: packing_of(compression), ..self }
     }
 
-    /// Writes [`OVERLAPPED`] segments at once.
-    pub(super) fn overlapping(self, writers: Writers) -> Self {
-        Self { writers, at_once: OVERLAPPED, ..self }
+    /// Writes up to [`OVERLAPPED`] segments at once.
+    pub(super) fn overlapping(self, writers: Writers, processors: usize) -> Self {
+        Self { writers, at_once: at_once(processors), ..self }
     }
 
     pub(super) fn planting(self, name_out_of_order: Planted) -> Self {
@@ -191,7 +200,8 @@ impl Seal {
             let (stay, packing) = (self.gauge.enter(1, 0), self.packing);
             let job =
                 Job { sealed: sealed.clone(), tree: self.tree.clone(), closed: closed.clone(), end, packing };
-            self.started.push_back(Started { closed, end, pending: self.writers.start(job), _stay: stay });
+            let pending = if count_max > 1 { self.writers.start(job) } else { Writers::default().start(job) };
+            self.started.push_back(Started { closed, end, pending, _stay: stay });
         }
         Next::Notified
     }
@@ -242,7 +252,11 @@ impl Worker for Seal {
         if self.state.oldest_closed().is_none() {
             return Ok(self.sign_newest());
         }
-        let at_once = if self.disk_is_full.load(Ordering::Relaxed) { 1 } else { self.at_once };
+        let at_once = match self.state.unsealed_bytes() {
+            _ if self.disk_is_full.load(Ordering::Relaxed) => 1,
+            OVERLAP_BACKLOG_BYTES.. if self.writers.has_threads() => OVERLAPPED,
+            _ => self.at_once,
+        };
         let next = self.start_jobs(at_once);
         let Some((result, closed, end)) = self
             .started

@@ -52,6 +52,10 @@ impl Writers {
         Ok(writers)
     }
 
+    pub(super) const fn has_threads(&self) -> bool {
+        !self.threads.is_empty()
+    }
+
     pub(super) fn start(&mut self, job: Job) -> Pending {
         let (result, pending) = mpsc::sync_channel(1);
         self.started += 1;
