@@ -26,6 +26,9 @@ const BEHIND_BYTES: u64 = 128 << 20;
 /// Such a node decides anew at this interval.
 const INTERVAL: Duration = Duration::from_millis(500);
 
+/// It decides sooner while it packs although the seal is behind.
+const FIRST_INTERVAL: Duration = Duration::from_millis(100);
+
 /// The log's writer has no time to spare when it is busy for this share of an interval.
 const BUSY_SHARE: f64 = 0.9;
 
@@ -100,7 +103,8 @@ impl Switch {
         writing_time: impl FnOnce() -> Duration,
     ) -> bool {
         let (then, written_for) = self.decided;
-        if now - then < INTERVAL {
+        let interval = if is_seal_behind && !self.is_plain { FIRST_INTERVAL } else { INTERVAL };
+        if now - then < interval {
             return self.is_plain;
         }
         self.decided = (now, writing_time());
