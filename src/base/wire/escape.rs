@@ -5,6 +5,8 @@
 
 use super::json::plain_bytes;
 
+const SHORT_BYTES: usize = 64;
+
 /// Appends the inside of a JSON string, exactly as `serde_json` writes it.
 pub fn write_json(out: &mut Vec<u8>, text: &str) {
     write::<true>(out, text.as_bytes());
@@ -28,6 +30,10 @@ pub fn write_csv(out: &mut Vec<u8>, text: &str) {
 
 #[inline]
 fn write<const IS_JSON: bool>(out: &mut Vec<u8>, text: &[u8]) {
+    // Most cells and names are short, and need no escape.
+    if text.len() <= SHORT_BYTES && plain_bytes(text) == text.len() {
+        return out.extend_from_slice(text);
+    }
     #[cfg(target_arch = "x86_64")]
     if x86::is_available() {
         #[allow(unsafe_code)]

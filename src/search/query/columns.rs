@@ -41,12 +41,13 @@ impl Cells {
     /// The number of columns.
     #[must_use]
     pub fn count(&self) -> usize {
-        memchr::memchr_iter(CELL_END, &self.0).count()
+        self.0.iter().map(|byte| usize::from(*byte == CELL_END)).sum()
     }
 
     /// The text of each column.
     pub fn texts(&self) -> impl Iterator<Item = &str> {
-        self.parts().map(|part| str::from_utf8(part).unwrap_or_default())
+        // The end of a cell is the only byte that is no UTF-8, so one pass both checks and splits.
+        self.0.utf8_chunks().filter(|chunk| chunk.invalid() == [CELL_END]).map(|chunk| chunk.valid())
     }
 
     /// As [`texts`](Self::texts), sharing their memory.

@@ -247,7 +247,8 @@ impl HitMaker {
         let record = Record { seq, op, timestamp_ms, key, value };
         // A record that is no event comes with the sender of its neighbours.
         let sender = if event.stream.is_empty() { &[] } else { event.sender };
-        if self.last_sender != sender {
+        // Some C libraries take 200 ns to compare two empty slices.
+        if !(sender.is_empty() && self.last_sender.is_empty()) && self.last_sender != sender {
             self.last_sender = Bytes::copy_from_slice(sender);
         }
         let cells = if *fields { self.matcher.parsed_fields(event)? } else { cells.unwrap_or_default() };
