@@ -25,7 +25,7 @@ pub use ::client;
 #[doc(inline)]
 pub use ::engine::{Ledger, SimpleScribeLedger, crypto, ledger, read, simple};
 #[doc(hidden)]
-pub use ::engine::{archiver, membership, node, witness};
+pub use ::engine::{archiver, conversion, membership, node, witness};
 #[doc(inline)]
 pub use ::input::events;
 #[doc(hidden)]

@@ -24,7 +24,7 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
             &["client"],
             &["retention", "scrub", "conversion"],
             &["read", "archiver"],
-            &["crypto"],
+            &["crypto", "jobs"],
         ],
     ),
     ("replication", &[&["transfer"], &["pipeline", "cluster"], &["raft"]]),

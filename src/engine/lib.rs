@@ -6,6 +6,7 @@
 pub mod archiver;
 pub mod conversion;
 pub mod crypto;
+mod jobs;
 pub mod ledger;
 pub mod membership;
 pub mod node;

@@ -23,7 +23,7 @@ use std::{
     time::Duration,
 };
 
-use crate::threads::{budget, rest};
+use crate::threads::{load, rest};
 
 const RELEASE_EVERY: Duration = Duration::from_millis(10);
 
@@ -102,16 +102,16 @@ pub fn release_under_pressure(release: fn(), mark_bytes: u64) -> io::Result<()> 
 /// Watches the resident size until there is pressure.
 fn release_above(mark_bytes: u64, release: fn()) {
     let (mut seen, mut needed) = (0, Needed::default());
-    let (mut waited, mut logged) = (Duration::ZERO, budget::logged_bytes());
+    let (mut waited, mut logged) = (Duration::ZERO, load::logged_bytes());
     while !IS_PRESSED.load(Relaxed) {
         if waited >= IDLE_RELEASE_EVERY {
-            let is_idle = budget::logged_bytes() - logged <= IDLE_BYTES_MAX;
+            let is_idle = load::logged_bytes() - logged <= IDLE_BYTES_MAX;
             IS_IDLE.store(is_idle, Relaxed);
             if is_idle {
                 release();
                 needed.most = 0;
             }
-            (waited, logged) = (Duration::ZERO, budget::logged_bytes());
+            (waited, logged) = (Duration::ZERO, load::logged_bytes());
         }
         let Some(resident) = resident_bytes() else {
             // No /proc, or no descriptor left.

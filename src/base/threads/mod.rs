@@ -1,11 +1,12 @@
 //! Threads outside the async runtime: their priorities, their pauses under load, and pools for parallel work.
 
 pub mod budget;
+pub mod load;
 pub mod parallel;
 mod processors;
 mod write_behind;
 
-use std::time::Duration;
+use std::{cell::Cell, time::Duration};
 
 use proof::error::{Code, Error, Result};
 use tokio::{
@@ -62,12 +63,14 @@ pub enum Priority {
     Low,
     /// The thread gets next to nothing of a core that another thread wants.
     Lowest,
+    /// As [`Priority::Lowest`], for work that nobody will ever wait for. The thread rests long beside most loads.
+    Spare,
 }
 
 /// Lets other threads go before the calling one, where the system can do that, and lets it rest where it says that it can
 /// ([`budget::pause`]): for work that may take its time, on a thread of its own.
 pub fn give_way_to_others(priority: Priority) {
-    budget::begin(priority == Priority::Lowest);
+    budget::begin(priority);
     parallel::begin(priority);
     // Linux' nice values, which are those of a thread there. Without it the work is done all the same.
     let nice = match priority {
@@ -75,7 +78,7 @@ pub fn give_way_to_others(priority: Priority) {
         Priority::Less => 5,
         Priority::Lesser => 8,
         Priority::Low => 10,
-        Priority::Lowest => 19,
+        Priority::Lowest | Priority::Spare => 19,
     };
     #[cfg(target_os = "linux")]
     let _ = rustix::process::setpriority_process(None, nice);
@@ -83,10 +86,16 @@ pub fn give_way_to_others(priority: Priority) {
     let _ = nice;
 }
 
-/// The CPU time that the calling thread has used.
+thread_local! {
+    /// The CPU time of the threads that have helped this one.
+    static HELPERS_TIME: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+}
+
+/// The CPU time that the calling thread has used. At [`Priority::Spare`], that includes its [helpers](parallel).
 #[must_use]
 pub fn cpu_time() -> Duration {
-    Duration::try_from(rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime)).unwrap_or_default()
+    let own = Duration::try_from(rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime));
+    own.unwrap_or_default() + HELPERS_TIME.get()
 }
 
 /// Lets a thread of its own rest, so that what it does is spread over more time.

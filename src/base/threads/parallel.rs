@@ -15,13 +15,13 @@ use std::{
 use parking_lot::Mutex;
 use rayon_core::{ThreadPool, ThreadPoolBuilder};
 
-use super::{Priority, processors};
+use super::{HELPERS_TIME, Priority, cpu_time, processors};
 
 /// With fewer cores, the node's own threads keep all of them busy.
 const CORES_MIN: usize = 3;
 
 /// By priority; each is started by its first caller.
-static POOLS: [OnceLock<Option<ThreadPool>>; 5] = [const { OnceLock::new() }; 5];
+static POOLS: [OnceLock<Option<ThreadPool>>; 6] = [const { OnceLock::new() }; 6];
 
 thread_local! {
     static PRIORITY: Cell<Priority> = const { Cell::new(Priority::Equal) };
@@ -70,12 +70,19 @@ fn map_on<T: Sync, R: Send>(pool: &ThreadPool, items: &[T], work: impl Fn(&T) ->
             done.lock().push((at, result));
         }
     };
+    let helpers_time = (PRIORITY.get() == Priority::Spare).then(|| Mutex::new(HELPERS_TIME.get()));
+    let help = || {
+        let began = helpers_time.as_ref().map(|total| (total, cpu_time()));
+        take_items();
+        began.inspect(|(total, began)| *total.lock() += cpu_time().saturating_sub(*began));
+    };
     pool.in_place_scope(|scope| {
         for _ in 1..items.len().min(pool.current_num_threads() + 1) {
-            scope.spawn(|_| take_items());
+            scope.spawn(|_| help());
         }
         take_items();
     });
+    helpers_time.into_iter().for_each(|total| HELPERS_TIME.set(total.into_inner()));
     let mut done = done.into_inner();
     done.sort_unstable_by_key(|(at, _)| *at);
     done.into_iter().map(|(_, result)| result).collect()

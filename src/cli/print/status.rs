@@ -89,6 +89,7 @@ impl<W: Write> Printer<W> {
             None => ("archive", true, format!("{place}: {}", text_of(&archive["state"]))),
         });
         conditions.extend(archive_details(archive));
+        conditions.extend(conversion(&status["conversion"]));
         if let Some(lost) = warning("/records/lost").filter(|lost| lost != "0") {
             conditions.push(("records", false, format!("{lost} lost before this ledger was restored")));
         }
@@ -152,6 +153,22 @@ fn archive_details(archive: &Json) -> Vec<(&'static str, bool, String)> {
         lines.push((false, format!("an archive operation has been stuck for {}", lasting(secs("busy_ms")))));
     }
     lines.into_iter().map(|(is_well, says)| ("", is_well, says)).collect()
+}
+
+/// The line about tables; none without sealed events, or from an earlier release.
+fn conversion(status: &Json) -> Option<(&'static str, bool, String)> {
+    let mut says =
+        format!("{:.0}% of sealed event bytes", (status["table_share"].as_f64()? * 100.0 + 1e-6).floor());
+    let left = status["segments_left"].as_u64().unwrap_or_default();
+    let _ = match status["state"].as_str()? {
+        "off" => write!(says, "; storage.compression is off, so no more are converted"),
+        "done" => write!(says, "; nothing left to convert"),
+        state => write!(says, "; {state}, {} left", proof::plural::counted(left, "segment")),
+    };
+    if !status["detail"].is_null() {
+        let _ = write!(says, ": {}", text_of(&status["detail"]));
+    }
+    Some(("tables", !matches!(status["waiting_for"].as_str(), Some("disk_space" | "retry")), says))
 }
 
 /// A length of time in its two largest units.

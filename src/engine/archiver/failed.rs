@@ -1,5 +1,4 @@
-//! Tells the failure of one segment from an outage. After an outage a whole loop backs off. A segment that fails by itself is set
-//! aside with one warning, and tried again later and later while the loop goes on.
+//! Tells the failure of one segment from an outage of the archive.
 
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use proof::{
 use store::archive::{Manifest, layout, marks};
 
 use super::executor::ArchiveExecutor;
+use crate::jobs::Failed;
 
 const RETRY_MIN: Duration = Duration::from_secs(1);
 
@@ -48,28 +48,14 @@ async fn reaches_filters(manifest: &Manifest, executor: &ArchiveExecutor) -> boo
     answer.err().is_none_or(|error| error.code() == Code::NotFound)
 }
 
-/// The segments for which one job on search filters has failed.
-#[derive(Debug)]
-pub(super) struct Failed {
-    /// What the warning says.
-    warning: &'static str,
-    retries: Retries<SegmentId>,
-}
-
 impl Failed {
-    pub(super) const fn new(warning: &'static str, retry_max: Duration) -> Self {
-        Self { warning, retries: retries(retry_max) }
+    /// For a job on search filters.
+    pub(super) const fn of_filters(warning: &'static str, retry_max: Duration) -> Self {
+        Self::new(warning, retries(retry_max))
     }
 
-    pub(super) fn is_due(&self, id: SegmentId) -> bool {
-        self.retries.is_due(&id)
-    }
-
-    /// Takes the result of an attempt. None if the segment is set aside.
-    ///
-    /// # Errors
-    /// The attempt's, if all segments would fail.
-    pub(super) async fn note<T>(
+    /// As [`Failed::note`], where an archive that does not answer is an outage, too.
+    pub(super) async fn note_of_filter<T>(
         &mut self,
         id: SegmentId,
         result: Result<T>,
@@ -77,20 +63,13 @@ impl Failed {
         executor: &ArchiveExecutor,
     ) -> Result<Option<T>> {
         match result {
-            Ok(done) => {
-                self.retries.forget(&id);
-                Ok(Some(done))
-            }
             Err(error)
-                if is_of_one_segment(&error, manifest, executor).await
-                    && reaches_filters(manifest, executor).await =>
+                if !is_of_one_segment(&error, manifest, executor).await
+                    || !reaches_filters(manifest, executor).await =>
             {
-                if self.retries.fail(id) {
-                    base::warn!(segment = %id, %error, archive = manifest.store().place(), "{}", self.warning);
-                }
-                Ok(None)
+                Err(error)
             }
-            Err(error) => Err(error),
+            result => self.note(id, result),
         }
     }
 }

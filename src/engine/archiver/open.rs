@@ -191,8 +191,7 @@ impl Archiver {
             packing: archives.then_some(packing),
             retry_max,
         });
-        let shrink =
-            Some(Shrink { sealed: state.sealed().clone(), executor: executor.clone(), room: room.clone() });
+        let shrink = Some(Shrink::new(state.sealed().clone(), executor.clone(), room.clone()));
         let audit_every = Duration::from_secs(tiering.audit_interval_secs);
         let filter_bytes_max = Arc::new(AtomicU64::new(if evicts { 0 } else { u64::MAX }));
         let filters = Some(FilterCopies {

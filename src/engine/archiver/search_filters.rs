@@ -28,19 +28,16 @@ use store::{
     },
     state::State,
 };
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::{
     executor::ArchiveExecutor,
-    failed::Failed,
     filter_objects::{self, Upload, may_archive, name_of},
     ledger::Ledger,
     room::Room,
     stale_filters::StaleFilters,
 };
-
-/// Between two looks at what this member has.
-const PAUSE: Duration = Duration::from_millis(500);
+use crate::jobs::{self, Failed, Job, PAUSE};
 
 /// Between two rounds while nothing changes here. A round goes through all segments.
 const IDLE_PAUSE: Duration = Duration::from_secs(5);
@@ -80,10 +77,28 @@ struct Listing {
     relisting: Backoff,
 }
 
-/// The filters that cannot be copied.
-struct Uncopied {
+/// The job that copies filters.
+struct Copying {
+    copies: FilterCopies,
+    listing: Option<Listing>,
     uploads: Failed,
     downloads: Failed,
+    /// The changes of the filters and the end of the archive before the last round, and when to go through them again.
+    done: Option<((u64, u64), Instant)>,
+}
+
+impl Job for Copying {
+    const WARNING: &'static str = "cannot copy search filters; retrying";
+
+    async fn step(&mut self) -> Result<bool> {
+        let state = &self.copies.ledger.state;
+        let seen = (state.sealed().search_filters().changes(), state.archived().end);
+        if self.done.is_none_or(|(done, again_at)| done != seen || again_at <= Instant::now()) {
+            self.copies.round(&mut self.listing, &mut self.uploads, &mut self.downloads).await?;
+            self.done = Some((seen, Instant::now() + IDLE_PAUSE));
+        }
+        Ok(false)
+    }
 }
 
 impl FilterCopies {
@@ -99,42 +114,24 @@ impl FilterCopies {
             retry_max: self.retry_max,
             audit_every: self.audit_every,
         };
-        join(Box::pin(self.copy()), Box::pin(stale.run())).await;
-    }
-
-    async fn copy(mut self) {
-        let (mut backoff, mut listing) = (Backoff::new(PAUSE, self.retry_max), None);
-        let (mut done, mut again_at) = (None, Instant::now());
-        let mut uncopied = Uncopied {
-            uploads: Failed::new("cannot archive a search filter; retrying", self.retry_max),
-            downloads: Failed::new(
-                "cannot fetch a search filter, so searches may download its segment; retrying",
-                self.retry_max,
-            ),
+        let downloads = "cannot fetch a search filter, so searches may download its segment; retrying";
+        let retry_max = self.retry_max;
+        let copying = Copying {
+            listing: None,
+            uploads: Failed::of_filters("cannot archive a search filter; retrying", self.retry_max),
+            downloads: Failed::of_filters(downloads, self.retry_max),
+            done: None,
+            copies: self,
         };
-        loop {
-            sleep(PAUSE).await;
-            let state = &self.ledger.state;
-            let seen = Some((state.sealed().search_filters().changes(), state.archived().end));
-            if seen == done && Instant::now() < again_at {
-                continue;
-            }
-            match self.round(&mut listing, &mut uncopied).await {
-                Ok(()) => {
-                    backoff.reset();
-                    (done, again_at) = (seen, Instant::now() + IDLE_PAUSE);
-                }
-                Err(error) => {
-                    if backoff.failures() == 0 {
-                        base::warn!(%error, archive = self.store.place(), "cannot copy search filters; retrying");
-                    }
-                    backoff.wait().await;
-                }
-            }
-        }
+        join(Box::pin(jobs::run(copying, retry_max)), Box::pin(stale.run())).await;
     }
 
-    async fn round(&mut self, listing: &mut Option<Listing>, uncopied: &mut Uncopied) -> Result<()> {
+    async fn round(
+        &mut self,
+        listing: &mut Option<Listing>,
+        uploads: &mut Failed,
+        downloads: &mut Failed,
+    ) -> Result<()> {
         let sealed = self.ledger.state.sealed().clone();
         let (to_archive, wanted) = self.sort(&sealed);
         if to_archive.is_empty() && wanted.is_empty() {
@@ -145,8 +142,8 @@ impl FilterCopies {
         if !to_archive.is_empty() {
             listing.there = &listing.there - &sealed.search_filters().take_replaced();
         }
-        let uploaded = self.upload_all(&manifest, to_archive, listing, &mut uncopied.uploads).await;
-        self.download_all(&manifest, wanted, listing, &mut uncopied.downloads).await.and(uploaded)
+        let uploaded = self.upload_all(&manifest, to_archive, listing, uploads).await;
+        self.download_all(&manifest, wanted, listing, downloads).await.and(uploaded)
     }
 
     async fn upload_all(
@@ -168,7 +165,8 @@ impl FilterCopies {
                 ))
             });
             for (uploaded, segment) in join_all(uploads).await.into_iter().zip(segments) {
-                let is_there = failed.note(id_of(segment), uploaded, manifest, &self.executor).await?;
+                let is_there =
+                    failed.note_of_filter(id_of(segment), uploaded, manifest, &self.executor).await?;
                 listing.there.extend((is_there == Some(true)).then_some(id_of(segment)));
             }
         }
@@ -204,7 +202,8 @@ impl FilterCopies {
                         listing.absent.insert(id);
                     }
                     downloaded => {
-                        let is_stored = failed.note(id, downloaded, manifest, &self.executor).await?;
+                        let is_stored =
+                            failed.note_of_filter(id, downloaded, manifest, &self.executor).await?;
                         listing.outdated.extend((is_stored == Some(false)).then_some(id));
                     }
                 }
@@ -390,7 +389,7 @@ pub(super) async fn evict_pages(
             break;
         }
         for (cut, id) in join_all(cuts).await.into_iter().zip(ids) {
-            let cut = failed.note(id, cut, manifest, executor).await?;
+            let cut = failed.note_of_filter(id, cut, manifest, executor).await?;
             has_cut |= cut == Some(true);
             awaits_upgrade |= cut == Some(false);
         }

@@ -3,95 +3,81 @@
 //!
 //! The list of segments says which stubs have outcomes, so a restart goes on where the work had come to.
 
-use std::{sync::Arc, time::Duration};
+use std::{ops::Range, sync::Arc, time::Duration};
 
-use base::backoff::{Backoff, Retries};
+use base::backoff::Retries;
 use proof::{
     error::{Code, Result},
     types::SegmentId,
 };
 use store::{sealed::Sealed, state::idempotency_window::IdempotencyWindow};
-use tokio::time::sleep;
 
 use super::{executor::ArchiveExecutor, room::Room};
+use crate::jobs::{self, Failed, Job};
 
-/// Between two looks, and after the first failure.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_MIN: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(60);
 
-/// The loop.
+/// The job.
 #[derive(Debug)]
 pub(super) struct Shrink {
-    pub sealed: Arc<Sealed>,
-    pub executor: Arc<ArchiveExecutor>,
-    pub room: Room,
+    sealed: Arc<Sealed>,
+    executor: Arc<ArchiveExecutor>,
+    room: Room,
+    /// The segments whose outcomes have expired, and that were not tried yet.
+    due: Range<u64>,
+    /// The number of segments when the end of those was found.
+    looked_at: SegmentId,
+    failed: Failed,
 }
 
 impl Shrink {
-    /// Goes on until its task is ended.
-    pub async fn run(self) {
-        let (mut next, mut looked_at) = (0, SegmentId(0));
-        let (mut backoff, mut failed) = (Backoff::new(PAUSE, RETRY_MAX), Retries::new(PAUSE, RETRY_MAX));
-        loop {
-            sleep(PAUSE).await;
-            let sealed = self.sealed.next_id();
-            if !backoff.is_due() || sealed == looked_at && failed.due().next().is_none() {
-                continue;
-            }
-            match self.shrink_from(&mut next, &mut failed).await {
-                Ok(()) => {
-                    backoff.reset();
-                    looked_at = sealed;
-                }
-                Err(error) => {
-                    if backoff.failures() == 0 {
-                        base::warn!(%error, "cannot drop expired idempotency keys from stubs; retrying");
-                    }
-                    backoff.fail();
-                }
-            }
-        }
+    pub fn new(sealed: Arc<Sealed>, executor: Arc<ArchiveExecutor>, room: Room) -> Self {
+        let warning = "cannot drop expired idempotency keys from a stub; retrying";
+        let failed = Failed::new(warning, Retries::new(RETRY_MIN, RETRY_MAX));
+        Self { sealed, executor, room, due: 0..0, looked_at: SegmentId(0), failed }
     }
 
-    /// Deals with the segments from `next` on whose outcomes have expired, and then with those that have `failed` before.
-    async fn shrink_from(&self, next: &mut u64, failed: &mut Retries<SegmentId>) -> Result<()> {
-        let end = {
-            let segments = self.sealed.segments();
-            IdempotencyWindow::behind(&segments)?.expired(&segments) as u64
+    /// Goes on until its task is ended.
+    pub async fn run(self) {
+        jobs::run(self, RETRY_MAX).await;
+    }
+
+    fn next(&mut self) -> Result<Option<SegmentId>> {
+        let segments = self.sealed.segments();
+        if segments.len() as u64 != self.looked_at.0 {
+            self.due.end = IdempotencyWindow::behind(&segments)?.expired(&segments) as u64;
+            self.looked_at = SegmentId(segments.len() as u64);
+        }
+        let has_outcomes = |id: &u64| {
+            segments
+                .get(*id as usize)
+                .is_some_and(|it| it.flags().has_idempotency && !it.flags().has_dropped_idempotency)
         };
-        let (mut stubs, mut freed) = (0_u64, 0);
-        for id in (*next..end).map(SegmentId).chain(Vec::from_iter(failed.due().copied())) {
-            let flags = self.sealed.segment(id).map(|segment| segment.flags());
-            let shrunk =
-                match flags.is_some_and(|flags| flags.has_idempotency && !flags.has_dropped_idempotency) {
-                    true => self.executor.run(shrink(self.sealed.clone(), self.room.clone(), id)).await,
-                    false => Ok(0),
-                };
-            match shrunk {
-                Ok(bytes) => {
-                    (stubs, freed) = (stubs + u64::from(bytes > 0), freed + bytes);
-                    failed.forget(&id);
-                }
-                // A repair brings the file, whose eviction drops the outcomes.
-                Err(error) if error.damaged_segment().is_some() => {
-                    let _ = self.sealed.start_repair(&error);
-                    failed.forget(&id);
-                }
-                Err(error) if error.code() == Code::DiskFull => return Err(error),
-                Err(error) => {
-                    if failed.fail(id) {
-                        base::warn!(segment = %id, %error, "cannot drop expired idempotency keys from a stub; retrying");
-                    }
-                }
+        let next = self.due.clone().find(has_outcomes);
+        self.due.start = next.unwrap_or(self.due.end).max(self.due.start);
+        Ok(next.map(SegmentId).or_else(|| self.failed.next_due()))
+    }
+}
+
+impl Job for Shrink {
+    const WARNING: &'static str = "cannot drop expired idempotency keys from stubs; retrying";
+
+    async fn step(&mut self) -> Result<bool> {
+        let Some(id) = self.next()? else { return Ok(false) };
+        let shrunk = match self.executor.run(shrink(self.sealed.clone(), self.room.clone(), id)).await {
+            // A repair brings the file, whose eviction drops the outcomes.
+            Err(error) if error.damaged_segment().is_some() => {
+                let _ = self.sealed.start_repair(&error);
+                Ok(0)
             }
-            *next = (id.0 + 1).max(*next);
+            shrunk => shrunk,
+        };
+        if let Some(freed @ 1..) = self.failed.note(id, shrunk)? {
+            base::debug!(segment = %id, freed, "dropped expired idempotency keys from a stub");
         }
-        match stubs {
-            0 => {}
-            1 => base::debug!(freed, "dropped expired idempotency keys from a stub"),
-            _ => base::info!(stubs, freed, "dropped expired idempotency keys from stubs"),
-        }
-        Ok(())
+        self.due.start = self.due.start.max(id.0 + 1);
+        Ok(true)
     }
 }
 

@@ -21,7 +21,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use proof::{
     error::{Code, Error, Result},
-    types::SegmentId,
+    types::{NodeId, SegmentId, Seq},
 };
 use replication::raft::Consensus;
 use search::piece_filter::{Head, VERSION};
@@ -38,14 +38,12 @@ use tokio::time::{Instant, sleep};
 use super::{
     editions::check_copy,
     executor::ArchiveExecutor,
-    failed::{Failed, check_mounted},
+    failed::check_mounted,
     filter_objects::{self, Upload, may_archive},
     ledger::Ledger,
     room::Room,
 };
-
-/// Between two looks while there is nothing to do.
-const PAUSE: Duration = Duration::from_millis(500);
+use crate::jobs::{self, Failed, Job, PAUSE};
 
 /// Heads that are fetched at once. Objects are downloaded one at a time.
 const HEADS_MAX: usize = 16;
@@ -83,7 +81,7 @@ struct Sweep {
 
 impl Sweep {
     const fn new(retry_max: Duration) -> Self {
-        let refused = Failed::new(
+        let refused = Failed::of_filters(
             "cannot renew a search filter, so searches by time download its segment; retrying",
             retry_max,
         );
@@ -96,48 +94,56 @@ impl Sweep {
     }
 }
 
+/// The position of the settings, and the leader.
+type Basis = (Option<Seq>, Option<NodeId>);
+
+/// The job that renews filters.
+struct Renewing {
+    stale: StaleFilters,
+    sweep: Sweep,
+    /// What the sweep is for, and when it began.
+    began: (Option<Basis>, Instant),
+    for_leader: Backoff,
+}
+
+impl Job for Renewing {
+    const WARNING: &'static str = "cannot renew stale search filters; retrying";
+
+    async fn step(&mut self) -> Result<bool> {
+        let Self { stale, sweep, began, for_leader } = self;
+        let now =
+            Some((stale.sealed().search_filters().settings().1, stale.consensus.leader().map(|(id, _)| id)));
+        if now != began.0 {
+            (*began, *sweep) = ((now, Instant::now()), Sweep::new(stale.retry_max));
+            for_leader.reset();
+        } else if began.1.elapsed() >= stale.audit_every {
+            (sweep.failed, began.1) = (BTreeSet::new(), Instant::now());
+        }
+        sweep.built.retain(|id, _| stale.sealed().search_filters().is_stale(*id));
+        let is_waiting = !for_leader.is_due() || stale.room.is_short();
+        let segments = if is_waiting { Vec::new() } else { stale.next_segments(sweep) };
+        let Some(oldest) = segments.last().map(|segment| segment.summary().id()) else {
+            sweep.before.take_if(|_| !is_waiting);
+            return Ok(false);
+        };
+        if stale.renew(segments, sweep).await? {
+            for_leader.reset();
+        } else {
+            // The leader has not come this far, and may never.
+            for_leader.fail();
+        }
+        sweep.before = Some(oldest);
+        Ok(true)
+    }
+}
+
 impl StaleFilters {
     /// Goes on until its task is ended.
-    pub(super) async fn run(mut self) {
-        let (mut backoff, mut sweep) = (Backoff::new(PAUSE, self.retry_max), Sweep::new(self.retry_max));
-        let (mut seen, mut began) = (None, Instant::now());
-        let mut for_leader = Backoff::new(PAUSE, self.audit_every);
-        loop {
-            let leader = self.consensus.leader().map(|(id, _)| id);
-            let now = Some((self.sealed().search_filters().settings().1, leader));
-            if now != seen {
-                (seen, sweep, began) = (now, Sweep::new(self.retry_max), Instant::now());
-                for_leader.reset();
-            } else if began.elapsed() >= self.audit_every {
-                (sweep.failed, began) = (BTreeSet::new(), Instant::now());
-            }
-            sweep.built.retain(|id, _| self.sealed().search_filters().is_stale(*id));
-            let is_waiting = !for_leader.is_due() || self.room.is_short();
-            let segments = if is_waiting { Vec::new() } else { self.next_segments(&sweep) };
-            let Some(oldest) = segments.last().map(|segment| segment.summary().id()) else {
-                sweep.before.take_if(|_| !is_waiting);
-                sleep(PAUSE).await;
-                continue;
-            };
-            match self.renew(segments, &mut sweep).await {
-                Ok(has_advanced) => {
-                    backoff.reset();
-                    sweep.before = Some(oldest);
-                    if has_advanced {
-                        for_leader.reset();
-                    } else {
-                        // The leader has not come this far, and may never.
-                        for_leader.fail();
-                    }
-                }
-                Err(error) => {
-                    if backoff.failures() == 0 {
-                        base::warn!(%error, archive = self.store.place(), "cannot renew stale search filters; retrying");
-                    }
-                    backoff.wait().await;
-                }
-            }
-        }
+    pub(super) async fn run(self) {
+        let (retry_max, for_leader) = (self.retry_max, Backoff::new(PAUSE, self.audit_every));
+        let job =
+            Renewing { stale: self, sweep: Sweep::new(retry_max), began: (None, Instant::now()), for_leader };
+        jobs::run(job, retry_max).await;
     }
 
     fn sealed(&self) -> &Arc<Sealed> {
@@ -178,8 +184,11 @@ impl StaleFilters {
         let Some(manifest) = self.ledger.manifest(&self.store)? else { return Ok(false) };
         let mut has_new_head = false;
         for (segment, taken) in segments.iter().zip(taken).filter(|(_, taken)| *taken != Ok(false)) {
-            has_new_head |=
-                sweep.refused.note(segment.summary().id(), taken, &manifest, &self.executor).await?.is_some();
+            has_new_head |= sweep
+                .refused
+                .note_of_filter(segment.summary().id(), taken, &manifest, &self.executor)
+                .await?
+                .is_some();
         }
         if !rebuilds {
             return Ok(has_new_head);
@@ -204,7 +213,7 @@ impl StaleFilters {
                     base::warn!(segment = %id, %error, "cannot rebuild a search filter; searches by time download the segment");
                 }
                 rebuilt => {
-                    if sweep.refused.note(id, rebuilt, &manifest, &self.executor).await?.is_none() {
+                    if sweep.refused.note_of_filter(id, rebuilt, &manifest, &self.executor).await?.is_none() {
                         continue;
                     }
                 }

@@ -49,11 +49,12 @@ use tokio::time::sleep;
 use super::{
     evict::{Eviction, Memory, bring_back, evict, shared_store},
     executor::{ArchiveExecutor, Backlog},
-    failed::{self, Failed, is_of_one_segment},
+    failed::{self, is_of_one_segment},
     ledger::Ledger,
     room::Room,
     search_filters,
 };
+use crate::jobs::Failed;
 
 /// Between two looks.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -196,7 +197,7 @@ impl Tier {
             last_logged: None,
             is_marked: false,
             has_reserve: false,
-            filters: Failed::new("cannot evict a search filter; retrying", options.retry_max),
+            filters: Failed::of_filters("cannot evict a search filter; retrying", options.retry_max),
             filters_backoff: Backoff::new(FILTERS_RETRY, options.retry_max),
             return_backoff: Backoff::new(PAUSE, failed::pause_max(options.retry_max)),
         }

@@ -65,8 +65,13 @@ impl Conversion {
     ) -> Result<()> {
         let (sealed, id) = (self.state.sealed(), listed.summary().id());
         // After a crash, the catalog may not know yet.
-        if source.has_tables() {
+        if source.has_tables() && source.stored_bytes() != listed.stored_bytes() {
             return sealed.replace(id);
+        }
+        let events = source.event_bytes()?;
+        if events.in_tables == events.all {
+            sealed.skip_conversion(listed, events);
+            return Ok(());
         }
         check_space(&**sealed.io(), sealed.dir(), id, source.stored_bytes(), self.options.free_bytes_min)?;
         let incoming =
@@ -86,13 +91,13 @@ impl Conversion {
             totals.add(cpu_time().saturating_sub(began), out.0.len());
             written
         };
-        if at_priority(Priority::Lowest, work).await?? {
+        if at_priority(Priority::Spare, work).await?? {
             without_blocking_others(HEAVY_BYTES, || {
                 sealed.install_converted(listed, &attempt.incoming.path)
             })?;
             base::debug!(segment = %id, "segment converted to tables");
         } else {
-            sealed.skip_conversion(listed);
+            sealed.skip_conversion(listed, events);
         }
         Ok(())
     }

@@ -1,49 +1,41 @@
 //! When a member has time, it stores the blocks of its own sealed segments again as [tables](search::table), newest first.
 //!
-//! A segment is converted once it is archived, or attested where nothing is archived. Nobody waits for that: the work stops for a bulk
-//! load and for whoever else wants the file, and rests beside light traffic. A segment that fails is tried again later and later, and delays no other.
+//! A segment is converted once it is archived, or attested where nothing is archived. Nobody waits for that: the work rests
+//! by the [`Load`], and stops for whoever else wants the file.
 
 mod file;
-mod load;
 
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
 
 use base::{
-    backoff::{Backoff, Retries},
+    backoff::Retries,
     env::Clock,
     planted::{Sabotage, is_planted},
+    threads::load::Load,
 };
+use parking_lot::Mutex;
 use proof::{
-    error::{Code, Result},
+    error::{Code, Error, Result},
     types::SegmentId,
 };
 use replication::raft::Consensus;
 use store::{
-    segment::Packing,
-    state::{State, settings::LEVEL_TABLES},
+    sealed::Backlog,
+    segment::{EventBytes, Packing},
+    state::{State, settings::LEVEL_WIDE_TABLES},
 };
-use tokio::{
-    sync::OwnedMutexGuard,
-    time::{Instant, sleep, sleep_until},
-};
+use tokio::{sync::OwnedMutexGuard, time::sleep};
 
-use self::load::{Load, Traffic};
+use crate::jobs::{self, Failed, Job};
 
-/// Between two looks for work, and between two looks at whether to stop it.
-const PAUSE: Duration = Duration::from_millis(500);
+/// Between two looks at whether somebody waits for the file.
 const WATCH_EVERY: Duration = Duration::from_millis(50);
-
-/// Beside light traffic, the rest after a file is so many times as long as the work on it. A low priority is not enough: a commit
-/// waits for the file's writes and for the discard of the old file, and a thread that wakes may wait for the scheduler's next tick.
-/// That delays about a tenth of the writes during the work, and with these rests under a hundredth of all.
-const REST_PARTS: u32 = 15;
-const REST_MAX: Duration = Duration::from_secs(10);
 
 /// After a failure.
 const RETRY_MIN: Duration = Duration::from_secs(5);
@@ -61,8 +53,6 @@ pub struct Options {
     pub tiering: Option<(u64, Duration)>,
     /// The free space that is left to the log.
     pub free_bytes_min: u64,
-    /// Whether the work can go on beside a bulk load.
-    pub has_spare_cores: bool,
     /// Planted bugs.
     pub sabotage: Sabotage,
 }
@@ -97,6 +87,36 @@ impl Totals {
     }
 }
 
+/// Why segments are not being converted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Wait {
+    /// The ledger's feature level is too low.
+    Upgrade,
+    /// The segments are not archived yet.
+    Archive,
+    /// The other members have not attested the segments yet.
+    Members,
+    /// Other work takes the cores or the disk.
+    Load,
+    /// The disk has no room for a second file.
+    DiskSpace(Error),
+    /// A segment has failed, and will be tried again.
+    Retry(Error),
+}
+
+/// How far the conversion is.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Progress {
+    /// False if the configuration rules tables out.
+    pub is_enabled: bool,
+    /// What is yet to be converted, also while the feature level does not allow it yet.
+    pub backlog: Backlog,
+    /// What that is waiting for.
+    pub wait: Option<Wait>,
+    /// The events in local files, the backlog included.
+    pub events: EventBytes,
+}
+
 /// The conversion of one member.
 #[derive(Debug)]
 pub struct Conversion {
@@ -105,6 +125,9 @@ pub struct Conversion {
     clock: Arc<dyn Clock>,
     options: Options,
     totals: Arc<Totals>,
+    is_working: AtomicBool,
+    /// The last failure. It counts for as long as its segment waits.
+    failure: Mutex<Option<(SegmentId, Error)>>,
 }
 
 impl Conversion {
@@ -116,7 +139,15 @@ impl Conversion {
         clock: Arc<dyn Clock>,
         options: Options,
     ) -> Arc<Self> {
-        Arc::new(Self { state, consensus, clock, options, totals: Arc::default() })
+        Arc::new(Self {
+            state,
+            consensus,
+            clock,
+            options,
+            totals: Arc::default(),
+            is_working: false.into(),
+            failure: None.into(),
+        })
     }
 
     /// What it has cost.
@@ -125,17 +156,36 @@ impl Conversion {
         &self.totals
     }
 
-    /// How many segments are yet to be converted, also while the feature level does not allow it yet.
+    /// How far it is.
     #[must_use]
-    pub fn waiting_segments(&self) -> usize {
-        match self.options.packing {
-            Packing::None => 0,
-            _ => self.state.sealed().unconverted_from(self.first_staying()),
+    pub fn progress(&self) -> Progress {
+        let (sealed, is_enabled) = (self.state.sealed(), self.options.packing != Packing::None);
+        let (first, mut events) = (self.first_staying(), sealed.converted_bytes());
+        let backlog = sealed.unconverted_from(first);
+        events.all += backlog.bytes;
+        let backlog = if is_enabled { backlog } else { Backlog::default() };
+        let wait = (backlog.segments > 0).then(|| self.wait(first)).flatten();
+        Progress { is_enabled, backlog, wait, events }
+    }
+
+    fn wait(&self, first: SegmentId) -> Option<Wait> {
+        let sealed = self.state.sealed();
+        let is_waiting = |id: &SegmentId| sealed.unconverted_before(SegmentId(id.0 + 1)) == Some(*id);
+        if !self.is_on() {
+            Some(Wait::Upgrade)
+        } else if self.is_working.load(Relaxed) {
+            Load::last().is_saturated.then_some(Wait::Load)
+        } else if let Some((_, error)) = self.failure.lock().clone().filter(|(id, _)| is_waiting(id)) {
+            Some(if error.code() == Code::DiskFull { Wait::DiskSpace(error) } else { Wait::Retry(error) })
+        } else if sealed.unconverted_before(self.safe_end()).is_none_or(|id| id < first) {
+            Some(if self.options.archives { Wait::Archive } else { Wait::Members })
+        } else {
+            None
         }
     }
 
     fn is_on(&self) -> bool {
-        self.options.packing != Packing::None && self.state.has_level(LEVEL_TABLES)
+        self.options.packing != Packing::None && self.state.has_level(LEVEL_WIDE_TABLES)
     }
 
     /// The segments before this one are about to be evicted.
@@ -163,70 +213,24 @@ impl Conversion {
         }
     }
 
-    fn next(&self, failed: &Retries<SegmentId>) -> Option<SegmentId> {
+    fn next(&self, failed: &Failed) -> Option<SegmentId> {
         let sealed = self.state.sealed();
         sealed.unconverted_before(sealed.next_id()).filter(|_| self.is_on())?;
         let end = self.safe_end().min(sealed.next_id());
         let mut due =
             std::iter::successors(sealed.unconverted_before(end), |id| sealed.unconverted_before(*id));
-        due.find(|id| failed.is_due(id)).filter(|id| *id >= self.first_staying())
+        due.find(|id| failed.is_due(*id)).filter(|id| *id >= self.first_staying())
     }
 
     /// Goes on until its task is ended.
     pub async fn run(self: Arc<Self>) {
-        let (mut failed, mut no_room) =
-            (Retries::new(RETRY_MIN, RETRY_MAX), Backoff::new(RETRY_MIN, ROOM_RETRY_MAX));
-        let mut load = Load::default();
-        loop {
-            sleep(PAUSE).await;
-            while !self.is_busy(&mut load)
-                && no_room.is_due()
-                && let Some(id) = self.next(&failed)
-                && let began = Instant::now()
-                && let Some(converted) = self.convert(id, &mut load).await
-            {
-                match converted {
-                    Ok(()) => {
-                        failed.forget(&id);
-                        no_room.reset();
-                    }
-                    Err(error) if error.code() == Code::DiskFull => {
-                        if no_room.failures() == 0 {
-                            base::info!(%error, "converting segments to tables waits for disk space");
-                        }
-                        no_room.fail();
-                    }
-                    Err(error) => {
-                        let _ = self.state.sealed().start_repair(&error);
-                        if failed.fail(id) {
-                            base::warn!(segment = %id, %error, "cannot convert a segment to tables; it stays as it is, and will be retried");
-                        }
-                    }
-                }
-                self.rest(began.elapsed(), &mut load).await;
-            }
-        }
-    }
-
-    fn traffic(&self, load: &mut Load) -> Traffic {
-        load.read(&self.state, self.consensus.positions().applied)
-    }
-
-    fn is_busy(&self, load: &mut Load) -> bool {
-        self.traffic(load) == Traffic::Bulk && !self.options.has_spare_cores
-    }
-
-    /// Waits after a file that has taken so long, while the traffic is light.
-    async fn rest(&self, worked: Duration, load: &mut Load) {
-        let end = Instant::now() + (worked * REST_PARTS).min(REST_MAX);
-        tokio::task::yield_now().await;
-        while Instant::now() < end && self.traffic(load) == Traffic::Light {
-            sleep_until(end.min(Instant::now() + PAUSE)).await;
-        }
+        let warning = "cannot convert a segment to tables; it stays as it is, and will be retried";
+        let failed = Failed::new(warning, Retries::new(RETRY_MIN, RETRY_MAX));
+        jobs::run(Converting { conversion: self, failed }, ROOM_RETRY_MAX).await;
     }
 
     /// None if the attempt has given way.
-    async fn convert(self: &Arc<Self>, id: SegmentId, load: &mut Load) -> Option<Result<()>> {
+    async fn convert(self: &Arc<Self>, id: SegmentId) -> Option<Result<()>> {
         let sealed = self.state.sealed();
         let mut stale = None;
         if is_planted(self.options.sabotage.convert_stale_file) {
@@ -240,7 +244,7 @@ impl Conversion {
             async { self.convert_file(&listed, stale.unwrap_or_else(|| sealed.reopen(&listed))?).await };
         let give_way = async {
             // Whoever waits for the lock has a handle to it.
-            while Arc::strong_count(OwnedMutexGuard::mutex(&alone)) == 1 && !self.is_busy(load) {
+            while Arc::strong_count(OwnedMutexGuard::mutex(&alone)) == 1 {
                 sleep(WATCH_EVERY).await;
             }
         };
@@ -249,5 +253,29 @@ impl Conversion {
             converted = convert => Some(converted),
             () = give_way => None,
         }
+    }
+}
+
+/// The job.
+struct Converting {
+    conversion: Arc<Conversion>,
+    failed: Failed,
+}
+
+impl Job for Converting {
+    const WARNING: &'static str = "converting segments to tables waits for disk space";
+
+    async fn step(&mut self) -> Result<bool> {
+        let Self { conversion, failed } = self;
+        let Some(id) = conversion.next(failed) else { return Ok(false) };
+        conversion.is_working.store(true, Relaxed);
+        let converted = conversion.convert(id).await;
+        conversion.is_working.store(false, Relaxed);
+        let Some(converted) = converted else { return Ok(false) };
+        if let Err(error) = &converted {
+            let _ = conversion.state.sealed().start_repair(error);
+            *conversion.failure.lock() = Some((id, error.clone()));
+        }
+        failed.note(id, converted).map(|_| true)
     }
 }

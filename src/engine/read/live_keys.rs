@@ -3,7 +3,7 @@
 //! Nobody keeps that number: a write would have to look up whether its key is there, which costs more than
 //! writing it. So keys are counted, at once where there are few, else in the background at most a twentieth of
 //! the time, from the start on, and the last count is given meanwhile: none before the first. Reading all keys costs
-//! a quarter of a microsecond for each, so a count goes on page by page and hardly at all while many records come in:
+//! a quarter of a microsecond for each, so a count goes on page by page and hardly at all while the node is busy:
 //! a load is not slowed down by it. It owns its thread while it counts.
 
 use std::sync::{
@@ -13,7 +13,7 @@ use std::sync::{
 
 use base::{
     runtime::{HEAVY_BYTES, Tasks, without_blocking_others},
-    threads::{Priority, budget, give_way_to_others, rest},
+    threads::{Priority, budget, give_way_to_others, load::Load, rest},
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -27,16 +27,10 @@ const COUNTED_AT_ONCE: u64 = 50_000;
 /// After a count, the next one begins at the earliest after so many times what it took.
 const REST: u32 = 19;
 
-/// More records a second than this make a load, which has the machine for itself.
-const LOAD_PER_SEC: u64 = 1_000;
-
-/// Beside a load, a count rests so many times as long as it has read.
-const REST_BESIDE_LOAD: u32 = 99;
-
 /// How long a count waits for the end of a load before its first page, which sorts all keys in memory.
 const BEGIN_AFTER_MAX: Duration = Duration::from_secs(20);
 
-/// How often a resting count looks whether the load has ended.
+/// How often a waiting count looks whether the load has ended.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// When to count again after keys could not be read.
@@ -100,7 +94,7 @@ impl LiveKeys {
             // A weak handle, so that a node that stops need not wait for a count to end.
             let inner = Arc::downgrade(&self.0);
             let thread = self.0.tasks.thread("count-keys", move || {
-                give_way_to_others(Priority::Lowest);
+                give_way_to_others(Priority::Spare);
                 count_behind(&inner);
             });
             if thread.is_err() {
@@ -145,25 +139,25 @@ impl Inner {
 
 /// Counts page by page, and rests between them, until it is done or nobody wants to know any more.
 fn count_behind(inner: &Weak<Inner>) {
-    let applied = || inner.upgrade().map(|counter| counter.state.applied());
-    rest_while_loaded(BEGIN_AFTER_MAX, applied, rest);
+    let began = Instant::now();
+    // The load is measured between two looks.
+    let _ = Load::now();
+    rest(LOOK_EVERY);
+    while Load::now().is_saturated && began.elapsed() < BEGIN_AFTER_MAX && inner.strong_count() > 0 {
+        rest(LOOK_EVERY);
+    }
     let Some(counter) = inner.upgrade() else { return };
     let mut count = Count::begin(&counter.state);
     drop(counter);
-    let mut before = (count.position, Instant::now());
     while let Some(counter) = inner.upgrade() {
-        let began = Instant::now();
         let counted = count.page_at(&counter.state, cheapest_position(&counter.state));
         if !matches!(counted, Ok(false)) {
             counter.note(&count, counted.map(drop));
             counter.counting.store(false, Ordering::Release);
             return;
         }
-        let now = (counter.state.applied(), Instant::now());
         drop(counter);
         budget::pause();
-        rest_while_loaded(rest_after(now.1 - began, now.0.0 - before.0.0, now.1 - before.1), applied, rest);
-        before = now;
     }
 }
 
@@ -174,27 +168,6 @@ fn cheapest_position(state: &State) -> Seq {
         state.sealed().end_seq().min(state.applied())
     } else {
         state.applied()
-    }
-}
-
-/// How long a count rests after a page that took so long, when so many records came within a time.
-fn rest_after(page: Duration, records: u64, within: Duration) -> Duration {
-    if is_load(records, within) { page * REST_BESIDE_LOAD } else { Duration::ZERO }
-}
-
-fn is_load(records: u64, within: Duration) -> bool {
-    u128::from(records) * 1_000_000 > u128::from(LOAD_PER_SEC) * within.as_micros()
-}
-
-/// Rests for `left`, or until the load has ended or the node is gone.
-fn rest_while_loaded(mut left: Duration, applied: impl Fn() -> Option<Seq>, rest: impl Fn(Duration)) {
-    while let Some(before) = applied().filter(|_| !left.is_zero()) {
-        let time = left.min(LOOK_EVERY);
-        rest(time);
-        left -= time;
-        if !applied().is_some_and(|now| is_load(now.0 - before.0, time)) {
-            return;
-        }
     }
 }
 
@@ -277,15 +250,6 @@ mod tests {
     }
 
     #[test]
-    fn a_count_rests_beside_a_load() {
-        let ms = Duration::from_millis;
-        assert_eq!(rest_after(ms(8), 0, ms(8)), ms(0));
-        assert_eq!(rest_after(ms(8), 8, ms(8)), ms(0), "a thousand a second are none");
-        assert_eq!(rest_after(ms(8), 8_000, ms(8)), ms(8 * 99));
-        assert_eq!(rest_after(ms(8), 800_000, ms(800)), ms(8 * 99), "while it rested");
-    }
-
-    #[test]
     #[expect(clippy::disallowed_methods, reason = "a thread is waited for")]
     fn keys_are_none_until_they_are_counted() {
         assert_eq!(
@@ -310,17 +274,5 @@ mod tests {
             schedule: Mutex::default(),
         }));
         assert_eq!(uncounted.get(), None, "never a number that nobody has counted");
-    }
-
-    #[test]
-    fn a_rest_ends_with_the_load() {
-        let secs = Duration::from_secs;
-        for (load, expected) in [(secs(0), LOOK_EVERY), (secs(2), secs(2) + LOOK_EVERY), (secs(99), secs(10))]
-        {
-            let rested = std::cell::Cell::new(Duration::ZERO);
-            let applied = || Some(Seq(rested.get().min(load).as_micros() as u64));
-            rest_while_loaded(secs(10), applied, |time| rested.set(rested.get() + time));
-            assert_eq!(rested.get(), expected);
-        }
     }
 }

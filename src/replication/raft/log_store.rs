@@ -13,7 +13,7 @@ use std::{
     },
 };
 
-use base::{planted::is_planted, threads::budget, trace::Timeline};
+use base::{planted::is_planted, threads::load, trace::Timeline};
 use openraft::{
     EntryPayload, LogState, OptionalSend, RaftLogReader,
     storage::{IOFlushed, RaftLogStorage},
@@ -213,7 +213,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             alone &= matches!(&entry.payload, EntryPayload::Normal(proposal) if proposal.alone);
             if let EntryPayload::Normal(_) = &entry.payload {
                 let plain = plain_bytes(&entry);
-                budget::note_entry(plain as usize);
+                load::note_entry(plain as usize);
                 self.entry_bytes.plain.fetch_add(plain, Ordering::Relaxed);
                 self.entry_bytes.stored.fetch_add(stored_bytes(&entry), Ordering::Relaxed);
             }

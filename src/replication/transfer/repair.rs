@@ -181,6 +181,13 @@ impl Repairs {
         (segment.stub().is_some() && is_failing()) || self.inner.state.lock().unrepaired.contains(&id)
     }
 
+    /// Whether damage was found in a segment, and has not been repaired. No checksum of such a file is to be trusted.
+    #[must_use]
+    pub fn is_damaged(&self, id: SegmentId) -> bool {
+        let state = self.inner.state.lock();
+        state.unrepaired.contains(&id) || state.repairs.get(&id).is_some_and(|(_, failed)| failed.is_none())
+    }
+
     /// Reports the objects in which reads find damage.
     #[must_use]
     pub fn reporting_to(self, damaged: DamagedObjects) -> Self {
@@ -396,6 +403,9 @@ impl Inner {
                 }
             }
         }
+        said.extend(
+            sources.is_empty().then(|| "there is no other member and no archive to fetch it from".to_owned()),
+        );
         Err(Error::new(Code::Corrupt, said.join("; ")).of_loss(lost))
     }
 

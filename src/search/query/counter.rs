@@ -242,7 +242,7 @@ impl Counter {
             && !matches!(&self.source, Source::Events(range) if matches!(range.function, Function::First | Function::Last))
     }
 
-    /// What it reads of events, apart from their times. None if it needs whole events.
+    /// What it reads of events, apart from their times and its [line filters](Matcher::skip_line_filters). None if it needs whole events.
     #[must_use]
     pub fn seen(&self) -> Option<Seen> {
         let (Some(matcher), Source::Events(range), Grouping::By(names)) =

@@ -84,6 +84,11 @@ impl Matcher {
         run.passes(query, for_matches, event, false, work).map_err(|excess| excess.at(event.seq))
     }
 
+    /// While this is set, the caller vouches that all events pass the line filters, and may give slim events.
+    pub const fn skip_line_filters(&mut self, skips: bool) {
+        self.run.skips_line_filters = skips;
+    }
+
     /// If the last event has failed only for a value that is no number: that value.
     pub const fn take_unreadable(&mut self) -> Option<UnreadableNumber> {
         self.run.unreadable.take()

@@ -81,7 +81,7 @@ pub use self::{
 pub(crate) use self::{
     escapes::{find_pair, has_needless_escape, is_inner_escape},
     label_set::LabelReader,
-    seen::{Sight, TableTests},
+    seen::{LineTest, LineTests, Sight, TableTests},
 };
 
 /// Stands for the whole line of an event, as a column and as a time field.

@@ -33,6 +33,7 @@ pub(super) struct Run {
     pub fields: Fields,
     /// Set if the last event has failed only for a value that is no number.
     pub unreadable: Option<UnreadableNumber>,
+    pub skips_line_filters: bool,
     line: Line,
     wrapper: Option<Wrapper>,
     labels: LabelReader,
@@ -91,6 +92,7 @@ impl Run {
         }
         let line = self.line.of(event);
         if !is_match
+            && !self.skips_line_filters
             && any_is(false, &query.line_filters, |filter| {
                 passes_line(filter, line, (&mut self.decoded, &mut self.next), work)
             })?

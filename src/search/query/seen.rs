@@ -6,8 +6,10 @@
 
 use super::{
     Clock, FieldPath, LogQuery, Matcher, Prefilter, Selector, SettingsTable, View,
-    fields::{DETECTED_LEVEL, EXTRACTED},
-    log::{Format, SENDER, SEQ, Stage},
+    fields::{DETECTED_LEVEL, EXTRACTED, is_name},
+    label_set::SERVICE_NAME,
+    log::{Format, LineFilter, Needle, SENDER, SEQ, Stage, is_reserved},
+    pushed::Pairs,
 };
 
 /// How much of a member is seen.
@@ -28,6 +30,8 @@ pub struct Seen {
     reads_line: bool,
     /// The members within which names begin anew.
     line_fields: Vec<String>,
+    /// The labels that the selector reads. None if any label may matter.
+    selected: Option<Vec<String>>,
 }
 
 /// Appends a key as `| json` does.
@@ -67,7 +71,36 @@ impl Seen {
             names: sorted(read.chain(output.iter().cloned()).chain(paths.map(name_of))),
             reads_line,
             line_fields: sorted(line_fields.map(|path| name_of(&path))),
+            selected: None,
         }
+    }
+
+    /// Whether the query may read any label of a push. `service_name` can come from many.
+    pub(crate) fn has_all_labels(&self) -> bool {
+        self.selected.as_ref().is_none_or(|selected| selected.iter().any(|name| name == SERVICE_NAME))
+            || self.sight_of(SERVICE_NAME) != Sight::Nothing
+            || self.sight_of("labels") != Sight::Nothing
+    }
+
+    /// Replaces `out` with the object of a push's labels, without those that can neither be read nor rename a field that is read.
+    pub(crate) fn write_labels(&self, object: &[u8], out: &mut Vec<u8>) {
+        let is_seen = |name: &str| {
+            !is_name(name)
+                || is_reserved(name.trim_end_matches(EXTRACTED).as_bytes())
+                || self.sight_of(name) != Sight::Nothing
+                || self.selected.iter().flatten().any(|selected| selected == name)
+        };
+        out.clear();
+        out.push(b'{');
+        for (name, value) in Pairs(object.get(1..).unwrap_or_default()) {
+            if str::from_utf8(name).ok().is_none_or(is_seen) {
+                let start: &[u8] = if out.len() == 1 { b"\"" } else { b",\"" };
+                [start, name, b"\":\"", value, b"\""]
+                    .into_iter()
+                    .for_each(|part| out.extend_from_slice(part));
+            }
+        }
+        out.push(b'}');
     }
 
     /// Also the time field of a stream. None if the time can be anywhere in the event.
@@ -145,14 +178,74 @@ pub(crate) struct TableTests {
     pub field_literal: Option<Prefilter>,
     /// A literal that may be anywhere.
     pub literal: Option<Prefilter>,
+    /// None without line filters, or if one requires no literal.
+    pub lines: Option<LineTests>,
+    pub has_line_filters: bool,
+}
+
+/// The line filters of a query.
+#[derive(Debug)]
+pub(crate) struct LineTests {
+    pub filters: Vec<LineTest>,
+    /// Runs all of them, and nothing else.
+    pub matcher: Matcher,
+}
+
+/// What the columns of a table can tell of one line filter.
+#[derive(Debug)]
+pub(crate) struct LineTest {
+    pub is_negated: bool,
+    /// An event in which this finds nothing has none of the filter's texts.
+    pub literal: Prefilter,
+    /// Whether the line of a push is the stored event.
+    pub sees_stored_push: bool,
+    needles: Vec<Needle>,
+}
+
+impl LineTests {
+    fn of(query: &LogQuery) -> Option<Self> {
+        let with = |line_filters| LogQuery {
+            stages: Vec::new(),
+            selector: Selector::all(),
+            line_filters,
+            ..query.clone()
+        };
+        let test = |LineFilter { any_of, is_negated }: &LineFilter| {
+            let required = with(vec![LineFilter { any_of: any_of.clone(), is_negated: false }]).required();
+            Some(LineTest {
+                is_negated: *is_negated,
+                literal: Prefilter::of(&required.between_punctuation())?,
+                sees_stored_push: query.view == View::Stored,
+                needles: any_of.clone(),
+            })
+        };
+        let filters = query.line_filters.iter().map(test).collect::<Option<Vec<_>>>()?;
+        (!filters.is_empty()).then(|| Self { filters, matcher: with(query.line_filters.clone()).matcher() })
+    }
+
+    /// Whether the filters are certain to see the stored bytes of some events.
+    pub fn sees_stored_line(&self, has_pushes: bool) -> bool {
+        let query = self.matcher.query();
+        query.view == View::Stored || !has_pushes && query.line_settings().is_none()
+    }
+}
+
+impl LineTest {
+    /// Whether a part of a line has one of the filter's texts as it stands.
+    pub fn is_in(&self, part: &[u8]) -> bool {
+        self.needles
+            .iter()
+            .any(|needle| matches!(needle, Needle::Text(finder, _) if finder.find(part).is_some()))
+    }
 }
 
 impl Matcher {
-    /// What it reads if only these labels are read of a match. None if it needs whole events.
+    /// What it reads after its line filters, if only these labels are read of a match. None if it needs whole events.
     pub(super) fn seen(&self, output: &[String]) -> Option<Seen> {
         let query = self.query();
-        (query.line_filters.is_empty() && query.stages.iter().all(reads_only_fields) && !self.detects_level())
-            .then(|| Seen::new(&query.stages, output, query.line_settings()))
+        let selected = Some(query.selector.0.iter().map(|(name, _)| name.clone()).collect());
+        (query.stages.iter().all(reads_only_fields) && !self.detects_level())
+            .then(|| Seen { selected, ..Seen::new(&query.stages, output, query.line_settings()) })
     }
 
     pub(crate) fn table_tests(&self) -> TableTests {
@@ -176,6 +269,8 @@ impl Matcher {
             seen: Seen::new(&of_fields.stages, &[], query.line_settings()),
             field_literal: literal_of(&of_fields),
             literal: has_more.then(|| literal_of(query)).flatten(),
+            lines: LineTests::of(query),
+            has_line_filters: !query.line_filters.is_empty(),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! A table can decode to the right bytes, and yet be cut in the wrong places or hide other bytes. This checks what the block's hash
 //! cannot.
 
-use super::{FIRST_MEMBER, Kind, LENGTH_BYTES, PLAIN, PUSHED, Table, WHOLE, json, read::Column};
+use super::{FIRST_MEMBER, Kind, Number, PLAIN, PUSHED, Table, WHOLE, json, read::Column};
 use crate::query::Pushed;
 
 impl Table<'_> {
@@ -9,7 +9,7 @@ impl Table<'_> {
     #[must_use]
     pub fn is_sound(&self) -> bool {
         (usize::from(WHOLE)..self.columns.len()).all(|number| self.check_column(number).is_some())
-            && self.shapes.iter().all(|shape| *shape == [WHOLE] || self.is_object(shape))
+            && self.shapes().all(|shape| *shape == [WHOLE] || self.is_object(shape))
             && self.check_pushes().is_some()
     }
 
@@ -45,7 +45,7 @@ impl Table<'_> {
         })
     }
 
-    fn is_object(&self, shape: &[u8]) -> bool {
+    fn is_object(&self, shape: &[Number]) -> bool {
         let root = shape.first().map(|first| self.columns[usize::from(*first)].parent);
         if !matches!(root, Some(PLAIN | PUSHED)) {
             return false;
@@ -72,12 +72,9 @@ impl Table<'_> {
         if !self.columns.iter().any(|column| column.is_pushed || column.prefix == br#","labels":"#) {
             return Some(());
         }
-        let (block, rows) = (self.decode()?, self.rows());
-        let (lengths, mut events) = block[self.head()?.len()..].split_at(LENGTH_BYTES * rows);
-        for (row, shape) in self.shape_of.iter().enumerate() {
-            let event =
-                events.split_off(..usize::from(u16::from_le_bytes([lengths[row], lengths[rows + row]])))?;
-            let first = *self.shapes[usize::from(*shape)].first()?;
+        let block = self.decode()?;
+        for (event, shape) in self.events(&block)?.into_iter().zip(&self.shape_of) {
+            let first = *self.shape((*shape).into()).first()?;
             let is_pushed = self.columns[usize::from(first)].is_pushed;
             (first == WHOLE || is_pushed == Pushed::of(event).is_some()).then_some(())?;
         }

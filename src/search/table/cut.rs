@@ -4,7 +4,10 @@ use std::{hash::BuildHasher, mem::replace};
 
 use hashbrown::{DefaultHashBuilder, HashTable, hash_table::Entry};
 
-use super::{COLUMNS_MAX, FIRST_MEMBER, Kind, PLAIN, PUSHED, ROWS_MAX, SHAPES, SHAPES_MAX, WHOLE, json};
+use super::{
+    FIRST_MEMBER, Kind, NARROW_COLUMNS_MAX, NARROW_SHAPES_MAX, Number, PLAIN, PUSHED, ROWS_MAX, SHAPES,
+    WHOLE, WIDE_COLUMNS_MAX, WIDE_ROWS_MAX, json,
+};
 use crate::query::Pushed;
 
 /// How many objects within each other get columns, below the event.
@@ -19,23 +22,32 @@ const MISSES_MAX: u32 = 16;
 /// A long object is compared with so many known ones.
 const COMPARED_VALUES_MAX: usize = 24;
 
-/// A block is given up once its shapes and whole events are half of its rows so far, and this many more.
+/// A block gets the wide form once its shapes and whole events are half of its rows so far, and this many more.
 const ODD_ROWS_MAX: usize = 12;
+
+/// Text is given up after one part in this many of the block.
+const SAMPLE_PARTS: usize = 16;
+
+/// A query pays for each column, so those of the wide form need this many cells on average.
+const CELLS_PER_COLUMN_MIN: usize = 4;
+
+/// The first columns are usually those of every event, and reserve room for their codes.
+const RESERVING_COLUMNS: usize = 64;
 
 /// The code of a value that has not been looked up yet.
 const UNKNOWN: u16 = u16::MAX;
 
 #[derive(Default)]
 pub struct Column<'a> {
-    pub parent: u8,
+    pub parent: Number,
     pub kind: Kind,
     pub prefix: &'a [u8],
     pub values: Vec<&'a [u8]>,
     pub codes: Vec<u16>,
     /// The columns that have lately followed this one; for an object, its first ones.
-    next: [u8; 3],
+    next: [Number; 3],
     /// The column that stands for this one where its value is opened.
-    opened: u8,
+    opened: Number,
     last_row: usize,
     misses: u32,
     last: &'a [u8],
@@ -45,7 +57,7 @@ pub struct Column<'a> {
 /// A column of the current event, with the place of its value.
 #[derive(Clone, Copy)]
 struct Cell {
-    column: u8,
+    column: Number,
     code: u16,
     start: u16,
     end: u16,
@@ -54,9 +66,13 @@ struct Cell {
 /// The columns of some events. An attempt to cut or open that has failed may leave columns that no shape has.
 pub struct Cut<'a> {
     pub columns: Vec<Column<'a>>,
-    pub shapes: Vec<Vec<u8>>,
+    pub shapes: Vec<Vec<Number>>,
+    pub is_wide: bool,
+    /// The numbers of the columns and the codes of the shapes, by their hashes.
+    known_columns: HashTable<Number>,
+    known_shapes: HashTable<u16>,
     /// A part of each value's hash, its column and its code. Senders choose the values, so the seed is random.
-    known: HashTable<(u32, u8, u16)>,
+    known: HashTable<(u32, Number, u16)>,
     hasher: DefaultHashBuilder,
     cells: Vec<Cell>,
     row: usize,
@@ -85,18 +101,21 @@ fn begins_with_value(text: &[u8], value: &[u8]) -> bool {
 }
 
 impl<'a> Cut<'a> {
-    /// None where a table is not worth it, as for text, or keys that never repeat. That mostly shows within the first events.
+    /// None where a table is not worth it, as for text, or keys that never repeat. An event that finds no free column stays whole.
     pub fn of(events: impl ExactSizeIterator<Item = &'a [u8]>) -> Option<Self> {
-        (1..=ROWS_MAX).contains(&events.len()).then_some(())?;
+        let rows = Some(events.len()).filter(|rows| (1..=ROWS_MAX).contains(rows))?;
         let mut cut = Self {
             columns: (0..FIRST_MEMBER).map(|_| Column::default()).collect(),
             shapes: Vec::new(),
-            known: HashTable::with_capacity(4 * events.len()),
+            is_wide: false,
+            known_columns: HashTable::new(),
+            known_shapes: HashTable::new(),
+            known: HashTable::with_capacity(4 * rows),
             hasher: DefaultHashBuilder::default(),
             cells: Vec::new(),
             row: 0,
         };
-        let (mut shape, mut whole_rows) = (Vec::new(), 0);
+        let (mut shape, mut whole_rows, mut cells) = (Vec::new(), 0, 0);
         for event in events {
             let end = u16::try_from(event.len()).ok()?;
             cut.row += 1;
@@ -111,13 +130,19 @@ impl<'a> Cut<'a> {
                 whole_rows += usize::from(end > 0);
             }
             cut.add_row(event, &mut shape);
-            let is_regular = whole_rows + cut.shapes.len() <= ODD_ROWS_MAX + cut.row / 2;
-            (is_regular && cut.shapes.len() <= SHAPES_MAX && cut.columns.len() < COLUMNS_MAX).then_some(())?;
+            cells += shape.len();
+            cut.is_wide |= whole_rows + cut.shapes.len() > ODD_ROWS_MAX + cut.row / 2
+                || cut.shapes.len() > NARROW_SHAPES_MAX
+                || cut.columns.len() >= NARROW_COLUMNS_MAX;
+            let is_text = whole_rows == cut.row && cut.row > rows / SAMPLE_PARTS;
+            if cut.is_wide && (is_text || whole_rows > rows / 2 || rows > WIDE_ROWS_MAX) {
+                return None;
+            }
         }
-        Some(cut)
+        (!cut.is_wide || cut.columns.len() * CELLS_PER_COLUMN_MIN <= cells).then_some(cut)
     }
 
-    fn add_row(&mut self, event: &'a [u8], shape: &mut Vec<u8>) {
+    fn add_row(&mut self, event: &'a [u8], shape: &mut Vec<Number>) {
         shape.clear();
         for at in 0..self.cells.len() {
             let Cell { column, mut code, start, end } = self.cells[at];
@@ -127,18 +152,25 @@ impl<'a> Cut<'a> {
             }
             self.columns[usize::from(column)].codes.push(code);
         }
-        let known = self.shapes.iter().position(|known| known.len() == shape.len() && begins(known, shape));
-        self.columns[usize::from(SHAPES)].codes.push(known.unwrap_or(self.shapes.len()) as u16);
-        self.shapes.extend(known.is_none().then(|| shape.clone()));
+        let Self { shapes, known_shapes, hasher, .. } = self;
+        let shape_of = |code: &u16| &shapes[usize::from(*code)];
+        let is_it = |code: &u16| shape_of(code) == shape;
+        let known =
+            known_shapes.entry(hasher.hash_one(&*shape), is_it, |code| hasher.hash_one(shape_of(code)));
+        let code = *known.or_insert(shapes.len() as u16).get();
+        if usize::from(code) == shapes.len() {
+            shapes.push(shape.clone());
+        }
+        self.columns[usize::from(SHAPES)].codes.push(code);
     }
 
     #[inline(always)]
-    fn code_of(&mut self, number: u8, value: &'a [u8]) -> u16 {
+    fn code_of(&mut self, number: Number, value: &'a [u8]) -> u16 {
         let column = &mut self.columns[usize::from(number)];
         let hash =
             (self.hasher.hash_one(value) as u32).wrapping_add(u32::from(number).wrapping_mul(0x9e37_79b9));
         let widen = |hash: u32| u64::from(hash) << 32 | u64::from(hash);
-        let is_it = |&(own_hash, own, code): &(u32, u8, u16)| {
+        let is_it = |&(own_hash, own, code): &(u32, Number, u16)| {
             (own_hash, own) == (hash, number) && {
                 let known = column.values[usize::from(code)];
                 known.len() == value.len() && begins(known, value)
@@ -156,21 +188,23 @@ impl<'a> Cut<'a> {
     }
 
     /// Finds or adds a column.
-    fn column(&mut self, parent: u8, kind: Kind, prefix: &'a [u8]) -> Option<u8> {
-        let is_it =
-            |column: &Column<'_>| (column.parent, column.kind, column.prefix) == (parent, kind, prefix);
-        if let Some(known) = self.columns.iter().position(is_it) {
-            return Some(known as u8);
+    fn column(&mut self, parent: Number, kind: Kind, prefix: &'a [u8]) -> Option<Number> {
+        let Self { columns, known_columns, hasher, .. } = self;
+        let key = (parent, kind as u8, prefix);
+        let key_of = |number: &Number| {
+            let column = &columns[usize::from(*number)];
+            (column.parent, column.kind as u8, column.prefix)
+        };
+        let hash_of = |number: &Number| hasher.hash_one(key_of(number));
+        match known_columns.entry(hasher.hash_one(key), |number| key_of(number) == key, hash_of) {
+            Entry::Occupied(known) => Some(*known.get()),
+            Entry::Vacant(_) if columns.len() == WIDE_COLUMNS_MAX => None,
+            Entry::Vacant(place) => {
+                let codes = Vec::with_capacity(if columns.len() < RESERVING_COLUMNS { 512 } else { 0 });
+                columns.push(Column { parent, kind, prefix, codes, ..Column::default() });
+                Some(*place.insert(columns.len() as Number - 1).get())
+            }
         }
-        (self.columns.len() < COLUMNS_MAX).then_some(())?;
-        self.columns.push(Column {
-            parent,
-            kind,
-            prefix,
-            codes: Vec::with_capacity(512),
-            ..Column::default()
-        });
-        Some(self.columns.len() as u8 - 1)
     }
 
     /// The column whose prefix is at `at`, behind the column `before`.
@@ -179,10 +213,10 @@ impl<'a> Cut<'a> {
         &mut self,
         event: &'a [u8],
         at: usize,
-        parent: u8,
-        before: u8,
-    ) -> Option<u8> {
-        let is_next = |next: &u8| {
+        parent: Number,
+        before: Number,
+    ) -> Option<Number> {
+        let is_next = |next: &Number| {
             let prefix = self.columns[usize::from(*next)].prefix;
             // Further space belongs to another prefix.
             *next != 0
@@ -198,9 +232,9 @@ impl<'a> Cut<'a> {
         &mut self,
         event: &'a [u8],
         at: usize,
-        parent: u8,
-        before: u8,
-    ) -> Option<u8> {
+        parent: Number,
+        before: Number,
+    ) -> Option<Number> {
         let (kind, end) =
             json::prefix::<IN_STRING>(event, at, before == parent, self.columns[usize::from(parent)].kind)?;
         let number = self.column(parent, kind, &event[at..end])?;
@@ -214,7 +248,7 @@ impl<'a> Cut<'a> {
         &mut self,
         event: &'a [u8],
         mut at: usize,
-        parent: u8,
+        parent: Number,
         depth: u32,
     ) -> Option<usize> {
         let mut before = parent;
@@ -255,7 +289,7 @@ impl<'a> Cut<'a> {
         &mut self,
         event: &'a [u8],
         at: usize,
-        number: u8,
+        number: Number,
         depth: u32,
     ) -> Option<usize> {
         let Column { parent, prefix, mut opened, .. } = self.columns[usize::from(number)];

@@ -2,7 +2,7 @@
 
 use std::{ops::Range, vec};
 
-use super::{Kind, LENGTH_BYTES, SHAPES, Table};
+use super::{Kind, LENGTH_BYTES, Number, SHAPES, Table};
 
 /// A text up to this size is copied as this many bytes, which takes no call.
 const SHORT_BYTES: usize = 32;
@@ -46,7 +46,7 @@ impl Table<'_> {
     pub fn decode(&self) -> Option<Vec<u8>> {
         let mut sources: Vec<_> = (0..self.columns.len()).map(|at| self.source(at)).collect::<Option<_>>()?;
         let mut fixed = Vec::with_capacity(4 << 10);
-        let steps = self.shapes.iter().map(|shape| self.steps(shape, &sources, &mut fixed));
+        let steps = self.shapes().map(|shape| self.steps(shape, &sources, &mut fixed));
         let steps: Vec<_> = steps.collect::<Option<_>>()?;
         fixed.extend([0; SHORT_BYTES]);
 
@@ -69,6 +69,14 @@ impl Table<'_> {
         (out.len() == self.block_bytes).then_some(out)
     }
 
+    /// The events of the decoded `block`.
+    pub(super) fn events<'b>(&self, block: &'b [u8]) -> Option<Vec<&'b [u8]>> {
+        let rows = self.rows();
+        let (lengths, mut events) = block.get(self.head()?.len()..)?.split_at_checked(LENGTH_BYTES * rows)?;
+        let length = |row: usize| usize::from(u16::from_le_bytes([lengths[row], lengths[rows + row]]));
+        (0..rows).map(|row| events.split_off(..length(row))).collect()
+    }
+
     fn source(&self, number: usize) -> Option<Source<'_>> {
         if number == usize::from(SHAPES) || self.columns[number].kind != Kind::Value {
             return Some(Source::default());
@@ -79,7 +87,7 @@ impl Table<'_> {
     }
 
     /// The last step has no value. Each shape stands in some event, so the block's size bounds `fixed`.
-    fn steps(&self, shape: &[u8], sources: &[Source<'_>], fixed: &mut Vec<u8>) -> Option<Vec<Step>> {
+    fn steps(&self, shape: &[Number], sources: &[Source<'_>], fixed: &mut Vec<u8>) -> Option<Vec<Step>> {
         let (mut steps, mut start) = (Vec::with_capacity(shape.len() + 1), fixed.len());
         for column in shape.iter().map(|column| usize::from(*column)) {
             let prefix = self.columns[column].prefix;

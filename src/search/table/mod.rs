@@ -11,6 +11,8 @@
 //! it. A *shape* lists the columns of an event in order. Joining their texts gives the event back: nothing is normalized, and values
 //! have no types.
 //!
+//! A block of many kinds of events gets the *wide* form, which has room for more columns and shapes, and compresses their list.
+//!
 //! `cut` makes columns of events, and `write` stores them. `read` opens a table and `decode` gives the block back. `check` proves
 //! that a table is cut where JSON's members end, which `slim`, `sieve` and `count` rely on to answer queries.
 //! `docs/internals/segments.md` has the format. Checksums and compression are the store's.
@@ -21,6 +23,7 @@ mod count;
 mod cut;
 mod decode;
 mod json;
+mod lines;
 mod read;
 mod sieve;
 mod slim;
@@ -30,10 +33,10 @@ mod write;
 
 pub use self::{
     count::SlimCount,
-    read::{Decompress, Table},
+    read::{Decompress, Scratch, Table},
     sieve::Sieve,
     slim::Slim,
-    write::encode,
+    write::{encode, is_wide},
 };
 
 /// The largest block that can be a table. This bounds the memory of a reader.
@@ -42,19 +45,32 @@ pub const BLOCK_BYTES_MAX: usize = 512 << 10;
 /// A block has the length of each event in two bytes.
 const LENGTH_BYTES: usize = 2;
 
-/// A column's number is a byte, and a code has two.
-const COLUMNS_MAX: usize = 255;
-const SHAPES_MAX: usize = 255;
+/// In the narrow form a column's number is a byte. A code has two.
+const NARROW_COLUMNS_MAX: usize = 255;
+const NARROW_SHAPES_MAX: usize = 255;
 const ROWS_MAX: usize = u16::MAX as usize - 1;
 
+/// The limits of the wide form. A query may hold a code for each row and column, so their product is that of the narrow form.
+const WIDE_COLUMNS_MAX: usize = 2_047;
+const WIDE_ROWS_MAX: usize = 8_191;
+
+/// The first byte of the wide form. The narrow form begins with its number of rows, which is never zero.
+const WIDE: u8 = 0;
+
+/// A shape of the wide form has two digits of this base for each column, each plus one, because a zero ends the shape.
+const WIDE_BASE: u16 = 255;
+
+/// The number of a column.
+type Number = u16;
+
 /// The first two columns: the shapes, and the events that are no flawless object.
-const SHAPES: u8 = 0;
-const WHOLE: u8 = 1;
+const SHAPES: Number = 0;
+const WHOLE: Number = 1;
 const FIRST_MEMBER: usize = 2;
 
 /// As a parent, those numbers stand for the event itself. A push has columns of its own, since a query sees it differently.
-const PLAIN: u8 = 0;
-const PUSHED: u8 = 1;
+const PLAIN: Number = 0;
+const PUSHED: Number = 1;
 
 /// What follows the prefix of a column.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

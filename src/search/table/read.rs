@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! table   | rows | columns | head: text | column … | [frame 0, plain] | [compressed frame] … |      numbers in LEB128
+//! wide    | 0 | bytes | [the same up to frame 0, compressed] | [compressed frame] … |
 //! column  | parent | kind | [prefix] | only with values: text | values | guess | [codes] |          [bytes] follow their length
 //! text    | frame | bytes |        the texts of a frame lie back to back; a zero ends each value
 //! ```
@@ -9,16 +10,22 @@
 use std::{cell::OnceCell, ops::Range};
 
 use super::{
-    BLOCK_BYTES_MAX, COLUMNS_MAX, FIRST_MEMBER, Kind, LENGTH_BYTES, PUSHED, ROWS_MAX, SHAPES, SHAPES_MAX,
+    BLOCK_BYTES_MAX, FIRST_MEMBER, Kind, LENGTH_BYTES, NARROW_COLUMNS_MAX, Number, PUSHED, ROWS_MAX, SHAPES,
+    WIDE_BASE, WIDE_COLUMNS_MAX, WIDE_ROWS_MAX,
     codes::{self, Guess},
+    is_wide,
 };
 use crate::bits::places_of;
 
 /// Decompresses a frame of the given size, and allocates no more than that.
 pub type Decompress = fn(&[u8], usize) -> Option<Vec<u8>>;
 
-/// One for each column and for the head, and those that columns share.
-const FRAMES_MAX: usize = COLUMNS_MAX + 4;
+/// One for each large column and for the head, and those that columns share.
+const FRAMES_MAX: usize = NARROW_COLUMNS_MAX + 4;
+
+/// Holds the decompressed front of one wide table, which the open table borrows.
+#[derive(Debug, Default)]
+pub struct Scratch(OnceCell<Option<Vec<u8>>>);
 
 /// A part of a frame.
 #[derive(Clone, Debug, Default)]
@@ -36,7 +43,7 @@ struct Frame<'a> {
 
 #[derive(Debug, Default)]
 pub(super) struct Column<'a> {
-    pub parent: u8,
+    pub parent: Number,
     pub kind: Kind,
     pub prefix: &'a [u8],
     /// Whether it lies in a string, and whether in a push.
@@ -54,7 +61,9 @@ pub(super) struct Column<'a> {
 #[derive(Debug)]
 pub struct Table<'a> {
     pub(super) columns: Vec<Column<'a>>,
-    pub(super) shapes: Vec<&'a [u8]>,
+    /// The columns of all shapes back to back, and where each shape ends there.
+    shape_columns: Vec<Number>,
+    shape_ends: Vec<usize>,
     /// The shape of each row.
     pub(super) shape_of: Vec<u16>,
     pub(super) block_bytes: usize,
@@ -66,49 +75,90 @@ pub struct Table<'a> {
 impl<'a> Table<'a> {
     /// Opens the table of a block of `block_bytes`.
     #[must_use]
-    pub fn open(mut stored: &'a [u8], block_bytes: usize, decompress: Decompress) -> Option<Self> {
-        let (rest, mut frames) = (&mut stored, Vec::new());
+    pub fn open(
+        mut stored: &'a [u8],
+        block_bytes: usize,
+        decompress: Decompress,
+        scratch: &'a Scratch,
+    ) -> Option<Self> {
+        let (is_wide, mut frames, mut front) = (is_wide(stored), Vec::new(), &[][..]);
+        if is_wide {
+            stored = &stored[1..];
+            let bytes = take(&mut stored).filter(|bytes| *bytes <= BLOCK_BYTES_MAX)?;
+            let compressed = take_bytes(&mut stored)?;
+            front = scratch
+                .0
+                .get_or_init(|| decompress(compressed, bytes))
+                .as_deref()
+                .filter(|it| it.len() == bytes)?;
+        }
+        let (rest, rows_max, count_max) = match is_wide {
+            true => (&mut front, WIDE_ROWS_MAX, WIDE_COLUMNS_MAX),
+            false => (&mut stored, ROWS_MAX, NARROW_COLUMNS_MAX),
+        };
         let (rows, count, head) = (take(rest)?, take(rest)?, take_text(rest, &mut frames)?);
         let fits = block_bytes <= BLOCK_BYTES_MAX && head.range.len() + LENGTH_BYTES * rows <= block_bytes;
-        (fits && (1..=ROWS_MAX).contains(&rows) && (FIRST_MEMBER..=COLUMNS_MAX).contains(&count))
+        (fits && (1..=rows_max).contains(&rows) && (FIRST_MEMBER..=count_max).contains(&count))
             .then_some(())?;
         let mut columns = Vec::with_capacity(count);
         for _ in 0..count {
-            columns.push(take_column(rest, &columns, &mut frames)?);
+            let parent =
+                if is_wide { take(rest)?.try_into().ok()? } else { (*rest.split_off_first()?).into() };
+            columns.push(take_column(rest, parent, &columns, &mut frames)?);
         }
         // Each value and each shape stands in some event, and so does a byte for its zero.
         (frames.iter().map(|frame| frame.bytes).sum::<usize>() <= 2 * block_bytes).then_some(())?;
-        for frame in &mut frames {
-            frame.stored = take_bytes(rest)?;
+        let (first, others) = frames.split_first_mut()?;
+        let plain = take_bytes(rest).filter(|plain| plain.len() == first.bytes)?;
+        first.stored = plain;
+        for frame in others {
+            frame.stored = take_bytes(&mut stored).filter(|it| frame.bytes > 0 || it.is_empty())?;
         }
-        let plain = frames.first().filter(|plain| plain.stored.len() == plain.bytes)?.stored;
-        (rest.is_empty() && frames.iter().all(|frame| frame.bytes > 0 || frame.stored.is_empty()))
-            .then_some(())?;
+        (front.is_empty() && stored.is_empty()).then_some(())?;
+        let (shape_columns, shape_ends, shape_of) = Default::default();
         let mut table =
-            Self { columns, shapes: Vec::new(), shape_of: Vec::new(), block_bytes, head, frames, decompress };
-        table.read_shapes(rows, plain)?;
+            Self { columns, shape_columns, shape_ends, shape_of, block_bytes, head, frames, decompress };
+        table.read_shapes(rows, plain, is_wide)?;
         Some(table)
     }
 
     /// Also counts the rows of each column.
-    fn read_shapes(&mut self, rows: usize, plain: &'a [u8]) -> Option<()> {
+    fn read_shapes(&mut self, rows: usize, plain: &[u8], is_wide: bool) -> Option<()> {
         let column = &mut self.columns[usize::from(SHAPES)];
-        (column.text.frame == 0 && column.values <= SHAPES_MAX.min(rows)).then_some(())?;
+        (column.text.frame == 0 && column.values <= rows).then_some(())?;
         column.rows = rows;
         let text = &plain[column.text.range.clone()];
-        self.shapes = places(text, column.values)?.into_iter().map(|place| &text[place]).collect();
+        let (mut counts, places) = (vec![0; column.values], places(text, column.values)?);
         self.shape_of = self.codes(SHAPES.into())?;
-        let mut counts = [0; SHAPES_MAX + 1];
-        self.shape_of.iter().for_each(|shape| counts[usize::from(*shape as u8)] += 1);
-        for (shape, count) in self.shapes.iter().zip(counts) {
-            let mut has = [false; COLUMNS_MAX];
-            (count > 0).then_some(())?;
-            for number in shape.iter().map(|number| usize::from(*number)) {
+        self.shape_of.iter().for_each(|shape| counts[usize::from(*shape)] += 1);
+        let mut last_shape = vec![usize::MAX; self.columns.len()];
+        self.shape_columns.reserve(text.len());
+        for (shape, (place, count)) in places.into_iter().zip(counts).enumerate() {
+            let (start, (pairs, odd)) = (self.shape_columns.len(), text[place.clone()].as_chunks());
+            (count > 0 && (!is_wide || odd.is_empty())).then_some(())?;
+            let of_digits =
+                |digits: &[u8; 2]| digits.iter().fold(0, |sum, it| sum * WIDE_BASE + Number::from(it - 1));
+            match is_wide {
+                true => self.shape_columns.extend(pairs.iter().map(of_digits)),
+                false => self.shape_columns.extend(text[place].iter().copied().map(Number::from)),
+            }
+            self.shape_ends.push(self.shape_columns.len());
+            for number in self.shape_columns[start..].iter().map(|number| usize::from(*number)) {
                 self.columns.get_mut(number)?.rows += count;
-                (!std::mem::replace(&mut has[number], true)).then_some(())?;
+                (std::mem::replace(&mut last_shape[number], shape) != shape).then_some(())?;
             }
         }
         self.columns.iter().all(|column| column.values <= column.rows).then_some(())
+    }
+
+    /// The columns of a shape.
+    pub(super) fn shape(&self, shape: usize) -> &[Number] {
+        let start = shape.checked_sub(1).map_or(0, |before| self.shape_ends[before]);
+        &self.shape_columns[start..self.shape_ends[shape]]
+    }
+
+    pub(super) fn shapes(&self) -> impl Iterator<Item = &[Number]> {
+        (0..self.shape_ends.len()).map(|shape| self.shape(shape))
     }
 
     /// The number of its events.
@@ -187,11 +237,11 @@ fn zeros_in(chunk: &[u8]) -> u64 {
 
 fn take_column<'a>(
     rest: &mut &'a [u8],
+    parent: Number,
     earlier: &[Column<'a>],
     frames: &mut Vec<Frame<'a>>,
 ) -> Option<Column<'a>> {
-    let &[parent, kind] = rest.split_off(..2)? else { return None };
-    let (kind, prefix) = (*Kind::ALL.get(usize::from(kind))?, take_bytes(rest)?);
+    let (kind, prefix) = (*Kind::ALL.get(usize::from(*rest.split_off_first()?))?, take_bytes(rest)?);
     let mut column = Column { parent, kind, prefix, is_pushed: parent == PUSHED, ..Column::default() };
     if earlier.len() < FIRST_MEMBER {
         (parent == 0 && kind == Kind::Value && prefix.is_empty()).then_some(())?;

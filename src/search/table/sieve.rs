@@ -8,7 +8,7 @@
 
 use std::ops::Range;
 
-use super::{Table, WHOLE, slim::Keep};
+use super::{Table, WHOLE, lines, slim::Keep};
 use crate::query::{Event, Matcher, Prefilter, Seen, TableTests};
 
 /// After this much work on one table, a matcher passes the other rows unread. Only a scan can pause within a block.
@@ -31,21 +31,30 @@ impl Sieve {
         matches!(self.0, TableTests { labels: None, literal: None, fields: None, .. })
     }
 
+    /// Whether it can decide the query's line filters for a caller that reads slim events.
+    #[must_use]
+    pub const fn decides_lines(&self) -> bool {
+        self.0.lines.is_some() || !self.0.has_line_filters
+    }
+
     /// See [`Matcher::end_step`].
     pub fn end_step(&mut self) {
         self.0.labels.iter_mut().chain(&mut self.0.fields).for_each(Matcher::end_step);
+        self.0.lines.iter_mut().for_each(|lines| lines.matcher.end_step());
     }
 
     /// For each row, whether it is wanted and may match. `wanted` has the rows of each stream. None if the table is malformed.
     ///
-    /// A caller that `reads_slim_events` runs the filters on fields itself.
+    /// A caller that `reads_slim_events` runs the filters on fields itself, and gets only rows that pass the line filters. Where
+    /// those take too much work, the result is none, and the sieve no longer [decides them](Self::decides_lines).
     pub fn may_match(
         &mut self,
         table: &Table<'_>,
         wanted: &[(&str, Range<u32>)],
         reads_slim_events: bool,
     ) -> Option<Vec<bool>> {
-        let TableTests { labels, seen, field_literal, literal, fields } = &mut self.0;
+        let TableTests { labels, seen, field_literal, literal, fields, lines, has_line_filters } =
+            &mut self.0;
         let mut passes = vec![false; table.rows()];
         for (_, rows) in wanted {
             passes.get_mut(rows.start as usize..rows.end as usize)?.fill(true);
@@ -59,6 +68,11 @@ impl Sieve {
             {
                 passes.fill(false);
             }
+        }
+        if reads_slim_events && *has_line_filters && passes.contains(&true) {
+            let mut tests = lines.take()?;
+            lines::filter(table, &mut tests, wanted, &mut passes)?;
+            *lines = Some(tests);
         }
         if let Some(matcher) = fields.as_mut().filter(|_| !reads_slim_events && passes.contains(&true)) {
             match_slim(table, seen, field_literal.as_ref(), matcher, wanted, &mut passes)?;

@@ -1,14 +1,19 @@
 //! Slim events: JSON without the members that a query cannot see, such as `{ "verb":"get"}`. The query's matcher says of a slim event
 //! what it says of the whole one. Rows with the same slim event form a group.
 
-use std::ops::Range;
+use std::{borrow::Cow, ops::Range};
 
-use super::{FIRST_MEMBER, Kind, PLAIN, PUSHED, SHAPES, Table, WHOLE, read::Column};
+use hashbrown::HashMap;
+
+use super::{FIRST_MEMBER, Kind, Number, PLAIN, PUSHED, SHAPES, Table, WHOLE, read::Column};
 use crate::query::{Seen, Sight};
 
 /// What a push has in place of a member that is not seen, so that it stays a push.
 const ANY_TIME: &[u8] = br#"{"time":"2000-01-01T00:00:00.000000000Z""#;
 const ANY_LINE: &[u8] = br#","line":"""#;
+
+/// The prefix of a push's labels.
+const LABELS: &[u8] = br#","labels":"#;
 
 /// How the server begins an event of OpenTelemetry. Any other start of a plain event gets a space, so that it never becomes a push.
 const OTLP_PREFIX: &[u8] = br#"{"resourceLogs":"#;
@@ -27,7 +32,7 @@ pub(super) enum Keep {
 /// The values of a kept column.
 #[derive(Debug, Default)]
 struct Cells<'a> {
-    text: &'a [u8],
+    text: Cow<'a, [u8]>,
     places: Vec<Range<usize>>,
     /// For all rows, also those without the column. Empty if there is one value.
     codes: Vec<u16>,
@@ -38,11 +43,32 @@ struct Cells<'a> {
 pub struct Slim<'a> {
     table: &'a Table<'a>,
     keeps: Vec<Keep>,
-    cells: Vec<Cells<'a>>,
-    /// The kept columns of each of the table's shapes.
-    shapes: Vec<Vec<u8>>,
+    /// By column; none for one without kept values.
+    cells: Vec<Option<Box<Cells<'a>>>>,
+    /// The distinct lists of kept columns, and the one that each row has.
+    shapes: Vec<Vec<Number>>,
+    shape_of: Vec<u16>,
     pub(super) group_of: Vec<u16>,
     pub(super) groups: usize,
+}
+
+impl Cells<'_> {
+    /// Leaves out the labels that the query cannot see. Label sets that become equal get one code.
+    fn drop_labels(&mut self, seen: &Seen) {
+        let (mut text, mut places, mut known) = (Vec::new(), Vec::new(), HashMap::<Vec<u8>, u16>::new());
+        let (mut set, mut new_codes) = (Vec::new(), Vec::with_capacity(self.places.len()));
+        for place in &self.places {
+            seen.write_labels(&self.text[place.clone()], &mut set);
+            new_codes.push(*known.entry_ref(&set[..]).or_insert_with(|| {
+                places.push(text.len()..text.len() + set.len());
+                text.extend_from_slice(&set);
+                places.len() as u16 - 1
+            }));
+        }
+        self.codes.truncate(if places.len() == 1 { 0 } else { usize::MAX });
+        self.codes.iter_mut().for_each(|code| *code = new_codes[usize::from(*code)]);
+        (self.text, self.places) = (text.into(), places);
+    }
 }
 
 impl Column<'_> {
@@ -59,19 +85,29 @@ impl Table<'_> {
     #[must_use]
     pub fn slim(&self, seen: &Seen) -> Option<Slim<'_>> {
         let keeps = self.keeps(seen);
-        let is_kept = |column: &u8| keeps[usize::from(*column)] != Keep::Nothing;
-        let shapes =
-            Vec::from_iter(self.shapes.iter().map(|it| it.iter().copied().filter(is_kept).collect()));
-        let first_equal =
-            |shape: &Vec<u8>| shapes.iter().position(|other| other == shape).unwrap_or(0) as u16;
-        let firsts = Vec::from_iter(shapes.iter().map(first_equal));
-        let group_of = self.shape_of.iter().map(|shape| firsts[usize::from(*shape)]).collect();
-        let mut slim = Slim { table: self, keeps, cells: Vec::new(), groups: shapes.len(), shapes, group_of };
+        let (mut shapes, mut known, mut kept) = (Vec::new(), HashMap::<Vec<Number>, u16>::new(), Vec::new());
+        let slim_shapes = Vec::from_iter(self.shapes().map(|shape| {
+            kept.clear();
+            kept.extend(shape.iter().filter(|column| keeps[usize::from(**column)] != Keep::Nothing));
+            *known.entry_ref(&kept[..]).or_insert_with(|| {
+                shapes.push(kept.clone());
+                shapes.len() as u16 - 1
+            })
+        }));
+        let shape_of = Vec::from_iter(self.shape_of.iter().map(|shape| slim_shapes[usize::from(*shape)]));
+        let (cells, groups, group_of) = (Vec::with_capacity(keeps.len()), shapes.len(), shape_of.clone());
+        let mut slim = Slim { table: self, keeps, cells, shapes, shape_of, group_of, groups };
         for (number, column) in self.columns.iter().enumerate() {
-            let has_cells = slim.keeps[number] == Keep::All && column.kind == Kind::Value && column.rows > 0;
-            let cells = if has_cells { self.cells(number)? } else { Cells::default() };
+            if slim.keeps[number] != Keep::All || column.kind != Kind::Value || column.rows == 0 {
+                slim.cells.push(None);
+                continue;
+            }
+            let mut cells = slim.read_cells(number)?;
+            if (column.parent, column.prefix) == (PUSHED, LABELS) && !seen.has_all_labels() {
+                cells.drop_labels(seen);
+            }
             slim.split_groups(&cells);
-            slim.cells.push(cells);
+            slim.cells.push(Some(Box::new(cells)));
         }
         Some(slim)
     }
@@ -100,21 +136,21 @@ impl Table<'_> {
         }
         keeps
     }
+}
 
-    fn cells(&self, number: usize) -> Option<Cells<'_>> {
-        let (text, places) = self.values(number)?;
-        let mut codes = if places.len() == 1 { Vec::new() } else { self.codes(number)? };
-        if (1..self.rows()).contains(&codes.len()) {
-            let has = Vec::from_iter(self.shapes.iter().map(|shape| shape.contains(&(number as u8))));
+impl<'a> Slim<'a> {
+    fn read_cells(&self, number: usize) -> Option<Cells<'a>> {
+        let (text, places) = self.table.values(number)?;
+        let mut codes = if places.len() == 1 { Vec::new() } else { self.table.codes(number)? };
+        if (1..self.table.rows()).contains(&codes.len()) {
+            let has = Vec::from_iter(self.shapes.iter().map(|shape| shape.contains(&(number as Number))));
             let mut own = codes.into_iter();
             let code = |shape: &u16| has[usize::from(*shape)].then(|| own.next()).flatten().unwrap_or(0);
             codes = self.shape_of.iter().map(code).collect();
         }
-        Some(Cells { text, places, codes })
+        Some(Cells { text: text.into(), places, codes })
     }
-}
 
-impl Slim<'_> {
     fn split_groups(&mut self, Cells { places, codes, .. }: &Cells<'_>) {
         let rows = self.group_of.len();
         if codes.is_empty() {
@@ -139,7 +175,7 @@ impl Slim<'_> {
     pub fn write(&self, row: u32, out: &mut Vec<u8>) {
         let (row, mut has_member) = (row as usize, false);
         out.clear();
-        for number in &self.shapes[usize::from(self.table.shape_of[row])] {
+        for number in &self.shapes[usize::from(self.shape_of[row])] {
             let (is_whole, number) = (*number == WHOLE, usize::from(*number));
             let Column { parent, kind, mut prefix, .. } = self.table.columns[number];
             if let Keep::Instead(text) = self.keeps[number] {
@@ -153,8 +189,9 @@ impl Slim<'_> {
                     prefix.trim_ascii_start().get(usize::from(kind != Kind::Close)..).unwrap_or_default();
             }
             out.extend_from_slice(prefix);
-            let Cells { text, places, codes } = &self.cells[number];
-            if let Some(place) = places.get(codes.get(row).map_or(0, |code| usize::from(*code))) {
+            if let Some(Cells { text, places, codes }) = self.cells[number].as_deref()
+                && let Some(place) = places.get(codes.get(row).map_or(0, |code| usize::from(*code)))
+            {
                 out.extend_from_slice(&text[place.clone()]);
             }
             has_member = !kind.opens();

@@ -1,7 +1,7 @@
 //! Stores the columns of a block. The reader does not depend on these choices, so a release may change them.
 
 use super::{
-    BLOCK_BYTES_MAX, FIRST_MEMBER, Kind, SHAPES, codes,
+    BLOCK_BYTES_MAX, FIRST_MEMBER, Kind, Number, SHAPES, WIDE, WIDE_BASE, codes,
     cut::{Column, Cut},
 };
 
@@ -28,6 +28,12 @@ pub fn encode<'a>(
     store(head, &Cut::of(events)?, &mut compress)
 }
 
+/// Whether a stored table has the wide form.
+#[must_use]
+pub fn is_wide(stored: &[u8]) -> bool {
+    stored.first() == Some(&WIDE)
+}
+
 pub(super) fn store(
     head: &[u8],
     cut: &Cut<'_>,
@@ -35,10 +41,18 @@ pub(super) fn store(
 ) -> Option<Vec<u8>> {
     let (mut columns, mut numbers) = (Vec::new(), Vec::new());
     for (number, column) in cut.columns.iter().enumerate() {
-        numbers.push(columns.len() as u8);
+        numbers.push(columns.len() as Number);
         columns.extend((number < FIRST_MEMBER || !column.codes.is_empty()).then_some(column));
     }
-    let renumber = |shape: &Vec<u8>| Vec::from_iter(shape.iter().map(|column| numbers[usize::from(*column)]));
+    let renumber = |shape: &Vec<Number>| -> Vec<u8> {
+        let numbers = shape.iter().map(|column| numbers[usize::from(*column)]);
+        match cut.is_wide {
+            true => {
+                numbers.flat_map(|it| [it / WIDE_BASE, it % WIDE_BASE]).map(|digit| digit as u8 + 1).collect()
+            }
+            false => numbers.map(|number| number as u8).collect(),
+        }
+    };
     let shapes = Vec::from_iter(cut.shapes.iter().map(renumber));
     let shapes = Vec::from_iter(shapes.iter().map(Vec::as_slice));
 
@@ -49,7 +63,11 @@ pub(super) fn store(
     frames[frame].extend_from_slice(head);
     [frame, head.len()].into_iter().for_each(|number| put(&mut out, number));
     for (number, Column { parent, kind, prefix, values, codes, .. }) in columns.into_iter().enumerate() {
-        out.extend([numbers[usize::from(*parent)], *kind as u8]);
+        match numbers[usize::from(*parent)] {
+            parent if cut.is_wide => put(&mut out, parent.into()),
+            parent => out.push(parent as u8),
+        }
+        out.push(*kind as u8);
         put_bytes(&mut out, prefix);
         if *kind != Kind::Value {
             continue;
@@ -73,8 +91,14 @@ pub(super) fn store(
         put_bytes(&mut out, &packed);
     }
     while frames.pop_if(|last| last.is_empty()).is_some() {}
-    for (number, frame) in frames.iter().enumerate() {
-        match number == PLAIN_FRAME || frame.is_empty() {
+    put_bytes(&mut out, frames.get(PLAIN_FRAME)?);
+    if cut.is_wide {
+        let front = Some(std::mem::replace(&mut out, vec![WIDE])).filter(|it| it.len() <= BLOCK_BYTES_MAX)?;
+        put(&mut out, front.len());
+        put_bytes(&mut out, &compress(&front)?);
+    }
+    for frame in &frames[PLAIN_FRAME + 1..] {
+        match frame.is_empty() {
             true => put_bytes(&mut out, frame),
             false => put_bytes(&mut out, &compress(frame)?),
         }

@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use base::{memory::Budget, threads::budget, trace::Tracer};
+use base::{memory::Budget, threads::load, trace::Tracer};
 use hdrhistogram::Histogram;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -249,7 +249,9 @@ impl Metrics {
 
     /// Counts one request and the time it took, however it ended.
     pub fn observe(&self, operation: Operation, took: Duration) {
-        budget::note_answer(operation == Operation::Batch);
+        if operation != Operation::Batch {
+            load::note_single_answer();
+        }
         let us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         let mut shard = self.shards[shard_of_this_thread()].lock();
         let timing = &mut shard[operation as usize];

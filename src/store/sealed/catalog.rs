@@ -7,6 +7,8 @@
 //!
 //! In the row of an edition, the length has its top bit set, and the archive begins with the edition as a `u32`. The next bit
 //! is set where a stub or an edition has dropped its idempotency outcomes, and the third where the conversion is done with a file.
+//! Such a row has its two [`EventBytes`] as `u64` right before the rkyv archive, where 0.1.5 passes over them. A row of 0.1.5 lacks
+//! them, and its file is due once more: that release gave up on blocks that can be tables now.
 //!
 //! Rows are appended without a sync, and the last one of a segment counts. The file is derived and in no backup: a start reads
 //! the footer of every segment whose row is missing or stale, and then writes the file anew. So no failure in here is an error.
@@ -27,7 +29,7 @@ use rkyv::{Archive, Deserialize, Serialize, rancor};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::listed::{Flags, Row};
-use crate::segment::{SegmentHead, SegmentSummary, StubObject};
+use crate::segment::{EventBytes, SegmentHead, SegmentSummary, StubObject};
 
 const HEAD: &[u8; 12] = b"SCRIBCAT\x01\0\0\0";
 /// The head of a file in which a row has been [cancelled](Catalog::forget).
@@ -126,7 +128,7 @@ impl From<Stored> for Row {
             is_salvaged: false,
         };
         let stub = stored.object.map(|(epoch, bytes, hash)| StubObject { epoch, bytes, hash });
-        Self { summary, stored_bytes, local_bytes, keyless, flags, stub, edition: 0, is_converted: false }
+        Self { summary, stored_bytes, local_bytes, keyless, flags, stub, edition: 0, converted: None }
     }
 }
 
@@ -139,8 +141,10 @@ fn encode(row: &Row, out: &mut Vec<u8>) -> io::Result<()> {
     let (flag, edition) =
         if row.edition > 0 { (HAS_EDITION, &row.edition.to_le_bytes()[..]) } else { (0, &[][..]) };
     let flag = flag | if row.flags.has_dropped_idempotency { HAS_DROPPED_IDEMPOTENCY } else { 0 };
-    let flag = flag | if row.is_converted { IS_CONVERTED } else { 0 };
-    let archive = [edition, &archive].concat();
+    let flag = flag | if row.converted.is_some() { IS_CONVERTED } else { 0 };
+    let converted =
+        Vec::from_iter(row.converted.iter().flat_map(|it| [it.all, it.in_tables]).flat_map(u64::to_le_bytes));
+    let archive = [edition, &converted, &archive].concat();
     out.extend((archive.len() as u32 | flag).to_le_bytes());
     out.extend_from_slice(&archive);
     out.extend(xxh3_64(&archive).to_le_bytes());
@@ -158,7 +162,13 @@ fn decode(bytes: &mut &[u8]) -> Option<Row> {
     let stored = rkyv::from_bytes::<Stored, rancor::Error>(archive).ok()?;
     let edition = if length & HAS_EDITION == 0 { 0 } else { u32::from_le_bytes(*archive.first_chunk()?) };
     *bytes = rest;
-    let mut row = Row { edition, is_converted: length & IS_CONVERTED != 0, ..stored.into() };
+    let front =
+        archive.len().checked_sub(size_of::<ArchivedStored>() + size_of_val(&stored.high_subtrees[..]))?;
+    let converted = archive[..front].last_chunk::<16>().filter(|_| length & IS_CONVERTED != 0).map(|bytes| {
+        let bytes = u128::from_le_bytes(*bytes);
+        EventBytes { all: bytes as u64, in_tables: (bytes >> u64::BITS) as u64 }
+    });
+    let mut row = Row { edition, converted, ..stored.into() };
     row.flags.has_dropped_idempotency = length & HAS_DROPPED_IDEMPOTENCY != 0;
     Some(row)
 }
@@ -287,8 +297,19 @@ mod tests {
             high_subtrees: vec![[3; 32]; n as usize % 4],
             object: (n % 3 == 1).then_some((1, n, [4; 32])),
         });
-        (row.flags.has_dropped_idempotency, row.is_converted) = (n % 5 == 1, n % 7 == 1);
+        row.flags.has_dropped_idempotency = n % 5 == 1;
+        row.converted = (n % 7 == 1).then_some(EventBytes { all: n + 16, in_tables: n + 17 });
         row
+    }
+
+    #[test]
+    fn a_file_that_an_earlier_release_has_tried_is_due_once_more() {
+        for (n, edition) in (0..8).zip([0, 3].into_iter().cycle()) {
+            let (row, mut bytes) = (Row { edition, converted: None, ..row(n) }, Vec::new());
+            encode(&row, &mut bytes).unwrap();
+            bytes[3] |= IS_CONVERTED.to_le_bytes()[3];
+            assert_eq!(decode(&mut &bytes[..]), Some(row));
+        }
     }
 
     proptest! {

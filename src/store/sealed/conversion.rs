@@ -1,7 +1,7 @@
 //! Which files await their [conversion](Segment::convert), and putting a converted one in place. The catalog remembers which
 //! files are done, so that no start reads old text logs again. An edition or a repaired file is due anew.
 
-use std::{path::Path, sync::Arc};
+use std::{collections::BTreeMap, path::Path, sync::Arc};
 
 use base::env::OpenMode;
 use proof::{
@@ -10,25 +10,69 @@ use proof::{
 };
 
 use super::{ListedSegment, Row, Sealed};
-use crate::segment::{Segment, file_name};
+use crate::segment::{EventBytes, Segment, file_name};
+
+/// What the conversion has done with the local files.
+#[derive(Debug, Default)]
+pub(super) struct Conversions {
+    /// With the plain size of each segment's records.
+    waiting: BTreeMap<SegmentId, u64>,
+    done: BTreeMap<SegmentId, EventBytes>,
+    sum: EventBytes,
+}
+
+/// The segments that await their conversion.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Backlog {
+    /// Their number.
+    pub segments: usize,
+    /// The plain size of their records.
+    pub bytes: u64,
+}
+
+impl Conversions {
+    pub(super) fn note(&mut self, row: &Row) {
+        let id = row.summary.id();
+        let (before, after) = (self.done.remove(&id).unwrap_or_default(), row.converted.unwrap_or_default());
+        self.sum.all = self.sum.all - before.all + after.all;
+        self.sum.in_tables = self.sum.in_tables - before.in_tables + after.in_tables;
+        self.done.extend(row.converted.map(|bytes| (id, bytes)));
+        self.waiting.remove(&id);
+        self.waiting.extend(row.awaits_conversion().then_some((id, row.summary.raw_bytes)));
+    }
+}
+
+impl<'a> FromIterator<&'a Row> for Conversions {
+    fn from_iter<T: IntoIterator<Item = &'a Row>>(rows: T) -> Self {
+        let mut conversions = Self::default();
+        rows.into_iter().for_each(|row| conversions.note(row));
+        conversions
+    }
+}
 
 impl Sealed {
     /// The newest segment before `end` that awaits its conversion.
     #[must_use]
     pub fn unconverted_before(&self, end: SegmentId) -> Option<SegmentId> {
-        self.unconverted.lock().range(..end).next_back().copied()
+        self.conversions.lock().waiting.range(..end).next_back().map(|(id, _)| *id)
     }
 
-    /// How many segments from `first` on await their conversion.
+    /// The segments from `first` on that await their conversion.
     #[must_use]
-    pub fn unconverted_from(&self, first: SegmentId) -> usize {
-        self.unconverted.lock().range(first..).count()
+    pub fn unconverted_from(&self, first: SegmentId) -> Backlog {
+        let add = |sum: Backlog, (_, bytes)| Backlog { segments: sum.segments + 1, bytes: sum.bytes + bytes };
+        self.conversions.lock().waiting.range(first..).fold(Backlog::default(), add)
     }
 
-    /// Notes that a file stays as it is. The caller holds [`Sealed::lock_file`].
-    pub fn skip_conversion(&self, listed: &ListedSegment) {
-        self.catalog.append(&Row { is_converted: true, ..listed.row.clone() });
-        self.unconverted.lock().remove(&listed.summary().id());
+    /// The events of the local files that the conversion is done with.
+    #[must_use]
+    pub fn converted_bytes(&self) -> EventBytes {
+        self.conversions.lock().sum
+    }
+
+    /// Notes that a file with these events stays as it is. The caller holds [`Sealed::lock_file`].
+    pub fn skip_conversion(&self, listed: &ListedSegment, bytes: EventBytes) {
+        self.note_converted(listed.row.clone(), bytes);
     }
 
     /// Gives a segment's name to its converted file, which is synced and checked. The caller holds [`Sealed::lock_file`]. Blocks.
@@ -40,6 +84,7 @@ impl Sealed {
         let failed = |error| Error::io(format!("replacing {}", path.display()), &error);
         let file = self.io.open(converted, OpenMode::Read).map_err(failed)?;
         let segment = Segment::from_file(file, &path, Arc::clone(&self.cache))?;
+        let bytes = segment.event_bytes()?;
         // Readers finish with the old file if it is open. Otherwise they fail as for damage, and read again after a needless check.
         listed.opened().inspect(|old| old.touch());
         self.expect_rewrite(id);
@@ -48,7 +93,13 @@ impl Sealed {
         self.swap_with(segment, &path, |new| row = Some(new.clone()))?;
         // The catalog must not say that a file is converted which a crash can still take back.
         self.io.sync_dir(&self.dir).map_err(failed)?;
-        row.inspect(|row| self.catalog.append(row));
+        row.into_iter().for_each(|row| self.note_converted(row, bytes));
         Ok(())
+    }
+
+    fn note_converted(&self, row: Row, bytes: EventBytes) {
+        let row = Row { converted: Some(bytes), ..row };
+        self.catalog.append(&row);
+        self.conversions.lock().note(&row);
     }
 }

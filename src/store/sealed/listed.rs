@@ -17,8 +17,8 @@ use proof::{
 };
 
 use crate::segment::{
-    BlockCache, Caching, KeyHash, OpenFiles, Segment, SegmentSummary, StoredKeys, StubObject, Withheld,
-    file_name,
+    BlockCache, Caching, EventBytes, KeyHash, OpenFiles, Segment, SegmentSummary, StoredKeys, StubObject,
+    Withheld, file_name,
 };
 
 /// The first key behind the ledger's own.
@@ -52,14 +52,14 @@ pub(super) struct Row {
     pub flags: Flags,
     pub stub: Option<StubObject>,
     pub edition: u32,
-    /// Whether its file has tables, or was found not to be worth them.
-    pub is_converted: bool,
+    /// None until the conversion is done with its file, which may not have been worth any tables.
+    pub converted: Option<EventBytes>,
 }
 
 impl Row {
     /// Whether the conversion has yet to look at its file.
     pub(super) const fn awaits_conversion(&self) -> bool {
-        self.keyless > 0 && !self.is_converted && self.stub.is_none() && !self.flags.is_salvaged
+        self.keyless > 0 && self.converted.is_none() && self.stub.is_none() && !self.flags.is_salvaged
     }
 
     pub(super) fn of(segment: &Segment) -> Self {
@@ -88,7 +88,7 @@ impl Row {
             },
             stub: segment.stub().copied(),
             edition: segment.edition(),
-            is_converted: segment.has_tables(),
+            converted: None,
         }
     }
 }

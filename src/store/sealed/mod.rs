@@ -33,7 +33,6 @@ mod stream_rows;
 mod streams;
 
 use std::{
-    collections::BTreeSet,
     fmt,
     path::{Path, PathBuf},
     sync::{
@@ -60,6 +59,7 @@ use self::{
     search::SearchFilters,
 };
 pub use self::{
+    conversion::Backlog,
     feed::UNINDEXED_MAX,
     listed::{Flags, ListedSegment, Lookup},
     losses::{KnownLoss, LostRecords},
@@ -117,8 +117,7 @@ pub struct Sealed {
     outage: Outage,
     losses: losses::Losses,
     editions: Mutex<editions::Editions>,
-    /// The segments whose files the conversion has yet to look at.
-    unconverted: Mutex<BTreeSet<SegmentId>>,
+    conversions: Mutex<conversion::Conversions>,
 }
 
 /// What is sealed at one moment.
@@ -258,10 +257,7 @@ impl Sealed {
 
     /// Moves the ends behind a segment that is about to be listed, and notes whether it awaits its conversion.
     fn note_kind(&self, segment: &ListedSegment) {
-        match segment.row.awaits_conversion() {
-            true => self.unconverted.lock().insert(segment.summary().id()),
-            false => self.unconverted.lock().remove(&segment.summary().id()),
-        };
+        self.conversions.lock().note(&segment.row);
         let end = segment.summary().id().0 as usize + 1;
         if segment.stub().is_some() {
             self.cold_end.fetch_max(end, Ordering::AcqRel);

@@ -180,9 +180,7 @@ impl ExistingSegments {
         let sealed = Sealed {
             cold_end: end_of_last(|segment| segment.stub().is_some()),
             salvaged_end: end_of_last(|segment| segment.flags().is_salvaged),
-            unconverted: Mutex::new(
-                segments.iter().filter(|it| it.row.awaits_conversion()).map(|it| it.summary().id()).collect(),
-            ),
+            conversions: Mutex::new(segments.iter().map(|segment| &segment.row).collect()),
             search_filters: SearchFilters::new(io.clone(), &data_dir, &segments),
             io,
             dir,
@@ -270,9 +268,9 @@ fn list_segments(
     for at in older..known.len() {
         let segment = open(SegmentId(at as u64))?;
         let (mut row, listed) = (Row::of(&segment), known[at].take());
-        // Only the catalog knows of a file that was not worth tables.
-        let tried = Row { is_converted: true, ..row.clone() };
-        row.is_converted |= listed.as_ref().is_some_and(|listed| listed.row == tried);
+        // Only the catalog knows whether the conversion is done with a file.
+        let is_same = |listed: &&Arc<ListedSegment>| Row { converted: None, ..listed.row.clone() } == row;
+        row.converted = listed.as_ref().filter(is_same).and_then(|listed| listed.row.converted);
         if listed.as_ref().is_some_and(|listed| listed.summary().digest != row.summary.digest) {
             // The segments were restored from elsewhere: no row is believed.
             known[..older].fill(None);

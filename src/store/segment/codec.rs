@@ -14,7 +14,7 @@
 use std::cell::RefCell;
 
 use memchr::memmem;
-use search::table::{self, Table};
+use search::table::{self, Scratch, Table};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 use zstd::{
     bulk::Compressor,
@@ -145,7 +145,7 @@ impl Codec {
                 decompress(frame, bytes)?
             }
             Self::Derived => return None,
-            Self::Table => open_table(&stored, bytes, hash)?.decode()?,
+            Self::Table => open_table(&stored, bytes, hash, &Scratch::default())?.decode()?,
         };
         (block.len() == bytes && blake3::hash(&block).as_bytes() == hash).then_some(block)
     }
@@ -165,9 +165,14 @@ fn decompress(frame: &[u8], bytes: usize) -> Option<Vec<u8>> {
 }
 
 /// The table that is stored as these bytes, if they pass their checksum.
-pub(super) fn open_table<'a>(stored: &'a [u8], bytes: usize, hash: &[u8; 32]) -> Option<Table<'a>> {
+pub(super) fn open_table<'a>(
+    stored: &'a [u8],
+    bytes: usize,
+    hash: &[u8; 32],
+    scratch: &'a Scratch,
+) -> Option<Table<'a>> {
     let (table, _) = stored.split_last_chunk::<TABLE_END_BYTES>().filter(|_| has_checksum(stored, hash))?;
-    Table::open(table, bytes, decompress)
+    Table::open(table, bytes, decompress, scratch)
 }
 
 fn checksum(frame: &[u8], hash: &[u8; 32]) -> [u8; 8] {

@@ -1,26 +1,39 @@
 //! The same segment, with its blocks of events stored as [tables](search::table). All other blocks are copied as they are stored.
 
 use std::{
+    collections::BTreeMap,
     io::Write,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
-use base::threads::budget;
+use base::threads::{budget, parallel};
 use proof::error::{Code, Error, Result};
+use search::table::is_wide;
 
 use super::{
     EventBlock, Packing, Segment,
     block_index::Block,
     codec::{Codec, has_checksum},
     contents::Kind,
+    events::StoredTable,
     pack::Packer,
 };
 
 /// A block stays as it is if its table would be larger by more than one part in this many.
 const GROWTH_PARTS: usize = 8;
+const WIDE_GROWTH_PARTS: usize = 12;
 
 /// A file is not written again for events that are less than one part in this many of it.
 const EVENT_PARTS: u64 = 16;
+
+/// The plain size of a file's blocks of events, and of those among them that are tables.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct EventBytes {
+    /// All blocks of events.
+    pub all: u64,
+    /// The tables.
+    pub in_tables: u64,
+}
 
 /// How a segment is converted.
 #[derive(Clone, Copy, Debug)]
@@ -34,6 +47,24 @@ pub struct Conversion<'a> {
 }
 
 impl Conversion<'_> {
+    /// Reads the blocks that are `wanted`, a few at a time, and gives what all cores have made of them. None stands for another block.
+    fn map<'a, T: Send + 'a>(
+        &'a self,
+        (segment, blocks): (&'a Segment, &'a [Block]),
+        wanted: fn(&Block) -> bool,
+        work: impl Fn(&Block, &[u8]) -> T + Sync + 'a,
+    ) -> impl Iterator<Item = Result<Option<T>>> + 'a {
+        blocks.chunks(2 * parallel::width() - 1).flat_map(move |blocks| {
+            let read = |at: &'a Block| Ok((at, wanted(at).then(|| segment.read_stored(at)).transpose()?));
+            match self.pause().and_then(|()| blocks.iter().map(read).collect::<Result<Vec<_>>>()) {
+                Ok(stored) => {
+                    parallel::map(&stored, |(at, stored)| Ok(stored.as_ref().map(|it| work(at, it))))
+                }
+                Err(error) => vec![Err(error)],
+            }
+        })
+    }
+
     fn pause(&self) -> Result<()> {
         budget::pause();
         match self.is_cancelled.load(Relaxed) {
@@ -50,17 +81,40 @@ impl Segment {
         self.directory.has_tables
     }
 
+    /// How much of its events is stored as tables.
+    ///
+    /// # Errors
+    /// [`Code::Io`], [`Code::Corrupt`].
+    pub fn event_bytes(&self) -> Result<EventBytes> {
+        let mut bytes = EventBytes::default();
+        for at in self.entries()?.iter().filter(|at| at.kind == Kind::Events) {
+            bytes.all += u64::from(at.bytes);
+            bytes.in_tables += if at.codec == Codec::Table { u64::from(at.bytes) } else { 0 };
+        }
+        Ok(bytes)
+    }
+
+    fn read_stored(&self, at: &Block) -> Result<Vec<u8>> {
+        self.source().read(at.offset, at.stored_bytes as usize)
+    }
+
     /// Writes the converted file, which has to pass [`Segment::check_converted`]. False, with nothing written, if no block is worth it.
     ///
     /// # Errors
     /// [`Code::Io`] and [`Code::Corrupt`] of this segment's file; [`Code::Io`] of `out`.
     pub fn convert(&self, conversion: Conversion<'_>, out: &mut impl Write) -> Result<bool> {
-        let entries = self.entries()?;
-        let event_bytes = entries.iter().filter(|at| at.kind == Kind::Events).map(|at| u64::from(at.bytes));
-        if event_bytes.sum::<u64>() * EVENT_PARTS < self.summary().file_bytes && !conversion.is_eager {
+        if self.event_bytes()?.all * EVENT_PARTS < self.summary().file_bytes && !conversion.is_eager {
             return Ok(false);
         }
-        let mut tables = entries.iter().map(|at| self.to_table(at, conversion));
+        let (entries, is_due) =
+            (self.entries()?, |at: &Block| (at.kind, at.codec) == (Kind::Events, Codec::Zstd));
+        let events = self.events_by_offset(&entries)?;
+        let tables = conversion
+            .map((self, &entries), is_due, |at, sealed| to_table(at, sealed, events[&at.offset], conversion));
+        let mut tables = (0..).zip(tables).map(|(number, table)| match table? {
+            Some(Err(Unchecked)) => self.load(number).map(|_| None),
+            table => Ok(table.and_then(Result::ok).flatten()),
+        });
         let first = (0..).zip(&mut tables).find_map(|(number, table)| Some((number, table.transpose()?)));
         let Some((before, first)) = first else { return Ok(false) };
         let tables = (0..before).map(|_| Ok(None)).chain([first.map(Some)]).chain(tables);
@@ -69,7 +123,7 @@ impl Segment {
         for (at, table) in entries.iter().zip(tables) {
             let (codec, stored) = match table? {
                 Some(table) => (Codec::Table, table),
-                None => (at.codec, self.source().read(at.offset, at.stored_bytes as usize)?),
+                None => (at.codec, self.read_stored(at)?),
             };
             packer.block(codec, &stored, out).map_err(|error| self.not_copied(&error))?;
         }
@@ -77,22 +131,12 @@ impl Segment {
         out.write_all(&ends).map_err(|error| self.not_copied(&error)).map(|()| true)
     }
 
-    /// The block's hash is checked only on the table, which covers both.
-    fn to_table(&self, at: &Block, conversion: Conversion<'_>) -> Result<Option<Vec<u8>>> {
-        conversion.pause()?;
-        if (at.kind, at.codec) != (Kind::Events, Codec::Zstd) {
-            return Ok(None);
-        }
-        let sealed = self.source().read(at.offset, at.stored_bytes as usize)?;
-        let Some(block) = at.codec.decode_by_checksum(&sealed, at.bytes as usize, &at.hash) else {
-            // Either damage, or a block without a checksum, which could not be restored.
-            return self.load(self.event_block_of(at.first)?.0).map(|_| None);
-        };
-        let block = EventBlock::decode(block.into(), self.event_block_of(at.first)?.1.len());
-        let block = block.map_err(|what| self.corrupt(at.offset, what))?;
-        let table = conversion.packing.encode_table(&block, &sealed, &at.hash);
-        Ok(table
-            .filter(|table| table.len() <= sealed.len() + sealed.len() / GROWTH_PARTS || conversion.is_eager))
+    /// The number of events in each block of events. Helpers get it from here, so that only the caller reads the file.
+    fn events_by_offset(&self, entries: &[Block]) -> Result<BTreeMap<u64, usize>> {
+        let blocks = entries
+            .iter()
+            .filter(|at| at.kind == Kind::Events && matches!(at.codec, Codec::Zstd | Codec::Table));
+        blocks.map(|at| Ok((at.offset, self.event_block_of(at.first)?.1.len()))).collect()
     }
 
     /// Checks a file that [`Segment::convert`] has written of `original`: each table is sound and passes its block's hash, and each other
@@ -104,31 +148,61 @@ impl Segment {
         if self.checksum != original.checksum {
             return Err(self.corrupt(0, "the file is not the segment that was converted"));
         }
-        let passes_checksum = |at: &Block| {
-            self.source()
-                .read(at.offset, at.stored_bytes as usize)
-                .is_ok_and(|it| has_checksum(&it, &at.hash))
-        };
-        for (number, at) in (0..).zip(&self.entries()?) {
-            conversion.pause()?;
-            match at.codec {
-                Codec::Table => self.check_table(at, true)?,
-                Codec::Zstd if passes_checksum(at) => {}
+        let entries = self.entries()?;
+        let events = self.events_by_offset(&entries)?;
+        let has_sum = |at: &Block| matches!(at.codec, Codec::Table | Codec::Zstd);
+        let checked = conversion.map((self, &entries), has_sum, |at, stored| {
+            match (at.codec, events.get(&at.offset)) {
+                (Codec::Table, Some(events)) => {
+                    is_sound(&StoredTable::new(stored.to_vec(), *at, *events), true)
+                }
+                (codec, _) => codec == Codec::Zstd && has_checksum(stored, &at.hash),
+            }
+        });
+        for ((number, at), is_checked) in (0..).zip(&entries).zip(checked) {
+            match (is_checked?, at.codec) {
+                (Some(true), _) => {}
+                (_, Codec::Table) => return Err(self.unsound(at)),
                 _ => drop(self.load(number)?),
             }
         }
         Ok(())
     }
 
-    /// Checks how a table is cut, and if it `decodes` it, the block's hash.
-    pub(super) fn check_table(&self, at: &Block, decodes: bool) -> Result<()> {
-        let is_sound = self.read_table_at(at)?.is_some_and(|stored| {
-            stored
-                .open()
-                .is_some_and(|(table, _)| table.is_sound() && (!decodes || stored.decode(&table).is_some()))
-        });
-        if is_sound { Ok(()) } else { Err(self.corrupt(at.offset, "a table does not match its events")) }
+    /// Checks how a table is cut. The caller checks the block's hash.
+    pub(super) fn check_table(&self, at: &Block) -> Result<()> {
+        self.read_table_at(at)?
+            .filter(|stored| is_sound(stored, false))
+            .map(drop)
+            .ok_or_else(|| self.unsound(at))
     }
+
+    fn unsound(&self, at: &Block) -> Error {
+        self.corrupt(at.offset, "a table does not match its events")
+    }
+}
+
+/// A block that is damaged, or has no checksum and so could not be restored from a table.
+struct Unchecked;
+
+/// The block's hash is checked only on the table, which covers both.
+fn to_table(
+    at: &Block,
+    sealed: &[u8],
+    events: usize,
+    conversion: Conversion<'_>,
+) -> Result<Option<Vec<u8>>, Unchecked> {
+    let block = at.codec.decode_by_checksum(sealed, at.bytes as usize, &at.hash).ok_or(Unchecked)?;
+    let block = EventBlock::decode(block.into(), events).map_err(|_| Unchecked)?;
+    Ok(conversion.packing.encode_table(&block, sealed, &at.hash).filter(|table| {
+        let parts = if is_wide(table) { WIDE_GROWTH_PARTS } else { GROWTH_PARTS };
+        table.len() <= sealed.len() + sealed.len() / parts || conversion.is_eager
+    }))
+}
+
+/// Checks how a table is cut, and if it `decodes` it, the block's hash.
+fn is_sound(stored: &StoredTable, decodes: bool) -> bool {
+    stored.open().is_some_and(|(table, _)| table.is_sound() && (!decodes || stored.decode(&table).is_some()))
 }
 
 #[cfg(test)]

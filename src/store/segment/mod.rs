@@ -80,7 +80,7 @@ mod writer;
 
 pub use cache::{BlockCache, Caching, ColdBlocks};
 pub use codec::Packing;
-pub use convert::Conversion;
+pub use convert::{Conversion, EventBytes};
 pub use edition::{RemovedValue, ToRemove, Withheld};
 #[doc(hidden)]
 pub use events::EventLines;

@@ -265,7 +265,7 @@ impl<F: FnMut(&Hash)> Walk<'_, F> {
             | Kind::Tail
             | Kind::Removals
             | Kind::Gaps => drop(segment.load(number)?),
-            Kind::Events if at.codec == Codec::Table => segment.check_table(at, false)?,
+            Kind::Events if at.codec == Codec::Table => segment.check_table(at)?,
             // Read in the order of their records.
             Kind::Events | Kind::Runs | Kind::Senders | Kind::Streams => {}
             // Compared when all records have been seen.

@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use base::threads::load;
 use hdrhistogram::Histogram;
 use parking_lot::Mutex;
 use proof::{
@@ -118,6 +119,7 @@ impl Shared {
         log.recent_syncs_us[0] = took_us;
         let shortest = log.recent_syncs_us.iter().copied().min().unwrap_or(0);
         drop(log);
+        load::note_log_write(group.iter().map(|work| work.change.bytes()).sum(), took);
         self.counters.sync_latency_us.store(shortest, Relaxed);
         self.sync_us.lock().saturating_record(took_us);
     }

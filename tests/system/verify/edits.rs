@@ -321,6 +321,17 @@ fn tables() {
         let expected = if matches!(class, Class::Ignored) { Ok(()) } else { Err(1) };
         assert_eq!(ledger.pinned("verify edited").map(drop), expected, "{field}");
     }
+
+    // A forged table used to go on answering after the scrub had found it.
+    let path = ledger.copy("node").join("segments").join(&name);
+    let mut parts = Parts::read(&path);
+    parts.table.as_mut().unwrap().1.replace(b"get", b"put");
+    fs::write(path, parts.encode()).unwrap();
+    let alone = [("STORAGE_TIERING_ENABLE_AUTO_ARCHIVAL", "false"), ("STORAGE_SCRUB_SECS", "1")];
+    let node = quiet(&ledger.site, "edited").with(&alone).start_ready();
+    wait_until("the scrub finds it", || node.get("/api/v1/status").json()["integrity"]["state"] == "damaged");
+    let count = node.get("/api/loki/api/v1/query?query=sum%20by(verb)(count_over_time(%7Bstream=%60audit%60%7D%7Cjson%5B1h%5D))");
+    assert_eq!(count.status, 500, "{}", String::from_utf8_lossy(&count.body));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use base::{data_dir::Lock, env::Env, threads::MANY_PROCESSORS};
+use base::{data_dir::Lock, env::Env};
 use proof::{error::Result, proof::key::Signer};
 use replication::{
     cluster::{
@@ -134,7 +134,6 @@ impl Start<'_> {
             archives: self.config.storage.tiering.enable_auto_archival,
             tiering: self.tiering().map(|tiering| (tiering.local_bytes_max, tiering.age_min)),
             free_bytes_min: Room::new(self.env.io.clone(), self.config).short_below_bytes(),
-            has_spare_cores: self.options.processors >= MANY_PROCESSORS,
             sabotage: self.options.sabotage,
         };
         Conversion::new(state, consensus, self.env.clock.clone(), options)

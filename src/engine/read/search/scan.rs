@@ -22,6 +22,7 @@ use proof::{
     stream_name::{is_stream_prefix, own_prefix},
     types::{ColdBlock, Op, Record, Seq, TimestampMs},
 };
+use replication::transfer::repair::Repairs;
 use search::{
     query::{Columns, Event, LabelSet, Matcher, Prefilter},
     table::Sieve,
@@ -142,6 +143,7 @@ pub(super) struct Scan<S: ?Sized> {
     /// How much of that the next event needs, if there was no room.
     lacking_bytes: Option<usize>,
     reader: Reader,
+    repairs: Repairs,
     prefilter: Option<Arc<Prefilter>>,
     /// Made for the first table.
     sieve: Option<Box<Sieve>>,
@@ -189,6 +191,7 @@ impl<S: Sink> Scan<S> {
             scratch: searcher.caller.reservation(Share::Fields),
             lacking_bytes: None,
             reader: searcher.reader.clone(),
+            repairs: searcher.repairs.clone(),
             prefilter,
             sieve: None,
             range: Range::default(),
@@ -404,8 +407,10 @@ impl Scan<dyn Sink> {
         let segment = open_at(self.reader.state.sealed(), any)?;
         let keeps_erased = self.reader.on_removed.erased == OnErased::Mark;
         segment.drop_removed(wanted, keeps_erased)?;
+        // Tables and prefilters rely on checksums. In a segment that is known to be damaged, each block has to pass its hash.
+        let is_trusted = !self.repairs.is_damaged(segment.summary().id());
         // A table does not know which of its events are shown as erased.
-        let from_table = match keeps_erased {
+        let from_table = match keeps_erased || !is_trusted {
             true => FromTable::Nothing,
             false => self.scan_table(&segment, wanted, prefixes, meter)?,
         };
@@ -413,10 +418,11 @@ impl Scan<dyn Sink> {
         let block = match (from_table, &self.prefilter) {
             (FromTable::Done(is_done), _) => return Ok(is_done),
             (FromTable::Decoded(block), _) => Some(block),
-            (FromTable::Nothing, Some(prefilter)) => segment.load_events_if(wanted, |block, runs| {
-                skip_to_literal(prefilter, block, runs, &mut skipped)
-            })?,
-            (FromTable::Nothing, None) => Some(segment.load_events(wanted)?),
+            (FromTable::Nothing, Some(prefilter)) if is_trusted => segment
+                .load_events_if(wanted, |block, runs| {
+                    skip_to_literal(prefilter, block, runs, &mut skipped)
+                })?,
+            (FromTable::Nothing, _) => Some(segment.load_events(wanted)?),
         };
         self.stats.add(skipped);
         let Some(block) = block else {

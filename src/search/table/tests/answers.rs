@@ -50,7 +50,8 @@ const SELECTORS: [&str; 6] = [
     "stream=`s`, a!=`y`",
     "service_name=~`x|un.*`",
 ];
-const LITERALS: [&str; 8] = ["x", "x y", "7", " 7", "\":7", "say \"x\"", "a/b", "\"k7\": "];
+const LITERALS: [&str; 12] =
+    ["x", "x y", "7", " 7", "\":7", "say \"x\"", "a/b", "\"k7\": ", "n", "line", "\\\"", "é"];
 
 fn stage(dice: &Dice) -> String {
     let name = dice.pick(&NAMES);
@@ -66,7 +67,7 @@ fn stage(dice: &Dice) -> String {
         13 => dice
             .pick(&["| __error__=``", "| __error__!=``", "| seq>3", "| detected_level=`warn`", "| logfmt"])
             .into(),
-        _ => format!("{} `{}`", dice.pick(&["|=", "|=", "!="]), dice.pick(&LITERALS)),
+        _ => format!("{} `{}`", dice.pick(&["|=", "|=", "!=", "|~ `(?i)X` or"]), dice.pick(&LITERALS)),
     }
 }
 
@@ -125,11 +126,21 @@ fn compare_matches(table: &Table<'_>, events: &[Vec<u8>], query: &MetricQuery) -
 fn compare_counts(table: &Table<'_>, events: &[Vec<u8>], query: &MetricQuery) -> Result<(), String> {
     let (mut of_events, mut of_table) = (counter(query), counter(query));
     let Some(seen) = of_table.seen() else { return Ok(()) };
+    let (matcher, rows) = (of_table.matcher().unwrap(), events.len().min(table.rows()) as u32);
+    let mut sieve = Sieve::new(matcher);
+    if !sieve.decides_lines() {
+        return Ok(());
+    }
+    matcher.skip_line_filters(true);
+    let passes = sieve
+        .may_match(table, &[("s", 0..rows.min(20)), ("t", rows.min(20)..rows)], true)
+        .ok_or("malformed")?;
     let mut count = SlimCount::new(table.slim(&seen).ok_or("malformed")?);
     for (row, line) in events.iter().enumerate().take(table.rows()) {
         let (whole, at) = (event(row, line), row as u32);
         of_events.add(5, &whole).unwrap();
         match of_table.is_by_row() {
+            _ if !passes[row] => {}
             true => of_table.add(5, &event(row, count.line(at))).unwrap(),
             false => drop(count.add(&mut of_table, 5, (whole.stream, whole.seq), at..at + 1).unwrap()),
         }
@@ -176,9 +187,34 @@ fn metric(text: &str) -> MetricQuery {
     query
 }
 
+/// How many distinct slim events a count reads.
+pub fn groups(table: &Table<'_>, query: &str) -> usize {
+    table.slim(&counter(&metric(query)).seen().unwrap()).unwrap().groups
+}
+
+#[test]
+fn label_sets_that_a_count_cannot_see_make_no_groups() {
+    let push = |n: usize| {
+        let (time, labels) =
+            ("2020-03-01T09:00:00.000000007Z", format!(r#""app":"a{}","pod":"p{n}""#, n % 2));
+        format!(r#"{{"time":"{time}","labels":{{{labels}}},"line":"{{\"verb\":\"get\"}}"}}"#).into_bytes()
+    };
+    let events = Vec::from_iter((0..100).map(push));
+    let stored = stored(&events).unwrap();
+    let table = open(&stored, &events).unwrap();
+    let by = |name, selector| {
+        groups(&table, &format!("sum by ({name}) (count_over_time({{{selector}}} | json [1h]))"))
+    };
+    let all = "stream=`s`";
+    assert_eq!(
+        [by("verb", all), by("app", all), by("verb", "app=~`.+`"), by("service_name", all)],
+        [1, 2, 2, 100]
+    );
+}
+
 #[test]
 fn a_slim_event_has_only_what_the_query_can_see() {
-    const TIME: &str = r#"{"time":"2000-01-01T00:00:00.000000000Z","labels":{"app":"x"}"#;
+    const TIME: &str = r#"{"time":"2000-01-01T00:00:00.000000000Z","labels":{}"#;
     let push = r#"{"time":"2020-03-01T09:00:00.000000007Z","labels":{"app":"x"},"line":"{\"id\":1,\"k7\":2}","metadata":{"t":"3"}}"#;
     for (event, by, stages, slim) in [
         (r#"{"k0":0,"k7":1,"k70":2,"k7_":3}"#, "k7", "| json", r#"{ "k7":1}"#.to_owned()),

@@ -139,10 +139,12 @@ fn event(form: &Dice, values: &Dice) -> String {
     }
 }
 
-/// The events of a block: a few forms with many values, and some flaws.
+/// The events of a block: a few forms or very many, with many values and some flaws.
 pub fn draw(seed: u64) -> Vec<Vec<u8>> {
     let dice = Dice::new(seed);
-    let forms = Vec::from_iter((0..1 + dice.below(4)).map(|_| dice.below(1 << 30) as u64));
+    let (forms, rows) =
+        if dice.below(5) == 0 { (30 + dice.below(60), 500) } else { (1 + dice.below(4), 1 + dice.below(30)) };
+    let forms = Vec::from_iter((0..forms).map(|_| dice.below(1 << 30) as u64));
     let row = |_| {
         let mut event = event(&Dice::new(dice.pick(&forms)), &dice).into_bytes();
         match (dice.below(40), dice.below(event.len())) {
@@ -153,5 +155,5 @@ pub fn draw(seed: u64) -> Vec<Vec<u8>> {
         }
         event
     };
-    (0..1 + dice.below(30)).map(row).collect()
+    (0..rows).map(row).collect()
 }

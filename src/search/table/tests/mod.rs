@@ -7,7 +7,7 @@ mod events;
 
 use proptest::{collection::vec, prelude::*, sample::Index};
 
-use super::{Kind, Table, codes, cut::Cut, encode, write::store};
+use super::{Kind, Scratch, Table, codes, cut::Cut, encode, is_wide, write::store};
 
 const HEAD: &[u8] = b"times";
 
@@ -23,7 +23,12 @@ fn stored(events: &[Vec<u8>]) -> Option<Vec<u8>> {
 }
 
 fn open<'a>(stored: &'a [u8], events: &[Vec<u8>]) -> Option<Table<'a>> {
-    Table::open(stored, block_of(events).len(), |frame, bytes| (frame.len() == bytes).then(|| frame.to_vec()))
+    open_as(stored, block_of(events).len())
+}
+
+fn open_as(stored: &[u8], block_bytes: usize) -> Option<Table<'_>> {
+    let scratch = Box::leak(Box::<Scratch>::default());
+    Table::open(stored, block_bytes, |frame, bytes| (frame.len() == bytes).then(|| frame.to_vec()), scratch)
 }
 
 fn lines(text: &str) -> Vec<Vec<u8>> {
@@ -90,15 +95,56 @@ proptest! {
 
 #[test]
 fn most_drawn_blocks_are_tables_with_every_kind_of_column() {
-    let (mut tables, mut kinds) = (0, [[0; 4]; 2]);
+    let (mut tables, mut wide, mut kinds) = (0, 0, [[0; 4]; 2]);
     for events in (0..200).map(events::draw) {
         let Some(stored) = stored(&events) else { continue };
-        tables += 1;
+        (tables, wide) = (tables + 1, wide + usize::from(is_wide(&stored)));
         for column in &open(&stored, &events).unwrap().columns {
             kinds[usize::from(column.is_pushed)][column.kind as usize] += 1;
         }
     }
     assert!(tables > 180 && kinds.as_flattened().iter().all(|count| *count > 5), "{tables} {kinds:?}");
+    assert!(wide > 20, "{wide}");
+}
+
+/// Seven optional fields, or 45 services with keys of their own, used to give no table.
+#[test]
+fn a_count_by_a_shared_field_reads_few_events_however_varied_they_are() {
+    let dice = events::Dice::new(1);
+    let with_optional = |fields: usize| {
+        let present = (0..fields).filter(|_| dice.below(2) == 0);
+        String::from_iter(present.map(|field| format!(r#","k{field}":{}"#, dice.below(99))))
+    };
+    let of_service = |services: usize| {
+        let service = dice.below(services);
+        String::from_iter((0..6).map(|key| format!(r#","s{service}_{key}":{}"#, dice.below(99))))
+    };
+    type Members<'a> = &'a dyn Fn(usize) -> String;
+    let kinds: [(Members<'_>, &[usize]); 2] =
+        [(&with_optional, &[0, 5, 7, 9, 12, 30]), (&of_service, &[1, 30, 45, 100, 300])];
+    for (members, variety) in kinds.iter().flat_map(|(members, all)| all.iter().map(move |it| (members, *it)))
+    {
+        let event = |n| {
+            format!(r#"{{"n":{n},"level":"l{}","a":1,"b":2{}}}"#, dice.below(3), members(variety))
+                .into_bytes()
+        };
+        let events = Vec::from_iter((0..2_000).map(event));
+        assert_comes_back(&events);
+        let stored = stored(&events).unwrap_or_else(|| panic!("no table for {variety}"));
+        let groups = answers::groups(
+            &open(&stored, &events).unwrap(),
+            "sum by (level) (count_over_time({a=``} | json [1h]))",
+        );
+        assert_eq!(groups, 3, "{variety}");
+    }
+}
+
+#[test]
+fn events_that_find_no_free_column_stay_whole() {
+    let event = |n: usize| format!(r#"{{"a":1,"b":2,"c":3,"d":4,"k{n}":5}}"#).into_bytes();
+    let events = Vec::from_iter((0..3_000).map(event));
+    assert_comes_back(&events);
+    assert_eq!(open(&stored(&events).unwrap(), &events).unwrap().columns[1].rows, 960);
 }
 
 #[test]
@@ -150,7 +196,7 @@ fn a_table_that_is_cut_elsewhere_or_keeps_an_erased_value_is_not_sound() {
 fn a_table_never_decodes_to_more_than_its_declared_size() {
     let events = vec![format!(r#"{{"a":"{}"}}"#, "x".repeat(9_000)).into_bytes(); 50];
     let stored = stored(&events).unwrap();
-    let declaring = |bytes| Table::open(&stored, bytes, |frame, _| Some(frame.to_vec()));
+    let declaring = |bytes| open_as(&stored, bytes);
     assert!(declaring(4_000).is_none() && declaring(super::BLOCK_BYTES_MAX + 1).is_none());
     assert!(declaring(20_000).unwrap().decode().is_none());
 }

@@ -68,6 +68,7 @@ impl NodeView for NodeInfo {
                 warning: self.clock_trouble(),
             },
             index: IndexStatus { error: self.index_trouble() },
+            conversion: Some(self.conversion.progress().into()),
             key_map: mapping.map(|mapping| key_map_status(&mapping.progress().borrow())),
             witnesses: self.witnesses().into_iter().map(witness_status).collect(),
             security: SecurityStatus::default(),

@@ -1,5 +1,6 @@
 //! What the server asks of its node, and the shapes of the answers.
 
+mod conversion;
 mod integrity;
 mod live;
 
@@ -16,7 +17,7 @@ use replication::cluster::vitals::CatchingUp;
 use serde::Serialize;
 use store::sealed::LostRecords;
 
-pub use self::integrity::IntegrityStatus;
+pub use self::{conversion::ConversionStatus, integrity::IntegrityStatus};
 use crate::metrics::MetricsSnapshot;
 
 /// One member of the cluster.
@@ -151,6 +152,8 @@ pub struct Status {
     pub clock: ClockStatus,
     /// Where the newest version of each sealed key is looked up.
     pub index: IndexStatus,
+    /// How far sealed events are stored as tables; `null` while the node starts.
+    pub conversion: Option<ConversionStatus>,
     /// What key proofs stand on; `null` while `ledger.key_proofs` is off.
     pub key_map: Option<KeyMapStatus>,
     /// Who cosigns the ledger's checkpoints.

@@ -7,7 +7,7 @@ use proof::{
     error::Result,
     types::{ColdBlock, Seq},
 };
-use search::table::Table;
+use search::table::{Scratch, Table};
 
 use super::{EventBlock, EventTimes, KeptBlocks, Run, Senders, StreamPart};
 use crate::segment::{
@@ -54,12 +54,17 @@ pub struct StoredTable {
     stored: Vec<u8>,
     at: Block,
     events: usize,
+    scratch: Scratch,
 }
 
 impl StoredTable {
+    pub(in crate::segment) fn new(stored: Vec<u8>, at: Block, events: usize) -> Self {
+        Self { stored, at, events, scratch: Scratch::default() }
+    }
+
     /// The table and the times of its events. They have passed only a checksum, which finds damage but not a forgery.
     pub fn open(&self) -> Option<(Table<'_>, EventTimes)> {
-        let table = open_table(&self.stored, self.at.bytes as usize, &self.at.hash)?;
+        let table = open_table(&self.stored, self.at.bytes as usize, &self.at.hash, &self.scratch)?;
         let mut head = table.head()?;
         let times = EventTimes::take(&mut head, self.events)?;
         (head.is_empty() && table.rows() == self.events).then_some((table, times))
@@ -195,7 +200,7 @@ impl Segment {
             return Ok(None);
         }
         let stored = self.source().read(at.offset, at.stored_bytes as usize)?;
-        Ok(Some(StoredTable { stored, at: *at, events: self.event_block_of(at.first)?.1.len() }))
+        Ok(Some(StoredTable::new(stored, *at, self.event_block_of(at.first)?.1.len())))
     }
 
     /// As [`Segment::load_events`], but none where `is_wanted` says so. Such a block may be checked by its checksum only: no

@@ -10,11 +10,12 @@ use std::{
 
 use scribe_ledger::{
     config::{Compression, Config},
+    conversion::Wait,
     env::{Io, read_small},
     raft::Sabotage,
     segment::{BlockCache, Segment, file_name},
     sim::{self, Failure, Fault, Op, SimIo},
-    state::{batch::EventDraft, settings::LEVEL_TABLES},
+    state::{batch::EventDraft, settings::LEVEL_WIDE_TABLES},
     types::{SegmentId, Seq},
     verify::{Plan, Progress},
 };
@@ -39,6 +40,12 @@ fn json(n: u64) -> String {
     )
 }
 
+/// Of one of 60 services, each with keys of its own.
+fn varied(n: u64) -> String {
+    let own = String::from_iter((0..6).map(|key| format!(r#","s{}_{key}":{}"#, n % 60, n % (key + 2))));
+    json(n).replace('}', &(own + "}"))
+}
+
 fn text(n: u64) -> String {
     json(n).replace('"', " ")
 }
@@ -57,9 +64,9 @@ async fn send(group: &Group, count: u64, event: fn(u64) -> String) {
     group[0].ingest().permit(0).unwrap().submit(draft.finish()).await.unwrap();
 }
 
-/// A member of the level before tables, with a segment for each kind of events. It is stopped, and starts with the new level.
+/// A member of the level before wide tables, with a segment for each kind of events. It is stopped, and starts with the new level.
 async fn upgraded(kinds: &[fn(u64) -> String], compression: Compression) -> Group {
-    let mut group = lone(LEVEL_TABLES - 1, |_| ()).await;
+    let mut group = lone(LEVEL_WIDE_TABLES - 1, |_| ()).await;
     group.stop(0).await.unwrap();
     group.machines[0].extra.compression = compression;
     group.tend_until_settled().await;
@@ -71,8 +78,9 @@ async fn upgraded(kinds: &[fn(u64) -> String], compression: Compression) -> Grou
     assert!(!with_tables(&group).contains(&true), "an older member could not fetch a table");
     let due = if compression == Compression::Off { 0 } else { kinds.len() };
     assert_eq!(waiting(&group), due, "a script that waits for 0 must not end before the level rises");
+    assert_eq!(wait(&group), (due > 0).then_some(Wait::Upgrade));
     group.stop(0).await.unwrap();
-    group.machines[0].feature_level = LEVEL_TABLES;
+    group.machines[0].feature_level = LEVEL_WIDE_TABLES;
     group
 }
 
@@ -88,13 +96,17 @@ fn with_tables(group: &Group) -> Vec<bool> {
 }
 
 fn waiting(group: &Group) -> usize {
-    group[0].info().conversion.waiting_segments()
+    group[0].info().conversion.progress().backlog.segments
+}
+
+fn wait(group: &Group) -> Option<Wait> {
+    group[0].info().conversion.progress().wait
 }
 
 async fn await_conversion(group: &mut Group) {
     let is_done = |node: &scribe_ledger::node::Node| {
-        node.info().settings().is_some_and(|it| it.feature_level == LEVEL_TABLES)
-            && node.info().conversion.waiting_segments() == 0
+        node.info().settings().is_some_and(|it| it.feature_level == LEVEL_WIDE_TABLES)
+            && node.info().conversion.progress().backlog.segments == 0
     };
     group.tend_until("all is converted", |cluster| cluster.running().any(is_done)).await;
 }
@@ -109,13 +121,15 @@ fn verify(disk: &SimIo) {
 #[test]
 fn json_is_converted_after_an_upgrade_and_no_start_reads_text_again() {
     sim::runtime(0).block_on(async {
-        let mut group = upgraded(&[json, text, json], Compression::Fast).await;
+        let mut group = upgraded(&[json, text, varied], Compression::Fast).await;
         await_conversion(&mut group).await;
         assert_eq!(with_tables(&group), [true, false, true]);
         assert_eq!(group[0].reader().record(Seq(7)).unwrap().unwrap().value, json(7));
+        let done = group[0].info().conversion.progress();
+        assert!((70..90).contains(&(100 * done.events.in_tables / done.events.all)), "{done:?}");
         group.stop(0).await.unwrap();
         group.start_missing().await;
-        assert_eq!(waiting(&group), 0);
+        assert_eq!((waiting(&group), group[0].info().conversion.progress()), (0, done));
         verify(&group.machines[0].disk);
 
         let mut group = upgraded(&[json], Compression::Off).await;
@@ -150,13 +164,14 @@ fn whatever_operation_fails_the_segment_stays_whole_and_is_converted_later() {
     for failure in [Failure::NotDone, Failure::Done, Failure::NoSpace, Failure::Crash] {
         let is_reached = |nth: &u64| {
             sim::runtime(0).block_on(async {
-                let mut group = lone(LEVEL_TABLES, |config| config.wal.idle_close = 100 * A_WHILE).await;
+                let mut group = lone(LEVEL_WIDE_TABLES, |config| config.wal.idle_close = 100 * A_WHILE).await;
                 // The fault may also meet the log.
                 group.excuses = &["/wal/"];
                 send(&group, 600, json).await;
                 group.disks[0].route.is_cut.store(true, std::sync::atomic::Ordering::Relaxed);
                 sleep(A_WHILE).await;
-                assert_eq!((with_tables(&group), waiting(&group)), (vec![false], 1), "it is not archived");
+                assert_eq!((with_tables(&group), waiting(&group)), (vec![false], 1));
+                assert_eq!(wait(&group), Some(Wait::Archive));
                 group.disks[0].route.is_cut.store(false, std::sync::atomic::Ordering::Relaxed);
                 while group[0].info().archived() < Seq(600) {
                     sleep(Duration::from_millis(1)).await;
@@ -197,10 +212,12 @@ fn a_damaged_segment_and_a_full_disk_delay_nothing_for_good() {
         group.start_missing().await;
         sleep(4 * A_WHILE).await;
         assert_eq!((with_tables(&group), waiting(&group)), (vec![false; 3], 3), "the room is the log's");
+        assert!(matches!(wait(&group), Some(Wait::DiskSpace(_))));
 
         disk.set_capacity(None);
         sleep(Duration::from_secs(100)).await;
         assert_eq!((with_tables(&group), waiting(&group)), (vec![true, false, true], 1));
+        assert!(matches!(wait(&group), Some(Wait::Retry(_))));
         disk.flip_bit(&path_of(1), 1_000, 0).unwrap();
         await_conversion(&mut group).await;
         assert_eq!(with_tables(&group), [true; 3]);
@@ -208,19 +225,14 @@ fn a_damaged_segment_and_a_full_disk_delay_nothing_for_good() {
 }
 
 #[test]
-fn a_bulk_load_holds_the_conversion_off_and_steady_traffic_does_not() {
+fn a_steady_load_does_not_hold_the_conversion_off() {
     sim::runtime(0).block_on(async {
-        let group = lone(LEVEL_TABLES, |config| config.storage.segment_size = 40 << 10).await;
+        let group = lone(LEVEL_WIDE_TABLES, |config| config.storage.segment_size = 40 << 10).await;
         group.disks[0].route.is_cut.store(true, std::sync::atomic::Ordering::Relaxed);
         send(&group, 600, json).await;
         for step in 0..16 {
             send(&group, 6_000, |_| "x".into()).await;
             group.disks[0].route.is_cut.store(step < 8, std::sync::atomic::Ordering::Relaxed);
-            sleep(Duration::from_millis(250)).await;
-        }
-        assert!(!with_tables(&group)[0] && group[0].info().archived() > Seq(600));
-        for _ in 0..20 {
-            send(&group, 500, json).await;
             sleep(Duration::from_millis(250)).await;
         }
         assert!(with_tables(&group)[0]);
@@ -230,7 +242,7 @@ fn a_bulk_load_holds_the_conversion_off_and_steady_traffic_does_not() {
 #[test]
 fn a_segment_that_is_about_to_be_evicted_is_not_converted() {
     sim::runtime(0).block_on(async {
-        let mut group = lone(LEVEL_TABLES, |config| config.storage.tiering.local_bytes_max = 1).await;
+        let mut group = lone(LEVEL_WIDE_TABLES, |config| config.storage.tiering.local_bytes_max = 1).await;
         for _ in 0..2 {
             send(&group, 600, json).await;
             group.settle().await;

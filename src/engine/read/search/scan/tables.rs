@@ -71,7 +71,11 @@ impl Scan<dyn Sink> {
         let reads_times = !is_planted(self.reader.sabotage.slim_without_times);
         let of_streams =
             wanted.runs.iter().filter(|_| reads_times).map(|run| (stream_of(run), positions(run)));
-        let seen = self.sink.samples().and_then(|samples| samples.seen(of_streams));
+        let seen = self
+            .sink
+            .samples()
+            .filter(|_| sieve.decides_lines())
+            .and_then(|samples| samples.seen(of_streams));
         let stored = (seen.is_some() || !sieve.is_empty()).then(|| segment.read_table(wanted)).flatten();
         let Some((stored, (table, times))) =
             stored.as_ref().and_then(|stored| Some((stored, stored.open()?)))
@@ -88,7 +92,10 @@ impl Scan<dyn Sink> {
             (Some(run), Some(seen)) => {
                 let Some(slim) = table.slim(seen) else { return Ok(FromTable::Nothing) };
                 let arrivals = self.arrivals(segment, run.first, &times, meter)?;
-                self.count_rows(&mut SlimCount::new(slim), &mut runs, prefixes, &arrivals)?;
+                self.sink.matcher().into_iter().for_each(|matcher| matcher.skip_line_filters(true));
+                let counted = self.count_rows(&mut SlimCount::new(slim), &mut runs, prefixes, &arrivals);
+                self.sink.matcher().into_iter().for_each(|matcher| matcher.skip_line_filters(false));
+                counted?;
                 FromTable::Done(runs.is_empty())
             }
             (Some(_), None) => match stored.decode(&table) {

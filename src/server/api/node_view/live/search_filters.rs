@@ -7,6 +7,7 @@ use crate::metrics::Stat;
 
 pub(super) fn stats(node: &NodeInfo) -> Vec<Stat> {
     let (sizes, conversion) = (node.search_filter_sizes(), node.conversion.totals());
+    let progress = node.conversion.progress();
     let mut stats = plain(
         "search",
         [
@@ -34,7 +35,22 @@ pub(super) fn stats(node: &NodeInfo) -> Vec<Stat> {
             (
                 "unconverted_segments",
                 "Sealed segments whose events are waiting to be stored as tables.",
-                node.conversion.waiting_segments() as f64,
+                progress.backlog.segments as f64,
+            ),
+            (
+                "unconverted_bytes",
+                "Uncompressed bytes of the segments that are waiting to be stored as tables.",
+                progress.backlog.bytes as f64,
+            ),
+            (
+                "event_bytes",
+                "Uncompressed bytes of the events in this node's segment files.",
+                progress.events.all as f64,
+            ),
+            (
+                "table_event_bytes",
+                "Uncompressed bytes of the events that are stored as tables.",
+                progress.events.in_tables as f64,
             ),
             (
                 "conversion_cpu_seconds_total",
