@@ -6,6 +6,7 @@ import json
 import resource
 import time
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
@@ -19,8 +20,8 @@ JSON = "application/json"
 class AskedNode:
     """Raises RuntimeError or OSError for whatever fails."""
 
-    def __init__(self, url: str, pid: int) -> None:
-        self._url = url
+    def __init__(self, url: str, pid: int, programs: Path = BIN) -> None:
+        self._url, self._programs = url, programs
         # Linux's clock of a process's CPU time, as clock_getcpuclockid makes it. /proc counts only in ticks.
         self._clock = ~pid << 3 | 2
 
@@ -69,4 +70,4 @@ class AskedNode:
     def export_csv(self, stream: str, columns: list[str]) -> bytes:
         """With its line of names."""
         flags = ["--stream", stream, "--csv", "--columns", ",".join(columns)]
-        return output_of(BIN / "scribe", "--server", self._url, "export", *flags)
+        return output_of(self._programs / "scribe", "--server", self._url, "export", *flags)
