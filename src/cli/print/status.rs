@@ -162,6 +162,9 @@ fn conversion(status: &Json) -> Option<(&'static str, bool, String)> {
     let left = status["segments_left"].as_u64().unwrap_or_default();
     let _ = match status["state"].as_str()? {
         "off" => write!(says, "; storage.compression is off, so no more are converted"),
+        "done" if status["table_share"].as_f64() < Some(0.5) => {
+            write!(says, "; the rest is text, or too varied for one stream: see docs/monitoring.md")
+        }
         "done" => write!(says, "; nothing left to convert"),
         state => write!(says, "; {state}, {} left", proof::plural::counted(left, "segment")),
     };

@@ -29,7 +29,9 @@ impl From<Progress> for ConversionStatus {
             (Some(_), _) => "waiting",
         };
         let wait = wait.map(|wait| match wait {
-            Wait::Upgrade => ("upgrade", "not all members have been upgraded".to_owned()),
+            Wait::Upgrade => {
+                ("upgrade", "the feature level rises a moment after the last member is upgraded".to_owned())
+            }
             Wait::Archive => ("archive", "the segments are not archived yet".to_owned()),
             Wait::Members => {
                 ("members", "a majority of the members has not confirmed the segments yet".to_owned())
