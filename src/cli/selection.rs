@@ -18,9 +18,9 @@ use super::{
     positive,
 };
 
-/// How LogQL begins, and JSON or a log line does not: with a selector, or with functions around one.
+/// How LogQL begins even if it has a mistake, and JSON or a log line does not: with a selector, or with functions around one.
 static LOGQL: LazyLock<Option<Regex>> = LazyLock::new(|| {
-    Regex::new(r"(?s)^\s*(?:[0-9.]+\s*[-+*/]\s*)?(?:[a-z_(][^{]*\(\s*|\(\s*)?\{\s*(?:stream\b|[A-Za-z_][A-Za-z0-9_.]*\s*(?:=|!=|!~)|\}\s*[|!\[])").ok()
+    Regex::new(r"(?s)^\s*(?:#[^\n]*\n\s*)*(?:[0-9.]+\s*[-+*/]\s*)?(?:[a-z_(][^{]*\(\s*(?:[0-9.]+\s*,\s*)?|\(\s*)?\{\s*(?:stream\b|[A-Za-z_][A-Za-z0-9_.]*\s*(?:=|!=|!~)|\}\s*[|!\[])").ok()
 });
 
 /// A query in LogQL, as it is sent and as it is parsed.
@@ -45,7 +45,7 @@ impl Question {
     /// `text_option` is the option that makes anything plain text.
     pub(super) fn read(typed: &str, stream: Option<&StreamName>, text_option: &str) -> Result<Self, Failure> {
         let advice = format!("to search for this as plain text, use {text_option}");
-        if LOGQL.as_ref().is_some_and(|logql| logql.is_match(typed)) {
+        if is_logql(typed) {
             return match stream {
                 Some(_) => Err(Failure::Usage(format!(
                     "the query already selects its streams: omit --stream; {advice}"
@@ -101,6 +101,13 @@ impl Question {
     pub(super) fn selector(&self) -> Option<Selector> {
         self.query.log().map(|log| log.selector().clone())
     }
+}
+
+/// Whatever parses and selects events is LogQL. `{}` alone is JSON.
+fn is_logql(typed: &str) -> bool {
+    let is_json = || serde_json::from_str::<serde::de::IgnoredAny>(typed).is_ok();
+    Query::parse(typed).is_ok_and(|query| !query.logs().is_empty() && !is_json())
+        || LOGQL.as_ref().is_some_and(|logql| logql.is_match(typed))
 }
 
 /// Whether text begins as the stages of a log query do.
@@ -338,12 +345,25 @@ mod tests {
 
     #[test]
     fn logql_is_never_searched_for_as_text() {
-        for logql in [r#" {stream="a"} |= "b""#, r#"topk(3, sum by (a) (rate({stream!="a"} [1m])))"#] {
+        for logql in [
+            r#"quantile_over_time(0.99, {stream="web"} | json | unwrap ms [1h])"#,
+            "# failed logins\n{stream=`a`} |= `b`",
+            r#"2 * (3 + sum(rate({stream="a"} [1m])))"#,
+            r#" {stream="a"} |= "b""#,
+            r#"topk(3, sum by (a) (rate({stream!="a"} [1m])))"#,
+        ] {
             assert_eq!(read(logql).as_deref(), Ok(logql));
         }
         assert_eq!(read("| json").as_deref(), Ok(r#"{stream=~".+"} | json"#));
         assert_eq!(read(r#"!= "a""#).as_deref(), Ok(r#"{stream=~".+"} != "a""#));
-        for broken in ["{stream=a}", r#"{stream:"a"}"#, r#"{job="a""#, r#"rate({stream="a"})"#, "| jsno"] {
+        for broken in [
+            "{stream=a}",
+            r#"{stream:"a"}"#,
+            r#"{job="a""#,
+            r#"rate({stream="a"})"#,
+            "| jsno",
+            "quantile_over_time(0.5, {a=`b`})",
+        ] {
             assert!(read(broken).unwrap_err().ends_with("use --text"), "{broken}");
         }
     }
