@@ -4,11 +4,13 @@
 //! records.ndjson ─► verdict ─► read again: matches to a temporary file, or counts ─► the same bytes? ─► answer
 //! ```
 
+mod advice;
 mod answer;
 mod same_bytes;
 
 use std::{
     io::{self, BufRead, Read},
+    ops::Range,
     path::Path,
     sync::Arc,
 };
@@ -22,7 +24,7 @@ use proof::{
     },
     proof::stream::check::Place,
     stream_name::own_prefix,
-    time::parse_time,
+    time::{Iso, parse_time},
     types::{Op, TimestampMs},
 };
 use scribe_verify::{Report, Request, parse_bound};
@@ -31,6 +33,7 @@ use search::query::{
 };
 
 use self::{
+    advice::Advice,
     answer::{Answer, Found, Matches, Tally},
     same_bytes::SameBytes,
 };
@@ -126,28 +129,39 @@ impl Question {
         scribe_verify::verify_and_answer(request, &bundle, |report| {
             self.check_stream(report)?;
             let expected = request.expected.expected();
+            let query = match &self.query {
+                Query::Log(log) => Query::Log(log.clone().with_settings(&self.table)),
+                Query::Metric(metric) => Query::Metric(metric.clone().with_settings(&self.table)),
+            };
             let mut events = Events {
                 bundle: &bundle,
                 range: (expected.since, expected.until),
                 has_senders: !report.document["senders"].is_null(),
                 clock: Clock::new(Arc::clone(&self.table)),
                 tally: Tally::default(),
+                advice: Advice::new(&query),
             };
-            let found = match &self.query {
+            let found = match &query {
                 Query::Log(log) => {
                     let matches = Matches::new(format, request.expected.csv.is_some()).map_err(not_stored)?;
-                    events.list(&log.clone().with_settings(&self.table), matches)
+                    events.list(log, matches)
                 }
                 Query::Metric(metric) => {
                     let at = self
                         .at
                         .or_else(|| expected.until?.split().1)
                         .unwrap_or_else(|| end_ms(&bundle, report));
-                    events.count(&metric.clone().with_settings(&self.table), at)
+                    events.count(metric, at)
                 }
             }?;
             if !bundle.is_unchanged() {
                 return Err(changed());
+            }
+            events.tally.warnings = events.advice.warnings(found.is_empty());
+            events.tally.warnings.extend(query.warning());
+            // Own times cannot be compared with a range of arrivals.
+            if let (Found::Counts { window, .. }, None) = (&found, &self.settings.time_field) {
+                events.tally.warnings.extend(uncovered(window, events.range, report));
             }
             Ok(Answer::new(self, report, events.range, &events.tally, found))
         })
@@ -176,6 +190,25 @@ fn end_ms(bundle: &dyn Bundle, report: &Report) -> TimestampMs {
     manifest.and_then(|manifest| manifest.until?.split().1).map_or(proven, |until| until.min(proven))
 }
 
+/// Warns of a window that reaches beyond the events that were counted. A range from the ledger's beginning covers all earlier times.
+fn uncovered(
+    window: &Range<TimestampMs>,
+    (since, until): (Option<Bound>, Option<Bound>),
+    report: &Report,
+) -> Vec<String> {
+    let proven = |field: &str| report.document[field].as_str().and_then(parse_time);
+    let asked = |bound: Option<Bound>| bound?.split().1;
+    let start = asked(since).max(proven("complete_after").map(|last| last + 1));
+    let end = asked(until).or(proven("complete_before").map(|end| end + 1));
+    let early = start.filter(|start| window.start < *start).map(|start| {
+        format!("the window begins before {}, and earlier events did not count: shorten the range in brackets, or use evidence that begins earlier", Iso(start))
+    });
+    let late = end.filter(|end| *end < window.end).map(|end| {
+        format!("the window ends after {}, and later events did not count: set an earlier --at, or use evidence that ends later", Iso(end))
+    });
+    early.into_iter().chain(late).collect()
+}
+
 fn changed() -> Rejection {
     Rejection::Undecided(format!(
         "cannot tell: {RECORDS_FILE} changed after it was verified. Copy the evidence to your own disk, and verify the copy"
@@ -199,6 +232,7 @@ struct Events<'a> {
     has_senders: bool,
     clock: Clock,
     tally: Tally,
+    advice: Advice,
 }
 
 impl Events<'_> {
@@ -290,6 +324,7 @@ impl Events<'_> {
             }
             self.tally.events += 1;
             let event = Event { stream, seq: record.seq.0, sender: sender.as_bytes(), line: &record.value };
+            self.advice.note(&event);
             each(&event, self.clock.time_ns(&event, to_ns(record.timestamp_ms)).ok(), &stored)?;
         }
     }

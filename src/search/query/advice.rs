@@ -34,6 +34,8 @@ pub struct Advisor {
     log: LogQuery,
     uses: Vec<Use>,
     is_empty: bool,
+    /// Whether the reader names the line field by a flag, as for evidence, and not in a stream's settings.
+    has_line_flag: bool,
 }
 
 impl Query {
@@ -89,6 +91,7 @@ impl Query {
             log: log.clone(),
             uses,
             is_empty,
+            has_line_flag: false,
         })
     }
 
@@ -156,6 +159,15 @@ impl LogQuery {
 }
 
 impl Advisor {
+    /// How many of the newest events make a sample.
+    pub const EVENTS: usize = 200;
+
+    /// For a command that takes `--line-field`.
+    #[must_use]
+    pub fn with_line_flag(self) -> Self {
+        Self { has_line_flag: true, ..self }
+    }
+
     /// The events to sample: those of the selector, and if there are none, those of its streams. The ledger's labels in
     /// it may be what is wrong: an empty result is sampled without `sender`, and last by a shipper's labels alone.
     #[must_use]
@@ -206,10 +218,15 @@ impl Advisor {
         if let Some(stream) =
             sample.otlp_stream.as_ref().filter(|_| self.log.may_lack_line_field(self.is_empty))
         {
+            let remedy = match self.has_line_flag {
+                true => "add --line-field body".to_owned(),
+                false => format!(
+                    "run `scribe streams set {stream} --line-field body`. To keep the JSON, use view=stored or --view stored"
+                ),
+            };
             warnings.push(format!(
                 "{stream} has OpenTelemetry events and no line_field, so line filters and parsers see the whole JSON. \
-                 To search only the body, run `scribe streams set {stream} --line-field body`. To keep the JSON, use \
-                 view=stored or --view stored"
+                 To search only the body, {remedy}"
             ));
         }
         warnings
@@ -231,7 +248,7 @@ impl Advisor {
                 || sample.line_fields.iter().any(|field| field.owns(name)));
         let is_line = self.log.view == View::Line;
         let Some(field) = sample.fields.get(name) else {
-            return (!is_renamed && !is_of_push).then(|| missing(used, sample));
+            return (!is_renamed && !is_of_push).then(|| missing(used, sample, self.has_line_flag));
         };
         let parser = field.parsers.first().unwrap_or(&"json");
         let is_derived = name == DETECTED_LEVEL || sample.otlp_stream.is_some();
@@ -324,7 +341,11 @@ fn similar_value(Use { name, test, .. }: &Use, field: &Field) -> Option<String> 
     Some(format!("a field filter compares the whole value, and {name} has the value {other:?}"))
 }
 
-fn missing(Use { name, test, is_parsed, is_in_selector, .. }: &Use, sample: &FieldSample) -> String {
+fn missing(
+    Use { name, test, is_parsed, is_in_selector, .. }: &Use,
+    sample: &FieldSample,
+    has_line_flag: bool,
+) -> String {
     let lower = name.to_lowercase();
     let names = || {
         sample
@@ -345,7 +366,12 @@ fn missing(Use { name, test, is_parsed, is_in_selector, .. }: &Use, sample: &Fie
     let advice = if let Some(other) = names().filter(is_end_of).min_by_key(|other| other.len()) {
         format!("; did you mean {other}?")
     } else if let Some(outer) = sample.in_strings.get(name) {
-        format!("; it is in the JSON within {outer}: use | json | line_format \"{{{{.{outer}}}}}\" | json")
+        // With a `_`, the label may stand for a path.
+        let flag = (has_line_flag && !outer.contains('_')).then(|| format!("add --line-field {outer}, or "));
+        let flag = flag.unwrap_or_default();
+        format!(
+            "; it is in the JSON within {outer}: {flag}use | json | line_format \"{{{{.{outer}}}}}\" | json"
+        )
     } else if let Some(path) = array {
         format!("; | json skips arrays: use | json {name}={}", super::quote(path))
     } else {

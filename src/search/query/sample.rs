@@ -14,9 +14,6 @@ use super::{
     number::{Number, Unit},
 };
 
-/// A larger event is left out.
-const EVENT_BYTES_MAX: usize = 64 << 10;
-
 const FIELDS_MAX: usize = 1_000;
 
 /// How much of a value is kept, and what all kept values may take.
@@ -86,6 +83,9 @@ pub struct FieldSample {
 }
 
 impl FieldSample {
+    /// A larger event is left out.
+    pub const EVENT_BYTES_MAX: usize = 64 << 10;
+
     /// About the most memory that a sample takes.
     pub const BYTES_MAX: usize = 2 << 20;
 
@@ -112,7 +112,7 @@ impl FieldSample {
 
     /// Adds events, and says whether more are of use.
     pub fn add<'a>(&mut self, events: impl Iterator<Item = Event<'a>>) -> bool {
-        let wants_more = events.filter(|event| event.line.len() <= EVENT_BYTES_MAX).all(|event| {
+        let wants_more = events.filter(|event| event.line.len() <= Self::EVENT_BYTES_MAX).all(|event| {
             self.add_event(&event);
             self.matchers.iter().map(Matcher::work).sum::<u64>() < WORK_MAX
         });

@@ -167,3 +167,50 @@ fn an_answer_names_its_range_and_what_could_not_be_judged() {
         "2 events without a readable time",
     );
 }
+
+/// Each of these used to be "0 of 3 events matched", and nothing else.
+#[test]
+fn an_answer_has_the_servers_warnings_and_a_true_zero_has_none() {
+    let site = Site::new();
+    let node = site.spec("node").start_ready();
+    let event = r#"{"message":"{\"user\":\"ann\"}","verb":"get","items":[{"sku":"x"}]}"#.to_owned() + "\n";
+    node.call("POST", "/api/v1/events/audit", &[], event.repeat(3).as_bytes()).is(200);
+    export(&site, &node, "--stream audit --digests --evidence bundle");
+    for (stages, advice) in [
+        (r#"} | json | user="ann""#, "add --line-field message"),
+        (r#"} | json | vreb="get""#, "did you mean verb?"),
+        (r#"} | verb="get""#, "json before it"),
+        (r#", verb="get"}"#, "is a field and not a label"),
+        (r#"} | json | items_sku="x""#, "json skips arrays"),
+    ] {
+        let log = format!(r#"{{stream="audit"{stages}"#);
+        let said = verify(&site, "bundle --report a.html --csv a.csv", &log, 0);
+        let [page, sheet] = ["a.html", "a.csv"].map(|name| {
+            let (path, text) = (site.home().join(name), fs::read_to_string(site.home().join(name)).unwrap());
+            fs::remove_file(path).unwrap();
+            text
+        });
+        let counted: Value =
+            verify(&site, "bundle --format json", &format!("sum(count_over_time({log} [1h]))"), 0)
+                .parse()
+                .unwrap();
+        [said, page, sheet, counted["answer"]["warnings"].to_string()]
+            .iter()
+            .for_each(|text| says(text, advice));
+    }
+    let warnings = |flags: &str, query: &str| {
+        let said: Value = verify(&site, &format!("bundle --format json {flags}"), query, 0).parse().unwrap();
+        said["answer"]["warnings"].to_string()
+    };
+    assert_eq!(warnings("", r#"{stream="audit"} | json | verb="put""#), "[]");
+    assert_eq!(warnings("--line-field message", r#"{stream="audit"} | json | user="ann""#), "[]");
+
+    let day = r#"sum(count_over_time({stream="audit"} [1d]))"#;
+    assert_eq!(warnings("", day), "[]", "the window begins before the ledger");
+    says(&warnings(&format!("--at {AT}"), day), "later events did not count");
+    let next = node.call("POST", "/api/v1/events/audit", &[], event.as_bytes()).json()["first_seq"].clone();
+    fs::remove_dir_all(site.home().join("bundle")).unwrap();
+    export(&site, &node, &format!("--records --since {next} --evidence bundle"));
+    says(&warnings("", day), "earlier events did not count");
+    assert_eq!(warnings("--time-field at", day), "[]");
+}

@@ -36,11 +36,22 @@ pub(super) struct Tally {
     pub outside: u64,
     pub without_time: u64,
     pub unreadable: Option<search::query::UnreadableNumber>,
+    /// Why the answer may not be the one that was meant.
+    pub warnings: Vec<String>,
 }
 
 pub(super) enum Found {
     Matches(Matches),
     Counts { series: Vec<Series>, window: Range<TimestampMs> },
+}
+
+impl Found {
+    pub const fn is_empty(&self) -> bool {
+        match self {
+            Self::Matches(matches) => matches.count == 0,
+            Self::Counts { series, .. } => series.is_empty(),
+        }
+    }
 }
 
 /// The matches of a log query. They wait in unnamed temporary files until all events have been read.
@@ -142,7 +153,9 @@ impl Answer {
         };
         let (since, until) = (side(since, "start"), side(until, "end"));
         let expired = verdict["expired_records"].as_u64().unwrap_or(0);
-        let warnings = Vec::from_iter(tally.unreadable.iter().map(|number| number.warning()));
+        let warnings = Vec::from_iter(
+            tally.unreadable.iter().map(|number| number.warning()).chain(tally.warnings.iter().cloned()),
+        );
         let mut document = json!({
             "query": question.text, "time_field": settings.time_field, "time_zone": settings.time_zone, "line_field": settings.line_field,
             "date_order": settings.date_order, "infer_year": settings.infer_year, "warnings": warnings,
@@ -192,7 +205,7 @@ impl Answer {
                 .filter(|(count, ..)| *count > 0)
                 .map(|(count, what, why)| format!("{} {why}", counted(count, what))),
         );
-        summary.extend(warnings);
+        summary.extend(warnings.iter().map(|warning| format!("warning: {warning}")));
         Self { query: [question.text.clone()].into_iter().chain(flags).collect(), summary, document, found }
     }
 

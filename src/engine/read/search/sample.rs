@@ -7,14 +7,13 @@ use proof::{
     error::{Code, Error, Result},
     types::Seq,
 };
-use search::query::{FieldSample, LogQuery, Query, Selector};
+use search::query::{Advisor, FieldSample, LogQuery, Query, Selector};
 use store::sealed::Sealed;
 use tokio::time::timeout;
 
 use super::{Filter, Hit, Hits, Order, Searcher, Source, Stats, zones::STEP_SEGMENTS};
 
-/// Advice looks at this many of the newest events, and is not worth a longer wait.
-const ADVICE_EVENTS: usize = 200;
+/// Advice is not worth a longer wait.
 pub(super) const ADVICE_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// A mean size is taken from this many of the newest events, or from those that have this many bytes.
@@ -81,7 +80,7 @@ impl Searcher {
         let advice = async move {
             for selector in advisor.selectors() {
                 let (start, events) = if advisor.names_fields() {
-                    (Seq(0), ADVICE_EVENTS)
+                    (Seq(0), Advisor::EVENTS)
                 } else {
                     (self.after_plain_cold_events(&selector).await?, 1)
                 };
