@@ -284,12 +284,12 @@ impl Collector {
             Limit::Count(_) | Limit::File if total.failed > 0 => now,
             Limit::Count(_) | Limit::File => self.clock.measure_from,
         };
-        // The last request of an open loop stands for a whole interval, however soon it is answered.
+        // The last request of an open loop stands for a whole interval, however soon it is answered or refused.
         let plan = &self.shared.plan;
-        let intervals = plan
-            .pace
-            .filter(|pace| pace.arrivals == Arrivals::Constant)
-            .map_or(Duration::ZERO, |pace| Duration::from_secs_f64(total.answered().0 as f64 / pace.rate));
+        let intervals =
+            plan.pace.filter(|pace| pace.arrivals == Arrivals::Constant).map_or(Duration::ZERO, |pace| {
+                Duration::from_secs_f64((total.answered().0 + total.failed) as f64 / pace.rate)
+            });
         let elapsed = total.last_done.map_or(Duration::ZERO, |done| {
             done.max(at_least).saturating_duration_since(self.clock.measure_from).max(intervals)
         });
