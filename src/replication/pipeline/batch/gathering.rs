@@ -50,11 +50,15 @@ const FAR_INFLIGHT_MAX: usize = 64;
 /// Large entries grow by their configured size for each such time that a sync takes.
 const GROWTH_STEP: Duration = Duration::from_millis(4);
 const GROWTH_MAX: usize = 8;
-/// Bytes of large entries in flight with many processors, and the most that this may be of the pipeline's budget.
+/// Bytes of large entries in flight with many processors and the default budget.
 const WIDE_BYTES: usize = 16 << 20;
-const WIDE_BUDGET_PARTS: usize = 4;
 /// The least time between two searches for overdue requests, each of which looks at all that wait.
 const OVERDUE_EVERY: Duration = Duration::from_millis(50);
+
+/// The window follows the pipeline's budget: at most a quarter of a small budget, and a sixteenth of a large one.
+fn wide_bytes(budget_bytes: usize) -> usize {
+    WIDE_BYTES.clamp(budget_bytes / 16, budget_bytes / 4)
+}
 
 /// When an entry closes.
 #[derive(Clone, Copy, Debug)]
@@ -85,7 +89,7 @@ impl Bounds {
         let large = if has_many { inflight_max.saturating_sub(1).max(1) } else { 1 };
         let is_wide = has_many && !set.inflight_entries && inflight_max == default.inflight_entries_max;
         Self {
-            wide_bytes: if is_wide { WIDE_BYTES.min(config.ingest_bytes_max / WIDE_BUDGET_PARTS) } else { 0 },
+            wide_bytes: if is_wide { wide_bytes(config.ingest_bytes_max) } else { 0 },
             ops_max: config.batch_ops_max,
             bytes_max: config.batch_bytes_max,
             linger: config.batch_linger,

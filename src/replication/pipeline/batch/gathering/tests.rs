@@ -307,12 +307,14 @@ fn saturated(bounds: Bounds, each: Duration) -> (Gathering, Instant) {
 fn many_processors_bound_large_entries_by_bytes_unless_their_number_is_set_or_the_disk_is_slow() {
     let (unset, mut set, fast) = (SetLimits::default(), SetLimits::default(), Duration::from_micros(200));
     set.inflight_entries = true;
-    let small_budget = PipelineConfig { ingest_bytes_max: 32 << 20, ..Config::default().pipeline };
+    let budget = |mib: usize| PipelineConfig { ingest_bytes_max: mib << 20, ..Config::default().pipeline };
     for (bounds, each, expected) in [
         (defaults(unset, 4), fast, 32),
         (defaults(unset, 3), fast, 4),
         (defaults(set, 16), fast, 4),
-        (Bounds::new(&small_budget, unset, 16), fast, 16),
+        (Bounds::new(&budget(32), unset, 16), fast, 16),
+        (Bounds::new(&budget(384), unset, 16), fast, 48),
+        (Bounds::new(&budget(1024), unset, 16), fast, FAR_INFLIGHT_MAX - 1),
         (defaults(unset, 16), Duration::from_millis(200), 4),
     ] {
         assert_eq!(saturated(bounds, each).0.inflight(), expected, "{bounds:?}");
