@@ -2,17 +2,20 @@
 //!
 //! Each caller has a queue of its own, and never all threads. So one caller alone delays no other, and several take turns.
 //! Rounds of digests have a thread that no search uses.
+//!
+//! An idle thread sleeps at once. A scan returns to the runtime after each short step, and a pool that spins between steps, as rayon's
+//! does, takes the processor from the runtime that would hand it the next one.
 
 use std::{
     collections::{BTreeMap, VecDeque},
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::{Arc, OnceLock},
+    sync::Arc,
+    thread,
 };
 
 use base::threads::{Priority, give_way_to_others, processors};
-use parking_lot::Mutex;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use proof::error::{Code, Error, Result};
-use rayon_core::{ThreadPool, ThreadPoolBuilder};
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
     sync::oneshot,
@@ -37,82 +40,80 @@ pub(super) enum Owner {
 }
 
 struct Pool {
-    threads: ThreadPool,
-    /// How many jobs of one owner are handed to the threads at a time.
-    started_max: usize,
-    queues: Mutex<BTreeMap<Owner, Queue>>,
-    /// The jobs that were handed to the threads, and that none has taken yet.
-    started: Mutex<VecDeque<(Job, Owner)>>,
+    state: Mutex<State>,
+    has_job: Condvar,
+}
+
+struct State {
+    threads: usize,
+    queues: BTreeMap<Owner, Queue>,
+    /// The jobs that any thread may take, the oldest first.
+    ready: VecDeque<(Job, Owner)>,
 }
 
 #[derive(Default)]
 struct Queue {
+    /// The owner's jobs that are ready or running.
     started: usize,
     waiting: VecDeque<Job>,
 }
 
 impl Pool {
-    fn of(owner: &Owner) -> Result<&'static Self> {
-        static POOLS: [OnceLock<Pool>; 2] = [const { OnceLock::new() }; 2];
-        let is_for_digests = *owner == Owner::Digests;
-        let slot = &POOLS[usize::from(is_for_digests)];
-        if let Some(pool) = slot.get() {
-            return Ok(pool);
-        }
-        let of_caller = threads();
-        let (name, threads, started_max) =
-            if is_for_digests { ("digests", 1, 1) } else { ("search", of_caller + 1, of_caller) };
-        let threads = ThreadPoolBuilder::new()
-            .num_threads(threads)
-            .thread_name(move |_| name.into())
-            .start_handler(move |_| {
-                give_way_to_others(if is_for_digests { Priority::Less } else { Priority::Lesser })
-            })
-            .build()
-            .map_err(|error| {
+    const fn new() -> Self {
+        let state = State { threads: 0, queues: BTreeMap::new(), ready: VecDeque::new() };
+        Self { state: Mutex::new(state), has_job: Condvar::new() }
+    }
+
+    /// Queues a job. The first job of a pool starts its threads.
+    fn submit(owner: &Owner, job: Job) -> Result<()> {
+        static SEARCHES: Pool = Pool::new();
+        static DIGESTS: Pool = Pool::new();
+        let (pool, name, priority, threads, started_max) = match owner {
+            Owner::Digests => (&DIGESTS, "digests", Priority::Less, 1, 1),
+            Owner::Caller(_) => (&SEARCHES, "search", Priority::Lesser, threads() + 1, threads()),
+        };
+        let mut state = pool.state.lock();
+        while state.threads < threads {
+            thread::Builder::new().name(name.into()).spawn(move || pool.work(priority)).map_err(|error| {
                 Error::new(Code::Overloaded, format!("failed to start search threads: {error}"))
             })?;
-        Ok(slot.get_or_init(|| Self {
-            threads,
-            started_max,
-            queues: Mutex::default(),
-            started: Mutex::default(),
-        }))
-    }
-
-    fn submit(&'static self, owner: &Owner, job: Job) {
-        let mut queues = self.queues.lock();
-        let queue = queues.entry(owner.clone()).or_default();
-        if queue.started == self.started_max {
-            return queue.waiting.push_back(job);
+            state.threads += 1;
+        }
+        let queue = state.queues.entry(owner.clone()).or_default();
+        if queue.started >= started_max {
+            queue.waiting.push_back(job);
+            return Ok(());
         }
         queue.started += 1;
-        drop(queues);
-        self.start(job, owner.clone());
+        state.ready.push_back((job, owner.clone()));
+        drop(state);
+        pool.has_job.notify_one();
+        Ok(())
     }
 
-    /// A thread takes the oldest job of all, whichever it is woken for: rayon alone would prefer those that it has queued itself.
-    fn start(&'static self, job: Job, owner: Owner) {
-        self.started.lock().push_back((job, owner));
-        self.threads.spawn(move || {
-            let Some((job, owner)) = self.started.lock().pop_front() else { return };
-            job();
-            if let Some(next) = self.finish(&owner) {
-                self.start(next, owner);
-            }
-        });
-    }
-
-    /// Notes that a job has ended, and gives the owner's next one.
-    fn finish(&self, owner: &Owner) -> Option<Job> {
-        let mut queues = self.queues.lock();
-        let queue = queues.get_mut(owner)?;
-        let next = queue.waiting.pop_front();
-        queue.started -= usize::from(next.is_none());
-        if queue.started == 0 {
-            queues.remove(owner);
+    fn work(&self, priority: Priority) {
+        give_way_to_others(priority);
+        let mut state = self.state.lock();
+        loop {
+            let Some((job, owner)) = state.ready.pop_front() else {
+                self.has_job.wait(&mut state);
+                continue;
+            };
+            MutexGuard::unlocked(&mut state, job);
+            state.finish(owner);
         }
-        next
+    }
+}
+
+impl State {
+    /// Notes that a job has ended, and makes the owner's next one ready.
+    fn finish(&mut self, owner: Owner) {
+        let Some(queue) = self.queues.get_mut(&owner) else { return };
+        match queue.waiting.pop_front() {
+            Some(next) => self.ready.push_back((next, owner)),
+            None if queue.started == 1 => drop(self.queues.remove(&owner)),
+            None => queue.started -= 1,
+        }
     }
 }
 
@@ -133,7 +134,7 @@ pub(super) async fn run<T: Send + 'static>(
             drop(tell.send(result));
         }
     };
-    Pool::of(owner)?.submit(owner, Box::new(job));
+    Pool::submit(owner, Box::new(job))?;
     told.await
         .map_err(|_| Error::new(Code::Internal, "internal error: a search panicked; see the node's log"))
 }
