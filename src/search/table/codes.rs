@@ -57,26 +57,36 @@ pub fn unpack(packed: &[u8], guess: Guess, count: usize, values: usize) -> Optio
         let codes = (0..count as u16).map(|code| if values == 1 { 0 } else { code });
         return (packed.is_empty() && (values > 0 || count == 0)).then(|| codes.collect());
     }
-    let (width, padded) = (width(values), [packed, &[0; 4]].concat());
+    let (width, mut codes) = (width(values), vec![0; count]);
     let mask = (1 << width) - 1;
-    let word = |bit: usize| {
-        let bytes = padded.get(bit / 8..).and_then(<[u8]>::first_chunk);
-        bytes.map_or(0, |bytes| u32::from_le_bytes(*bytes) >> (bit % 8))
-    };
-    let (mut bit, mut expected) = (0, 0);
-    let codes: Vec<u16> = if guess == Guess::None {
-        bit = count * width;
-        (0..count).map(|at| (word(at * width) & mask) as u16).collect()
-    } else {
-        let next = |_| {
-            let word = word(bit);
-            let code = select_unpredictable(word & 1 == 1, expected, (word >> 1 & mask) as u16);
-            bit += select_unpredictable(word & 1 == 1, 1, 1 + width);
-            expected = guess.after(code, expected);
-            code
-        };
-        (0..count).map(next).collect()
-    };
+    // One load gives at least 56 bits, which hold several codes.
+    let (mut bit, mut expected, per_word) = (0, 0, 56 / (1 + width));
+    for codes in codes.chunks_mut(per_word) {
+        let mut word = word_at(packed, bit / 8) >> (bit % 8);
+        if guess == Guess::None {
+            bit += codes.len() * width;
+            for code in codes {
+                (*code, word) = ((word & mask) as u16, word >> width);
+            }
+            continue;
+        }
+        for code in codes {
+            let is_hit = word & 1 == 1;
+            let bits = select_unpredictable(is_hit, 1, 1 + width);
+            *code = select_unpredictable(is_hit, expected, (word >> 1 & mask) as u16);
+            (word, bit, expected) = (word >> bits, bit + bits, guess.after(*code, expected));
+        }
+    }
     let highest = codes.iter().fold(0, |highest, code| highest.max(*code));
     (bit.div_ceil(8) == packed.len() && usize::from(highest) < values).then_some(codes)
+}
+
+/// Eight bytes from `at` on, with zeros past the end.
+#[inline(always)]
+fn word_at(packed: &[u8], at: usize) -> u64 {
+    let rest = packed.get(at..).unwrap_or_default();
+    match rest.first_chunk() {
+        Some(bytes) => u64::from_le_bytes(*bytes),
+        None => rest.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte)),
+    }
 }
