@@ -4,8 +4,9 @@
  * @module
  */
 
+import { Defaults, toConsole } from './advice.js';
 import { checkEvents, checkGaps } from './completeness.js';
-import { readCounts, readSeries } from './counts.js';
+import { readCounts, readSeries, windowEnd } from './counts.js';
 import { readByDigest } from './digest-reads.js';
 import { refuseClaim } from './erasures.js';
 import { Erased, NoAnswer, PreconditionFailed, REMOVALS, ScribeError, ServerError, Undecided, VerificationError } from './errors.js';
@@ -25,8 +26,8 @@ export { Checkpoint, Quorum, Receipt, VerifierKey, WitnessKey } from './proof/in
 export { quote } from './logql.js';
 export { Record } from './records.js';
 
-/** @import { Count, Series } from './counts.js' */
-/** @import { View } from './logql.js' */
+/** @import { Count, Results, Series } from './counts.js' */
+/** @import { Reading } from './logql.js' */
 /** @import { Storage } from './memory.js' */
 /** @import { Checkpoint } from './proof/note.js' */
 /** @import { Bytes, Record, Written } from './records.js' */
@@ -58,6 +59,8 @@ export { Record } from './records.js';
  * @property {number} [timeoutMs] How long a call may take with all its retries; 30,000 unless set. The ledger recognises a
  *   repeated write for `limits.idempotency_window_secs` (300): stay well below.
  * @property {string} [apiKey] Sent as `Authorization: Bearer …`.
+ * @property {(warning: string) => void} [onWarning] Is told that a search, a count or a range of times may not give what was
+ *   meant, as with a misspelt field. By default, each warning is written to the console once.
  *
  * @typedef {object} WriteOptions
  * @property {'absent' | 'present' | number} [expect] What the key has to be for the write, or else it is a
@@ -82,6 +85,9 @@ export { Record } from './records.js';
 /** A watch is told something every five seconds. */
 const SILENCE_MS = 15_000;
 
+/** A warning is not worth a longer wait. */
+const ADVICE_MS_MAX = 5_000;
+
 const PAUSE_MS = 50;
 const PAUSE_MS_MAX = 1_000;
 
@@ -104,6 +110,8 @@ export class Client {
   #digests;
   #maxAgeMs;
   #hasWarned = false;
+  #defaults = new Defaults((path) => this.#getOnce(path));
+  #onWarning;
 
   /**
    * @param {string | string[]} [servers] Where its nodes are, `http://HOST:PORT` or `https://…`: one, several with commas
@@ -112,7 +120,7 @@ export class Client {
    * @param {Storage} [storage] Where this kind of program remembers.
    */
   constructor(servers = 'http://127.0.0.1:8001', options = {}, storage = inBrowser) {
-    const { verify = false, complete = false, digests = false, trustErasures = false, keys = [], witnesses = [], quorum, maxAgeMs, state, timeoutMs = 30_000, apiKey, ...unknown } = options;
+    const { verify = false, complete = false, digests = false, trustErasures = false, keys = [], witnesses = [], quorum, maxAgeMs, state, timeoutMs = 30_000, apiKey, onWarning = toConsole(), ...unknown } = options;
     refuse(unknown);
     this.#servers = (typeof servers === 'string' ? servers.split(',') : servers).map(readUrl);
     if (this.#servers.length === 0) throw new TypeError('at least one server is required');
@@ -128,6 +136,8 @@ export class Client {
       throw new TypeError('maxAgeMs must be more than 0, and needs witnesses');
     }
     if (quorum !== undefined && witnesses.length === 0) throw new TypeError('quorum needs a list of witnesses');
+    if (typeof onWarning !== 'function') throw new TypeError('onWarning must be a function');
+    this.#onWarning = onWarning;
     this.#timeoutMs = timeoutMs;
     this.#digests = digests;
     this.#maxAgeMs = maxAgeMs;
@@ -318,17 +328,28 @@ export class Client {
    * A stream's events, oldest first. With `verify`, also proves that none is omitted.
    *
    * @param {string} stream
-   * @param {Bounds & { contains?: Bytes, page?: number, closed?: boolean }} [options] `contains` keeps the events that have these bytes,
+   * @param {Bounds & { contains?: Bytes, page?: number, closed?: boolean, by?: 'arrival' }} [options] `contains` keeps the events that have these bytes,
    *   stored exactly so: {@link Client.search} also finds text that the sender has escaped. While no proven record reaches
    *   `until` or `end`, more events may belong to the range: `closed: true` then throws {@link Undecided}, `closed: false`
-   *   gives the events so far, and the default gives them with a warning on the console.
+   *   gives the events so far, and the default gives them with a warning on the console. Times on a stream with a time field
+   *   give a warning, unless `by` is `arrival`. To select by the events' own times, use {@link Client.search}.
    * @returns {AsyncGenerator<Record, void, undefined>}
    */
-  async *events(stream, { since, until, start, end, contains = '', page = 1_000, closed, ...unknown } = {}) {
+  async *events(stream, { since, until, start, end, contains = '', page = 1_000, closed, by, ...unknown } = {}) {
     refuse(unknown);
+    if (by !== undefined && by !== 'arrival') throw new TypeError(`events() goes by "arrival", not by ${by}: for own times, call search() with by: "time"`);
     const wanted = new Selection(stream, { since, until, start, end });
     if (closed && !(this.#verifier && wanted.hasEnd)) throw new TypeError('closed: true needs verify: true, and until or end');
-    const get = (/** @type {string} */ path) => this.#call({ method: 'GET', path });
+    let maySurprise = by === undefined && (since ?? until) !== undefined;
+    const get = async (/** @type {string} */ path) => {
+      // After the first answer, the server in use is one that works.
+      const answer = await this.#call({ method: 'GET', path });
+      if (maySurprise) {
+        maySurprise = false;
+        for (const warning of await this.#defaults.ofRange(stream)) this.#onWarning(warning);
+      }
+      return answer;
+    };
     const post = (/** @type {string} */ path) => this.#call({ method: 'POST', path });
     const onOpenRange = () => this.#reportOpenRange(stream, closed);
     const reading = { wanted, contains: asBytes(contains), limit: page, maxAgeMs: this.#maxAgeMs, closed, onOpenRange };
@@ -376,34 +397,53 @@ export class Client {
    * @param {SearchOptions} [options]
    * @returns {Search}
    */
-  search(query, { since, until, start, end, order, limit, timeField, timeZone, view, page, ...unknown } = {}) {
+  search(query, { since, until, start, end, order, limit, timeField, timeZone, view, by, page, ...unknown } = {}) {
     refuse(unknown);
-    const options = { since, until, start, end, order, limit, timeField, timeZone, view, page };
-    return new Search((path) => this.#call({ method: 'GET', path }), this.#verifier, query, options);
+    const options = { since, until, start, end, order, limit, timeField, timeZone, view, by, page };
+    return new Search((path) => this.#call({ method: 'GET', path }), this.#verifier, query, options, { defaults: this.#defaults, onWarning: this.#onWarning });
   }
 
   /**
    * The value of each group of a LogQL metric query, now or at `time`. Counts are not verified.
    *
    * @param {string} query Such as `sum by (verb) (count_over_time({stream="audit"} | json [24h]))`.
-   * @param {{ time?: Time, view?: View }} [options] Events count at their arrival, and `view` is that of a search.
-   * @returns {Promise<Count[]>}
+   * @param {{ time?: Time } & Reading} [options] A window of arrivals includes its end, and one of own times its start instead.
+   * @returns {Promise<Results<Count>>}
    */
-  async count(query, { time, view = 'stored', ...unknown } = {}) {
+  async count(query, { time, view, by, timeField, timeZone, ...unknown } = {}) {
     refuse(unknown);
-    return readCounts((path) => this.#call({ method: 'GET', path }), query, { time, view });
+    const reading = { view, by, timeField, timeZone };
+    const counts = await readCounts((path) => this.#call({ method: 'GET', path }), query, { time: windowEnd(time, reading), ...reading });
+    return this.#advised(counts, query, reading);
   }
 
   /**
    * As {@link Client.count}, at `since` (an hour ago) and then every `step` (1/250 of the range) until one covers `until` (now).
    *
    * @param {string} query
-   * @param {{ since?: Time, until?: Time, step?: string, view?: View }} [options] `step` is a duration such as `5m`.
-   * @returns {Promise<Series[]>}
+   * @param {{ since?: Time, until?: Time, step?: string } & Reading} [options] `step` is a duration such as `5m`.
+   * @returns {Promise<Results<Series>>}
    */
-  async countRange(query, { since = '1h', until, step, view = 'stored', ...unknown } = {}) {
+  async countRange(query, { since = '1h', until, step, view, by, timeField, timeZone, ...unknown } = {}) {
     refuse(unknown);
-    return readSeries((path) => this.#call({ method: 'GET', path }), query, { since, until, step, view });
+    const reading = { view, by, timeField, timeZone };
+    const series = await readSeries((path) => this.#call({ method: 'GET', path }), query, { since, until, step, ...reading });
+    return this.#advised(series, query, reading);
+  }
+
+  /**
+   * Adds the warnings about a count's defaults to the server's, and passes all of them on.
+   *
+   * @template T
+   * @param {Results<T>} results
+   * @param {string} query
+   * @param {Reading} reading
+   */
+  async #advised(results, query, { by, view, timeField }) {
+    const defaults = { byArrival: by === undefined && !timeField, asStored: view === undefined, isCount: true };
+    results.warnings.unshift(...(await this.#defaults.ofQuery(query, defaults)));
+    for (const warning of results.warnings) this.#onWarning(warning);
+    return results;
   }
 
   /**
@@ -546,6 +586,18 @@ export class Client {
       if (error instanceof ServerError && error.type === 'not-found') return undefined;
       throw error;
     }
+  }
+
+  /**
+   * Asks only the server in use, and only once.
+   *
+   * @param {string} path
+   */
+  async #getOnce(path) {
+    const request = { method: 'GET', path, headers: this.#headers };
+    const answer = await exchange(this.#servers[this.#server], request, Math.min(this.#timeoutMs, ADVICE_MS_MAX));
+    if (answer.status !== 200) throw refusal(answer);
+    return answer.body;
   }
 
   /** @param {Request} request */

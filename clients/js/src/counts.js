@@ -7,11 +7,11 @@
  */
 
 import { ScribeError } from './errors.js';
-import { checkView } from './logql.js';
+import { checkReading, hasOwnTimes, readWarnings } from './logql.js';
 import { readJson, withQuery } from './records.js';
-import { durationMs, formatTime, toMs } from './times.js';
+import { durationMs, formatJustBefore, formatTime, toMs } from './times.js';
 
-/** @import { View } from './logql.js' */
+/** @import { Reading } from './logql.js' */
 /** @import { Time } from './times.js' */
 
 /**
@@ -27,23 +27,39 @@ import { durationMs, formatTime, toMs } from './times.js';
  */
 
 /**
+ * The groups of a metric query, and advice, such as on values that a sum has left out.
+ *
+ * @template T
+ * @typedef {T[] & { warnings: string[] }} Results
+ */
+
+/**
+ * Own times are often whole seconds, and an event at midnight belongs to the day that begins then. So their window excludes its
+ * end, as in `scribe search`. A window of arrivals includes it, as in Loki.
+ *
+ * @param {Time | undefined} time
+ * @param {Reading} reading
+ */
+export const windowEnd = (time, reading) => (time === undefined ? undefined : (hasOwnTimes(reading) ? formatJustBefore : formatTime)(time));
+
+/**
  * @param {Get} get
  * @param {string} query
- * @param {{ time?: Time, view: View, by?: 'arrival' | 'time' }} options
- * @returns {Promise<Count[]>}
+ * @param {{ time?: Time } & Reading} options The window includes `time`.
+ * @returns {Promise<Results<Count>>}
  */
-export async function readCounts(get, query, { time, view, by = 'arrival' }) {
-  const result = await readResult(get, 'query', query, { time: time === undefined ? undefined : formatTime(time), view, by });
-  return result.map(({ metric, value }) => ({ labels: metric, value: readSample(value)[1] }));
+export async function readCounts(get, query, { time, ...reading }) {
+  const { result, warnings } = await readResult(get, 'query', query, reading, { time: time === undefined ? undefined : formatTime(time) });
+  return withWarnings(result.map(({ metric, value }) => ({ labels: metric, value: readSample(value)[1] })), warnings);
 }
 
 /**
  * @param {Get} get
  * @param {string} query
- * @param {{ since: Time, until?: Time, step?: string, view: View }} range
- * @returns {Promise<Series[]>}
+ * @param {{ since: Time, until?: Time, step?: string } & Reading} range
+ * @returns {Promise<Results<Series>>}
  */
-export async function readSeries(get, query, { since, until, step, view }) {
+export async function readSeries(get, query, { since, until, step, ...reading }) {
   if (step !== undefined && !durationMs(step)) throw new TypeError(`step must be a duration like 30s or 1h, not ${step}`);
   const [start, length] = [formatTime(since), durationMs(step ?? '')];
   let end = until === undefined ? undefined : formatTime(until);
@@ -52,27 +68,42 @@ export async function readSeries(get, query, { since, until, step, view }) {
     const [first, last] = [toMs(start), toMs(end ?? 'now')];
     if (first < last) end = formatTime(new Date(first + Math.ceil((last - first) / length) * length));
   }
-  const result = await readResult(get, 'query_range', query, { start, end, step, view, by: 'arrival' });
-  return result.map(({ metric, values }) => {
+  const times = { start: windowEnd(start, reading), end: windowEnd(end, reading), step };
+  const { result, warnings } = await readResult(get, 'query_range', query, reading, times);
+  const series = result.map(({ metric, values }) => {
     if (!Array.isArray(values)) throw new ScribeError('the response has a series without values');
     return { labels: metric, samples: values.map(readSample) };
   });
+  return withWarnings(series, warnings);
 }
+
+/**
+ * The property is not enumerable, so the groups still equal a plain array of them.
+ *
+ * @template T
+ * @param {T[]} groups
+ * @param {string[]} warnings
+ */
+const withWarnings = (groups, warnings) => /** @type {Results<T>} */ (Object.defineProperty(groups, 'warnings', { value: warnings }));
 
 /**
  * @param {Get} get
  * @param {string} route
  * @param {string} query
- * @param {{ [name: string]: string | undefined }} parameters
- * @returns {Promise<any[]>}
+ * @param {Reading} reading
+ * @param {{ [name: string]: string | undefined }} times
+ * @returns {Promise<{ result: any[], warnings: string[] }>}
  */
-async function readResult(get, route, query, parameters) {
+async function readResult(get, route, query, reading, times) {
   if (typeof query !== 'string') throw new TypeError('the query must be LogQL text such as count_over_time({stream="audit"} [1h])');
-  checkView(parameters.view);
-  const { resultType, result } = Object(readJson((await get(withQuery(`/api/loki/api/v1/${route}`, { query, ...parameters }))).body).data);
+  checkReading(reading);
+  const field = { time_field: reading.timeField || undefined, time_zone: reading.timeZone || undefined };
+  const parameters = { query, ...times, view: reading.view ?? 'stored', by: hasOwnTimes(reading) ? 'time' : 'arrival', ...field };
+  const document = readJson((await get(withQuery(`/api/loki/api/v1/${route}`, parameters))).body);
+  const { resultType, result } = Object(document.data);
   if (resultType === 'streams') throw new TypeError('this query selects events: pass it to search(), or count with count_over_time(QUERY [1h])');
   if (!Array.isArray(result) || !result.every((item) => item?.metric instanceof Object)) throw new ScribeError('the response has no valid result');
-  return result;
+  return { result, warnings: readWarnings(document) };
 }
 
 /**

@@ -1,8 +1,10 @@
 /**
- * Writes values into LogQL queries, and names what a query sees.
+ * Writes values into LogQL queries, names how a query reads events, and reads the warnings about it.
  *
  * @module
  */
+
+import { ScribeError } from './errors.js';
 
 /**
  * A LogQL string literal of this text, quotes included. Use it for every value that goes into a query.
@@ -25,11 +27,39 @@ export function quote(text) {
  *   labels and metadata.
  */
 
+/** @typedef {'arrival' | 'time'} By What times apply to: when an event arrived, or its own time, in the time field of its stream. */
+
 /**
- * Throws a `TypeError` for an unknown view.
- *
- * @param {unknown} view
+ * @typedef {object} Reading How a search or a count reads events. `by: 'time'` and `view: 'line'` give the answer of `scribe search`.
+ *   Where a stream's settings make a default differ from that, there is a warning.
+ * @property {By} [by] `arrival` unless set.
+ * @property {View} [view] `stored` unless set. Values are always the stored bytes.
+ * @property {string} [timeField] The path of a JSON field that times apply to instead.
+ * @property {string} [timeZone] The zone of that field's times that name none, such as `Europe/Berlin`.
  */
-export function checkView(view) {
-  if (view !== 'stored' && view !== 'line') throw new TypeError(`view must be "stored" or "line", not ${view}`);
+
+/**
+ * Throws a `TypeError` for options that are unknown, or do not go together.
+ *
+ * @param {Reading} reading
+ */
+export function checkReading({ by, view, timeField, timeZone }) {
+  if (![undefined, 'stored', 'line'].includes(view)) throw new TypeError(`view must be "stored" or "line", not ${view}`);
+  if (![undefined, 'arrival', 'time'].includes(by)) throw new TypeError(`by must be "arrival" or "time", not ${by}`);
+  if (timeZone && !timeField) throw new TypeError('timeZone needs timeField');
+  if (timeField && by === 'arrival') throw new TypeError('by: "arrival" cannot be combined with timeField');
+}
+
+/** Whether times apply to a time within the events. @param {Reading} reading */
+export const hasOwnTimes = ({ by, timeField }) => by === 'time' || Boolean(timeField);
+
+/**
+ * The server's warnings in a page or a count.
+ *
+ * @param {{ warnings?: unknown }} document
+ * @returns {string[]}
+ */
+export function readWarnings({ warnings = [] }) {
+  if (!Array.isArray(warnings) || warnings.some((warning) => typeof warning !== 'string')) throw new ScribeError('the response has invalid warnings');
+  return warnings;
 }

@@ -1,32 +1,33 @@
 /**
- * Finds events by a LogQL query, one page at a time. Each request names the positions that are left, so any member can answer
- * the next one.
+ * Finds events by a LogQL query, one page at a time. Each request names the positions that are left, and by time a cursor,
+ * so any member can answer the next one.
  *
  * @module
  */
 
+import { kindOf } from './advice.js';
 import { ScribeError } from './errors.js';
-import { checkView } from './logql.js';
+import { checkReading, hasOwnTimes, readWarnings } from './logql.js';
 import { isUnsigned, readJson, readRecord, withQuery, withSender } from './records.js';
 import { formatTime, toMs } from './times.js';
 
-/** @import { View } from './logql.js' */
+/** @import { Defaults } from './advice.js' */
+/** @import { Reading } from './logql.js' */
 /** @import { Record } from './records.js' */
 /** @import { Get } from './stream-reads.js' */
 /** @import { Time } from './times.js' */
 /** @import { Verifier } from './verifying.js' */
 
 /**
- * @typedef {object} SearchOptions
- * @property {Time} [since] Arrival time, inclusive.
- * @property {Time} [until] Arrival time, exclusive.
+ * @typedef {SearchRange & Reading} SearchOptions
+ *
+ * @typedef {object} SearchRange
+ * @property {Time} [since] Inclusive.
+ * @property {Time} [until] Exclusive.
  * @property {number} [start] Position, inclusive.
  * @property {number} [end] Position, exclusive.
  * @property {'asc' | 'desc'} [order] Oldest first, unless it is `desc`.
  * @property {number} [limit] At most so many events; all unless it is given.
- * @property {string} [timeField] The path of a JSON field that `since` and `until` apply to instead.
- * @property {string} [timeZone] The zone of that field's times that name none, such as `Europe/Berlin`.
- * @property {View} [view] `stored` unless set. Values are always the stored bytes.
  * @property {number} [page] How many events are asked for at a time; 1,000 unless set.
  */
 
@@ -37,7 +38,7 @@ const WARNINGS_MAX = 10;
 export class Search {
   /** Matching events that were left out so far because they have no time in `timeField`. */
   withoutTime = 0;
-  /** The server's advice so far, such as a field that the query may have misspelled. @type {string[]} */
+  /** The advice so far, such as a field that the query may have misspelled. `onWarning` gets it, too. @type {string[]} */
   warnings = [];
   #get;
   #verifier;
@@ -45,6 +46,11 @@ export class Search {
   #order;
   #timeField;
   #reading;
+  #isByTime;
+  #hasOwnTimes;
+  /** The warnings about this search's defaults. */
+  #ofDefaults;
+  #onWarning;
   #page;
   /** Relative times are fixed once, so that all pages have the same range. */
   #times;
@@ -52,6 +58,8 @@ export class Search {
   #arrivalMs = [-Infinity, Infinity];
   #start;
   #end;
+  /** @type {string | undefined} */
+  #cursor;
   #wanted;
   #isFirstPage = true;
   #isDone = false;
@@ -63,29 +71,35 @@ export class Search {
    * @param {Verifier | undefined} verifier
    * @param {string} query
    * @param {SearchOptions} options
+   * @param {{ defaults: Defaults, onWarning: (warning: string) => void }} advice
    */
-  constructor(get, verifier, query, { since, until, start = 0, end, order = 'asc', limit = Infinity, timeField, timeZone, view = 'stored', page = 1_000 }) {
+  constructor(get, verifier, query, { since, until, start = 0, end, order = 'asc', limit = Infinity, page = 1_000, ...reading }, { defaults, onWarning }) {
     if (typeof query !== 'string') throw new TypeError('the query must be LogQL text such as {stream="audit"} |= "ann"');
     if (![start, end ?? 0].every(isUnsigned)) throw new TypeError('start and end are positions: for times, use since and until');
     if (order !== 'asc' && order !== 'desc') throw new TypeError(`order must be "asc" or "desc", not ${order}`);
     if (limit !== Infinity && !isUnsigned(limit)) throw new TypeError(`limit must be a number of events, not ${limit}`);
     if (!isUnsigned(page) || page === 0) throw new TypeError(`page must be at least 1, not ${page}`);
-    if (timeZone && !timeField) throw new TypeError('timeZone needs timeField');
-    checkView(view);
+    checkReading(reading);
+    const { by, view, timeField, timeZone } = reading;
     this.#get = get;
     this.#verifier = verifier;
     this.#query = query;
     this.#order = order;
     this.#timeField = timeField || undefined;
     // A server of version 0.1.1 refuses these parameters, so their defaults are not sent.
-    this.#reading = { view: view === 'stored' ? undefined : view, time_zone: timeZone || undefined };
+    this.#reading = { view: view === 'stored' ? undefined : view, by: by === 'time' ? by : undefined, time_zone: timeZone || undefined };
+    this.#isByTime = by === 'time';
+    this.#hasOwnTimes = hasOwnTimes(reading);
+    const byArrival = (since ?? until) !== undefined && by === undefined && !timeField;
+    this.#ofDefaults = () => defaults.ofQuery(query, { byArrival, asStored: view === undefined });
+    this.#onWarning = onWarning;
     this.#page = page;
     this.#start = start;
     this.#end = end ?? Infinity;
     this.#wanted = limit;
-    const [from, to] = [since, until].map((time) => (time === undefined ? undefined : formatTime(timeField ? time : new Date(toMs(time)))));
+    const [from, to] = [since, until].map((time) => (time === undefined ? undefined : formatTime(this.#hasOwnTimes ? time : new Date(toMs(time)))));
     this.#times = { since: from, until: to };
-    if (!timeField) this.#arrivalMs = [from ? toMs(from) : -Infinity, to ? toMs(to) : Infinity];
+    if (!this.#hasOwnTimes) this.#arrivalMs = [from ? toMs(from) : -Infinity, to ? toMs(to) : Infinity];
   }
 
   /** @returns {AsyncGenerator<Record, void, undefined>} */
@@ -100,39 +114,52 @@ export class Search {
 
   async #readPage() {
     const limit = Math.min(this.#page, this.#wanted);
-    const { records, next, end: last, without_time: withoutTime, warnings = [] } = readJson((await this.#get(this.#path(limit))).body);
-    if (!Array.isArray(records) || records.length > limit || ![next, last, this.#timeField ? withoutTime : 0].every(isUnsigned)) {
+    const document = readJson((await this.#get(this.#path(limit))).body);
+    const { records, next, end: last } = document;
+    const withoutTime = this.#timeField && !this.#isByTime ? document.without_time : 0;
+    const cursor = this.#isByTime ? document.cursor : undefined;
+    if (!Array.isArray(records) || records.length > limit || ![next, last, withoutTime].every(isUnsigned)) {
       throw new ScribeError(`the response is not a page of at most ${limit} events`);
     }
-    if (!Array.isArray(warnings) || warnings.some((warning) => typeof warning !== 'string')) throw new ScribeError('the response has invalid warnings');
+    const warnings = readWarnings(document);
     const events = records.map((item) => readRecord(item, { valueIsText: true }));
     const [start, end] = this.#order === 'asc' ? [next, last] : [last, next];
-    if (start !== end && !this.#hasShrunkTo(start, end)) {
+    if (start !== end && !this.#hasAdvancedTo(start, end, cursor)) {
       throw new ScribeError(`a search of positions ${this.#start} to ${this.#end} cannot resume at ${start} to ${end}`);
     }
     await this.#verifier?.checkRecords(events, this.#areAskedFor(events, next));
+    if (this.#isFirstPage) warnings.unshift(...(await this.#ofDefaults()));
     this.#events = (this.#verifier ? events : events.map(withSender)).reverse();
-    if (this.#timeField) this.withoutTime += withoutTime;
+    this.withoutTime += withoutTime;
+    const kinds = this.warnings.map(kindOf);
     this.warnings = [...new Set([...this.warnings, ...warnings])].slice(0, WARNINGS_MAX);
     this.#wanted -= events.length;
-    [this.#start, this.#end, this.#isFirstPage, this.#isDone] = [start, end, false, start === end];
+    [this.#start, this.#end, this.#cursor, this.#isFirstPage, this.#isDone] = [start, end, cursor, false, start === end];
+    // The caller's function may throw, so the page is complete by now.
+    for (const warning of this.warnings) if (!kinds.includes(kindOf(warning))) this.#onWarning(warning);
   }
 
   /** @param {number} limit */
   #path(limit) {
     // The first page turns arrival times into positions. Without the archive, it may leave `since` open for the later ones.
     const later = this.#order === 'desc' ? { since: this.#times.since } : {};
-    const times = this.#timeField || this.#isFirstPage ? this.#times : later;
-    const range = { from: this.#start, to: Number.isFinite(this.#end) ? this.#end : undefined, ...times, time_field: this.#timeField };
+    const times = this.#hasOwnTimes || this.#isFirstPage ? this.#times : later;
+    const to = Number.isFinite(this.#end) ? this.#end : undefined;
+    // The server takes a request with both `from` and `to` for a later page, which gets no advice.
+    const from = this.#isFirstPage && this.#start === 0 && to !== undefined ? undefined : this.#start;
+    const range = { from, to, cursor: this.#cursor, ...times, time_field: this.#timeField };
     return withQuery('/api/v1/records', { query: this.#query, ...range, ...this.#reading, order: this.#order, limit, consistency: 'linearizable' });
   }
 
   /**
    * @param {number} start
    * @param {number} end
+   * @param {unknown} cursor
    */
-  #hasShrunkTo(start, end) {
-    return this.#start <= start && start < end && end <= this.#end && (this.#isFirstPage || end - start < this.#end - this.#start);
+  #hasAdvancedTo(start, end, cursor) {
+    const isWithin = this.#start <= start && start < end && end <= this.#end;
+    if (this.#isByTime) return isWithin && typeof cursor === 'string' && cursor !== this.#cursor;
+    return isWithin && (this.#isFirstPage || end - start < this.#end - this.#start);
   }
 
   /**
@@ -143,9 +170,12 @@ export class Search {
    */
   #areAskedFor(events, next) {
     const isAscending = this.#order === 'asc';
-    const [start, end] = isAscending ? [this.#start, Math.min(next, this.#end)] : [Math.max(next, this.#start), this.#end];
+    const searched = isAscending ? [this.#start, Math.min(next, this.#end)] : [Math.max(next, this.#start), this.#end];
+    const [start, end] = this.#isByTime ? [this.#start, this.#end] : searched;
+    const arrived = isAscending ? events : events.toReversed();
     const [since, until] = this.#arrivalMs;
-    return (isAscending ? events : events.toReversed()).every(({ seq, keyText, value, timestampMs }, at, sorted) => {
+    // The order of own times is the server's word, but no event may come twice in a page.
+    return (this.#isByTime ? events.toSorted((one, other) => one.seq - other.seq) : arrived).every(({ seq, keyText, value, timestampMs }, at, sorted) => {
       const isEvent = value !== null && keyText.endsWith(`/${seq.toString(16).padStart(16, '0')}`);
       return isEvent && seq > (sorted[at - 1]?.seq ?? start - 1) && seq < end && timestampMs >= since && timestampMs < until;
     });

@@ -49,6 +49,18 @@ export function formatTime(time) {
 }
 
 /**
+ * RFC 3339 of the last nanosecond before a time.
+ *
+ * @param {Time} time
+ */
+export function formatJustBefore(time) {
+  const [ms, finer] = parse(time);
+  const ns = Number(finer.slice(0, 6).padEnd(6, '0'));
+  const [lastMs, lastNs] = ns > 0 ? [ms, ns - 1] : [Math.max(ms - 1, 0), 999_999];
+  return new Date(lastMs).toISOString().replace('Z', `${`${lastNs}`.padStart(6, '0')}Z`);
+}
+
+/**
  * @param {Time} time
  * @returns {[ms: number, finer: string]} `finer` has the digits beyond the millisecond.
  */

@@ -6,10 +6,10 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 
 import { Client, quote, ServerError, VerificationError } from '../src/node.js';
-import { formatTime, toMs } from '../src/times.js';
+import { formatJustBefore, formatTime, toMs } from '../src/times.js';
 import { all, startNode, temporary } from './nodes.js';
 import { startProxy } from './proxy.js';
-import { push, setTimeField } from './pushes.js';
+import { push, setStream, setTimeField } from './pushes.js';
 
 const node = await startNode({ after });
 
@@ -24,8 +24,10 @@ async function connect(t, verify = true) {
   };
   const url = await startProxy(t, () => node.url, { change });
   const stream = randomUUID();
-  const ledger = new Client(url, verify ? { verify, state: join(await temporary(t), 'state.json') } : {});
-  return { ledger, lies, stream, selector: `{stream="${stream}"}` };
+  const warned = [];
+  const onWarning = (warning) => warned.push(warning);
+  const ledger = new Client(url, verify ? { verify, onWarning, state: join(await temporary(t), 'state.json') } : { onWarning });
+  return { ledger, lies, warned, stream, selector: `{stream="${stream}"}` };
 }
 
 for (const verify of [false, true]) {
@@ -98,7 +100,7 @@ test('counts by group and over time', async (t) => {
 });
 
 test('searches and counts share a view, and go by arrival', async () => {
-  const [ledger, stream] = [new Client(node.url), randomUUID()];
+  const [ledger, stream] = [new Client(node.url, { onWarning() {} }), randomUUID()];
   await setTimeField(node.url, stream, 'time');
   await push(node.url, stream, { app: 'api' }, [[Date.UTC(2020, 0), '{"user":"ann"}']]);
   for (const [stages, finding] of [['|= "api"', undefined], ['| json | user="ann"', 'line']]) {
@@ -111,7 +113,8 @@ test('searches and counts share a view, and go by arrival', async () => {
   }
 });
 
-test('a search takes a time zone, and keeps warnings', async () => {
+test('a search takes a time zone, and keeps warnings', async (t) => {
+  const warn = t.mock.method(console, 'warn', () => {});
   const [ledger, stream] = [new Client(node.url), randomUUID()];
   await ledger.append(stream, Array(2).fill('{"at":"2024-07-29 14:30:00","user":{"name":"ann"}}'));
   const zoned = ledger.search(`{stream="${stream}"}`, { until: '2024-07-29T13:00Z', timeField: 'at', timeZone: 'Europe/Berlin', page: 1 });
@@ -119,6 +122,100 @@ test('a search takes a time zone, and keeps warnings', async () => {
   const misspelled = ledger.search(`{stream="${stream}"} | json | name!="ann"`, { page: 1 });
   assert.equal((await all(misspelled)).length, 2);
   assert.deepEqual(misspelled.warnings.map((warning) => warning.includes('user_name')), [true]);
+  await all(ledger.search(`{stream="${stream}"} | json | name!="ann"`));
+  assert.deepEqual(warn.mock.calls.map((call) => call.arguments), [[`scribe-ledger: ${misspelled.warnings[0]}`]]);
+});
+
+test('a sum warns of the values that it leaves out', async (t) => {
+  const { ledger, warned, stream, selector } = await connect(t, false);
+  await ledger.append(stream, ['{"amount":"1,200.00"}', '{"amount":"900.00"}']);
+  const query = `sum(sum_over_time(${selector} | json | unwrap amount [1h]))`;
+  const [counts, series] = [await ledger.count(query), await ledger.countRange(query, { step: '1h' })];
+  assert.deepEqual(counts, [{ labels: {}, value: 900 }]);
+  assert.deepEqual(warned, [...counts.warnings, ...series.warnings]);
+  assert.deepEqual(warned.map((warning) => warning.includes('1,200.00')), [true, true]);
+});
+
+test('an onWarning that throws loses no event', async () => {
+  const [ledger, stream] = [new Client(node.url, { onWarning: assert.fail }), randomUUID()];
+  const { seq } = await ledger.append(stream, Array(3).fill('{"user":"ann"}'));
+  const search = ledger.search(`{stream="${stream}"} | json | usr!="bob"`, { end: seq + 3, page: 2 });
+  await assert.rejects(all(search), /did you mean user/);
+  assert.equal((await all(search)).length, 3);
+});
+
+for (const verify of [false, true]) {
+  test(`a past day is found by own times, verify: ${verify}`, async (t) => {
+    const { ledger, warned, stream, selector } = await connect(t, verify);
+    await setTimeField(node.url, stream, 'at');
+    const at = (hour) => new Date(Date.UTC(2020, 2, 1, hour));
+    const { seq: first } = await ledger.append(stream, [23, 0, 24, 7, 0, -1, 12].map((hour) => JSON.stringify({ at: at(hour) })));
+    const day = { since: at(0), until: at(24) };
+    const found = async (options) => (await all(ledger.search(selector, { ...day, by: 'time', page: 2, ...options }))).map(({ seq }) => seq - first);
+    for (const options of [{}, { timeField: 'at' }]) assert.deepEqual(await found(options), [1, 4, 3, 6, 0]);
+    assert.deepEqual(await found({ order: 'desc' }), [0, 6, 3, 4, 1]);
+    for (const options of [{ limit: 3 }, { start: first + 1, end: first + 6 }]) assert.deepEqual(await found(options), [1, 4, 3]);
+    const count = `sum(count_over_time(${selector} [1d]))`;
+    for (const options of [{ by: 'time' }, { timeField: 'at' }]) assert.deepEqual(await ledger.count(count, { time: at(24), ...options }), [{ labels: {}, value: 5 }]);
+    const [{ samples }] = await ledger.countRange(count, { since: at(0), until: at(48), step: '1d', by: 'time' });
+    assert.deepEqual(samples, [[at(0), 1], [at(24), 5], [at(48), 1]]);
+    for (const events of [ledger.search(selector), ledger.events(stream)]) assert.equal((await all(events)).length, 7);
+    assert.deepEqual(warned, []);
+
+    for (const call of [
+      (options) => all(ledger.search(selector, { ...day, ...options })),
+      (options) => all(ledger.events(stream, { ...day, ...options })),
+      (options) => ledger.count(count, { time: at(24), ...options }),
+      (options) => ledger.countRange(count, { ...day, ...options }),
+    ]) {
+      assert.deepEqual([await call({}), await call({ by: 'arrival' })], [[], []]);
+      assert.deepEqual(warned.splice(0).map((warning) => warning.includes(`time field of stream ${stream}`)), [true]);
+    }
+    await assert.rejects(all(ledger.events(stream, { by: 'time' })), /search\(\)/);
+  });
+}
+
+test('a changed page by time is refused', async (t) => {
+  const { ledger, lies, stream, selector } = await connect(t);
+  await ledger.append(stream, [...'abcd']);
+  const search = ledger.search(selector, { by: 'time', page: 2 });
+  for (const lie of [({ records }) => (records[0].value = 'forged'), ({ records }) => records.fill(records[0])]) {
+    lies.push(lie);
+    await assert.rejects(all(search), VerificationError);
+  }
+  lies.push((page) => Object.assign(page, { cursor: null }));
+  await assert.rejects(all(search), /cannot resume/);
+  assert.equal((await all(search)).map(({ text }) => text).join(''), 'abcd');
+});
+
+test('only the settings of the selected streams give warnings', async (t) => {
+  const { ledger, stream } = await connect(t, false);
+  await setStream(node.url, `${stream}-*`, { time_field: 'at', line_field: 'log' });
+  await setStream(node.url, `${stream}-plain`, { columns: ['user'] });
+  for (const [query, expected] of [
+    ['{stream="S-a"} | json', ['time']],
+    ['{stream="S-a"} | sender!="ann"', ['time']],
+    ['# not {stream="S"}\n{stream=`S-a`} |= "GET"', ['time', 'line']],
+    ['{stream=~"S|S-a"} | json | status>=500', ['time', 'line']],
+    ['{stream=~"S.*"}', ['time']],
+    ['{stream=~"(S)-a"}', ['time']],
+    ['{stream=~"S|S-plain"} |= "GET"', []],
+    ['{stream="S-plain"} |= `{stream="S-a"}`', []],
+  ]) {
+    const search = ledger.search(query.replaceAll('S', stream), { since: '1h' });
+    assert.deepEqual(await all(search), []);
+    assert.deepEqual(['time', 'line'].filter((kind) => search.warnings.join().includes(`${kind} field of`)), expected, query);
+  }
+});
+
+test('unreadable settings cost only the warning', async (t) => {
+  const asked = [];
+  const change = (path, text) => (path.startsWith('/api/v1/streams') && asked.push(path) ? '<html>' : text);
+  const [ledger, stream] = [new Client(await startProxy(t, () => node.url, { change })), randomUUID()];
+  await ledger.append(stream, ['a']);
+  const count = () => ledger.count(`sum(count_over_time({stream="${stream}"} [1h]))`);
+  assert.deepEqual([await count(), await count()].flat().map(({ value }) => value), [1, 1]);
+  assert.equal(asked.length, 1);
 });
 
 test('a count need not be finite', async () => {
@@ -133,7 +230,7 @@ test('a bad query throws the message of the server, and a bad argument a TypeErr
   const isExplained = (error) => error instanceof ServerError && error.status === 400 && error.detail.includes('upper');
   await assert.rejects(all(ledger.search(query)), isExplained);
   await assert.rejects(ledger.count(`count_over_time(${query} [1m])`), isExplained);
-  for (const options of [{ order: 'up' }, { limit: -1 }, { page: 0 }, { start: '1h' }, { since: 5 }, { time_field: 'at' }, { view: 'raw' }, { timeZone: 'UTC' }]) {
+  for (const options of [{ order: 'up' }, { limit: -1 }, { page: 0 }, { start: '1h' }, { since: 5 }, { time_field: 'at' }, { view: 'raw' }, { timeZone: 'UTC' }, { by: 'own' }, { by: 'arrival', timeField: 'at' }]) {
     assert.throws(() => ledger.search('{stream="a"}', options), TypeError);
   }
   await assert.rejects(ledger.countRange('vector(1)', { step: 60 }), TypeError);
@@ -147,5 +244,6 @@ test('times may be short or relative', (t) => {
   }
   assert.deepEqual([toMs('now'), toMs('999999999y'), toMs('2026-01-01T00:00:00.0070001Z')], [Date.now(), 0, midnight + 8]);
   assert.equal(formatTime('2026-01-01T02:00:00.123456789+02:00'), '2026-01-01T00:00:00.123456789Z');
+  assert.deepEqual(['2026-01-01', '2026-01-01T00:00:00.00001Z'].map(formatJustBefore), ['2025-12-31T23:59:59.999999999Z', '2026-01-01T00:00:00.000009999Z']);
   for (const wrong of ['2026-01-01T14:00', '2026-02-30', '1700000000', '-1h', '1 hour', '']) assert.throws(() => toMs(wrong), TypeError);
 });

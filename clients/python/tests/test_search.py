@@ -2,6 +2,7 @@
 
 import json
 import math
+import warnings
 from datetime import date, datetime, timedelta, timezone
 from secrets import token_hex
 from typing import Any, Callable, Dict, List
@@ -11,7 +12,7 @@ import pytest
 from conftest import Connect
 from nodes import Node
 
-from scribe_ledger import AsyncClient, Count, ScribeError, Search, ServerError, VerificationError, quote
+from scribe_ledger import AsyncClient, Count, QueryWarning, ScribeError, Search, ServerError, VerificationError, quote
 from scribe_ledger.blocking import BlockingTransport, run
 from scribe_ledger.times import EPOCH, Time, parse_time
 from scribe_ledger.transport import Answer, Request, Server
@@ -44,6 +45,7 @@ def _send(method: str, url: str, document: object) -> None:
     http.urlopen(request).close()
 
 
+@pytest.mark.filterwarnings("ignore::scribe_ledger.QueryWarning")
 def test_searches_and_counts_share_a_view_and_go_by_arrival(connect: Connect, node: Node, stream: str) -> None:
     ledger = connect(node.url, verify=True)
     entries = {"stream": {"app": "api"}, "values": [["1600000000000000000", '{"user":"ann"}']]}
@@ -70,8 +72,107 @@ def test_a_search_takes_a_time_zone_and_keeps_warnings(connect: Connect, node: N
     zoned = ledger.search(selector, until="2024-07-29T13:00Z", time_field="at", time_zone="Europe/Berlin", page=1)
     assert (len(list(zoned)), zoned.warnings) == (2, [])
     misspelled = ledger.search(selector + ' | json | name!="ann"', page=1)
-    assert len(list(misspelled)) == 2
+    with pytest.warns(QueryWarning, match="user_name") as issued:
+        assert len(list(misspelled)) == 2
+    assert ["scribe_ledger" in each.filename for each in issued] == [False], "once, and at the caller's line"
     assert ["user_name" in warning for warning in misspelled.warnings] == [True]
+
+
+def test_a_sum_warns_of_the_values_that_it_leaves_out(connect: Connect, node: Node, stream: str) -> None:
+    ledger = connect(node.url)
+    ledger.append(stream, ['{"amount":"1,200.00"}', '{"amount":"900.00"}'])
+    query = f'sum(sum_over_time({{stream="{stream}"}} | json | unwrap amount [1h]))'
+    with pytest.warns(QueryWarning, match="1,200.00"):
+        counts = ledger.count(query)
+    with pytest.warns(QueryWarning, match="1,200.00"):
+        series = ledger.count_range(query, step="1h")
+    assert (counts, len(counts.warnings), series.warnings) == ([Count({}, 900)], 1, counts.warnings)
+
+
+def test_a_warning_that_is_an_error_loses_no_event(connect: Connect, node: Node, stream: str) -> None:
+    ledger = connect(node.url)
+    end = ledger.append(stream, ['{"user":"ann"}'] * 3).seq + 3
+    search = ledger.search(f'{{stream="{stream}"}} | json | usr!="bob"', end=end, page=2)
+    with warnings.catch_warnings():
+        warnings.simplefilter("error", QueryWarning)
+        with pytest.raises(QueryWarning, match="did you mean user"):
+            next(search)
+        assert len(list(search)) == 3
+
+
+@pytest.mark.filterwarnings("error::scribe_ledger.QueryWarning")
+@pytest.mark.parametrize("verify", [False, True])
+def test_a_past_day_is_found_by_own_times(connect: Connect, node: Node, stream: str, verify: bool) -> None:
+    ledger, selector = connect(node.url, verify=verify), f'{{stream="{stream}"}}'
+    _send("PUT", f"{node.url}/api/v1/streams/{stream}", {"time_field": "at"})
+    hours = [23, 0, 24, 7, 0, -1, 12]
+    midnight, day = datetime(2020, 3, 1, tzinfo=timezone.utc), timedelta(days=1)
+    first = ledger.append(stream, [json.dumps({"at": (midnight + timedelta(hours=n)).isoformat()}) for n in hours]).seq
+
+    def found(**options: Any) -> List[int]:
+        search = ledger.search(selector, since=midnight, until=midnight + day, by="time", page=2, **options)
+        return [event.seq - first for event in search]
+
+    assert found() == found(time_field="at") == found(order="desc")[::-1] == [1, 4, 3, 6, 0]
+    assert (found(limit=3), found(start=first + 1, end=first + 6)) == ([1, 4, 3], [1, 4, 3])
+    count = f"sum(count_over_time({selector} [1d]))"
+    assert ledger.count(count, time=midnight + day, by="time") == [Count({}, 5)]
+    assert ledger.count(count, time=midnight + day, time_field="at") == [Count({}, 5)]
+    (series,) = ledger.count_range(count, since=midnight, until=midnight + 2 * day, step="1d", by="time")
+    assert series.samples == [(midnight, 1), (midnight + day, 5), (midnight + 2 * day, 1)]
+
+    by_arrival: List[Callable[..., Any]] = [
+        lambda **options: list(ledger.search(selector, until="2020-03-02", **options)),
+        lambda **options: list(ledger.events(stream, until="2020-03-02", **options)),
+        lambda **options: ledger.count(count, time="2020-03-02", **options),
+        lambda **options: ledger.count_range(count, since="2020-03-01", until="2020-03-02", **options),
+    ]
+    for call in by_arrival:
+        with pytest.warns(QueryWarning, match=f"time field of stream {stream}"):
+            assert call() == []
+        assert call(by="arrival") == []
+    assert len(list(ledger.search(selector))) == len(list(ledger.events(stream))) == len(hours)
+    with pytest.raises(ValueError, match="search"):
+        ledger.events(stream, by="time")  # type: ignore[arg-type]
+
+
+@pytest.mark.filterwarnings("ignore::scribe_ledger.QueryWarning")
+def test_only_the_settings_of_the_selected_streams_give_warnings(connect: Connect, node: Node, stream: str) -> None:
+    ledger = connect(node.url)
+    _send("PUT", f"{node.url}/api/v1/streams/{stream}-*", {"time_field": "at", "line_field": "log"})
+    _send("PUT", f"{node.url}/api/v1/streams/{stream}-plain", {"columns": ["user"]})
+    for query, expected in [
+        ('{stream="S-a"} | json', ["time"]),
+        ('{stream="S-a"} | sender!="ann"', ["time"]),
+        ('# not {stream="S"}\n{stream=`S-a`} |= "GET"', ["time", "line"]),
+        ('{stream=~"S|S-a"} | json | status>=500', ["time", "line"]),
+        ('{stream=~"S.*"}', ["time"]),
+        ('{stream=~"(S)-a"}', ["time"]),
+        ('{stream=~"S|S-plain"} |= "GET"', []),
+        ('{stream="S-plain"} |= `{stream="S-a"}`', []),
+    ]:
+        search = ledger.search(query.replace("S", stream), since="1h")
+        assert list(search) == []
+        assert [kind for kind in ("time", "line") if f"{kind} field of" in str(search.warnings)] == expected, query
+
+
+@pytest.mark.parametrize(("status", "body"), [(403, b"{}"), (404, b""), (503, b""), (200, b'{"settings":[1]}')])
+def test_unreadable_settings_cost_only_the_warning(node: Node, stream: str, status: int, body: bytes) -> None:
+    asked = []
+
+    class WithoutSettings(BlockingTransport):
+        async def exchange(self, server: Server, request: Request, timeout: float) -> Answer:
+            if not request.path.startswith("/api/v1/streams"):
+                return await super().exchange(server, request, timeout)
+            asked.append(request.path)
+            return Answer(status, {}, body)
+
+    ledger = AsyncClient(node.url, transport=WithoutSettings())
+    run(ledger.append(stream, ["a"]))
+    for _ in range(2):
+        assert run(ledger.count(f'sum(count_over_time({{stream="{stream}"}} [1h]))')) == [Count({}, 1)]
+    assert len(asked) == 1
+    run(ledger.close())
 
 
 def test_a_count_need_not_be_finite(connect: Connect, node: Node) -> None:
@@ -90,6 +191,7 @@ def test_quoted_text_finds_itself_however_it_is_escaped(connect: Connect, node: 
             assert json.loads(found.text) == {"text": text}
 
 
+@pytest.mark.filterwarnings("ignore::scribe_ledger.QueryWarning")
 @pytest.mark.parametrize("order", ["asc", "desc"])
 def test_events_without_the_time_field_are_counted(connect: Connect, node: Node, stream: str, order: Any) -> None:
     ledger = connect(node.url, verify=True)
@@ -170,6 +272,24 @@ def test_a_changed_page_is_refused_and_can_be_fetched_again(node: Node, stream: 
     run(ledger.close())
 
 
+def test_a_changed_page_by_time_is_refused(node: Node, stream: str, tmp_path: Any) -> None:
+    lies: List[Lie] = []
+    ledger = AsyncClient(node.url, verify=True, state=tmp_path / "state.json", transport=_Lying(lies))
+    run(ledger.append(stream, list("abcd")))
+    search = Search(ledger.search(f'{{stream="{stream}"}}', by="time", page=2))
+    refused: List[Lie] = [
+        lambda page: page["records"][0].update(value="forged"),
+        lambda page: page.update(records=page["records"][:1] * 2),
+        lambda page: page.update(cursor=None),
+    ]
+    for lie in refused:
+        lies.append(lie)
+        with pytest.raises(ScribeError):
+            next(search)
+    assert "".join(event.text for event in search) == "abcd"
+    run(ledger.close())
+
+
 def test_times_may_be_short_or_relative() -> None:
     midnight = datetime(2026, 1, 1, tzinfo=timezone.utc)
     same: List[Time] = ["2026-01-01", "2026-01-01T00:00Z", "2026-01-01 02:00+02:00", "2026-01-01t00:00:00.0z"]
@@ -185,7 +305,10 @@ def test_times_may_be_short_or_relative() -> None:
 
 @pytest.mark.parametrize(
     "wrong",
-    [{"order": "up"}, {"limit": -1}, {"page": 0}, {"start": "1h"}, {"since": 5}, {"view": "raw"}, {"time_zone": "UTC"}],
+    [
+        *[{"order": "up"}, {"limit": -1}, {"page": 0}, {"start": "1h"}, {"since": 5}, {"view": "raw"}],
+        *[{"time_zone": "UTC"}, {"by": "own"}, {"by": "arrival", "time_field": "at"}],
+    ],
 )
 def test_bad_arguments_are_refused_before_any_request(connect: Connect, nobody: str, wrong: Dict[str, Any]) -> None:
     with pytest.raises(ValueError, match=next(iter(wrong)).replace("since", "time")):

@@ -9,13 +9,14 @@ hello
 
 from .asynchronous import AsyncClient
 from .client import Client
-from .counts import Count, Series
+from .counts import Count, Results, Series
 from .errors import (
     Erased,
     Expired,
     NoAnswer,
     OpenRangeWarning,
     PreconditionFailed,
+    QueryWarning,
     Removed,
     ScribeError,
     ServerError,
@@ -40,10 +41,12 @@ __all__ = [
     "NoAnswer",
     "OpenRangeWarning",
     "PreconditionFailed",
+    "QueryWarning",
     "Quorum",
     "Receipt",
     "Record",
     "Removed",
+    "Results",
     "ScribeError",
     "Search",
     "Series",

@@ -18,6 +18,7 @@ from typing import (
     Dict,
     Iterable,
     List,
+    Literal,
     Mapping,
     Optional,
     Sequence,
@@ -25,8 +26,9 @@ from typing import (
     Union,
 )
 
+from .advice import By, Defaults, View, warn
 from .completeness import check_events, check_gaps
-from .counts import Count, Series, read_counts, read_series
+from .counts import Count, Metric, Results, Series, read_counts, read_series
 from .digest_reads import read_by_digests
 from .errors import REMOVALS, Erased, NoAnswer, PreconditionFailed, ScribeError, ServerError, VerificationError
 from .key_proofs import ProvenKeys
@@ -49,7 +51,7 @@ from .records import (
     with_query,
 )
 from .removals import with_marks
-from .search import AsyncSearch, Order, Question, View
+from .search import AsyncSearch, Order, Question
 from .stream_reads import Options, list_streams, read_events
 from .streaming import AsyncTransport
 from .streams import Selection, StreamInfo, check_name, event_frames, event_key, event_values
@@ -65,6 +67,9 @@ _Accept = Callable[[Optional[int], List[Record], Optional[int]], Awaitable[List[
 
 #: A watch is told something every five seconds.
 _SILENCE_SECONDS = 15.0
+
+#: A warning is not worth a longer wait.
+_ADVICE_SECONDS_MAX = 5.0
 
 _PAUSE_SECONDS = 0.05
 _PAUSE_SECONDS_MAX = 1.0
@@ -158,6 +163,7 @@ class AsyncClient:
         self._max_age = max_age
         self._transport = transport or AsyncTransport()
         self._headers = {} if api_key is None else {"Authorization": f"Bearer {api_key}"}
+        self._defaults = Defaults(self._get_once)
         self._verifier: Optional[Verifier] = None
         if verify:
             believed = [VerifierKey.parse(key) for key in keys]
@@ -326,6 +332,7 @@ class AsyncClient:
         end: Optional[int] = None,
         page: int = 1_000,
         closed: Optional[bool] = None,
+        by: Optional[Literal["arrival"]] = None,
     ) -> AsyncGenerator[Record, None]:
         """A stream's events, oldest first. With ``verify``, also proves that none is omitted.
 
@@ -335,14 +342,30 @@ class AsyncClient:
         A range is closed once the ledger provably reaches ``until`` or ``end``. Before that, a verified read gives the
         events so far with an :class:`~scribe_ledger.OpenRangeWarning`. ``closed=True`` raises
         :class:`~scribe_ledger.Undecided` instead, and ``closed=False`` does not warn.
+
+        Times on a stream with a time field give a :class:`~scribe_ledger.QueryWarning`, unless ``by="arrival"``. To
+        select by the events' own times, use :meth:`search`.
         """
+        if by not in (None, "arrival"):
+            raise ValueError(f'events() goes by "arrival", not by {by!r}: for own times, call search() with by="time"')
         wanted = Selection(stream, start, end, to_ms(since), to_ms(until))
         if closed and not (self._verifier and wanted.has_end):
             raise ValueError("closed=True needs verify=True, and until or end")
         options = Options(as_bytes(contains), page, closed, self._max_age)
+        may_surprise = by is None and (since is not None or until is not None)
+
+        async def call(request: Request) -> Answer:
+            nonlocal may_surprise
+            # After the first answer, the server in use is one that works.
+            answer = await self._call(request)
+            if may_surprise:
+                may_surprise = False
+                warn(await self._defaults.of_range(stream))
+            return answer
+
         if self._verifier and self._digests:
-            return read_by_digests(self._call, self._verifier, wanted, options)
-        return read_events(self._call, self._verifier, wanted, options)
+            return read_by_digests(call, self._verifier, wanted, options)
+        return read_events(call, self._verifier, wanted, options)
 
     def follow(
         self, stream: str, *, start: Optional[int] = None, contains: Bytes = b""
@@ -370,7 +393,8 @@ class AsyncClient:
         limit: Optional[int] = None,
         time_field: Optional[str] = None,
         time_zone: Optional[str] = None,
-        view: View = "stored",
+        view: Optional[View] = None,
+        by: Optional[By] = None,
         page: int = 1_000,
     ) -> AsyncSearch:
         """The events that match a LogQL log query, such as ``{stream="audit"} | json | user="ann"``.
@@ -380,20 +404,33 @@ class AsyncClient:
         the events that lack it. ``time_zone``, such as ``Europe/Berlin``, is the zone of its times that name none.
         Pages are fetched as the loop needs them, from any member.
 
-        With ``view="line"``, the query sees the line of an entry of a Loki push. Values are always the stored bytes.
+        With ``by="time"``, range and order go by each stream's time field, or by ``time_field``. With ``view="line"``,
+        the query sees the line of a Loki push or of a line field; values are always the stored bytes. Both together
+        give the answer of ``scribe search``. The defaults are ``"arrival"`` and ``"stored"``, with a warning where a
+        stream's settings make them differ. Warnings are in the result, and each is a
+        :class:`~scribe_ledger.QueryWarning`.
 
         With ``verify``, each event is proven to be in the ledger. That it matches, and that none is omitted, is not.
         """
-        question = Question(query, since, until, start, end, order, limit, time_field, page, time_zone, view)
-        return AsyncSearch(self._call, self._verifier, question)
+        question = Question(query, since, until, start, end, order, limit, time_field, page, time_zone, view, by)
+        return AsyncSearch(self._call, self._verifier, question, self._defaults)
 
-    async def count(self, query: str, *, time: Optional[Time] = None, view: View = "stored") -> List[Count]:
+    async def count(
+        self,
+        query: str,
+        *,
+        time: Optional[Time] = None,
+        view: Optional[View] = None,
+        by: Optional[By] = None,
+        time_field: Optional[str] = None,
+        time_zone: Optional[str] = None,
+    ) -> Results[Count]:
         """The value of each group of a LogQL metric query, now or at ``time``. Counts are not verified.
 
-        For example ``sum by (verb) (count_over_time({stream="audit"} | json [24h]))``. Events count at their
-        arrival, and ``view`` is that of :meth:`search`.
+        For example ``sum by (verb) (count_over_time({stream="audit"} | json [24h]))``. The other options and the
+        warnings are those of :meth:`search`. A window of arrivals includes its end, and one of own times its start.
         """
-        return await read_counts(self._call, query, time, view)
+        return await read_counts(self._call, self._defaults, Metric(query, view, by, time_field, time_zone), time)
 
     async def count_range(
         self,
@@ -402,10 +439,14 @@ class AsyncClient:
         since: Time = "1h",
         until: Optional[Time] = None,
         step: Optional[Duration] = None,
-        view: View = "stored",
-    ) -> List[Series]:
+        view: Optional[View] = None,
+        by: Optional[By] = None,
+        time_field: Optional[str] = None,
+        time_zone: Optional[str] = None,
+    ) -> Results[Series]:
         """As :meth:`count`, at ``since`` and every ``step`` (1/250 of the range) until one covers ``until`` (now)."""
-        return await read_series(self._call, query, since, until, step, view)
+        metric = Metric(query, view, by, time_field, time_zone)
+        return await read_series(self._call, self._defaults, metric, since, until, step)
 
     async def _watch_records(
         self, prefix: bytes, start: Optional[int], accept: _Accept
@@ -518,6 +559,16 @@ class AsyncClient:
 
     async def _get(self, path: str, headers: Optional[Mapping[str, str]] = None) -> bytes:
         return (await self._call(Request("GET", path, headers or {}))).body
+
+    async def _get_once(self, path: str) -> bytes:
+        """Asks only the server in use, and only once."""
+        seconds = min(self._timeout, _ADVICE_SECONDS_MAX)
+        answer = await self._transport.exchange(
+            self._servers[self._server], Request("GET", path, self._headers), seconds
+        )
+        if answer.status != 200:
+            raise _refusal(answer)
+        return answer.body
 
     async def _call(self, request: Request) -> Answer:
         answer, _ = await self._ask(request, is_stream=False)

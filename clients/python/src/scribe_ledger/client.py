@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import ssl
 from os import PathLike
-from typing import AsyncGenerator, Generator, Iterable, List, Optional, Sequence, Tuple, TypeVar, Union
+from typing import AsyncGenerator, Generator, Iterable, Literal, Optional, Sequence, Tuple, TypeVar, Union
 
+from .advice import By, View
 from .asynchronous import AsyncClient, Expected
 from .blocking import BlockingTransport, run
-from .counts import Count, Series
+from .counts import Count, Results, Series
 from .proof import Checkpoint
 from .records import Bytes, Record, Written
-from .search import Order, Search, View
+from .search import Order, Search
 from .streams import StreamInfo
 from .times import Duration, Time
 
@@ -114,11 +115,20 @@ class Client:
         end: Optional[int] = None,
         page: int = 1_000,
         closed: Optional[bool] = None,
+        by: Optional[Literal["arrival"]] = None,
     ) -> Generator[Record, None, None]:
         """A stream's events, oldest first; see :meth:`AsyncClient.events`."""
         return _each(
             self._ledger.events(
-                stream, since=since, until=until, contains=contains, start=start, end=end, page=page, closed=closed
+                stream,
+                since=since,
+                until=until,
+                contains=contains,
+                start=start,
+                end=end,
+                page=page,
+                closed=closed,
+                by=by,
             )
         )
 
@@ -140,7 +150,8 @@ class Client:
         limit: Optional[int] = None,
         time_field: Optional[str] = None,
         time_zone: Optional[str] = None,
-        view: View = "stored",
+        view: Optional[View] = None,
+        by: Optional[By] = None,
         page: int = 1_000,
     ) -> Search:
         """The events that match a LogQL query; see :meth:`AsyncClient.search`."""
@@ -156,13 +167,23 @@ class Client:
                 time_field=time_field,
                 time_zone=time_zone,
                 view=view,
+                by=by,
                 page=page,
             )
         )
 
-    def count(self, query: str, *, time: Optional[Time] = None, view: View = "stored") -> List[Count]:
+    def count(
+        self,
+        query: str,
+        *,
+        time: Optional[Time] = None,
+        view: Optional[View] = None,
+        by: Optional[By] = None,
+        time_field: Optional[str] = None,
+        time_zone: Optional[str] = None,
+    ) -> Results[Count]:
         """A LogQL metric query at one time; see :meth:`AsyncClient.count`."""
-        return run(self._ledger.count(query, time=time, view=view))
+        return run(self._ledger.count(query, time=time, view=view, by=by, time_field=time_field, time_zone=time_zone))
 
     def count_range(
         self,
@@ -171,10 +192,17 @@ class Client:
         since: Time = "1h",
         until: Optional[Time] = None,
         step: Optional[Duration] = None,
-        view: View = "stored",
-    ) -> List[Series]:
+        view: Optional[View] = None,
+        by: Optional[By] = None,
+        time_field: Optional[str] = None,
+        time_zone: Optional[str] = None,
+    ) -> Results[Series]:
         """A LogQL metric query over time; see :meth:`AsyncClient.count_range`."""
-        return run(self._ledger.count_range(query, since=since, until=until, step=step, view=view))
+        return run(
+            self._ledger.count_range(
+                query, since=since, until=until, step=step, view=view, by=by, time_field=time_field, time_zone=time_zone
+            )
+        )
 
     def checkpoint(self) -> Checkpoint:
         """The ledger's newest checkpoint; see :meth:`AsyncClient.checkpoint`."""

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Any, Dict, List, Optional, Tuple
+from typing import Any, Dict, Iterable, List, Optional, Tuple, TypeVar
 
+from .advice import By, Defaults, View, check_choices, read_warnings, warn
 from .errors import ScribeError
 from .records import read_json, with_query
-from .search import View, check_view
 from .stream_reads import Call
-from .times import EPOCH, MILLISECOND, Duration, Time, duration_ms, format_time, parse_time
+from .times import EPOCH, MILLISECOND, Duration, Time, duration_ms, format_just_before, format_time, parse_time
 from .transport import Request
+
+T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -30,42 +32,82 @@ class Series:
     samples: List[Tuple[datetime, float]]
 
 
-async def read_counts(call: Call, query: str, time: Optional[Time], view: View) -> List[Count]:
+class Results(List[T]):
+    """The list of a metric query's groups."""
+
+    def __init__(self, groups: Iterable[T] = (), warnings: Iterable[str] = ()) -> None:
+        super().__init__(groups)
+        #: Advice, such as on values that a sum has left out. Each is also a ``QueryWarning``.
+        self.warnings = list(warnings)
+
+
+@dataclass(frozen=True)
+class Metric:
+    """A metric query, with what it sees and the time that it counts by."""
+
+    query: str
+    view: Optional[View]
+    by: Optional[By]
+    time_field: Optional[str]
+    time_zone: Optional[str]
+
+    def __post_init__(self) -> None:
+        check_choices(self.by, self.view, self.time_field, self.time_zone)
+
+    @property
+    def has_own_times(self) -> bool:
+        """Whether events count at a time that is written in them."""
+        return self.by == "time" or bool(self.time_field)
+
+    def window_end(self, time: Optional[Time]) -> Optional[str]:
+        """Own times are often whole seconds, and an event at midnight belongs to the day that begins then. So their
+        window excludes its end, as in ``scribe search``. A window of arrivals includes it, as in Loki."""
+        return format_just_before(time) if self.has_own_times and time is not None else format_time(time)
+
+
+async def read_counts(call: Call, defaults: Defaults, metric: Metric, time: Optional[Time]) -> Results[Count]:
     """See :meth:`AsyncClient.count`."""
-    result = await _result(call, "query", view, query=query, time=format_time(time))
+    result = await _result(call, defaults, metric, "query", time=metric.window_end(time))
     try:
-        return [Count(dict(item["metric"]), _sample(*item["value"])[1]) for item in result]
+        return Results((Count(dict(item["metric"]), _sample(*item["value"])[1]) for item in result), result.warnings)
     except (KeyError, TypeError, ValueError, OverflowError) as error:
         raise ScribeError(f"the response has an invalid count: {error!r}") from error
 
 
 async def read_series(
-    call: Call, query: str, since: Time, until: Optional[Time], step: Optional[Duration], view: View
-) -> List[Series]:
+    call: Call, defaults: Defaults, metric: Metric, since: Time, until: Optional[Time], step: Optional[Duration]
+) -> Results[Series]:
     """See :meth:`AsyncClient.count_range`."""
     every = None if step is None else f"{duration_ms(step)}ms"
     first, last = parse_time(since), parse_time("now" if until is None else until)
     if step is not None and (length := duration_ms(step) * MILLISECOND) and first < last:
         # The last step may end later, or its events would be in no sample.
         last += (first - last) % length
-    start, end = format_time(first), format_time(None if until is None and step is None else last)
-    result = await _result(call, "query_range", view, query=query, start=start, end=end, step=every)
+    start, end = metric.window_end(first), metric.window_end(None if until is None and step is None else last)
+    result = await _result(call, defaults, metric, "query_range", start=start, end=end, step=every)
     try:
-        return [Series(dict(item["metric"]), [_sample(*each) for each in item["values"]]) for item in result]
+        series = [Series(dict(item["metric"]), [_sample(*each) for each in item["values"]]) for item in result]
     except (KeyError, TypeError, ValueError, OverflowError) as error:
         raise ScribeError(f"the response has an invalid series: {error!r}") from error
+    return Results(series, result.warnings)
 
 
-async def _result(call: Call, route: str, view: View, **parameters: Optional[str]) -> List[Any]:
-    check_view(view)
+async def _result(call: Call, defaults: Defaults, metric: Metric, route: str, **times: Optional[str]) -> Results[Any]:
     # Loki's routes have other defaults than a search, and a count has to agree with the search.
-    path = with_query(f"/api/loki/api/v1/{route}", view=view, by="arrival", **parameters)
-    data = read_json((await call(Request("GET", path))).body).get("data")
+    reading = {"view": metric.view or "stored", "by": "time" if metric.has_own_times else "arrival"}
+    field = {"time_field": metric.time_field or None, "time_zone": metric.time_zone or None}
+    path = with_query(f"/api/loki/api/v1/{route}", query=metric.query, **reading, **field, **times)
+    document = read_json((await call(Request("GET", path))).body)
+    data = document.get("data")
     if not (isinstance(data, dict) and isinstance(data.get("result"), list)):
         raise ScribeError("the response has no result")
     if data.get("resultType") == "streams":
         raise ValueError("this query selects events: pass it to search(), or count with count_over_time(QUERY [1h])")
-    return list(data["result"])
+    by_arrival = metric.by is None and not metric.time_field
+    own = await defaults.of_query(metric.query, by_arrival=by_arrival, as_stored=metric.view is None, is_count=True)
+    result = Results(data["result"], own + read_warnings(document))
+    warn(result.warnings)
+    return result
 
 
 def _sample(seconds: float, value: str) -> Tuple[datetime, float]:

@@ -93,3 +93,7 @@ class UnknownSigner(Undecided):
 
 class OpenRangeWarning(UserWarning):
     """Nothing closes the range of a verified read: more events of it may come, or may be withheld."""
+
+
+class QueryWarning(UserWarning):
+    """A search, a count or a range of times may not give what was meant, as with a misspelt field."""

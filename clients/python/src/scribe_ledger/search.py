@@ -1,6 +1,6 @@
 """Finds events by a LogQL query, one page at a time.
 
-Each request names the positions that are left, so any member can answer the next one.
+Each request names the positions that are left, and by time a cursor, so any member can answer the next one.
 """
 
 from __future__ import annotations
@@ -10,6 +10,8 @@ from collections import deque
 from dataclasses import dataclass
 from typing import Deque, Dict, List, Literal, Optional, Sequence, Union
 
+from .advice import By, Defaults, check_choices, kind_of, read_warnings, warn
+from .advice import View as View
 from .blocking import run
 from .errors import ScribeError
 from .records import Record, read_json, read_number, read_record, vouch_for_sender, with_query
@@ -20,8 +22,6 @@ from .verifying import Verifier
 
 #: Oldest first, or newest first.
 Order = Literal["asc", "desc"]
-#: What a query sees of an entry of a Loki push: the stored event, or the pushed line with its labels and metadata.
-View = Literal["stored", "line"]
 
 # Each page can have a warning with another example.
 _WARNINGS_MAX = 10
@@ -32,12 +32,6 @@ def quote(text: str) -> str:
     if not isinstance(text, str):
         raise ValueError(f"only text can be quoted, not {type(text).__name__}")
     return json.dumps(text, ensure_ascii=False)
-
-
-def check_view(view: View) -> None:
-    """Raises ``ValueError`` for an unknown view."""
-    if view not in ("stored", "line"):
-        raise ValueError(f'view must be "stored" or "line", not {view!r}')
 
 
 @dataclass(frozen=True)
@@ -54,7 +48,8 @@ class Question:
     time_field: Optional[str]
     page: int
     time_zone: Optional[str] = None
-    view: View = "stored"
+    view: Optional[View] = None
+    by: Optional[By] = None
 
     def __post_init__(self) -> None:
         if not isinstance(self.query, str):
@@ -67,26 +62,31 @@ class Question:
             raise ValueError(f"limit must be a number of events, or None for all, not {self.limit!r}")
         if not (_is_unsigned(self.page) and self.page > 0):
             raise ValueError(f"page must be at least 1, not {self.page!r}")
-        if self.time_zone and not self.time_field:
-            raise ValueError("time_zone needs time_field")
-        check_view(self.view)
+        check_choices(self.by, self.view, self.time_field, self.time_zone)
+
+    @property
+    def has_own_times(self) -> bool:
+        """Whether ``since`` and ``until`` apply to a time within the events."""
+        return self.by == "time" or bool(self.time_field)
 
 
 class AsyncSearch:
     """The events that a search finds, for ``async for``. After an error, iterating again continues where it failed."""
 
-    def __init__(self, call: Call, verifier: Optional[Verifier], question: Question) -> None:
+    def __init__(self, call: Call, verifier: Optional[Verifier], question: Question, defaults: Defaults) -> None:
         #: Matching events that were left out so far because they have no time in ``time_field``.
         self.without_time = 0
-        #: The server's advice so far, such as a field that the query may have misspelled.
+        #: The advice so far, such as a field that the query may have misspelled. Each is also a ``QueryWarning``.
         self.warnings: List[str] = []
         self._call = call
         self._verifier = verifier
         self._question = question
+        self._defaults = defaults
         # Relative times are fixed here, so that all pages have the same range.
         self._since = None if question.since is None else parse_time(question.since)
         self._until = None if question.until is None else parse_time(question.until)
         self._start, self._end = question.start, question.end
+        self._cursor: Optional[str] = None
         self._wanted = question.limit
         self._is_first_page = True
         self._is_done = False
@@ -109,29 +109,43 @@ class AsyncSearch:
             raise ScribeError(f"the response is not a page of at most {limit} events")
         events = [read_record(item, value_is_text=True) for item in document["records"]]
         following, last = read_number(document, "next"), read_number(document, "end")
-        without_time = read_number(document, "without_time") if self._question.time_field else 0
-        warnings = document.get("warnings", [])
-        if not (isinstance(warnings, list) and all(isinstance(warning, str) for warning in warnings)):
-            raise ScribeError("the response has invalid warnings")
+        is_by_time = self._question.by == "time"
+        without_time = read_number(document, "without_time") if self._question.time_field and not is_by_time else 0
+        warnings, cursor = read_warnings(document), document.get("cursor") if is_by_time else None
         start, end = (following, last) if self._question.order == "asc" else (last, following)
-        if start != end and not self._has_shrunk_to(start, end):
+        if start != end and not self._has_advanced_to(start, end, cursor):
             raise ScribeError(f"a search of positions {self._start} to {self._end} cannot resume at {start} to {end}")
         if self._verifier:
             await self._verifier.check_records(events, self._are_asked_for(events, following))
+        if self._is_first_page:
+            warnings = await self._warnings_of_defaults() + warnings
         self._events.extend(events if self._verifier else map(vouch_for_sender, events))
         self.without_time += without_time
+        kinds = set(map(kind_of, self.warnings))
         self.warnings = list(dict.fromkeys(self.warnings + warnings))[:_WARNINGS_MAX]
         self._wanted = None if self._wanted is None else self._wanted - len(events)
-        self._start, self._end = start, end
+        self._start, self._end, self._cursor = start, end, cursor
         self._is_first_page, self._is_done = False, start == end
+        # A program can turn warnings into errors, so the page is complete by now.
+        warn(each for each in self.warnings if kind_of(each) not in kinds)
+
+    async def _warnings_of_defaults(self) -> List[str]:
+        question = self._question
+        has_times = self._since is not None or self._until is not None
+        by_arrival = has_times and question.by is None and not question.time_field
+        return await self._defaults.of_query(question.query, by_arrival=by_arrival, as_stored=question.view is None)
 
     def _path(self, limit: int) -> str:
         question = self._question
-        query: Dict[str, Union[str, int, None]] = {"query": question.query, "from": self._start, "to": self._end}
+        # The server takes a request with both `from` and `to` for a later page, which gets no advice.
+        start = None if self._is_first_page and self._start == 0 and self._end is not None else self._start
+        query: Dict[str, Union[str, int, None]] = {"query": question.query, "from": start, "to": self._end}
         # A server of version 0.1.1 refuses these parameters, so their defaults are not sent.
         query.update(view=None if question.view == "stored" else question.view, time_zone=question.time_zone or None)
-        if question.time_field:
-            query.update(time_field=question.time_field, since=format_time(self._since), until=format_time(self._until))
+        query.update(by="time" if question.by == "time" else None, cursor=self._cursor)
+        if question.has_own_times:
+            query.update(time_field=question.time_field or None)
+            query.update(since=format_time(self._since), until=format_time(self._until))
         elif self._is_first_page:
             # The first page turns arrival times into positions.
             query.update(since=format_ms(to_ms(self._since)), until=format_ms(to_ms(self._until)))
@@ -140,19 +154,24 @@ class AsyncSearch:
             query.update(since=format_ms(to_ms(self._since)))
         return with_query("/api/v1/records", order=question.order, limit=limit, consistency="linearizable", **query)
 
-    def _has_shrunk_to(self, start: int, end: int) -> bool:
+    def _has_advanced_to(self, start: int, end: int, cursor: object) -> bool:
         is_within = self._start <= start < end and (self._end is None or end <= self._end)
+        if self._question.by == "time":
+            return is_within and isinstance(cursor, str) and cursor.isascii() and cursor != self._cursor
         return is_within and (self._is_first_page or (start, end) != (self._start, self._end))
 
     def _are_asked_for(self, events: Sequence[Record], following: int) -> bool:
         """Whether these are events of this page's range, in order. Whether they match the query is not checked."""
         seqs = [event.seq for event in events]
-        if self._question.order == "asc":
+        if self._question.by == "time":
+            # The order of own times is the server's word, but no event may come twice in a page.
+            positions = [self._start - 1, *sorted(seqs)]
+        elif self._question.order == "asc":
             positions = [self._start - 1, *seqs, following]
         else:
             positions = [max(self._start, following) - 1, *reversed(seqs)]
         is_in_order = not seqs or all(one < other for one, other in zip(positions, positions[1:]))
-        since, until = (None, None) if self._question.time_field else (to_ms(self._since), to_ms(self._until))
+        since, until = (None, None) if self._question.has_own_times else (to_ms(self._since), to_ms(self._until))
         return is_in_order and all(
             event.value is not None
             and event.key.endswith(b"/%016x" % event.seq)
@@ -176,7 +195,7 @@ class Search:
 
     @property
     def warnings(self) -> List[str]:
-        """The server's advice so far, such as a field that the query may have misspelled."""
+        """The advice so far, such as a field that the query may have misspelled."""
         return self._search.warnings
 
     def __iter__(self) -> Search:

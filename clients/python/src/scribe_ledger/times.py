@@ -15,6 +15,7 @@ Time = Union[datetime, date, timedelta, str]
 
 EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 MILLISECOND = timedelta(milliseconds=1)
+_MICROSECOND = timedelta(microseconds=1)
 
 _ABSOLUTE = re.compile(r"(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(?::(\d\d)(?:\.(\d+))?)?(Z|[+-]\d\d:\d\d))?", re.ASCII)
 _TERM = re.compile(r"(\d{1,15})(ms|[smhdwy])", re.ASCII)
@@ -71,3 +72,9 @@ def format_time(time: Optional[Time]) -> Optional[str]:
     if time is None:
         return None
     return max(parse_time(time), EPOCH).astimezone(timezone.utc).isoformat().replace("+00:00", "Z")
+
+
+def format_just_before(time: Time) -> str:
+    """RFC 3339 of the last nanosecond before a time."""
+    earlier = max(parse_time(time) - _MICROSECOND, EPOCH).astimezone(timezone.utc)
+    return earlier.isoformat(timespec="microseconds").replace("+00:00", "999Z")
