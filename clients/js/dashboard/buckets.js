@@ -45,6 +45,9 @@ export async function findSpan(get, question, { sinceMs, untilMs }, nowMs) {
   return { startMs, endMs, barsEndMs: hasOutliers ? await findEndMs(new Date(futureMs).toISOString()) : endMs };
 }
 
+/** The shortest round step of at least this length. @param {number} leastMs */
+export const roundStepMs = (leastMs) => STEPS_MS.find((step) => step >= leastMs) ?? Math.ceil(leastMs / DAY) * DAY;
+
 /**
  * Cuts a range at round local times. The first and the last bucket may be shorter than `stepMs`.
  *
@@ -55,8 +58,7 @@ export async function findSpan(get, question, { sinceMs, untilMs }, nowMs) {
  * @returns {{ buckets: Bucket[], stepMs: number }}
  */
 export function cut(startMs, endMs, bucketsMax, stepMsMin = 0) {
-  const least = Math.max((endMs - startMs) / bucketsMax, stepMsMin);
-  const stepMs = STEPS_MS.find((step) => step >= least) ?? Math.ceil(least / DAY) * DAY;
+  const stepMs = roundStepMs(Math.max((endMs - startMs) / bucketsMax, stepMsMin));
   const offset = new Date(startMs).getTimezoneOffset() * MINUTE;
   const buckets = [];
   for (let at = startMs; at < endMs; at = buckets[buckets.length - 1].endMs) {

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { element, say } from './elements.js';
+import { element, say, shape } from './elements.js';
 import { duration, moment, UNKNOWN } from './units.js';
 
 const [WIDTH, HEIGHT] = [360, 60];
@@ -89,14 +89,4 @@ export class Chart {
     const age = (this.#back ?? 0) * everyMs + ageMs;
     say(this.#reading, this.#back === undefined ? this.#format(value) : `${this.#format(value)}, ${duration(age)} ago`);
   }
-}
-
-/**
- * @param {string} name
- * @param {{ [name: string]: string }} [attributes]
- */
-function shape(name, attributes = {}) {
-  const made = document.createElementNS('http://www.w3.org/2000/svg', name);
-  for (const [attribute, value] of Object.entries(attributes)) made.setAttribute(attribute, value);
-  return made;
 }

@@ -17,7 +17,7 @@ import { counted, moment } from './units.js';
 /** @import { Server } from './server.js' */
 /** @import { Get, Preview, Range } from './tail.js' */
 
-/** @typedef {{ range: Range, columns: () => string[] } | { table: string[][] }} Offer Events, or the groups of a metric query. */
+/** @typedef {{ range: Range, columns: () => string[] } | { table: () => string[][] }} Offer Events, or the values of a metric query. */
 
 const PAGE_EVENTS = 5_000;
 /** The page answers the user between so many events. */
@@ -35,7 +35,7 @@ export function beginDownloads(server) {
   for (const format of /** @type {const} */ (['csv', 'ndjson'])) {
     part(`download-${format}`).addEventListener('click', () => {
       if (!offered || running) return;
-      if ('table' in offered) save(new Blob([BYTE_ORDER_MARK, ...offered.table.map(csvRow)], { type: TYPES.csv }), 'counts.csv');
+      if ('table' in offered) save(new Blob([BYTE_ORDER_MARK, offered.table().map(csvRow).join('')], { type: TYPES.csv }), 'counts.csv');
       else download(server, format, offered.range, offered.columns());
     });
   }

@@ -26,6 +26,18 @@ export function element(name, attributes = {}, ...parts) {
 }
 
 /**
+ * An element of SVG.
+ *
+ * @param {string} name
+ * @param {{ [name: string]: string }} [attributes]
+ */
+export function shape(name, attributes = {}) {
+  const made = document.createElementNS('http://www.w3.org/2000/svg', name);
+  for (const [attribute, value] of Object.entries(attributes)) made.setAttribute(attribute, value);
+  return made;
+}
+
+/**
  * A moment by the clock of whoever looks; pointed at, in UTC, as logs have it.
  *
  * @param {number} ms

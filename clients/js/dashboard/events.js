@@ -1,5 +1,5 @@
 /**
- * The search view: the events that the address selects with their histogram, the events around one, or a table of counts.
+ * The search view: the events that the address selects with their histogram, the events around one, or the values of a metric query.
  *
  * @module
  */
@@ -8,10 +8,10 @@ import { readCounts } from '../src/counts.js';
 import { ScribeError, ServerError } from '../src/errors.js';
 import { readJson } from '../src/records.js';
 import { durationMs, toMs } from '../src/times.js';
-import { countInto, cut, findSpan, lastNanosecond } from './buckets.js';
+import { countInto, cut, findSpan, lastNanosecond, roundStepMs } from './buckets.js';
 import { beginCompletion } from './completion.js';
 import { findLinesBy } from './content.js';
-import { showCountTable } from './count-table.js';
+import { showCountTable, showStepTable } from './count-table.js';
 import { beginDownloads, offerDownload } from './download.js';
 import { element, fill, part, say } from './elements.js';
 import { whyEmpty } from './empty.js';
@@ -21,15 +21,17 @@ import { showFilters } from './filter-controls.js';
 import { compile } from './filters.js';
 import { countGroups, groupingByField, groupingByLabels } from './groups.js';
 import { Histogram } from './histogram.js';
+import { Lines } from './lines.js';
 import { pauseAfter, sleepVisibly } from './live.js';
 import { linkTo } from './place.js';
-import { kindOf, namedStreamsOf, partsOfMetric, selectorOf, withWindow } from './query.js';
+import { followedBy, isUngrouped, kindOf, namedStreamsOf, partsOfMetric, rangesOf, selectorOf, withLongerWindows, withWindow } from './query.js';
 import { readableText } from './readable.js';
 import { beginForm, fillForm, FIRST_PAGE, goTo, offerTimes, searchOfAddress, suggestStreams } from './search-form.js';
+import { planSteps, readSteps, STEPS_MAX } from './steps.js';
 import { hasTimeField } from './stream-settings.js';
 import { findEvents, joined, ROWS_MAX } from './tail.js';
 import { cheapColumns } from './top-values.js';
-import { count, counted, moment, timeZone } from './units.js';
+import { count, counted, duration, moment, timeZone } from './units.js';
 
 /** @import { Grouping } from './groups.js' */
 /** @import { Search } from './search-form.js' */
@@ -120,7 +122,7 @@ export async function showEvents(server, left) {
     /** @type {Run} */
     const run = { search, question: questionOf(search, rows.settings), times: { sinceMs, untilMs }, get, signal, rows, fields, streams };
     if (search.around !== undefined) await showAround(run, search.around);
-    else if (isMetric) await showCounts(run);
+    else if (isMetric) await showMetric(run, server);
     else await showMatches(run, server);
   } catch (error) {
     if (left.aborted) return;
@@ -186,7 +188,7 @@ async function showMatches(run, server) {
   });
   // The audit log has each request for a forbidden stream as refused, so that is not followed.
   const forbidden = namedStreamsOf(question.query).filter((stream) => !server.access.mayRead(`${stream}/`));
-  showWarnings([...forbidden.map((stream) => `You may not read the stream ${stream}.`), ...first.warnings]);
+  showWarnings([...forbidden.map(mayNotRead), ...first.warnings]);
   const isLive = search.until === undefined && isFirstPage(search) && search.order !== 'asc' && forbidden.length === 0;
   draw(run, first, bound, isLive ? 'Live tail: ' : '');
   if (forbidden.length > 0 && first.events.length === 0) {
@@ -342,32 +344,101 @@ async function showAround({ search, question, get, rows }, seq) {
 }
 
 /**
- * A sum is taken over the selected range, unless that has only an end. Any other metric keeps the window in its brackets.
+ * A count of events gets bars, and any other metric gets lines. A sum is also taken over the selected range, unless that has only an end.
  *
  * @param {Run} run
+ * @param {Server} server
  */
-async function showCounts(run) {
-  const { question: { query, view, by }, times, get } = run;
-  /** @type {Get} */
-  const getAndWarn = async (path) => {
-    const answer = await get(path);
-    showWarnings(readJson(answer.body).warnings ?? []);
-    return answer;
-  };
+async function showMetric(run, server) {
+  const { search, question: { query, view, by }, times, get } = run;
+  if ((times.sinceMs ?? -Infinity) >= (times.untilMs ?? Infinity)) throw new ScribeError('The range is empty: Since has to be before Until.');
+  const ranges = rangesOf(query);
+  // The server says what is wrong with a window, before anything is derived from it.
+  if (ranges.length === 0 || ranges.some(({ windowMs }) => windowMs === 0)) await readCounts(get, query, { view, by });
+  const forbidden = ranges.flatMap(({ log }) => namedStreamsOf(log)).filter((stream) => !server.access.mayRead(`${stream}/`));
+  const getAndWarn = showingWarnings(get, [...new Set(forbidden)].map(mayNotRead));
+  const { nowMs } = await findEvents(get, { query: selectorOf(query), view, by, order: 'desc' }, 1);
   const parts = partsOfMetric(query);
   const question = { query: parts?.log ?? '', view, by };
-  const nowMs = parts ? (await findEvents(get, { ...question, query: selectorOf(parts.log), order: 'desc' }, 1)).nowMs : Date.now();
   const isTotal = parts?.isSum && (times.sinceMs !== undefined || times.untilMs === undefined);
-  const span = isTotal ? await findSpan(get, question, times, nowMs) : undefined;
-  const asked = span ? withWindow(query, Math.max(span.endMs - span.startMs, 1)) : query;
-  const counts = await readCounts(getAndWarn, asked, { time: span ? lastNanosecond(span) : utc(times.untilMs), view, by });
-  say(part('events-said'), `${showCountTable(counts)}, ${span
-    ? `from ${moment(span.startMs)} to ${moment(span.endMs)}: the selected range replaces the window [${parts?.window}]`
-    : `in the query’s time window ending at ${moment(times.untilMs ?? nowMs)}`}`);
-  if (!parts) return;
+  const hasGroups = Boolean(isTotal || parts?.isCount);
+  if (hasGroups) {
+    const span = isTotal ? await findSpan(get, question, times, nowMs) : undefined;
+    const asked = span ? withWindow(query, Math.max(span.endMs - span.startMs, 1)) : query;
+    const { said, table } = showCountTable(await readCounts(getAndWarn, asked, { time: span ? lastNanosecond(span) : utc(times.untilMs), view, by }));
+    offerDownload({ table });
+    say(part('events-said'), `${said}, ${span
+      ? `from ${moment(span.startMs)} to ${moment(span.endMs)}: the selected range replaces the window [${parts?.window}]`
+      : `in the query’s time window ending at ${moment(times.untilMs ?? nowMs)}`}`);
+  }
   part('histogram').hidden = false;
-  await showHistogram({ ...run, question }, nowMs, parts.labels.length > 0 ? groupingByLabels(parts.log, parts.labels) : undefined, durationMs(parts.window));
+  if (parts?.isCount) {
+    await showHistogram({ ...run, question }, nowMs, parts.labels.length > 0 ? groupingByLabels(parts.log, parts.labels) : undefined, ranges[0].windowMs);
+    return;
+  }
+  // The last hour has just the steps of an hour, although some time has passed since it was read.
+  const agoMs = durationMs(search.since ?? '');
+  try {
+    await showSteps(run, getAndWarn, agoMs === undefined ? nowMs : (times.sinceMs ?? 0) + agoMs, hasGroups);
+  } catch (error) {
+    // Steps that fail leave the totals in place.
+    if (!hasGroups || run.signal.aborted || !(error instanceof ScribeError)) throw error;
+    histogram.clear(`The graph cannot be drawn: ${error.message}`);
+  }
 }
+
+/**
+ * @param {Run} run
+ * @param {Get} getAndWarn
+ * @param {number} nowMs
+ * @param {boolean} hasGroups Whether a table of groups is shown already, and is the download.
+ */
+async function showSteps({ search, question, times, get }, getAndWarn, nowMs, hasGroups) {
+  const plan = await planSteps(get, question, times, nowMs);
+  const series = await readSteps(getAndWarn, question, plan);
+  const { steps, stepMs, omitted } = plan;
+  const { said, table } = showStepTable(plan, series, search.order ?? 'desc');
+  say(part(hasGroups ? 'events-steps-said' : 'events-said'), `${said}, from ${moment(steps[0].startMs)} to ${moment(steps[steps.length - 1].endMs)}`);
+  part('events-steps-said').hidden = !hasGroups || series.length === 0;
+  if (!hasGroups) offerDownload({ table });
+  if (series.length > 0) histogram.plot(plan, new Lines(plan, series));
+  else histogram.clear('The query has no value in this range.');
+  const windowMs = rangesOf(question.query).at(0)?.windowMs ?? stepMs;
+  if (omitted > 0) {
+    const longerMs = roundStepMs(((steps.length + omitted) * stepMs) / (STEPS_MAX / 20));
+    const href = linkTo('search', { ...search, q: withLongerWindows(search.q, longerMs / windowMs) });
+    fill(part('events-hint'), `Only the last ${count(steps.length)} of the range’s ${count(steps.length + omitted)} steps are shown. `,
+      element('a', { href }, `Show the whole range in steps of ${duration(longerMs)}`));
+  } else if (windowMs < stepMs) {
+    say(part('events-hint'), 'A step is longer than the window in brackets, so some events are not counted.');
+  } else if (series.length > 1 && isUngrouped(search.q)) {
+    fill(part('events-hint'), 'Without by (…), each combination of the events’ other fields is a series of its own. ',
+      element('a', { href: linkTo('search', { ...search, q: followedBy(search.q, 'by ()') }) }, 'Show one series for all events'));
+  }
+}
+
+/**
+ * Shows the warnings of all answers to metric queries. A later answer repeats a warning with other examples, so only its new kinds count.
+ *
+ * @param {Get} get
+ * @param {string[]} own The page's warnings, which come first.
+ * @returns {Get}
+ */
+function showingWarnings(get, own) {
+  const warnings = [...own];
+  const kindOfWarning = (/** @type {string} */ text) => text.split(':')[0];
+  showWarnings(warnings);
+  return async (path) => {
+    const answer = await get(path);
+    const known = new Set(warnings.map(kindOfWarning));
+    warnings.push(...(readJson(answer.body).warnings ?? []).filter((/** @type {string} */ text) => !known.has(kindOfWarning(text))));
+    showWarnings(warnings);
+    return answer;
+  };
+}
+
+/** @param {string} stream */
+const mayNotRead = (stream) => `You may not read the stream ${stream}.`;
 
 /**
  * @param {Search} search
@@ -385,7 +456,7 @@ function reset(search, hasHistogram) {
   part('histogram').hidden = !hasHistogram;
   for (const name of ['pause', 'live', 'newest', 'oldest', 'newer', 'older']) link(name, false);
   link('ungroup', hasHistogram && search.group !== undefined && { ...search, ...FIRST_PAGE, group: undefined });
-  for (const name of ['error', 'counts']) part(`events-${name}`).hidden = true;
+  for (const name of ['error', 'counts', 'steps', 'steps-said']) part(`events-${name}`).hidden = true;
   part('events-running').hidden = false;
   part('events-progress').removeAttribute('value');
   say(part('events-hint'), '');

@@ -1,16 +1,18 @@
 /**
- * The bars above a search's events. A click, a drag or the keyboard selects buckets to zoom into.
+ * The bars above a search's events, or the lines of a metric query. A click, a drag or the keyboard selects buckets to zoom into.
  *
  * @module
  */
 
-import { ticksOf } from './buckets.js';
+import { cut, ticksOf } from './buckets.js';
 import { element, fill, part, say } from './elements.js';
 import { readableText } from './readable.js';
 import { count, counted, duration, moment, preciseMoment } from './units.js';
 
 /** @import { Bucket } from './buckets.js' */
 /** @import { Group } from './groups.js' */
+/** @import { Lines } from './lines.js' */
+/** @import { Plan } from './steps.js' */
 
 /** @typedef {{ events: number, link: string }} Future The matches behind the last bar, and where they are shown. */
 
@@ -28,6 +30,10 @@ export class Histogram {
   #buckets = [];
   /** @type {Group[]} */
   #groups = [];
+  /** @type {Lines | undefined} Drawn instead of bars. The buckets are then the steps, and count nothing. */
+  #lines;
+  /** Marks the selection among lines. */
+  #band = element('div', { class: 'band' });
   #stepMs = 0;
   #summary = '';
   /** @type {{ anchor: number, cursor: number } | undefined} The ends of the selection, in either order. */
@@ -87,6 +93,20 @@ export class Histogram {
   }
 
   /**
+   * @param {Plan} plan
+   * @param {Lines} lines
+   */
+  plot({ steps, stepMs }, lines) {
+    [this.#buckets, this.#stepMs, this.#summary, this.#lines] = [steps.map((step) => ({ ...step, count: 0 })), stepMs, lines.summary, lines];
+    fill(part('histogram-scale'), ...lines.marks.map((mark) => element('span', {}, mark)));
+    fill(this.#bars, this.#band, lines.draw());
+    this.#bars.setAttribute('aria-label', 'Values over time');
+    this.#drawTimes();
+    part('histogram-help').hidden = false;
+    this.#deselect();
+  }
+
+  /**
    * Splits the bars, and shows a legend.
    *
    * @param {string} title
@@ -124,7 +144,8 @@ export class Histogram {
    * @param {string} summary
    */
   #draw(buckets, summary) {
-    [this.#buckets, this.#summary, this.#groups] = [buckets, summary, []];
+    [this.#buckets, this.#summary, this.#groups, this.#lines] = [buckets, summary, [], undefined];
+    this.#bars.setAttribute('aria-label', 'Matching events over time');
     const most = Math.max(...buckets.map(({ count }) => count), 0);
     const top = scaleTop(most);
     fill(part('histogram-scale'), ...(most > 0 ? [top, top / 2, 0] : []).map((events) => element('span', {}, compact.format(events))));
@@ -146,14 +167,16 @@ export class Histogram {
       fill(part('histogram-axis'));
       return;
     }
-    const barPixels = width / buckets.length;
-    const ticks = ticksOf(buckets, this.#stepMs, TICK_PIXELS / barPixels)
-      .filter(({ at }) => Math.min(at, buckets.length - at) * barPixels >= EDGE_PIXELS + TICK_PIXELS / 2)
-      .map(({ at, ms, isDay }) => {
+    // Steps begin with the range, and so at no round times.
+    const { buckets: round, stepMs } = this.#lines ? cut(buckets[0].startMs, buckets[buckets.length - 1].endMs, this.bucketsMax) : { buckets, stepMs: this.#stepMs };
+    const ticks = ticksOf(round, stepMs, (TICK_PIXELS * round.length) / width)
+      .map(({ at, ms, isDay }) => ({ share: this.#lines?.shareOf(ms) ?? at / buckets.length, ms, isDay }))
+      .filter(({ share }) => Math.min(share, 1 - share) * width >= EDGE_PIXELS + TICK_PIXELS / 2)
+      .map(({ share, ms, isDay }) => {
         // Once the clocks have changed, a day's bar begins an hour before or after midnight.
-        const label = isDay ? moment(ms + HALF_DAY_MS).slice(0, 10) : this.#format(ms).slice(11).replace(this.#stepMs >= 10_000 ? /:00$/ : /\.000$/, '');
+        const label = isDay ? moment(ms + HALF_DAY_MS).slice(0, 10) : (stepMs < 1_000 ? preciseMoment : moment)(ms).slice(11).replace(stepMs >= 10_000 ? /:00$/ : /\.000$/, '');
         const tick = element('span', { class: 'tick' }, label);
-        tick.style.setProperty('left', `${(100 * at) / buckets.length}%`);
+        tick.style.setProperty('left', `${100 * share}%`);
         return tick;
       });
     const [start, end] = [buckets[0].startMs, buckets[buckets.length - 1].endMs].map((ms) => element('span', {}, this.#format(ms)));
@@ -176,7 +199,9 @@ export class Histogram {
   /** @param {PointerEvent} event */
   #bucketAt({ clientX }) {
     const { left, width } = this.#bars.getBoundingClientRect();
-    return Math.floor(((clientX - left) / width) * this.#buckets.length);
+    const [share, buckets] = [(clientX - left) / width, this.#buckets];
+    // A short last step is drawn narrower, and a short bar is not.
+    return Math.floor(share * (this.#lines ? (buckets[buckets.length - 1].endMs - buckets[0].startMs) / this.#stepMs : buckets.length));
   }
 
   /**
@@ -203,15 +228,32 @@ export class Histogram {
 
   #showSelection() {
     const selected = this.#selected();
-    this.#buckets.forEach((bucket, at) => this.#bars.children[at].classList.toggle('selected', selected.includes(bucket)));
-    this.#drawLegend(selected);
+    if (this.#lines) {
+      this.#markSteps(this.#lines, selected);
+    } else {
+      this.#buckets.forEach((bucket, at) => this.#bars.children[at].classList.toggle('selected', selected.includes(bucket)));
+      this.#drawLegend(selected);
+    }
     if (selected.length === 0) {
       say(this.#reading, this.#summary);
       return;
     }
     const [start, end] = [selected[0].startMs, selected[selected.length - 1].endMs].map((ms) => this.#format(ms));
     const total = selected.reduce((sum, { count }) => sum + count, 0);
-    say(this.#reading, `${counted(total, 'event')}, ${start} to ${end.replace(start.slice(0, 11), '')}`);
+    say(this.#reading, `${this.#lines ? '' : `${counted(total, 'event')}, `}${start} to ${end.replace(start.slice(0, 11), '')}`);
+  }
+
+  /**
+   * @param {Lines} lines
+   * @param {Bucket[]} selected
+   */
+  #markSteps(lines, selected) {
+    const steps = selected.length > 0 ? selected : this.#buckets;
+    const first = this.#buckets.indexOf(steps[0]);
+    fill(part('histogram-legend'), ...lines.legend(first, first + steps.length - 1));
+    this.#band.hidden = selected.length === 0;
+    this.#band.style.setProperty('left', `${100 * lines.shareOf(steps[0].startMs)}%`);
+    this.#band.style.setProperty('right', `${100 * (1 - lines.shareOf(steps[steps.length - 1].endMs))}%`);
   }
 
   #zoomIn() {

@@ -26,7 +26,7 @@ export function drawOverview() {
 export function showOverview(looks) {
   const { status } = looks[looks.length - 1];
   list([...stuckWarnings(looks), ...warnings(status)]);
-  say(part('integrity'), status.integrity ? sentence(status.integrity.summary) : '');
+  say(part('integrity'), integrityOf(status));
   mark(part('integrity'), 'state', status.integrity?.state ?? '');
   say(part('records'), count(status.records.applied));
   say(part('uptime'), duration(status.uptime_ms));
@@ -34,6 +34,19 @@ export function showOverview(looks) {
   showPositions(status);
   showMembers(status);
   showArchive(status);
+}
+
+/**
+ * The node's verdict. A pass over an empty ledger has verified nothing, so only the notes behind its first clause are kept.
+ *
+ * @param {Status} status
+ */
+function integrityOf({ integrity, records }) {
+  if (!integrity) return '';
+  const { state, summary, local } = integrity;
+  if (state === 'damaged' || !local || local.verified_records + local.unverified_records > 0) return sentence(summary);
+  const verdict = records.applied === 0 ? 'no records to verify yet' : 'the ledger was empty when it was last checked';
+  return sentence([verdict, ...summary.split('; ').slice(1)].join('; '));
 }
 
 /**

@@ -12,7 +12,7 @@ const STRING_OR_COMMENT = /"(?:[^"\\]|\\.)*"|`[^`]*`|#.*/g;
 const SELECTOR = /\{\s*(?:\}|[A-Za-z_][\w.]*\s*[=!])/;
 const LOG_QUERY = new RegExp(`^[\\s(]*${SELECTOR.source}`);
 /** Arithmetic may come first, as in `100 * sum(…)`. */
-const CALL = /^[\s(]*(?:-?[\d.]+\s*[-+*/%^][\s(]*)*[a-z_]+\s*(?:\(|by\b|without\b)/i;
+const CALL = /^[\s(]*(?:(?:-\s*)?[\d.]+(?:e[-+]?\d+)?[\s)]*(?:[-+*/%^]|[<>=!]=?(?:\s*bool\b)?)[\s(]*)*[a-z_]+\s*(?:\(|by\b|without\b)/i;
 const STAGES = /^\s*(?:\||![=~]\s*["`])/;
 /** In an outline: the end of a selector, with the line filters that follow it. */
 const LINE_FILTERS = /\}(?:[\s#]*(?:[|!][=~]|or)\s*(?:["`]+|ip\s*\([^)]*\)))*/g;
@@ -20,6 +20,12 @@ const LINE_FILTERS = /\}(?:[\s#]*(?:[|!][=~]|or)\s*(?:["`]+|ip\s*\([^)]*\)))*/g;
 const COMPARISON = /\{[^}]*\}|\|\s*(?:json|label_format)\s+\w[\w\s#,="`]*|([|!][=~]|=~?)(\s*["`]+(?:\s*or\s*(?:["`]+|ip\b))*)/g;
 /** In an outline: the window of a metric query. */
 const WINDOW = /\[[^\]]*\]/g;
+/** In an outline: a window, and its offset. */
+const WINDOW_AND_OFFSET = /\[([^\]]*)\](?:\s*offset\s*(-?)\s*([\w.µ]+))?/i;
+/** In an outline without groupings, windows and log queries: the sum of a count, and nothing else. */
+const COUNT = /^[\s(]*(?:sort(?:_desc)?[\s(]+)?sum[\s(]+count_over_time[\s()]*$/;
+/** @type {{ [unit: string]: number }} */
+const UNIT_MS = { ns: 1e-6, us: 1e-3, µs: 1e-3, ms: 1, s: 1_000, m: 60_000, h: 3_600_000, d: 86_400_000, w: 604_800_000, y: 31_536_000_000 };
 /** A word ends at a space that is not within quotes. */
 const WORD = /(?:"[^"]*"|\S)+/g;
 /** More words are a pasted line. Each would cost a filter of its own. */
@@ -31,9 +37,10 @@ const SPECIAL = /[$()*+.?[\\\]^{|}]/g;
  * @returns {'text' | 'stages' | 'log' | 'metric'}
  */
 export function kindOf(text) {
-  if (LOG_QUERY.test(text)) return 'log';
+  const code = bareOutline(text);
+  if (LOG_QUERY.test(code)) return 'log';
   if (STAGES.test(text)) return 'stages';
-  return CALL.test(text) && SELECTOR.test(text) ? 'metric' : 'text';
+  return CALL.test(code) && SELECTOR.test(code) ? 'metric' : 'text';
 }
 
 /**
@@ -154,21 +161,65 @@ export function textFieldsOf(query) {
  * The parts of a metric query with one log query and no offset.
  *
  * @param {string} query
- * @returns {{ log: string, labels: string[], window: string, isSum: boolean } | undefined} If it `isSum`, the values of its windows
- *   add up to those of a longer one.
+ * @returns {{ log: string, labels: string[], window: string, isSum: boolean, isCount: boolean } | undefined} If it `isSum`, the values
+ *   of its windows add up to those of a longer one. If it `isCount`, they are the numbers of the log query's events, by the `labels`.
  */
 export function partsOfMetric(query) {
-  const [shape, [only, ...others]] = [outline(query), logQueriesIn(query)];
+  const [shape, [only, ...others]] = [bareOutline(query), logQueriesIn(query)];
   if (!only || others.length > 0) return undefined;
   const around = `${shape.slice(0, only.start)} ${shape.slice(only.end)}`;
-  const calls = around.replace(/\b(?:by|without)\s*\([^)]*\)|\[[^\]]*\]|\|\s*unwrap[^[]*/g, '');
-  return /\boffset\b/.test(calls) ? undefined : {
+  const calls = around.replace(/\b(?:by|without)\s*\([^)]*\)|\[[^\]]*\]|\|\s*unwrap(?:[^[()]|\([^)]*\))*/g, '');
+  return /\boffset\b/i.test(calls) || WINDOW_AND_OFFSET.exec(shape)?.[3] ? undefined : {
     log: rewritten(query.slice(only.start, only.end), WINDOW, () => '').trim(),
     labels: /\bby\s*\(([^)]*)\)/.exec(around)?.[1].match(/\w+/g) ?? [],
     window: /\[([^\]]*)\]/.exec(shape)?.[1].trim() ?? '',
-    isSum: /^(?:[\s(),#\d]|(?:count|bytes|sum)_over_time|sum|topk|bottomk|sort_desc|sort)*$/.test(calls),
+    isSum: /^(?:[\s(),\d]|(?:count|bytes|sum)_over_time|sum|topk|bottomk|sort_desc|sort)*$/.test(calls),
+    isCount: COUNT.test(calls) && !/\bwithout\b/.test(around),
   };
 }
+
+/**
+ * The ranges of a metric query. A window that is missing or no duration has the length 0, and the server says what is wrong with it.
+ *
+ * @param {string} query
+ * @returns {{ log: string, windowMs: number, offsetMs: number, isAbsence: boolean }[]}
+ */
+export function rangesOf(query) {
+  const shape = bareOutline(query);
+  return logQueriesIn(query).map(({ start, end }) => {
+    const [, window = '', sign, offset = ''] = WINDOW_AND_OFFSET.exec(shape.slice(start)) ?? [];
+    const isAbsence = /absent_over_time[\s(]*$/i.test(shape.slice(0, start));
+    return { log: query.slice(start, end), windowMs: lengthMs(window), offsetMs: (sign ? -1 : 1) * lengthMs(offset), isAbsence };
+  });
+}
+
+/**
+ * Whether the query is just a function of unwrapped values without `by`, which gives a series for each combination of the other fields.
+ *
+ * @param {string} query
+ */
+export const isUngrouped = (query) => /^\s*(?:quantile|avg|min|max)_over_time\s*\([^[]*\[[^\]]*\]\s*\)\s*$/.test(bareOutline(query));
+
+/** A duration of LogQL, which may have fractions, as in `1.5h`. @param {string} text */
+const lengthMs = (text) => [...text.matchAll(/(\d*\.?\d+)\.?([nuµm]s|[smhdwy])/g)].reduce((sum, [, number, unit]) => sum + Math.round(Number(number) * UNIT_MS[unit] * 1e3) / 1e3, 0);
+
+/**
+ * A metric query whose windows all end this much earlier, and begin as before. Nothing if one of them would be empty.
+ *
+ * @param {string} query
+ * @param {number} cutMs
+ */
+export function withShorterWindows(query, cutMs) {
+  if (rangesOf(query).some(({ windowMs }) => windowMs <= cutMs)) return undefined;
+  return rewritten(query, WINDOW, (_, [window]) => `[${lengthMs(window) - cutMs}ms]`);
+}
+
+/** A metric query whose windows are so many times as long. @type {(query: string, times: number) => string} */
+export const withLongerWindows = (query, times) => rewritten(query, WINDOW, (_, [window]) => {
+  const ms = Math.round(lengthMs(window) * times);
+  const unit = ['d', 'h', 'm', 's'].find((name) => ms % UNIT_MS[name] === 0) ?? 'ms';
+  return `[${ms / UNIT_MS[unit]}${unit}]`;
+});
 
 /** A metric query with another window. @type {(query: string, windowMs: number) => string} */
 export const withWindow = (query, windowMs) => rewritten(query, WINDOW, () => `[${windowMs}ms]`);
@@ -233,3 +284,6 @@ export function termsOf(query) {
  * @param {string} query
  */
 const outline = (query) => query.replace(STRING_OR_COMMENT, (found) => found[0].repeat(found.length));
+
+/** The outline with spaces for its comments. @param {string} query */
+const bareOutline = (query) => outline(query).replaceAll('#', ' ');

@@ -39,7 +39,7 @@
  * @property {{ place: string | null, state: string, error: string | null, local_bytes: number, cold_segments: number,
  *   cache_bytes: number, unarchived_records: number | null, unarchived_ms: number | null, damaged_segments: number[],
  *   eviction_error: string | null, busy_ms: number }} archive
- * @property {{ state: string, summary: string }} [integrity]
+ * @property {{ state: string, summary: string, local: { verified_records: number, unverified_records: number } | null }} [integrity]
  * @property {{ warning: string | null }} clock
  * @property {{ error: string | null }} index
  * @property {{ authentication: boolean, warning: string | null }} security

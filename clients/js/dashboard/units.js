@@ -7,12 +7,25 @@
 const whole = new Intl.NumberFormat('en', { maximumFractionDigits: 0 });
 const two = new Intl.NumberFormat('en', { maximumSignificantDigits: 2 });
 const three = new Intl.NumberFormat('en', { maximumSignificantDigits: 3 });
+const four = new Intl.NumberFormat('en', { maximumSignificantDigits: 4 });
 
 /** What stands where nothing is known. */
 export const UNKNOWN = '–';
 
 /** @param {number} number */
 export const count = (number) => whole.format(number);
+
+/**
+ * Any value of a metric query, with four digits, or with all that stand before the point.
+ *
+ * @param {number} number
+ */
+export function rounded(number) {
+  const size = Math.abs(number);
+  if (size === 0) return '0';
+  if (!(size >= 1e-6 && size < 1e15)) return number.toExponential(3).replace(/\.?0+e/, 'e');
+  return (size < 1_000 ? four : whole).format(number);
+}
 
 /**
  * A number with the noun that it counts.

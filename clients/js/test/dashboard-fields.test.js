@@ -16,7 +16,7 @@ test('stages go to the end of each log query, and only a sum is taken over anoth
   for (const query of ['{a="["} | (b=1) @', 'rate({a="b"} | logfmt @ [1h]) / rate(({a="c"} @ )[1h])', 'sum_over_time({a="b"}[1h] | logfmt @ | unwrap c)']) {
     assert.equal(withLastStages(query.replaceAll(' @', ''), ['@']), query);
   }
-  assert.deepEqual(partsOfMetric('topk(3, sum by (a, b) (count_over_time({a="b"} |= "[" [1d])))'), { log: '{a="b"} |= "["', labels: ['a', 'b'], window: '1d', isSum: true });
+  assert.deepEqual(partsOfMetric('topk(3, sum by (a, b) (count_over_time({a="b"} |= "[" [1d])))'), { log: '{a="b"} |= "["', labels: ['a', 'b'], window: '1d', isSum: true, isCount: false });
   for (const query of ['sum(rate({a="b"}[1h]))', 'sum(count_over_time({a="b"}[1h])) > 5', 'count_over_time({a="b"}[1h] offset 1d)']) assert.ok(!partsOfMetric(query)?.isSum, query);
 });
 
