@@ -326,7 +326,7 @@ fn accept_verified(args: &RestoreArgs, report: &Report, losses: &[Loss]) -> Resu
 
 /// As [`failed`], with the way past damage.
 fn damaged(args: &RestoreArgs, error: Error) -> Failure {
-    let is_of_segment = error.message().contains(".seg");
+    let is_of_segment = error.damaged_segment().is_some();
     match error.code() {
         Code::Corrupt | Code::NotFound if is_of_segment && !args.skip_damaged => {
             Failure::Failed(format!("{error}; {}", lost::ADVICE))

@@ -16,7 +16,9 @@ use std::{
 };
 
 use proof::{
-    evidence::{self, Bundle, Directory, KeptCheckpoint, MANIFEST_FILE, Rejection, Trust},
+    evidence::{
+        self, Bundle, Directory, Extent, KeptCheckpoint, MANIFEST_FILE, Rejection, Statement, Topic, Trust,
+    },
     proof::{
         cosignature::{Quorum, WitnessKey},
         key::VerifierKey,
@@ -33,9 +35,6 @@ pub use crate::{
 
 /// More than a ledger's keys, a checkpoint or a receipt can take.
 const FILE_BYTES_MAX: u64 = 16 << 20;
-
-/// How the lines of a verdict begin that say what is not proven.
-const NOT_PROVEN: [&str; 2] = ["not covered: ", "taken on trust: "];
 
 /// What is to be verified, and against what.
 #[derive(Clone, Copy, Debug)]
@@ -65,35 +64,37 @@ pub trait Answer {
 /// What is printed for something that was verified.
 #[derive(Debug)]
 pub struct Report {
-    lines: Vec<String>,
+    headline: String,
+    statements: Vec<Statement>,
+    /// Empty for a receipt.
+    pub extent: Extent,
     /// For scripts.
     pub document: Json,
 }
 
 impl Report {
-    /// For people: the result, what is not proven, and the details.
+    /// For people: the result, what is not proven, and the details. The page of `--report` has the background, too.
     #[must_use]
     pub fn text(&self) -> String {
         let line = |text: &str| format!("{}\n", printable(text.as_bytes(), usize::MAX));
-        let mut text = line(&self.lines[0]);
-        for (heading, items) in [("Not proven:\n", self.not_proven()), ("Details:\n", self.details())] {
+        let mut not_proven = self.texts(|topic| matches!(topic, Topic::Gap | Topic::Assumption));
+        let standing = self.texts(|topic| topic == Topic::StandingAssumption);
+        not_proven.extend((!standing.is_empty()).then(|| standing.join("; ")));
+        let details =
+            self.statements.iter().filter(|it| !it.topic.is_unproven() && it.topic != Topic::Background);
+        let mut text = line(&self.headline);
+        for (heading, items) in
+            [("Not proven:\n", not_proven), ("Details:\n", details.map(Statement::line).collect())]
+        {
             text += heading;
-            text.extend(items.into_iter().map(|item| format!("  {}", line(item))));
+            text.extend(items.into_iter().map(|item| format!("  {}", line(&item))));
         }
         text
     }
 
-    fn not_proven(&self) -> Vec<&str> {
-        self.lines.iter().filter_map(|line| unproven_part(line)).collect()
+    fn texts(&self, is_wanted: impl Fn(Topic) -> bool) -> Vec<String> {
+        self.statements.iter().filter(|it| is_wanted(it.topic)).map(|it| it.text.clone()).collect()
     }
-
-    fn details(&self) -> Vec<&str> {
-        self.lines.iter().skip(1).map(String::as_str).filter(|line| unproven_part(line).is_none()).collect()
-    }
-}
-
-fn unproven_part(line: &str) -> Option<&str> {
-    NOT_PROVEN.into_iter().find_map(|start| line.strip_prefix(start))
 }
 
 /// What is printed for scripts if something was not verified; nothing after a usage error.
@@ -165,7 +166,13 @@ fn verify_bundle(request: &Request<'_>, bundle: &dyn Bundle) -> Result<Report, R
         expected.checkpoints.push(kept);
     }
     let verdict = evidence::verify(bundle, request.trust, &expected, started_ms())?;
-    Ok(Report { lines: verdict.lines, document: verdict.document })
+    let headline = verdict.lines.into_iter().next().unwrap_or_default();
+    Ok(Report {
+        headline,
+        statements: verdict.statements,
+        extent: verdict.extent,
+        document: verdict.document,
+    })
 }
 
 /// Refuses a path at which there is nothing.

@@ -1,16 +1,17 @@
 //! The verdict as one printable page of HTML.
 
-use proof::{evidence::Rejection, terminal::printable, time::Iso};
+use proof::{
+    evidence::{Rejection, Topic},
+    terminal::printable,
+    time::Iso,
+};
 use serde_json::Value as Json;
 
 use crate::{Answer, Report, Request, started_ms};
 
-/// The details of a verdict that have rows of their own.
-const SHOWN_APART: [&str; 3] = ["signed by ", "cosigned by ", "removed under "];
-
 const TERMS: &str = "<p>The <i>operator</i> runs the ledger, and <i>senders</i> write events to it. A <i>position</i> is a \
     record's number in the ledger, counted across all streams. A <i>digest</i> is a hash of one stream's events so far, and \
-    <i>begins</i> and <i>ends</i> are that stream's hashes at both ends of the range. A <i>checkpoint</i> is the ledger's \
+    <i>begins</i> is that hash at the start of the range. A <i>checkpoint</i> is the ledger's \
     signed size and hash. A <i>witness</i> is an independent party that also signs checkpoints.</p>\n";
 
 fn escaped(text: &str) -> String {
@@ -75,13 +76,16 @@ fn top(class: &str, heading: &str, summary: &str) -> String {
 
 /// The headline, and beside it all that was not checked: many readers stop there.
 fn top_of(report: &Report) -> String {
-    let summary = format!("The verifier has {}", report.lines[0]);
-    let top = match report.document["exceptions"].as_array().is_none_or(Vec::is_empty) {
+    let summary = format!("The verifier has {}", report.headline);
+    let top = match report.extent.exceptions.is_empty() {
         true => top("verified", "Verified", &summary),
         false => top("partly", "Verified only in part", &summary),
     };
-    let items: String =
-        report.not_proven().into_iter().map(|item| ["<li>", &escaped(item), "</li>"].concat()).collect();
+    let items: String = report
+        .texts(Topic::is_unproven)
+        .iter()
+        .map(|item| ["<li>", &escaped(item), "</li>"].concat())
+        .collect();
     format!("{top}<h2>Not proven</h2>\n<ul>{items}</ul>\n")
 }
 
@@ -101,30 +105,20 @@ fn rows_of_undecided(rejection: &Rejection) -> Vec<(&'static str, Vec<String>)> 
 }
 
 fn rows_of(report: &Report) -> Vec<(&'static str, Vec<String>)> {
-    let (lines, document) = (report.details(), &report.document);
-    let after = |start: &str| -> Vec<String> {
-        lines.iter().filter_map(|line| line.strip_prefix(start)).map(str::to_owned).collect()
-    };
-    let [keys, witnesses, removals] = SHOWN_APART.map(after);
-    let mut details = lines
-        .iter()
-        .copied()
-        .filter(|line| !SHOWN_APART.iter().any(|start| line.starts_with(start)))
-        .map(str::to_owned);
-    let times = ["after", "before"].map(|side| {
-        Some(format!("received by the ledger {side} {}", document[format!("complete_{side}")].as_str()?))
-    });
-    let stream = document.get("stream").and_then(Json::as_str).unwrap_or("the whole ledger");
+    let (extent, on) = (&report.extent, |wanted| report.texts(|topic| topic == wanted));
+    let times = [("after", extent.after_ms), ("before", extent.before_ms)]
+        .map(|(side, ms)| Some(format!("received by the ledger {side} {}", Iso(ms?))));
     let mut rows = vec![
-        ("Stream", vec![stream.to_owned()]),
-        ("Range", times.into_iter().flatten().chain(details.next()).collect()),
-        ("Records", vec![document["records"].to_string()]),
-        ("Signed by", keys),
-        ("Witnesses", witnesses),
+        ("Stream", vec![extent.stream.as_deref().unwrap_or("the whole ledger").to_owned()]),
+        ("Range", times.into_iter().flatten().chain(on(Topic::Range)).collect()),
+        ("Records", vec![report.document["records"].to_string()]),
+        ("Signed by", on(Topic::Signer)),
+        ("Witnesses", on(Topic::Cosigner)),
     ];
+    let removals = on(Topic::Removal);
     if !removals.is_empty() {
         rows.push(("Removals authorized by", removals));
     }
-    rows.push(("Details", details.collect()));
+    rows.push(("Details", report.texts(|topic| matches!(topic, Topic::Detail | Topic::Background))));
     rows
 }

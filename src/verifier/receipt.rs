@@ -4,6 +4,7 @@ use serde_json::{Value as Json, json};
 
 use crate::{Report, Request, read};
 use proof::{
+    evidence::{Extent, Topic},
     evidence::{Rejection, cosigned},
     plural::counted,
     proof::{
@@ -56,8 +57,8 @@ pub(crate) fn verify(request: &Request<'_>) -> Result<Report, Rejection> {
     let (cosigners, witnessed) = (cosigned.names, cosigned.at_ms.map(|ms| Iso(ms).to_string()));
     let (op, time) = (leaf.op.name(), Iso(leaf.timestamp_ms).to_string());
     let value_hash = (leaf.op == Op::Put).then_some(leaf.value_commit);
+    let headline = format!("verified the receipt of record {}, a {op} at {time}", leaf.seq);
     let mut lines = vec![
-        format!("verified the receipt of record {}, a {op} at {time}", leaf.seq),
         format!(
             "checkpoint: {} of {}, root {}",
             counted(checkpoint.size(), "record"),
@@ -67,13 +68,13 @@ pub(crate) fn verify(request: &Request<'_>) -> Result<Report, Rejection> {
         format!("SHA-256 of the key: {}", leaf.key_commit),
     ];
     lines.extend(value_hash.map(|hash| format!("SHA-256 of the value: {hash}")));
-    lines.extend(cosigners.iter().map(|name| format!("cosigned by {name}")));
-    lines.extend(witnessed.iter().map(|time| format!("witnessed at {time}")));
-    lines.push(
-        "not covered: that this is the record you expect: compare the SHA-256 hashes below with your own"
-            .to_owned(),
+    let mut statements = Vec::from_iter(lines.into_iter().map(|line| Topic::Detail.says(line)));
+    statements.extend(cosigners.iter().map(|name| Topic::Cosigner.says(name)));
+    statements.extend(witnessed.iter().map(|time| Topic::Detail.says(format!("witnessed at {time}"))));
+    statements.push(
+        Topic::Gap.says("that this is the record you expect: compare the SHA-256 hashes below with your own"),
     );
-    lines.push("not covered: any other record".to_owned());
+    statements.push(Topic::Gap.says("any other record"));
     let document = json!({
         "verified": true,
         "seq": leaf.seq.0,
@@ -87,5 +88,5 @@ pub(crate) fn verify(request: &Request<'_>) -> Result<Report, Rejection> {
         "cosigners": cosigners,
         "witnessed": witnessed,
     });
-    Ok(Report { lines, document })
+    Ok(Report { headline, statements, extent: Extent::default(), document })
 }

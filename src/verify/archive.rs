@@ -215,7 +215,9 @@ impl Archived {
         let boundary = match entries.last() {
             Some(last) => match Cold::open(store.clone(), &last.object, &last.digest).await {
                 Ok(last) => last.summary().boundary.clone(),
-                Err(error) if purpose != Purpose::Verify => return Err(error),
+                Err(error) if purpose != Purpose::Verify => {
+                    return Err(error.of_damage(Some(last.object.segment)));
+                }
                 Err(error) => return Err(editions::explain(&store, last, newest, error).await),
             },
             None => Vec::new(),

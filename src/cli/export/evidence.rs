@@ -24,6 +24,7 @@ use proof::{
     evidence::{self, Bound, CHECKPOINT_FILE, Closing, MANIFEST_FILE, Manifest, VERSION_ERASURE_CLAIMED},
     plural::counted,
     proof::{Hash, ProofError, checkpoint::Checkpoint, note::Note, stream::check::Signers},
+    terminal::shell_word,
 };
 use serde_json::{Value as Json, json};
 use verify::keys;
@@ -300,14 +301,9 @@ fn summary(
         text += &format!("cosigned by {names}: add --witness with each witness's public key{since}\n");
     }
     if let Some(ends) = checked.ends {
-        text += &format!("ends {ends}: verify the next range with this as --after\n");
+        text += &format!("to verify that the next range continues this one, add --after {ends} there\n");
     }
     text
-}
-
-fn shell_word(text: &str) -> String {
-    let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "+-./:=_@".contains(c));
-    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
 fn open_checkpoint(note: Note) -> Result<(Note, Checkpoint), ProofError> {

@@ -18,7 +18,8 @@ use store::state::batch::Draft;
 
 use super::{
     columns::{Columns, Mapping},
-    csv::{Csv, malformed},
+    csv::{Csv, Dialect, malformed},
+    doubt::Doubt,
     events::Events,
     header_row::FirstRow,
     xml::Elements,
@@ -47,8 +48,9 @@ pub(super) struct Findings {
     /// Such as "one JSON object per line".
     pub(super) form: String,
     pub(super) warnings: Vec<String>,
-    /// What to do, if the events seem to be batches.
-    pub(super) batch: Option<String>,
+    pub(super) doubt: Option<Doubt>,
+    /// Of a log of text, the flags that it needs if it has events of several lines, now or later.
+    pub(super) multiline_flags: Option<String>,
     /// Whether [`Rules::Of0_1_4`] may give other events.
     pub(super) differs_in_0_1_4: bool,
 }
@@ -60,7 +62,7 @@ impl Findings {
 
     /// For an input that cannot be refused any more.
     pub(super) fn into_warnings(self) -> Vec<String> {
-        self.warnings.into_iter().chain(self.batch).collect()
+        self.warnings.into_iter().chain(self.doubt.map(|doubt| doubt.advice())).collect()
     }
 }
 
@@ -71,7 +73,7 @@ pub(super) enum Form {
     Ndjson,
     Csv {
         mapping: Mapping,
-        is_tsv: bool,
+        dialect: Dialect,
         first_row: FirstRow,
         rules: Rules,
     },
@@ -86,8 +88,10 @@ impl Form {
     /// The flags that give this form to a file of events.
     pub(super) fn flags(&self) -> String {
         match self {
-            Self::Csv { first_row: FirstRow::Event, .. } => "--csv --no-header".to_owned(),
-            Self::Csv { .. } => "--csv".to_owned(),
+            Self::Csv { first_row: FirstRow::Event, dialect, .. } => {
+                format!("--csv --no-header{}", dialect.flags())
+            }
+            Self::Csv { dialect, .. } => format!("--csv{}", dialect.flags()),
             Self::Events(Options { envelope: Some(field), .. }, _) => format!("--envelope '{field}'"),
             Self::Events(Options { multiline: Some(start), .. }, _) => format!("--multiline '{start}'"),
             Self::Events(_, Rules::KeepWhole) => "--keep-whole".to_owned(),
@@ -110,9 +114,9 @@ pub(super) enum Decoder {
 impl Decoder {
     pub(super) fn new(form: Form) -> Self {
         match form {
-            Form::Ndjson => Self::Ndjson(Ndjson::default()),
-            Form::Csv { mapping, is_tsv, first_row, rules } => {
-                Self::Csv(Box::new(Csv::new(mapping, is_tsv).with_first_row(first_row).with_rules(rules)))
+            Form::Ndjson => Self::Ndjson(Ndjson::advising_on_events(". To import events, use --stream NAME")),
+            Form::Csv { mapping, dialect, first_row, rules } => {
+                Self::Csv(Box::new(Csv::new(mapping, dialect).with_first_row(first_row).with_rules(rules)))
             }
             Form::ObjectsOrCsv(columns) => Self::Undecided(Vec::new(), columns),
             Form::Events(options, rules) => Self::Events(Box::new(Events::new(options, rules))),
@@ -122,7 +126,7 @@ impl Decoder {
 
     pub(super) fn push(&mut self, piece: &[u8], draft: &mut Draft) -> Result<()> {
         match self {
-            Self::Ndjson(ndjson) => ndjson.push(piece, draft).map_err(suggest_stream)?,
+            Self::Ndjson(ndjson) => ndjson.push(piece, draft)?,
             Self::Csv(csv) => csv.push(piece, draft)?,
             Self::Objects(lines, columns) => lines.push(piece, |line| put_object(line, columns, draft))?,
             Self::Events(events) => events.push(piece, draft)?,
@@ -136,7 +140,7 @@ impl Decoder {
                         b'{' => Self::Objects(Lines::default(), columns),
                         _ => Self::new(Form::Csv {
                             mapping: Mapping::Records(columns),
-                            is_tsv: false,
+                            dialect: Dialect::default(),
                             first_row: FirstRow::PresumedHeader,
                             rules: Rules::Current,
                         }),
@@ -184,7 +188,7 @@ impl Decoder {
     /// Ends the file.
     pub(super) fn finish(self, draft: &mut Draft) -> Result<Findings> {
         match self {
-            Self::Ndjson(ndjson) => ndjson.finish(draft).map_err(suggest_stream)?,
+            Self::Ndjson(ndjson) => ndjson.finish(draft)?,
             Self::Csv(csv) => return csv.finish(draft),
             Self::Objects(lines, columns) => lines.finish(|line| put_object(line, &columns, draft))?,
             Self::Undecided(..) => {}
@@ -193,16 +197,6 @@ impl Decoder {
         }
         Ok(Findings::new("one JSON object per line", Vec::new()))
     }
-}
-
-/// Adds advice to the error of a line that looks like an event instead of a key and a value.
-fn suggest_stream(error: impl Into<Error>) -> Error {
-    let error: Error = error.into();
-    let message = error.message();
-    if message.contains("unknown field") || message.contains("not a JSON object") {
-        return Error::new(error.code(), format!("{message}. To import events, use --stream NAME"));
-    }
-    error
 }
 
 /// Stores a JSON object, or one of its fields, under the key that another field holds.

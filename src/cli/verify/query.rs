@@ -24,7 +24,7 @@ use proof::{
     },
     proof::stream::check::Place,
     stream_name::own_prefix,
-    time::{Iso, parse_time},
+    time::Iso,
     types::{Op, TimestampMs},
 };
 use scribe_verify::{Report, Request, parse_bound};
@@ -136,7 +136,7 @@ impl Question {
             let mut events = Events {
                 bundle: &bundle,
                 range: (expected.since, expected.until),
-                has_senders: !report.document["senders"].is_null(),
+                has_senders: report.extent.has_senders,
                 clock: Clock::new(Arc::clone(&self.table)),
                 tally: Tally::default(),
                 advice: Advice::new(&query),
@@ -169,7 +169,7 @@ impl Question {
 
     /// An empty answer about another stream would pass for a proof that nothing happened there.
     fn check_stream(&self, report: &Report) -> Result<(), Rejection> {
-        let Some(stream) = report.document["stream"].as_str() else { return Ok(()) };
+        let Some(stream) = &report.extent.stream else { return Ok(()) };
         if self.query.logs().iter().all(|log| log.selector().matches(stream) != Ok(false)) {
             return Ok(());
         }
@@ -181,7 +181,7 @@ impl Question {
 
 /// The end that the export was given, or else the first time after all that is proven. The answer names it.
 fn end_ms(bundle: &dyn Bundle, report: &Report) -> TimestampMs {
-    let proven = report.document["complete_before"].as_str().and_then(parse_time).map_or(0, |end| end + 1);
+    let proven = report.extent.before_ms.map_or(0, |end| end + 1);
     let manifest = bundle
         .open(MANIFEST_FILE)
         .ok()
@@ -196,10 +196,9 @@ fn uncovered(
     (since, until): (Option<Bound>, Option<Bound>),
     report: &Report,
 ) -> Vec<String> {
-    let proven = |field: &str| report.document[field].as_str().and_then(parse_time);
     let asked = |bound: Option<Bound>| bound?.split().1;
-    let start = asked(since).max(proven("complete_after").map(|last| last + 1));
-    let end = asked(until).or(proven("complete_before").map(|end| end + 1));
+    let start = asked(since).max(report.extent.after_ms.map(|last| last + 1));
+    let end = asked(until).or(report.extent.before_ms.map(|end| end + 1));
     let early = start.filter(|start| window.start < *start).map(|start| {
         format!("the window begins before {}, and earlier events did not count: shorten the range in brackets, or use evidence that begins earlier", Iso(start))
     });

@@ -4,7 +4,10 @@
 //! other. A byte-order mark and UTF-16 are what some programs save text with, and are read. This module does not own
 //! the body's size limit: the caller counts.
 
+use std::collections::BTreeMap;
+
 use proof::error::{Error, Result};
+use serde::de::IgnoredAny;
 use store::state::batch::Draft;
 
 use super::{
@@ -19,9 +22,16 @@ use crate::decode::fields::{Fields, is_object};
 pub struct Ndjson {
     lines: Lines,
     usual: UsualPut,
+    /// Ends the error of a line that is an event, and no operation.
+    advice_on_events: &'static str,
 }
 
 impl Ndjson {
+    /// A reader that adds `advice` to the error of a line that is no object, or has fields of its own.
+    pub fn advising_on_events(advice: &'static str) -> Self {
+        Self { advice_on_events: advice, ..Self::default() }
+    }
+
     /// Bytes of a line whose end has not come.
     pub fn held_bytes(&self) -> usize {
         self.lines.held_bytes()
@@ -34,7 +44,7 @@ impl Ndjson {
     pub fn push(&mut self, piece: &[u8], draft: &mut Draft) -> Result<(), LineError> {
         self.lines.push(piece, |line| match self.usual.read(line) {
             Some((key, value)) => draft.put(key, value),
-            None => operation(line, draft),
+            None => operation(line, draft).map_err(|error| advise(error, line, self.advice_on_events)),
         })
     }
 
@@ -43,7 +53,19 @@ impl Ndjson {
     /// # Errors
     /// As [`Ndjson::push`].
     pub fn finish(self, draft: &mut Draft) -> Result<(), LineError> {
-        self.lines.finish(|line| operation(line, draft))
+        self.lines
+            .finish(|line| operation(line, draft).map_err(|error| advise(error, line, self.advice_on_events)))
+    }
+}
+
+fn advise(error: Error, line: &[u8], advice: &str) -> Error {
+    let has_own_fields = || {
+        let names = serde_json::from_slice::<BTreeMap<String, IgnoredAny>>(line).unwrap_or_default();
+        names.keys().any(|name| !Fields::NAMES.contains(&name.as_str()))
+    };
+    match !advice.is_empty() && (!is_object(line) || has_own_fields()) {
+        true => Error::new(error.code(), format!("{}{advice}", error.message())),
+        false => error,
     }
 }
 

@@ -36,6 +36,7 @@ mod line;
 mod records;
 mod rejection;
 mod removals;
+mod statement;
 mod times;
 mod trust;
 mod verdict;
@@ -66,7 +67,9 @@ pub use self::{
         LINE_BYTES_MAX, mark_of_line, parse_line, parse_line_with_sender, text_fields, write_erased_line,
         write_line, write_line_with_sender,
     },
+    statement::{Statement, Topic},
     trust::{Cosigned, cosigned},
+    verdict::Extent,
 };
 use self::{
     findings::Findings,

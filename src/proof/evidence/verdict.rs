@@ -6,7 +6,7 @@ use serde_json::{Value as Json, json};
 
 use super::{
     Bound, Bundle, CONSISTENCY_FILE, Expected, FILES, INTERNAL_FILE, LEAVES_FILE, PROOF_FILE, Rejection,
-    findings::Findings, removals::Judged, times::Times,
+    Statement, Topic, findings::Findings, removals::Judged, times::Times,
 };
 use crate::{plural::counted, proof::Hash, time::Iso, types::TimestampMs};
 
@@ -33,6 +33,31 @@ pub struct Verdict {
     pub lines: Vec<String>,
     /// The whole verdict as `scribe verify --format json` prints it.
     pub document: Json,
+    /// The lines behind the headline, with their topics.
+    #[doc(hidden)]
+    pub statements: Vec<Statement>,
+    #[doc(hidden)]
+    pub extent: Extent,
+}
+
+/// Which events a verdict is about, for a caller that answers a question from them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Extent {
+    /// None for the whole ledger.
+    pub stream: Option<String>,
+    /// As [`Verdict::positions`].
+    pub positions: Range<u64>,
+    /// Nothing is left out that arrived after this time. None from the ledger's start.
+    pub after_ms: Option<TimestampMs>,
+    /// Nothing is left out that arrived before this time. None for an empty ledger.
+    pub before_ms: Option<TimestampMs>,
+    /// Whether the senders of the events are proven.
+    pub has_senders: bool,
+    /// How many events of the range have expired.
+    pub expired_records: u64,
+    /// As [`Verdict::exceptions`].
+    pub exceptions: Vec<String>,
 }
 
 /// All that a verdict is made of.
@@ -82,11 +107,23 @@ impl Grounds<'_> {
             (document["verified"], document["problem"]) = (Json::Null, why.clone().into());
             return Err(Rejection::Removed { why, document });
         }
-        let mut lines = self.lines(headline);
-        lines.extend(not_covered.iter().map(|what| format!("not covered: {what}")));
-        lines.extend(self.assumptions().iter().map(|what| format!("taken on trust: {what}")));
-        lines.extend(removed.excused.lines());
+        let mut statements = self.details();
+        statements.extend(not_covered.iter().map(|what| Topic::Gap.says(what)));
+        statements.extend(self.assumptions());
+        statements.extend(removed.excused.described().map(|removal| Topic::Removal.says(removal)));
+        statements.extend(removed.excused.unchecked.iter().map(|what| Topic::Assumption.says(what)));
+        let lines = [headline].into_iter().chain(statements.iter().map(Statement::line)).collect();
         Ok(Verdict {
+            statements,
+            extent: Extent {
+                stream: found.manifest.stream.as_ref().map(ToString::to_string),
+                positions: found.positions.clone(),
+                after_ms: found.before.map(|before| before.ms),
+                before_ms: found.end_ms,
+                has_senders: found.chained.is_some(),
+                expired_records: removed.excused.expired_records,
+                exceptions: exceptions.clone(),
+            },
             records: found.records,
             positions: found.positions.clone(),
             ends: found.chained.as_ref().map(|chained| chained.ends),
@@ -98,7 +135,7 @@ impl Grounds<'_> {
         })
     }
 
-    fn lines(&self, headline: String) -> Vec<String> {
+    fn details(&self) -> Vec<Statement> {
         let Self { found, times, .. } = self;
         let (positions, checkpoint) = (&found.positions, &found.last.checkpoint);
         let what = if found.manifest.stream.is_some() { "the stream's events" } else { "the records" };
@@ -111,33 +148,51 @@ impl Grounds<'_> {
                 positions.end - 1
             ),
         };
-        let mut lines = vec![headline, range];
+        let mut lines = vec![Topic::Range.says(range)];
         lines.extend(times.restored_ms().map(|ms| {
-            format!("RESTORED: the ledger was restored at {}, which may have lost earlier records", Iso(ms))
+            Topic::Detail.says(format!(
+                "RESTORED: the ledger was restored at {}, which may have lost earlier records",
+                Iso(ms)
+            ))
         }));
-        lines.extend(found.ledger_start_ms.map(|ms| format!("the ledger began at {}", Iso(ms))));
+        lines.extend(
+            found
+                .ledger_start_ms
+                .map(|ms| Topic::Background.says(format!("the ledger began at {}", Iso(ms)))),
+        );
         if let Some(chained) = &found.chained {
-            lines.extend(senders(&chained.senders));
-            let continues = if self.expected.after.is_some() { ", as the earlier evidence ends" } else { "" };
-            lines.push(format!("begins {}{continues}", chained.begins));
-            lines.push(format!("ends {}; verify the next range with --after and this hash", chained.ends));
+            let has_names = chained.senders.keys().any(|name| !name.is_empty());
+            let topic = if has_names { Topic::Detail } else { Topic::Background };
+            lines.extend(senders(&chained.senders).into_iter().map(|line| topic.says(line)));
+            lines.push(match self.expected.after {
+                Some(_) => {
+                    Topic::Detail.says(format!("begins {}, as the earlier evidence ends", chained.begins))
+                }
+                None => Topic::Background.says(format!("begins {}", chained.begins)),
+            });
+            lines.push(Topic::Detail.says(format!(
+                "to verify that the next range continues this one, add --after {} there",
+                chained.ends
+            )));
         }
-        lines.push(format!(
+        lines.push(Topic::Background.says(format!(
             "checkpoint: {} of {}, root {}",
             counted(checkpoint.size(), "record"),
             checkpoint.origin(),
             checkpoint.root()
-        ));
+        )));
         for key in &found.signers.trusted {
             let is_retired = self.retired.as_ref().is_some_and(|retired| retired.contains(key));
-            lines.push(format!("signed by {key}{}", if is_retired { ", a retired key" } else { "" }));
+            lines.push(
+                Topic::Signer.says(format!("{key}{}", if is_retired { ", a retired key" } else { "" })),
+            );
         }
-        lines.extend(times.cosigned.names.iter().map(|name| format!("cosigned by {name}")));
+        lines.extend(times.cosigned.names.iter().map(|name| Topic::Cosigner.says(name)));
         if let (Some(at_ms), Some(secs)) = (times.cosigned.at_ms, self.stretch_secs()) {
-            lines.push(format!(
+            lines.push(Topic::Detail.says(format!(
                 "witnessed at {}; every part of the range was cosigned within {secs} s",
                 Iso(at_ms)
-            ));
+            )));
         }
         lines.extend(self.fixed.map(|fixed| {
             let covered = if fixed > 0 {
@@ -146,24 +201,28 @@ impl Grounds<'_> {
                 String::new()
             };
             let closes = if self.is_closed_by_kept == Some(true) { "covers" } else { "does not cover" };
-            format!(
+            Topic::Detail.says(format!(
                 "consistent with your saved checkpoint{covered}; that checkpoint {closes} the whole range"
-            )
+            ))
         }));
         lines
     }
 
     /// What [`Self::trusted`] says, as one phrase for each party. The removals add their own.
-    fn assumptions(&self) -> Vec<String> {
+    fn assumptions(&self) -> Vec<Statement> {
         let (has_witnesses, when) = self.operator_trust();
-        let mut phrases = vec![
-            format!("that the operator did not change or drop records {when}"),
-            "that the senders reported the truth".to_owned(),
-            "that the public keys you used belong to this ledger".to_owned(),
+        let standing = [
+            Some("that the senders reported the truth"),
+            Some("that the public keys you used belong to this ledger"),
+            has_witnesses.then_some("that the witnesses are honest"),
+            Some("that the ledger's clock never went back"),
         ];
-        phrases.extend(has_witnesses.then(|| "that the witnesses are honest".to_owned()));
-        phrases.push("that the ledger's clock, which records each arrival time, never went back".to_owned());
-        phrases
+        let operator =
+            Topic::Assumption.says(format!("that the operator did not change or drop records {when}"));
+        [operator]
+            .into_iter()
+            .chain(standing.into_iter().flatten().map(|what| Topic::StandingAssumption.says(what)))
+            .collect()
     }
 
     /// Whether witnesses limit the time in which the operator could change records, and that time.

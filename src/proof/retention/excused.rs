@@ -61,9 +61,13 @@ impl Excused {
 
     /// A line for each policy and request, and for each thing that is taken on trust.
     pub fn lines(&self) -> impl Iterator<Item = String> {
-        let removals =
-            self.removals.iter().map(|removal| format!("removed under {}", self.describe(removal)));
+        let removals = self.described().map(|removal| format!("removed under {removal}"));
         removals.chain(self.unchecked.iter().map(|what| format!("taken on trust: {what}")))
+    }
+
+    /// Each policy and request in words.
+    pub fn described(&self) -> impl Iterator<Item = String> {
+        self.removals.iter().map(|removal| self.describe(removal))
     }
 
     /// Adds its fields to a verdict, which is an object.

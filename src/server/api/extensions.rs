@@ -56,3 +56,7 @@ pub(crate) struct Endless;
 
 /// What an event ends with, and nothing else: their data has no line ends.
 pub(crate) const EVENT_END: &[u8] = b"\n\n";
+
+/// A response's extension: its 429 only paces the caller, who has exceeded no configured limit.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Paced;

@@ -89,9 +89,7 @@ fn a_verdict_has_the_result_then_what_is_not_proven_then_the_details() {
     for part in ["  the value of 1 erased event", "  that the operator did not change", "every legal hold"] {
         assert!(not_proven.contains(part) && !details.contains(part), "{part}: {said}");
     }
-    for part in
-        ["positions 2 to 7 are", "\n  1 event sent by", "\n  begins ", "\n  ends ", "request at position 5"]
-    {
+    for part in ["positions 2 to 7 are", "\n  1 event sent by", "add --after ", "request at position 5"] {
         assert!(details.contains(part), "{part}: {said}");
     }
 }

@@ -27,7 +27,7 @@ pub(super) async fn fetch(store: &dyn Store, entry: &Entry, skips_damage: bool) 
     if let Err(error) = &fetched {
         check_archive_is_there(store, error).await?;
     }
-    fetched
+    fetched.map_err(|error| error.of_damage(Some(entry.object.segment)))
 }
 
 /// None where the error means that an object is damaged or gone.

@@ -294,7 +294,7 @@ fn evidence_after_a_restore_continues_the_old_one_once_the_new_key_is_pinned() {
     let mut site = Site::start(&[("LEDGER_ORIGIN", "example.com/log")]);
     let border = site.send("acme", "old") + 1;
     let said = site.export(ROOT, &format!("old --until {border}"));
-    let ends = &said.lines().find_map(|line| line.strip_prefix("ends ")).unwrap()[..64];
+    let ends = &said.lines().find_map(|line| line.split_once("add --after ")).unwrap().1[..64];
     site.run(ROOT, "backup --to backup", 0);
     site.restore();
     site.send("acme", "new");

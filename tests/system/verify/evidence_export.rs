@@ -28,7 +28,7 @@ fn export_and_verify(site: &Site, options: &str) -> Json {
     let said = stdout(&site.scribe(&format!("export --stream audit {options}"), 0));
     let command = said.lines().find_map(|line| line.strip_prefix("  scribe ")).unwrap();
     let verdict: Json = stdout(&site.scribe(&format!("{command} --format json"), 0)).parse().unwrap();
-    assert!(verdict["ends"].as_str().is_none_or(|ends| said.contains(&format!("ends {ends}"))), "{said}");
+    assert!(verdict["ends"].as_str().is_none_or(|ends| said.contains(&format!("--after {ends}"))), "{said}");
     verdict
 }
 

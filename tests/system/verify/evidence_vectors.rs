@@ -129,11 +129,7 @@ fn the_words_name_restores_and_witnesses_and_quote_senders() {
     let words = |args: &str| exits_with(&verify(home.path(), args.split(' ')), 0);
     let said =
         words(&format!("v2-second --keys keys.json --witness {}", super::mock_ledger::witness(1).key()));
-    for part in [
-        "witnessed at 2025-03-06T00:00:02.000Z",
-        "the ledger began at 2025-03-01",
-        "2 events sent by \"alice#Xq3kP0aZ\"",
-    ] {
+    for part in ["witnessed at 2025-03-06T00:00:02.000Z", "2 events sent by \"alice#Xq3kP0aZ\""] {
         assert!(said.contains(part), "{said}");
     }
     assert!(said.contains(r#"1 event sent by "jwt:\u{1b}[2J\u{202e}é\"\n""#), "{said}");
@@ -159,6 +155,6 @@ fn ranges_that_meet_at_any_border_continue_each_other() {
         write(home.path(), &ledger.by_digests(Bound::Seq(from), Bound::Time(1_000 + to), &[0]));
         let after = ledger.cut(from as usize);
         let said = exits_with(&verify(home.path(), [".", "--key", &key, "--after", &after]), 0);
-        assert!(said.contains(&format!("ends {}", ledger.cut(to as usize))), "{said}");
+        assert!(said.contains(&format!("--after {}", ledger.cut(to as usize))), "{said}");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use proof::retention::Excused;
+use proof::{evidence::Topic, retention::Excused};
 
 #[derive(Debug, Default)]
 pub(in crate::cli::print) struct Sections {
@@ -21,12 +21,8 @@ impl Sections {
 
     /// What is taken on trust is not proven. The policies and requests are details.
     pub fn removals(&mut self, excused: &Excused) {
-        for line in excused.lines() {
-            match line.strip_prefix("taken on trust: ") {
-                Some(what) => self.not_proven(what),
-                None => self.detail(line),
-            }
-        }
+        self.not_proven.extend(excused.unchecked.iter().cloned());
+        self.details.extend(excused.described().map(|removal| Topic::Removal.says(removal).line()));
     }
 }
 

@@ -138,7 +138,7 @@ impl Answer {
         tally: &Tally,
         found: Found,
     ) -> Self {
-        let (verdict, settings) = (&report.document, &question.settings);
+        let (extent, settings) = (&report.extent, &question.settings);
         let flags = [
             ("time field", &settings.time_field),
             ("time zone", &settings.time_zone),
@@ -148,18 +148,18 @@ impl Answer {
         ];
         let flags =
             flags.into_iter().filter_map(|(name, value)| Some(format!("{name}: {}", value.as_ref()?)));
-        let side = |asked: Option<Bound>, proven: &str| {
-            asked.map_or_else(|| format!("position {}", verdict[proven]), |bound| bound.to_string())
+        let side = |asked: Option<Bound>, proven: u64| {
+            asked.map_or_else(|| format!("position {proven}"), |bound| bound.to_string())
         };
-        let (since, until) = (side(since, "start"), side(until, "end"));
-        let expired = verdict["expired_records"].as_u64().unwrap_or(0);
+        let (since, until) = (side(since, extent.positions.start), side(until, extent.positions.end));
+        let expired = extent.expired_records;
         let warnings = Vec::from_iter(
             tally.unreadable.iter().map(|number| number.warning()).chain(tally.warnings.iter().cloned()),
         );
         let mut document = json!({
             "query": question.text, "time_field": settings.time_field, "time_zone": settings.time_zone, "line_field": settings.line_field,
             "date_order": settings.date_order, "infer_year": settings.infer_year, "warnings": warnings,
-            "stream": verdict["stream"], "since": since, "until": until, "events": tally.events, "erased": tally.erased, "expired": expired,
+            "stream": extent.stream, "since": since, "until": until, "events": tally.events, "erased": tally.erased, "expired": expired,
         });
         let result = match &found {
             Found::Matches(matches) => {
@@ -178,13 +178,12 @@ impl Answer {
             }
         };
         let streams =
-            verdict["stream"].as_str().map_or("all streams".to_owned(), |stream| format!("stream {stream}"));
+            extent.stream.as_ref().map_or("all streams".to_owned(), |stream| format!("stream {stream}"));
         let mut summary = vec![
             result,
             format!("complete for the events of {streams} that arrived from {since} to {until} (exclusive)"),
         ];
-        let exceptions = verdict["exceptions"].as_array().into_iter().flatten().filter_map(Json::as_str);
-        summary.extend(exceptions.map(|exception| format!("not proven: {exception}")));
+        summary.extend(extent.exceptions.iter().map(|exception| format!("not proven: {exception}")));
         let left_out = [
             (tally.erased, "erased event", "could not be judged"),
             (expired, "expired event", "could not be judged"),

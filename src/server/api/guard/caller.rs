@@ -17,7 +17,7 @@ use replication::pipeline::ingest::waiting_room::Patience;
 
 use super::{Guard, Policy, credentials::credentials};
 use crate::api::{
-    extensions::Vouched,
+    extensions::{Paced, Vouched},
     guard::{
         cors::Sharing,
         forwarded::client_of,
@@ -160,10 +160,13 @@ impl Guard {
 
     /// Audits a refusal, and gives an answer the headers that depend on its caller.
     pub(in crate::api) fn finish(&self, caller: &Caller, asked: Asked, response: &mut Response) {
-        // A removed record is refused with 403, too.
-        if response.status() != StatusCode::FORBIDDEN
-            || !matches!(response.extensions().get(), Some(Slug(EXPIRED | ERASED)))
-        {
+        let is_refusal = match response.status() {
+            // A removed record is refused with 403, too.
+            StatusCode::FORBIDDEN => !matches!(response.extensions().get(), Some(Slug(EXPIRED | ERASED))),
+            StatusCode::TOO_MANY_REQUESTS => response.extensions().get::<Paced>().is_none(),
+            _ => true,
+        };
+        if is_refusal {
             self.audit_refusal(caller, asked, response.status());
         }
         let headers = response.headers_mut();
@@ -188,12 +191,6 @@ impl Guard {
         let kind = match status {
             StatusCode::UNAUTHORIZED => AuditEvent::AuthFailure,
             StatusCode::FORBIDDEN => AuditEvent::AuthzFailure,
-            // An export that follows another within a second waits for its digest. No configured limit was exceeded.
-            StatusCode::TOO_MANY_REQUESTS
-                if caller.is_admitted && asked.route.contains("/proofs/streams") =>
-            {
-                return;
-            }
             StatusCode::TOO_MANY_REQUESTS => AuditEvent::RateLimitExceeded,
             _ => return,
         };

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::extract::State;
+use axum::{Extension, extract::State, response::IntoResponse};
 use engine::read::OnErased;
 use hyper::{StatusCode, http::request::Parts};
 use proof::{
@@ -14,7 +14,7 @@ use proof::{
 use crate::{
     api::{
         app::{App, Reply},
-        extensions::Scoped,
+        extensions::{Paced, Scoped},
         ops::stream_proofs::{Asked, ask, prove},
         request::query::{Query, no_query, percent_decode},
         response::{json, problem::Problem},
@@ -39,7 +39,10 @@ pub async fn post(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Par
         let (seq, digest) = ask(&app, scope, &stream(&parts)?).await?;
         json::ok(&serde_json::json!({ "seq": seq.0, "digest": digest }))
     };
-    app.timed(Operation::Proof, write).await
+    // An export that follows another within a second waits for its digest.
+    app.timed(Operation::Proof, write)
+        .await
+        .or_else(|problem| Ok((Extension(Paced), problem).into_response()))
 }
 
 /// `GET /api/v1/proofs/streams/{stream}`

@@ -238,7 +238,7 @@ impl Server {
 
 /// Whether a request earns its connection a lasting place: by a key, or because the node is open to the public. A probe does not.
 fn is_admitted(scope: &Scope, is_guarded: bool, route: &str) -> bool {
-    let public_need = || if route.contains("/metrics") { Need::Metrics } else { Need::Proofs };
+    let public_need = || if route::needs_metrics(route) { Need::Metrics } else { Need::Proofs };
     matches!(scope, Scope::Open | Scope::Of(_)) || (is_guarded && scope.admit(public_need()).is_ok())
 }
 

@@ -4,7 +4,7 @@
 //! and raw keys must be neither. [`table`] is the one list of the server's own paths; the OpenAPI document
 //! is checked against it.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use axum::{
     Router,
@@ -189,6 +189,15 @@ fn without_key() -> Vec<Row> {
 /// All rows of the router.
 pub(super) fn rows() -> impl Iterator<Item = Row> {
     table().into_iter().chain(without_key()).chain(methods::rows())
+}
+
+/// Whether a route is open to those who may read the metrics.
+pub(super) fn needs_metrics(route: &str) -> bool {
+    static PATHS: LazyLock<Vec<&str>> = LazyLock::new(|| {
+        let rows = table().into_iter().filter(|row| row.needs.iter().any(|(_, need)| *need == Need::Metrics));
+        rows.map(|row| row.path).collect()
+    });
+    PATHS.contains(&route)
 }
 
 /// The router over [`table`].
