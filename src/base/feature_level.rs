@@ -17,5 +17,5 @@
 /// | 11 | stubs of version 3, and editions without idempotency outcomes: `LEVEL_DROPPED_IDEMPOTENCY`; search filters of version 4 in the archive; `LEVEL_TIME_IN_LINE` |
 /// | 12 | search filters of version 5 in the archive; `LEVEL_DATES` |
 /// | 13 | tables in members' segment files: `LEVEL_TABLES` |
-/// | 14 | tables of the wide form: `LEVEL_WIDE_TABLES` |
+/// | 14 | tables of the wide form: `LEVEL_WIDE_TABLES`; `LEVEL_TIME_IN_FIELD_TEXT` |
 pub const FEATURE_LEVEL: u32 = 14;

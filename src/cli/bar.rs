@@ -59,6 +59,11 @@ pub(super) fn say(text: &str) {
     ));
 }
 
+/// Writes a command to standard error, without the program's name before it, so that the line can be pasted.
+pub(super) fn show_command(command: &str) {
+    write(&format!("{}\n", printable(command.as_bytes(), usize::MAX)));
+}
+
 /// Shows how much is done until `is_ended` is hung up.
 fn show(total: Option<u64>, what: &str, done: impl Fn() -> u64, is_ended: &Receiver<()>) {
     let progress = ProgressLine::default();

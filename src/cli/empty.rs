@@ -4,6 +4,7 @@ use std::{ops::Range, time::Duration};
 
 use client::{Client, SearchQuery, StreamInfo};
 use futures_util::future::join_all;
+use proof::terminal::shell_word;
 use proof::types::{Record, Seq};
 use search::query::{
     FieldPath, LogQuery, Selector, TimeField, TimeHint, View, ignoring_case, quote, with_key_id,
@@ -13,7 +14,7 @@ use tokio::time::{Instant, timeout_at};
 use super::{
     Failure,
     moment::{Iso, Moment},
-    print::{printable, stream_of},
+    print::stream_of,
     selection::{PlainText, Question, Selection},
     streams,
 };
@@ -281,17 +282,5 @@ fn other_readings(typed: &str) -> Vec<(String, View, &'static str)> {
 
 /// The options that take an event's time as a hint says.
 pub(super) fn options_of(hint: &TimeHint) -> String {
-    let others = match hint.needs {
-        needs if needs.date_order || needs.infer_year => &needs.options(),
-        needs if needs.time_zone => " with --time-zone, such as UTC",
-        _ => "",
-    };
-    format!("--time-field {}{others}", shell_word(&hint.field))
-}
-
-/// The text as one argument of a shell's command.
-pub(super) fn shell_word(text: &str) -> String {
-    let text = printable(text.as_bytes(), usize::MAX);
-    let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "_-.@".contains(c));
-    if is_plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
+    format!("--time-field {}{}{}", shell_word(&hint.field), hint.needs.options(), hint.needs.caveats())
 }

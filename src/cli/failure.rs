@@ -29,6 +29,8 @@ With --format json, errors are printed to standard error as problem documents (R
 pub(super) enum Failure {
     /// Nothing was sent; exit code 2.
     Usage(String),
+    /// As [`Failure::Usage`], with lines that follow the message, such as commands to paste.
+    Advised(String, Vec<String>),
     /// Exit code 1.
     Failed(String),
     /// A verification that found nothing wrong and could not look at all there is, or work that is not complete and can
@@ -76,7 +78,7 @@ impl Failure {
         match self {
             Self::BrokenPipe => 0,
             Self::Failed(_) => 1,
-            Self::Usage(_) => 2,
+            Self::Usage(_) | Self::Advised(..) => 2,
             Self::Undecided(_) | Self::Doubted(_) => 3,
             Self::Call(error) => code_of(error),
         }
@@ -89,11 +91,23 @@ impl Failure {
             Self::Usage(what) | Self::Failed(what) | Self::Undecided(what) | Self::Doubted(what) => {
                 Some(what.clone())
             }
+            Self::Advised(what, lines) => Some(format!("{what}\n{}", lines.join("\n"))),
             // The server's text names HTTP headers, which users of this program do not set.
             Self::Call(error) if error.status() == Some(401) => {
                 Some(format!("{error}; pass a valid API key with --api-key-file FILE or SCRIBE_API_KEY"))
             }
             Self::Call(error) => Some(error.to_string()),
+        }
+    }
+
+    /// The message for a terminal, which must not take a server's words or a file's name as commands.
+    pub(super) fn printable(&self) -> Option<String> {
+        let safe = |text: &String| proof::terminal::printable(text.as_bytes(), usize::MAX);
+        match self {
+            Self::Advised(what, lines) => {
+                Some(Vec::from_iter([what].into_iter().chain(lines).map(safe)).join("\n"))
+            }
+            _ => self.message().as_ref().map(safe),
         }
     }
 
@@ -111,6 +125,7 @@ impl Failure {
         let longer = |why: String| format!("{why}; {what}");
         match self {
             Self::Usage(why) => Self::Usage(longer(why)),
+            Self::Advised(why, lines) => Self::Advised(longer(why), lines),
             Self::Failed(why) => Self::Failed(longer(why)),
             Self::Undecided(why) => Self::Undecided(longer(why)),
             Self::Doubted(why) => Self::Doubted(longer(why)),

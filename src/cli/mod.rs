@@ -253,10 +253,7 @@ pub fn run(cli: Cli) -> u8 {
     let Err(failure) = execute(cli) else { return 0 };
     let said = match as_problem {
         true => failure.problem().map(|problem| problem.to_string()),
-        // The message may hold a server's words, which a terminal must not take as commands.
-        false => {
-            failure.message().map(|what| format!("scribe: {}", print::printable(what.as_bytes(), usize::MAX)))
-        }
+        false => failure.printable().map(|what| format!("scribe: {what}")),
     };
     if let Some(said) = said {
         // Nobody is left to tell when standard error is gone too.

@@ -30,8 +30,8 @@ pub(super) enum Command {
         /// longest prefix.
         #[arg(required = true, value_delimiter = ',', value_parser = pattern)]
         streams: Vec<String>,
-        /// The JSON field with the event's timestamp, such as eventTime, or __line__ for the first time in its text. Searches use
-        /// it to filter, sort and count by time.
+        /// The JSON field with the event's timestamp, such as eventTime, or __line__ for the first time in its text, or
+        /// message.__line__ for the first time in the text of that field. Searches use it to filter, sort and count by time.
         #[arg(long, value_name = "PATH", group = "setting")]
         time_field: Option<String>,
         /// Time zone for timestamps without a UTC offset, such as Europe/Berlin or +02:00.
@@ -107,9 +107,7 @@ pub(super) async fn run<W: Write>(
                 client.set_stream_settings(&pattern, &settings).await?;
                 let events = sample(client, &pattern, &table).await.unwrap_or_default();
                 let missing = missing_fields(&events, &table, (line_field.as_deref(), columns.as_deref()));
-                let command = format!("streams set {}", empty::shell_word(&pattern));
-                let of_time = unreadable_time(&events, &settings)
-                    .map(|said| said.replace("streams set STREAM", &command));
+                let of_time = unreadable_time(&events, &pattern, &settings);
                 for warning in of_time.into_iter().chain(missing) {
                     bar::say(&format!("warning: {}", printable(warning.as_bytes(), usize::MAX)));
                 }
@@ -134,14 +132,15 @@ async fn sample(client: &Client, pattern: &str, table: &SettingsTable) -> Option
 }
 
 /// Tries the time field on the event that needs the most settings, or else on the newest.
-fn unreadable_time(events: &[Record], settings: &StreamSettings) -> Option<String> {
+fn unreadable_time(events: &[Record], pattern: &str, settings: &StreamSettings) -> Option<String> {
     let mut field = settings.reader().ok()??;
     let event = events.iter().min_by_key(|event| {
         field.read(&event.value, event.timestamp_ms);
         Reverse(field.settings_to_change())
     })?;
     field.read(&event.value, event.timestamp_ms).and_then(OwnTime::usable_ns).is_none().then_some(())?;
-    let warning = Unreadable::of(event.seq.0, &field).warning(false)?;
+    let warning =
+        Unreadable::of(event.seq.0, pattern, &field).among(field.fitting_orders()).warning(false)?;
     let is_other = |hint: &TimeHint| {
         FieldPath::parse(&hint.field) != settings.time_field.as_deref().and_then(FieldPath::parse)
     };

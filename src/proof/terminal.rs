@@ -25,6 +25,15 @@ impl<W: Write> Write for Guarded<W> {
     }
 }
 
+/// The text as one argument of a shell's command.
+#[must_use]
+pub fn shell_word(text: &str) -> String {
+    let text = printable(text.as_bytes(), usize::MAX);
+    let is_plain =
+        !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "+-./:=_@".contains(c));
+    if is_plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
+
 /// Text for a terminal. Control characters other than newline and tab, and bidirectional controls, become `\u001b`,
 /// which means the same within JSON. Bytes that are not UTF-8 become `\xff`.
 #[must_use]

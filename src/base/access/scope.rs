@@ -89,12 +89,14 @@ impl Scope {
             Self::Of(identity) => {
                 let (what, need) = match act {
                     Act::Read => ("read this", Need::Read),
+                    Act::Create if key.ends_with(b"/") => ("write to this stream", Need::Write),
                     Act::Create | Act::Write => ("write this key", Need::Write),
                     Act::Delete => ("delete this key", Need::Delete),
                 };
                 let Identity { name, grants, .. } = &**identity;
                 if grants.fulfil(need) {
-                    let detail = format!("{name} may not {what}: it has {grants}, which is for other keys");
+                    let detail =
+                        format!("{name} may not {what}: it has {grants}, which is for other streams or keys");
                     return Err(Error::new(Code::Forbidden, detail));
                 }
                 Err(forbidden(identity, what, need))
@@ -114,10 +116,13 @@ impl Scope {
             _ if is_hidden_key(prefix) => self.admit(Need::Administer),
             Self::Of(identity) if identity.grants.fulfil(Need::Read) && !self.allows(Act::Read, prefix) => {
                 let Identity { name, grants, .. } = &**identity;
-                let detail = format!(
-                    "{name} may not read all of this: it has {grants}; limit the request with a stream= or prefix= that \
-                     the grant covers"
-                );
+                let detail = match prefix.ends_with(b"/") {
+                    true => format!("{name} may not read this stream or prefix: it has {grants}"),
+                    false => format!(
+                        "{name} may not read all of this: it has {grants}; limit the request with a stream= or prefix= that \
+                         the grant covers"
+                    ),
+                };
                 Err(Error::new(Code::Forbidden, detail))
             }
             _ => self.allow(Act::Read, prefix),
@@ -323,7 +328,10 @@ mod tests {
     #[test]
     fn a_key_beyond_the_prefix_is_told_so() {
         let refused = of("read-only@in/").allow(Act::Read, b"out/1").unwrap_err();
-        assert_eq!(refused.message(), "ops may not read this: it has read-only@in/, which is for other keys");
+        assert_eq!(
+            refused.message(),
+            "ops may not read this: it has read-only@in/, which is for other streams or keys"
+        );
         let refused = of("read-only@in/").allow_below(b"i").unwrap_err();
         assert!(refused.message().ends_with(
             "it has read-only@in/; limit the request with a stream= or prefix= that the grant covers"

@@ -9,6 +9,7 @@ use regex::bytes::Regex;
 
 use super::{
     columns::{Columns, Mapping},
+    csv::Dialect,
     decoder::{Form, Rules},
     header_row::FirstRow,
 };
@@ -44,7 +45,8 @@ pub(in crate::cli) struct ImportArgs {
     #[arg(long, value_name = "NAME", requires = "stream", conflicts_with_all = ["csv", "multiline", "envelope", "header", "no_header"])]
     #[arg(help_heading = "Events (with --stream)")]
     xml_element: Option<String>,
-    /// Store an object or a line as one event, even if it looks like a batch of events, an OTLP request or CSV.
+    /// Store an object or a line as one event, even if it looks like a batch of events, an OTLP request, CSV, or a part
+    /// of a longer event.
     #[arg(long, requires = "stream", conflicts_with_all = ["envelope", "xml_element"], help_heading = "Events (with --stream)")]
     keep_whole: bool,
     /// Join lines into multi-line events: each line that matches REGEX starts a new event.
@@ -57,6 +59,13 @@ pub(in crate::cli) struct ImportArgs {
     /// Treat the first CSV row as column names, even if it looks like an event.
     #[arg(long, requires = "stream", conflicts_with = "no_header", help_heading = "Events (with --stream)")]
     header: bool,
+    /// The separator of CSV fields: a character, tab or space. Defaults to the one that the header has.
+    #[arg(long, value_name = "CHAR", requires = "stream", value_parser = Dialect::parse_separator)]
+    #[arg(help_heading = "Events (with --stream)")]
+    separator: Option<u8>,
+    /// Treat quotes in CSV or TSV as text: each line is a row, and each separator ends a field.
+    #[arg(long, requires = "stream", help_heading = "Events (with --stream)")]
+    no_quotes: bool,
     /// Show the detected format, the event count and the first events. Needs no server and writes nothing.
     #[arg(long)]
     pub(super) dry_run: bool,
@@ -110,7 +119,12 @@ impl ImportArgs {
                 (_, true) => FirstRow::Event,
                 _ => FirstRow::PresumedHeader,
             };
-            Form::Csv { mapping, is_tsv: extension == "tsv", first_row, rules }
+            let dialect = Dialect {
+                is_tsv: extension == "tsv",
+                separator: self.separator,
+                ignores_quotes: self.no_quotes,
+            };
+            Form::Csv { mapping, dialect, first_row, rules }
         } else if let Some(name) = &self.xml_element {
             Form::Xml(name.clone())
         } else if self.stream.is_some() {
@@ -125,11 +139,11 @@ impl ImportArgs {
         }
     }
 
-    /// Whether a flag about the header can only mean this file: it was named, and no named input is CSV by its name.
+    /// Whether a flag about CSV can only mean this file: it was named, and no named input is CSV by its name.
     fn has_header_flag_for(&self, path: &Path) -> bool {
         let may_be_csv =
             |path: &PathBuf| path.is_dir() || matches!(&*input::files::extension(path, true), "csv" | "tsv");
-        (self.header || self.no_header)
+        (self.header || self.no_header || self.separator.is_some() || self.no_quotes)
             && self.envelope.is_none()
             && self.multiline.is_none()
             && self.file.iter().any(|named| named == path)

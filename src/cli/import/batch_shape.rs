@@ -6,6 +6,12 @@ use regex::{Regex, bytes};
 use search::query::is_time;
 use serde_json::{Map, Value};
 
+use super::doubt::Doubt;
+
+/// An array with this many events is a batch whatever stands beside it: in an input's only object, and in any other.
+const ITEMS_OF_ONLY_MIN: usize = 5;
+const ITEMS_MIN: usize = 20;
+
 /// How many objects deep the array may lie.
 const DEPTH_MAX: usize = 3;
 
@@ -59,22 +65,28 @@ impl Batch {
         }
     }
 
+    /// As [`Batch::of`], for an event that is all that its input has.
+    pub(super) fn of_only(event: &[u8]) -> Option<Self> {
+        let is_candidate = event.trim_ascii_start().starts_with(b"{") && event.contains(&b'[');
+        long_array_in(&is_candidate.then(|| serde_json::from_slice(event).ok())??, 1).map(Self::Json)
+    }
+
     /// What is in doubt, and the two ways out. No flag splits the objects of an array once more.
-    pub(super) fn advice(&self, is_in_array: bool) -> String {
-        let split = match self {
-            Self::Json(path) if is_in_array => {
-                format!("To store each by itself, extract them first with jq -c '.[].{path}[]'")
-            }
-            Self::Json(path) => format!("To store each by itself, use --envelope {path}"),
-            Self::Xml(name) => format!("To store each by itself, use --xml-element {name}"),
-            Self::Csv => "To store each row with its fields, use --csv".to_owned(),
-        };
+    pub(super) fn doubt(&self, is_in_array: bool) -> Doubt {
         let what = match self {
             Self::Json(path) => format!("an object seems to be a batch of events, in its array \"{path}\""),
             Self::Xml(name) => format!("the XML seems to be a batch of events, in its elements \"{name}\""),
             Self::Csv => "the file seems to be CSV, with its header in a #Fields line".to_owned(),
         };
-        format!("{what}. {split} (or --keep-whole to store the input as it is)")
+        let aim = "To store each by itself";
+        match self {
+            Self::Json(path) if is_in_array => {
+                Doubt::new(what, format!("{aim}, extract them first with jq -c '.[].{path}[]'"), &[])
+            }
+            Self::Json(path) => Doubt::new(what, aim, &["--envelope", path]),
+            Self::Xml(name) => Doubt::new(what, aim, &["--xml-element", name]),
+            Self::Csv => Doubt::new(what, "To store each row with its fields", &["--csv"]),
+        }
     }
 }
 
@@ -83,10 +95,7 @@ fn array_in(object: &Map<String, Value>, depth: usize) -> Option<String> {
     let is_of_page = |name: &str| PAGE_FIELD.as_ref().is_some_and(|names| names.is_match(name));
     let own = Vec::from_iter(object.iter().filter(|(name, _)| !is_of_page(name)));
     let has_own_time = object.iter().any(is_time_member);
-    // The name goes into a command.
-    let mut candidates = own
-        .iter()
-        .filter(|(name, _)| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte)));
+    let mut candidates = own.iter().filter(|(name, _)| is_plain(name));
     candidates.find_map(|(name, value)| match value {
         Value::Object(inner) if own.len() == 1 && depth < DEPTH_MAX => {
             Some(format!("{name}.{}", array_in(inner, depth + 1)?))
@@ -98,10 +107,32 @@ fn array_in(object: &Map<String, Value>, depth: usize) -> Option<String> {
                 1 => have_times || USUAL_NAMES.contains(&lower.as_str()),
                 _ => have_times && items.len() > 1 && matches!(lower.as_str(), "events" | "logs"),
             };
-            (is_batch && !has_own_time).then(|| (*name).clone())
+            let is_export = have_times
+                && items.len() >= ITEMS_MIN
+                && matches!(lower.as_str(), "events" | "logs" | "records");
+            (is_batch && !has_own_time || is_export).then(|| (*name).clone())
         }
         _ => None,
     })
+}
+
+/// The path of a long array of objects that have times, or a usual name.
+fn long_array_in(object: &Map<String, Value>, depth: usize) -> Option<String> {
+    object.iter().filter(|(name, _)| is_plain(name)).find_map(|(name, value)| match value {
+        Value::Object(inner) if depth < DEPTH_MAX => {
+            Some(format!("{name}.{}", long_array_in(inner, depth + 1)?))
+        }
+        Value::Array(items) if items.len() >= ITEMS_OF_ONLY_MIN => {
+            let have_times = items.first()?.as_object()?.iter().any(is_time_member);
+            (have_times || USUAL_NAMES.contains(&name.to_lowercase().as_str())).then(|| name.clone())
+        }
+        _ => None,
+    })
+}
+
+/// Whether a name can stand in a command and in a path as it is.
+fn is_plain(name: &str) -> bool {
+    name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte))
 }
 
 fn is_time_member((name, value): (&String, &Value)) -> bool {
@@ -128,6 +159,21 @@ fn repeated_element(line: &[u8]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_export_with_a_time_of_its_own_is_a_batch() {
+        let export = |name: &str, count: usize| {
+            let items = vec![r#"{"at":"2026-03-05T15:04:05Z"}"#; count].join(",");
+            format!(r#"{{"exported_at":"2026-03-06T00:00:00Z","{name}":[{items}]}}"#).into_bytes()
+        };
+        let json = |name: &str| Some(Batch::Json(name.to_owned()));
+        assert_eq!(Batch::of(&export("events", 500)), json("events"));
+        assert_eq!(
+            (Batch::of(&export("logins", 6)), Batch::of_only(&export("logins", 6))),
+            (None, json("logins"))
+        );
+        assert_eq!(Batch::of_only(&export("events", 2)), None);
+    }
 
     #[test]
     fn a_page_of_events_is_a_batch_and_an_event_with_a_list_is_not() {

@@ -6,6 +6,8 @@
 //! the file. What a ledger has been given stays there, so here that is an error with its line. A quote
 //! inside an unquoted field is text.
 
+mod dialect;
+
 use std::{cmp::Reverse, collections::BTreeSet};
 
 use base::wire::text::{Encoding, ToUtf8, without_mark};
@@ -16,9 +18,12 @@ use proof::{
 };
 use store::state::batch::Draft;
 
+pub(super) use self::dialect::Dialect;
+use self::dialect::fields;
 use super::{
     columns::{Mapping, Schema},
     decoder::{Findings, Rules},
+    doubt::Doubt,
     header_row::{self, FirstRow},
 };
 
@@ -34,6 +39,8 @@ const FIELDS: &[u8] = b"#Fields:";
 #[derive(Debug)]
 pub(super) struct Csv {
     mapping: Mapping,
+    dialect: Dialect,
+    doubt: Option<Doubt>,
     /// The separator that the file's name or its `sep=` line announces.
     announced: Option<u8>,
     first_row: FirstRow,
@@ -63,6 +70,7 @@ pub(super) struct Csv {
 
 #[derive(Debug)]
 struct Header {
+    dialect: Dialect,
     separator: u8,
     /// Whether a space follows each separator. The spaces around a field are then no part of it.
     is_padded: bool,
@@ -71,16 +79,20 @@ struct Header {
     schema: Schema,
     /// One column and no announced separator: the row may be a title above the real header.
     may_be_title: bool,
+    /// Whether a `#Fields:` line has spaces between its names, and has given one column.
+    has_spaced_names: bool,
     /// The names of a file of events, until its first row of data has confirmed them.
     unconfirmed: Option<Vec<Vec<u8>>>,
 }
 
 impl Csv {
-    pub(super) fn new(mapping: Mapping, is_tsv: bool) -> Self {
+    pub(super) fn new(mapping: Mapping, dialect: Dialect) -> Self {
         Self {
             start: matches!(mapping, Mapping::Events).then(Vec::new),
             mapping,
-            announced: is_tsv.then_some(b'\t'),
+            dialect,
+            doubt: None,
+            announced: dialect.separator.or(dialect.is_tsv.then_some(b'\t')),
             first_row: FirstRow::PresumedHeader,
             rules: Rules::Current,
             has_directives: false,
@@ -128,7 +140,8 @@ impl Csv {
 
     /// Takes the warnings since the last call.
     pub(super) fn warnings(&mut self) -> Vec<String> {
-        std::mem::take(&mut self.warnings)
+        let doubt = self.doubt.take().filter(|_| self.warned.insert("doubt"));
+        self.warnings.drain(..).chain(doubt.map(|doubt| doubt.advice())).collect()
     }
 
     /// Reads all rows that end in this piece.
@@ -166,7 +179,11 @@ impl Csv {
         self.detect_encoding(true, draft)?;
         self.row.extend(std::mem::take(&mut self.text).finish());
         if self.is_quoted {
-            return Err(at(self.row_line, "a quote is opened in this row and never closed"));
+            let advice = self.header.as_ref().map_or("", |header| header.advice_on_quotes(&self.row));
+            return Err(at(
+                self.row_line,
+                &format!("a quote is opened in this row and never closed{advice}"),
+            ));
         }
         self.end_row(draft)?;
         self.confirm_header(None)?;
@@ -174,7 +191,8 @@ impl Csv {
             return Err(at(1, "missing header: the first row must list the column names"));
         }
         let differs_in_0_1_4 = self.has_directives || self.is_padded();
-        Ok(Findings { differs_in_0_1_4, ..Findings::new(self.form(), self.warnings) })
+        let doubt = self.doubt.take().filter(|_| !self.warned.contains("doubt"));
+        Ok(Findings { differs_in_0_1_4, doubt, ..Findings::new(self.form(), self.warnings) })
     }
 
     fn is_padded(&self) -> bool {
@@ -196,7 +214,8 @@ impl Csv {
         self.row.extend_from_slice(part);
         let separators =
             self.header.as_ref().map_or(&SEPARATORS[..], |header| std::slice::from_ref(&header.separator));
-        for quote in memchr::memchr_iter(b'"', part).map(|offset| start + offset) {
+        let quotable = if self.dialect.ignores_quotes { &[][..] } else { part };
+        for quote in memchr::memchr_iter(b'"', quotable).map(|offset| start + offset) {
             if self.is_quoted {
                 (self.is_quoted, self.quote_end) = (false, quote + 1);
             } else {
@@ -261,7 +280,11 @@ impl Csv {
             }
             Some(_) => self.confirm_header(Some(text))?,
         }
-        self.header.as_ref().map_or(Ok(None), |header| header.read(text, draft))
+        let Some(header) = &self.header else { return Ok(None) };
+        if self.doubt.is_none() && self.rules == Rules::Current && matches!(self.mapping, Mapping::Events) {
+            self.doubt = header.doubt(text);
+        }
+        header.read(text, draft)
     }
 
     /// Whether a line describes the file. Below the header, a line that could be a row is one.
@@ -276,7 +299,16 @@ impl Csv {
         self.has_directives = true;
         let Some(names) = text.strip_prefix(FIELDS).filter(|_| self.has_header()) else { return Ok(()) };
         self.first_row = FirstRow::Header;
-        self.read_header(names.trim_ascii_start())
+        let names = names.trim_ascii_start();
+        // CloudFront has spaces here, and tabs in its rows.
+        if let Some(separator) = self.dialect.separator.filter(|separator| !names.contains(separator)) {
+            return self.read_header(&Vec::from_iter(names.split(|byte| *byte == b' ')).join(&separator));
+        }
+        self.read_header(names)?;
+        if let Some(header) = self.header.as_mut().filter(|header| header.columns == 1) {
+            header.has_spaced_names = names.trim_ascii_end().contains(&b' ');
+        }
+        Ok(())
     }
 
     /// Compares the header of a file of events with the first row of data, or with the end of the file.
@@ -314,15 +346,21 @@ impl Csv {
 
     fn read_header(&mut self, text: &[u8]) -> Result<()> {
         // Excel's own way to say what separates.
-        if let Some([separator]) = text.strip_prefix(b"sep=") {
+        if let [start @ .., separator] = text
+            && start.eq_ignore_ascii_case(b"sep=")
+        {
             self.announced = Some(*separator);
             return Ok(());
         }
         if text.iter().all(|byte| SEPARATORS.contains(byte)) {
             return Ok(());
         }
-        let split = |separator| Some((separator, fields(text, separator, false).ok()?));
-        let mut splits: Vec<_> = self.announced.into_iter().chain(SEPARATORS).filter_map(split).collect();
+        let dialect = self.dialect;
+        let split = |separator| Some((separator, dialect.fields(text, separator, false).ok()?));
+        let mut splits: Vec<_> = match dialect.separator {
+            Some(separator) => Vec::from_iter(split(separator)),
+            None => self.announced.into_iter().chain(SEPARATORS).filter_map(split).collect(),
+        };
         splits.sort_by_key(|(separator, names)| {
             Reverse((Some(*separator) == self.announced && names.len() > 1, names.len()))
         });
@@ -339,7 +377,7 @@ impl Csv {
                 && names.len() > 1
                 && names[1..].iter().all(|name| name.starts_with(b" "));
             if is_padded {
-                names = fields(text, separator, true)?;
+                names = dialect.fields(text, separator, true)?;
             } else if !self.has_header() {
                 names = (1..=names.len()).map(|number| format!("column_{number}").into_bytes()).collect();
             }
@@ -350,6 +388,8 @@ impl Csv {
                     let may_be_title = columns == 1 && self.announced.is_none() && is_of_events;
                     let unconfirmed = (is_of_events && self.has_header()).then_some(names);
                     self.header = Some(Header {
+                        dialect,
+                        has_spaced_names: false,
                         separator,
                         is_padded,
                         columns,
@@ -369,12 +409,48 @@ impl Csv {
 
 impl Header {
     fn fields(&self, row: &[u8]) -> Result<Vec<Vec<u8>>> {
-        fields(row, self.separator, self.is_padded)
+        self.dialect.fields(row, self.separator, self.is_padded)
+    }
+
+    /// Whether a row seems to be several rows that stray quotes have joined, or to have columns that are not told apart.
+    fn doubt(&self, row: &[u8]) -> Option<Doubt> {
+        if self.has_spaced_names {
+            let what =
+                "the #Fields line has spaces between its names, and each row would be stored as one field";
+            return Some(Doubt::new(
+                what,
+                "To store each row with its fields",
+                &["--separator", spacing_of(row)],
+            ));
+        }
+        (memchr::memchr(b'\n', row).is_some() && self.has_whole_lines(row)).then(|| {
+            let what = "a quote joins several lines into one row, although each of them has all columns";
+            Doubt::new(what, "If the quotes are text", &["--no-quotes"])
+        })
+    }
+
+    /// Whether each line of a row is a row if quotes are text. A cell with line breaks leaves its lines too few separators.
+    fn has_whole_lines(&self, row: &[u8]) -> bool {
+        let is_whole = |line: &[u8]| memchr::memchr_iter(self.separator, line).count() + 1 == self.columns;
+        self.columns > 1 && row.trim_ascii_end().split(|byte| *byte == b'\n').all(is_whole)
+    }
+
+    fn advice_on_quotes(&self, row: &[u8]) -> &'static str {
+        let may_help = matches!(self.schema, Schema::Object { key: None, .. })
+            && row.contains(&b'"')
+            && self.has_whole_lines(row);
+        if may_help { ". If the quotes are text, use --no-quotes" } else { "" }
     }
 
     /// Adds a row. Returns a warning, if there is one.
     fn read(&self, text: &[u8], draft: &mut Draft) -> Result<Option<&'static str>> {
         if self.may_be_title && has_several_fields(text) {
+            if self.has_spaced_names {
+                let separator = spacing_of(text);
+                return Err(malformed(format!(
+                    "the #Fields line has spaces between its names: use --separator {separator}"
+                )));
+            }
             return Err(malformed(
                 "the header has one column and this row has several: remove any title above the header, or quote the field",
             ));
@@ -383,7 +459,9 @@ impl Header {
             let column = error.valid_up_to() + 1;
             return Err(malformed(format!("byte {column}: invalid UTF-8: save the file as UTF-8")));
         }
-        let fields = self.fields(text)?;
+        let advice = || self.advice_on_quotes(text);
+        let fields =
+            self.fields(text).map_err(|error| malformed(format!("{}{}", error.message(), advice())))?;
         // Spreadsheets end with such rows.
         if fields.iter().all(Vec::is_empty) {
             return Ok(None);
@@ -391,66 +469,29 @@ impl Header {
         if fields.len() != self.columns {
             let (columns, separator) = (self.columns, char::from(self.separator));
             let what = format!("found {} for {}", counted(fields.len(), "field"), counted(columns, "column"));
-            return Err(malformed(if fields.len() > columns {
-                format!(
-                    "{what}: quote fields that contain {separator:?}, or name every column in the first row"
-                )
-            } else {
-                format!(
-                    "{what}: every row must have as many fields as the first, and a field with a line break must be quoted"
-                )
-            }));
+            return Err(malformed(
+                if fields.len() > columns {
+                    format!(
+                        "{what}: quote fields that contain {separator:?}, or name every column in the first row"
+                    )
+                } else {
+                    format!(
+                        "{what}: every row must have as many fields as the first, and a field with a line break must be quoted"
+                    )
+                } + advice(),
+            ));
         }
         self.schema.add(&fields, draft)
     }
 }
 
+/// What `--separator` has to be for a row of the W3C's log format.
+fn spacing_of(row: &[u8]) -> &'static str {
+    if row.contains(&b'\t') { "tab" } else { "space" }
+}
+
 fn has_several_fields(row: &[u8]) -> bool {
     SEPARATORS.iter().any(|by| fields(row, *by, false).is_ok_and(|fields| fields.len() > 1))
-}
-
-/// The fields of a row, without their quotes.
-fn fields(row: &[u8], separator: u8, is_padded: bool) -> Result<Vec<Vec<u8>>> {
-    let (mut fields, mut rest) = (Vec::new(), row);
-    loop {
-        let (typed, after) = rest.split_at(memchr::memchr(separator, rest).unwrap_or(rest.len()));
-        let start = if is_padded { rest.trim_ascii_start() } else { rest };
-        let field;
-        (field, rest) = match start.strip_prefix(b"\"").map(unquote).transpose()? {
-            None if is_padded => (typed.trim_ascii().to_vec(), after),
-            None => (typed.to_vec(), after),
-            Some((field, after)) if after.first().is_none_or(|next| *next == separator) => (field, after),
-            // Most writers of TSV do not quote, so `"GET /" 200` is text.
-            Some((field, _))
-                if separator == b'\t' && memchr::memchr3(b'\t', b'\n', b'\r', &field).is_none() =>
-            {
-                (typed.to_vec(), after)
-            }
-            Some(_) => {
-                return Err(malformed(
-                    "unexpected text after a closing quote: write a quote inside a field as \"\"",
-                ));
-            }
-        };
-        fields.push(field);
-        match rest.split_first() {
-            None => return Ok(fields),
-            Some((_, later)) => rest = later,
-        }
-    }
-}
-
-/// Splits the text after an opening quote into the field and what follows the closing quote.
-fn unquote(mut rest: &[u8]) -> Result<(Vec<u8>, &[u8])> {
-    let mut field = Vec::new();
-    loop {
-        let end = memchr::memchr(b'"', rest).ok_or_else(|| malformed("a quote is never closed"))?;
-        field.extend_from_slice(&rest[..end]);
-        rest = &rest[end + 1..];
-        let Some(later) = rest.strip_prefix(b"\"") else { return Ok((field, rest)) };
-        field.push(b'"');
-        rest = later;
-    }
 }
 
 pub(super) fn malformed(message: impl Into<String>) -> Error {

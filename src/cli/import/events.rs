@@ -16,6 +16,7 @@ use store::state::batch::Draft;
 
 use super::{
     batch_shape::Batch,
+    continued::Continued,
     decoder::{EVENT_KEY, Findings, Rules},
 };
 
@@ -42,6 +43,10 @@ struct Taken {
     /// How many more events are tested for being batches.
     tests_left: usize,
     batch: Option<Batch>,
+    /// What the first event is if no other follows.
+    batch_if_only: Option<Batch>,
+    /// None once the input is known to be JSON, or a flag says how to read it.
+    continued: Option<Continued>,
     has_otlp: bool,
     has_split: bool,
     has_broken_otlp: bool,
@@ -52,16 +57,18 @@ struct Taken {
 impl Events {
     pub(super) fn new(options: Options, rules: Rules) -> Self {
         let is_told = rules == Rules::KeepWhole || options.envelope.is_some() || options.multiline.is_some();
-        let taken = Taken { rules, tests_left: if is_told { 0 } else { TESTED_EVENTS }, ..Taken::default() };
+        let (tests_left, continued) =
+            if is_told { (0, None) } else { (TESTED_EVENTS, Some(Continued::default())) };
+        let taken = Taken { rules, tests_left, continued, ..Taken::default() };
         Self { splitter: Splitter::with_options(options), taken }
     }
 
     pub(super) fn push(&mut self, piece: &[u8], draft: &mut Draft) -> Result<()> {
-        self.splitter.push(piece, &mut |event, _| self.taken.add(event, draft))
+        self.splitter.push(piece, &mut |event, is_json| self.taken.add(event, is_json, draft))
     }
 
     pub(super) fn flush(&mut self, draft: &mut Draft) -> Result<()> {
-        self.splitter.flush(&mut |event, _| self.taken.add(event, draft))
+        self.splitter.flush(&mut |event, is_json| self.taken.add(event, is_json, draft))
     }
 
     pub(super) fn held_bytes(&self) -> usize {
@@ -74,27 +81,46 @@ impl Events {
         if taken.batch.is_some() || taken.has_otlp || taken.rules == Rules::KeepWhole {
             splitter.mute_envelopes();
         }
+        let multiline_flags = taken.continued.as_ref().and_then(Continued::flags);
+        let cut = taken.continued.as_ref().and_then(Continued::doubt);
+        if cut.is_some() {
+            taken.continued = None;
+        }
+        if cut.is_some() || taken.rules == Rules::KeepWhole {
+            splitter.mute_stack_traces();
+        }
         Findings {
+            multiline_flags,
             form: if taken.has_split {
                 "the log records of OTLP requests".to_owned()
             } else {
                 splitter.form()
             },
             warnings: splitter.take_warnings().into_iter().chain(taken.warnings.drain(..)).collect(),
-            batch: taken.batch.take().map(|batch| batch.advice(splitter.has_elements())),
+            doubt: taken.batch.take().map(|batch| batch.doubt(splitter.has_elements())).or(cut),
             differs_in_0_1_4: taken.has_split,
         }
     }
 
     pub(super) fn finish(mut self, draft: &mut Draft) -> Result<Findings> {
-        self.splitter.end(&mut |event, _| self.taken.add(event, draft))?;
+        self.splitter.end(&mut |event, is_json| self.taken.add(event, is_json, draft))?;
+        if self.taken.count == 1 && !self.splitter.has_elements() {
+            self.taken.batch = self.taken.batch.take().or(self.taken.batch_if_only.take());
+        }
         Ok(self.findings())
     }
 }
 
 impl Taken {
-    fn add(&mut self, event: &[u8], draft: &mut Draft) -> Result<()> {
+    fn add(&mut self, event: &[u8], is_json: bool, draft: &mut Draft) -> Result<()> {
         self.count += 1;
+        // Broken JSON has a warning of its own.
+        if self.count == 1
+            && (is_json || event.trim_ascii_start().starts_with(b"{") || event.trim_ascii() == b"[")
+        {
+            self.continued = None;
+        }
+        self.continued.iter_mut().for_each(|continued| continued.add(event));
         let members = event.trim_ascii_start().strip_prefix(b"{").unwrap_or_default().trim_ascii_start();
         if members.starts_with(br#""resourceLogs""#) || members.starts_with(br#""resource_logs""#) {
             self.has_otlp = true;
@@ -103,6 +129,8 @@ impl Taken {
             }
         } else if self.tests_left > 0 {
             self.batch = Batch::of(event);
+            self.batch_if_only =
+                (self.count == 1 && self.batch.is_none()).then(|| Batch::of_only(event)).flatten();
             self.tests_left = if self.batch.is_some() { 0 } else { self.tests_left - 1 };
         }
         if !self.has_byte_array && BYTE_ARRAY.as_ref().is_some_and(|array| array.is_match(members)) {

@@ -75,6 +75,9 @@ pub fn is_object(json: &[u8]) -> bool {
 }
 
 impl<'a> Fields<'a> {
+    /// The fields of an operation.
+    pub const NAMES: [&'static str; 6] = ["op", "key", "key_b64", "value", "value_text", "value_b64"];
+
     /// Parses a line of a batch, where `value` may also be an object or an array, which stands for its own bytes.
     ///
     /// Such a line takes a second attempt, so that string values are scanned only once.

@@ -152,6 +152,11 @@ impl Splitter {
         self.state.report.mute_envelopes();
     }
 
+    /// Drops the warning about stack traces, also a later one.
+    pub fn mute_stack_traces(&mut self) {
+        self.state.report.mute_stack_traces();
+    }
+
     /// Whether events were the elements of an array.
     #[must_use]
     pub fn has_elements(&self) -> bool {

@@ -296,7 +296,7 @@ impl Consensus {
         };
         let Some((heir, _)) = others.max_by_key(fitness) else { return };
         if let Err(error) = self.transfer_leadership(heir, patience).await {
-            base::warn!(%error, heir, "leadership transfer failed; the remaining members will elect a leader");
+            base::warn!(%error, heir, "leadership transfer failed; the other members elect a leader once this one has stopped");
         }
     }
 }

@@ -167,7 +167,8 @@ impl Outline {
                 self.zones.iter().flat_map(|zone| &zone.times).filter(|times| usize::from(times.rule) == at);
             let own_ns = times
                 .flat_map(|times| [times.own_ns.clone().map(Some), times.has_unreadable.then_some(None)]);
-            if !TimeField::agrees_with(&rule.time_rules, own_ns.flatten()) {
+            let field = rule.time_field.as_deref().and_then(|path| TimeField::parse(path).ok());
+            if !field.is_some_and(|field| field.agrees_with(&rule.time_rules, own_ns.flatten())) {
                 rule.time_rules.clear();
             }
         }

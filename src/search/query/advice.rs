@@ -53,8 +53,10 @@ impl Query {
             } else {
                 name != ERROR && (is_parsed || log.selector.has_labels() || is_empty && test.is_some())
             };
+            // `| json` writes `_` for each letter outside ASCII, so such a name may stand for several fields.
+            let may_collide = is_parsed && name.contains("__") && !name.starts_with("__error");
             let is_worth_a_look =
-                may_be_hidden || is_doubtful && (may_clash || !is_reserved(name.as_bytes()));
+                may_be_hidden || may_collide || is_doubtful && (may_clash || !is_reserved(name.as_bytes()));
             if is_worth_a_look && uses.len() < USES_MAX {
                 let (name, test) = (name.to_owned(), test.cloned());
                 uses.push(Use { name, test, is_in_selector, is_parsed, is_doubtful });
@@ -237,7 +239,7 @@ impl Advisor {
         if is_reserved(name.as_bytes()) {
             return self.clash(used, sample);
         }
-        let hidden = self.hidden(used, sample);
+        let hidden = collision(name, sample).or_else(|| self.hidden(used, sample));
         if hidden.is_some() || !is_doubtful || used.test.is_none() && OPTIONAL.contains(&name.as_str()) {
             return hidden;
         }
@@ -324,6 +326,15 @@ impl Advisor {
             format!("{name} is a built-in label; for the event field of that name, use {own}{behind}")
         })
     }
+}
+
+/// Names the fields that `| json` gives the same name.
+fn collision(name: &str, sample: &FieldSample) -> Option<String> {
+    let mut paths = sample.foreign_paths.get(name)?.iter().map(|path| super::quote(path));
+    let (first, second) = (paths.next()?, paths.next()?);
+    Some(format!(
+        "| json calls both {first} and {second} {name}, and one hides the other: name the field yourself, as in | json field={first}"
+    ))
 }
 
 /// Names a sampled value that is almost the wanted one: in another case, or with more behind it.

@@ -4,34 +4,64 @@ use std::sync::Arc;
 
 use proof::error::Result;
 
-use super::{Event, OwnTime, SettingsTable, StreamSettings, TimeField, time_text::Flaw};
+use super::{DateOrders, Event, OwnTime, SettingsTable, StreamSettings, TimeField, time_text::Flaw};
 
 /// Events whose own time could not be read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Unreadable {
-    /// The position of one, what it has in the field, and why that is no time.
-    example: Option<(u64, String, Flaw)>,
+    example: Option<Box<Example>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Example {
+    seq: u64,
+    stream: String,
+    field: String,
+    /// What the event has in the field, and why that is no time.
+    value: String,
+    flaw: Flaw,
 }
 
 impl Unreadable {
     /// The event that `field` has just failed to read.
     #[must_use]
-    pub fn of(seq: u64, field: &TimeField) -> Self {
-        Self { example: Some((seq, field.last_value(), field.last_flaw())) }
+    pub fn of(seq: u64, stream: &str, field: &TimeField) -> Self {
+        let (stream, value, flaw) = (stream.to_owned(), field.last_value(), field.last_flaw());
+        // Only the advice on settings names the field.
+        let field = if matches!(flaw, Flaw::Needs(_)) { field.name() } else { String::new() };
+        Self { example: Some(Box::new(Example { seq, stream, field, value, flaw })) }
     }
 
     /// Keeps the better example: one that has the field, and then the older. So the order of a scan does not show.
     pub fn merge(&mut self, other: Self) {
         let both = self.example.take().into_iter().chain(other.example);
-        self.example = both.min_by_key(|(seq, value, _)| (value.is_empty(), *seq));
+        self.example = both.min_by_key(|example| (example.value.is_empty(), example.seq));
+    }
+
+    /// The stream and the field, if the example's date is ambiguous. Other events there may show its order.
+    #[must_use]
+    pub fn ambiguous_field(&self) -> Option<(&str, TimeField)> {
+        let Example { stream, field, flaw: Flaw::Needs(needed), .. } = self.example.as_deref()? else {
+            return None;
+        };
+        Some((&**stream, TimeField::parse(field).ok().filter(|_| needed.date_order)?))
+    }
+
+    /// Makes the advice fit the stream's other dates.
+    #[must_use]
+    pub fn among(mut self, orders: DateOrders) -> Self {
+        if let Some(Example { flaw: Flaw::Needs(needed), .. }) = self.example.as_deref_mut() {
+            *needed = needed.among(orders);
+        }
+        self
     }
 
     /// A warning that shows one of them.
     #[must_use]
     pub fn warning(&self, are_left_out: bool) -> Option<String> {
-        let (seq, value, flaw) = self.example.as_ref()?;
+        let Example { seq, stream, field, value, flaw } = self.example.as_deref()?;
         let fate = if are_left_out { "are left out" } else { "take their time of arrival" };
-        let cause = flaw.describe(value, are_left_out);
+        let cause = flaw.describe(value, stream, are_left_out.then_some(field));
         Some(format!("events without a readable time {fate}: the event at position {seq} {cause}"))
     }
 }
@@ -118,7 +148,7 @@ impl Clock {
     /// The last event, which had no readable time.
     #[must_use]
     pub fn last_unreadable(&self, seq: u64) -> Unreadable {
-        self.last.1.as_ref().map(|field| Unreadable::of(seq, field)).unwrap_or_default()
+        self.last.1.as_ref().map(|field| Unreadable::of(seq, &self.last.0, field)).unwrap_or_default()
     }
 
     /// Notes that such an event matters to the result.

@@ -76,7 +76,7 @@ pub use self::{
     settings::{SETTINGS_KEY, SettingsTable, StreamSettings},
     time_field::{OwnTime, TimeField},
     time_hints::{TimeHint, is_time},
-    time_text::{DateOrder, NeededSettings},
+    time_text::{DateOrder, DateOrders, NeededSettings},
 };
 pub(crate) use self::{
     escapes::{find_pair, has_needless_escape, is_inner_escape},

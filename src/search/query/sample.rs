@@ -74,6 +74,8 @@ pub struct FieldSample {
     /// Names that `| json` lacks: with their path if they are in an array, or with the field whose string has them.
     pub(super) in_arrays: BTreeMap<String, String>,
     pub(super) in_strings: BTreeMap<String, String>,
+    /// The paths with letters outside ASCII, by the name that `| json` gives them.
+    pub(super) foreign_paths: BTreeMap<String, BTreeSet<String>>,
     /// Once the query's stages have given all of these names, only a shipper's events can tell more. None if all fields count.
     pub(super) sufficient_names: Option<Vec<String>>,
     /// The query, `| json` and `| logfmt`.
@@ -103,6 +105,7 @@ impl FieldSample {
             settings: query.settings.clone(),
             in_arrays,
             in_strings,
+            foreign_paths: BTreeMap::new(),
             sufficient_names: None,
             matchers: [query.matcher(), parser(Format::Json), parser(Format::Logfmt)],
             values_bytes: 0,
@@ -179,7 +182,26 @@ impl FieldSample {
                 field.is_in_result = true;
             }
         }
-        self.add_arrays(&tree.unwrap_or_default(), "", "");
+        let tree: Value = tree.unwrap_or_default();
+        self.add_arrays(&tree, "", "");
+        self.add_foreign_paths(&tree, "");
+    }
+
+    fn add_foreign_paths(&mut self, value: &Value, path: &str) {
+        match value {
+            _ if path.len() > NAME_BYTES_MAX || self.foreign_paths.len() == FIELDS_MAX => {}
+            Value::Object(members) => {
+                for (key, inner) in members.iter().filter(|(key, _)| !key.contains(['.', '[', ']', '"'])) {
+                    self.add_foreign_paths(inner, &format!("{path}.{key}"));
+                }
+            }
+            _ if !path.is_ascii() => {
+                let name =
+                    path[1..].chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect();
+                self.foreign_paths.entry(name).or_default().insert(path[1..].to_owned());
+            }
+            _ => {}
+        }
     }
 
     fn note(&mut self, name: String, value: &str) -> Option<&mut Field> {

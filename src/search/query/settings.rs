@@ -26,7 +26,8 @@ const TABLE_BYTES_MAX: usize = 128 << 10;
 #[serde(default)]
 #[non_exhaustive]
 pub struct StreamSettings {
-    /// The path of the JSON field that has an event's own time, or `__line__` for the first time in its text.
+    /// The path of the JSON field that has an event's own time, or `__line__` for the first time in its text. `message.__line__`
+    /// is the first time in the text of the field `message`.
     pub time_field: Option<String>,
     /// The zone of times that name none, such as `Europe/Berlin`.
     pub time_zone: Option<String>,
@@ -63,6 +64,13 @@ impl StreamSettings {
     #[must_use]
     pub fn are_newer_than_0_1_4(&self) -> bool {
         self.date_order.is_some() || self.infer_year || self.paths().any(|path| Path::has_loose_key(path))
+    }
+
+    /// Whether the time is searched in the text of a field, which members of 0.1.5 take for a path.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn are_newer_than_0_1_5(&self) -> bool {
+        self.time_field.as_deref().and_then(TimeField::path_of_text).is_some()
     }
 
     fn paths(&self) -> impl Iterator<Item = &String> {

@@ -8,7 +8,7 @@ use super::{
     LINE, Pushed,
     fields::{Path, otlp_time},
     refusal,
-    time_text::{DateOrder, Flaw, SECOND_NS, TEXT_BYTES_MAX, TimeReader},
+    time_text::{DateOrder, DateOrders, Flaw, SECOND_NS, TEXT_BYTES_MAX, TimeReader},
     time_zone::Zone,
     zone_rules::{Database, UsedZones},
 };
@@ -16,6 +16,9 @@ use super::{
 /// Raise this with any change that gives some text another time. That makes the times of all filters stale, so a change that concerns
 /// few of them takes a new version of the file instead: see [`TimeField::agrees_with_version`].
 const PARSER_VERSION: u32 = 3;
+
+/// As [`PARSER_VERSION`], for the times that are searched in a text. It is never lower. Raise only this for a change that concerns no field.
+const LINE_PARSER_VERSION: u32 = 4;
 
 /// How the rules of a filter name the setting `infer_year`.
 const INFER_YEAR: &str = "infer-year";
@@ -41,8 +44,10 @@ impl OwnTime {
 /// Reads the time at a path of JSON events, or the first one in their text.
 #[derive(Clone, Debug)]
 pub struct TimeField {
-    /// None for the first time in the text.
+    /// None for the whole event.
     path: Option<Path>,
+    /// Whether the time is the first one in a text, and not the whole value.
+    is_in_text: bool,
     reader: TimeReader,
     /// The start of the last value, and what was wrong with it.
     value: Vec<u8>,
@@ -50,14 +55,40 @@ pub struct TimeField {
 }
 
 impl TimeField {
-    /// Takes `__line__`, or a path as `| json name="path"` does.
+    /// Takes `__line__`, a path as `| json name="path"` does, or such a path and `.__line__` for a line of text in a field.
     ///
     /// # Errors
     /// [`Code::Malformed`](proof::error::Code::Malformed) for an invalid path.
     pub fn parse(path: &str) -> Result<Self> {
         let invalid = || refusal(format!("the time field is not a valid path: {}", Path::SYNTAX));
-        let path = (path.trim() != LINE).then(|| Path::parse(path).ok_or_else(invalid)).transpose()?;
-        Ok(Self { path, reader: TimeReader::default(), value: Vec::new(), flaw: None })
+        let (of_text, is_whole) = (Self::path_of_text(path), path.trim() == LINE);
+        let path =
+            (!is_whole).then(|| Path::parse(of_text.unwrap_or(path)).ok_or_else(invalid)).transpose()?;
+        Ok(Self {
+            path,
+            is_in_text: is_whole || of_text.is_some(),
+            reader: TimeReader::default(),
+            value: Vec::new(),
+            flaw: None,
+        })
+    }
+
+    /// The `message` of `message.__line__`.
+    pub(super) fn path_of_text(field: &str) -> Option<&str> {
+        field.trim().strip_suffix(LINE)?.strip_suffix('.')
+    }
+
+    /// What [`TimeField::parse`] takes for it.
+    pub(super) fn name(&self) -> String {
+        match &self.path {
+            None => LINE.to_owned(),
+            Some(path) if self.is_in_text => format!("{path}.{LINE}"),
+            Some(path) => path.to_string(),
+        }
+    }
+
+    const fn parser_version(&self) -> u32 {
+        if self.is_in_text { LINE_PARSER_VERSION } else { PARSER_VERSION }
     }
 
     /// Reads times that name no zone as being in this one.
@@ -80,11 +111,11 @@ impl TimeField {
     /// dates, as in `3,day-first,infer-year`, and a fingerprint of the named zones that they have used. Empty without a reader.
     pub(crate) fn rules_of<'a>(fields: impl IntoIterator<Item = &'a Self>) -> String {
         let mut used = UsedZones::default();
-        let readers = fields.into_iter().map(|field| &field.reader);
-        let Some(reader) = readers.inspect(|reader| used.merge(&reader.used_zones)).last() else {
+        let Some(field) = fields.into_iter().inspect(|field| used.merge(&field.reader.used_zones)).last()
+        else {
             return String::new();
         };
-        let mut rules = PARSER_VERSION.to_string();
+        let (mut rules, reader) = (field.parser_version().to_string(), &field.reader);
         for setting in
             reader.date_order.map(DateOrder::name).into_iter().chain(reader.infers_year.then_some(INFER_YEAR))
         {
@@ -102,9 +133,9 @@ impl TimeField {
 
     /// Whether the times that were read under `rules` are those that this version reads. `own_ns` are their ranges, with `None` for
     /// an unreadable one.
-    pub(crate) fn agrees_with(rules: &str, own_ns: impl Iterator<Item = Option<Range<i64>>>) -> bool {
+    pub(crate) fn agrees_with(&self, rules: &str, own_ns: impl Iterator<Item = Option<Range<i64>>>) -> bool {
         let (parser, zones) = rules.split_once(' ').unwrap_or((rules, ""));
-        parser.split(',').next().map(str::parse) == Some(Ok(PARSER_VERSION))
+        parser.split(',').next().map(str::parse) == Some(Ok(self.parser_version()))
             && (zones.is_empty() || Database::BUNDLED.agrees_with(zones, own_ns))
     }
 
@@ -136,7 +167,11 @@ impl TimeField {
 
     /// The time in a value that was found at the path by other means.
     pub(super) fn read_text(&mut self, value: &[u8], arrival_ms: TimestampMs) -> Option<OwnTime> {
-        self.reader.read(value, arrival_ms).ok()
+        if !self.is_in_text {
+            return self.reader.read(value, arrival_ms).ok();
+        }
+        self.value.clear();
+        self.reader.read_line(value, arrival_ms, &mut self.value).ok()
     }
 
     fn find(&mut self, event: &[u8], arrival_ms: TimestampMs) -> Result<OwnTime, Flaw> {
@@ -145,12 +180,12 @@ impl TimeField {
             let mut line = Vec::with_capacity(pushed.map_or(0, |_| event.len()));
             pushed.map(|pushed| pushed.decode_line(&mut line)).map(|()| line)
         };
-        let Self { path, reader, value, .. } = self;
+        let Self { path, is_in_text, reader, value, .. } = self;
         value.clear();
         let Some(path) = path else {
             return reader.read_line(pushed_line().as_deref().unwrap_or(event), arrival_ms, value);
         };
-        if let Some(pushed) = pushed.filter(|_| path.is_key(b"time")) {
+        if let Some(pushed) = pushed.filter(|_| path.is_key(b"time") && !*is_in_text) {
             pushed.time.clone_into(value);
             let time = reader.read(value, arrival_ms)?;
             return if time.ns < JANUARY_1970_NS.end.into() { Err(Flaw::NotNanoseconds) } else { Ok(time) };
@@ -159,6 +194,9 @@ impl TimeField {
         // In OpenTelemetry, zero stands for no time.
         if found.is_none() || value == b"0" {
             otlp_time(event, path, value).or(found).ok_or(Flaw::Missing)?;
+        }
+        if *is_in_text {
+            return reader.read_line(&std::mem::take(value), arrival_ms, value);
         }
         reader.read(value, arrival_ms)
     }
@@ -178,6 +216,12 @@ impl TimeField {
             }
             flaw => flaw.is_some_and(Flaw::is_of_time).into(),
         }
+    }
+
+    /// The date orders that fit all that it has read without one.
+    #[must_use]
+    pub const fn fitting_orders(&self) -> DateOrders {
+        self.reader.fitting_orders
     }
 
     /// The start of the value that was read last; empty if the field was missing.

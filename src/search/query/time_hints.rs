@@ -10,6 +10,9 @@ use super::{
 
 const HINTS_MAX: usize = 4;
 
+/// The fields in which shippers put a line of text.
+const LINE_FIELDS: [&str; 4] = ["message", "msg", "log", "MESSAGE"];
+
 const DEPTH_MAX: usize = 7;
 
 /// A time field that would read an event's time.
@@ -35,14 +38,36 @@ impl TimeHint {
         }
         paths.sort_by_key(|path| (!path.to_lowercase().contains("time"), path.len()));
         paths.truncate(HINTS_MAX);
-        let hints = Vec::from_iter(paths.into_iter().filter_map(|path| Self::of(path, event)));
-        if hints.is_empty() { Vec::from_iter(Self::of(LINE.to_owned(), event)) } else { hints }
+        let mut hints = Vec::from_iter(paths.into_iter().filter_map(|path| Self::of(path, event)));
+        if hints.is_empty() {
+            return Vec::from_iter(Self::of(LINE.to_owned(), event));
+        }
+        // A shipper's own time is when it has read the line.
+        hints.extend(LINE_FIELDS.iter().find_map(|name| Self::of(format!("{name}.{LINE}"), event)));
+        hints
+    }
+
+    /// The likeliest field of some events, with all that their times need. None unless it gives most of them a time.
+    #[must_use]
+    pub fn of_sample(events: &[Vec<u8>]) -> Option<Self> {
+        let mut hint = events.iter().find_map(|event| Self::all_of(event).into_iter().next())?;
+        let (mut reader, mut timed) = (TimeField::parse(&hint.field).ok()?, 0);
+        for event in events {
+            match (reader.read(event, 0), reader.last_flaw().needed_settings()) {
+                (None, Some(needed)) => hint.needs = hint.needs.and(needed),
+                (None, _) => continue,
+                (Some(_), _) => {}
+            }
+            timed += 1;
+        }
+        hint.needs = hint.needs.among(reader.fitting_orders());
+        (2 * timed >= events.len()).then_some(hint)
     }
 
     fn of(field: String, event: &[u8]) -> Option<Self> {
         let mut reader = TimeField::parse(&field).ok()?;
-        let needs = match (reader.read(event, 0), reader.last_flaw()) {
-            (None, Flaw::Needs(needed)) => needed,
+        let needs = match (reader.read(event, 0), reader.last_flaw().needed_settings()) {
+            (None, Some(needed)) => needed,
             (time, _) => time?.usable_ns().map(|_| NeededSettings::default())?,
         };
         Some(Self { field, needs })

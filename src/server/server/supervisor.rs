@@ -182,6 +182,7 @@ impl Supervisor<'_> {
             named = (!config.node.name.0.is_empty()).then_some(&*config.node.name.0),
             cluster_id = info.identity.cluster_id,
             http_addr = %self.http.bound,
+            dashboard = %format_args!("{}://{}/ui", if config.security.tls.enabled { "https" } else { "http" }, self.http.bound),
             raft_addr = membership.raft_addr(),
             monitor_addr = self.http.monitor_bound.map(tracing::field::display),
             tls = config.security.tls.enabled.then_some(true),

@@ -11,6 +11,9 @@ use crate::state::entry::{self, KIND_SETTINGS};
 /// From this level on a table may have the wide form. This release converts segments only from this level on.
 pub const LEVEL_WIDE_TABLES: u32 = 14;
 
+/// From this feature level on, a stream's time field may be `FIELD.__line__`.
+pub const LEVEL_TIME_IN_FIELD_TEXT: u32 = 14;
+
 /// From this level on members store blocks of events as tables. An older member could not read a file that it fetches from them.
 pub const LEVEL_TABLES: u32 = 13;
 

@@ -201,3 +201,65 @@ fn an_empty_answer_names_a_cause_only_if_the_changed_search_finds_something() {
             .ends_with("one of them has the time 2026-03-01T09:00:00.000Z")
     );
 }
+
+/// Runs each command of some advice, as a shell would.
+fn paste(site: &Site, advice: &str) {
+    let commands = Vec::from_iter(advice.lines().filter_map(|line| line.strip_prefix("  scribe ")));
+    assert!(!commands.is_empty(), "{advice}");
+    for arguments in commands {
+        let mut shell = std::process::Command::new("sh");
+        shell
+            .args(["-c", &format!("exec \"$0\" {arguments}")])
+            .arg(support::programs::scribe().get_program());
+        let output =
+            shell.env("SCRIBE_SERVER", site.node.url()).current_dir(site.home.path()).output().unwrap();
+        assert!(output.status.success(), "{arguments}: {output:?}");
+    }
+}
+
+#[test]
+fn a_first_import_stores_whole_events_or_prints_the_commands_that_do() {
+    let site = Site::start();
+    let exported = vec![r#"{"at":"2026-03-05T15:04:05Z"}"#; 30].join(",");
+    for (name, text, events) in [
+        (
+            "pg.log",
+            "2026-03-05 15:04:05.123 CET [7] LOG:  statement: select 1\n\twhere at > '2024-01-02 00:00:00'\n\
+             2026-03-05 15:04:06.000 CET [7] LOG:  disconnection\n",
+            2,
+        ),
+        ("java.it's.log", "25/03/2026 15:04:05 ERROR failed\njava.lang.Error\n\tat a.B.c(B.java:1)\n", 1),
+        ("export.json", &format!(r#"{{"exported_at":"2026-03-06T00:00:00Z","events":[{exported}]}}"#), 30),
+        ("sizes.tsv", "id\tname\n1\t\"cut off\n2\tplain\n3\t27\"\n", 3),
+    ] {
+        let (said, stream) = (import(&site, name, text, &[], 2), name.split('.').next().unwrap());
+        assert!(said.contains("Nothing was written"), "{said}");
+        paste(&site, &said);
+        let period: &[&str] =
+            if name.ends_with(".log") { &["--since", "2026-03-05", "--until", "2026-03-26"] } else { &[] };
+        let count = search(&site, &[&["--stream", stream, "--count"], period].concat(), true);
+        assert_eq!(count.trim(), events.to_string(), "{said}");
+    }
+    // An import that succeeds says what the times need, too.
+    paste(&site, &import(&site, "dpkg.log", "2026-03-05 15:04:05 status installed jq\n", &[], 0));
+    let day = ["--stream", "dpkg", "--count", "--since", "2026-03-05", "--until", "2026-03-06"];
+    assert_eq!(search(&site, &day, true).trim(), "1");
+    // A flag keeps the lines apart, and a running job goes on.
+    let trace = "ERROR:root:failed\nTraceback (most recent call last):\n";
+    import(&site, "py.log", trace, &["--keep-whole"], 0);
+    assert!(import(&site, "py.log", &trace.repeat(2), &[], 0).contains("--multiline"));
+}
+
+#[test]
+fn a_warning_names_the_stream_and_the_order_of_its_dates() {
+    let site = Site::start();
+    append(
+        &site.node,
+        "shop",
+        &String::from_iter((1..=28).map(|day| format!("{day:02}/03/2026 09:00:00Z sold\n"))),
+    );
+    let advice = "run scribe streams set shop --date-order day-first\n";
+    site.says(&["streams", "set", "shop", "--time-field", "__line__"], 0, advice);
+    site.says(&["search", "--stream", "shop", "--since", "2026-03-01", "--until", "2026-04-01"], 0, advice);
+    site.says(&["search", "count_over_time({stream=`shop`} [1h])"], 0, advice);
+}

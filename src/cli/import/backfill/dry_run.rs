@@ -49,7 +49,7 @@ pub(in crate::cli::import) fn run<W: Write>(
         Scan { args, known: &known, runs, stop: &stop, warnings: &mut warnings, preview }.run(&paths)?;
     let steps = plan(&inputs, &known, args.again || ids.is_some() || !args.is_backfill(), &mut warnings)?;
     for input in &inputs {
-        input.findings.batch.iter().for_each(|advice| warnings.add(&input.name(), advice));
+        input.findings.doubt.iter().for_each(|doubt| warnings.add(&input.name(), &doubt.advice()));
     }
     if let Some(ids) = ids {
         warnings.add(

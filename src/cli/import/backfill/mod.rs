@@ -6,6 +6,7 @@
 //! before   here               all     is new  again
 //! ```
 
+mod advice;
 mod batches;
 mod copies;
 pub(super) mod dry_run;
@@ -44,6 +45,7 @@ use tokio::{
 
 pub(super) use self::warnings::Warnings;
 use self::{
+    advice::Sample,
     fingerprint::Digest,
     ids::Ids,
     known::Known,
@@ -72,6 +74,8 @@ struct Report {
     added: u64,
     duplicate_files: u64,
     last_seq: Option<u64>,
+    /// What else a new stream needs.
+    advice: Option<[String; 2]>,
 }
 
 struct Backfill {
@@ -118,11 +122,11 @@ pub(super) fn run<W: Write>(
         }
     });
     let report = report.map_err(|failure| match (failure, added.load(Ordering::Relaxed)) {
-        (failure @ Failure::Usage(_), 0) => failure,
+        (failure @ (Failure::Usage(_) | Failure::Advised(..)), 0) => failure,
         (failure, added) => failure
             .and(&format!("{} added so far: run the same command again to resume", counted(added, "event"))),
     })?;
-    let Report { files, events, added, duplicate_files, last_seq } = report;
+    let Report { files, events, added, duplicate_files, last_seq, advice } = report;
     if printer.format() == Format::Json {
         return Ok(printer.document(&json!({
             "records": events, "written_now": added, "last_seq": last_seq, "seconds": begun.elapsed().as_secs_f64(),
@@ -137,7 +141,12 @@ pub(super) fn run<W: Write>(
     if duplicate_files > 0 {
         text += &format!("; {} skipped", counted(duplicate_files, "duplicate file"));
     }
-    Ok(printer.text(&format!("{text}\n"))?)
+    printer.text(&format!("{text}\n")).and_then(|()| printer.flush())?;
+    if let Some([aim, command]) = advice {
+        bar::say(&aim);
+        bar::show_command(&command);
+    }
+    Ok(())
 }
 
 fn state_path(args: &ImportArgs, stream: &StreamName) -> Result<PathBuf, Failure> {
@@ -149,30 +158,6 @@ fn state_path(args: &ImportArgs, stream: &StreamName) -> Result<PathBuf, Failure
             home::directory("imports")?.join(format!("stream-{:.64}-{digest:.8}", stream.as_str()))
         }
     })
-}
-
-/// Refuses events that seem to be batches. A job that has been running may rely on them, so a stream with events gets a warning.
-async fn check_batches(
-    inputs: &[Input],
-    steps: &[Step],
-    ledger: &Ledger,
-    warnings: &mut Warnings,
-) -> Result<(), Failure> {
-    let sent = inputs.iter().zip(steps).filter(|(_, step)| matches!(step, Step::Send { .. }));
-    let mut doubts =
-        sent.filter_map(|(input, _)| Some((input.name(), input.findings.batch.as_ref()?))).peekable();
-    if let Some((name, advice)) = doubts.peek()
-        && ledger.is_stream_new().await?
-    {
-        return Err(Failure::Usage(format!("{name}: {advice}. Nothing was written")));
-    }
-    for (name, advice) in doubts {
-        warnings.add(
-            &name,
-            &format!("{advice}. This run stores the input as it is, so another form later needs --again"),
-        );
-    }
-    Ok(())
 }
 
 impl Backfill {
@@ -227,7 +212,8 @@ impl Backfill {
     ) -> Result<Option<Report>, Failure> {
         let unverified = self.unverified(writer);
         let known = Known::new(&writer.state, unverified.or(writer.newest), writer.round);
-        let (args, stop, preview) = (&self.args, &*self.stop, &mut |_: &[u8], _: &[u8]| {});
+        let (args, stop, mut sample) = (&self.args, &*self.stop, Sample::default());
+        let preview = &mut |_: &[u8], event: &[u8]| sample.add(event);
         let runs = KnownRuns::of(known.ends.values().flatten().map(|mark| &mark.source));
         let inputs = Scan { args, known: &known, runs, stop, warnings: &mut warnings, preview }.run(paths)?;
         let mut ids = Ids::new(args)?;
@@ -235,11 +221,16 @@ impl Backfill {
             Some(ids) => runtime.block_on(ids.load(writer)).map(|()| plan::by_ids(&inputs))?,
             None => plan(&inputs, &known, args.again, &mut warnings)?,
         };
-        runtime.block_on(check_batches(&inputs, &steps, &writer.ledger, &mut warnings))?;
+        let advice = runtime.block_on(advice::check(
+            args,
+            (&inputs, &steps, &sample),
+            &writer.ledger,
+            &mut warnings,
+        ))?;
         drop(warnings);
         let inputs: Vec<_> = inputs.into_iter().zip(steps).collect();
 
-        let (mut report, mut new) = (Report { files: inputs.len() as u64, ..Report::default() }, 0);
+        let (mut report, mut new) = (Report { files: inputs.len() as u64, advice, ..Report::default() }, 0);
         for (Input { source, .. }, step) in &inputs {
             match step {
                 Step::Duplicate => report.duplicate_files += 1,

@@ -9,7 +9,7 @@ fn columns() -> Mapping {
 }
 
 fn read(pieces: &[&[u8]]) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
-    let (mut csv, mut draft) = (Csv::new(columns(), false), Draft::new());
+    let (mut csv, mut draft) = (Csv::new(columns(), Dialect::default()), Draft::new());
     for piece in pieces {
         csv.push(piece, &mut draft)?;
     }
@@ -74,7 +74,7 @@ fn events(mut csv: Csv, text: &str) -> Result<(Vec<String>, String)> {
 
 #[test]
 fn a_first_row_that_may_be_an_event_is_not_lost_silently() {
-    let csv = || Csv::new(Mapping::Events, false);
+    let csv = || Csv::new(Mapping::Events, Dialect::default());
     let dated = "ann,2026-01-01\nbob,2026-01-02 09:00\n";
     assert!(events(csv(), dated).unwrap_err().message().contains("a time in column 2. Use --no-header"));
     let (all, warnings) = events(csv().with_first_row(FirstRow::Header), dated).unwrap();
@@ -91,7 +91,7 @@ fn a_first_row_that_may_be_an_event_is_not_lost_silently() {
 #[test]
 fn events_in_utf_16_need_no_mark_and_no_latin_header() {
     let text: Vec<u8> = "Время,Кто\r\n12:00,Анна\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let (mut csv, mut draft) = (Csv::new(Mapping::Events, false), Draft::new());
+    let (mut csv, mut draft) = (Csv::new(Mapping::Events, Dialect::default()), Draft::new());
     text.chunks(3).for_each(|piece| csv.push(piece, &mut draft).unwrap());
     csv.finish(&mut draft).unwrap();
     let events: Vec<_> = draft.operations().map(|(_, _, value)| value).collect();
@@ -101,12 +101,12 @@ fn events_in_utf_16_need_no_mark_and_no_latin_header() {
 #[test]
 fn the_unnamed_last_column_of_event_viewer_is_kept() {
     let text = "\u{feff}Level,Source\r\nError,Disk,\"bad block,\r\nagain\"\r\n";
-    let (all, warnings) = events(Csv::new(Mapping::Events, false), text).unwrap();
+    let (all, warnings) = events(Csv::new(Mapping::Events, Dialect::default()), text).unwrap();
     assert_eq!(all, [r#"{"Level":"Error","Source":"Disk","column_3":"bad block,\r\nagain"}"#]);
     assert!(warnings.contains("column_3"));
     // One row with an unquoted comma would put its fields under the wrong names.
     for text in ["name,level\nDoe, Ann,1\nBob,2\n", "name,level\nBob,2\nDoe, Ann,1\n"] {
-        assert!(events(Csv::new(Mapping::Events, false), text).is_err(), "{text}");
+        assert!(events(Csv::new(Mapping::Events, Dialect::default()), text).is_err(), "{text}");
     }
 }
 
@@ -120,13 +120,13 @@ fn lines_that_describe_the_file_and_padding_are_no_data() {
         "id, \"sum\"\n#1 , \"2,5\"\n",
     ] {
         assert_eq!(
-            events(Csv::new(Mapping::Events, false), text).unwrap().0,
+            events(Csv::new(Mapping::Events, Dialect::default()), text).unwrap().0,
             [r##"{"id":"#1","sum":"2,5"}"##],
             "{text}"
         );
     }
     for (text, event) in [("#,id\n1, 2\n", r##"{"#":"1","id":" 2"}"##), ("#\n1\n", r##"{"#":"1"}"##)] {
-        assert_eq!(events(Csv::new(Mapping::Events, false), text).unwrap().0, [event]);
+        assert_eq!(events(Csv::new(Mapping::Events, Dialect::default()), text).unwrap().0, [event]);
     }
 }
 
@@ -152,4 +152,30 @@ proptest! {
     fn any_text_is_read_or_refused(text in prop::collection::vec(any::<u8>(), 0..60)) {
         let _ = read(&[b"key,value\n", &text]).is_ok();
     }
+}
+
+#[test]
+fn rows_that_stray_quotes_or_spaces_would_spoil_name_the_flags_that_read_them() {
+    let read = |text: &str, dialect| {
+        let (mut csv, mut draft) = (Csv::new(Mapping::Events, dialect), Draft::new());
+        csv.push(text.as_bytes(), &mut draft)?;
+        Ok::<_, Error>((csv.finish(&mut draft)?.doubt.map(|doubt| doubt.flags), draft.len()))
+    };
+    let (usual, in_doubt) = (Dialect::default(), |flags: &str, rows| Ok((Some(flags.to_owned()), rows)));
+    let stray = "id\tname\n1\t\"cut off\n2\tplain\n3\t27\"\n";
+    assert_eq!(read(stray, usual), in_doubt("--no-quotes", 1));
+    assert_eq!(read(stray, Dialect { ignores_quotes: true, ..usual }), Ok((None, 3)));
+    assert!(read("id\tname\n1\t\"cut off\n2\tb\n", usual).unwrap_err().message().ends_with("--no-quotes"));
+    // As Excel quotes a line break.
+    assert_eq!(read("id\tname\n1\t\"two\nlines\"\n", usual), Ok((None, 1)));
+
+    let iis = "#Software: IIS\n#Fields: date time s-ip \n2026-03-05 15:04:05 ::1 \n";
+    assert_eq!(read(iis, usual), in_doubt("--separator space", 1));
+    let by = |separator| Csv::new(Mapping::Events, Dialect { separator: Some(separator), ..usual });
+    let row = [r#"{"date":"2026-03-05","time":"15:04:05","s-ip":"::1"}"#];
+    assert_eq!(events(by(b' '), iis).unwrap().0, row);
+    let cloudfront = "#Version: 1.0\n#Fields: date time s-ip\n2026-03-05\t15:04:05\t::1\n";
+    assert!(read(cloudfront, usual).unwrap_err().message().ends_with("--separator tab"));
+    assert_eq!(events(by(b'\t'), cloudfront).unwrap().0, row);
+    assert_eq!(read("SEP=;\nid;name\n1;a\n", usual), Ok((None, 1)));
 }

@@ -282,6 +282,7 @@ impl ByTime {
             }
             (None, None) => Unreadable::default(),
         };
+        let unreadable = searcher.with_date_order(unreadable).await;
         let mut page = {
             let sink = &mut self.scan.lock().sink;
             sink.clock.note_unreadable(unreadable);

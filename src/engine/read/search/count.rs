@@ -403,7 +403,7 @@ impl Searcher {
         if let Some(mut clock) = clock.cloned() {
             let (filter, all) = (Filter::query(log.clone()), Seq(0)..self.end);
             let first = self.first_unreadable((&filter, &clock), &all, (unreadable, read), memory).await?;
-            clock.note_unreadable(first);
+            clock.note_unreadable(self.with_date_order(first).await);
             warning = clock.warning();
         }
         let counter = counter

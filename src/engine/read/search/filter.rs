@@ -228,7 +228,7 @@ impl HitMaker {
         if let Some((field, times)) = time_field {
             let time = field.time_ns(event.line);
             if time.is_none() && is_match {
-                self.without_time.push((seq, Unreadable::of(seq.0, field)));
+                self.without_time.push((seq, Unreadable::of(seq.0, event.stream, field)));
             }
             if !time.is_some_and(|time| times.contains(&time)) {
                 return Ok(None);

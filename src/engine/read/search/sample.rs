@@ -3,11 +3,12 @@
 use std::{ops::Range, sync::Arc, time::Duration};
 
 use base::memory::Share;
+use futures_util::future::BoxFuture;
 use proof::{
     error::{Code, Error, Result},
-    types::Seq,
+    types::{Record, Seq},
 };
-use search::query::{Advisor, FieldSample, LogQuery, Query, Selector};
+use search::query::{Advisor, FieldSample, LogQuery, Query, Selector, Unreadable};
 use store::sealed::Sealed;
 use tokio::time::timeout;
 
@@ -20,7 +21,34 @@ pub(super) const ADVICE_TIME_MAX: Duration = Duration::from_secs(5);
 const SIZE_EVENTS: u64 = 200;
 const SIZE_BYTES: u64 = 1 << 20;
 
+/// The order of day and month is judged by the events at this many places of a stream.
+const DATE_PLACES: u64 = 16;
+
 impl Searcher {
+    /// Lets the advice on an ambiguous date name the order that the stream's other dates show. A failure only costs that.
+    ///
+    /// The future is boxed, because a search awaits it and it runs searches.
+    pub(super) fn with_date_order(&self, unreadable: Unreadable) -> BoxFuture<'_, Unreadable> {
+        Box::pin(async move {
+            let Some((stream, mut field)) = unreadable.ambiguous_field() else { return unreadable };
+            let Ok(query) = LogQuery::parse(&Selector::text_of_stream(stream)) else { return unreadable };
+            let next =
+                |positions, order| first_record(self.hits(Filter::query(query.clone()), positions, order));
+            let sample = async {
+                let first = next(Seq(0)..self.end, Order::Ascending).await?.seq;
+                let last = next(first..self.end, Order::Descending).await?.seq;
+                for place in 0..=DATE_PLACES {
+                    let from = first.plus((last.0 - first.0) * place / DATE_PLACES);
+                    let event = next(from..self.end, Order::Ascending).await?;
+                    field.read(&event.value, event.timestamp_ms);
+                }
+                Some(())
+            };
+            let _ = timeout(ADVICE_TIME_MAX, sample).await;
+            unreadable.among(field.fitting_orders())
+        })
+    }
+
     /// The number and the size of the newest few events of a selector's streams, as far as they can be read now.
     pub(super) async fn newest_sizes(&self, selector: &Selector, positions: Range<Seq>) -> Result<Stats> {
         let filter = Filter::query(LogQuery::new(selector.of_streams()));
@@ -95,6 +123,15 @@ impl Searcher {
         };
         timeout(ADVICE_TIME_MAX, advice).await.ok().and_then(Result::ok).unwrap_or_default()
     }
+}
+
+async fn first_record(mut hits: Hits) -> Option<Record> {
+    while !hits.is_done() {
+        if let Some(hit) = hits.next(1).await.ok()?.pop() {
+            return Some(hit.record);
+        }
+    }
+    None
 }
 
 fn after_plain_cold_events(sealed: &Sealed, source: &Source) -> Result<Seq> {

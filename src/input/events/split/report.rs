@@ -99,7 +99,14 @@ impl Report {
     }
 
     pub fn mute_envelopes(&mut self) {
-        let kinds = 1 << Warning::Envelope as u8 | 1 << Warning::EnvelopeInArray as u8;
+        self.mute_kinds(1 << Warning::Envelope as u8 | 1 << Warning::EnvelopeInArray as u8);
+    }
+
+    pub fn mute_stack_traces(&mut self) {
+        self.mute_kinds(1 << Warning::StackTrace as u8);
+    }
+
+    fn mute_kinds(&mut self, kinds: u32) {
         self.given |= kinds;
         self.warnings.retain(|(kind, _)| kinds & 1 << *kind as u8 == 0);
     }

@@ -14,6 +14,8 @@ pub(super) enum Kind {
     Number,
     /// A string, decoded. `\xff` makes it other than UTF-8.
     Text(Vec<u8>),
+    /// A name with letters outside ASCII, which no label can have.
+    ForeignName,
     Symbol,
     End,
 }
@@ -42,10 +44,10 @@ pub(super) fn tokens(query: &str) -> Result<Vec<Token<'_>>> {
                 continue;
             }
             '"' | '`' => string(query, offset)?,
-            'a'..='z' | 'A'..='Z' | '_' => (
-                Kind::Name,
-                rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(rest.len()),
-            ),
+            _ if first.is_alphabetic() || first == '_' => {
+                let len = rest.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(rest.len());
+                (if rest[..len].is_ascii() { Kind::Name } else { Kind::ForeignName }, len)
+            }
             _ if rest.strip_prefix('.').unwrap_or(rest).starts_with(|c: char| c.is_ascii_digit()) => {
                 (Kind::Number, number_len(rest))
             }

@@ -147,12 +147,24 @@ impl<'a> Parser<'a> {
         if text.is_empty() { "the end of the query".to_owned() } else { format!("`{text}`") }
     }
 
+    /// Whether the next token follows no operator that takes a value.
+    fn is_in_place_of_name(&self) -> bool {
+        let before = self.next.checked_sub(1).map(|at| &self.tokens[at]);
+        before.is_some_and(|token| token.kind == Kind::Name || ["|", "{", "(", ","].contains(&token.text))
+    }
+
     fn expected(&self, what: &str) -> Error {
         let found = self.shown();
         if self.is_any(&["group_left", "group_right"]) {
             self.error(format_args!("{found} is not supported"))
         } else if self.is_unwrap() {
             self.error("`unwrap` must be the last stage within a function such as sum_over_time")
+        } else if self.peek().kind == Kind::ForeignName && self.is_in_place_of_name() {
+            let name = found.trim_matches('`');
+            self.error(format_args!(
+                "a label can have only ASCII letters, digits and _: extract the field with | json field=\"{name}\", and then use \
+                 field in place of {name}"
+            ))
         } else if self.is("'") {
             self.error("put strings in double quotes or backticks")
         } else {

@@ -96,6 +96,14 @@ impl Parser<'_> {
                 "{} is not a LogQL stage: to count, write sum by (FIELD) (count_over_time({{stream=\"NAME\"}} | json [1h]))",
                 self.shown()
             )))
+        } else if self.is_any(&["head", "tail", "limit"])
+            && matches!(self.ahead(1).kind, Kind::Number | Kind::End)
+            || self.is_any(&["head", "tail"]) && self.ahead(1).text == "-"
+        {
+            Err(self.error(format_args!(
+                "{} is not a LogQL stage: set the number of events with --limit, or with limit= in a request",
+                self.shown()
+            )))
         } else if self.is("distinct") {
             Err(self.error(format_args!("`distinct` is not supported: expected {STAGES}")))
         } else if self.peek().kind == Kind::Name || self.is("@") {

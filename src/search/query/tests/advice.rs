@@ -78,3 +78,23 @@ fn plain_events_that_have_the_field_hide_no_warning_about_later_ones() {
     assert!(advisor.warnings(&sample).concat().contains("use app_extracted"));
     assert!(!sample.fields.contains_key("unread"));
 }
+
+#[test]
+fn names_outside_ascii_get_a_spelling_that_works_and_a_warning_of_collisions() {
+    let said = Query::parse(r#"{} | json | Имя="ann""#).unwrap_err().to_string();
+    assert!(said.contains(r#"| json field="Имя", and then use field"#), "{said}");
+    let line = r#"{"Имя":"ann","Тип":"login","Größe":1}"#.as_bytes();
+    let Query::Log(advised) = Query::parse(r#"{} | json field="Имя" | field="ann""#).unwrap() else {
+        panic!()
+    };
+    assert_eq!(advised.matcher().matches(&event(line)), Ok(true));
+    let warnings = |name: &str| {
+        let advisor = Query::parse(&format!("{{}} | json | {name}=`1`")).unwrap().advisor(false).unwrap();
+        let mut sample = advisor.sample();
+        sample.add([event(line)].into_iter());
+        advisor.warnings(&sample).concat()
+    };
+    assert!(warnings("___").contains(r#"calls both "Имя" and "Тип" ___"#));
+    assert_eq!(warnings("Gr__e"), "");
+    assert!(Query::parse("{} | tail 5").unwrap_err().to_string().contains("--limit"));
+}

@@ -9,7 +9,7 @@ use crate::query::{TimeField, TimeHint, Unreadable, counted_events, with_shorter
 /// The time, or else the warning.
 fn read(field: &str, zone: Option<&str>, event: &[u8]) -> Result<i128, String> {
     let mut field = TimeField::parse(field).unwrap().in_zone(zone).unwrap();
-    field.time_ns(event).ok_or_else(|| Unreadable::of(0, &field).warning(false).unwrap())
+    field.time_ns(event).ok_or_else(|| Unreadable::of(0, "web", &field).warning(false).unwrap())
 }
 
 #[test]
@@ -34,6 +34,20 @@ fn ordinary_logs_have_their_first_time() {
         "Mar 01, 2026 9:00:00 AM org.apache.catalina.startup.Catalina start",
         "1772352000.000    180 10.1.2.3 TCP_MISS/200",
         "1234567890 /backup/2020-01-01 v1.2.2020 20260301T080000Z",
+        "2026-03-01 09:00:00 CAT-3850 sshd[7]: a host that is named like a zone",
+        "2026-03-01 09:00:00 EST.example.org sshd[7]",
+        "2026-03-01 09:00:00,000-1234-INFO a process id",
+        "2026-03-01 09:00:00,000-1100-INFO",
+        "2026-03-01 09:00:00,000-4711 INFO",
+        "2026-03-01 03:00:00,000-0500-INFO",
+        "2026-02-28 22:00:00 -1000 INFO",
+        "2026-03-01 08:00:00 UTC-INFO",
+        "CEF:0|a|b|1|2|login|3|deviceCustomDate1=Jan 02 2024 01:02:03 rt=Mar 01 2026 09:00:00 suser=ann",
+        "CEF:0|a|b|1|2|login|3|start=Jan 02 2024 01:02:03 rt=1772352000000",
+        "started=2026-03-01T08:00:00Z time=1500 msg=slow",
+        "t=2026-03-01T08:00:00Z msg=expires time=2030-01-01T00:00:00Z",
+        "2026-03-01 9:00:00 π.μ. started",
+        "2026-03-01 9:00:00 مرحبا",
         r#"{"log":"01.03.2026 09:00 started\n","time":"2027-01-01T00:00:00Z"}"#,
     ] {
         for event in [line.into(), pushed(line)] {
@@ -57,6 +71,57 @@ fn a_time_that_lacks_something_is_not_passed_over_for_a_later_one() {
         let said = read("__line__", None, line.as_bytes()).unwrap_err();
         assert!(said.contains(cause), "{line}: {said}");
     }
+}
+
+#[test]
+fn an_afternoon_in_another_language_is_no_morning() {
+    for half in ["μ.μ.", "下午", "오후", "م", "nachm."] {
+        let time = read("__line__", Some("UTC"), format!("2026-03-05 3:04:05 {half} up").as_bytes());
+        assert_eq!(time, Ok(parse_time_ns("2026-03-05T15:04:05Z").unwrap()), "{half}");
+    }
+}
+
+#[test]
+fn a_line_within_a_field_has_its_own_time() {
+    let event =
+        r#"{"time":"2027-01-01T00:00:00Z","message":"::1 - - [01/Mar/2026:09:00:00 +0100] \"GET /\""}"#;
+    for event in [event.into(), pushed(event)] {
+        assert_eq!(
+            read("message.__line__", None, &event),
+            Ok(parse_time_ns("2026-03-01T08:00:00Z").unwrap())
+        );
+        assert!(read("log.__line__", None, &event).unwrap_err().contains("lacks the field"));
+    }
+    assert_eq!(TimeHint::all_of(event.as_bytes()).last().unwrap().field, "message.__line__");
+}
+
+#[test]
+fn only_the_filters_of_times_in_lines_are_stale_since_0_1_5() {
+    for (field, is_current) in [("time", true), ("__line__", false), ("message.__line__", false)] {
+        let field = TimeField::parse(field).unwrap();
+        assert_eq!(field.agrees_with("3", [].into_iter()), is_current);
+        assert!(field.agrees_with(&TimeField::rules_of([&field]), [].into_iter()));
+    }
+}
+
+#[test]
+fn advice_names_the_order_that_the_dates_show() {
+    for (dates, expected) in [
+        (["05/03/2026", "25/03/2026"], " --date-order day-first"),
+        (["03/25/2026", "03/26/2026"], " --date-order month-first"),
+        (["05/03/2026", "06/03/2026"], " --date-order month-first; the dates could also be day-first"),
+        (["25/03/26", "26/03/26"], " --date-order day-first; the dates could also be year-first"),
+        (["25.03.2026", "2026-03-26"], ""),
+    ] {
+        let needs =
+            TimeHint::of_sample(&dates.map(|date| format!("{date} 09:00:00Z up").into())).unwrap().needs;
+        assert_eq!(needs.options() + &needs.caveats(), expected);
+    }
+    let needs = TimeHint::of_sample(&[b"2026-03-05 15:04:05.123 CST [7] LOG:  up".into()]).unwrap().needs;
+    assert_eq!(needs.options(), " --time-zone ZONE");
+    assert!(needs.caveats().contains("replace ZONE"));
+    let said = read("__line__", None, b"Mar  1 09:00:00 web sshd").unwrap_err();
+    assert!(said.contains("run scribe streams set web --infer-year --time-zone UTC; replace UTC"), "{said}");
 }
 
 #[test]

@@ -115,7 +115,7 @@ fn read_at(line: &[u8], needs: &str, arrival_secs: i64) -> Result<i64, String> {
     };
     let mut field = settings.reader().unwrap().unwrap();
     let time = field.read(line, arrival_secs as u64 * 1_000).map(|time| (time.ns / 1_000_000_000) as i64);
-    time.ok_or_else(|| Unreadable::of(0, &field).warning(false).unwrap())
+    time.ok_or_else(|| Unreadable::of(0, "s", &field).warning(false).unwrap())
 }
 
 fn read(line: &str, needs: &str) -> Result<i64, String> {
@@ -208,8 +208,8 @@ fn a_wrong_setting_and_a_partial_time_are_named() {
 fn the_time_field_of_a_query_is_told_to_move_to_the_stream() {
     let mut field = TimeField::parse("__line__").unwrap().in_zone(Some("UTC")).unwrap();
     assert_eq!(field.time_ns(b"3/5/2026 3:04:05 PM"), None);
-    let warning = Unreadable::of(0, &field).warning(true).unwrap();
-    assert!(warning.contains("set STREAM --time-field PATH --time-zone ZONE --date-order"), "{warning}");
+    let warning = Unreadable::of(0, "s", &field).warning(true).unwrap();
+    assert!(warning.contains("set s --time-field t --date-order"), "{warning}");
 }
 
 #[test]

@@ -29,6 +29,21 @@ pub(super) const SEPARATORS: &[u8] = b" \t,;:|-_/\"'[]()@";
 /// Java and browsers write these before `PM`.
 const NO_BREAK_SPACES: [&str; 2] = ["\u{202f}", "\u{a0}"];
 
+/// `AM` and `PM` in other languages, as far as no English message begins so.
+const FOREIGN_HALVES: [[&str; 2]; 11] = [
+    ["π.μ.", "μ.μ."],
+    ["πμ", "μμ"],
+    ["上午", "下午"],
+    ["午前", "午後"],
+    ["오전", "오후"],
+    ["ص", "م"],
+    ["पूर्वाह्न", "अपराह्न"],
+    ["ÖÖ", "ÖS"],
+    ["dop.", "odp."],
+    ["vorm.", "nachm."],
+    ["vm.", "nm."],
+];
+
 /// A time before its date order and its zone are applied.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Written<'a> {
@@ -335,6 +350,9 @@ impl Parser<'_> {
     fn is_afternoon(&mut self) -> Option<bool> {
         self.any_of(&NO_BREAK_SPACES);
         self.rest = self.rest.trim_ascii_start();
+        if let Some(is_afternoon) = self.attempt(Self::is_foreign_afternoon) {
+            return Some(is_afternoon);
+        }
         let half = self.one_of(b"AaPp")?;
         self.any_of(&["M", "m", ".m.", ".M.", ". m.", ".\u{a0}m."])?;
         let is_within_word = match self.rest {
@@ -343,6 +361,16 @@ impl Parser<'_> {
             [] => false,
         };
         (!is_within_word).then_some(half.eq_ignore_ascii_case(&b'p'))
+    }
+
+    /// In a field, such a word is an unknown zone, which gets a warning.
+    fn is_foreign_afternoon(&mut self) -> Option<bool> {
+        self.rest.first().filter(|first| self.is_in_line && !(b' '..b'd').contains(first))?;
+        let half = (0..2).find(|half| self.any_of(&FOREIGN_HALVES.map(|words| words[*half])).is_some())?;
+        self.rest
+            .first()
+            .is_none_or(|next| next.is_ascii() && !next.is_ascii_alphanumeric())
+            .then_some(half == 1)
     }
 
     /// Returns the number of its digits.
@@ -373,8 +401,10 @@ impl Parser<'_> {
     /// Takes the zone, unless the time has had one.
     fn zone(&mut self) {
         if self.time.zone.is_empty() {
-            (self.time.zone, self.rest) =
-                if self.is_in_line { zone_text::split(self.rest) } else { (self.rest.trim_ascii(), &[][..]) };
+            (self.time.zone, self.rest) = match self.is_in_line {
+                true => zone_text::split_in_line(self.rest),
+                false => (self.rest.trim_ascii(), &[][..]),
+            };
         }
     }
 

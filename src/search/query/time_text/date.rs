@@ -47,6 +47,42 @@ impl FromStr for DateOrder {
     }
 }
 
+/// The date orders that fit some dates. `25/03/2026` leaves only one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DateOrders {
+    /// A bit for each order that does not fit.
+    excluded: u8,
+}
+
+impl DateOrders {
+    /// All orders fit a date that needs none.
+    pub(super) fn of(date: Date) -> Self {
+        let useless = match date {
+            Date::Known(_) | Date::DayAndMonth { has_dots: true, year: Some(_), .. } => {
+                return Self::default();
+            }
+            Date::DayAndMonth { .. } => Some(DateOrder::YearFirst),
+            Date::ShortYear { has_month_name, .. } => has_month_name.then_some(DateOrder::MonthFirst),
+        };
+        let unfit =
+            DateOrder::ALL.into_iter().filter(|order| Some(*order) == useless || !date.exists_in(*order));
+        Self { excluded: unfit.map(|order| 1 << order as u8).sum() }
+    }
+
+    /// Those that fit the other dates, too. Dates that contradict the earlier ones change nothing.
+    #[must_use]
+    pub fn and(self, other: Self) -> Self {
+        let both = Self { excluded: self.excluded | other.excluded };
+        if both.iter().next().is_some() { both } else { self }
+    }
+
+    /// The likeliest first.
+    pub(super) fn iter(self) -> impl Iterator<Item = DateOrder> {
+        let all = [DateOrder::MonthFirst, DateOrder::DayFirst, DateOrder::YearFirst];
+        all.into_iter().filter(move |order| self.excluded & 1 << *order as u8 == 0)
+    }
+}
+
 /// A day, which need not exist.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Day {
@@ -115,8 +151,11 @@ impl Date {
 
     /// Whether any order makes it a day of the calendar.
     pub fn may_exist(self) -> bool {
-        let mut days = DateOrder::ALL.into_iter().filter_map(|order| self.day(Some(order)));
-        days.any(|day| day.in_year(day.year.unwrap_or(LEAP_YEAR) as i32).is_some())
+        DateOrder::ALL.into_iter().any(|order| self.exists_in(order))
+    }
+
+    fn exists_in(self, order: DateOrder) -> bool {
+        self.day(Some(order)).is_some_and(|day| day.in_year(day.year.unwrap_or(LEAP_YEAR) as i32).is_some())
     }
 
     pub const fn has_year(self) -> bool {

@@ -1,5 +1,9 @@
 //! Why an event has no time of its own, and how a warning says so.
 
+use proof::terminal::shell_word;
+
+use super::DateOrders;
+
 /// The settings that a time lacks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -11,26 +15,60 @@ pub struct NeededSettings {
     /// It has no year.
     pub infer_year: bool,
     pub(super) has_short_year: bool,
+    /// The time names a zone by an ambiguous abbreviation, so UTC is no guess at all.
+    pub(super) has_abbreviation: bool,
+    pub(super) orders: DateOrders,
 }
 
 impl NeededSettings {
-    /// The options of `scribe streams set`, each behind a space, and what to know about them.
+    /// The options of `scribe streams set`, each behind a space. They work as they are, but see [`NeededSettings::caveats`].
     #[must_use]
     pub fn options(self) -> String {
+        let order = self.orders.iter().next().filter(|_| self.date_order);
+        let zone = if self.has_abbreviation { "ZONE" } else { "UTC" };
         let parts = [
-            (self.infer_year, " --infer-year"),
-            (self.time_zone, " --time-zone ZONE"),
-            (self.date_order && !self.has_short_year, " --date-order month-first (or day-first)"),
-            (
-                self.date_order && self.has_short_year,
-                " --date-order month-first (or day-first, or year-first)",
-            ),
+            self.infer_year.then(|| " --infer-year".to_owned()),
+            self.time_zone.then(|| format!(" --time-zone {zone}")),
+            order.map(|order| format!(" --date-order {}", order.name())),
+        ];
+        parts.into_iter().flatten().collect()
+    }
+
+    /// What the options presume, each part behind a semicolon.
+    #[must_use]
+    pub fn caveats(self) -> String {
+        let others = Vec::from_iter(self.orders.iter().skip(1).map(|order| order.name())).join(" or ");
+        let zone = if self.has_abbreviation {
+            "; the zone's abbreviation is ambiguous, so replace ZONE with a name such as America/Chicago"
+        } else {
+            "; replace UTC if the times are local, for example with Europe/Berlin"
+        };
+        let parts = [
+            (self.time_zone, zone),
+            (self.date_order && !others.is_empty(), &format!("; the dates could also be {others}")),
             (
                 self.infer_year,
                 "; the inferred year is wrong for events that were over a year old when they arrived",
             ),
         ];
         parts.into_iter().filter(|(is_needed, _)| *is_needed).map(|(_, text)| text).collect()
+    }
+
+    /// What this time and another need.
+    pub(in crate::query) fn and(self, other: Self) -> Self {
+        Self {
+            time_zone: self.time_zone || other.time_zone,
+            date_order: self.date_order || other.date_order,
+            infer_year: self.infer_year || other.infer_year,
+            has_short_year: self.has_short_year || other.has_short_year,
+            has_abbreviation: self.has_abbreviation || other.has_abbreviation,
+            orders: self.orders.and(other.orders),
+        }
+    }
+
+    /// For a stream with dates that fit these orders. Even where all are unambiguous so far, next month's will not be.
+    pub(in crate::query) fn among(self, orders: DateOrders) -> Self {
+        self.and(Self { date_order: orders != DateOrders::default(), orders, ..Self::default() })
     }
 }
 
@@ -63,8 +101,27 @@ impl Flaw {
         matches!(self, Self::Needs(_) | Self::Abbreviation { .. } | Self::UnknownZone | Self::OtherDateOrder)
     }
 
-    /// What an event with this value in its field does wrong. The field is a stream's, unless it `is_of_query`.
-    pub fn describe(self, value: &str, is_of_query: bool) -> String {
+    /// The settings with which the time would be read, if any would do.
+    pub fn needed_settings(self) -> Option<NeededSettings> {
+        match self {
+            Self::Needs(needed) => Some(needed),
+            Self::Abbreviation { is_zone_set: false } => {
+                Some(NeededSettings { time_zone: true, has_abbreviation: true, ..NeededSettings::default() })
+            }
+            _ => None,
+        }
+    }
+
+    /// What an event of a stream with this value in its field does wrong. The field is the stream's, unless the query names it.
+    pub fn describe(self, value: &str, stream: &str, field_of_query: Option<&str>) -> String {
+        let command = |field: &str, needed: NeededSettings| {
+            format!(
+                "run scribe streams set {}{field}{}{}",
+                shell_word(stream),
+                needed.options(),
+                needed.caveats()
+            )
+        };
         let cause = match self {
             Self::Missing => return "lacks the field".to_owned(),
             Self::NoneInLine => return "has no date with a time of day in its text".to_owned(),
@@ -79,18 +136,18 @@ impl Flaw {
                     }
                     _ => "either the day or the month could come first",
                 };
-                let (remedy, options) = if is_of_query {
-                    let options = NeededSettings { time_zone: true, ..needed }.options();
-                    ("instead of a time field in the query, run", format!(" --time-field PATH{options}"))
-                } else {
-                    ("run", needed.options())
-                };
-                &format!("{cause}: {remedy} scribe streams set STREAM{options}")
+                &match field_of_query {
+                    Some(field) => {
+                        let field = format!(" --time-field {}", shell_word(field));
+                        format!("{cause}: instead of a time field in the query, {}", command(&field, needed))
+                    }
+                    None => format!("{cause}: {}", command("", needed)),
+                }
             }
-            Self::Needs(_) if is_of_query => "a time without a zone needs time_zone, or --time-zone",
-            Self::Needs(_) => {
-                "a time without a zone needs time_zone: run scribe streams set STREAM --time-zone ZONE"
+            Self::Needs(_) if field_of_query.is_some() => {
+                "a time without a zone needs time_zone, or --time-zone"
             }
+            Self::Needs(needed) => &format!("a time without a zone needs time_zone: {}", command("", needed)),
             Self::Abbreviation { is_zone_set: false } => {
                 "the time zone abbreviation is ambiguous or unknown: specify the zone with time_zone or --time-zone"
             }

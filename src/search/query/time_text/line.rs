@@ -1,9 +1,10 @@
 //! Finds where a line of text has its time: at the first time of day with something like a date beside it, or at a Unix time.
-//! A time that cannot be read is never passed over, because a later one is part of the message.
+//! A time that cannot be read is never passed over, because a later one is part of the message. Only a key that is known to have the
+//! line's time takes precedence over another key.
 
 use std::{borrow::Cow, ops::Range};
 
-use memchr::memchr;
+use memchr::{memchr, memchr_iter};
 
 use super::{
     Flaw, TEXT_BYTES_MAX,
@@ -22,6 +23,9 @@ const LEADING_UNIX_SECS: Range<&[u8]> = b"1262304000"..b"2208988800";
 
 /// A number behind such a key is a Unix time. `rt` is that of the Common Event Format.
 const TIME_KEYS: [&[u8]; 4] = [b"ts", b"time", b"timestamp", b"rt"];
+
+/// Further keys that loggers give a line's own time, in any case. `devTime` is that of QRadar's LEEF.
+const CALENDAR_KEYS: [&str; 7] = ["t", "at", "date", "datetime", "eventtime", "devtime", "logtime"];
 
 const LEVELS: [&str; 9] = ["TRACE", "DEBUG", "INFO", "WARN", "WARNING", "ERROR", "INF", "WRN", "ERR"];
 
@@ -73,6 +77,7 @@ pub(super) fn first_in_line(text: &[u8], line_bytes: usize) -> Option<(Found<'_>
             break found;
         }
     };
+    let (found, range) = search.under_time_key(&range).unwrap_or((found, range));
     if let (Some((leading, range)), Found::Calendar(later)) = (search.leading_date, &found)
         && leading.date != later.date
     {
@@ -93,6 +98,33 @@ struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
+    /// Where the `first` time is the value of some other key, as in `deviceCustomDate1=…`, the time under a known key.
+    fn under_time_key(&self, first: &Range<usize>) -> Option<(Found<'a>, Range<usize>)> {
+        let is_known = |key: &[u8]| {
+            let mut known = TIME_KEYS.into_iter().chain(CALENDAR_KEYS.map(str::as_bytes));
+            known.any(|known| key.eq_ignore_ascii_case(known))
+        };
+        let before = &self.text[..first.start];
+        before
+            .strip_suffix(b"\"")
+            .unwrap_or(before)
+            .strip_suffix(b"=")
+            .filter(|key| !is_known(last_word(key)))?;
+        memchr_iter(b'=', &self.text[first.end..]).map(|at| first.end + at).find_map(|equals| {
+            let key = last_word(&self.text[..equals]);
+            let is_whole_key = matches!(self.text[..equals - key.len()], [.., b' ' | b'\t' | b'|']);
+            (is_whole_key && (TIME_KEYS.contains(&key) || key == b"devTime")).then_some(())?;
+            let start = equals + 1 + usize::from(self.text.get(equals + 1) == Some(&b'"'));
+            let value = &self.text[start..];
+            if let Some((time, bytes)) = calendar::read_start(value).filter(|(time, _)| time.has_clock) {
+                return Some((Found::Calendar(time), start..start + bytes));
+            }
+            // `time=1500` is a duration.
+            value.get(..10).filter(|secs| LEADING_UNIX_SECS.contains(secs))?;
+            Self { at: start + digits(value), leading_date: None, ..*self }.unix_time(start)
+        })
+    }
+
     fn calendar_time(&mut self, start: usize) -> Option<(Found<'a>, Range<usize>)> {
         let before = &self.text[..start];
         match last_word(before) {

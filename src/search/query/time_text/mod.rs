@@ -18,7 +18,10 @@ use self::{
     date::{Date, Day},
     line::Found,
 };
-pub use self::{date::DateOrder, flaw::NeededSettings};
+pub use self::{
+    date::{DateOrder, DateOrders},
+    flaw::NeededSettings,
+};
 use super::{
     OwnTime,
     time_zone::{self, DAY_SECS, Zone},
@@ -38,6 +41,8 @@ pub(super) struct TimeReader {
     /// Whether a time without a year takes that of its arrival, or the one before.
     pub infers_year: bool,
     pub used_zones: UsedZones,
+    /// What the dates so far say about a `date_order` that is not set.
+    pub fitting_orders: DateOrders,
 }
 
 impl TimeReader {
@@ -85,7 +90,14 @@ impl TimeReader {
 
     fn resolve(&mut self, written: &Written<'_>, arrival_ms: TimestampMs) -> Result<OwnTime, Flaw> {
         let day = written.date.day(self.date_order);
+        let orders =
+            if self.date_order.is_none() { DateOrders::of(written.date) } else { DateOrders::default() };
+        if orders != DateOrders::default() {
+            self.fitting_orders = self.fitting_orders.and(orders);
+        }
         let needed = NeededSettings {
+            has_abbreviation: false,
+            orders: if day.is_none() { orders } else { DateOrders::default() },
             time_zone: written.zone.is_empty() && self.zone.is_none() && !written.defaults_to_utc,
             date_order: day.is_none(),
             infer_year: !written.date.has_year() && !self.infers_year,

@@ -41,6 +41,19 @@ pub(super) fn split(text: &[u8]) -> (&[u8], &[u8]) {
     if is_zone { (zone, rest) } else { (&[], text) }
 }
 
+/// As [`split`], in a line. There a zone has to end its word: `CAT-3850` is a host, and `-1234-INFO` has a process id.
+pub(super) fn split_in_line(text: &[u8]) -> (&[u8], &[u8]) {
+    let (zone, rest) = split(text);
+    let ends_word = !matches!(rest, [b'-' | b'.', next, ..] if next.is_ascii_alphanumeric());
+    let is_zone = match zone {
+        b"UTC" | b"GMT" | b"Z" => true,
+        b"-10" | b"-11" | b"-12" | b"-1000" | b"-1100" | b"-1200" => ends_word,
+        [b'-', b'1'..=b'9', _] | [b'-', b'1'..=b'9', _, _, _] => false,
+        _ => ends_word || !zone.iter().all(u8::is_ascii_uppercase),
+    };
+    if is_zone { (zone, rest) } else { (&[], text) }
+}
+
 /// The length of a zone that stands between a time of day and its year. Any abbreviation there is one.
 pub(super) fn bytes_before_year(text: &[u8]) -> usize {
     let letters = text.iter().skip(1).take_while(|byte| byte.is_ascii_uppercase()).count();

@@ -14,7 +14,9 @@ use proof::{
 use search::query::{LINE, SETTINGS_KEY, SettingsTable, StreamSettings};
 use store::state::{
     batch::{Condition, Draft},
-    settings::{LEVEL_DATES, LEVEL_LINE_FIELD, LEVEL_STREAM_SETTINGS, LEVEL_TIME_IN_LINE},
+    settings::{
+        LEVEL_DATES, LEVEL_LINE_FIELD, LEVEL_STREAM_SETTINGS, LEVEL_TIME_IN_FIELD_TEXT, LEVEL_TIME_IN_LINE,
+    },
 };
 use tokio::time::timeout;
 
@@ -88,6 +90,7 @@ async fn try_change(
     let (table, before) = with_position(app, scope, Consistency::Linearizable).await?;
     let (mut table, live) = (Arc::unwrap_or_clone(table), app.backend.live()?);
     let (what, level) = match &settings {
+        Some(own) if own.are_newer_than_0_1_5() => ("times from FIELD.__line__", LEVEL_TIME_IN_FIELD_TEXT),
         Some(own) if own.are_newer_than_0_1_4() => {
             ("date orders, inferred years and names with spaces or signs", LEVEL_DATES)
         }

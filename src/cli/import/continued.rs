@@ -1,0 +1,221 @@
+//! Recognises a log of text whose events go on over several lines, and finds the pattern of their first lines.
+
+use std::sync::LazyLock;
+
+use proof::terminal::{printable, shell_word};
+use regex::bytes::{Regex, RegexBuilder};
+
+use super::doubt::Doubt;
+
+/// A log shows how its events begin within this many lines, after a banner.
+const BANNER_LINES_MAX: u64 = 100;
+
+/// So many lines without a time between two events belong to the first. Fewer may be a program's other output.
+const BARE_LINES_MIN: u64 = 3;
+
+const SHOWN_CHARS: usize = 60;
+
+/// How much a start says about the lines that lack it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    /// One program's format, in which every event has it.
+    Exclusive,
+    /// A time or a level. A log may have several.
+    Usual,
+    /// Only what the log's first line happens to begin with.
+    Guessed,
+}
+
+/// How events begin. The first match counts.
+const STARTS: [(Kind, &str); 15] = [
+    // java.util.logging, and the slow and the general log of MariaDB and MySQL.
+    (Kind::Exclusive, r"[A-Z][a-z]{2} \d\d, \d{4} \d+:"),
+    (Kind::Exclusive, r"# (Time|User@Host):"),
+    (Kind::Exclusive, r"(\d{6} +\d+:\d\d:\d\d)?\t+ *\d+ [A-Z]"),
+    (Kind::Usual, r"\d{4}[-/.]\d\d[-/.]\d\d"),
+    (Kind::Usual, r"\[\d{4}[-/.]\d\d[-/.]\d\d"),
+    (Kind::Usual, r"\[?([A-Z][a-z]{2} ){1,2} ?\d+ \d\d:"),
+    (Kind::Usual, r"\[?\d\d?[-/.](\d\d?|[A-Z][a-z]{2})[-/.]\d\d"),
+    (Kind::Usual, r"\[?\d\d:\d\d:\d\d"),
+    (Kind::Usual, r"[IWEF]\d{4} \d\d:"),
+    (Kind::Usual, r"(\[[^\]]+\] | |\[)?(TRACE|DEBUG|INFO|WARN(ING)?|ERROR|FATAL|CRITICAL)\b"),
+    (Kind::Usual, r"(time|ts|t|level)="),
+    (Kind::Guessed, r"\d"),
+    (Kind::Guessed, r"\["),
+    (Kind::Guessed, r"<\d+>"),
+    (Kind::Guessed, r"\x1b"),
+];
+
+fn compiled(pattern: &str) -> Option<Regex> {
+    RegexBuilder::new(&format!("^(?:{pattern})")).unicode(false).build().ok()
+}
+
+static MATCHERS: LazyLock<[Option<Regex>; STARTS.len()]> =
+    LazyLock::new(|| STARTS.map(|(_, start)| compiled(start)));
+
+/// Lines that begin no event: those of the traces of Java, Python, Go and PHP, and the second line of MariaDB's greeting.
+static TRACE: LazyLock<Option<Regex>> = LazyLock::new(|| {
+    compiled(
+        r#"\s+(at |File ")|Traceback \(most|Caused by: |goroutine \d+ \[|(PHP )?Stack trace:|Version: '"#,
+    )
+});
+
+static CLOCK: LazyLock<Option<Regex>> = LazyLock::new(|| compiled(r".*\d:\d\d:\d\d"));
+
+fn is_match(pattern: &Option<Regex>, line: &[u8]) -> bool {
+    pattern.as_ref().is_some_and(|pattern| pattern.is_match(line))
+}
+
+/// Takes the lines of one input, in order.
+#[derive(Debug, Default)]
+pub(super) struct Continued {
+    lines: u64,
+    /// The indexes of the [`STARTS`] that have occurred.
+    starts: Vec<usize>,
+    /// The first of the latest lines that have neither a start nor a time, and their number.
+    bare: Option<(String, u64)>,
+    /// The first line that goes on with an earlier one.
+    example: Option<String>,
+}
+
+impl Continued {
+    pub(super) fn add(&mut self, line: &[u8]) {
+        self.lines += 1;
+        if self.is_start(line) {
+            let bare = self.bare.take().filter(|(_, count)| *count >= BARE_LINES_MIN);
+            self.example = self.example.take().or(bare.map(|(first, _)| first));
+            return;
+        }
+        if self.example.is_some() || self.lines == 1 {
+            return;
+        }
+        let is_indented = line.first().is_some_and(u8::is_ascii_whitespace);
+        if self.has(Kind::Exclusive) || is_indented && !self.starts.is_empty() || is_match(&TRACE, line) {
+            self.example = Some(printable(line, SHOWN_CHARS));
+        } else if self.has(Kind::Usual) && !is_match(&CLOCK, line) {
+            self.bare.get_or_insert_with(|| (printable(line, SHOWN_CHARS), 0)).1 += 1;
+        } else {
+            self.bare = None;
+        }
+    }
+
+    fn has(&self, kind: Kind) -> bool {
+        self.starts.iter().any(|at| STARTS[*at].0 == kind)
+    }
+
+    fn is_start(&mut self, line: &[u8]) -> bool {
+        if self.starts.iter().any(|at| is_match(&MATCHERS[*at], line)) {
+            return true;
+        }
+        if self.has(Kind::Exclusive) || self.starts.is_empty() && self.lines > BANNER_LINES_MAX {
+            return false;
+        }
+        let may_be = |kind| match kind {
+            Kind::Exclusive => self.starts.is_empty(),
+            Kind::Usual => true,
+            Kind::Guessed => self.lines == 1,
+        };
+        let found = (0..STARTS.len()).find(|at| may_be(STARTS[*at].0) && is_match(&MATCHERS[*at], line));
+        self.starts.extend(found);
+        found.is_some()
+    }
+
+    /// The regular expression for `--multiline`; none if no line had a known start.
+    fn pattern(&self) -> Option<String> {
+        let mut starts = self.starts.clone();
+        starts.sort_unstable();
+        starts.iter().map(|at| format!("^{}", STARTS[*at].1)).reduce(|first, second| first + "|" + &second)
+    }
+
+    /// The flags that this log needs once it has an event of several lines.
+    pub(super) fn flags(&self) -> Option<String> {
+        self.pattern().map(|pattern| format!("--multiline {}", shell_word(&pattern)))
+    }
+
+    pub(super) fn doubt(&self) -> Option<Doubt> {
+        let line = self.example.as_ref()?.trim_start_matches("\\t").trim();
+        let what = format!("some events seem to have several lines, and `{line}` would be stored by itself");
+        // Without a known start, the last line of Python's trace cannot be told from a new event.
+        let pattern = self.pattern().unwrap_or_else(|| r"^\S".to_owned());
+        Some(Doubt::new(what, "To keep each event whole", &["--multiline", &pattern]))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use input::events::split::{Options, Splitter};
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// For each program, events as it writes them. The first has one line.
+    const LOGS: [&[&str]; 9] = [
+        &[
+            "2026-03-05 15:04:05.123 UTC [71] LOG:  checkpoint starting: time",
+            "2026-03-05 15:04:05.124 UTC [72] ann@shop STATEMENT:  select *\n\tfrom t where at >\n\t'2024-01-02 00:00:00'",
+        ],
+        &[
+            "2026-03-05 15:04:05,123 INFO  [main] app.Main - up",
+            "2026-03-05 15:04:05,124 ERROR [main] app.Main - failed\njava.lang.IllegalStateException: no\n\tat app.Main.run(Main.java:7)\nCaused by: java.io.IOException\n\t... 1 more",
+        ],
+        &[
+            "INFO:root:up",
+            "ERROR:root:failed\nTraceback (most recent call last):\n  File \"a.py\", line 3, in <module>\n    1 / 0\nZeroDivisionError: division by zero",
+        ],
+        &[
+            "15:04:05.123 [main] INFO app - up",
+            "15:04:05.124 [main] WARN app - slow\nselect 1\nfrom t\nwhere a\n\tand b",
+        ],
+        &["[main] INFO app - up", "[pool-1] ERROR app - failed\njava.lang.Error\n\tat a.B.c(B.java:1)"],
+        &[
+            "2026-03-05 15:04:05 0 [Note] InnoDB: Buffer pool(s) load completed",
+            "2026-03-05 15:04:05 0 [Note] mariadbd: ready for connections.\nVersion: '10.11.6-MariaDB'  socket: '/run/m.sock'",
+        ],
+        &["260305 15:04:05\t     5 Connect\troot@localhost on", "\t\t     5 Query\tselect 1\nfrom t"],
+        &[
+            "I0305 15:04:05.123456       1 main.go:9] up",
+            "E0305 15:04:05.123457       1 run.go:7] panic\ngoroutine 1 [running]:\nmain.main()\n\t/a.go:5",
+        ],
+        &["Mar 05, 2026 3:04:05 PM Main main", "Mar 05, 2026 3:04:06 PM Main main\nINFO: up"],
+    ];
+
+    fn read(text: &str) -> Continued {
+        let mut continued = Continued::default();
+        text.lines().for_each(|line| continued.add(line.as_bytes()));
+        continued
+    }
+
+    proptest! {
+        #[test]
+        fn each_line_is_an_event_or_the_advised_pattern_gives_the_events(
+            log in proptest::sample::select(&LOGS[..]),
+            picks in proptest::collection::vec(0..2_usize, 1..150),
+        ) {
+            let events = Vec::from_iter(picks.iter().map(|pick| log[*pick]));
+            let text = events.join("\n");
+            let (continued, mut options, mut stored) = (read(&text), Options::default(), Vec::new());
+            prop_assert_eq!(continued.doubt().is_some(), picks.contains(&1));
+            options.multiline = continued.doubt().and(continued.pattern()).map(|pattern| Regex::new(&pattern).unwrap());
+            let mut splitter = Splitter::with_options(options);
+            let emit = &mut |event: &[u8], _| {
+                stored.push(String::from_utf8_lossy(event).into_owned());
+                Ok(())
+            };
+            splitter.push(text.as_bytes(), emit).and_then(|()| splitter.end(emit)).unwrap();
+            prop_assert_eq!(stored, events);
+        }
+    }
+
+    #[test]
+    fn logs_with_one_event_a_line_raise_no_doubt() {
+        for text in [
+            "10.0.0.1 - - [05/Mar/2026:15:04:05 +0000] \"GET /\"\n::1 - - [05/Mar/2026:15:04:06 +0000] \"GET /\"",
+            "2026/03/05 15:04:05 [notice] 7#7: start\nnginx: [warn] a duplicate\n2026/03/05 15:04:06 [notice] 7#7: exit",
+            "Mar  5 15:04:05 web sshd[1]: a\n2026-03-05T15:04:06Z web b\n2026-03-05T15:04:07Z web c\n2026-03-05T15:04:08Z web d",
+            "  .   ____\n /\\\\ / ___'_\n :: Spring Boot ::\n2026-03-05 15:04:05 INFO up",
+            "a list\n  of things\n  that are indented",
+        ] {
+            assert_eq!(read(text).doubt(), None, "{text}");
+        }
+    }
+}

@@ -1,0 +1,28 @@
+//! An input whose events the import would cut or join. A ledger cannot repair that later, and a guess could differ from tomorrow's
+//! for the same log. So the user decides, by a flag.
+
+use proof::terminal::shell_word;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Doubt {
+    /// What the input seems to be.
+    pub(super) what: String,
+    /// What the flags achieve, such as "To store each by itself". Without flags, the whole remedy.
+    pub(super) aim: String,
+    /// The arguments that read the input rightly, ready for a shell.
+    pub(super) flags: String,
+}
+
+impl Doubt {
+    pub(super) fn new(what: impl Into<String>, aim: impl Into<String>, flags: &[&str]) -> Self {
+        let flags = Vec::from_iter(flags.iter().map(|word| shell_word(word))).join(" ");
+        Self { what: what.into(), aim: aim.into(), flags }
+    }
+
+    /// The doubt and the two ways out.
+    pub(super) fn advice(&self) -> String {
+        let Self { what, aim, flags } = self;
+        let flags = if flags.is_empty() { String::new() } else { format!(", use {flags}") };
+        format!("{what}. {aim}{flags} (or --keep-whole to store the input as it is)")
+    }
+}
