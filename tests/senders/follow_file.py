@@ -1,4 +1,4 @@
-"""The recipe "Follow a file" of docs/events.md stores every line once and in order, through restarts and rotation."""
+"""The recipe "Follow a file" of docs/importing.md stores each line once and in order, through restarts and rotation."""
 
 import gzip
 import json
@@ -11,7 +11,7 @@ from cluster import PATIENCE_SECONDS, ROOT, wait_for
 from secure_cluster import BIN, ENVIRONMENT, SecureCluster
 
 RECIPES: dict[str, str] = dict(
-    re.findall(r"^```\w+ (\S+)\n(.*?)^```", (ROOT / "docs" / "events.md").read_text("utf-8"), re.M | re.S)
+    re.findall(r"^```\w+ (\S+)\n(.*?)^```", (ROOT / "docs" / "importing.md").read_text("utf-8"), re.M | re.S)
 )
 
 

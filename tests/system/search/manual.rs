@@ -1,4 +1,4 @@
-//! The commands of `docs/search.md`, run by a shell as they are written.
+//! The everyday questions of `docs/search.md`, run by a shell as they are written.
 
 use std::process::Command;
 
@@ -43,7 +43,7 @@ fn shell(site: &Site, line: &str) -> Command {
 #[test]
 fn the_everyday_questions_get_their_answers() {
     let page = include_str!("../../../docs/search.md");
-    let block = page.split_once("```sh\n").unwrap().1.split_once("```").unwrap().0;
+    let block = page.split_once("```sh questions\n").unwrap().1.split_once("```").unwrap().0;
     let commands: Vec<_> = block.lines().filter(|line| line.starts_with("scribe ")).collect();
     assert_eq!(commands.len(), ANSWERS.len());
     let site = Site::start();

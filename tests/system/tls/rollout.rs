@@ -150,7 +150,7 @@ fn the_cluster_secret_changes_under_load_without_a_failed_request() {
 
 #[test]
 fn the_ten_commands_of_the_security_page_close_a_node() {
-    let page = include_str!("../../../docs/security.md");
+    let page = include_str!("../../../docs/security-reference.md");
     let section = page.split_once("## From an open node to a closed one").unwrap().1;
     let commands = section.split_once("```sh\n").unwrap().1.split_once("```").unwrap().0;
     assert_eq!(commands.lines().count(), 10);

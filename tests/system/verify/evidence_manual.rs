@@ -1,4 +1,4 @@
-//! The commands of `docs/evidence.md`, run by a shell against a busy, witnessed ledger of three nodes. Seconds stand for months.
+//! The commands of `docs/evidence-recipe.md`, run by a shell against a busy, witnessed ledger of three nodes. Seconds stand for months.
 
 use std::{
     fs,
@@ -118,7 +118,7 @@ fn an_operator_and_an_auditor_get_through_two_months() {
     if !skip::require("curl") {
         return;
     }
-    let page = include_str!("../../../docs/evidence.md");
+    let page = include_str!("../../../docs/evidence-recipe.md");
     let blocks: Vec<_> =
         page.split("```sh\n").skip(1).map(|rest| rest.split_once("```").unwrap().0).collect();
     let [

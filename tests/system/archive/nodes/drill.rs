@@ -1,4 +1,4 @@
-//! The drills, as `docs/recovery.md` has them: their commands are taken from there and run by a shell, on ports that are
+//! The drills, as `docs/recovery-reference.md` has them: their commands are taken from there and run by a shell, on ports that are
 //! free, with keys in the environment.
 
 use std::{
@@ -78,7 +78,7 @@ impl Drill {
     /// Runs its commands in `home`, to their end.
     #[track_caller]
     fn play(&self, home: &Path, ports: &Ports, environment: &[(&str, &str)]) -> Played {
-        let document = support::checkout().join("docs/recovery.md");
+        let document = support::checkout().join("docs/recovery-reference.md");
         let steps = steps(&fs::read_to_string(document).unwrap(), self.section);
         assert!(steps.len() == self.steps && steps.iter().all(|step| !step.is_empty()), "{steps:?}");
         let script: String = steps

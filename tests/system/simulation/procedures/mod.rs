@@ -1,4 +1,4 @@
-//! The procedures of docs/recovery.md and docs/cluster.md. Any of the nodes stop at any step, and start again in any order,
+//! The procedures of docs/recovery-reference.md and docs/cluster.md. Any of the nodes stop at any step, and start again in any order,
 //! each time with other Raft and batch settings.
 //!
 //! - One epoch never has two histories.

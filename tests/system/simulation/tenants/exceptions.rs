@@ -1,4 +1,4 @@
-//! What may differ between the two ledgers: the table in `docs/security.md`, and no more.
+//! What may differ between the two ledgers: the table in `docs/security-reference.md`, and no more.
 
 use std::collections::BTreeSet;
 
@@ -31,7 +31,7 @@ impl Exceptions {
             answers.iter().any(|answer| answer.header(name).is_some() || answer.body.contains(&field))
         };
         let unused = self.0.iter().filter(|name| !is_used(name));
-        unused.map(|name| format!("docs/security.md lists {name}, which no answer has")).collect()
+        unused.map(|name| format!("docs/security-reference.md lists {name}, which no answer has")).collect()
     }
 
     /// An answer as text, without what may differ.

@@ -1,7 +1,7 @@
 //! A tenant's answers do not depend on another tenant's data.
 //!
 //! `story.txt` builds a ledger. It is played twice, with other secrets of the other tenant, and in each state of the data it
-//! makes the calls of `calls.txt`. The two transcripts must be equal, but for the list in `docs/security.md`. `script.rs` has
+//! makes the calls of `calls.txt`. The two transcripts must be equal, but for the list in `docs/security-reference.md`. `script.rs` has
 //! the language of both files. They are read at run time, so a new case needs no build.
 
 mod exceptions;
@@ -29,7 +29,7 @@ fn read(path: &str) -> String {
 
 #[test]
 fn a_tenants_answers_do_not_depend_on_anothers_data() {
-    let exceptions = Exceptions::listed_in(&read("../../docs/security.md"));
+    let exceptions = Exceptions::listed_in(&read("../../docs/security-reference.md"));
     for_all_seeds(1, |seed| {
         let [first, second] = [0, 1].map(|side| sim::runtime(seed).block_on(Player::play(seed, side)));
         let mut faults = BTreeSet::from_iter(first.faults.iter().chain(&second.faults).cloned());

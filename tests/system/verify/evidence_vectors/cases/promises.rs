@@ -1,4 +1,4 @@
-//! The promises of "Who is trusted, and until when" in `docs/evidence.md`, against an operator with the signing keys.
+//! The promises of "Who is trusted, and until when" in `docs/evidence-recipe.md`, against an operator with the signing keys.
 
 use serde_json::json;
 
