@@ -11,7 +11,7 @@ import tempfile
 from pathlib import Path
 
 from cluster import free_ports
-from getting_started import ROOT, run
+from guide import ROOT, is_printed, run
 
 START, TEST = "cargo run --release\n", "cargo test --workspace\n"
 BUILD = 'cargo build --release && export PATH="$PWD/target/release:$PATH"\n'
@@ -51,12 +51,6 @@ def script(commands: list[str]) -> str:
             f"status=$?; set -e; [ $status = {expected[1] if expected else 0} ]",
         ]
     return "\n".join(lines)
-
-
-def is_printed(comment: str, output: str) -> bool:
-    """Whether a line of the output is the comment, apart from its gaps and white space."""
-    pattern = ".*".join(re.escape(part.strip()) for part in comment[2:].split("…"))
-    return any(re.fullmatch(pattern, " ".join(line.split())) for line in output.splitlines())
 
 
 def main() -> None:
