@@ -13,15 +13,15 @@ from typing import Any
 
 SYNCED = "SETTINGS fsync_after_insert = 1, fsync_part_directory = 1"
 KEYED = (
-    "(key String, value String) ENGINE = MergeTree ORDER BY key",
+    "(key String CODEC(ZSTD(1)), value String CODEC(ZSTD(1))) ENGINE = MergeTree ORDER BY key",
     "SELECT key, value FROM file('{}', JSONEachRow, 'key String, value String')",
 )
-# As in a stream, an event is kept as it came, with its time of arrival.
+# As in a stream, an event is kept as it came, with its time of arrival, and compressed with zstd.
 EVENTS = (
-    "(time DateTime64(3), value String) ENGINE = MergeTree ORDER BY time",
+    "(time DateTime64(3), value String CODEC(ZSTD(1))) ENGINE = MergeTree ORDER BY time",
     "SELECT now64(3), line FROM file('{}', LineAsString)",
 )
-# The same with the ledger's duties: zstd, a hash and a JSON check for each event, and an index of words.
+# The same with the ledger's duties: a hash and a JSON check for each event, and an index of words.
 EQUAL = (
     "(time DateTime64(3), value String CODEC(ZSTD(1)), hash FixedString(32) CODEC(NONE), is_json UInt8, "
     "INDEX words value TYPE text(tokenizer = splitByNonAlpha)) ENGINE = MergeTree ORDER BY time",
@@ -60,15 +60,16 @@ def measure(plan: dict[str, Any]) -> dict[str, float]:
             senders[sender].query(f"INSERT INTO records {select.format(quoted(body))}")
 
     count, before, began = plan["count"], written_bytes(), time.perf_counter()
+    cpu_before = time.process_time()
     with ThreadPoolExecutor(len(senders)) as pool:
         list(pool.map(send, range(len(senders))))
-    if plan["equal"]:
-        await_merges()
+    # An answered insert is a compressed part, like a sealed segment. Merges come later, like a node's conversion.
     figures = {"in": count / (time.perf_counter() - began)}
     if (found := number("SELECT count() FROM records")) != count:
         sys.exit(f"ClickHouse has {found} of {count} records")
     if plan["out"]:
         await_merges()
+        figures["cpu_us"] = (time.process_time() - cpu_before) * 1e6 / count
         figures["kept"] = number("SELECT sum(bytes_on_disk) FROM system.parts WHERE active") / count
         figures["written"] = (written_bytes() - before) / count
         began = time.perf_counter()

@@ -1,7 +1,8 @@
 """The part of scripts/peers that compares Scribe Ledger with ClickHouse on a file of real records.
 
 Both get the same request bodies from four senders and sync each one. The load generator makes the bodies; ClickHouse
-reads them from files in memory.
+reads them from files in memory. Rates are timed until all records are compressed in synced files: a node's until its
+seal, and ClickHouse's until its last answer. CPU time and bytes also include the conversion and the merges.
 """
 
 import importlib.metadata
@@ -33,17 +34,18 @@ WORKLOADS = {
     "equal": (False, 4096),
     "equal-large": (False, 60_000),
 }
-# ClickHouse also hashes, checks and indexes each event, and the time of both includes the work behind the last answer.
+# ClickHouse also hashes, checks and indexes each event.
 WITH_EQUAL_DUTIES = ("equal", "equal-large")
 # Bytes on disk and the export hardly depend on the size of a request, and take long to measure.
 WITH_STORAGE = ("events", "keyed")
 FIGURES = {
-    "in": "records/s in",
+    "in": "records/s in, lasting",
+    "cpu_us": "µs of CPU a record",
     "out": "records/s out as NDJSON",
-    "kept": "bytes kept a record",
+    "kept": "bytes kept a record, without the archive",
     "segments": "… in segments",
     "index": "… in the index",
-    "archive": "… in the archive",
+    "archive": "bytes in the archive a record",
     "written": "bytes written a record",
 }
 # Four requests of this size fit into a node's default memory for requests.
@@ -92,17 +94,17 @@ class Comparison:
         with our_node(self.data) as ((url, _, _),):
             storage = ["--storage"] if workload in WITH_STORAGE else []
             report = json.loads(
-                output_of(*self.load(workload), *storage, "--connections", SENDERS, "--url", url, "--json")
+                output_of(*self.load(workload), *storage, "--lasting", "--connections", SENDERS, "--url", url, "--json")
             )
             if report["records"] != self.count:
                 raise RuntimeError(f"{report['records']} of {self.count} records were taken: {report['errors']}")
-            figures: Figures = {"in": report["records_per_sec"]}
-            if workload in WITH_EQUAL_DUTIES:
-                began = time.perf_counter()
-                output_of(BIN / "scribe", "--server", url, "seal")
-                figures["in"] = self.count / (self.count / figures["in"] + time.perf_counter() - began)
+            figures: Figures = {"in": report["lasting_records_per_sec"]}
             if storage:
-                figures |= report["server"]["bytes_per_record"]
+                server, conversion = report["server"], report["server"]["conversion_per_record"]
+                figures |= server["bytes_per_record"]
+                figures["kept"] = figures["segments"] + figures["index"]
+                figures["written"] += conversion["written"]
+                figures["cpu_us"] = server["cpu_us_per_record"] + conversion["cpu_us"]
                 out, began = self.scratch / "out.ndjson", time.perf_counter()
                 output_of(BIN / "scribe", "--server", url, "export", "--records", out)
                 figures["out"] = self.count / (time.perf_counter() - began)

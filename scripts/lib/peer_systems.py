@@ -7,6 +7,7 @@ import os
 import pwd
 import re
 import shutil
+import statistics
 import subprocess
 import tempfile
 import time
@@ -23,6 +24,8 @@ READY_SECS = 60
 STOP_SECS = 60
 # Records in a bulk request, as the client makes it.
 BATCH = 4096
+# What the client calls requests that were on their way when time was up.
+UNANSWERED = "no answer before the end"
 
 
 @dataclass
@@ -141,6 +144,30 @@ def version_of(program: str) -> str:
     said = subprocess.run([program, "--version"], capture_output=True, text=True, check=True).stdout
     found = re.search(r"\d+(\.\d+)+", said.partition("\n")[0])
     return found[0] if found else "of unknown version"
+
+
+def sync_latency_us(parent: Path) -> float:
+    """How long the disk takes for a durable write of 4 KiB over what is there already: the median."""
+    block = os.urandom(4096)
+    times = []
+    with tempfile.TemporaryFile(dir=parent, buffering=0) as file:
+        for number in range(500):
+            began = time.perf_counter()
+            os.pwrite(file.fileno(), block, number % 100 * len(block))
+            os.fdatasync(file.fileno())
+            times.append(time.perf_counter() - began)
+    # The first hundred made the file longer.
+    return statistics.median(times[100:]) * 1e6
+
+
+def file_system(parent: Path) -> str:
+    """Type and device of what a directory is on."""
+    best = ("", "an unknown file system")
+    for line in Path("/proc/mounts").read_text().splitlines():
+        device, at, kind = line.split()[:3]
+        if parent.resolve().is_relative_to(at) and len(at) >= len(best[0]):
+            best = (at, f"{kind} ({device})")
+    return best[1]
 
 
 def account() -> Optional[pwd.struct_passwd]:

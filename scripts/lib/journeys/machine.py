@@ -116,9 +116,6 @@ class Network:
         """Return what the other members have sent over this member's link, with the packets' headers."""
         return self._counters(number)[8]
 
-    def bytes_from(self, number: int) -> int:
-        return self._counters(number)[0]
-
     def _counters(self, number: int) -> list[int]:
         rows = (line.partition(":") for line in Path("/proc/net/dev").read_text().splitlines())
         return next(

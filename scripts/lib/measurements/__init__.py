@@ -1,1 +1,1 @@
-"""The measurements of scripts/measure/run. The parameters of each function are its arguments and flags."""
+"""What scripts/measure/run measures and publishes, and what scripts/measure/check checks."""

@@ -1,33 +1,60 @@
-"""Comparisons in interleaved rounds, and the verdicts of a measurement."""
+"""Measurements in interleaved rounds, their sizes, and the verdicts of a check."""
 
 from __future__ import annotations
 
 import os
-import shutil
+import random
 import sys
-import tempfile
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass, field
 from pathlib import Path
-from statistics import median
-from typing import NamedTuple
+from typing import Any
 
-from local_nodes import Connection, Node, loadgen, running
-from rounds import Side, in_turn, medians, ratios, spread
+from audit_events import copy_events
+from cold_ledger import lines_of
+from local_nodes import SAMPLE, Node, loadgen
+from peer_systems import UNANSWERED
+from rounds import Side, in_turn
 
 Figures = dict[str, float]
+# For each side of a comparison and each of its figures, the value of every round.
+Rounds = dict[str, dict[str, list[float]]]
 Settings = dict[str, object]
-RATE = "records a second"
-TEMPORARY = Path(tempfile.gettempdir())
+# More than two segments, so that a load which repeats the file never has an event twice in a segment.
+AUDIT_BYTES = 150_000_000
+QUICK_DIVISOR = 100
 missed: list[str] = []
 
 
-class Result(NamedTuple):
-    """A figure's median, and the medians of its ratio and its difference to the first side within each round."""
+@dataclass
+class Plan:
+    """The sizes of a run. A quick run only shows that the measurements work."""
 
-    value: float
-    ratio: float
-    more: float
+    is_quick: bool
+    scratch: Path
+    # Each measurement adds the peers that it has run.
+    peer_versions: dict[str, str] = field(default_factory=dict)
+
+    @property
+    def rounds(self) -> int:
+        return 1 if self.is_quick else 3
+
+    def count(self, full: int) -> int:
+        return max(1, full // QUICK_DIVISOR) if self.is_quick else full
+
+    def secs(self, full: int) -> int:
+        return 1 if self.is_quick else full
+
+    def events(self, sample: str) -> Path:
+        """Return the file of the sample `audit` or `small`."""
+        if sample == "small":
+            return Path(os.environ.get("FLIGHTS") or sys.exit("set FLIGHTS to a file from tests/data/make-flights"))
+        if not (file := self.scratch / "audit.ndjson").exists():
+            copy_events(lines_of(SAMPLE), self.count(AUDIT_BYTES), file, random.Random(1))
+        return file
+
+    def compare(self, sides: Mapping[str, Side], measure: Callable[[Side], Figures]) -> Rounds:
+        return compare(sides, self.rounds, measure)
 
 
 def judge(holds: bool, what: str) -> None:
@@ -43,48 +70,29 @@ def chosen(names: Collection[str], known: Collection[str]) -> Collection[str]:
     return names or known
 
 
-def compare(sides: Mapping[str, Side], count: int, measure: Callable[[Side], Figures]) -> dict[str, dict[str, Result]]:
-    """Measure the sides in turn. Print the median and range of each figure, and of its ratio to the first side."""
-    rounds, results = list(in_turn(list(sides.values()), count, measure)), dict[str, dict[str, Result]]()
-    for at, side in enumerate(sides):
-        for figure in rounds[0][at]:
-            pairs = [(each[at][figure], each[0].get(figure) or each[at][figure] or 1) for each in rounds]
-            values, shares = [own for own, _ in pairs], [own / base for own, base in pairs]
-            result = Result(median(values), median(shares), median(own - base for own, base in pairs))
-            results.setdefault(side, {})[figure] = result
-            times = f", {spread(shares, 3)} times" if at and figure in rounds[0][0] else ""
-            print(f"  {side}: {figure} {spread(values)}{times}", flush=True)
-    return results
+def compare(sides: Mapping[str, Side], count: int, measure: Callable[[Side], Figures]) -> Rounds:
+    """Measure the sides in turn, in so many rounds."""
+
+    def on_quiet_disk(side: Side) -> Figures:
+        os.sync()
+        return measure(side)
+
+    rounds = list(in_turn(list(sides.values()), count, on_quiet_disk))
+    return {side: by_figure([each[at] for each in rounds]) for at, side in enumerate(sides)}
 
 
-def judge_rate(side: str, results: dict[str, dict[str, Result]], share_min: float) -> None:
-    share = results[side][RATE].ratio
-    judge(share >= share_min, f"{side}: the load keeps {share:.0%} of its rate (goal: at least {share_min:.0%})")
+def by_figure(rounds: list[Figures]) -> dict[str, list[float]]:
+    return {figure: [each[figure] for each in rounds] for figure in rounds[0]}
 
 
-def judge_ratio(what: str, rounds: Sequence[Sequence[float]], side: int, bound: float, is_speed: bool = False) -> None:
-    """Side 0 is the base. A speed is the inverse ratio of two times, and its bound is a minimum."""
-    each, figures = ratios(rounds, *((0, side) if is_speed else (side, 0))), medians(rounds)
-    said = f"{what}: {figures[side]:,.1f} against {figures[0]:,.1f}, {spread(each, 3)} times"
-    said += f" (goal: at {'least' if is_speed else 'most'} {bound})"
-    judge(median(each) >= bound if is_speed else median(each) <= bound, said)
+def load(*arguments: object) -> dict[str, Any]:
+    """Run the load generator, and return its report. A figure from a load with failed requests would be wrong."""
+    report = loadgen(*arguments, "--quiet")
+    if set(report["errors"]) - {UNANSWERED}:
+        raise RuntimeError(f"requests failed: {report['errors']}")
+    return report
 
 
-def rate(*load: object) -> Figures:
-    return {RATE: loadgen(*load, "--quiet")["records_per_sec"]}
-
-
-def load_events(node: Node, events: Path, count: int, *flags: object) -> Figures:
-    return rate("events", "--file", events, "--count", count, "--batch", 4096, *flags, "--url", node.url)
-
-
-@contextmanager
-def running_copy(node: Node, settings: Settings) -> Iterator[Connection]:
-    """Run a node on a new copy of the data that it had before the first call."""
-    if not (template := node.dir / "template").exists():
-        node.data.rename(template)
-    shutil.rmtree(node.data, ignore_errors=True)
-    shutil.copytree(template, node.data)
-    os.sync()
-    with running(node, settings) as connection:
-        yield connection
+def store_events(node: Node, events: Path, count: int, *flags: object) -> dict[str, Any]:
+    """Send events, and wait until they are sealed, filtered, archived and converted."""
+    return load("events", "--file", events, "--count", count, *flags, "--storage", "--url", node.url)

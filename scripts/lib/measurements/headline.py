@@ -1,70 +1,85 @@
-"""The figures that README quotes."""
+"""The comparisons with other systems, which scripts/peers runs."""
 
 from __future__ import annotations
 
 import json
-import os
-import re
+import shutil
 import subprocess
 import sys
-import tempfile
-from statistics import median
+from pathlib import Path
 from typing import Any
 
-from local_nodes import BIN, ROOT
+from local_nodes import ROOT
+from peer_log_stores import LOG_STORES, VICTORIA_LOGS
+from peer_records import INPUT_BYTES_DEFAULT
 from peer_systems import OURS
-from rounds import spread
 
-from measurements.comparing import judge
+from measurements.comparing import AUDIT_BYTES, Plan, Rounds, by_figure
 
-# The rows of the table of ratios, by their names in the results of scripts/peers.
-LOADS = {
-    "events": "events/s, 4,096 a request",
-    "events-large": "events/s, 48 MiB a request",
-    "equal": "events/s, if it also hashes and indexes",
-}
-COSTS = {
-    "cpu_us": "CPU µs to ingest an event",
-    "kept": "bytes kept for an event",
-    "memory": "peak memory, MiB",
-    "id": "CPU ms to find an id",
-    "other": "CPU ms to count by an undeclared field",
-    "labels": "CPU ms to scan one label set",
-}
+AUDIT_EVENT_BYTES = 930
 
 
-def peers(flags: str) -> Any:
-    with tempfile.NamedTemporaryFile() as file:
-        command = [sys.executable, f"{ROOT}/scripts/peers", *flags.split(), "--json", file.name]
-        if code := subprocess.call(command):
-            sys.exit(code)
-        return json.load(file)
+def peers(plan: Plan, *flags: object) -> Any:
+    file = plan.scratch / "peers.json"
+    command = [sys.executable, ROOT / "scripts/peers", *flags, "--rounds", plan.rounds, "--json", file]
+    with subprocess.Popen([str(word) for word in command], stdout=subprocess.DEVNULL) as process:
+        try:
+            code = process.wait()
+        finally:
+            # Unlike a kill, this lets the script stop the servers that it has started.
+            process.terminate()
+    if code:
+        raise RuntimeError(f"scripts/peers exits with {code}")
+    document = json.loads(file.read_text())
+    if document.get("missing"):
+        raise RuntimeError(" ".join(document["missing"]))
+    return document
 
 
-def readme(*, rounds: int = 3) -> None:
-    """The ratios behind README, and whether each is within its stated range. Builds the programs unless BIN is set.
+def clickhouse(plan: Plan) -> Rounds:
+    """Lasting rates, CPU time, bytes and the export of audit events, against ClickHouse."""
+    count = plan.count(INPUT_BYTES_DEFAULT // AUDIT_EVENT_BYTES)
+    document = peers(plan, "--file", plan.events("audit"), "--count", count, "--only", "events,events-large,equal")
+    plan.peer_versions["ClickHouse"] = f"in chdb {document['chdb'] or sys.exit('this Python has no package chdb')}"
+    return {
+        f"{workload} {system}": by_figure(runs)
+        for workload, systems in document["results"].items()
+        for system, runs in systems.items()
+    }
 
-    Needs the package chdb, and etcd, victoria-logs and loki on PATH. The rows of a missing peer fail.
-    """
-    page = (ROOT / "docs/internals/performance.md").read_text().partition("### Ratios to repeat")[2]
-    table = page.partition("| against |")[2].partition("\n\n")[0]
-    stated = re.findall(r"^\| (\w+) \| (.+?) \|.*\(([\d.]+) to ([\d.]+)\) \|$", table, re.M)
-    if not stated or len(stated) != len(table.splitlines()[2:]):
-        sys.exit("cannot parse the table of ratios: each row must end with a range, such as (0.8 to 1.5)")
-    if "BIN" not in os.environ:
-        subprocess.run(["cargo", "build", "--release", "--locked", "--target-dir", BIN.parent], cwd=ROOT, check=True)
-    rows: dict[tuple[str, str], list[list[float]]] = {}
-    for name, sides in peers(f"--file --only {','.join(LOADS)} --rounds {rounds}")["results"].items():
-        rows["ClickHouse", LOADS[name]] = [[run["in"] for run in sides.get(side, [])] for side in (OURS, "clickhouse")]
-    sides = peers(f"--only single --peers etcd --seconds 2 --rounds {rounds}")["results"]["single"]
-    rows["etcd", "single writes/s, 64 connections"] = [sides.get(side, {}).get("rounds", []) for side in (OURS, "etcd")]
-    for peer in peers(f"--logs --megabytes 150 --rounds {rounds}")["peers"].values():
-        for name, sides in (peer["ingestion"] | peer["cpu_ms"]).items():
-            rows[peer["title"], COSTS.get(name, name)] = [sides[OURS], sides["peer"]]
-    for peer, figure, low, high in stated:
-        ours, theirs = rows.get((peer, figure), [[], []])
-        if ratios := [own / other if "/s" in figure else other / own for own, other in zip(ours, theirs)]:
-            said = f"{peer}, {figure}: {median(ours):,.1f} against {median(theirs):,.1f}, ratio {spread(ratios, 3)}"
-            judge(float(low) <= median(ratios) <= float(high), f"{said}; expected {low} to {high}")
-        else:
-            judge(False, f"{peer}, {figure}: not measured; --help lists what to install")
+
+def searches(plan: Plan) -> Rounds:
+    """The CPU time of searches and counts, against ClickHouse."""
+    document = peers(plan, "--search", "--megabytes", plan.count(AUDIT_BYTES // 10**6))
+    plan.peer_versions["ClickHouse"] = f"in chdb {document['chdb']}"
+    return dict(document["cpu_ms"])
+
+
+def victorialogs(plan: Plan) -> Rounds:
+    """Ingestion, searches and counts, against VictoriaLogs."""
+    document = peers(plan, "--logs", "--peers", VICTORIA_LOGS, "--megabytes", plan.count(AUDIT_BYTES // 10**6))
+    peer, program = document["peers"][VICTORIA_LOGS], Path(shutil.which(LOG_STORES[VICTORIA_LOGS].program) or "")
+    # Go records its build settings in the program.
+    handicap = " (built without cgo, so with a slower zstd)" if b"CGO_ENABLED=0" in program.read_bytes() else ""
+    plan.peer_versions[peer["title"]] = peer["version"] + handicap
+    return dict(peer["ingestion"] | peer["cpu_ms"])
+
+
+def single_requests(plan: Plan, *flags: object) -> Rounds:
+    document = peers(plan, "--only", "single,single-1,read", "--seconds", plan.secs(3), *flags)
+    others = [system for name, system in document["systems"].items() if name != OURS]
+    plan.peer_versions |= {system["title"]: system["version"] for system in others}
+    return {
+        workload: {system: result["rounds"] for system, result in systems.items()}
+        for workload, systems in document["results"].items()
+    }
+
+
+def keys(plan: Plan) -> Rounds:
+    """Single writes and reads on one node, against etcd and Redis."""
+    return single_requests(plan, "--peers", "etcd,redis")
+
+
+def cluster_keys(plan: Plan) -> Rounds:
+    """Single writes and reads on three members, against etcd."""
+    return single_requests(plan, "--peers", "etcd", "--nodes", 3)

@@ -1,13 +1,11 @@
-"""What stored events cost on a single node."""
+"""What stored events cost on a single node, and whether the last release gives the same answers about them."""
 
 from __future__ import annotations
 
 import base64
 import json
-import os
 import random
 import re
-import subprocess
 import sys
 import time
 from contextlib import ExitStack
@@ -15,11 +13,13 @@ from pathlib import Path
 from urllib.parse import quote
 
 import cold_ledger
+from asked_node import AskedNode
 from cold_ledger import TIERED, lines_of
-from local_nodes import BIN, SAMPLE, Connection, kernel_figure, old_programs, wait_until
-from rounds import medians
+from local_nodes import BIN, Connection, kernel_figure, old_programs, wait_until
 
-from measurements.comparing import RATE, Figures, compare
+from measurements.comparing import Figures, Plan, Rounds
+
+FEW_SEGMENTS, MANY_SEGMENTS = 20, 10_000
 
 
 class Ledger(cold_ledger.Ledger):
@@ -53,84 +53,52 @@ class Ledger(cold_ledger.Ledger):
         return kernel_figure(self.node.process.pid, "status", "VmRSS") * 1024 / 1e6
 
 
-def event_bytes(events: Path = SAMPLE) -> None:
+def sizes(plan: Plan) -> Rounds:
     """The bytes of an event on a member, in the archive and after tiering. Each is sent once, 100 a request."""
-    lines = lines_of(events)
-    with ExitStack() as stack:
-        ledger = Ledger(stack, BIN, {})
-        empty = ledger.disk_bytes("segments", "index")
-        for first in range(0, len(lines), 100):
-            ledger.send("events", lines[first : first + 100])
-        ledger.archive()
-        member, archive = ledger.disk_bytes("segments", "index") - empty, ledger.disk_bytes("archive")
-        ledger.restart(TIERED)
-        ledger.make_cold()
-        sizes = {"raw": sum(map(len, lines)), "on a member": member, "in the archive": archive}
-        sizes["tiered"] = ledger.disk_bytes("segments", "index") - empty
-    print(f"{len(lines):,} events:", ", ".join(f"{size / len(lines):.2f} {name}" for name, size in sizes.items()))
+    kept = ("segments", "index", "search")
 
-
-def event_export(events: Path = SAMPLE, *, rounds: int = 3, count: int = 3_000_000) -> None:
-    """The export rate of 20 streams that take turns, against OLD_BIN. Needs curl."""
-    lines = lines_of(events)
-    with ExitStack() as stack:
-        ledgers = {programs: Ledger(stack, programs, {}) for programs in [BIN, old_programs()]}
-        for ledger in ledgers.values():
-            for request in range(count // 100):
-                ledger.send(
-                    f"stream-{request % 20}", lines[(first := request * 100 % (len(lines) - 100)) : first + 100]
-                )
+    def measure(sample: str) -> Figures:
+        lines = lines_of(plan.events(sample))[: plan.count(400_000)]
+        with ExitStack() as stack:
+            ledger = Ledger(stack, BIN, {})
+            empty = ledger.disk_bytes(*kept)
+            for first in range(0, len(lines), 100):
+                ledger.send("events", lines[first : first + 100])
             ledger.archive()
-            ledger.restart({})
+            AskedNode(ledger.node.url, ledger.node.process.pid).wait_for_filters()
+            total = {"raw": sum(map(len, lines)), "member": ledger.disk_bytes(*kept) - empty}
+            ledger.restart(TIERED)
+            ledger.make_cold()
+            total |= {"archive": ledger.disk_bytes("archive"), "tiered": ledger.disk_bytes(*kept) - empty}
+        return {name: size / len(lines) for name, size in total.items()}
 
-        def measure(programs: Path) -> Figures:
-            url, began = f"{ledgers[programs].node.url}/api/v1/records?format=ndjson", time.monotonic()
-            subprocess.run(["curl", "-sSf", "-o", os.devnull, url], check=True)
-            return {RATE: count / (time.monotonic() - began)}
-
-        compare({"older": old_programs(), "newer": BIN}, rounds, measure)
-
-
-def measure_one_start(ledger: Ledger) -> tuple[float, float, float]:
-    """Return the seconds until the node is ready, its megabytes then, and 10 seconds later."""
-    secs, ready = ledger.restart(TIERED), ledger.resident_mb()
-    time.sleep(10)
-    return secs, ready, ledger.resident_mb()
+    return plan.compare({sample: sample for sample in ("small", "audit")}, measure)
 
 
-def event_start(*, rounds: int = 3) -> None:
-    """The time and memory of a start with 20 and 20,000 segments, and the time to list 100,000 streams."""
-    with ExitStack() as stack:
-        ledger = Ledger(stack, BIN, TIERED)
-        for segments in range(1, 20_001):
-            ledger.send(f"stream-{segments % 5}", [b"an event"] * 3)
+def age(plan: Plan) -> Rounds:
+    """The time and memory of a start with few and with many tiered segments."""
+
+    def fill(ledger: Ledger, segments: int) -> None:
+        for number in range(1, segments + 1):
+            ledger.send(f"stream-{number % 5}", [b"an event"] * 3)
             ledger.connection.json("POST", "/api/v1/seal", b"{}")
-            if segments % 500 == 0 or segments == 20:
+            if number % 500 == 0:
                 ledger.archive()
-            if segments in (20, 20_000):
-                starts = [measure_one_start(ledger) for _ in range(rounds)]
-                secs, ready, later = medians(starts)
-                # After the first starts, tiering may still catch up, which fills the cache of footers.
-                most = max(start[2] for start in starts)
-                print(f"{segments:,} segments: {secs:.2f} s, {ready:.1f} MB; {later:.1f} 10 s later, max {most:.1f}")
+        ledger.make_cold()
+        ledger.node.stop()
+
+    def measure(side: tuple[Ledger, int]) -> Figures:
+        ledger, segments = side
+        figures = {"segments": segments, "ms": 1000 * ledger.restart(TIERED), "mb": ledger.resident_mb()}
+        ledger.node.kill()
+        return figures
+
     with ExitStack() as stack:
-        ledger = Ledger(stack, BIN, {})
-        for stream in range(100_000):
-            ledger.send(f"stream-{stream}", [b"an event"] * 10)
-            if stream % 10_000 == 9_999:
-                ledger.archive()
-        time.sleep(7)
-        ledger.restart({})
-        began, page, streams = time.monotonic(), ledger.json("/api/v1/events?limit=1000"), 0
-        print(f"the first 1,000 streams after a start: {time.monotonic() - began:.3f} s")
-        while streams := streams + len(page["streams"]):
-            if not page.get("next"):
-                break
-            page = ledger.json(f"/api/v1/events?limit=1000&after={page['next']}")
-        print(f"all {streams:,}: {time.monotonic() - began:.3f} s")
-        began = time.monotonic()
-        keys = ledger.connection.json("POST", "/v3/kv/range", b'{"key":"AA==","range_end":"AA==","count_only":true}')
-        print(f"counting {keys['count']} keys: {time.monotonic() - began:.3f} s")
+        counts = {"few": FEW_SEGMENTS, "many": plan.count(MANY_SEGMENTS)}
+        sides = {name: (Ledger(stack, BIN, TIERED), segments) for name, segments in counts.items()}
+        for side in sides.values():
+            fill(*side)
+        return plan.compare(sides, measure)
 
 
 def write_drawn(ledger: Ledger, draw: random.Random, streams: list[str], keys: list[str]) -> list[object]:
@@ -171,7 +139,7 @@ def read_drawn(ledger: Ledger, draw: random.Random, streams: list[str], keys: li
     return [*((path, status, times.sub(b"", body)) for path, status, body in said), *of_etcd]
 
 
-def event_answers(*, rounds: int = 3) -> None:
+def answers(*, rounds: int = 3) -> None:
     """Whether OLD_BIN answers alike for the same input: unsealed, sealed and cold. Each round has a seed."""
 
     def play(programs: Path, seed: int) -> list[object]:
@@ -198,8 +166,8 @@ def event_answers(*, rounds: int = 3) -> None:
         return said
 
     for seed in range(rounds):
-        answers = play(BIN, seed)
-        for new, old in zip(answers, play(old_programs(), seed)):
+        said = play(BIN, seed)
+        for new, old in zip(said, play(old_programs(), seed)):
             if new != old:
                 sys.exit(f"seed {seed}: {str(new)[:2000]}\nolder: {str(old)[:2000]}")
-        print(f"seed {seed}: {len(answers):,} answers are the same")
+        print(f"seed {seed}: {len(said):,} answers are the same")
