@@ -159,3 +159,39 @@ fn the_clients_and_the_api_description_have_the_version_of_the_crate() {
         assert_eq!(first, Some(line.as_str()), "{file}");
     }
 }
+
+fn words(document: &Path) -> usize {
+    fs::read_to_string(document).unwrap().split_whitespace().count()
+}
+
+/// The targets of the links in a text, without their anchors.
+fn linked(text: &str) -> impl Iterator<Item = &str> {
+    text.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next())
+}
+
+#[test]
+fn the_guide_is_short_and_readme_names_every_page() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let readme = fs::read_to_string(root.join("README.md")).unwrap();
+    let section = |heading| readme.split("\n## ").find(|section| section.starts_with(heading)).unwrap();
+    let guide = Vec::from_iter(linked(section("Guide")).map(|page| root.join(page)));
+    assert!((1..=10).contains(&guide.len()), "{guide:?}");
+    assert!(guide.iter().map(|page| words(page)).sum::<usize>() <= 16_000);
+
+    let all = [documents(root, false), documents(&root.join("docs"), true)].concat();
+    let total: usize = all.iter().map(|page| words(page)).sum();
+    assert!(total <= 90_000, "the manual has {total} words: look for what it says twice");
+    let indexed = BTreeSet::from_iter(linked(section("Manual")).map(|page| root.join(page)).chain(guide));
+    let unlisted =
+        Vec::from_iter(all.iter().filter(|page| !indexed.contains(*page) && !page.ends_with("README.md")));
+    assert!(unlisted.is_empty(), "README's index lacks {unlisted:?}");
+}
+
+/// Programs and alert rules of earlier releases stay in use, so a line of the list never goes.
+#[test]
+fn pages_that_released_messages_name_are_still_there() {
+    let readme = Path::new(env!("CARGO_MANIFEST_DIR")).join("README.md");
+    let named = include_str!("released/named-pages.txt").lines();
+    let broken = Vec::from_iter(named.filter(|link| !leads_somewhere(&readme, link)));
+    assert!(broken.is_empty(), "{broken:?}");
+}
