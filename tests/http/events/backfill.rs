@@ -136,9 +136,10 @@ fn a_shared_banner_is_stored_for_each_file_and_equal_files_once() {
 #[test]
 fn other_flags_and_edited_copies_are_refused() {
     let it = Importer::new();
-    it.write("app.log", "E one\n at a\n");
-    it.adds("app.log", &["E one", " at a"]);
-    for text in ["E one\n at a\n", "E one\n at a\nE two\n"] {
+    // Nothing shows that the second line belongs to the first.
+    it.write("app.log", "E one\nand a\n");
+    it.adds("app.log", &["E one", "and a"]);
+    for text in ["E one\nand a\n", "E one\nand a\nE two\n"] {
         it.write("app.log", text);
         assert!(
             it.run("app.log --multiline ^E", 2).contains(
@@ -146,8 +147,8 @@ fn other_flags_and_edited_copies_are_refused() {
             )
         );
     }
-    it.adds("app.log --multiline ^E --again", &["E one\n at a", "E two"]);
-    it.write("app.log", "E one\n at a\nE two\n at b\n");
+    it.adds("app.log --multiline ^E --again", &["E one\nand a", "E two"]);
+    it.write("app.log", "E one\nand a\nE two\n at b\n");
     it.adds("app.log --multiline ^E", &["E two\n at b"]);
 
     let lines = |count| (0..count).map(|n| format!("line {n}\n")).collect::<String>();

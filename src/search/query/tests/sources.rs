@@ -209,7 +209,7 @@ fn the_time_field_of_a_query_is_told_to_move_to_the_stream() {
     let mut field = TimeField::parse("__line__").unwrap().in_zone(Some("UTC")).unwrap();
     assert_eq!(field.time_ns(b"3/5/2026 3:04:05 PM"), None);
     let warning = Unreadable::of(0, "s", &field).warning(true).unwrap();
-    assert!(warning.contains("set s --time-field t --date-order"), "{warning}");
+    assert!(warning.contains("set s --time-field __line__ --date-order"), "{warning}");
 }
 
 #[test]

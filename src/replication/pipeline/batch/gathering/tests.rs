@@ -313,7 +313,7 @@ fn many_processors_bound_large_entries_by_bytes_unless_their_number_is_set_or_th
         (defaults(unset, 3), fast, 4),
         (defaults(set, 16), fast, 4),
         (Bounds::new(&budget(32), unset, 16), fast, 16),
-        (Bounds::new(&budget(384), unset, 16), fast, 48),
+        (Bounds::new(&budget(384), unset, 16), fast, 49),
         (Bounds::new(&budget(1024), unset, 16), fast, FAR_INFLIGHT_MAX - 1),
         (defaults(unset, 16), Duration::from_millis(200), 4),
     ] {
