@@ -4,7 +4,8 @@
 //! `pipeline`, [`raft`], `wal`, [`state`], and on the way back out [`read`]. `node` wires them,
 //! `membership` makes the node a member of a cluster, and `server` runs it as a process.
 //!
-//! A program that wants a ledger of its own, without a server, starts at [`Ledger`].
+//! A program that wants a ledger of its own, without a server, starts at [`Ledger`]. One that wants to be a member of a
+//! cluster starts at [`Member`].
 //!
 //! The code is in the crates `scribe-ledger-*`, and this crate only gives it its public paths. Depend on this one: the
 //! others may be cut differently in any release.
@@ -38,6 +39,8 @@ pub use ::replication::raft;
 pub use ::replication::{cluster, pipeline, transfer};
 #[doc(hidden)]
 pub use ::search::{piece_filter, query};
+#[doc(inline)]
+pub use ::server::member::{self, Member};
 #[doc(hidden)]
 pub use ::server::{api, metrics, server};
 #[doc(inline)]

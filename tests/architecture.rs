@@ -11,7 +11,7 @@ use std::{
 /// The layers of each crate that has several modules, top first. A module may use the modules below it and, within its
 /// own line, nothing but itself.
 const LAYERS: &[(&str, &[&[&str]])] = &[
-    ("server", &[&["server"], &["api"], &["metrics"]]),
+    ("server", &[&["member"], &["server"], &["api"], &["metrics"]]),
     (
         "engine",
         &[
@@ -257,7 +257,7 @@ fn imports_within_the_api_point_down() {
     const FOLDERS: &[&[&str]] = &[
         &["listener"],
         &["router"],
-        &["http", "events", "etcd", "loki"],
+        &["http", "events", "etcd", "loki", "direct"],
         &["grpc"],
         &["ops"],
         &["app"],
@@ -438,6 +438,8 @@ fn tasks_and_threads_are_watched() {
             "archive/s3/providers.rs",
             "one load of credentials: a panic fails its requests, and the next begins another",
         ),
+        ("read/search/pool.rs", "one search, whose caller gets a panic as an error"),
+        ("member/guest.rs", "wrapped"),
         ("server/access.rs", "wrapped"),
         ("membership/mod.rs", "it is waited for"),
         ("pipeline/batch/mod.rs", "wrapped"),

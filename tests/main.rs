@@ -4,5 +4,6 @@ mod architecture;
 mod config;
 mod documents;
 mod http;
+mod member;
 mod released;
 mod three_nodes;

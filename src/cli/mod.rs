@@ -248,6 +248,7 @@ pub fn parse() -> Cli {
 /// Runs one command and gives the process's exit code.
 #[must_use]
 pub fn run(cli: Cli) -> u8 {
+    base::env::real::raise_descriptors_max();
     // `verify` has its verdict on standard output, and what it says beside that stays as it was.
     let as_problem = cli.format == Format::Json && !matches!(cli.command, Command::Verify(_));
     let Err(failure) = execute(cli) else { return 0 };

@@ -38,7 +38,7 @@ use ::proof::{
 };
 use base::{
     config::{Config, ExtraConfig},
-    env::real::real_env,
+    env::real::{raise_descriptors_max, real_env},
 };
 use bytes::Bytes;
 use replication::pipeline::{ingest::Ingest, message::Written};
@@ -142,6 +142,7 @@ impl Ledger {
     pub fn open_with_extra(config: &Config, extra: &ExtraConfig) -> Result<Self> {
         ignored::warn(config, extra);
         base::threads::fit_processors_into(extra.memory_limit);
+        raise_descriptors_max();
         let worker_threads = match config.node.worker_threads {
             0 => RUNTIME_THREADS,
             threads => threads,

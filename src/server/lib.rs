@@ -1,7 +1,8 @@
-//! `scribe-node`: the HTTP and gRPC APIs, metrics, and the process around a node.
+//! `scribe-node`: the HTTP and gRPC APIs, metrics, the process around a node, and a member inside a program.
 //!
 //! What an embedded ledger needs, too, belongs to the engine.
 
 pub mod api;
+pub mod member;
 pub mod metrics;
 pub mod server;

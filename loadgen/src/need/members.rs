@@ -113,7 +113,7 @@ impl Members {
         });
         let named = statuses.iter().flat_map(|(target, status)| {
             status["members"].as_array().into_iter().flatten().filter_map(|member| {
-                let address = member["http_addr"].as_str()?;
+                let address = member["http_addr"].as_str().filter(|address| !address.is_empty())?;
                 let url = format!("{}://{}", target.scheme, address.replace(char::is_control, ""));
                 let is_learner = member["role"] == "learner";
                 Some(Member { id: Some(member["node_id"].as_u64()?), url, is_learner, takes_load: false })

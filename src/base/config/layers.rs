@@ -39,6 +39,9 @@ pub enum Origin {
     Flag(&'static str),
 }
 
+/// Stands for the name of a flag where a program has set the value. [`Origin`] is released, and cannot get a variant for that.
+const BY_PROGRAM: &str = "";
+
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -50,6 +53,7 @@ impl fmt::Display for Origin {
                 write!(f, "{path} line {line}")
             }
             Self::Environment(name) => write!(f, "environment {name}"),
+            Self::Flag(BY_PROGRAM) => f.write_str("set by the program"),
             Self::Flag(name) => write!(f, "flag {name}"),
         }
     }
@@ -446,6 +450,18 @@ impl Settings {
                 settings.overridden.push(setting.key);
             }
         }
+        settings
+    }
+
+    /// Values that a program has put together, unchecked. Those that differ from their defaults count as set.
+    pub(super) fn of_values(config: Config, extra: ExtraConfig) -> Self {
+        let defaults = Self::merge(&[]);
+        let mut settings = Self { config, extra, ..defaults.clone() };
+        let origin = |key| match settings.value_of(key) == defaults.value_of(key) {
+            true => Origin::Default,
+            false => Origin::Flag(BY_PROGRAM),
+        };
+        settings.origins = all_keys().map(origin).collect();
         settings
     }
 

@@ -9,7 +9,7 @@ use std::{
 use proof::error::{Error, Result};
 
 use super::{
-    Config, Given, S3Config, SetLimits, StorageConfig, TieringConfig,
+    Config, ExtraConfig, Given, S3Config, SetLimits, StorageConfig, TieringConfig,
     args::NodeArgs,
     check::{check, reconcile},
     environment::{environment_layer, is_of_bucket, is_of_storage, is_of_tiering},
@@ -20,7 +20,7 @@ use super::{
 };
 
 impl Config {
-    /// As [`Settings::load`], but **without the settings of [`ExtraConfig`](super::ExtraConfig)**, such as
+    /// As [`Settings::load`], but **without the settings of [`ExtraConfig`]**, such as
     /// `ledger.key_proofs` and `storage.compression`. Those are accepted and have no effect; each one that differs from its
     /// default is logged as a warning. To apply them, call [`Settings::load`] and
     /// `Ledger::open_with_extra`.
@@ -82,6 +82,27 @@ impl Settings {
                 && !settings.of_profile.contains(&"storage.segment_size"),
             idempotency_keys: is_set("limits.idempotency_keys_max"),
         };
+        check(&settings)?;
+        Ok(settings)
+    }
+
+    /// Checks the values that a program has put together, by the rules for a file.
+    ///
+    /// # Errors
+    /// As [`Settings::load`].
+    #[doc(hidden)]
+    pub fn of_program(config: Config, extra: ExtraConfig) -> Result<Self> {
+        let mut settings = Self::of_values(config, extra);
+        let is_set = |name| *settings.origin(name) != Origin::Default;
+        let mut set = all_keys().filter(|key| is_set(key.name));
+        if let Some(key) = set.find(|key| !key.kind.admits(&settings.value_of(key))) {
+            return Err(invalid(format!("invalid value for {}: expected {}", key.name, key.kind.accepts())));
+        }
+        drop(set);
+        if is_set("network.raft_tcp_port") {
+            settings.config.network.raft_port_given_by = Given("network.raft_tcp_port".into());
+        }
+        reconcile(&mut settings);
         check(&settings)?;
         Ok(settings)
     }

@@ -18,7 +18,7 @@ mod memory_limit;
 mod process;
 
 pub use self::{
-    descriptors::{descriptors_max, reserved_descriptors},
+    descriptors::{descriptors_max, raise_descriptors_max, reserved_descriptors},
     disk::{RealIo, is_in_memory},
     memory_limit::memory_limit,
     process::ProcessUse,

@@ -8,29 +8,35 @@
 //! the first hang. It is not blocked again, since tasks could be stranded on it.
 
 use std::{
+    cell::OnceCell,
     io,
     sync::{
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
         mpsc::{self, RecvTimeoutError},
     },
     time::Duration,
 };
 
-use tokio::runtime::{Builder, Handle, Runtime};
+use parking_lot::Mutex;
+use tokio::runtime::{Builder, Handle, Id, Runtime};
 
 use super::Tasks;
 
 /// A write that is seen at two polls in a row hangs.
 const POLL_EVERY: Duration = Duration::from_millis(300);
 
-/// Counts beginnings and ends of writes on workers: odd during one. A server has one log, so they do not overlap.
-static WRITE_EDGES: AtomicU64 = AtomicU64::new(0);
+thread_local! {
+    /// Counts beginnings and ends of writes on this thread's runtime: odd during one. A runtime has one log, so they do not overlap.
+    static WRITE_EDGES: OnceCell<Arc<AtomicU64>> = const { OnceCell::new() };
+}
 
 /// How long an idle blocking thread lives under a small memory limit. Each thread keeps pages of the allocator until it ends.
 /// Idle threads take tasks in turn, so with tokio's 10 seconds a few tasks a second keep all threads of a burst alive.
 const SMALL_KEEP_ALIVE: Duration = Duration::from_millis(20);
 
-static HAS_BLOCKED_WORKER: AtomicBool = AtomicBool::new(false);
+/// The runtimes of which one worker is blocked. A program may run several members.
+static WITH_BLOCKED_WORKER: Mutex<Vec<Id>> = Mutex::new(Vec::new());
 
 /// Ends the watchdog when dropped. Drop it before the runtime, which waits for its workers.
 #[derive(Debug)]
@@ -47,6 +53,9 @@ pub fn start(workers: usize, is_memory_small: bool, tasks: &Tasks) -> io::Result
     if is_memory_small {
         builder.thread_keep_alive(SMALL_KEEP_ALIVE);
     }
+    let write_edges = Arc::new(AtomicU64::new(0));
+    let shared = write_edges.clone();
+    builder.on_thread_start(move || WRITE_EDGES.with(|edges| drop(edges.set(shared.clone()))));
     let runtime = builder.worker_threads(workers.max(2)).enable_all().build()?;
     let handle = runtime.handle().clone();
     let mut standby = (workers == 1).then(|| block_one_worker(&handle));
@@ -54,7 +63,7 @@ pub fn start(workers: usize, is_memory_small: bool, tasks: &Tasks) -> io::Result
     tasks.thread("standby", move || {
         let mut seen = 0;
         while stopped.recv_timeout(POLL_EVERY) == Err(RecvTimeoutError::Timeout) {
-            let edges = WRITE_EDGES.load(Relaxed);
+            let edges = write_edges.load(Relaxed);
             if edges == seen && !edges.is_multiple_of(2) {
                 drop(standby.take());
                 drop(handle.spawn(async {}));
@@ -68,11 +77,12 @@ pub fn start(workers: usize, is_memory_small: bool, tasks: &Tasks) -> io::Result
 /// Blocks a worker of a runtime without tasks, until the result is dropped.
 fn block_one_worker(runtime: &Handle) -> mpsc::Sender<()> {
     let ((release, released), (begin, begun)) = (mpsc::channel::<()>(), mpsc::channel::<()>());
+    let id = runtime.id();
     drop(runtime.spawn(async move {
-        HAS_BLOCKED_WORKER.store(true, Relaxed);
+        WITH_BLOCKED_WORKER.lock().push(id);
         drop(begin);
         let _ = released.recv();
-        HAS_BLOCKED_WORKER.store(false, Relaxed);
+        WITH_BLOCKED_WORKER.lock().retain(|other| *other != id);
     }));
     let _ = begun.recv();
     // The blocked worker may be the one that polled the sockets.
@@ -83,7 +93,7 @@ fn block_one_worker(runtime: &Handle) -> mpsc::Sender<()> {
 /// The workers that run tasks.
 #[must_use]
 pub fn active_workers(runtime: &Handle) -> usize {
-    runtime.metrics().num_workers() - usize::from(HAS_BLOCKED_WORKER.load(Relaxed))
+    runtime.metrics().num_workers() - usize::from(WITH_BLOCKED_WORKER.lock().contains(&runtime.id()))
 }
 
 /// Runs a write on the calling worker, in sight of the watchdog.
@@ -92,9 +102,10 @@ pub fn write_on_worker<T>(write: impl FnOnce() -> T) -> T {
     if let Ok(runtime) = Handle::try_current() {
         drop(runtime.spawn(async {}));
     }
-    WRITE_EDGES.fetch_add(1, Relaxed);
+    let count_edge = || WRITE_EDGES.with(|edges| edges.get().map(|edges| edges.fetch_add(1, Relaxed)));
+    count_edge();
     let written = write();
-    WRITE_EDGES.fetch_add(1, Relaxed);
+    count_edge();
     written
 }
 

@@ -63,6 +63,13 @@ impl Batch {
         Ok(self)
     }
 
+    /// The operations, for a member of a cluster.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn into_draft(self) -> Draft {
+        self.draft
+    }
+
     /// How many operations the batch holds.
     #[must_use]
     pub fn len(&self) -> usize {

@@ -33,6 +33,15 @@ impl Keys {
         Self { prefix: Bytes::copy_from_slice(prefix.as_ref()), ..Self::default() }
     }
 
+    /// The read of the first page.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn first_page(self) -> read::Scan {
+        let Self { prefix, start, end } = self;
+        let (limit, bytes_max) = (PAGE_RECORDS_MAX, PAGE_BYTES_MAX);
+        read::Scan { prefix, start, end, after: None, position: None, limit, bytes_max }
+    }
+
     fn starting_at(mut self, start: &impl AsRef<[u8]>) -> Self {
         self.start = Some(Bytes::copy_from_slice(start.as_ref()));
         self
@@ -95,16 +104,8 @@ pub struct Scan<'a> {
 }
 
 impl<'a> Scan<'a> {
-    pub(super) fn new(reader: &'a Reader, Keys { prefix, start, end }: Keys) -> Self {
-        let next = read::Scan {
-            prefix,
-            start,
-            end,
-            after: None,
-            position: Some(reader.next_seq()),
-            limit: PAGE_RECORDS_MAX,
-            bytes_max: PAGE_BYTES_MAX,
-        };
+    pub(super) fn new(reader: &'a Reader, keys: Keys) -> Self {
+        let next = read::Scan { position: Some(reader.next_seq()), ..keys.first_page() };
         Self { reader, next: Some(next), page: Vec::new().into_iter() }
     }
 }

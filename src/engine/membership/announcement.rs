@@ -181,7 +181,7 @@ impl Presence {
             && self.cluster_id.len() <= CLUSTER_ID_BYTES_MAX
             && self.cluster_id.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
             && is_address(&self.raft_addr)
-            && is_address(&self.http_addr)
+            && (self.http_addr.is_empty() || is_address(&self.http_addr))
     }
 }
 

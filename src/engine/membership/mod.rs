@@ -96,7 +96,7 @@ pub struct Membership {
 
 impl Membership {
     /// Binds the port for node traffic and answers there from now on. `env`'s network is not used; `http_addr` is
-    /// what clients are told.
+    /// what clients are told, and empty for a member that serves none.
     ///
     /// # Errors
     /// [`Code::Io`] when the port cannot be bound; [`Code::Corrupt`] for a damaged identity.

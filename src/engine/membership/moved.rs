@@ -137,7 +137,8 @@ fn newer(known: &str, here: &str, leads_here: bool) -> String {
         parse_host_port(address)
             .is_none_or(|(host, _)| host.parse().is_ok_and(|address: IpAddr| address.is_unspecified()))
     };
-    let keeps = leads_here || is_everywhere(here) && !is_everywhere(known);
+    // A member that serves no HTTP has no address for clients.
+    let keeps = leads_here || !here.is_empty() && is_everywhere(here) && !is_everywhere(known);
     if keeps { known.to_owned() } else { here.to_owned() }
 }
 

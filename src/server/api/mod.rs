@@ -4,6 +4,7 @@
 //! listener                   sockets, TLS, HTTP/1.1 and HTTP/2, slow clients
 //! router                     the guard, then the handler of a route or gRPC method
 //! http, events, etcd, loki   the protocols: decode, call one operation, encode
+//! direct                     the same for a program's own member, without a protocol
 //! grpc                       scribe.v1, and the framing and statuses that etcd and OTLP share
 //! ops                        one function for each operation
 //! app                        what every handler is given
@@ -17,6 +18,7 @@
 //! refuses, this module passes the refusal on), freshness (the reader's barrier) or the node's state ([`NodeView`]).
 
 mod app;
+pub(crate) mod direct;
 mod etcd;
 mod events;
 mod extensions;

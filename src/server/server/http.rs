@@ -1,6 +1,6 @@
 //! The clients' port. It stays bound while servers take turns on it: a stand-in during each start, then the node's.
 
-use std::{io, net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, sync::Arc};
 
 use base::{config::Config, runtime::Tasks, tls::NodeTls};
 use proof::error::{Error, Result};
@@ -14,13 +14,13 @@ use crate::{
     metrics::Metrics,
 };
 
-/// The bound port, and what all servers on it share.
+/// The port, and what all servers on it share. A member that serves no HTTP never binds it.
 pub(super) struct HttpPort<'a> {
     config: &'a Config,
     tasks: &'a Tasks,
     /// None once the port is released.
     listener: Option<Listeners>,
-    pub bound: SocketAddr,
+    pub bound: Option<SocketAddr>,
     pub monitor_bound: Option<SocketAddr>,
     pub tls: NodeTls,
     pub metrics: Arc<Metrics>,
@@ -30,7 +30,7 @@ pub(super) struct HttpPort<'a> {
 }
 
 impl<'a> HttpPort<'a> {
-    pub async fn bind(
+    pub const fn new(
         config: &'a Config,
         tasks: &'a Tasks,
         tls: NodeTls,
@@ -38,7 +38,23 @@ impl<'a> HttpPort<'a> {
         guard: Guard,
         limits: Limits,
         reloads: mpsc::Sender<ReloadRequest>,
-    ) -> Result<Self> {
+    ) -> Self {
+        Self {
+            config,
+            tasks,
+            listener: None,
+            bound: None,
+            monitor_bound: None,
+            tls,
+            metrics,
+            guard,
+            limits,
+            reloads,
+        }
+    }
+
+    pub async fn bind(&mut self) -> Result<()> {
+        let config = self.config;
         let bind = config.network.http_bind();
         let failed =
             |e| Error::io(format!("binding HTTP to {bind} (network.listen_addr, network.client_port)"), &e);
@@ -47,35 +63,15 @@ impl<'a> HttpPort<'a> {
             let failed = |e| Error::io(format!("binding gRPC to {bind} (network.grpc_port)"), &e);
             listener.add_grpc(Listeners::bind(&bind).await.map_err(failed)?);
         }
-        let bound = listener.local_addr().map_err(failed)?;
-        let mut monitor_bound = None;
+        self.bound = Some(listener.local_addr().map_err(failed)?);
         if let Some(address) = Some(&config.network.monitor_addr).filter(|address| !address.is_empty()) {
             let failed = |e| Error::io(format!("binding {address} (network.monitor_addr)"), &e);
             let monitor = Listeners::bind(address).await.map_err(failed)?;
-            monitor_bound = Some(monitor.local_addr().map_err(failed)?);
+            self.monitor_bound = Some(monitor.local_addr().map_err(failed)?);
             listener.add_monitor(monitor);
         }
-        Ok(Self {
-            config,
-            tasks,
-            listener: Some(listener),
-            bound,
-            monitor_bound,
-            tls,
-            metrics,
-            guard,
-            limits,
-            reloads,
-        })
-    }
-
-    /// Another handle of the socket, for one server.
-    pub fn share(&mut self) -> Result<Listeners> {
-        let listener = self.listener.take().ok_or_else(|| io::Error::from(io::ErrorKind::NotConnected));
-        let (kept, shared) =
-            listener.and_then(Listeners::shared).map_err(|e| Error::io("sharing the HTTP socket", &e))?;
-        self.listener = Some(kept);
-        Ok(shared)
+        self.listener = Some(listener);
+        Ok(())
     }
 
     /// What answers with this backend.
@@ -92,12 +88,17 @@ impl<'a> HttpPort<'a> {
         }
     }
 
-    /// Starts a server on a handle from [`HttpPort::share`].
-    pub fn serve(&self, listener: Listeners, stand_in: App) -> Running {
+    /// Starts a server on another handle of the socket, if there is one.
+    pub fn serve(&mut self, stand_in: App) -> Result<Running> {
         let handover = Arc::new(Handover::new(stand_in));
         let (stop, stopped) = oneshot::channel();
-        let serve = api::serve_with_handover(handover.clone(), listener, async move { drop(stopped.await) });
-        Running { handover, stop, server: tokio::spawn(self.tasks.named("clients-accept", serve)) }
+        let Some(listener) = self.listener.take() else {
+            return Ok(Running { handover, stop, server: None });
+        };
+        let (kept, shared) = listener.shared().map_err(|e| Error::io("sharing the HTTP socket", &e))?;
+        self.listener = Some(kept);
+        let serve = api::serve_with_handover(handover.clone(), shared, async move { drop(stopped.await) });
+        Ok(Running { handover, stop, server: Some(tokio::spawn(self.tasks.named("clients-accept", serve))) })
     }
 
     /// Lets the port close with the running server. Otherwise clients would go on connecting to a node that answers nobody.
@@ -110,7 +111,7 @@ impl<'a> HttpPort<'a> {
 pub(super) struct Running {
     pub handover: Arc<Handover>,
     stop: oneshot::Sender<()>,
-    server: JoinHandle<Option<bool>>,
+    server: Option<JoinHandle<Option<bool>>>,
 }
 
 impl Running {
@@ -118,6 +119,7 @@ impl Running {
     pub async fn close(self) -> bool {
         // The receiver is gone only if the server has ended by itself.
         let _ = self.stop.send(());
-        self.server.await.ok().flatten().unwrap_or(false)
+        let Some(server) = self.server else { return true };
+        server.await.ok().flatten().unwrap_or(false)
     }
 }

@@ -2,6 +2,7 @@
 
 mod access;
 mod audit;
+pub(crate) mod host;
 mod http;
 mod provider_keys;
 mod reload;
@@ -16,17 +17,24 @@ use base::{
     config::{Config, NodeArgs, Settings},
     env::{
         Env,
-        real::{descriptors_max, reserved_descriptors},
+        real::{descriptors_max, raise_descriptors_max, reserved_descriptors},
     },
     logging::{LogFilter, LogWriter},
     memory::{Budget, Limit},
-    runtime::standby,
+    runtime::standby::{self, Watchdog},
     threads::{fit_processors_into, processors},
     tls::NodeTls,
 };
 use proof::error::{Error, Result};
+use tokio::runtime::Runtime;
 
-use self::{http::HttpPort, reload::Reloader, signals::Signals, supervisor::Supervisor};
+use self::{
+    host::{Host, Process},
+    http::HttpPort,
+    reload::Reloader,
+    signals::Signals,
+    supervisor::Supervisor,
+};
 use crate::{
     api::{Guard, Limits},
     metrics::Metrics,
@@ -43,15 +51,25 @@ pub fn run(
     log: &LogWriter,
     log_filter: LogFilter,
 ) -> Result<()> {
-    let config = &settings.config;
-    fit_processors_into(settings.extra.memory_limit);
-    let (runtime, _watchdog) =
-        standby::start(worker_threads(config), Limit(settings.extra.memory_limit).is_small(), &env.tasks)
-            .map_err(|e| Error::io("starting the async runtime", &e))?;
-    let result = runtime.block_on(serve(env, args, settings, log, log_filter));
+    raise_descriptors_max();
+    let (runtime, _watchdog) = start_runtime(env, settings)?;
+    let result = runtime.block_on(async {
+        let Signals { mut shutdown, hangup } = Signals::catch(&env.tasks)?;
+        let mut host = Host::new(Box::pin(async move { shutdown.requested().await }), true);
+        let process = Process { args: args.clone(), log_filter, lost_log_lines: log.lost(), hangup };
+        serve(env, settings, &mut host, Some(process)).await
+    });
     // Nothing that was answered is still under way; what else runs may be dropped.
     runtime.shutdown_background();
     result
+}
+
+/// The runtime of one node.
+pub(crate) fn start_runtime(env: &Env, settings: &Settings) -> Result<(Runtime, Watchdog)> {
+    let limit = settings.extra.memory_limit;
+    fit_processors_into(limit);
+    standby::start(worker_threads(&settings.config), Limit(limit).is_small(), &env.tasks)
+        .map_err(|e| Error::io("starting the async runtime", &e))
 }
 
 /// Half the cores, unless the configuration says otherwise: the log's writer needs one beside them, and a
@@ -64,23 +82,24 @@ fn worker_threads(config: &Config) -> usize {
     }
 }
 
-async fn serve(
+/// Runs a node until its host shuts it down, or the node cannot go on.
+pub(crate) async fn serve(
     env: &Env,
-    args: &NodeArgs,
     settings: &Settings,
-    log: &LogWriter,
-    log_filter: LogFilter,
+    host: &mut Host,
+    process: Option<Process>,
 ) -> Result<()> {
     let config = &settings.config;
     if let Some(fitted) = settings.fitted_defaults() {
         base::info!("{fitted}");
     }
-    log_connection_limit(config.limits.max_connections as u64);
-    let Signals { shutdown, hangup } = Signals::catch(&env.tasks)?;
+    if host.serves_http {
+        log_connection_limit(config.limits.max_connections as u64);
+    }
     let tls = NodeTls::new(config)?;
     env.tasks.let_run("tls-files", tls.clone().follow_files());
     let guard = Guard::with_extra(config, &settings.extra, env.clock.clone())?;
-    if let Some(warning) = guard.warning() {
+    if let Some(warning) = guard.warning().filter(|_| host.serves_http) {
         base::warn!("{warning}");
     }
     let limits = Limits::from(config.limits.clone());
@@ -91,22 +110,27 @@ async fn serve(
         Metrics::new()
             .with_memory(Budget::within(settings.extra.limit()))
             .with_tracer(tracer)
-            .with_lost_log_lines(log.lost()),
+            .with_lost_log_lines(
+                process.as_ref().map(|process| process.lost_log_lines.clone()).unwrap_or_default(),
+            ),
     );
+    let owns_process = process.is_some();
     let reloader = Reloader {
-        args: args.clone(),
+        process,
         settings: settings.clone(),
         guard: guard.clone(),
         tls: tls.clone(),
         limits: limits.clone(),
-        log_filter,
         bucket: bucket_changes,
         metrics: metrics.clone(),
     };
     let (reloads, requests) = tokio::sync::mpsc::channel(1);
-    env.tasks.let_run("reload", reloader.run(hangup, requests));
-    let http = HttpPort::bind(config, &env.tasks, tls, metrics, guard, limits, reloads).await?;
-    Supervisor { env, config, extra: &settings.extra, http, shutdown, bucket, exporter }.run().await
+    let mut http = HttpPort::new(config, &env.tasks, tls, metrics, guard, limits, reloads);
+    if host.serves_http {
+        env.tasks.let_run("reload", reloader.run(requests));
+        http.bind().await?;
+    }
+    Supervisor { env, config, extra: &settings.extra, http, host, owns_process, bucket, exporter }.run().await
 }
 
 /// Every connection is a descriptor, and some are kept from clients.

@@ -15,19 +15,18 @@ use std::{
 
 use base::{
     audit::{AuditEvent, Event},
-    config::{AuditConfig, NodeArgs, Reloaded, S3Config, Settings, process_environment, schema::all_keys},
+    config::{AuditConfig, Reloaded, S3Config, Settings, process_environment, schema::all_keys},
     logging::LogFilter,
     tls::NodeTls,
 };
-use proof::error::{Error, Result};
+use proof::error::{Code, Error, Result};
 use tokio::{
-    signal::unix::Signal,
     sync::{mpsc, watch},
     task::block_in_place,
     time::sleep,
 };
 
-use super::provider_keys::ProviderKeys;
+use super::{host::Process, provider_keys::ProviderKeys};
 use crate::{
     api::{Guard, Limits, Policy, ReloadRequest},
     metrics::Metrics,
@@ -38,12 +37,12 @@ const POLL_EVERY: Duration = Duration::from_secs(5);
 
 /// The settings in force, and the parts of the process that follow them.
 pub(super) struct Reloader {
-    pub args: NodeArgs,
+    /// None in a member, whose settings come from its program. Only the files that they name are read again.
+    pub process: Option<Process>,
     pub settings: Settings,
     pub guard: Guard,
     pub tls: NodeTls,
     pub limits: Limits,
-    pub log_filter: LogFilter,
     pub bucket: watch::Sender<S3Config>,
     pub metrics: Arc<Metrics>,
 }
@@ -57,7 +56,7 @@ enum Polled {
 
 impl Reloader {
     /// Serves reloads, one at a time, for as long as the process runs.
-    pub async fn run(mut self, mut hangup: Signal, mut requests: mpsc::Receiver<ReloadRequest>) {
+    pub async fn run(mut self, mut requests: mpsc::Receiver<ReloadRequest>) {
         let (mut polled, mut has_failed) = (Polled::Unchanged, false);
         let mut provider_keys = ProviderKeys::new(self.guard.clone());
         loop {
@@ -69,7 +68,7 @@ impl Reloader {
             tokio::select! {
                 biased;
                 // The outcome is in the log.
-                Some(()) = hangup.recv() => has_failed = self.reload(None).is_err(),
+                Some(()) = async { self.process.as_mut()?.hangup.recv().await } => has_failed = self.reload(None).is_err(),
                 Some(request) = requests.recv() => {
                     let outcome = self.reload(request.by.as_deref());
                     has_failed = outcome.is_err();
@@ -100,8 +99,13 @@ impl Reloader {
     }
 
     fn try_reload(&mut self, by: Option<&str>) -> Result<Reloaded> {
+        let Some(process) = &self.process else {
+            let why =
+                "this member runs inside a program, which gives it its settings: restart the member there";
+            return Err(Error::new(Code::InvalidConfig, why));
+        };
         let environment = process_environment()?.into_iter();
-        let fresh = Settings::load_within(&self.args, environment, self.settings.memory_limit)?;
+        let fresh = Settings::load_within(&process.args, environment, self.settings.memory_limit)?;
         let mut next = self.settings.clone();
         let mut report = next.reload_from(&fresh)?;
         let policy = self.guard.prepare_with_extra(&next)?;
@@ -120,7 +124,7 @@ impl Reloader {
         self.guard.commit(policy);
         self.tls.commit(tls);
         self.limits.set(next.config.limits.clone());
-        self.log_filter.set(log_filter);
+        process.log_filter.set(log_filter);
         if next.config.storage.s3 != self.settings.config.storage.s3 {
             self.bucket.send_replace(next.config.storage.s3.clone());
         }
@@ -189,7 +193,6 @@ impl Reloader {
 /// A node that was started without any source of credentials has no store to give a key to.
 #[cfg(feature = "s3")]
 fn check_bucket_key(old: &Settings, new: &Settings) -> Result<()> {
-    use proof::error::Code;
     use store::archive::s3::S3Options;
     let has_key = |settings: &Settings| {
         S3Options::of(settings.config.storage.s3.clone(), &settings.extra, |name| std::env::var(name).ok())

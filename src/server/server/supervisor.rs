@@ -1,6 +1,6 @@
 //! Starts the node, serves clients with it and stops it; again, when a cluster has adopted it or it has fetched segments.
 
-use std::{sync::Arc, time::Duration};
+use std::{sync::Arc, thread::JoinHandle, time::Duration};
 
 use base::{
     config::{Config, ExtraConfig, S3Config},
@@ -20,12 +20,12 @@ use tokio::{
 
 use super::{
     access::Attached,
+    host::Host,
     http::{HttpPort, Running},
     service_manager,
-    signals::Shutdown,
     traces::Exporter,
 };
-use crate::api::{Live, Starting};
+use crate::api::{App, Live, Starting};
 
 /// How long what is left of a node may take to let go of its files.
 const RELEASE_PATIENCE: Duration = Duration::from_secs(5);
@@ -39,7 +39,9 @@ pub(super) struct Supervisor<'a> {
     pub config: &'a Config,
     pub extra: &'a ExtraConfig,
     pub http: HttpPort<'a>,
-    pub shutdown: Shutdown,
+    pub host: &'a mut Host,
+    /// False for a member in somebody's program, which alone may talk to the service manager.
+    pub owns_process: bool,
     /// Never marked as seen here, so that a node that starts again takes up an earlier reload.
     pub bucket: watch::Receiver<S3Config>,
     pub exporter: Option<Exporter>,
@@ -55,6 +57,7 @@ impl Supervisor<'_> {
     pub async fn run(mut self) -> Result<()> {
         let mut membership = None;
         let ended = self.supervise(&mut membership).await;
+        self.host.close(ended.as_ref().err());
         self.http.release();
         if let Some(membership) = membership {
             membership.stop().await;
@@ -76,6 +79,10 @@ impl Supervisor<'_> {
             let next = next?;
             stopped?;
             if matches!(next, Next::Exit) {
+                if !self.owns_process {
+                    // The program's last calls still fetch their answers.
+                    released(in_use).await;
+                }
                 base::info!("stopped");
                 return Ok(());
             }
@@ -84,31 +91,38 @@ impl Supervisor<'_> {
         }
     }
 
-    /// Starts the node while a stand-in answers clients. No node means that a signal came first.
+    /// Starts the node while a stand-in answers clients. No node means that a shutdown came first.
     async fn start<'m>(
         &mut self,
         membership: &'m mut Option<Membership>,
     ) -> Result<Option<(Running, Node, &'m mut Membership)>> {
         let Self { env, config, extra, .. } = *self;
         let note = StartNote::default();
-        let starting = Starting::new(config.node.id, &config.profile, note.clone());
-        let listener = self.http.share()?;
-        let server = self.http.serve(listener, self.http.app(starting.clone(), Arc::new(starting)));
-        let http_addr = config.network.http_advertised(self.http.bound);
+        let server = self.http.serve(self.stand_in(&note))?;
+        let http_bound = self.http.bound;
+        let http_addr = http_bound.map(|bound| config.network.http_advertised(bound)).unwrap_or_default();
         let secrets = self.http.tls.secrets().clone();
         let bucket = self.bucket.clone();
+        self.host.open(self.stand_in(&note));
+        let Host { shutdown, state, start_thread, .. } = &mut *self.host;
         let start = async {
             let membership = match membership {
                 Some(membership) => membership,
                 none => none.insert(Membership::open(env, config, http_addr, &secrets).await?),
             };
-            Ok(Some((start_node(config, extra.clone(), membership, note, bucket).await?, membership)))
+            state.send_modify(|state| {
+                (state.raft_addr, state.http_addr) = (membership.raft_addr(), http_bound)
+            });
+            Ok(Some((
+                start_node(config, extra.clone(), membership, note, bucket, start_thread).await?,
+                membership,
+            )))
         };
         let started = tokio::select! {
             biased;
             panicked = env.tasks.panicked() => Err(Error::new(Code::Internal, panicked.to_string())),
             started = start => started,
-            () = self.shutdown.requested() => Ok(None),
+            () = shutdown => Ok(None),
         };
         if let Ok(Some((node, membership))) = started {
             return Ok(Some((server, node, membership)));
@@ -118,6 +132,12 @@ impl Supervisor<'_> {
         started.map(|_| None)
     }
 
+    /// What answers while the node starts.
+    fn stand_in(&self, note: &StartNote) -> App {
+        let starting = Starting::new(self.config.node.id, &self.config.profile, note.clone());
+        self.http.app(starting.clone(), Arc::new(starting))
+    }
+
     /// Serves clients until the node has to stop, and finishes their requests.
     async fn serve(&mut self, server: Running, node: &Node, membership: &mut Membership) -> Result<Next> {
         let info = node.info();
@@ -125,10 +145,16 @@ impl Supervisor<'_> {
         let live = Live::new(node, admin);
         let keys = Arc::new(KeyStore::new(info.clone(), self.env.rng.clone()));
         self.http.guard.set_key_store(Some(keys.clone()));
+        if !self.host.serves_http {
+            // No client can reach the ledger here, so the other members have nothing to warn of.
+            info.set_authentication(true);
+        }
+        self.host.open(self.http.app(live.clone(), Arc::new(info.clone())));
         server.handover.complete(self.http.app(live, Arc::new(info.clone())));
         self.announce_ready(&info, membership);
         let access = Attached::start(self.env, self.config, &self.http, node, keys);
-        let readiness = self.env.tasks.spawn("readiness", service_manager::notify_when_ready(info.clone()));
+        let notify = || self.env.tasks.spawn("readiness", service_manager::notify_when_ready(info.clone()));
+        let readiness = self.owns_process.then(notify);
         let exporting = self.exporter.clone().map(|exporter| exporter.start(info.clone(), &self.env.tasks));
         let metrics = self.http.metrics.clone();
         let hour =
@@ -142,16 +168,23 @@ impl Supervisor<'_> {
             },
             why = membership.refused() => Err(why),
             cluster_id = membership.adopted() => Ok(Next::Restart(format!("the node has joined cluster {cluster_id}"))),
-            () = self.shutdown.requested() => Ok(Next::Exit),
+            () = &mut self.host.shutdown => Ok(Next::Exit),
         };
-        readiness.stop().await;
+        if let Some(readiness) = readiness {
+            readiness.stop().await;
+        }
         match &next {
             Err(why) => base::error!(why = why.message(), "fatal error; shutting down"),
             Ok(Next::Restart(why)) => base::info!(why, "restarting the node"),
             Ok(Next::Exit) => base::info!("stopping: graceful shutdown, draining in-flight requests"),
         }
-        if !matches!(next, Ok(Next::Restart(_))) {
-            service_manager::notify(service_manager::State::Stopping);
+        if matches!(next, Ok(Next::Restart(_))) {
+            self.host.open(self.stand_in(&StartNote::default()));
+        } else {
+            self.host.close(next.as_ref().err());
+            if self.owns_process {
+                service_manager::notify(service_manager::State::Stopping);
+            }
             self.http.release();
         }
         drop(hour);
@@ -175,14 +208,15 @@ impl Supervisor<'_> {
                 "the data directory is on a memory file system: all data will be lost when the machine stops"
             );
         }
+        let scheme = if config.security.tls.enabled { "https" } else { "http" };
         tracing::event!(
             target: logging::READY,
             tracing::Level::INFO,
             node_id = info.identity.node_id,
             named = (!config.node.name.0.is_empty()).then_some(&*config.node.name.0),
             cluster_id = info.identity.cluster_id,
-            http_addr = %self.http.bound,
-            dashboard = %format_args!("{}://{}/ui", if config.security.tls.enabled { "https" } else { "http" }, self.http.bound),
+            http_addr = self.http.bound.map(tracing::field::display),
+            dashboard = self.http.bound.map(|bound| tracing::field::display(format!("{scheme}://{bound}/ui"))),
             raft_addr = membership.raft_addr(),
             monitor_addr = self.http.monitor_bound.map(tracing::field::display),
             tls = config.security.tls.enabled.then_some(true),
@@ -202,6 +236,7 @@ async fn start_node(
     membership: &mut Membership,
     note: StartNote,
     bucket: watch::Receiver<S3Config>,
+    thread: &mut Option<JoinHandle<()>>,
 ) -> Result<Node> {
     let refused = membership.refused();
     tokio::pin!(refused);
@@ -211,7 +246,7 @@ async fn start_node(
         bootstrap = membership.begin(&note) => bootstrap?,
     };
     let (config, env) = (config.clone(), membership.env());
-    let (done, started) = oneshot::channel();
+    let (mut done, started) = oneshot::channel();
     let runtime = tokio::runtime::Handle::current();
     let tasks = env.tasks.clone();
     let start = move || {
@@ -221,13 +256,19 @@ async fn start_node(
             extra,
             ..WalOptions::new(config.wal.clone(), Driver::Thread).into()
         };
-        let node = runtime.block_on(Node::start(env, &config, bootstrap, options));
-        // The lists of names and the buffers of recovery grow with the ledger.
-        base::memory::release_now();
-        // The receiver is gone when the process is stopping.
-        let _ = done.send(node);
+        runtime.block_on(async {
+            // The receiver is gone when the host is shutting down.
+            let node = tokio::select! {
+                biased;
+                () = done.closed() => return,
+                node = Node::start(env, &config, bootstrap, options) => node,
+            };
+            // The lists of names and the buffers of recovery grow with the ledger.
+            base::memory::release_now();
+            drop(done.send(node));
+        });
     };
-    tasks.thread("start", start).map_err(|e| Error::io("starting a thread", &e))?;
+    *thread = Some(tasks.thread("start", start).map_err(|e| Error::io("starting a thread", &e))?);
     tokio::select! {
         biased;
         why = refused => Err(why),

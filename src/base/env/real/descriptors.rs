@@ -15,10 +15,15 @@ const RESERVED_MIN: u64 = 96;
 /// …and no more.
 const RESERVED_MAX: u64 = 1_024;
 
-/// How many this process may have open. The soft limit is often 1,024 where the hard one allows far more, and is raised to
-/// that once.
+/// How many this process may have open.
 #[must_use]
 pub fn descriptors_max() -> u64 {
+    getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
+}
+
+/// Raises the soft limit to the hard one. The soft limit is often 1,024, where the hard one allows far more.
+#[doc(hidden)]
+pub fn raise_descriptors_max() {
     let limit = getrlimit(Resource::Nofile);
     if limit.current != limit.maximum
         && let Err(error) =
@@ -26,7 +31,6 @@ pub fn descriptors_max() -> u64 {
     {
         crate::debug!(%error, "failed to raise the open file limit from {:?}", limit.current);
     }
-    getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
 /// How many of `max` are kept from clients.

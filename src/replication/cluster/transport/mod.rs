@@ -208,8 +208,9 @@ impl Transport {
         // Calls wait for what their line or its task holds, and hear of it when both are gone.
         drop(self.0.lines.lock().take());
         self.0.tasks.stop().await;
-        // The handlers may hold this transport.
+        // The handlers and the admission may hold this transport.
         *self.0.handlers.write() = Default::default();
+        *self.0.admission.write() = Arc::new(|_| Ok(()));
     }
 
     /// The line to a peer at the address that the caller knows; where that fails, the one to where the peer says it is. If
@@ -259,7 +260,11 @@ impl Transport {
 
 impl Network for Transport {
     fn serve(&self, lane: Lane, handler: PeerHandler) {
-        self.0.handlers.write()[lane as usize] = Some(handler);
+        let mut handlers = self.0.handlers.write();
+        // A start that a shutdown has interrupted may come after `stop`.
+        if self.0.lines.lock().is_some() {
+            handlers[lane as usize] = Some(handler);
+        }
     }
 
     /// # Errors

@@ -106,7 +106,7 @@ fn members(call: &Call) -> Vec<pb::Member> {
         // Clients take a member without a name for one that has not started.
         name: format!("node{node_id}"),
         peer_ur_ls: Vec::from_iter((!raft_addr.is_empty()).then(|| format!("tcp://{raft_addr}"))),
-        client_ur_ls: vec![client_url(call, http_addr, grpc_port)],
+        client_ur_ls: Vec::from_iter((!http_addr.is_empty()).then(|| client_url(call, http_addr, grpc_port))),
         is_learner: role == "learner",
     };
     members_as_seen(&call.app, &call.parts).into_iter().map(member).collect()

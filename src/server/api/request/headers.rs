@@ -129,9 +129,14 @@ fn bad_if_match() -> Error {
 
 fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>> {
     let Some(value) = single(headers, &IDEMPOTENCY_KEY)? else { return Ok(None) };
+    read_idempotency_key(value).map(Some)
+}
+
+/// An idempotency key, however it was sent.
+pub(crate) fn read_idempotency_key(value: &[u8]) -> Result<String> {
     let length_ok = (1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&value.len());
     match std::str::from_utf8(value) {
-        Ok(text) if length_ok && !text.chars().any(char::is_control) => Ok(Some(text.to_owned())),
+        Ok(text) if length_ok && !text.chars().any(char::is_control) => Ok(text.to_owned()),
         _ => {
             Err(malformed(format!("Idempotency-Key must be text of 1 to {IDEMPOTENCY_KEY_BYTES_MAX} bytes")))
         }

@@ -31,6 +31,8 @@ struct Inner {
     retry_after: Option<Duration>,
     headers: Vec<(HeaderName, HeaderValue)>,
     close: bool,
+    /// What the problem was made from, unless it is one of HTTP alone.
+    cause: Option<Error>,
 }
 
 /// The slug of a problem, left in the response's extensions for whoever counts errors.
@@ -56,6 +58,7 @@ impl Problem {
             retry_after: None,
             headers: Vec::new(),
             close: false,
+            cause: None,
         }))
     }
 
@@ -194,6 +197,12 @@ impl Problem {
         &self.0.detail
     }
 
+    /// The error, for a caller in this process.
+    pub(crate) fn into_error(self) -> Error {
+        let Inner { cause, detail, .. } = *self.0;
+        cause.unwrap_or_else(|| Error::new(Code::Internal, detail))
+    }
+
     fn retry_delay(&self) -> Option<Duration> {
         match self.0.status {
             StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => {
@@ -264,6 +273,7 @@ impl From<Error> for Problem {
         if error.is_replayed() {
             problem.0.headers.push((IDEMPOTENCY_REPLAYED, HeaderValue::from_static("true")));
         }
+        problem.0.cause = Some(error);
         problem
     }
 }
