@@ -19,6 +19,8 @@ import { count, counted, duration, moment, preciseMoment } from './units.js';
 const BAR_PIXELS_MIN = 9;
 /** The room for a label of the time axis, and for the longer ones at its ends. */
 const [TICK_PIXELS, EDGE_PIXELS] = [90, 140];
+/** Ticks in a row of their own may stand closer. */
+const STACKED_TICK_PIXELS = 70;
 const HALF_DAY_MS = 43_200_000;
 const compact = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 });
 
@@ -169,9 +171,12 @@ export class Histogram {
     }
     // Steps begin with the range, and so at no round times.
     const { buckets: round, stepMs } = this.#lines ? cut(buckets[0].startMs, buckets[buckets.length - 1].endMs, this.bucketsMax) : { buckets, stepMs: this.#stepMs };
-    const ticks = ticksOf(round, stepMs, (TICK_PIXELS * round.length) / width)
+    // On a phone, the two ends would leave no room for ticks, so they get a row of their own below lines.
+    const isStacked = Boolean(this.#lines) && width < 2 * (EDGE_PIXELS + TICK_PIXELS);
+    part('histogram-axis').classList.toggle('stacked', isStacked);
+    const ticks = ticksOf(round, stepMs, ((isStacked ? STACKED_TICK_PIXELS : TICK_PIXELS) * round.length) / width)
       .map(({ at, ms, isDay }) => ({ share: this.#lines?.shareOf(ms) ?? at / buckets.length, ms, isDay }))
-      .filter(({ share }) => Math.min(share, 1 - share) * width >= EDGE_PIXELS + TICK_PIXELS / 2)
+      .filter(({ share }) => Math.min(share, 1 - share) * width >= (isStacked ? STACKED_TICK_PIXELS / 2 : EDGE_PIXELS + TICK_PIXELS / 2))
       .map(({ share, ms, isDay }) => {
         // Once the clocks have changed, a day's bar begins an hour before or after midnight.
         const label = isDay ? moment(ms + HALF_DAY_MS).slice(0, 10) : (stepMs < 1_000 ? preciseMoment : moment)(ms).slice(11).replace(stepMs >= 10_000 ? /:00$/ : /\.000$/, '');

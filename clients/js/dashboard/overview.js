@@ -37,14 +37,15 @@ export function showOverview(looks) {
 }
 
 /**
- * The node's verdict. A pass over an empty ledger has verified nothing, so only the notes behind its first clause are kept.
+ * The node's verdict. An empty ledger has nothing to verify, before its first pass or after, so only the notes behind the first clause are kept.
  *
  * @param {Status} status
  */
 function integrityOf({ integrity, records }) {
   if (!integrity) return '';
   const { state, summary, local } = integrity;
-  if (state === 'damaged' || !local || local.verified_records + local.unverified_records > 0) return sentence(summary);
+  const checked = local ? local.verified_records + local.unverified_records : records.applied;
+  if (state === 'damaged' || checked > 0) return sentence(summary);
   const verdict = records.applied === 0 ? 'no records to verify yet' : 'the ledger was empty when it was last checked';
   return sentence([verdict, ...summary.split('; ').slice(1)].join('; '));
 }

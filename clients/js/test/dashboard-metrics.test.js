@@ -5,6 +5,7 @@ import { execFile } from 'node:child_process';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 
 import { scaleOf } from '../dashboard/lines.js';
@@ -88,6 +89,8 @@ test('lines have gaps, labels stay text, and a step can be read, zoomed into and
   assert.equal(await page.locator('#events img').count(), 0);
   assert.equal((await page.locator('#histogram .line').first().getAttribute('d')).match(/M/g).length, 3);
   assert.equal(await page.locator('html').evaluate((html) => html.scrollWidth), 390);
+  assert.ok(await page.locator('#events-steps').evaluate((table) => table.offsetWidth <= table.parentElement.offsetWidth), 'a phone shows the whole label');
+  assert.deepEqual(await page.locator('#histogram-axis .tick').allTextContents(), ['06:00', '12:00', '18:00']);
   const [download] = await Promise.all([page.waitForEvent('download'), page.locator('#download-csv').click()]);
   assert.equal((await readFile(await download.path(), 'utf8')).trim().split('\n').length, 1 + 21 * 3);
   await page.locator('#histogram-bars').press('Home');
@@ -149,10 +152,12 @@ test('a scale encloses zero and any values', () => {
 });
 
 test('a new ledger does not say that all 0 records are verified', { skip }, async (t) => {
+  await says(await open(t, (await startNode(t)).url), '#integrity', /^No records to verify yet\.$/);
   const node = await startNode(t, { env: { SCRIBE_STORAGE_SCRUB_SECS: '1' } });
+  let status;
+  while (!status?.integrity.local) status = await (await sleep(100).then(() => fetch(`${node.url}/api/v1/status`))).json();
   const page = await open(t, node.url);
   await says(page, '#integrity', /^No records to verify yet\.$/);
-  const status = await (await fetch(`${node.url}/api/v1/status`)).json();
   status.records.applied = 2;
   status.integrity.summary += '; 2 newer records not verified yet';
   await page.route('**/api/v1/status*', (route) => route.fulfill({ json: status }));
