@@ -22,6 +22,20 @@ MISTAKES = {
     "a value in another case": ('| json | user="ANN"', "", "ann"),
     "a comparison of numbers with separators": ("| json | amount>1000", "", "amount"),
 }
+# Mistakes that are asked in one form each: the stages, and a word of the warning.
+RARER_MISTAKES = {
+    "a field of the JSON within a string": ('| json | coupon="spring"', "within note"),
+    "two names outside ASCII that become one": ('| json | ___="ann"', "one hides the other"),
+}
+# Mistakes that make a query invalid: the stages, the metric around them, and a word that the reason has to have.
+REFUSED = {
+    "single quotes": ("| json | user='ann'", "", "quote"),
+    "a string without its end": ('|= "ann', "", "string"),
+    "a name outside ASCII": ('| json | Имя="ann"', "", "ASCII"),
+    "a limit as a stage": ("| json | limit 10", "", "--limit"),
+    "a count without a window": ("", "sum(count_over_time(LOG))", "[5m]"),
+    "a percentile without unwrap": ("| json", "quantile_over_time(0.99, LOG [RANGE])", "unwrap"),
+}
 METRICS = [
     "sum(count_over_time(LOG [RANGE]))",
     "sum by (level) (count_over_time(LOG [RANGE]))",
@@ -45,20 +59,21 @@ class Question(NamedTuple):
     is_metric: bool
     since: int
     until: int
-    # What a warning has to say, unless the query is fine.
+    # What a warning or a refusal has to say, unless the query is fine.
     warning: str
 
 
 def order(draw: random.Random, number: int) -> str:
     """A line on which each of the mistakes can be made."""
     fields = {"id": number, "user": ("ann", "bob")[number % 2], "level": draw.choice(VALUES["level"])}
-    return json.dumps(fields | {"amount": AMOUNTS[number % len(AMOUNTS)], "tags": ["gift", "new"]})
+    more = {"amount": AMOUNTS[number % len(AMOUNTS)], "tags": ["gift", "new"], "note": '{"coupon":"spring"}'}
+    return json.dumps(fields | more | {"Имя": "ann", "Тип": "gift"}, ensure_ascii=False)
 
 
 def questions(
     draw: random.Random, cases: list[tuple[str, list[str]]], lines: int, arrivals: tuple[int, int]
 ) -> Iterator[Question]:
-    """Yield each case in one form, and each mistake in all. Plain lines go by their period of `arrivals`."""
+    """Yield each case in one form, and each usual mistake in all. Plain lines go by their period of `arrivals`."""
 
     def ask(kind: str, form: int, stages: str, metric: str, matcher: str = "", warning: str = "") -> Question:
         selector = selectors(kind)[form]
@@ -78,6 +93,13 @@ def questions(
             yield ask(ORDERS, form, stages, draw.choice(["", "", METRICS[0]]), matcher, warning)
         yield ask(ORDERS, form, "| json", SUM_OF_AMOUNTS, warning="amount")
         yield ask(ORDERS, form, '| json | user="ann"', draw.choice(["", METRICS[0]]))
+    for stages, warning in RARER_MISTAKES.values():
+        yield ask(ORDERS, draw.choice(forms), stages, "", warning=warning)
+    for stages, metric, reason in REFUSED.values():
+        yield ask(ORDERS, draw.choice(forms), stages, metric, warning=reason)
+    # A true zero, about which nothing may warn.
+    for metric in ("", METRICS[0]):
+        yield ask(ORDERS, draw.choice(forms), '| json | user="zoe"', metric)
     for number, metric in enumerate(METRICS):
         yield ask("json", forms[-1 - number % len(forms)], "| json", metric)
     for kind, pipeline in cases:

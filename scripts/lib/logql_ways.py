@@ -1,7 +1,7 @@
 """Asks each question in every way that the product offers. All give the server's answer and warnings, or say why not.
 
-A way that is told to follow the stream's settings has to give the same events or values, and every warning. A way
-that is left at other defaults has to give the same answer, or to name the option that would.
+A way that is told to follow the stream's settings has to give the same events or values, and just its warnings.
+A way that is left at other defaults has to give the same answer, or to name the option that would.
 """
 
 from __future__ import annotations
@@ -32,6 +32,8 @@ ASKER = ROOT / "clients/js/test/asker.js"
 AS_THE_SEARCH = {"by": "time", "view": "line"}
 # The answer of a way at its defaults may differ if it says one of these.
 NAMES_AN_OPTION = re.compile(r"""\b(by|view)(=|: | )["']?(time|line)\b|--line-field""")
+# All that a way may say where the server has no warning. A bundle and a first step also read events outside the period.
+BEYOND_THE_SERVER = re.compile("no events match|no result|the window ends after|unreadable number")
 
 # The positions of the events, or the value of each set of labels. None is a refusal.
 Result = Union[list[int], dict[str, float], None]
@@ -239,7 +241,7 @@ class Ways:
         """Ask all questions in one process."""
         text = json.dumps([question._asdict() for question in self.asked])
         command = ["node", str(ASKER), self.url, way]
-        done = subprocess.run(command, input=text, stdout=subprocess.PIPE, encoding="utf-8", check=True)
+        done = subprocess.run(command, input=text, stdout=subprocess.PIPE, encoding="utf-8", check=True, timeout=1_800)
         replies = dict(zip(self.asked, json.loads(done.stdout)))
 
         def reply(question: Question) -> Reply | None:
@@ -260,21 +262,24 @@ def seqs(documents: list[Any]) -> list[int]:
 
 def judge(name: str, question: Question, expected: Reply, reply: Reply) -> tuple[bool, str]:
     """Return whether the reply is right, and what it is."""
-    said = "\n".join(reply.said)
-    if name.endswith("by default") and NAMES_AN_OPTION.search(said):
+    said, has_defaults = "\n".join(reply.said), name.endswith("by default")
+    if has_defaults and NAMES_AN_OPTION.search(said):
         is_needed = not is_same(reply.result, expected.result)
         return True, "differ, and name the option" if is_needed else "are equal, and name an option"
     if not is_same(reply.result, expected.result):
         return False, "another answer"
     if expected.result is None:
-        return bool(said), "are refused with a reason" if said else "no reason for the refusal"
-    if name.endswith("by default") and expected.said and question.stream.startswith(("otlp", "docker", "pushed")):
+        has_reason = bool(said) and question.warning in said
+        return has_reason, "are refused with a reason" if has_reason else f"no reason with {question.warning!r}"
+    if has_defaults and expected.said and question.stream.startswith(("otlp", "docker", "pushed")):
         # The server has other advice about the stored form.
         return bool(said), "are equal, with another warning" if said else "no warning"
     if question.warning not in said:
         return False, f"no warning with {question.warning!r}"
     if any(gist(warning) not in re.sub(r"\d+", "N", said) for warning in expected.said):
         return False, "a warning is missing"
+    if not (expected.said or has_defaults or all(map(BEYOND_THE_SERVER.search, reply.said))):
+        return False, "a needless warning"
     return True, "are equal, with the server's warnings" if expected.said else "are equal"
 
 
