@@ -5,5 +5,6 @@ mod config;
 mod documents;
 mod http;
 mod member;
+mod one_answer;
 mod released;
 mod three_nodes;

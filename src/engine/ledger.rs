@@ -55,7 +55,7 @@ pub use self::{
     events::Events,
     key_proof::KeyEvidence,
     scan::{History, Keys, Scan},
-    search::{Matches, Sample},
+    search::{Counts, Matches, Sample},
 };
 pub use crate::read::{Record, StreamSummary};
 use crate::{

@@ -29,7 +29,7 @@ fn ns(time: TimestampMs) -> i64 {
 
 impl Ledger {
     /// The events that a LogQL query matches, of those that arrived within a range of times, in milliseconds since 1970.
-    /// Oldest first, as of now.
+    /// Oldest first, as of now. [`Matches::warnings`] explains an empty or partial answer.
     ///
     /// ```
     /// # mod scribe_ledger { pub use {::proof::{Result, proof}, base::config, scribe_ledger_engine::*}; }
@@ -62,7 +62,8 @@ impl Ledger {
         times: impl RangeBounds<TimestampMs>,
     ) -> Result<Matches<'_>> {
         let (query, searcher) = (LogQuery::parse(query)?.with_view(view), self.searcher()?);
-        let filter = Filter::query(query.with_settings(&self.wait_for_search(searcher.settings_in(view))?));
+        let query = query.with_settings(&self.wait_for_search(searcher.settings_in(view))?);
+        let filter = Filter::query(query.clone());
         let start = match times.start_bound() {
             Bound::Included(time) => *time,
             Bound::Excluded(time) => time.saturating_add(1),
@@ -78,6 +79,8 @@ impl Ledger {
         Ok(Matches {
             ledger: self,
             searcher,
+            query: Query::Log(query),
+            has_found: false,
             filter,
             hits,
             page: Vec::new().into_iter(),
@@ -86,6 +89,7 @@ impl Ledger {
     }
 
     /// The result of a LogQL metric query at a time, in milliseconds since 1970; events of that millisecond are included.
+    /// Warnings, such as of a number that a sum has left out, go to `tracing`: [`Ledger::count_events_with_warnings`] returns them.
     ///
     /// ```
     /// # mod scribe_ledger { pub use {::proof::{Result, proof}, base::config, scribe_ledger_engine::*}; }
@@ -110,6 +114,18 @@ impl Ledger {
     /// # Errors
     /// As [`Ledger::search`].
     pub fn count_events_in(&self, view: View, query: &str, time: TimestampMs) -> Result<Vec<Sample>> {
+        let Counts { samples, warnings } = self.count_events_with_warnings(view, query, time)?;
+        for warning in warnings {
+            base::warn!(query, "{warning}");
+        }
+        Ok(samples)
+    }
+
+    /// As [`Ledger::count_events_in`], with the warnings that a server would give.
+    ///
+    /// # Errors
+    /// As [`Ledger::search`].
+    pub fn count_events_with_warnings(&self, view: View, query: &str, time: TimestampMs) -> Result<Counts> {
         let Query::Metric(query) = Query::parse(query)?.with_view(view) else {
             let why = "this is a log query: wrap it in count_over_time(… [1h]), or call Ledger::search";
             return Err(Error::new(Code::Malformed, why));
@@ -119,10 +135,12 @@ impl Ledger {
         let searcher = self.searcher()?;
         let query = query.with_settings(&self.wait_for_search(searcher.settings_in(view))?);
         let (counted, _) = self.wait_for_search(searcher.count(&query, steps, None))?;
+        let mut warnings = self.wait_for_search(searcher.advice(&Query::Metric(query), counted.is_empty()));
+        warnings.extend(counted.warnings());
         let samples = counted.series.into_iter().filter_map(|series| {
             Some(Sample { value: series.samples.first()?.1, labels: series.labels.into_iter().collect() })
         });
-        Ok(samples.collect())
+        Ok(Counts { samples: samples.collect(), warnings })
     }
 
     fn searcher(&self) -> Result<Searcher> {
@@ -135,6 +153,16 @@ impl Ledger {
         let _timers = self.running.as_ref().map(|running| running.runtime.enter());
         wait(search)
     }
+}
+
+/// The result of a metric query: see [`Ledger::count_events_with_warnings`].
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct Counts {
+    /// One value for each group.
+    pub samples: Vec<Sample>,
+    /// Why the values may not be what the query meant, such as a misspelt field or an unreadable number.
+    pub warnings: Vec<String>,
 }
 
 /// One value of a metric query: see [`Ledger::count_events`].
@@ -152,6 +180,8 @@ pub struct Sample {
 pub struct Matches<'a> {
     ledger: &'a Ledger,
     searcher: Searcher,
+    query: Query,
+    has_found: bool,
     filter: Filter,
     /// None after an error.
     hits: Option<Hits>,
@@ -160,6 +190,15 @@ pub struct Matches<'a> {
 }
 
 impl Matches<'_> {
+    /// The warnings that a server would give for the events so far, such as of a misspelt field. Ask after the last event.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let is_empty = !self.has_found && self.hits.as_ref().is_some_and(Hits::is_done);
+        let mut warnings = self.ledger.wait_for_search(self.searcher.advice(&self.query, is_empty));
+        warnings.extend(self.hits.iter().flat_map(Hits::warnings));
+        warnings
+    }
+
     /// The events that were not taken yet, newest first.
     #[must_use]
     pub fn newest_first(self) -> Self {
@@ -187,6 +226,7 @@ impl Iterator for Matches<'_> {
                     return Some(Err(error));
                 }
             }
+            self.has_found |= !self.page.as_slice().is_empty();
             self.limit = (4 * self.limit).min(PAGE_EVENTS.1);
         }
         // The caller may keep any number of events, so none of them holds on to the search's memory budget.

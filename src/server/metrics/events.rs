@@ -37,7 +37,7 @@ pub struct EventTotals {
 impl Default for EventTotals {
     /// Every series exists from the start, so that a rate sees the first request.
     fn default() -> Self {
-        let stored = ["http", "otlp", "elasticsearch", "splunk", "loki", "grpc"]
+        let stored = ["http", "otlp", "elasticsearch", "splunk", "loki", "grpc", "member"]
             .map(|name| (name, [0; COUNTERS.len()]));
         Self { stored: Mutex::new(stored.into()), refused_requests: AtomicU64::new(0) }
     }

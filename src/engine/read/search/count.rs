@@ -73,6 +73,20 @@ pub struct Counted {
     pub unreadable: Option<UnreadableNumber>,
 }
 
+impl Counted {
+    /// Whether the query found nothing. `or vector(0)` hides that behind a zero.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.series.iter().flat_map(|series| &series.samples).all(|(_, value)| *value == 0.0)
+    }
+
+    /// Warnings about the events that the result has left out.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        self.warning.iter().cloned().chain(self.unreadable.as_ref().map(UnreadableNumber::warning)).collect()
+    }
+}
+
 /// A sink whose memory grows with its result.
 pub(super) trait Tally: Sink {
     fn memory_bytes(&self) -> usize;

@@ -179,16 +179,15 @@ async fn count(
     let query = &query.clone().with_settings(&searcher.settings_in(params.view()?).await?);
     let asked = Query::Metric(query.clone());
     let clock = params.clock(&searcher, &asked).await?;
-    let (Counted { series, stats, warning, unreadable }, memory) =
+    let (counted, memory) =
         while_admitted(app, scope.clone(), searcher.count(query, steps, clock.as_ref())).await?;
-    // `or vector(0)` hides an empty result.
-    let is_empty = series.iter().flat_map(|series| &series.samples).all(|(_, value)| *value == 0.0);
+    let (is_empty, left_out, Counted { series, stats, .. }) =
+        (counted.is_empty(), counted.warnings(), counted);
     let room = Room::new(app, &scope, "use a longer step, a shorter range, or fewer labels in sum by (…)");
     let result = encode_series(searcher.caller(), series, shape, room).await?;
     drop(memory);
     let mut warnings = searcher.advice(&asked, is_empty).await;
-    warnings.extend(warning);
-    warnings.extend(unreadable.map(|number| number.warning()));
+    warnings.extend(left_out);
     Ok(reply(shape.name(), "", result, stats, began, &warnings))
 }
 

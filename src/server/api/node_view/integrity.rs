@@ -129,7 +129,11 @@ impl Facts {
             false => ("unverified", format!("{verified} of")),
         };
         let records = counted(local.records, "record");
-        notes.insert(0, format!("{how_many} {records} verified as of {}", iso(as_of_ms)));
+        let found = match local.records {
+            0 => "no records to verify".to_owned(),
+            _ => format!("{how_many} {records} verified"),
+        };
+        notes.insert(0, format!("{found} as of {}", iso(as_of_ms)));
         (state, notes.join("; "))
     }
 }
