@@ -26,7 +26,7 @@ const CHECK_WITHIN: Duration = Duration::from_secs(3);
 const BY_ARRIVAL: &str = ". Times mean arrival unless a time field is set or given with --time-field";
 
 const BY_STREAMS_FIELD: &str = "the period selects by time of arrival, but the stream's time field has matches in it: use --by time \
-     with scribe export, or omit --arrival with scribe search";
+     with scribe export, or omit --arrival with scribe search. For --evidence, which always goes by arrival, omit --since and --until";
 
 /// "no events match", with the cause if one is found.
 pub(super) async fn explain(

@@ -103,7 +103,7 @@ impl QueryArgs {
             .with_view(View::Line);
         if self.at.is_some() && matches!(query, Query::Log(_)) {
             return Err(Failure::Usage(
-                "--at applies only to a metric query; to limit a log query, use --since and --until"
+                "--at applies only to a metric query, such as sum(count_over_time(QUERY [1d])); --since and --until limit a log query by arrival"
                     .to_owned(),
             ));
         }

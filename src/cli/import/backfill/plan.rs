@@ -136,7 +136,7 @@ pub(super) fn plan(
             && let Some(reason) = conflict(input, *stored, known)
         {
             return Err(Failure::Usage(format!(
-                "{}: {reason}. Exclude the file, or import it alone with --again to store all of it. Nothing was written",
+                "{}: {reason}. Exclude the file, import it into a new stream, or import it alone with --again to store all of it once more. Nothing was written",
                 input.name()
             )));
         }

@@ -195,7 +195,7 @@ impl Answer {
             (
                 tally.outside,
                 "event",
-                "outside the window did not count: lengthen the range in brackets, or set --at",
+                "outside the window did not count: lengthen the range in brackets, or set --at. The window goes by arrival, unless --time-field is given",
             ),
         ];
         summary.extend(
