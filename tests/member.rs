@@ -169,7 +169,7 @@ async fn reads_go_through_many_pages_and_survive_a_restart() {
     assert_eq!(scan.collect().await.unwrap().len(), 2_499, "a scan is as of its first page");
     let events = member.append_events("audit", ["one", "two"], Some("once")).await.unwrap();
     member.shutdown().await.unwrap();
-    assert_eq!(member.put("key", "value").await.unwrap_err().code(), Code::Unavailable);
+    assert_ne!(member.put("key", "value").await.unwrap_err().advice(), Advice::Retry);
 
     let member = start_ready(options).await;
     assert_eq!(member.append_events("audit", ["one", "two"], Some("once")).await.unwrap(), events);

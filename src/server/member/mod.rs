@@ -148,7 +148,8 @@ impl Member {
     ///
     /// # Errors
     /// After [`Code::OutcomeUnknown`] the write may or may not be stored. After any other error it is not, and
-    /// [`Error::advice`] says whether to try again, as after [`Code::NoQuorum`] or [`Code::Overloaded`].
+    /// [`Error::advice`] says whether to try again, as after [`Code::NoQuorum`] or [`Code::Overloaded`]. A repeated put may
+    /// store a second version; [`Member::apply_batch`] can write exactly once.
     pub async fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<Seq> {
         let mut draft = Draft::new();
         draft.put(key.as_ref(), value.as_ref())?;
@@ -254,6 +255,7 @@ impl Member {
 
     /// Answers the writes that were accepted, hands leadership over, and closes the files. When this returns, the member's
     /// threads have stopped, and its directory and ports are free. The member stays in its cluster, and can be started again.
+    /// Later calls fail with [`Code::Conflict`].
     ///
     /// # Errors
     /// As [`Member::stopped`].
@@ -309,8 +311,9 @@ impl Member {
     }
 }
 
+/// Not `Unavailable`, which would keep a caller retrying for ever.
 fn shut_down() -> Error {
-    Error::new(Code::Unavailable, "the member has shut down")
+    Error::new(Code::Conflict, "the member has shut down: start a new one on its directory")
 }
 
 impl fmt::Debug for Member {
