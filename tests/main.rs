@@ -4,5 +4,7 @@ mod architecture;
 mod config;
 mod documents;
 mod http;
+mod member;
+mod one_answer;
 mod released;
 mod three_nodes;
