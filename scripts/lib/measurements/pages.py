@@ -219,7 +219,7 @@ def machine(run: Run) -> str:
     document, host = run.document, run.document["machine"]
     peers = {name: version for each in run.measurements.values() for name, version in each["peers"].items()}
     return paragraph(
-        f"All figures are of version {document['version']} at commit `{document['commit'][:8]}`, measured on "
+        f"All figures are of commit `{document['commit'][:8]}`, measured on "
         f"{document['date']}. The machine has **{host['cores']} cores ({host['cpu']})** "
         f"{'with' if host['has_sha'] else 'without'} SHA instructions, and {host['memory_gib']} GiB of memory. Its "
         f"disk ({host['file_system']}) takes {document['sync_us']:,} µs for a durable write of 4 KiB."
