@@ -130,7 +130,11 @@ fn the_command_line_goes_by_the_setting() {
     );
     site.says(&["streams", "set", "old", "--time-field", "t"], 0, "needs time_zone");
     let march = ["search", "--stream", "old", "2020", "--since", "2020-02-28", "--until", "2020-03-03"];
-    site.says(&march, 1, "own times are in this period: run scribe streams set old --time-field t with");
+    site.says(
+        &march,
+        1,
+        "own times are in this period: run scribe streams set old --time-field t --time-zone UTC;",
+    );
     site.scribe(&["streams", "set", "old", "--time-zone", "Europe/Berlin"], 0);
     assert!(site.scribe(&["search", "2020"], 0).0.starts_with("2020-03-01T00:00:00.000Z"));
     assert!(site.scribe(&count, 0).0.ends_with(" 1\n"));
