@@ -185,6 +185,8 @@ KEYS = [
             ("read", "reads/s, 64 connections", "reads"),
         ]
     )
+    # etcd's rate of reads varies fourfold with how its keys were written, and our way of filling it is its worst.
+    if (peer, workload) != ("etcd", "read")
 ]
 CONTESTS = [*EVENTS, *SEARCHES, *LOG_STORES, *KEYS]
 
