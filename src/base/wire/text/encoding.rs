@@ -86,6 +86,9 @@ impl Encoding {
         let units: Vec<u32> = units.skip_while(|unit| *unit == 0).collect();
         let below = |limit: u32| units.iter().filter(|unit| **unit < limit).count();
         let is_text = units.len() >= 2 && units.iter().all(|unit| !is_control(*unit) && *unit <= 0x10_ffff);
+        // The values of JSON may be in a script whose UTF-16 also spells ASCII, as that of 登 does.
+        let is_json = units.starts_with(&[b'{', b'"'].map(u32::from))
+            || units.starts_with(&[b'[', b'{'].map(u32::from));
         let is_latin = 4 * below(0x100) >= 3 * units.len();
         // UTF-8 with a stray NUL before a line end would pass for big-endian UTF-16 in another script.
         let is_other_script = || {
@@ -96,7 +99,8 @@ impl Encoding {
         let has_only_wide_line_ends = self != Self::Utf16Be
             && line_count > 0
             && line_count == units.iter().filter(|unit| **unit == 0x0a).count();
-        (is_text && (is_latin || has_only_wide_line_ends || is_other_script())).then(|| below(0x80))
+        (is_text && (is_json || is_latin || has_only_wide_line_ends || is_other_script()))
+            .then(|| below(0x80))
     }
 }
 
@@ -118,4 +122,20 @@ fn is_plain(bytes: &[u8]) -> bool {
 /// White space, the escape of colours and the separator of RFC 7464 are usual in logs, and do not count.
 const fn is_control(unit: u32) -> bool {
     unit < 0x20 && !matches!(unit, 0x09 | 0x0a | 0x0c | 0x0d | 0x1b | 0x1e)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn json_in_utf16_needs_no_mark(json in r#"\[?\{"a":"[登録]{1,200}"\}"#) {
+            let bytes = |order: fn(u16) -> [u8; 2]| Vec::from_iter(json.encode_utf16().flat_map(order));
+            prop_assert_eq!(Encoding::detect(&bytes(u16::to_le_bytes), true), Some(Encoding::Utf16Le));
+            prop_assert_eq!(Encoding::detect(&bytes(u16::to_be_bytes), true), Some(Encoding::Utf16Be));
+        }
+    }
 }
