@@ -1,6 +1,6 @@
 //! Recognises a log of text whose events go on over several lines, and finds the pattern of their first lines.
 
-use std::sync::LazyLock;
+use std::{collections::BTreeSet, sync::LazyLock};
 
 use proof::terminal::{printable, shell_word};
 use regex::bytes::{Regex, RegexBuilder};
@@ -27,8 +27,9 @@ enum Kind {
 }
 
 /// How events begin. The first match counts.
-const STARTS: [(Kind, &str); 15] = [
-    // java.util.logging, and the slow and the general log of MariaDB and MySQL.
+const STARTS: [(Kind, &str); 16] = [
+    // apt's history and terminal logs, java.util.logging, and the slow and the general log of MariaDB and MySQL.
+    (Kind::Exclusive, r"(Start-Date|Log started): "),
     (Kind::Exclusive, r"[A-Z][a-z]{2} \d\d, \d{4} \d+:"),
     (Kind::Exclusive, r"# (Time|User@Host):"),
     (Kind::Exclusive, r"(\d{6} +\d+:\d\d:\d\d)?\t+ *\d+ [A-Z]"),
@@ -133,11 +134,58 @@ impl Continued {
     }
 
     pub(super) fn doubt(&self) -> Option<Doubt> {
-        let line = self.example.as_ref()?.trim_start_matches("\\t").trim();
-        let what = format!("some events seem to have several lines, and `{line}` would be stored by itself");
         // Without a known start, the last line of Python's trace cannot be told from a new event.
-        let pattern = self.pattern().unwrap_or_else(|| r"^\S".to_owned());
-        Some(Doubt::new(what, "To keep each event whole", &["--multiline", &pattern]))
+        Some(doubt(self.example.as_ref()?, &self.pattern().unwrap_or_else(|| r"^\S".to_owned())))
+    }
+}
+
+fn doubt(example: &str, pattern: &str) -> Doubt {
+    let line = example.trim_start_matches("\\t").trim();
+    let what = format!("some events seem to have several lines, and `{line}` would be stored by itself");
+    Doubt::new(what, "To keep each event whole", &["--multiline", pattern])
+}
+
+/// Takes the events of a log of JSON objects, between which a crash may have written a stack trace as text.
+#[derive(Debug, Default)]
+pub(super) struct RawTraces {
+    /// The first words of the texts that follow an object. Such a text must not be joined to the object.
+    first_words: BTreeSet<String>,
+    is_in_text: bool,
+    example: Option<String>,
+}
+
+impl RawTraces {
+    /// The starts of objects, and of the traces of Python, Java and Go.
+    const STARTS: &str = r"^\{|^Traceback |^Exception in |^panic: ";
+    const FIRST_WORDS_MAX: usize = 20;
+
+    pub(super) fn add(&mut self, event: &[u8], is_json: bool) {
+        let was_in_text = std::mem::replace(&mut self.is_in_text, !is_json);
+        if is_json {
+            return;
+        }
+        if was_in_text && self.example.is_none() && is_match(&TRACE, event) {
+            self.example = Some(printable(event, SHOWN_CHARS));
+        }
+        if !was_in_text && self.first_words.len() < Self::FIRST_WORDS_MAX {
+            let letters = event.iter().take(SHOWN_CHARS).take_while(|byte| byte.is_ascii_alphabetic());
+            let word = match event.first() {
+                Some(b'0'..=b'9') => r"\d".to_owned(),
+                Some(b'{') => return,
+                Some(byte) if byte.is_ascii_punctuation() => regex::escape(&char::from(*byte).to_string()),
+                _ => letters.copied().map(char::from).collect(),
+            };
+            let is_known = word.is_empty() || Self::STARTS.contains(&format!("^{word}"));
+            self.first_words.extend((!is_known).then_some(word));
+        }
+    }
+
+    pub(super) fn doubt(&self) -> Option<Doubt> {
+        Some(doubt(self.example.as_ref()?, &self.pattern()))
+    }
+
+    fn pattern(&self) -> String {
+        self.first_words.iter().fold(Self::STARTS.to_owned(), |pattern, word| pattern + "|^" + word)
     }
 }
 
@@ -179,6 +227,28 @@ mod tests {
         &["Mar 05, 2026 3:04:05 PM Main main", "Mar 05, 2026 3:04:06 PM Main main\nINFO: up"],
     ];
 
+    const BETWEEN_OBJECTS: [&str; 7] = [
+        "Listening on port 80",
+        "[GIN] 200 GET /",
+        "2026/03/05 15:04:05 http: TLS handshake error",
+        "Traceback (most recent call last):\n  File \"a.py\", line 3, in <module>\nZeroDivisionError: division by zero",
+        "java.lang.IllegalStateException: no\n\tat app.Main.run(Main.java:7)\nCaused by: java.io.IOException",
+        "panic: nil map\ngoroutine 1 [running]:\nmain.main()\n\t/a.go:5",
+        "TypeError: a is not a function\n    at main (/a.js:1:1)",
+    ];
+
+    fn split(text: &str, pattern: Option<String>) -> Vec<String> {
+        let (mut options, mut stored) = (Options::default(), Vec::new());
+        options.multiline = pattern.map(|pattern| Regex::new(&pattern).unwrap());
+        let mut splitter = Splitter::with_options(options);
+        let emit = &mut |event: &[u8], _| {
+            stored.push(String::from_utf8_lossy(event).into_owned());
+            Ok(())
+        };
+        splitter.push(text.as_bytes(), emit).and_then(|()| splitter.end(emit)).unwrap();
+        stored
+    }
+
     fn read(text: &str) -> Continued {
         let mut continued = Continued::default();
         text.lines().for_each(|line| continued.add(line.as_bytes()));
@@ -193,17 +263,32 @@ mod tests {
         ) {
             let events = Vec::from_iter(picks.iter().map(|pick| log[*pick]));
             let text = events.join("\n");
-            let (continued, mut options, mut stored) = (read(&text), Options::default(), Vec::new());
+            let continued = read(&text);
             prop_assert_eq!(continued.doubt().is_some(), picks.contains(&1));
-            options.multiline = continued.doubt().and(continued.pattern()).map(|pattern| Regex::new(&pattern).unwrap());
-            let mut splitter = Splitter::with_options(options);
-            let emit = &mut |event: &[u8], _| {
-                stored.push(String::from_utf8_lossy(event).into_owned());
-                Ok(())
-            };
-            splitter.push(text.as_bytes(), emit).and_then(|()| splitter.end(emit)).unwrap();
-            prop_assert_eq!(stored, events);
+            prop_assert_eq!(split(&text, continued.doubt().and(continued.pattern())), events);
         }
+
+        #[test]
+        fn traces_between_objects_are_found_and_the_advised_pattern_keeps_both_whole(
+            texts in proptest::collection::vec(proptest::sample::select(&BETWEEN_OBJECTS[..]), 1..20),
+        ) {
+            let events = Vec::from_iter(texts.iter().flat_map(|text| [r#"{"level":"info"}"#, text]));
+            let (text, mut traces) = (events.join("\n"), RawTraces::default());
+            text.lines().for_each(|line| traces.add(line.as_bytes(), line.starts_with('{')));
+            prop_assert_eq!(traces.doubt().is_some(), texts.iter().any(|text| text.contains('\n')));
+            prop_assert_eq!(split(&text, traces.doubt().map(|_| traces.pattern())), events);
+        }
+    }
+
+    #[test]
+    fn the_entries_of_apt_are_events() {
+        let entry =
+            "Start-Date: 2026-03-05  15:04:05\nCommandline: apt-get upgrade\nEnd-Date: 2026-03-05  15:04:06";
+        let continued = read(&format!("{entry}\n{entry}"));
+        assert_eq!(
+            split(&format!("\n{entry}\n\n{entry}\n"), continued.doubt().and(continued.pattern())),
+            [entry; 2]
+        );
     }
 
     #[test]

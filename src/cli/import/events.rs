@@ -16,7 +16,7 @@ use store::state::batch::Draft;
 
 use super::{
     batch_shape::Batch,
-    continued::Continued,
+    continued::{Continued, RawTraces},
     decoder::{EVENT_KEY, Findings, Rules},
 };
 
@@ -47,6 +47,8 @@ struct Taken {
     batch_if_only: Option<Batch>,
     /// None once the input is known to be JSON, or a flag says how to read it.
     continued: Option<Continued>,
+    /// Takes its place in an input of JSON.
+    raw_traces: Option<RawTraces>,
     has_otlp: bool,
     has_split: bool,
     has_broken_otlp: bool,
@@ -83,8 +85,10 @@ impl Events {
         }
         let multiline_flags = taken.continued.as_ref().and_then(Continued::flags);
         let cut = taken.continued.as_ref().and_then(Continued::doubt);
+        let traces = taken.raw_traces.as_ref().filter(|_| !splitter.has_elements());
+        let cut = cut.or_else(|| traces?.doubt());
         if cut.is_some() {
-            taken.continued = None;
+            (taken.continued, taken.raw_traces) = (None, None);
         }
         if cut.is_some() || taken.rules == Rules::KeepWhole {
             splitter.mute_stack_traces();
@@ -118,8 +122,9 @@ impl Taken {
         if self.count == 1
             && (is_json || event.trim_ascii_start().starts_with(b"{") || event.trim_ascii() == b"[")
         {
-            self.continued = None;
+            self.raw_traces = self.continued.take().map(|_| RawTraces::default());
         }
+        self.raw_traces.iter_mut().for_each(|traces| traces.add(event, is_json));
         self.continued.iter_mut().for_each(|continued| continued.add(event));
         let members = event.trim_ascii_start().strip_prefix(b"{").unwrap_or_default().trim_ascii_start();
         if members.starts_with(br#""resourceLogs""#) || members.starts_with(br#""resource_logs""#) {
