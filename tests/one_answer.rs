@@ -1,6 +1,9 @@
-//! An embedded ledger answers a question like a server, warnings included. `scripts/compare-logcli` compares the other ways to ask.
+//! An embedded ledger and the Rust client answer a question like a server, warnings included. `scripts/compare-logcli` compares the other ways to ask.
 
-use scribe_ledger::{Ledger, client::View};
+use scribe_ledger::{
+    Ledger,
+    client::{Client, CountQuery, SearchQuery, StreamSettings, View},
+};
 use serde_json::{Value, json};
 use support::process::{Node, Spec};
 
@@ -58,4 +61,57 @@ fn an_embedded_ledger_gives_the_answers_and_warnings_of_a_server() {
     let sum =
         compare_counts(r#"sum(sum_over_time({stream="s"} | json | unwrap amount | __error__="" [1h]))"#);
     assert!(sum.samples[0].value == 905.0 && sum.warnings.concat().contains("1,200.00"), "{sum:?}");
+}
+
+#[tokio::test]
+async fn the_client_gives_the_answers_and_warnings_of_its_server() {
+    let home = tempfile::tempdir().unwrap();
+    let node = Spec::new(home.path(), 1).start_ready();
+    node.call("POST", "/api/v1/events/s", &[], EVENTS.join("\n").as_bytes()).is(200);
+    let client = Client::new(&node.url()).unwrap();
+    for (pipeline, _) in PIPELINES {
+        let query = format!(r#"{{stream="s"}} {pipeline}"#);
+        let (streams, warnings) = ask(&node, "query_range", &query);
+        let found: usize = streams.iter().map(|stream| stream["values"].as_array().unwrap().len()).sum();
+        let mut search = client.search(SearchQuery::new(&query));
+        let events = search.next(100).await.unwrap().unwrap();
+        assert_eq!((events.len(), json!(search.warnings())), (found, warnings), "{query}");
+
+        let query = format!(r#"sum(count_over_time({query} | __error__="" [1h]))"#);
+        let (series, warnings) = ask(&node, "query", &query);
+        let values = series.iter().map(|series| series["value"][1].as_str().unwrap().parse::<f64>().unwrap());
+        let counts = client.count_with(&CountQuery::new(&query), None).await.unwrap();
+        assert!(values.eq(counts.series.iter().map(|series| series.samples[0].1)), "{query}: {counts:?}");
+        assert_eq!(json!(counts.warnings), warnings, "{query}");
+    }
+}
+
+#[tokio::test]
+async fn the_client_warns_of_defaults_that_a_stream_contradicts() {
+    let home = tempfile::tempdir().unwrap();
+    let node = Spec::new(home.path(), 1).start_ready();
+    let (client, mut settings) = (Client::new(&node.url()).unwrap(), StreamSettings::default());
+    (settings.time_field, settings.line_field) = (Some("at".into()), Some("message".into()));
+    client.set_stream_settings("s", &settings).await.unwrap();
+    node.call("POST", "/api/v1/events/s", &[], br#"{"at":"2024-03-01T09:00:00Z","message":"hello"}"#).is(200);
+    let causes =
+        |warnings: &[String]| ["by arrival", "stored JSON"].map(|cause| warnings.concat().contains(cause));
+    for (by_time, view, is_checked) in [
+        (false, View::Stored, true),
+        (true, View::Stored, true),
+        (false, View::Line, true),
+        (false, View::Stored, false),
+    ] {
+        let expected = [is_checked && !by_time, is_checked && view == View::Stored];
+        let mut count = CountQuery::new(r#"sum(count_over_time({stream="s"} |= "hello" [30y]))"#);
+        (count.by_time, count.view, count.check_defaults) = (by_time, view, is_checked);
+        assert_eq!(causes(&client.count_with(&count, None).await.unwrap().warnings), expected, "{count:?}");
+
+        let mut query = SearchQuery::new(r#"{stream="s"} |= "hello""#);
+        (query.since_ms, query.by_time, query.view, query.check_defaults) =
+            (Some(1), by_time, view, is_checked);
+        let mut search = client.search(query);
+        assert_eq!(search.next(10).await.unwrap().unwrap().len(), 1);
+        assert_eq!(causes(search.warnings()), expected, "{search:?}");
+    }
 }

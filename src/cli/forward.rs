@@ -99,6 +99,7 @@ impl ForwardArgs {
         query.view = if question.text.is_some() { View::Stored } else { View::Line };
         // A grant can be removed at any time, and the position must not pass the stream's events then.
         query.strict = true;
+        query.check_defaults = false;
         Ok((query, log.selector().clone()))
     }
 

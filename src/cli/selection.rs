@@ -280,6 +280,7 @@ impl Selection {
 
     pub(super) fn count(&self, logql: &str) -> CountQuery {
         let mut query = CountQuery::new(logql);
+        query.check_defaults = false;
         (query.view, query.by_time) = (self.view, self.by_time);
         (query.time_field, query.time_zone) = (self.time_field.clone(), self.time_zone.clone());
         query
@@ -287,6 +288,7 @@ impl Selection {
 
     pub(super) fn search(&self, logql: &str) -> SearchQuery {
         let mut query = SearchQuery::new(logql);
+        query.check_defaults = false;
         (query.from, query.since_ms) = self.since.map_or((None, None), Moment::split);
         (query.to, query.until_ms) = self.until.map_or((None, None), Moment::split);
         query.time_field.clone_from(&self.time_field);

@@ -24,13 +24,23 @@ pub struct CountQuery {
     pub time_field: Option<String>,
     /// The zone of times in `time_field` that name none.
     pub time_zone: Option<String>,
+    /// Whether to warn if the query goes by arrival or sees stored events, although its streams have a time field or a line
+    /// field. True by default.
+    pub check_defaults: bool,
 }
 
 impl CountQuery {
     /// Counts stored events by their arrival.
     #[must_use]
     pub fn new(query: impl Into<String>) -> Self {
-        Self { query: query.into(), view: View::Stored, by_time: false, time_field: None, time_zone: None }
+        Self {
+            query: query.into(),
+            view: View::Stored,
+            by_time: false,
+            time_field: None,
+            time_zone: None,
+            check_defaults: true,
+        }
     }
 }
 
@@ -40,8 +50,15 @@ impl CountQuery {
 pub struct Counts {
     /// The series that have samples.
     pub series: Vec<Series>,
-    /// The server's advice, as on a field that no sampled event has.
+    /// The server's advice, as on a field that no sampled event has, and that of [`CountQuery::check_defaults`].
     pub warnings: Vec<String>,
+}
+
+impl Counts {
+    fn log_warnings(self) -> Vec<Series> {
+        self.warnings.iter().for_each(|warning| base::warn!("{}", warning.escape_debug()));
+        self.series
+    }
 }
 
 /// The samples of one set of labels.
@@ -79,13 +96,14 @@ impl Client {
     /// without `at_ms`, now.
     ///
     /// The window of a time includes its start and excludes the time itself, like every range of this client. A count
-    /// may take longer than the client's timeout, as long as its server is alive.
+    /// may take longer than the client's timeout, as long as its server is alive. Warnings are logged with `tracing`, and
+    /// [`Client::count_with`] returns them.
     ///
     /// # Errors
     /// 400 for a query that the server does not support, or a result that is too large; [`BAD_CALL`] at a release without
     /// search; otherwise as [`ClientError`] says.
     pub async fn count(&self, query: &str, at_ms: Option<TimestampMs>) -> Result<Vec<Series>, ClientError> {
-        Ok(self.count_with(&CountQuery::new(query), at_ms).await?.series)
+        Ok(self.count_with(&CountQuery::new(query), at_ms).await?.log_warnings())
     }
 
     /// As [`Client::count`], with options and warnings.
@@ -114,7 +132,7 @@ impl Client {
         times_ms: RangeInclusive<TimestampMs>,
         step: Duration,
     ) -> Result<Vec<Series>, ClientError> {
-        Ok(self.count_range_with(&CountQuery::new(query), times_ms, step).await?.series)
+        Ok(self.count_range_with(&CountQuery::new(query), times_ms, step).await?.log_warnings())
     }
 
     /// As [`Client::count_range`], with options and warnings.
@@ -151,7 +169,8 @@ impl Client {
     ) -> Result<Counts, ClientError> {
         path.add("query", query.query.as_bytes());
         path.add("view", query.view.name().as_bytes());
-        path.add("by", if query.by_time || query.time_field.is_some() { b"time" } else { b"arrival" });
+        let by_arrival = !query.by_time && query.time_field.is_none();
+        path.add("by", if by_arrival { b"arrival" } else { b"time" });
         for (name, value) in [("time_field", &query.time_field), ("time_zone", &query.time_zone)] {
             if let Some(value) = value {
                 path.add(name, value.as_bytes());
@@ -174,7 +193,10 @@ impl Client {
             let samples = raw.value.into_iter().chain(raw.values).map(sample).collect::<Result<_, _>>()?;
             Ok(Series { labels: raw.metric, samples })
         };
-        let RawAnswer { data, warnings } = answers::parse("a count", &answer.body)?;
+        let RawAnswer { data, mut warnings } = answers::parse("a count", &answer.body)?;
+        if query.check_defaults {
+            warnings.extend(self.check_defaults(&query.query, by_arrival, query.view == View::Stored).await);
+        }
         Ok(Counts {
             series: data.result.into_iter().map(series).collect::<Result<_, ClientError>>()?,
             warnings,

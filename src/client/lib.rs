@@ -21,6 +21,7 @@ mod answers;
 mod connector;
 mod count;
 mod credentials;
+mod defaults;
 mod digests;
 #[doc(hidden)]
 pub mod endpoint;
@@ -160,6 +161,7 @@ pub struct Client {
     headers: Vec<(header::HeaderName, HeaderValue)>,
     /// The last `Scribe-Lost-Records` that an answer had.
     lost_records: Arc<AtomicU64>,
+    settings: defaults::SettingsCache,
 }
 
 /// The result of [`Client::fetch_or_redirect`].
@@ -214,6 +216,7 @@ impl Client {
             is_grpc: false,
             headers: Vec::new(),
             lost_records: Arc::default(),
+            settings: defaults::SettingsCache::default(),
         })
     }
 

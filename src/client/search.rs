@@ -58,6 +58,9 @@ pub struct SearchQuery {
     pub cursor: Option<String>,
     /// Whether a query that names a stream which the caller may not read fails with 403. By default such a stream is empty.
     pub strict: bool,
+    /// Whether to warn if the query goes by arrival or sees stored events, although its streams have a time field or a line
+    /// field. True by default.
+    pub check_defaults: bool,
 }
 
 impl SearchQuery {
@@ -77,6 +80,7 @@ impl SearchQuery {
             by_time: false,
             cursor: None,
             strict: false,
+            check_defaults: true,
         }
     }
 }
@@ -167,6 +171,7 @@ impl Search {
             if error.lacks_record_ranges() { ClientError::too_old_to_search(&self.client) } else { error }
         })?;
         self.check_end(&answer)?;
+        let own_warnings = self.check_defaults().await;
         let positions = |events: &[Record]| Vec::from_iter(events.iter().map(|event| event.seq));
         let usual = usual_page::split(&answer.body).filter(|_| !self.query.by_time);
         if let Some((_, page)) = &usual {
@@ -187,10 +192,21 @@ impl Search {
                 (events, senders)
             }
         };
+        self.warnings.extend(own_warnings);
         self.senders = senders;
         self.cluster_id = answer.header(&SCRIBE_CLUSTER_ID).map(str::to_owned);
         self.may_lack_expired = answer.header(&SCRIBE_EXPIRED_BEFORE).is_some();
         Ok(Some(events))
+    }
+
+    async fn check_defaults(&self) -> Vec<String> {
+        let query = &self.query;
+        if !query.check_defaults {
+            return Vec::new();
+        }
+        let has_period = query.since_ms.or(query.until_ms).is_some();
+        let by_arrival = has_period && !query.by_time && query.time_field.is_none();
+        self.client.check_defaults(&query.query, by_arrival, query.view == View::Stored).await
     }
 
     /// Has the server make the next page while this client reads one. For callers that want all pages, oldest first, with one
