@@ -81,7 +81,7 @@ impl<'a> Table<'a> {
         decompress: Decompress,
         scratch: &'a Scratch,
     ) -> Option<Self> {
-        let (is_wide, mut frames, mut front) = (is_wide(stored), Vec::new(), &[][..]);
+        let (is_wide, mut frames, mut front) = (is_wide(stored), Vec::with_capacity(16), &[][..]);
         if is_wide {
             stored = &stored[1..];
             let bytes = take(&mut stored).filter(|bytes| *bytes <= BLOCK_BYTES_MAX)?;
@@ -133,6 +133,7 @@ impl<'a> Table<'a> {
         self.shape_of.iter().for_each(|shape| counts[usize::from(*shape)] += 1);
         let mut last_shape = vec![usize::MAX; self.columns.len()];
         self.shape_columns.reserve(text.len());
+        self.shape_ends.reserve(places.len());
         for (shape, (place, count)) in places.into_iter().zip(counts).enumerate() {
             let (start, (pairs, odd)) = (self.shape_columns.len(), text[place.clone()].as_chunks());
             (count > 0 && (!is_wide || odd.is_empty())).then_some(())?;

@@ -85,7 +85,8 @@ impl Table<'_> {
     #[must_use]
     pub fn slim(&self, seen: &Seen) -> Option<Slim<'_>> {
         let keeps = self.keeps(seen);
-        let (mut shapes, mut known, mut kept) = (Vec::new(), HashMap::<Vec<Number>, u16>::new(), Vec::new());
+        let (mut shapes, mut known) = (Vec::new(), HashMap::<Vec<Number>, u16>::new());
+        let mut kept = Vec::with_capacity(keeps.len());
         let slim_shapes = Vec::from_iter(self.shapes().map(|shape| {
             kept.clear();
             kept.extend(shape.iter().filter(|column| keeps[usize::from(**column)] != Keep::Nothing));
@@ -113,7 +114,7 @@ impl Table<'_> {
     }
 
     pub(super) fn keeps(&self, seen: &Seen) -> Vec<Keep> {
-        let (mut keeps, mut name) = (vec![Keep::All; self.columns.len()], String::new());
+        let (mut keeps, mut name) = (vec![Keep::All; self.columns.len()], String::with_capacity(128));
         keeps[usize::from(SHAPES)] = Keep::Nothing;
         let mut sights = vec![(Sight::Part, None::<String>); self.columns.len()];
         for (number, column) in self.columns.iter().enumerate().skip(FIRST_MEMBER) {
@@ -175,6 +176,7 @@ impl<'a> Slim<'a> {
     pub fn write(&self, row: u32, out: &mut Vec<u8>) {
         let (row, mut has_member) = (row as usize, false);
         out.clear();
+        out.reserve(256);
         for number in &self.shapes[usize::from(self.shape_of[row])] {
             let (is_whole, number) = (*number == WHOLE, usize::from(*number));
             let Column { parent, kind, mut prefix, .. } = self.table.columns[number];
