@@ -212,6 +212,17 @@ async fn wrong_settings_are_refused_before_the_disk_is_touched() {
     assert!(!home.path().join("data").exists());
 }
 
+#[tokio::test]
+async fn settings_that_came_from_a_profile_file_are_taken() {
+    let home = tempfile::tempdir().unwrap();
+    let mut config = Config::default();
+    (config.profile, config.node.data_dir) = ("tuned.toml".into(), home.path().join("data"));
+    // Checked after the profile's name.
+    config.consensus.heartbeat_interval_ms = 900;
+    let error = Member::start(config).await.unwrap_err();
+    assert!(error.message().contains("heartbeat_interval_ms"), "{error}");
+}
+
 /// The caught signals, the limits and the names of the threads.
 fn process_state() -> (String, String, BTreeSet<String>) {
     let read = |path: &Path| fs::read_to_string(path).unwrap_or_default();

@@ -94,7 +94,9 @@ impl Settings {
     pub fn of_program(config: Config, extra: ExtraConfig) -> Result<Self> {
         let mut settings = Self::of_values(config, extra);
         let is_set = |name| *settings.origin(name) != Origin::Default;
-        let mut set = all_keys().filter(|key| is_set(key.name));
+        let has_profile_file = profile::is_file(&settings.config.profile);
+        let mut set =
+            all_keys().filter(|key| is_set(key.name) && !(has_profile_file && key.name == "profile"));
         if let Some(key) = set.find(|key| !key.kind.admits(&settings.value_of(key))) {
             return Err(invalid(format!("invalid value for {}: expected {}", key.name, key.kind.accepts())));
         }
