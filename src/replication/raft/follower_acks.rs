@@ -111,10 +111,10 @@ impl FollowerAcks {
         *known = Granted { until: granted.until.max(known.until), length };
     }
 
-    /// The shortest lease that a follower reports.
+    /// The shortest lease that a follower reports. One that has left the cluster does not count.
     #[must_use]
-    pub fn shortest_lease(&self) -> Option<Duration> {
-        self.leases.lock().values().map(|granted| granted.length).min()
+    pub fn shortest_lease(&self, is_member: impl Fn(NodeId) -> bool) -> Option<Duration> {
+        self.leases.lock().iter().filter(|(id, _)| is_member(**id)).map(|(_, granted)| granted.length).min()
     }
 
     /// A follower has answered what was sent to it at `sent`, in `term`, that it has the entries up to `index` on disk.
@@ -272,7 +272,8 @@ mod tests {
         for (follower, leases) in [(2, 1), (3, 2), (4, 10)] {
             acks.note_lease(follower, 5, acks.now(), LEASE * leases);
         }
-        assert_eq!(acks.shortest_lease(), Some(LEASE));
+        assert_eq!(acks.shortest_lease(|_| true), Some(LEASE));
+        assert_eq!(acks.shortest_lease(|id| id != 2), Some(LEASE * 2));
         tokio::time::advance(LEASE).await;
         assert!(acks.has_lease(5, &five));
         tokio::time::advance(LEASE).await;

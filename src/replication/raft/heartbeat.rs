@@ -29,8 +29,10 @@ pub async fn send_heartbeats(
             biased;
             changed = changes.changed() => changed.is_err(),
             () = sleep_until(next), if has_followers => {
+                let members = Arc::clone(&roles.borrow_watched().membership_config);
+                let lease = acks.shortest_lease(|id| members.nodes().any(|(member, _)| *member == id));
                 // A lease is 5/4 of the timeout, and heartbeats may be a third of the timeout apart.
-                next = Instant::now() + acks.shortest_lease().map_or(every, |lease| every.min(lease * 4 / 15));
+                next = Instant::now() + lease.map_or(every, |lease| every.min(lease * 4 / 15));
                 raft.trigger().heartbeat().await.is_err()
             }
         };
