@@ -299,10 +299,7 @@ impl Collector {
             service_us: [service.min(), service.value_at_quantile(0.5), service.max()],
             slots_used: pace.rate * service.value_at_quantile(0.5) as f64 / 1e6 / plan.slots() as f64,
         });
-        // A kind without any success has no latencies of its own, and its waits must not vanish.
-        if total.reads.latency_us.is_empty() {
-            total.writes.absorb(&total.reads);
-        }
+        total.keep_failed_waits();
         let members = self
             .cost
             .servers

@@ -171,6 +171,15 @@ impl Tally {
         }
     }
 
+    /// A kind without any success has no latencies of its own, so its waits count for the other kind.
+    pub fn keep_failed_waits(&mut self) {
+        if self.reads.latency_us.is_empty() {
+            self.writes.absorb(&self.reads);
+        } else if self.writes.latency_us.is_empty() {
+            self.reads.absorb(&self.writes);
+        }
+    }
+
     pub fn absorb(&mut self, other: &Self) {
         self.reads.absorb(&other.reads);
         self.writes.absorb(&other.writes);
@@ -240,6 +249,22 @@ mod tests {
                 let least = all.value_at_quantile(quantile).max(answered.latency_us.value_at_quantile(quantile));
                 prop_assert!(shown.value_at_quantile(quantile) >= least, "{quantile}");
             }
+        }
+    }
+
+    #[test]
+    fn the_waits_of_a_kind_that_only_fails_raise_the_percentiles() {
+        for fails_reads in [true, false] {
+            let mut tally = Tally::new();
+            let (failing, other) = match fails_reads {
+                true => (&mut tally.reads, &mut tally.writes),
+                false => (&mut tally.writes, &mut tally.reads),
+            };
+            failing.failed_us.saturating_record_n(1_000_000, 10);
+            other.latency_us.saturating_record_n(100, 90);
+            tally.keep_failed_waits();
+            let reported = tally.reads.operations().or(tally.writes.operations()).unwrap();
+            assert!(reported.latency_us.value_at_quantile(0.99) >= 1_000_000, "{fails_reads}");
         }
     }
 
