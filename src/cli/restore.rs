@@ -25,6 +25,7 @@ use proof::{
     plural::counted,
     proof::key::{VerifierKey, check_key_name},
     retention::Excused,
+    terminal::shell_word,
     time::{Iso, apart_in_words},
     types::{NodeId, SegmentId, Seq, TimestampMs},
 };
@@ -220,10 +221,11 @@ pub(super) fn run<W: Write>(
             };
             printer.text(&format!(
                 "restored into {dir}: {proven}\n  node {id} of the new cluster {cluster}, in epoch {epoch}; record {} \
-                 links it to {}\n  verifier key: {key}\n  {start}: scribe-node{} --node-id {id} --data-dir {dir}\n",
+                 links it to {}\n  verifier key: {key}\n  {start}: scribe-node{} --node-id {id} --data-dir {}\n",
                 link.size,
                 link.origin,
                 config_flag(args),
+                shell_word(&args.data_dir.to_string_lossy()),
             ))?;
             if !is_backup && !needs_new_archive && args.config.flag().is_none() {
                 printer.text(
@@ -275,7 +277,9 @@ pub(super) fn run<W: Write>(
 
 /// The restore's `--config`, for a command that it advises.
 fn config_flag(args: &RestoreArgs) -> String {
-    args.config.flag().map_or_else(String::new, |path| format!(" --config {}", path.display()))
+    args.config
+        .flag()
+        .map_or_else(String::new, |path| format!(" --config {}", shell_word(&path.to_string_lossy())))
 }
 
 /// Warns if a new epoch has begun ahead of this machine's clock.
