@@ -65,12 +65,10 @@ class Ledger:
 
 
 @contextmanager
-def new_ledger(
-    settings: dict[str, object] | None = None, programs: Path = BIN, env: dict[str, str] | None = None
-) -> Iterator[Ledger]:
+def new_ledger(settings: dict[str, object] | None = None, env: dict[str, str] | None = None) -> Iterator[Ledger]:
     with ExitStack() as stack:
         ledger = Ledger(stack, env)
-        ledger.start(settings or {}, programs)
+        ledger.start(settings or {})
         yield ledger
 
 

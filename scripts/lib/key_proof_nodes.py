@@ -1,4 +1,4 @@
-"""Nodes with key proofs, and their clients, for scripts/faults/key-proofs and the measurement of their cost."""
+"""Nodes with key proofs, and their clients, for scripts/faults/key-proofs."""
 
 from __future__ import annotations
 
@@ -83,12 +83,10 @@ class Member(Node):
         wait_until(f"node {self.id} has a head for its last records", is_settled)
         return end
 
-    def client(self, verify: bool = True, complete: bool = True) -> Client:
+    def client(self, verify: bool = True) -> Client:
         """A client of this member alone, which has seen no checkpoint yet."""
         state = Path(mkdtemp(dir=self.dir)) / "client.json" if verify else None
-        client = Client(
-            self.url, verify=verify, complete=verify and complete, state=state, api_key=self.api_key or None
-        )
+        client = Client(self.url, verify=verify, complete=verify, state=state, api_key=self.api_key or None)
         return self.stack.enter_context(client)
 
     def fill(self, keys: Iterable[bytes]) -> None:

@@ -305,14 +305,12 @@ def leader_first(nodes: Sequence[AnyNode]) -> list[AnyNode]:
 
 
 @contextmanager
-def new_nodes(
-    count: int, round_trip: float | None = None, programs: Path = BIN, profile: str | None = None
-) -> Iterator[list[Node]]:
+def new_nodes(count: int, round_trip: float | None = None, programs: Path = BIN) -> Iterator[list[Node]]:
     """Run a cluster in a temporary directory."""
     with tempfile.TemporaryDirectory() as place, ExitStack() as stack:
         nodes = [Node(Path(place), number + 1, round_trip) for number in range(count)]
         for node in nodes:
-            node.start(stack, [peer.address for peer in nodes], {"profile": profile}, programs=programs)
+            node.start(stack, [peer.address for peer in nodes], programs=programs)
         wait_until("all nodes serve", lambda: all(node.serves() for node in nodes))
         yield nodes
 

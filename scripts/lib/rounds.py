@@ -24,14 +24,14 @@ def medians(rounds: Iterable[Sequence[float]]) -> list[float]:
     return [median(figures) for figures in zip(*rounds)]
 
 
-def ratios(rounds: Iterable[Sequence[float]], side: int = 0, base: int = 1) -> list[float]:
+def ratios(rounds: Iterable[Sequence[float]]) -> list[float]:
     """Return the ratio of two sides within each round, smallest first."""
-    return sorted(figures[side] / figures[base] for figures in rounds)
+    return sorted(figures[0] / figures[1] for figures in rounds)
 
 
-def spread(figures: Iterable[float], decimals: int = 2) -> str:
+def spread(figures: Iterable[float]) -> str:
     """Format the median and the range, or nothing without figures."""
     if not (ordered := sorted(figures)):
         return ""
-    middle, low, high = (f"{at:,.{0 if at >= 100 else decimals}f}" for at in (median(ordered), ordered[0], ordered[-1]))
+    middle, low, high = (f"{at:,.{0 if at >= 100 else 2}f}" for at in (median(ordered), ordered[0], ordered[-1]))
     return middle if low == high else f"{middle} ({low} to {high})"

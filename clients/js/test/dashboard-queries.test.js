@@ -210,7 +210,6 @@ test('only searches that need no event count their columns at once', () => {
   for (const more of [{ q: 'ann' }, { filter: ['code=1'] }, { filter: ['ips[*]=1'] }]) assert.equal(cheap({ stream: 'a', ...more }), '');
 });
 
-// scripts/lib/count_costs.py measures these texts.
 test('the histogram and the top values of columns read no sealed event', async () => {
   const settings = { time_field: 'at', columns: ['user.username', 'verb'] };
   await setStream(node.url, 'audit', settings);

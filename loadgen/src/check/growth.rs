@@ -80,9 +80,8 @@ struct Watch {
 impl Watch {
     fn sample(&mut self) -> Result<Sample, String> {
         let Node { url, pid, dir, .. } = &self.node;
-        let status = server::get(url, "/api/v1/status", ANSWER_TIME_MAX);
+        let status = server::status(url, ANSWER_TIME_MAX).unwrap_or_default();
         let at = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
-        let status = status.and_then(|text| serde_json::from_str::<Json>(&text).ok()).unwrap_or_default();
         let position = |name: &str| {
             let position = status.pointer(&format!("/records/{name}")).and_then(Json::as_u64);
             position.ok_or_else(|| format!("{name} count not found in the node's /api/v1/status"))

@@ -9,14 +9,13 @@ use std::{
 };
 
 use serde::Serialize;
-use serde_json::Value as Json;
 
 use super::backlog::Backlogs;
 use crate::{
     http::Target,
     report::units,
     scrape::Scrape,
-    server::{all_at_once, ask, get},
+    server::{all_at_once, ask, status},
 };
 
 /// An overloaded node is slow to answer, and its metrics matter most.
@@ -102,8 +101,7 @@ impl Members {
     /// The given servers, and the other members that they name.
     pub fn find(targets: &[Target]) -> Self {
         let statuses = all_at_once(targets.iter().collect(), |target| {
-            let status = get(&target.url(), "/api/v1/status", ANSWER_TIME_MAX);
-            (target, status.and_then(|text| serde_json::from_str::<Json>(&text).ok()).unwrap_or_default())
+            (target, status(&target.url(), ANSWER_TIME_MAX).unwrap_or_default())
         });
         let given = statuses.iter().map(|(target, status)| Member {
             id: status["node_id"].as_u64(),

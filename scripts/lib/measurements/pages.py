@@ -56,8 +56,8 @@ def size(count: float) -> str:
     return f"{number(count / 1000**power, 2)} {('bytes', 'KB', 'MB', 'GB', 'TB', 'PB')[power]}"
 
 
-def paragraph(text: str, indent: str = "") -> str:
-    return textwrap.fill(text, 120, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False)
+def paragraph(text: str) -> str:
+    return textwrap.fill(text, 120, break_long_words=False, break_on_hyphens=False)
 
 
 def table(head: Sequence[str], rows: Sequence[Sequence[str]], left: Iterable[int] = (0,)) -> str:

@@ -13,7 +13,7 @@
 //! ```text
 //! ledger.id                                        whose archive it is, and which one      marker
 //! writer.fence                                     which cluster may write, in which epoch      fence
-//! members/<node>.member                            which members have this archive and let files go        pipeline::tier
+//! members/<node>.member                            which members have this archive and let files go        archiver::tier
 //! probe/…                                          test writes                             probe
 //! search/<id>-<digest>.v<n>                        a segment's search filter, optional     archiver::search_filters
 //! epoch-0000000001/cluster.running                 a fenced cluster still runs             running

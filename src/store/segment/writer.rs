@@ -176,7 +176,7 @@ impl SegmentWriter {
         }
     }
 
-    /// Builds the search filter of a segment of version 2 on the way, for [`SegmentWriter::finish_with_filter`].
+    /// Builds the search filter of a segment of version 2 on the way, for [`Unnamed::rename`].
     #[must_use]
     pub fn filtering(mut self) -> Self {
         self.sink.search_filter = self.events.is_some().then(|| Builder::new(self.head.first_seq));
@@ -379,15 +379,7 @@ impl SegmentWriter {
     /// [`Code::Io`] when the disk fails. Either the segment is not there or it is whole; a failed sync is
     /// never tried again, and the caller has to stop as for the log.
     pub fn finish(self, info: FinishInfo<'_>) -> Result<SegmentSummary> {
-        self.finish_with_filter(info).map(|(summary, _)| summary)
-    }
-
-    /// As [`SegmentWriter::finish`], and gives the file of the search filter, if one was built.
-    ///
-    /// # Errors
-    /// As [`SegmentWriter::finish`].
-    pub fn finish_with_filter(self, info: FinishInfo<'_>) -> Result<(SegmentSummary, Option<Vec<u8>>)> {
-        self.finish_unnamed(info)?.rename()
+        self.finish_unnamed(info)?.rename().map(|(summary, _)| summary)
     }
 
     /// Writes what remains and makes the file durable, under its temporary name.

@@ -1,7 +1,7 @@
 //! A leader that cannot archive looks for a successor that can, and the other voters prove a write when it does.
 //!
 //! ```text
-//! leader:   failures, or one step that hangs ─► "seeks a writer" in its vitals ─► members with a newer proof ─► pipeline::hand_over
+//! leader:   failures, or one step that hangs ─► "seeks a writer" in its vitals ─► members with a newer proof ─► pipeline::replicate::hand_over
 //! voter:                                        └─► a small test write ─► its time in the vitals ─┘
 //! ```
 //!

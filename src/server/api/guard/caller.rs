@@ -44,7 +44,6 @@ pub(in crate::api) struct Caller {
     allowance: Option<Allowance>,
     /// Set once the request is admitted: refusals are free.
     meter: Option<Meter>,
-    is_admitted: bool,
 }
 
 impl Caller {
@@ -86,7 +85,6 @@ impl Guard {
             is_local: peer.to_canonical().is_loopback(),
             allowance: None,
             meter: None,
-            is_admitted: false,
         }
     }
 
@@ -120,7 +118,6 @@ impl Guard {
             allowance.take(&caller.scope)?;
             caller.meter = allowance.meter();
         }
-        caller.is_admitted = true;
         Ok(())
     }
 

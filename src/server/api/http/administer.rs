@@ -47,7 +47,7 @@ pub async fn add_node(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts:
     add(&app, &scope, id, &address, Role::of(stays_learner)).await
 }
 
-/// `POST /add-learner`: as [`add_node`], but the member does not vote until `/change-membership` says so.
+/// `POST /add-learner`: as [`add_node`], but the member does not vote until it is promoted.
 ///
 /// # Errors
 /// The problem to answer with.

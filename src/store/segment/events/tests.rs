@@ -129,7 +129,7 @@ pub fn write_with(records: &[Record], packing: Packing, in_runs: bool, idempoten
         idempotency,
         boundary: b"boundary",
     };
-    let (summary, filter) = writer.finish_with_filter(info).unwrap();
+    let (summary, filter) = writer.finish_unnamed(info).unwrap().rename().unwrap();
     let file = read_small(&io, path, u64::MAX).unwrap();
     assert!(
         filter == Some(filter_from_file(&file).finish(&summary.digest)),
