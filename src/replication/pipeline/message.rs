@@ -113,6 +113,8 @@ pub struct Closed {
     pub waiting: Vec<Waiting>,
     /// Whether it holds one request and no other is in the stage or in flight.
     pub alone: bool,
+    /// Whether it is large, and the next large entry will keep a distance that grows with this one's time.
+    pub is_throttled: bool,
     /// When the oldest of them came.
     pub since: Instant,
     /// Until when that request may wait for room at another member that leads.

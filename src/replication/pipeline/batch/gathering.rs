@@ -244,12 +244,13 @@ impl Gathering {
         };
         let (since, deadline) = (lane.since().unwrap_or(now), lane.deadline().unwrap_or(now));
         let (batch, waiting, ticket) = lane.take(bounds.ops_max, bounds.bytes_max, now);
+        let is_throttled = size == Size::Large && self.keeps_distance();
         match size {
             Size::Small => self.crowd = self.crowd.max(waiting.len()),
             Size::Large => self.crowd /= 2,
         }
         let alone = waiting.len() == 1 && inflight == 0 && !self.gathers();
-        Some(Closed { batch, waiting, alone, since, deadline, ticket })
+        Some(Closed { batch, waiting, alone, is_throttled, since, deadline, ticket })
     }
 
     /// An entry in flight has been answered.
@@ -261,7 +262,7 @@ impl Gathering {
                 self.large.settled(ticket, now);
                 let took = self.large.closed.map_or(Duration::ZERO, |closed| now - closed).min(TOOK_MAX);
                 let distance = took * DISTANCE_FACTOR * self.crowd.min(CROWD as usize) as u32 / CROWD;
-                self.large_from = (self.bounds.keeps_distance && self.crowd > 1).then(|| now + distance);
+                self.large_from = self.keeps_distance().then(|| now + distance);
             }
         }
         if self.shedding() != was_shedding {
@@ -271,6 +272,10 @@ impl Gathering {
             );
             self.overdue_at = Some(now);
         }
+    }
+
+    const fn keeps_distance(&self) -> bool {
+        self.bounds.keeps_distance && self.crowd > 1
     }
 
     /// Whether small requests are shed, and whether large ones are.

@@ -82,7 +82,7 @@ impl Replicate {
 
     /// Proposes a batch. Every request in it will be answered exactly once.
     pub async fn propose(&self, closed: Closed) {
-        let Closed { batch, waiting, alone, since, deadline, ticket } = closed;
+        let Closed { batch, waiting, alone, is_throttled, since, deadline, ticket } = closed;
         let ReplicateDeps { consensus, state, clock, settled, gauge, packing, tasks, .. } = &self.0.deps;
         let bytes = batch.bytes();
         let stay = gauge.enter(1, bytes as u64);
@@ -102,7 +102,7 @@ impl Replicate {
         if leads {
             self.note_in_flight(&waiting);
         }
-        let packs = packing.is_wanted(entry.len(), state, consensus);
+        let packs = packing.is_wanted(entry.len(), is_throttled, state, consensus);
         let encoded = Encoded { entry, leads, alone, since, deadline, waiting, stay };
         if packs && bytes >= PACKED_APART_BYTES {
             tasks.let_run("pack", self.clone().send(encoded, packs));

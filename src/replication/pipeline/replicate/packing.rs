@@ -26,7 +26,7 @@ const BEHIND_BYTES: u64 = 128 << 20;
 /// Such a node decides anew at this interval.
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// It decides sooner while it packs although the seal is behind.
+/// It decides sooner while it packs although its cores are the limit.
 const FIRST_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The log's writer has no time to spare when it is busy for this share of an interval.
@@ -53,12 +53,13 @@ impl Packing {
         Self { setting: if is_always { WalCompression::On } else { setting }, wal, switch }
     }
 
-    /// Whether a batch entry of so many bytes is to be packed now.
-    pub fn is_wanted(&self, bytes: usize, state: &State, consensus: &Consensus) -> bool {
+    /// Whether a batch entry of so many bytes is to be packed now. The time to pack a throttled entry counts four times,
+    /// since it lengthens the distance to the next.
+    pub fn is_wanted(&self, bytes: usize, is_throttled: bool, state: &State, consensus: &Consensus) -> bool {
         let is_plain = || {
             let waiting = if state.unsealed_bytes() >= BEHIND_BYTES { 0 } else { 1 };
-            let is_seal_behind = state.closed_behind(waiting).is_some();
-            self.switch.lock().is_plain(Instant::now(), is_seal_behind, || self.writing_time())
+            let is_cpu_bound = is_throttled || state.closed_behind(waiting).is_some();
+            self.switch.lock().is_plain(Instant::now(), is_cpu_bound, || self.writing_time())
         };
         PLAIN_BYTES.contains(&bytes)
             && state.has_level(LEVEL_PACKED)
@@ -78,7 +79,7 @@ impl Packing {
     }
 }
 
-/// Stops a small single node from packing while the seal needs the cores and the disk carries plain entries.
+/// Stops a small single node from packing while the seal or small requests need the cores, and the disk carries plain entries.
 ///
 /// The time of a sync does not show the disk's bandwidth, so only an attempt can. Failed attempts become rare.
 #[derive(Debug)]
@@ -99,11 +100,11 @@ impl Switch {
     fn is_plain(
         &mut self,
         now: Instant,
-        is_seal_behind: bool,
+        is_cpu_bound: bool,
         writing_time: impl FnOnce() -> Duration,
     ) -> bool {
         let (then, written_for) = self.decided;
-        let interval = if is_seal_behind && !self.is_plain { FIRST_INTERVAL } else { INTERVAL };
+        let interval = if is_cpu_bound && !self.is_plain { FIRST_INTERVAL } else { INTERVAL };
         if now - then < interval {
             return self.is_plain;
         }
@@ -111,10 +112,10 @@ impl Switch {
         let has_time = self.decided.1.saturating_sub(written_for) < (now - then).mul_f64(BUSY_SHARE);
         match (self.is_plain, has_time) {
             (true, false) => self.retry_at = now + self.attempts.fail_at(now),
-            (true, true) if is_seal_behind => self.attempts.reset(),
+            (true, true) if is_cpu_bound => self.attempts.reset(),
             _ => {}
         }
-        self.is_plain = is_seal_behind && has_time && now >= self.retry_at;
+        self.is_plain = is_cpu_bound && has_time && now >= self.retry_at;
         self.is_plain
     }
 }
@@ -161,19 +162,19 @@ mod tests {
     use super::*;
 
     /// The intervals of an hour in which entries are plain, where those keep the writer busy for this share.
-    fn plain_intervals(is_seal_behind: bool, plain_share: f64) -> usize {
+    fn plain_intervals(is_cpu_bound: bool, plain_share: f64) -> usize {
         let (mut now, mut written_for) = (Instant::now(), Duration::ZERO);
         let mut switch = Switch::new(now);
         let is_plain = |_: &u32| {
             now += INTERVAL;
             written_for += INTERVAL.mul_f64(if switch.is_plain { plain_share } else { 0.5 });
-            switch.is_plain(now, is_seal_behind, || written_for)
+            switch.is_plain(now, is_cpu_bound, || written_for)
         };
         (0..7_200).filter(is_plain).count()
     }
 
     #[test]
-    fn entries_are_plain_only_while_the_seal_is_behind_and_a_slow_disk_is_tried_seldom() {
+    fn entries_are_plain_only_while_the_cores_are_the_limit_and_a_slow_disk_is_tried_seldom() {
         assert_eq!((plain_intervals(true, 0.7), plain_intervals(false, 0.7)), (7_200, 0));
         assert!((1..15).contains(&plain_intervals(true, 1.0)));
     }

@@ -184,7 +184,8 @@ fn large_entries_keep_a_distance_while_a_crowd_writes_and_no_longer() {
     assert_eq!(gathering.close(now).unwrap().ticket.size, Size::Small);
     gathering.settled(ticket(Size::Small), now);
     for part in [1, 2, 4, 8] {
-        assert_eq!(gathering.close(now).unwrap().ticket.size, Size::Large);
+        let closed = gathering.close(now).unwrap();
+        assert_eq!((closed.ticket.size, closed.is_throttled), (Size::Large, true));
         assert!(gathering.close(now).is_none() && gathering.wake_at().is_none(), "one at a time");
         now += took;
         gathering.settled(ticket(Size::Large), now);
@@ -192,7 +193,9 @@ fn large_entries_keep_a_distance_while_a_crowd_writes_and_no_longer() {
         now += took * DISTANCE_FACTOR / part;
         assert_eq!(gathering.wake_at(), Some(now));
     }
-    assert_eq!(std::iter::from_fn(|| gathering.close(now)).count(), 4, "the crowd is forgotten");
+    let throttled =
+        Vec::from_iter(std::iter::from_fn(|| gathering.close(now)).map(|closed| closed.is_throttled));
+    assert_eq!(throttled, [true, false, false, false], "the crowd is forgotten");
 }
 
 /// On a follower that was cut off, a write waited for a leader behind another entry, and then as long again.
