@@ -20,7 +20,9 @@ use crate::{credentials, storage::settle};
 
 const STALL: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-const REPEATS: usize = 5;
+const REPEATS_MIN: usize = 5;
+/// A fast question is repeated for this long, since the median of a few milliseconds varies twofold.
+const SAMPLE_TIME: Duration = Duration::from_millis(500);
 const SCANS: usize = 8;
 const QUICK_EVENTS: u64 = 5_000;
 
@@ -42,12 +44,12 @@ async fn measure(urls: &[&str], count: u64, quick: bool) -> Result<Vec<(What, f6
     wait_until_idle(urls).await?;
     let mut values = Vec::new();
     for question in Question::ALL {
-        let mut times = Vec::new();
-        for _ in 0..REPEATS {
+        let (began, mut times) = (Instant::now(), Vec::new());
+        while times.len() < REPEATS_MIN || !quick && began.elapsed() < SAMPLE_TIME {
             times.push(questions.ask(&client, question).await?);
         }
         times.sort();
-        values.push((question.bound(), times[REPEATS / 2].as_secs_f64() * 1e3));
+        values.push((question.bound(), times[times.len() / 2].as_secs_f64() * 1e3));
     }
 
     let alone = ingest(&url, quick).await?;
