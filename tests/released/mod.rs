@@ -23,3 +23,4 @@ const V0_1_2: &str = "5490d89";
 const V0_1_3: &str = "12fe995";
 const V0_1_4: &str = "09cedf05";
 const V0_1_5: &str = "5b870250";
+const V0_1_6: &str = "d04b71ab";

@@ -9,9 +9,10 @@ use support::{
     unpacked::file_of,
 };
 
-use crate::released::{V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5};
+use crate::released::{V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6};
 
-pub const RELEASES: [&str; 8] = ["0e96a9c", "a0b798a", "7e6f873", V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5];
+pub const RELEASES: [&str; 9] =
+    ["0e96a9c", "a0b798a", "7e6f873", V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6];
 
 fn text(release: &str, name: &str) -> String {
     std::fs::read_to_string(file_of(release, "surface").join(name)).unwrap()

@@ -12,9 +12,14 @@ use scribe_ledger::{
     env::real::RealIo,
     segment::{BlockCache, Conversion, Packing, Segment},
 };
-use support::{process::Spec, unpacked::unpack_of};
+use support::{
+    process::{Node, Spec},
+    unpacked::unpack_of,
+};
 
-use crate::released::{V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, names::count, removals::run, stored::text};
+use crate::released::{
+    V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, names::count, removals::run, stored::text,
+};
 
 fn segment_files(dir: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
@@ -45,6 +50,7 @@ fn the_objects_of_each_release_are_made_again_from_converted_files() {
         (V0_1_4, "stubs"),
         ("14615525", "times"),
         (V0_1_5, "tables"),
+        (V0_1_6, "wide"),
     ] {
         let home = tempfile::tempdir().unwrap();
         let mut objects = segment_files(&unpack_of(commit, name, home.path()));
@@ -67,15 +73,11 @@ fn the_objects_of_each_release_are_made_again_from_converted_files() {
     assert_eq!(without_tables, [""; 0]);
 }
 
-/// `make-tables` has the events.
-#[test]
-fn the_tables_of_a_release_verify_and_give_the_events_that_were_sent() {
-    let home = tempfile::tempdir().unwrap();
-    let dir = unpack_of(V0_1_5, "tables", home.path());
-    assert!(segment_files(&dir.join("node1")).iter().any(|file| open(file).has_tables()));
-    run(&dir, "verify node1", 0);
-    let node = Spec::new(&dir, 1).with(&[("STORAGE_ARCHIVE_DIR", text(&dir.join("archive")))]).start_ready();
-    for stream in ["audit", "windows", "syslog"] {
+/// Verifies the unpacked data, starts its node, and compares the events of streams with those that were sent.
+fn start_whole(dir: &Path, streams: &[&str]) -> Node {
+    run(dir, "verify node1", 0);
+    let node = Spec::new(dir, 1).with(&[("STORAGE_ARCHIVE_DIR", text(&dir.join("archive")))]).start_ready();
+    for stream in streams {
         let page = node.get(&format!("/api/v1/records?stream={stream}&limit=10000")).is(200).json();
         let events = page["records"].as_array().unwrap().iter().map(|it| it["value"].as_str().unwrap());
         assert!(
@@ -83,6 +85,31 @@ fn the_tables_of_a_release_verify_and_give_the_events_that_were_sent() {
             "{stream}"
         );
     }
+    node
+}
+
+/// `make-wide` has the events.
+#[test]
+fn wide_tables_verify_and_give_the_events_that_were_sent() {
+    let home = tempfile::tempdir().unwrap();
+    let dir = unpack_of(V0_1_6, "wide", home.path());
+    let files = segment_files(&dir.join("node1"));
+    assert!(files.len() == 2 && files.iter().all(|file| open(file).has_tables()), "{files:?}");
+    let node = start_whole(&dir, &["services", "shipped"]);
+    let levels = count(&node, "level", "{stream=`services`} | json", "30y").0;
+    assert_eq!(levels, "error=2000 info=2000 warn=2000");
+    // The lines are of March 2020, and arrived in January 2027.
+    let shipped = ["30y", "20y"].map(|range| count(&node, "stream", "{stream=`shipped`}", range).0);
+    assert_eq!(shipped, ["shipped=6000", ""]);
+}
+
+/// `make-tables` has the events.
+#[test]
+fn the_tables_of_a_release_verify_and_give_the_events_that_were_sent() {
+    let home = tempfile::tempdir().unwrap();
+    let dir = unpack_of(V0_1_5, "tables", home.path());
+    assert!(segment_files(&dir.join("node1")).iter().any(|file| open(file).has_tables()));
+    let node = start_whole(&dir, &["audit", "windows", "syslog"]);
     for (by, log, range, expected) in [
         ("user_name", "{stream=`audit`} | json | __error__=``", "1h", "=270 u0=1200 u1=1500"),
         ("Level", "{stream=`windows`} | json", "1h", "Information=3000"),

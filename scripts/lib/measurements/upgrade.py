@@ -1,4 +1,4 @@
-"""A rolling upgrade from the last release under a heavy load. scripts/rolling-upgrade tries the features under a light one."""
+"""A rolling upgrade from the last release under a heavy load. scripts/rolling-upgrade has a light one."""
 
 from __future__ import annotations
 
@@ -60,7 +60,9 @@ def upgrade(*, rate: int = 40) -> None:
         print(f"{report['records']:,} records were acknowledged; failed requests: {report['errors']}")
         sealed = nodes[0].seal()
         for node in nodes:
-            wait_until("all is sealed", lambda: min(it.status()["records"]["sealed"] for it in nodes) >= sealed, WAIT_SECS)
+            wait_until(
+                "all is sealed", lambda: min(it.status()["records"]["sealed"] for it in nodes) >= sealed, WAIT_SECS
+            )
             status = node.status()
             levels = {member["feature_level_max"] for member in status["members"]}
             judge(levels == {status["feature_level"]}, f"node {node.id} has the newest feature level")
