@@ -57,7 +57,8 @@ fn has_all_fields(now: &Value, then: &Value, what: &str) {
 #[test]
 fn documents_have_the_fields_of_then() {
     let home = tempfile::tempdir().unwrap();
-    let node = node(&home);
+    // The status lists the settings that are set, and `common.sh` has this one.
+    let node = Spec::new(home.path(), 1).with(&[("WAL_KEEP_BYTES", "0")]).start_ready();
     node.put("a", "1");
     for (path, then) in [
         ("/api/v1/status", "status.json"),
