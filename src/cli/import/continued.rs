@@ -22,12 +22,14 @@ enum Kind {
     Exclusive,
     /// A time or a level. A log may have several.
     Usual,
+    /// Says nothing about the other lines.
+    Object,
     /// Only what the log's first line happens to begin with.
     Guessed,
 }
 
 /// How events begin. The first match counts.
-const STARTS: [(Kind, &str); 16] = [
+const STARTS: [(Kind, &str); 17] = [
     // apt's history and terminal logs, java.util.logging, and the slow and the general log of MariaDB and MySQL.
     (Kind::Exclusive, r"(Start-Date|Log started): "),
     (Kind::Exclusive, r"[A-Z][a-z]{2} \d\d, \d{4} \d+:"),
@@ -41,6 +43,8 @@ const STARTS: [(Kind, &str); 16] = [
     (Kind::Usual, r"[IWEF]\d{4} \d\d:"),
     (Kind::Usual, r"(\[[^\]]+\] | |\[)?(TRACE|DEBUG|INFO|WARN(ING)?|ERROR|FATAL|CRITICAL)\b"),
     (Kind::Usual, r"(time|ts|t|level)="),
+    // A JSON object on a line of its own, which `| json` would no longer find within another event.
+    (Kind::Object, r#"\{".*\}\s*$"#),
     (Kind::Guessed, r"\d"),
     (Kind::Guessed, r"\["),
     (Kind::Guessed, r"<\d+>"),
@@ -71,6 +75,8 @@ fn is_match(pattern: &Option<Regex>, line: &[u8]) -> bool {
 #[derive(Debug, Default)]
 pub(super) struct Continued {
     lines: u64,
+    /// How many events of text have begun.
+    pub(super) events: u64,
     /// The indexes of the [`STARTS`] that have occurred.
     starts: Vec<usize>,
     /// The first of the latest lines that have neither a start nor a time, and their number.
@@ -83,6 +89,7 @@ impl Continued {
     pub(super) fn add(&mut self, line: &[u8]) {
         self.lines += 1;
         if self.is_start(line) {
+            self.events += u64::from(!line.starts_with(b"{"));
             let bare = self.bare.take().filter(|(_, count)| *count >= BARE_LINES_MIN);
             self.example = self.example.take().or(bare.map(|(first, _)| first));
             return;
@@ -114,6 +121,7 @@ impl Continued {
         let may_be = |kind| match kind {
             Kind::Exclusive => self.starts.is_empty(),
             Kind::Usual => true,
+            Kind::Object => self.has(Kind::Usual),
             Kind::Guessed => self.lines == 1,
         };
         let found = (0..STARTS.len()).find(|at| may_be(STARTS[*at].0) && is_match(&MATCHERS[*at], line));
@@ -148,36 +156,58 @@ fn doubt(example: &str, pattern: &str) -> Doubt {
 /// Takes the events of a log of JSON objects, between which a crash may have written a stack trace as text.
 #[derive(Debug, Default)]
 pub(super) struct RawTraces {
-    /// The first words of the texts that follow an object. Such a text must not be joined to the object.
-    first_words: BTreeSet<String>,
-    is_in_text: bool,
+    pub(super) objects: u64,
+    /// The first words of the lines of text that begin an event.
+    starts: BTreeSet<String>,
+    /// The text since the last object.
+    text: Option<Text>,
     example: Option<String>,
+}
+
+#[derive(Debug, Default)]
+struct Text {
+    first_words: BTreeSet<String>,
+    has_trace: bool,
 }
 
 impl RawTraces {
     /// The starts of objects, and of the traces of Python, Java and Go.
     const STARTS: &str = r"^\{|^Traceback |^Exception in |^panic: ";
-    const FIRST_WORDS_MAX: usize = 20;
+    const WORDS_MAX: usize = 20;
 
     pub(super) fn add(&mut self, event: &[u8], is_json: bool) {
-        let was_in_text = std::mem::replace(&mut self.is_in_text, !is_json);
-        if is_json {
+        if is_json && event.trim_ascii_start().starts_with(b"{") {
+            self.objects += 1;
+            // Without a trace, each line is an event.
+            let words = self.text.take().filter(|text| !text.has_trace).map(|text| text.first_words);
+            let room = Self::WORDS_MAX.saturating_sub(self.starts.len());
+            self.starts.extend(words.into_iter().flatten().take(room));
             return;
         }
-        if was_in_text && self.example.is_none() && is_match(&TRACE, event) {
-            self.example = Some(printable(event, SHOWN_CHARS));
+        let Some(text) = &mut self.text else {
+            self.text = Some(Text::default());
+            self.starts.extend(Self::first_word(event).filter(|_| self.starts.len() < Self::WORDS_MAX));
+            return;
+        };
+        if !text.has_trace && is_match(&TRACE, event) {
+            text.has_trace = true;
+            self.example.get_or_insert_with(|| printable(event.trim_ascii(), SHOWN_CHARS));
         }
-        if !was_in_text && self.first_words.len() < Self::FIRST_WORDS_MAX {
-            let letters = event.iter().take(SHOWN_CHARS).take_while(|byte| byte.is_ascii_alphabetic());
-            let word = match event.first() {
-                Some(b'0'..=b'9') => r"\d".to_owned(),
-                Some(b'{') => return,
-                Some(byte) if byte.is_ascii_punctuation() => regex::escape(&char::from(*byte).to_string()),
-                _ => letters.copied().map(char::from).collect(),
-            };
-            let is_known = word.is_empty() || Self::STARTS.contains(&format!("^{word}"));
-            self.first_words.extend((!is_known).then_some(word));
+        if !text.has_trace && text.first_words.len() < Self::WORDS_MAX {
+            text.first_words.extend(Self::first_word(event));
         }
+    }
+
+    /// As a pattern; none for an indented line, or a known start.
+    fn first_word(line: &[u8]) -> Option<String> {
+        let letters = line.iter().take(SHOWN_CHARS).take_while(|byte| byte.is_ascii_alphabetic());
+        let word = match line.first()? {
+            b'0'..=b'9' => r"\d".to_owned(),
+            byte if byte.is_ascii_punctuation() => regex::escape(&char::from(*byte).to_string()),
+            _ => letters.copied().map(char::from).collect(),
+        };
+        (!["", r"\{", "Traceback", "panic"].contains(&&*word) && !line.starts_with(b"Exception in "))
+            .then_some(word)
     }
 
     pub(super) fn doubt(&self) -> Option<Doubt> {
@@ -185,7 +215,7 @@ impl RawTraces {
     }
 
     fn pattern(&self) -> String {
-        self.first_words.iter().fold(Self::STARTS.to_owned(), |pattern, word| pattern + "|^" + word)
+        self.starts.iter().fold(Self::STARTS.to_owned(), |pattern, word| pattern + "|^" + word)
     }
 }
 
@@ -272,12 +302,21 @@ mod tests {
         fn traces_between_objects_are_found_and_the_advised_pattern_keeps_both_whole(
             texts in proptest::collection::vec(proptest::sample::select(&BETWEEN_OBJECTS[..]), 1..20),
         ) {
-            let events = Vec::from_iter(texts.iter().flat_map(|text| [r#"{"level":"info"}"#, text]));
+            // A program greets at each start, also right after its crash.
+            let run = |text| ["Starting app", "Version 1.2", r#"{"level":"info"}"#, text];
+            let events = Vec::from_iter(texts.iter().copied().flat_map(run));
             let (text, mut traces) = (events.join("\n"), RawTraces::default());
             text.lines().for_each(|line| traces.add(line.as_bytes(), line.starts_with('{')));
             prop_assert_eq!(traces.doubt().is_some(), texts.iter().any(|text| text.contains('\n')));
             prop_assert_eq!(split(&text, traces.doubt().map(|_| traces.pattern())), events);
         }
+    }
+
+    #[test]
+    fn an_object_among_events_of_text_stays_by_itself() {
+        let events = ["INFO up", r#"{"a":1}"#, "ERROR failed\n\tat a.B.c(B.java:1)"];
+        let continued = read(&events.join("\n"));
+        assert_eq!(split(&events.join("\n"), continued.doubt().and(continued.pattern())), events);
     }
 
     #[test]

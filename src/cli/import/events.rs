@@ -47,7 +47,7 @@ struct Taken {
     batch_if_only: Option<Batch>,
     /// None once the input is known to be JSON, or a flag says how to read it.
     continued: Option<Continued>,
-    /// Takes its place in an input of JSON.
+    /// Takes its place unless the events of text outnumber the JSON objects.
     raw_traces: Option<RawTraces>,
     has_otlp: bool,
     has_split: bool,
@@ -61,7 +61,8 @@ impl Events {
         let is_told = rules == Rules::KeepWhole || options.envelope.is_some() || options.multiline.is_some();
         let (tests_left, continued) =
             if is_told { (0, None) } else { (TESTED_EVENTS, Some(Continued::default())) };
-        let taken = Taken { rules, tests_left, continued, ..Taken::default() };
+        let raw_traces = (!is_told).then(RawTraces::default);
+        let taken = Taken { rules, tests_left, continued, raw_traces, ..Taken::default() };
         Self { splitter: Splitter::with_options(options), taken }
     }
 
@@ -83,10 +84,13 @@ impl Events {
         if taken.batch.is_some() || taken.has_otlp || taken.rules == Rules::KeepWhole {
             splitter.mute_envelopes();
         }
-        let multiline_flags = taken.continued.as_ref().and_then(Continued::flags);
-        let cut = taken.continued.as_ref().and_then(Continued::doubt);
-        let traces = taken.raw_traces.as_ref().filter(|_| !splitter.has_elements());
-        let cut = cut.or_else(|| traces?.doubt());
+        let objects = taken.raw_traces.as_ref().map_or(0, |traces| traces.objects);
+        let text = taken.continued.as_ref().filter(|continued| objects == 0 || continued.events > objects);
+        let multiline_flags = text.and_then(Continued::flags);
+        let cut = match text {
+            Some(continued) => continued.doubt(),
+            None => taken.raw_traces.as_ref().filter(|_| !splitter.has_elements()).and_then(RawTraces::doubt),
+        };
         if cut.is_some() {
             (taken.continued, taken.raw_traces) = (None, None);
         }
@@ -122,7 +126,7 @@ impl Taken {
         if self.count == 1
             && (is_json || event.trim_ascii_start().starts_with(b"{") || event.trim_ascii() == b"[")
         {
-            self.raw_traces = self.continued.take().map(|_| RawTraces::default());
+            self.continued = None;
         }
         self.raw_traces.iter_mut().for_each(|traces| traces.add(event, is_json));
         self.continued.iter_mut().for_each(|continued| continued.add(event));
