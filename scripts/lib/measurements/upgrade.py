@@ -31,7 +31,7 @@ def wait_for_segments(node: Node, more: int) -> None:
 def upgrade(*, rate: int = 40) -> None:
     """Whether three tiered members keep every write and their segment size in an upgrade from OLD_BIN.
 
-    All have the profile high-throughput. The rate is in bulk requests a second, each of 4,096 records.
+    All have the profile high-throughput. The rate is in bulk requests a second, each of 512 KiB.
     """
     with tempfile.TemporaryDirectory() as folder, ExitStack() as stack:
         place = Path(folder)
@@ -43,6 +43,8 @@ def upgrade(*, rate: int = 40) -> None:
             node.start(stack, peers, settings, programs=old_programs())
         wait_until("all nodes serve", lambda: all(node.serves() for node in nodes))
         command = [BIN / "scribe-loadgen", "bulk", "--rate", rate, "--connections", 6, "--duration", "1h", "--json"]
+        # Few large records, since each is read back singly.
+        command += ["--batch", 128, "--value-bytes", 4096, "--prefix", "load-"]
         command += ["--quiet", "--journal", journal, "--url", ",".join(node.url for node in nodes)]
         load = spawn(stack, command, stdout=subprocess.PIPE)
         wait_for_segments(nodes[0], 3)
