@@ -22,7 +22,7 @@ use std::{
 };
 
 use base::{
-    env::{File, Io, OpenMode, ReadAhead},
+    env::{BLOCK_BYTES, File, Io, OpenMode, ReadAhead},
     runtime::{HEAVY_BYTES, without_blocking_others},
     threads::{budget, write_behind},
 };
@@ -337,6 +337,8 @@ const UNDER_WAY_BYTES: u64 = 3 * RANGE_BYTES_MAX as u64;
 const READ_BACK_PIECE_BYTES_MIN: u64 = 2 << 20;
 
 /// The size of the pieces in which a new object is read back. The next upload waits for that, and one connection is slow.
+///
+/// Pieces are whole blocks, since a directory store can read only those past the page cache.
 fn read_back_piece_bytes(object_bytes: u64) -> u64 {
     let largest = u64::from(RANGE_BYTES_MAX);
     if object_bytes <= largest {
@@ -344,6 +346,7 @@ fn read_back_piece_bytes(object_bytes: u64) -> u64 {
     }
     object_bytes
         .div_ceil(UNDER_WAY_BYTES / READ_BACK_PIECE_BYTES_MIN)
+        .next_multiple_of(BLOCK_BYTES as u64)
         .clamp(READ_BACK_PIECE_BYTES_MIN, largest)
 }
 
@@ -494,5 +497,12 @@ mod tests {
     fn a_small_object_is_read_back_in_one_request_and_a_large_one_in_few_more() {
         let requests = |mib: u64| (mib << 20).div_ceil(read_back_piece_bytes(mib << 20));
         assert_eq!([1, 8, 9, 16, 24, 60, 256].map(requests), [1, 1, 5, 8, 12, 12, 32]);
+    }
+
+    #[test]
+    fn the_pieces_of_an_object_of_any_size_are_whole_blocks() {
+        for bytes in (1..300 << 20).step_by(1_000_003) {
+            assert!(read_back_piece_bytes(bytes).is_multiple_of(BLOCK_BYTES as u64), "{bytes}");
+        }
     }
 }
