@@ -17,7 +17,8 @@ use serde_json::value::RawValue;
 use super::{
     BatchWritten, Client, ClientError, Frames, WriteOptions, answers,
     error::{BAD_ANSWER, BAD_CALL},
-    matching, write_headers,
+    keys::write_headers,
+    matching,
 };
 
 /// One page of a stream.
