@@ -442,7 +442,7 @@ pub struct LoadArgs {
     /// Append each line to this stream as one event, regardless of its content.
     #[arg(long, value_name = "NAME")]
     pub stream: Option<StreamName>,
-    /// Server URL.
+    /// Server URL. Of a comma-separated list, the first is used.
     #[arg(long, value_name = "URL", env = "SCRIBE_SERVER", default_value = "http://127.0.0.1:8001")]
     #[arg(help_heading = "Connection options")]
     pub url: String,
@@ -482,7 +482,7 @@ pub struct VerifyArgs {
     /// --consistency, --connections, --first-seq or --in-order.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["file", "first_seq", "in_order", "connections", "consistency"])]
     pub journal: Option<PathBuf>,
-    /// Server URL [default: the URL in the journal, or http://127.0.0.1:8001].
+    /// Server URLs, comma-separated. Without --journal, the first is used [default: the URL in the journal, or http://127.0.0.1:8001].
     #[arg(long, value_name = "URL", env = "SCRIBE_SERVER", help_heading = "Connection options")]
     pub url: Option<String>,
     /// Number of connections.

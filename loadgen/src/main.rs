@@ -530,12 +530,17 @@ fn block_on<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Fail
     runtime.block_on(work)
 }
 
+/// `SCRIBE_SERVER` may list all members of a cluster.
+fn first_url(urls: &str) -> &str {
+    urls.split_once(',').map_or(urls, |(first, _)| first)
+}
+
 fn load(args: LoadArgs) -> Result<ExitCode, Failure> {
     if args.in_order && args.connections > 1 {
         return Err(Failure::Usage("--in-order needs --connections 1".to_owned()));
     }
     let plan = LoadPlan {
-        target: Target::resolve(&args.url).map_err(Failure::Usage)?,
+        target: Target::resolve(first_url(&args.url)).map_err(Failure::Usage)?,
         file: args.file.clone(),
         stream: args.stream,
         chunk_records: args.chunk_records,
@@ -577,7 +582,7 @@ fn load(args: LoadArgs) -> Result<ExitCode, Failure> {
 }
 
 fn verify(args: VerifyArgs) -> Result<ExitCode, Failure> {
-    let url = args.url.unwrap_or_else(|| URL_DEFAULT.to_owned());
+    let url = first_url(args.url.as_deref().unwrap_or(URL_DEFAULT)).to_owned();
     let plan = VerifyPlan {
         target: Target::resolve(&url).map_err(Failure::Usage)?,
         url,
@@ -609,7 +614,7 @@ fn verify_journal(path: &Path, args: VerifyArgs) -> Result<ExitCode, Failure> {
         note(&format!("{}: {warning}", path.display()));
     }
     let url = args.url.unwrap_or_else(|| journal.spec.url.clone());
-    let targets = vec![Target::resolve(&url).map_err(Failure::Usage)?];
+    let targets = url.split(',').map(Target::resolve).collect::<Result<_, _>>().map_err(Failure::Usage)?;
     let patience = Patience::from(args.patience);
     let (spec, entries) = (journal.spec, journal.entries);
     let question = truth::Question { spec, entries, writes_end: 0, targets, patience };

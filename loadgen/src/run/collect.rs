@@ -286,10 +286,10 @@ impl Collector {
         };
         // The last request of an open loop stands for a whole interval, however soon it is answered or refused.
         let plan = &self.shared.plan;
-        let intervals =
-            plan.pace.filter(|pace| pace.arrivals == Arrivals::Constant).map_or(Duration::ZERO, |pace| {
-                Duration::from_secs_f64((total.answered().0 + total.failed) as f64 / pace.rate)
-            });
+        let intervals = plan
+            .pace
+            .filter(|pace| pace.arrivals == Arrivals::Constant)
+            .map_or(Duration::ZERO, |pace| Duration::from_secs_f64(total.requests_due() as f64 / pace.rate));
         let elapsed = total.last_done.map_or(Duration::ZERO, |done| {
             done.max(at_least).saturating_duration_since(self.clock.measure_from).max(intervals)
         });

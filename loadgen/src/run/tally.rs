@@ -108,7 +108,7 @@ pub struct Tally {
     pub absent: u64,
     pub bytes_sent: u64,
     pub bytes_received: u64,
-    /// Requests that failed, in any way.
+    /// Requests that failed in any way, and failed attempts to connect.
     pub failed: u64,
     pub last_done: Option<Instant>,
     /// In an open loop, how late requests were sent of which only this program was the cause.
@@ -151,6 +151,11 @@ impl Tally {
     /// A request has failed after this wait.
     pub fn waited(&mut self, read: bool, wait_us: u64) {
         if read { &mut self.reads } else { &mut self.writes }.failed_us.saturating_record(wait_us);
+    }
+
+    /// Requests that succeeded, failed or were never sent. A failed attempt to connect is no request.
+    pub fn requests_due(&self) -> u64 {
+        self.answered().0 + self.reads.failed_us.len() + self.writes.failed_us.len()
     }
 
     pub fn refused(&mut self, kind: String, count: u64) {

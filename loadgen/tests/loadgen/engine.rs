@@ -464,6 +464,19 @@ async fn a_server_that_is_not_there_holds_nobody_up() {
 }
 
 #[tokio::test]
+async fn failed_connects_do_not_lengthen_a_paced_run_and_its_journal_is_verified_at_a_list_of_servers() {
+    let (_stub, _, url) = stub([]).await;
+    let (urls, dir) = (format!("{url},http://127.0.0.1:1"), tempfile::tempdir().unwrap());
+    let (journal, began) = (path(&dir, "j"), std::time::Instant::now());
+    let report = run("put --rate 4 --count 8 --connections 16", &urls, &["--journal", &journal]).await;
+    assert!(report["refused"]["connect: connection refused"].as_u64() >= Some(8), "{report}");
+    // The last request stands for a quarter of a second.
+    assert!(report["seconds"].as_f64().unwrap() <= began.elapsed().as_secs_f64() + 0.25, "{report}");
+    let verified = run("verify", &urls, &["--journal", &journal]).await;
+    assert_eq!((&verified["acknowledged"], &verified["good"]), (&8.into(), &true.into()));
+}
+
+#[tokio::test]
 async fn a_sweep_ends_at_its_bounds() {
     let (_stub, _, url) = stub([]).await;
     // One late answer spoils a step, and two spoilt steps look like a knee: then the sweep is made again.
