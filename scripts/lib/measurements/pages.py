@@ -153,12 +153,13 @@ QUESTIONS = {
     "csv": ("an export of five fields", "exports"),
 }
 SEARCHES = [
-    Contest("ClickHouse", f"CPU ms for {QUESTIONS[name][0]}{how}", f"searches/{name}/{{}}", system, QUESTIONS[name][1])
-    for system, how, names in [
-        ("clickhouse", "", ["id", "user", "denied", "fragment", "histogram", "other"]),
-        ("clickhouse-columns", ", against typed columns", ["count", "csv"]),
+    Contest("ClickHouse", f"CPU ms for {label}{how}", f"searches/{name}/{{}}", system, topic + source)
+    for system, how, source, names in [
+        ("clickhouse", "", "", ["id", "user", "denied", "fragment", "histogram", "other"]),
+        ("clickhouse-columns", ", against typed columns", " from typed columns", ["count", "csv"]),
     ]
-    for name in names
+    for name, (label, topic) in QUESTIONS.items()
+    if name in names
 ]
 LOG_STORES = [
     with_log_store("CPU µs to ingest an event", "cpu_us", "the CPU time of ingestion", True),
