@@ -2,6 +2,7 @@
 
 use std::sync::mpsc;
 
+use base::options::Condition;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,
