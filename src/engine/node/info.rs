@@ -52,7 +52,7 @@ use store::{
 };
 use tokio::time::Instant;
 
-use super::{Identity, last_backup::LastBackup, stalls::REPLICATION_STALLED};
+use super::{Identity, last_backup::LastBackup, stalls::REPLICATION_STALLED, writes::Reason};
 use crate::{
     conversion::Conversion,
     read::{KeyProofs, LiveKeys},
@@ -582,6 +582,10 @@ pub(super) fn vitals(
         let trouble = trouble.or_else(|| Some(serving.get()?.check_keys().err()?.message().to_owned()));
         let clock_ms = Some(consensus.clocks().own_ms());
         let no_writes = serving.get().and_then(|node| node.writes().err());
+        let leads = serving.get().filter(|node| node.consensus.is_leader());
+        // The cause may be a wrong MTU, so the answer leaves out its large parts, and fits into one small packet.
+        let is_stalled =
+            leads.is_some() && no_writes.as_ref().is_some_and(|refused| refused.reason == Reason::NoQuorum);
         let no_writes =
             no_writes.map(|refused| Trouble { what: refused.reason.slug().into(), why: refused.why });
         let archive = serving.get().map(NodeInfo::own_archive_condition);
@@ -590,8 +594,8 @@ pub(super) fn vitals(
             serving.get().and_then(|node| node.archive.ok_at().filter(|_| node.archive.failure().is_none()));
         let written_at = serving.get().and_then(|node| node.archive.written_at());
         let disk_free_bytes = wal.disk().map(|disk| disk.free);
-        let leads = serving.get().filter(|node| node.consensus.is_leader());
-        let cosigned = leads.map(|node| node.witnesses.cosigned.all()).unwrap_or_default();
+        let cosigned =
+            leads.filter(|_| !is_stalled).map(|node| node.witnesses.cosigned.all()).unwrap_or_default();
         let cosigned = cosigned.iter().map(|each| each.signed.note.clone()).collect();
         let authentication = serving.get().map(|node| node.authentication.load(Relaxed));
         let records = serving.get().map_or(0, |node| node.applied().0);
@@ -614,7 +618,7 @@ pub(super) fn vitals(
             ledger_offset_ms: leads.map(NodeInfo::ledger_offset_ms),
             grpc_port: serving.get().and_then(|node| node.grpc_port),
             version: Some(env!("CARGO_PKG_VERSION").into()),
-            tuning: serving.get().map(|node| Tuning::clone(&node.tuning)),
+            tuning: serving.get().filter(|_| !is_stalled).map(|node| Tuning::clone(&node.tuning)),
             segment_bytes_offer: serving.get().and_then(|node| node.offers.get(&Size::SegmentBytes).copied()),
             idempotency_keys_offer: serving
                 .get()
