@@ -2,10 +2,12 @@
 //!
 //! This module changes nothing, and keeps nothing running but its parts' memory.
 
+pub(super) mod vitals;
+
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, OnceLock,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
@@ -24,10 +26,9 @@ use proof::{
 };
 use replication::{
     cluster::{
-        answer::VitalsSource,
-        raise::{Offers, Size},
+        raise::Offers,
         timings,
-        vitals::{PeerVitals, Trouble, Vitals},
+        vitals::{PeerVitals, Trouble},
     },
     pipeline::{Gauges, gauge::Reading, ingest::Ingest, replicate::entry_clock::EntryClock},
     raft::{Consensus, Positions},
@@ -52,7 +53,7 @@ use store::{
 };
 use tokio::time::Instant;
 
-use super::{Identity, last_backup::LastBackup, stalls::REPLICATION_STALLED, writes::Reason};
+use super::{Identity, last_backup::LastBackup, stalls::REPLICATION_STALLED};
 use crate::{
     conversion::Conversion,
     read::{KeyProofs, LiveKeys},
@@ -559,71 +560,4 @@ pub struct Unarchived {
     pub records: u64,
     /// Age of the oldest of them.
     pub oldest: Duration,
-}
-
-/// What the node says of itself from now on.
-pub(super) fn vitals(
-    consensus: &Consensus,
-    wal: &Wal,
-    progress: FetchProgress,
-    serving: Arc<OnceLock<NodeInfo>>,
-) -> Arc<VitalsSource> {
-    let (consensus, wal) = (consensus.clone(), wal.clone());
-    Arc::new(move || {
-        let (catching_up, applied) = (progress.get(), consensus.positions().applied);
-        let trouble = match catching_up {
-            Some(_) => Some("far behind the leader; fetching segments".to_owned()),
-            None if serving.get().is_none() => Some("still starting".to_owned()),
-            None => health(&consensus, &wal)
-                .and_then(|()| consensus.check_lag())
-                .err()
-                .map(|error| error.message().to_owned()),
-        };
-        let trouble = trouble.or_else(|| Some(serving.get()?.check_keys().err()?.message().to_owned()));
-        let clock_ms = Some(consensus.clocks().own_ms());
-        let no_writes = serving.get().and_then(|node| node.writes().err());
-        let leads = serving.get().filter(|node| node.consensus.is_leader());
-        // The cause may be a wrong MTU, so the answer leaves out its large parts, and fits into one small packet.
-        let is_stalled =
-            leads.is_some() && no_writes.as_ref().is_some_and(|refused| refused.reason == Reason::NoQuorum);
-        let no_writes =
-            no_writes.map(|refused| Trouble { what: refused.reason.slug().into(), why: refused.why });
-        let archive = serving.get().map(NodeInfo::own_archive_condition);
-        let no_archive = archive.and_then(|(what, why)| Some(Trouble { what: what.into(), why: why? }));
-        let reached_at =
-            serving.get().and_then(|node| node.archive.ok_at().filter(|_| node.archive.failure().is_none()));
-        let written_at = serving.get().and_then(|node| node.archive.written_at());
-        let disk_free_bytes = wal.disk().map(|disk| disk.free);
-        let cosigned =
-            leads.filter(|_| !is_stalled).map(|node| node.witnesses.cosigned.all()).unwrap_or_default();
-        let cosigned = cosigned.iter().map(|each| each.signed.note.clone()).collect();
-        let authentication = serving.get().map(|node| node.authentication.load(Relaxed));
-        let records = serving.get().map_or(0, |node| node.applied().0);
-        Vitals {
-            trouble,
-            applied,
-            lag_ms: u64::try_from(consensus.lag().as_millis()).ok(),
-            catching_up,
-            clock_ms,
-            no_writes,
-            no_archive,
-            archive_reached_ms_ago: reached_at.and_then(|at| at.elapsed().as_millis().try_into().ok()),
-            archive_written_ms_ago: written_at.and_then(|at| at.elapsed().as_millis().try_into().ok()),
-            seeks_archive_writer: serving.get().is_some_and(|node| node.archive.seeks_writer()),
-            promotes_by_id: true,
-            disk_free_bytes,
-            cosigned,
-            authentication,
-            records,
-            ledger_offset_ms: leads.map(NodeInfo::ledger_offset_ms),
-            grpc_port: serving.get().and_then(|node| node.grpc_port),
-            version: Some(env!("CARGO_PKG_VERSION").into()),
-            tuning: serving.get().filter(|_| !is_stalled).map(|node| Tuning::clone(&node.tuning)),
-            segment_bytes_offer: serving.get().and_then(|node| node.offers.get(&Size::SegmentBytes).copied()),
-            idempotency_keys_offer: serving
-                .get()
-                .and_then(|node| node.offers.get(&Size::IdempotencyKeys).copied()),
-            retention: serving.get().and_then(|node| node.retention.report()),
-        }
-    })
 }

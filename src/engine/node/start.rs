@@ -75,7 +75,7 @@ use super::{
     claim::lock_and_identify,
     consistency::{self, CheckedFiles, check_files},
     epoch_link::{self, EpochLink},
-    info::vitals,
+    info::vitals::vitals,
     options::{origin_of, state_options, wanted_settings},
     sizes,
     watched_disk::WatchedDisk,
