@@ -5,9 +5,10 @@
 use std::{panic::resume_unwind, thread};
 
 use crate::{
-    Failure, carry_out_alone,
+    Failure,
     measured::Measured,
     observe::{Observer, Silent},
+    phases::carry_out_alone,
     plan::Task,
     run::{Limit, Workload},
 };

@@ -14,6 +14,7 @@ mod corpus;
 mod credentials;
 mod embedded;
 mod event_file;
+mod file_commands;
 mod fleet;
 mod http;
 mod journal;
@@ -29,6 +30,7 @@ mod need;
 mod nodes;
 mod observe;
 mod peer;
+mod phases;
 mod plan;
 mod process;
 mod progress;
@@ -57,23 +59,19 @@ use std::{
 
 use clap::Parser;
 use proof::plural::counted;
-use serde_json::{Value as Json, json};
 
 use crate::{
-    args::{Cli, Command, Consistency, EmbeddedArgs, EventsArgs, LoadArgs, Output, VerifyArgs},
+    args::{Cli, Command, EmbeddedArgs, EventsArgs, Output},
     corpus::Corpus,
-    http::{Patience, Target},
-    load::LoadPlan,
     machine::Machine,
-    measured::{Measured, Truth},
-    observe::{Observer, Silent},
+    measured::Measured,
+    observe::Observer,
+    phases::{carry_out, count, fill_keys},
     plan::Task,
     progress::Bar,
     report::Page,
-    run::{Limit, Outcome, Plan, Workload},
-    signals::{Signal, Signals},
-    storage::StorageWatch,
-    verify::VerifyPlan,
+    run::{Plan, Workload},
+    signals::Signal,
 };
 
 #[global_allocator]
@@ -147,10 +145,10 @@ fn main() -> ExitCode {
         note("this is an unoptimized build, unfit for measurements: build with --release");
     }
     let outcome = match cli.command {
-        Command::Load(args) => load(args),
+        Command::Load(args) => file_commands::load(args),
         Command::Verify(args) => match args.journal.clone() {
-            Some(journal) => verify_journal(&journal, args),
-            None => verify(args),
+            Some(journal) => file_commands::verify_journal(&journal, args),
+            None => file_commands::verify(args),
         },
         Command::Check(args) => check::check(&args),
         Command::Compare(args) => compare::compare(&args),
@@ -311,117 +309,6 @@ fn run_embedded(args: &EmbeddedArgs) -> Result<ExitCode, Failure> {
     exit_code(&measured, None)
 }
 
-/// Runs a task, and reads back what was acknowledged if that is a part of it. Gives also why the run ended
-/// before its time, if it did.
-fn carry_out(task: &Task, observer: &mut dyn Observer) -> Result<(Measured, Option<Failure>), Failure> {
-    match &task.quiet_senders {
-        Some(quiet) => fleet::carry_out(task, quiet, observer),
-        None => carry_out_alone(task, observer),
-    }
-}
-
-/// As [`carry_out`], without a fleet's quiet senders.
-fn carry_out_alone(task: &Task, observer: &mut dyn Observer) -> Result<(Measured, Option<Failure>), Failure> {
-    let before = task.counted.then(|| count(&task.plan)).transpose()?;
-    let storage =
-        task.storage.then(|| StorageWatch::begin(&task.plan)).transpose().map_err(Failure::Usage)?;
-    let storage = storage
-        .map(|watch| unless_interrupted(watch.after_earlier_conversions(), "nothing was measured"))
-        .transpose()?;
-    let mut load = || run::run(task.plan.clone(), observer).map_err(Failure::Failed);
-    let (outcome, searches) = match &task.query {
-        Some(query) => query.beside(&task.plan, load).map(|(outcome, searches)| (outcome, Some(searches)))?,
-        None => (load(), None),
-    };
-    let Outcome { mut measured, late_us, spec, entries, acknowledged, writes_end, failure, interrupted } =
-        outcome?;
-    measured.searches = searches;
-    let mut failure = failure.map(Failure::Failed);
-    measured.plan = task.about.clone();
-    match task.plan.limit {
-        Limit::Time(time) => _ = measured.plan.insert("duration_secs".to_owned(), time.as_secs_f64().into()),
-        Limit::Count(count) => _ = measured.plan.insert("count".to_owned(), count.into()),
-        Limit::File => {}
-    }
-    if let Some([p50, p99, max]) = late_us {
-        measured.plan.insert("sent_late_us".to_owned(), json!({"p50": p50, "p99": p99, "max": max}));
-    }
-    if let Some(signal) = interrupted {
-        failure.get_or_insert(Failure::Interrupted(signal, "the report shows partial results"));
-        measured.plan.insert("interrupted".to_owned(), true.into());
-    }
-    if task.lasting && failure.is_none() {
-        let rate = lasting::rate(&task.plan, measured.began_unix_ms, acknowledged);
-        match unless_interrupted(rate, "the lasting rate was not measured") {
-            Ok(rate) => measured.lasting_per_sec = Some(rate),
-            Err(why) => failure = Some(why),
-        }
-    }
-    if let Some((watch, server)) = storage.filter(|_| failure.is_none()).zip(measured.servers.first_mut()) {
-        match unless_interrupted(watch.finish(acknowledged, task.plan.stall), "the storage was not measured")
-        {
-            Ok(storage) => server.storage = Some(storage),
-            Err(why) => failure = Some(why),
-        }
-    }
-    if let Some(before) = before.filter(|_| measured.writes_begun) {
-        let counted = count(&task.plan).map(|now| peer::command::compare(acknowledged, before, now));
-        measured.truth = Some(counted.map_err(|failure| failure.to_string()));
-    }
-    if let Some(spec) = spec.filter(|_| task.verify) {
-        let targets = task.plan.targets.clone();
-        let entries = match &task.plan.journal {
-            // What the file says is what has to be there.
-            Some(path) => journal::reader::open(path).map(|journal| journal.entries),
-            None => Ok(entries),
-        };
-        let patience = task.plan.patience();
-        let question = |entries| truth::Question { spec, entries, writes_end, targets, patience };
-        let check = async |question| {
-            let Some(stream) = &task.plan.stream else { return truth::check(question).await };
-            let (truth, speed) = truth::events::check(&task.plan, stream, question).await?;
-            measured.plan.insert("read_back".to_owned(), speed);
-            Ok(truth)
-        };
-        // What was measured is worth showing even when nothing can be read any more.
-        match entries
-            .map_err(Failure::Failed)
-            .and_then(|entries| block_on(read_back(question(entries), check)))
-        {
-            Ok(truth) => measured.truth = Some(Ok(truth)),
-            Err(not_checked) => {
-                measured.truth = Some(Err(not_checked.to_string()));
-                let after_the_run = match not_checked {
-                    Failure::Usage(why) => Failure::Failed(why),
-                    failure => failure,
-                };
-                failure.get_or_insert(after_the_run);
-            }
-        }
-    }
-    Ok((measured, failure))
-}
-
-/// Waits for some work, or for a signal. `undone` says what is then missing.
-fn unless_interrupted<T>(
-    work: impl Future<Output = Result<T, String>>,
-    undone: &'static str,
-) -> Result<T, Failure> {
-    block_on(async {
-        let failed = |error| Failure::Failed(format!("failed to catch signals: {error}"));
-        let mut signals = Signals::listen().map_err(failed)?;
-        tokio::select! {
-            done = work => done.map_err(Failure::Failed),
-            signal = signals.next() => Err(Failure::Interrupted(signal, undone)),
-        }
-    })
-}
-
-/// How many records there are.
-fn count(plan: &Plan) -> Result<u64, Failure> {
-    block_on(async { peer::command::count(plan).await.map_err(Failure::Failed) })
-}
-
 /// A workload told in the words of the command line.
 enum Understood {
     OfServers(Box<Task>),
@@ -474,159 +361,10 @@ fn show_on(
     report::write_page(path, &Page::of_run(measured, machine).html()).map_err(Failure::Failed)
 }
 
-/// Writes every key once, so that reads find something.
-fn fill_keys(task: &Task) -> Result<(), Failure> {
-    let filling = plan::filling(&task.plan);
-    let records = filling.records.keys.space();
-    note(&format!("writing {} first", counted(records, "key")));
-    let outcome = run::run(filling, &mut Silent).map_err(Failure::Failed)?;
-    if let Some(signal) = outcome.interrupted {
-        return Err(Failure::Interrupted(signal, "the keys were not all written"));
-    }
-    let written = outcome.measured.writes.as_ref().map_or(0, |writes| writes.records);
-    if written != records {
-        let why = outcome.failure.or_else(|| outcome.measured.most_frequent_failure()).unwrap_or_default();
-        return Err(Failure::Failed(format!(
-            "filling the key space failed: {written} of {records} written: {why}"
-        )));
-    }
-    Ok(())
-}
-
-/// Reads back what was acknowledged, unless somebody asks for the end.
-async fn read_back(
-    question: truth::Question,
-    check: impl AsyncFnOnce(truth::Question) -> Result<Truth, String>,
-) -> Result<Truth, Failure> {
-    let failed = |error| Failure::Failed(format!("failed to catch signals: {error}"));
-    let mut signals = Signals::listen().map_err(failed)?;
-    let (targets, cluster_id) = (question.targets.clone(), question.spec.cluster_id.clone());
-    let timeout = question.patience.timeout;
-    let agree =
-        || async { ledger::agree(&targets, cluster_id.as_deref(), timeout).await.map_err(Failure::Usage) };
-    // Other servers may listen there by now.
-    if let Some(end) = agree().await? {
-        note(&format!(
-            "this ledger was restored with only the first {end} records of the journal's ledger. Writes acknowledged \
-             after those are missing, and count as lost"
-        ));
-    }
-    let truth = tokio::select! {
-        truth = check(question) => truth.map_err(Failure::Failed)?,
-        signal = signals.next() => return Err(Failure::Interrupted(signal, "not everything was read back")),
-    };
-    if !truth.holds() {
-        // Before that is said: one that was starting did not say which ledger it is of.
-        agree().await?;
-    }
-    Ok(truth)
-}
-
 fn block_on<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(|error| Failure::Failed(format!("failed to start the async runtime: {error}")))?;
     runtime.block_on(work)
-}
-
-/// `SCRIBE_SERVER` may list all members of a cluster.
-fn first_url(urls: &str) -> &str {
-    urls.split_once(',').map_or(urls, |(first, _)| first)
-}
-
-fn load(args: LoadArgs) -> Result<ExitCode, Failure> {
-    if args.in_order && args.connections > 1 {
-        return Err(Failure::Usage("--in-order needs --connections 1".to_owned()));
-    }
-    let plan = LoadPlan {
-        target: Target::resolve(first_url(&args.url)).map_err(Failure::Usage)?,
-        file: args.file.clone(),
-        stream: args.stream,
-        chunk_records: args.chunk_records,
-        connections: usize::from(args.connections),
-        from_line: args.from_line,
-        key_prefix: args.key_prefix,
-        give_up: args.give_up,
-        timeout: args.timeout,
-    };
-    let loaded = block_on(async { load::load(plan).await.map_err(Failure::Failed) })?;
-    let seconds = loaded.seconds.max(1e-9);
-    let (records_per_sec, mb_per_sec) =
-        (loaded.records as f64 / seconds, loaded.bytes as f64 / 1e6 / seconds);
-    if args.json {
-        let document = json!({
-            "command": "load", "file": args.file.display().to_string(), "connections": args.connections,
-            "batch": args.chunk_records, "records": loaded.records, "chunks": loaded.chunks, "bytes": loaded.bytes,
-            "seconds": loaded.seconds, "records_per_sec": records_per_sec, "mb_per_sec": mb_per_sec,
-            "retries": loaded.retries, "replays": loaded.replays,
-            "first_seq": loaded.seqs.map(|seqs| seqs.0), "last_seq": loaded.seqs.map(|seqs| seqs.1),
-            "in_file_order": loaded.in_file_order, "latency_us": loaded.latencies.json(),
-        });
-        print(&document.to_string())?;
-        return Ok(ExitCode::SUCCESS);
-    }
-    let seqs = loaded.seqs.map_or_else(|| "none".to_owned(), |(first, last)| format!("{first}..{last}"));
-    let [p50, p99, max] = loaded.latencies.percentiles().map(|us| us as f64 / 1e3);
-    let order = if loaded.in_file_order { ", in the file's order without gaps" } else { "" };
-    print(&format!(
-        "records         {} in {seconds:.2} s\nrecords/s       {records_per_sec:.0}\nMB/s            {mb_per_sec:.1}\n\
-         latency, ms     p50 {p50:.1}, p99 {p99:.1}, max {max:.1}\n\
-         retries         {}\nreplays         {} of {}\nseqs            {seqs}{order}",
-        loaded.records,
-        loaded.retries,
-        loaded.replays,
-        counted(loaded.chunks, "chunk")
-    ))?;
-    Ok(ExitCode::SUCCESS)
-}
-
-fn verify(args: VerifyArgs) -> Result<ExitCode, Failure> {
-    let url = first_url(args.url.as_deref().unwrap_or(URL_DEFAULT)).to_owned();
-    let plan = VerifyPlan {
-        target: Target::resolve(&url).map_err(Failure::Usage)?,
-        url,
-        file: args.file.unwrap_or_default(),
-        connections: usize::from(args.connections),
-        patience: args.patience.into(),
-        first_seq: args.first_seq,
-        in_order: args.in_order,
-        read_query: Consistency::query(args.reads.consistency).to_owned(),
-    };
-    let verdict = block_on(async { verify::verify(plan).await.map_err(Failure::Failed) })?;
-    if args.json {
-        let document: Json = json!({
-            "command": "verify", "good": verdict.is_good(), "records": verdict.records,
-            "missing": verdict.missing, "wrong": verdict.wrong, "bad_seqs": verdict.bad_seqs,
-            "shifted_to": verdict.shifted_to,
-            "unexpected_total_records": verdict.total_records, "differences": verdict.shown,
-        });
-        print(&document.to_string())?;
-    } else {
-        print(&verdict.text())?;
-    }
-    Ok(if verdict.is_good() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
-}
-
-fn verify_journal(path: &Path, args: VerifyArgs) -> Result<ExitCode, Failure> {
-    let journal = journal::reader::open(path).map_err(Failure::Failed)?;
-    if let Some(warning) = journal.warning() {
-        note(&format!("{}: {warning}", path.display()));
-    }
-    let url = args.url.unwrap_or_else(|| journal.spec.url.clone());
-    let targets = url.split(',').map(Target::resolve).collect::<Result<_, _>>().map_err(Failure::Usage)?;
-    let patience = Patience::from(args.patience);
-    let (spec, entries) = (journal.spec, journal.entries);
-    let question = truth::Question { spec, entries, writes_end: 0, targets, patience };
-    let truth = block_on(read_back(question, truth::check))?;
-    if args.json {
-        let mut document = truth::json(&truth);
-        document["command"] = "verify".into();
-        document["torn_bytes"] = journal.torn_bytes.into();
-        document["closed"] = journal.closed.into();
-        print(&document.to_string())?;
-    } else {
-        print(&truth::text(&truth))?;
-    }
-    Ok(if truth.is_good() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -246,7 +246,7 @@ fn offer(
     let (ran, loads) = thread::scope(|scope| {
         let (before, (ended, has_ended)) = (members.read(), mpsc::channel::<()>());
         let watch = scope.spawn(move || members.watch(before, need.duration, &has_ended));
-        let ran = crate::carry_out(&task, observer);
+        let ran = crate::phases::carry_out(&task, observer);
         drop(ended);
         (ran, watch.join().unwrap_or_default())
     });
