@@ -149,7 +149,7 @@ pub async fn read(State(app): State<Arc<App>>, Scoped(scope): Scoped, request: R
             if !std::mem::replace(&mut begun, true) {
                 out.push(b'{');
                 json::write_key(out, &key);
-                return document::value(out, &record.value, is_text);
+                return document::value(out, record.value.clone(), is_text);
             }
             out.extend_from_slice(b",\"seq\":");
             json::write_number(out, record.seq.0);

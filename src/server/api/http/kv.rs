@@ -206,7 +206,7 @@ fn record_reply(record: Record, senders: SenderRuns) -> Response<Body> {
             out.push(b'{');
             json::write_key(out, &record.key);
             if record.op == Op::Put {
-                return document::value(out, &record.value, is_text);
+                return document::value(out, record.value.clone(), is_text);
             }
             out.extend_from_slice(b",\"value\":null");
         }

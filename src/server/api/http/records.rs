@@ -253,7 +253,7 @@ impl Document for Page {
         } else if self.written == 0 {
             out.extend_from_slice(b"{\"records\":[");
         }
-        let Some(Record { seq, op, key, value, .. }) = self.records.get(self.written) else {
+        let Some(Record { seq, op, key, value, .. }) = self.records.get_mut(self.written) else {
             let end = self.end.map(|end| format!(",\"end\":{end}")).unwrap_or_default();
             let without =
                 self.without_time.map(|count| format!(",\"without_time\":{count}")).unwrap_or_default();
@@ -271,12 +271,13 @@ impl Document for Page {
         }
         json::write_key(out, key);
         // An erased record has no value, like a tombstone.
-        match (if self.marks.contains_key(seq) { &Op::Delete } else { op }, self.keys_only) {
+        match (if self.marks.contains_key(seq) { Op::Delete } else { *op }, self.keys_only) {
             (Op::Delete, false) => out.extend_from_slice(b",\"value\":null"),
-            (op, true) => json::write_value_bytes(out, *op, value),
+            (op, true) => json::write_value_bytes(out, op, value),
             (Op::Put, false) => {
                 let is_text = without_blocking_others(value.len(), || is_utf8(value));
-                return document::value(out, value, is_text);
+                // A clone would allocate for each value.
+                return document::value(out, take(value), is_text);
             }
         }
         Next::More

@@ -210,7 +210,7 @@ impl Document for Events {
             return Next::More;
         }
         let is_text = without_blocking_others(value.len(), || is_utf8(value));
-        document::value(out, value, is_text)
+        document::value(out, value.clone(), is_text)
     }
 }
 

@@ -37,13 +37,13 @@ pub(crate) enum Next {
 }
 
 /// Writes the name of a value that is given as text where it can be; its bytes follow.
-pub(crate) fn value(out: &mut Vec<u8>, bytes: &Bytes, is_text: bool) -> Next {
+pub(crate) fn value(out: &mut Vec<u8>, bytes: Bytes, is_text: bool) -> Next {
     if is_text {
         out.extend_from_slice(b",\"value\":");
-        Next::Text(bytes.clone())
+        Next::Text(bytes)
     } else {
         out.extend_from_slice(b",\"value_b64\":");
-        Next::Base64(bytes.clone())
+        Next::Base64(bytes)
     }
 }
 
