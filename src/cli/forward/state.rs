@@ -4,15 +4,20 @@ use std::{
     io::ErrorKind,
     path::{Path, PathBuf},
     sync::mpsc::Receiver,
+    time::Duration,
 };
 
 use base::env::{Env, read_small, real::real_env, replace_small};
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
 use crate::cli::{Failure, bar};
 
 const VERSION: u32 = 1;
 const BYTES_MAX: u64 = 4 << 10;
+
+/// A save takes two syncs. Without a pause, the saves of a backlog would take a quarter of the forwarder's CPU time.
+const SAVE_PAUSE: Duration = Duration::from_millis(100);
 
 /// Advice for a state that cannot be used.
 pub(super) const START_OVER: &str = "use a new --state file, and choose where to begin with --since";
@@ -82,11 +87,14 @@ impl StateFile {
         Ok((file, saved.map(|saved| saved.position)))
     }
 
-    /// Saves positions until their sender is dropped. Of those that came during a sync only the last is saved, so the disk never
-    /// slows the requests.
+    /// Saves positions until their sender is dropped. Of those that came during a save and its pause only the last is saved, so the
+    /// disk never slows the requests. Dropping the sender ends the pause.
     pub fn keep_saving(mut self, positions: Receiver<Position>) -> Result<(), Failure> {
-        while let Ok(first) = positions.recv() {
-            let newest = positions.try_iter().last().unwrap_or(first);
+        let mut due = Instant::now();
+        while let Ok(mut newest) = positions.recv() {
+            while let Ok(next) = positions.recv_timeout(due.saturating_duration_since(Instant::now())) {
+                newest = next;
+            }
             if self.saved.as_ref() == Some(&newest) {
                 continue;
             }
@@ -98,7 +106,7 @@ impl StateFile {
                     "cannot save the state file {path}: {error}; the next run repeats some events"
                 ))
             })?;
-            self.saved = Some(saved.position);
+            (self.saved, due) = (Some(saved.position), Instant::now() + SAVE_PAUSE);
         }
         Ok(())
     }
