@@ -475,7 +475,7 @@ pub struct LoadArgs {
 
 #[derive(Debug, Args)]
 pub struct VerifyArgs {
-    /// The NDJSON file that was loaded; its keys must be unique.
+    /// The NDJSON file that was loaded without --stream. Its keys must be unique, and the ledger must have no later records.
     #[arg(required_unless_present = "journal")]
     pub file: Option<PathBuf>,
     /// Verify every acknowledged write in this journal, using linearizable reads. Cannot be combined with an NDJSON file,

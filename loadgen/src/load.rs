@@ -381,8 +381,10 @@ impl Sender {
     }
 
     fn request(&self, name: &str, chunk: &Chunk) -> Vec<u8> {
+        // In NDJSON, the server would split a line of two objects, and join an object of several lines.
+        let media_type = if self.plan.stream.is_some() { "text/plain" } else { base::wire::NDJSON };
         let head = format!(
-            "POST {} HTTP/1.1\r\nHost: {}\r\nContent-Type: application/x-ndjson\r\n\
+            "POST {} HTTP/1.1\r\nHost: {}\r\nContent-Type: {media_type}\r\n\
              Idempotency-Key: {name}\r\nContent-Length: {}\r\n{}\r\n",
             batch_path(self.plan.stream.as_ref()),
             self.plan.target.authority,

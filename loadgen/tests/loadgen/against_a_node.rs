@@ -318,6 +318,18 @@ async fn events_are_appended_and_read_back() {
 }
 
 #[tokio::test]
+async fn a_loaded_line_is_one_event_wherever_its_objects_end() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = start_node(dir.path(), &[]);
+    let (path, lines) = (dir.path().join("events.ndjson"), [r#"{"a":1} {"b":2}"#, r#"{"c":"#, "3}"]);
+    fs::write(&path, lines.join("\n")).unwrap();
+    json(&loadgen(&["load", path.to_str().unwrap(), "--stream", "a", "--url", &node.url(), "--json"]).await);
+    for (seq, line) in lines.iter().enumerate() {
+        assert_eq!(node.get(&format!("/a/{seq:016x}")).body, line.as_bytes());
+    }
+}
+
+#[tokio::test]
 async fn storage_is_measured_although_records_follow_the_seal() {
     let dir = tempfile::tempdir().unwrap();
     let node = Spec::alone(&dir.path().join("data")).start_ready();
