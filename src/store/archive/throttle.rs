@@ -1,7 +1,7 @@
 //! Lets only as many large downloads run at once as the link to the store carries.
 //!
 //! Each request has a timeout for its own bytes. Requests that share a narrow link would all miss theirs, and all be sent again. So
-//! downloads start singly, and others join only while all bytes in flight would arrive within [`WINDOW`] at the measured rate.
+//! downloads start singly, and others join only while all bytes in flight would arrive within `WINDOW` at the measured rate.
 
 use std::{pin::pin, time::Duration};
 
