@@ -171,10 +171,16 @@ async fn forward(
     };
     tokio::select! {
         biased;
-        outcome = read_and_send(&source, receiver, &stop) => outcome,
-        _ = join(catching, serving) => Ok(()),
-        failure = stalled(metrics, timeout), if args.once => Err(failure),
+        outcome = read_and_send(&source, receiver, &stop) => outcome?,
+        _ = join(catching, serving) => {}
+        failure = stalled(metrics, timeout), if args.once => return Err(failure),
     }
+    // Scripts take exit code 0 of --once to mean that the receiver has everything.
+    if args.once && *stop.borrow() {
+        let why = format!("interrupted ({}); run the command again to resume", metrics.summary());
+        return Err(Failure::Undecided(why));
+    }
+    Ok(())
 }
 
 /// Runs until `stop` is set, the source fails, or its last page is sent.

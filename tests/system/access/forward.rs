@@ -58,6 +58,23 @@ fn a_grant_that_is_removed_stops_the_forwarder_before_the_events_that_it_cannot_
 }
 
 #[test]
+fn once_fails_when_it_is_stopped_before_the_end() {
+    let (home, (siem, received)) = (tempfile::tempdir().unwrap(), receiver());
+    let node = configured(home.path(), &settings("read-only@app/")).start_ready();
+    let once = |path: &str| {
+        let mut command = forward(&node, home.path(), &format!("{}{path}", siem.url));
+        command.arg("--once").spawn().unwrap()
+    };
+    call(&node, ROOT, "POST", "/api/v1/events/app", "event").is(200);
+    let mut waiting = once("/nowhere");
+    wait_until("the first position is saved", || home.path().join("siem.state").exists());
+    programs::signal(waiting.id(), "TERM");
+    assert_eq!(waiting.wait().unwrap().code(), Some(3));
+    assert_eq!(once("/in").wait().unwrap().code(), Some(0));
+    assert_eq!(received.lock().lines().count(), 1);
+}
+
+#[test]
 fn a_state_serves_one_cluster_and_waits_for_a_receiver_that_fails() {
     let (homes, (siem, received)) = ([(); 2].map(|()| tempfile::tempdir().unwrap()), receiver());
     let [first, second] =
