@@ -102,13 +102,20 @@ impl Client {
 
     /// The whole body of an answer.
     pub(super) async fn whole(&self, body: Incoming, bytes_max: usize) -> Result<Bytes, ClientError> {
-        let body = Limited::new(body, bytes_max).collect().await.map_err(|error| {
-            ClientError::local(
-                BROKEN,
-                format!("the response from {} was interrupted: {error}", self.authority),
-            )
-        })?;
-        Ok(body.to_bytes())
+        let (mut body, mut whole) = (Limited::new(body, bytes_max), Vec::new());
+        // Each frame is copied as it arrives, so hyper reuses its read buffer. `collect` would hold the answer twice.
+        while let Some(frame) = body.frame().await {
+            let frame = frame.map_err(|error| {
+                ClientError::local(
+                    BROKEN,
+                    format!("the response from {} was interrupted: {error}", self.authority),
+                )
+            })?;
+            if let Some(data) = frame.data_ref() {
+                whole.extend_from_slice(data);
+            }
+        }
+        Ok(whole.into())
     }
 
     /// Waits for an answer as long as this client does; `writes` says whether it is one to a write.
