@@ -14,6 +14,11 @@ pub const NOT_SENT: &str = "not sent: more was offered than was taken";
 /// How the kinds of [`Measured::not_connected`] begin.
 pub const NOT_CONNECTED: &str = "connect: ";
 
+/// The failed attempts to connect among these refusals.
+pub fn not_connected(refused: &BTreeMap<String, u64>) -> u64 {
+    refused.iter().filter(|(kind, _)| kind.starts_with(NOT_CONNECTED)).map(|(_, count)| count).sum()
+}
+
 /// A finished run.
 #[derive(Clone, Debug, Default)]
 pub struct Measured {
@@ -357,7 +362,7 @@ impl Measured {
     /// Attempts to connect that have failed. They are no requests: another connection may have sent those.
     #[must_use]
     pub fn not_connected(&self) -> u64 {
-        self.refused.iter().filter(|(kind, _)| kind.starts_with(NOT_CONNECTED)).map(|(_, count)| count).sum()
+        not_connected(&self.refused)
     }
 
     /// The share of the requests that failed. A failed condition or an absent key is an answer.

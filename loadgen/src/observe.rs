@@ -12,6 +12,8 @@ pub struct Totals {
     pub records: u64,
     /// Requests that failed since then.
     pub failed: u64,
+    /// Attempts to connect that failed since then. They are no requests.
+    pub not_connected: u64,
     /// Which share of the plan is done, 0 to 1, when that is known.
     pub done: Option<f64>,
     /// Measuring has not begun; what the tick counts will not be in the report.

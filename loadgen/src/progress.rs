@@ -85,6 +85,9 @@ fn words(tick: &Tick, totals: &Totals) -> String {
     if totals.failed > 0 {
         words.push_str(&format!("  {} FAILED", units::count(totals.failed)));
     }
+    if totals.not_connected > 0 {
+        words.push_str(&format!("  {}", counted(units::count(totals.not_connected), "failed connect")));
+    }
     words
 }
 
@@ -94,7 +97,14 @@ mod tests {
     use crate::report::tests::tick;
 
     fn totals(secs: u64, done: Option<f64>) -> Totals {
-        Totals { elapsed: Duration::from_secs(secs), records: 0, failed: 0, done, warming_up: false }
+        Totals {
+            elapsed: Duration::from_secs(secs),
+            records: 0,
+            failed: 0,
+            not_connected: 0,
+            done,
+            warming_up: false,
+        }
     }
 
     #[test]
@@ -106,6 +116,8 @@ mod tests {
         );
         let bad = Totals { failed: 3, warming_up: true, ..totals(1, None) };
         assert_eq!(words(&tick(0, 10), &bad), "1 s  warming up  10.0 records/s  p99 4.00 ms  3 FAILED");
+        let down = Totals { not_connected: 360, ..totals(1, None) };
+        assert_eq!(words(&tick(0, 10), &down), "1 s  10.0 records/s  p99 4.00 ms  360 failed connects");
     }
 
     #[test]

@@ -285,7 +285,7 @@ impl<'a> Gather<'a> {
         };
         let failed = self.total.failed();
         let done = (!warming_up).then_some(done.clamp(0.0, 1.0));
-        observer.tick(&tick, &Totals { elapsed, records, failed, done, warming_up });
+        observer.tick(&tick, &Totals { elapsed, records, failed, not_connected: 0, done, warming_up });
         if !warming_up {
             self.timeline.push(tick);
         }

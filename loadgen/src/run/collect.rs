@@ -16,7 +16,7 @@ use super::{
     tally::Tally,
 };
 use crate::{
-    measured::{Measured, Queueing, ServerCost, Tick},
+    measured::{Measured, Queueing, ServerCost, Tick, not_connected},
     observe::{Observer, Totals},
     process::{CPU_SECS_MIN, Process},
     server::ServerWatch,
@@ -252,10 +252,12 @@ impl Collector {
             Limit::Time(time) => Some(at_time.as_secs_f64() / time.as_secs_f64().max(1e-9)),
             Limit::File => None,
         };
+        let not_connected = not_connected(&self.total.refused);
         let totals = Totals {
             elapsed: at_time,
             records,
-            failed: self.total.failed,
+            failed: self.total.failed - not_connected,
+            not_connected,
             done: done.filter(|_| !warming_up).map(|done| done.clamp(0.0, 1.0)),
             warming_up,
         };
