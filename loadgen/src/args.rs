@@ -439,7 +439,7 @@ pub struct EmbeddedArgs {
 pub struct LoadArgs {
     /// NDJSON file in the format of POST /api/v1/batch (plain, gzip or zstd).
     pub file: PathBuf,
-    /// Append each line to this stream as one event, regardless of its content.
+    /// Append each line to this stream as one event, whether or not it is JSON. Blank lines are skipped.
     #[arg(long, value_name = "NAME")]
     pub stream: Option<StreamName>,
     /// Server URL. Of a comma-separated list, the first is used.
