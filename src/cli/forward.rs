@@ -22,14 +22,13 @@ use std::{future::pending, path::PathBuf, sync::Arc, thread, time::Duration};
 use base::{access::Purpose, wire::SCRIBE_PURPOSE};
 use clap::Args;
 use client::{ClientError, SearchQuery, View, endpoint::Endpoint, error::TIMED_OUT};
-use futures_util::future::join;
 use search::query::{Query, Selector};
 use tokio::{
     net::TcpListener,
     signal::unix::{SignalKind, signal},
     sync::{mpsc, watch},
     task::JoinSet,
-    time::sleep_until,
+    time::{sleep, sleep_until},
 };
 
 use self::{
@@ -45,6 +44,9 @@ use super::{Asking, Failure, bar, listener, moment::Moment, runtime_beside, sele
 const NOTES: &str = "Runs until SIGTERM, and retries while the receiver or the ledger is unavailable. Each event is sent in an \
                      envelope; receivers can drop repeats by its id. Erasure does not reach receivers. For https, \
                      SSL_CERT_FILE names a private CA, and HTTPS_PROXY and NO_PROXY apply. See docs/forwarding.md.";
+
+/// How long a request may go on after a signal before a second signal cuts it off. Some supervisors send two at once.
+const STOP_GRACE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 #[command(after_help = NOTES)]
@@ -148,12 +150,20 @@ async fn forward(
     let (mut terminate, mut interrupt) = (catch(SignalKind::terminate())?, catch(SignalKind::interrupt())?);
     let monitor = listen(args.monitor_addr.as_deref()).await?;
     let stop = watch::Sender::new(false);
-    let catching = async {
+    let mut next_signal = async || {
         tokio::select! {
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
         }
+    };
+    let catching = async {
+        next_signal().await;
         stop.send_replace(true);
+        sleep(STOP_GRACE).await;
+        bar::say(
+            "waiting for the receiver's response; a second signal stops now, and the next run repeats the request",
+        );
+        next_signal().await;
     };
     let serving = async {
         let metrics = Arc::clone(metrics);
@@ -172,8 +182,13 @@ async fn forward(
     tokio::select! {
         biased;
         outcome = read_and_send(&source, receiver, &stop) => outcome?,
-        _ = join(catching, serving) => {}
-        failure = stalled(metrics, timeout), if args.once => return Err(failure),
+        () = catching => {}
+        _ = serving => {}
+        failure = stalled(metrics, timeout), if args.once => {
+            if !*stop.borrow() {
+                return Err(failure);
+            }
+        }
     }
     // Scripts take exit code 0 of --once to mean that the receiver has everything.
     if args.once && *stop.borrow() {

@@ -1,6 +1,12 @@
 //! When `scribe forward` has to stop, so that its position passes no event. The journey has its faults and its oracle.
 
-use std::{path::Path, process::Command, sync::Arc};
+use std::{
+    io::{BufRead, BufReader},
+    net::TcpListener,
+    path::Path,
+    process::{Command, Stdio},
+    sync::Arc,
+};
 
 use parking_lot::Mutex;
 use support::{
@@ -71,6 +77,24 @@ fn once_fails_when_it_is_stopped_before_the_end() {
     programs::signal(waiting.id(), "TERM");
     assert_eq!(waiting.wait().unwrap().code(), Some(3));
     assert_eq!(once("/in").wait().unwrap().code(), Some(0));
+    assert_eq!(received.lock().lines().count(), 1);
+}
+
+#[test]
+fn a_second_signal_stops_the_forwarder_while_the_receiver_holds_a_request() {
+    let (home, (siem, received)) = (tempfile::tempdir().unwrap(), receiver());
+    let node = configured(home.path(), &settings("read-only@app/")).start_ready();
+    call(&node, ROOT, "POST", "/api/v1/events/app", "event").is(200);
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut command = forward(&node, home.path(), &format!("http://{}", silent.local_addr().unwrap()));
+    let mut waiting = command.args(["--once", "--timeout", "3600"]).stderr(Stdio::piped()).spawn().unwrap();
+    let (_held, mut said) =
+        (silent.accept().unwrap(), BufReader::new(waiting.stderr.take().unwrap()).lines());
+    programs::signal(waiting.id(), "TERM");
+    assert!(said.any(|line| line.unwrap().contains("a second signal")));
+    programs::signal(waiting.id(), "INT");
+    assert_eq!(wait_for("the forwarder exits", || waiting.try_wait().unwrap()).code(), Some(3));
+    exits_with(&forward(&node, home.path(), &format!("{}/in", siem.url)).arg("--once").output().unwrap(), 0);
     assert_eq!(received.lock().lines().count(), 1);
 }
 
