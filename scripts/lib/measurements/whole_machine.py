@@ -25,7 +25,7 @@ CORES = (2, 4, 8, 16, 32)
 DISK_BYTES_PER_SEC, SYNC_MS = 500_000_000, 1.0
 SERIAL_STAGES = ("apply", "prove", "seal", "archive")
 LOST_SHARE_MAX = 0.25
-WARM_UP_SEGMENTS, TIMED_SEGMENTS = 2, 6
+WARM_UP_SEGMENTS, TIMED_SEGMENTS, TIMED_UPLOADS = 2, 6, 4
 
 
 def keep_normal_priority(node: Node) -> None:
@@ -36,11 +36,25 @@ def keep_normal_priority(node: Node) -> None:
 
 
 def stage_seconds(node: Node) -> Figures:
-    """The time that each serial stage has taken, and as `seals` the number of seals in that time."""
+    """The time that each serial stage has taken, and as `seals` and `uploads` the segments done in that time."""
     text = node.ask("/metrics/prometheus", timeout=60)[1]
     found = dict(re.findall(r'stage_duration_seconds_sum\{stage="(\w+)"\} (\S+)', text))
-    (seals,) = re.findall(r'stage_duration_seconds_count\{stage="seal"\} (\S+)', text)
-    return {stage: float(found.get(stage, 0)) for stage in SERIAL_STAGES} | {"seals": float(seals)}
+    counts = dict(re.findall(r'stage_duration_seconds_count\{stage="(\w+)"\} (\S+)', text))
+    segments = {"seals": float(counts["seal"]), "uploads": float(counts.get("archive", 0))}
+    return {stage: float(found.get(stage, 0)) for stage in SERIAL_STAGES} | segments
+
+
+def seconds_per_upload(nodes: list[Node], before: Figures) -> float:
+    """Wait for the leader's uploads. In a cluster they may begin only after the timed seals."""
+
+    def has_uploaded() -> bool:
+        for node in nodes:
+            keep_normal_priority(node)
+        return stage_seconds(nodes[0])["uploads"] >= before["uploads"] + TIMED_UPLOADS
+
+    wait_until("the leader archives segments", has_uploaded, 300, 0.5)
+    after = stage_seconds(nodes[0])
+    return (after["archive"] - before["archive"]) / (after["uploads"] - before["uploads"])
 
 
 def time_seals(nodes: list[Node], slowdown: int) -> Figures:
@@ -64,6 +78,7 @@ def time_seals(nodes: list[Node], slowdown: int) -> Figures:
         # A seal is counted some time after its file appears, so each new file gets the mean time.
         grown["seal"] *= (last - first) / max(grown["seals"], 1)
         figures |= {stage: max(figures[stage], grown[stage] / (ended - began)) for stage in SERIAL_STAGES}
+    figures["archive"] = seconds_per_upload(nodes, seals[nodes[0]][0][2]) * figures["rate"] / events_per_segment
     return figures
 
 
@@ -100,8 +115,8 @@ def many_cores(plan: Plan) -> Rounds:
 def stages(*cores: str, members: int = 1, sync_ms: float = SYNC_MS) -> None:
     """Report the sealed rate on 2 to 32 simulated cores, and the serial stages, the busiest first.
 
-    Name numbers of cores to run only those. A stage's figure is the share of the time that it was at work, on the
-    member where it was busiest. Needs a C compiler, and root.
+    Name numbers of cores to run only those. A stage's figure is the share of the time that it needs at that rate, on
+    the member where it is busiest. Needs a C compiler, and root.
     """
     if not all(count.isdecimal() and int(count) > 0 for count in cores):
         sys.exit(f"not numbers of cores: {' '.join(cores)}")
