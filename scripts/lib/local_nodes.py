@@ -24,7 +24,7 @@ ROOT = Path(__file__).resolve().parents[2]
 BIN = Path(os.environ.get("BIN", ROOT / "target/release")).resolve()
 SAMPLE = ROOT / "tests/data/kubernetes-audit.ndjson.gz"
 AnyNode = TypeVar("AnyNode", bound="Node")
-_ports_given: set[int] = set()
+_reserved_ports: list[socket.socket] = []
 
 
 def background(work: Callable[..., None], *args: object) -> None:
@@ -60,13 +60,16 @@ def bytes_in(folder: Path, *patterns: str) -> int:
 
 
 def free_port() -> int:
-    """Return a port that was free a moment ago, and that no earlier call returned."""
-    while True:
-        with socket.create_server(("127.0.0.1", 0)) as listener:
-            port = int(listener.getsockname()[1])
-        if port not in _ports_given:
-            _ports_given.add(port)
-            return port
+    """Reserve a port until the script ends.
+
+    Linux gives a bound port to no other socket that asks for any port. A server with SO_REUSEADDR can still listen on
+    it, and until then connections are refused.
+    """
+    holder = socket.socket()
+    holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    holder.bind(("127.0.0.1", 0))
+    _reserved_ports.append(holder)
+    return int(holder.getsockname()[1])
 
 
 def carry(source: socket.socket, sink: socket.socket, delay: float) -> None:
