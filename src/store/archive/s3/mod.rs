@@ -36,6 +36,7 @@ use tokio::{
 use self::{
     client::{client, timeouts},
     judge::{chain, judge, moved_away},
+    silence::Silence,
     write::{Encryption, Unknown},
 };
 pub use self::{
@@ -59,6 +60,7 @@ mod judge;
 mod list;
 mod options;
 mod providers;
+mod silence;
 mod trust;
 mod versions;
 mod write;
@@ -72,8 +74,7 @@ pub struct S3Store {
     tls: TlsContext,
     place: String,
     unknown: Unknown,
-    /// What the last request was told that was not answered in time; nothing since one was.
-    silence: Mutex<Option<String>>,
+    silence: Mutex<Silence>,
     /// How long an answer may take to begin. It grows with each that does not come in time, up to `attempt_timeout`: a slow
     /// store is used as well as it goes.
     answer_time: Mutex<Duration>,
@@ -169,13 +170,16 @@ impl S3Store {
         E: ProvideErrorMetadata + std::error::Error + Send + Sync + 'static,
     {
         let (began, answer_time) = (Instant::now(), *self.answer_time.lock());
-        let answer = request.await.map_err(|error| judge(doing, &self.place, &error));
-        let is_silent = began.elapsed() >= answer_time;
-        let silence = answer.as_ref().err().filter(|error| is_silent && error.trouble() == Trouble::Away);
-        if silence.is_some() {
-            *self.answer_time.lock() = (answer_time * 2).min(self.options.attempt_timeout);
+        let answer = request.await;
+        let has_response = answer.as_ref().err().is_none_or(|error| error.raw_response().is_some());
+        let answer = answer.map_err(|error| judge(doing, &self.place, &error));
+        match &answer {
+            Err(error) if began.elapsed() >= answer_time && error.trouble() == Trouble::Away => {
+                *self.answer_time.lock() = (answer_time * 2).min(self.options.attempt_timeout);
+                self.silence.lock().note_timeout(began, error.to_string());
+            }
+            _ => self.silence.lock().note_in_time(has_response),
         }
-        *self.silence.lock() = silence.map(ToString::to_string);
         answer
     }
 
@@ -186,15 +190,20 @@ impl S3Store {
             let mut tries = 1;
             loop {
                 // What is cut short is asked for again; the SDK does that only until the body begins.
-                let tried =
-                    timeout(self.options.attempt_time(most as u64), self.try_fetch(name, &range, most));
+                let mut waiting_since = Instant::now();
+                let tried = timeout(self.options.attempt_time(most as u64), async {
+                    let answer = self.start_fetch(&doing, name, range.clone()).await?;
+                    waiting_since = Instant::now();
+                    let version = Version(answer.e_tag().unwrap_or_default().to_owned());
+                    Ok(Object { bytes: self.collect(name, answer, most).await?, version })
+                });
                 let tried = tried.await.unwrap_or_else(|_| {
                     let what = format!("{doing} in {} stalled: try again later", self.place);
-                    *self.silence.lock() = Some(what.clone());
+                    self.silence.lock().note_timeout(waiting_since, what.clone());
                     Err(StoreError::new(Trouble::Away, what))
                 });
                 let is_last = tries >= self.options.attempts
-                    || self.options.tells_silence && self.silence.lock().is_some();
+                    || self.options.tells_silence && self.silence.lock().why().is_some();
                 match tried {
                     Err(error) if error.trouble() == Trouble::Away && !is_last => tries += 1,
                     done => return done,
@@ -204,13 +213,10 @@ impl S3Store {
         self.in_time(&doing, most as u64, tries).await
     }
 
-    async fn try_fetch(&self, name: &Name, range: &Option<String>, most: usize) -> Result<Object> {
-        let doing = format!("reading {name}");
+    async fn start_fetch(&self, doing: &str, name: &Name, range: Option<String>) -> Result<GetObjectOutput> {
         let request = self.client().get_object().bucket(&self.options.bucket).key(self.key(name.as_str()));
-        let request = request.set_range(range.clone()).customize().config_override(self.timed_to_answer());
-        let answer = self.ask(&doing, request.send()).await?;
-        let version = Version(answer.e_tag().unwrap_or_default().to_owned());
-        Ok(Object { bytes: self.collect(name, answer, most).await?, version })
+        let request = request.set_range(range).customize().config_override(self.timed_to_answer());
+        self.ask(doing, request.send()).await
     }
 
     /// Reads a range that is not empty.
@@ -317,7 +323,7 @@ impl Store for S3Store {
     }
 
     fn silence(&self) -> Option<String> {
-        self.silence.lock().clone()
+        self.silence.lock().why().map(str::to_owned)
     }
 
     fn put_once<'a>(&'a self, name: &'a Name, body: Body) -> BoxFuture<'a, Result<Put>> {

@@ -24,6 +24,7 @@ use scribe_ledger::{
     segment::Packing,
     sim::SimIo,
 };
+use support::wait::wait_until_async;
 use tokio::time::{Instant, timeout};
 
 use super::{
@@ -417,6 +418,31 @@ async fn silence_is_told_after_one_time_out() {
     // What fails at once is tried again.
     server.arm(Method::GET, Fault::LostRequest, 1);
     assert_eq!(store.get(&at).await.unwrap().bytes, BYTES);
+}
+
+/// A request from the time of an outage timed out after its end, and the node refused cold reads of a healthy store.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_timeout_is_no_silence_if_the_store_has_answered_since() {
+    let (server, _, at) = with_object().await;
+    let attempt_timeout = Duration::from_millis(1_500);
+    let options = S3Options { tells_silence: true, attempt_timeout, ..server.options() };
+    // The SDK's timeout ends a HEAD, and ours ends a GET.
+    for method in [Method::HEAD, Method::GET] {
+        let (store, hung) = (S3Store::new(options.clone()).unwrap(), server.fired(Fault::Hang));
+        server.arm(method.clone(), Fault::Hang, 1);
+        let old = async {
+            match method {
+                Method::HEAD => drop(store.head(&at).await),
+                _ => drop(store.get(&at).await),
+            }
+        };
+        let new = async {
+            wait_until_async("the old request hangs", || server.fired(Fault::Hang) > hung).await;
+            while store.list("dir", None).await.is_err() {}
+        };
+        soon(async { tokio::join!(old, new) }).await;
+        assert_eq!(store.silence(), None, "{method}");
+    }
 }
 
 /// A key that may look and not write is found out before anything waits to be archived.
