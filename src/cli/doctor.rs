@@ -11,7 +11,7 @@ mod network;
 mod sign_in;
 mod tls;
 
-use std::{fmt::Write as _, io::Write, path::PathBuf};
+use std::{fmt::Write as _, io::Write, path::PathBuf, time::Duration};
 
 use base::{
     config::{Config, ExtraConfig, NodeArgs, Settings, process_environment},
@@ -92,7 +92,11 @@ impl Finding {
     }
 }
 
-pub(super) fn run<W: Write>(args: &DoctorArgs, printer: &mut Printer<W>) -> Result<(), Failure> {
+pub(super) fn run<W: Write>(
+    args: &DoctorArgs,
+    timeout: Duration,
+    printer: &mut Printer<W>,
+) -> Result<(), Failure> {
     let node_args = NodeArgs {
         config: args.config.clone(),
         profile: args.profile.clone(),
@@ -108,7 +112,7 @@ pub(super) fn run<W: Write>(args: &DoctorArgs, printer: &mut Printer<W>) -> Resu
     let mut findings = vec![Finding::good("settings", format!("valid, with the profile {}", config.profile))];
     findings.extend(fitted.map(|fitted| Finding::good("settings", fitted)));
     findings.extend(notes.into_iter().map(|note| Finding::doubtful("settings", note, "update the setting")));
-    findings.extend(examine(&config, &extra)?);
+    findings.extend(examine(&config, &extra, timeout)?);
     show(&findings, printer)?;
     let worst = findings.iter().map(|finding| finding.verdict).max();
     let count = |verdict| findings.iter().filter(|finding| finding.verdict == verdict).count();
@@ -125,7 +129,7 @@ pub(super) fn run<W: Write>(args: &DoctorArgs, printer: &mut Printer<W>) -> Resu
     }
 }
 
-fn examine(config: &Config, extra: &ExtraConfig) -> Result<Vec<Finding>, Failure> {
+fn examine(config: &Config, extra: &ExtraConfig, timeout: Duration) -> Result<Vec<Finding>, Failure> {
     let runs = disk::is_in_use(&config.node.data_dir);
     let mut findings = disk::examine(config, runs);
     findings.extend(machine::examine(config, &*real_env().clock));
@@ -133,7 +137,7 @@ fn examine(config: &Config, extra: &ExtraConfig) -> Result<Vec<Finding>, Failure
     findings.extend(tls::examine(config));
     let runtime = runtime()?;
     findings.extend(runtime.block_on(network::examine(config, runs)));
-    findings.extend(runtime.block_on(archive::examine(config, extra)));
+    findings.extend(runtime.block_on(archive::examine(config, extra, timeout)));
     findings.extend(runtime.block_on(sign_in::examine(extra)));
     Ok(findings)
 }

@@ -86,7 +86,7 @@ pub struct Cli {
     /// Output format: table for people, json for scripts.
     #[arg(long, global = true, value_enum, default_value_t = Format::Table, display_order = 900)]
     format: Format,
-    /// Request timeout. For S3 requests, this includes retries.
+    /// Request timeout. A read from S3 is retried for this long.
     #[arg(long, global = true, value_name = "SECS", default_value = "30", value_parser = seconds, help_heading = CONNECTION)]
     timeout: Duration,
     /// File containing the API key. Defaults to the key in SCRIBE_API_KEY.
@@ -295,7 +295,7 @@ fn execute(cli: Cli) -> Result<(), Failure> {
         Command::Restore(args) => restore::run(&args, cli.timeout, &mut printer)?,
         Command::Certs(args) => certs::run(&args, &asking, &mut printer)?,
         Command::Recover(args) => recover::run(&args, &mut printer)?,
-        Command::Doctor(args) => doctor::run(&args, &mut printer)?,
+        Command::Doctor(args) => doctor::run(&args, cli.timeout, &mut printer)?,
         Command::Monitor(args) => monitor::run(&args, &asking, &mut printer)?,
         Command::Witness(args) => witness::run(&args, &asking, &mut printer)?,
         Command::Completions(args) => manual::completions(&args, &mut printer)?,

@@ -71,7 +71,7 @@ pub(super) fn local(text: &str) -> Result<PathBuf, String> {
     }
 }
 
-/// The archive at a place that is only read, each call of which ends within `time`.
+/// The archive at a place that is only read, each read of which is retried for `time`.
 ///
 /// # Errors
 /// [`Failure::Usage`] for a place that is none, or settings that cannot work.

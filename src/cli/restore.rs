@@ -138,7 +138,7 @@ pub(super) fn run<W: Write>(
     let is_backup = is_copy(Path::new(&args.from));
     let Done { restored, report, named, stubs, losses, left_out, unproven, listed_keys, behind } =
         match is_backup {
-            true => from_copy(args, &trust, &ledger)?,
+            true => from_copy(args, &trust, &ledger, timeout)?,
             false => from_archive(args, &trust, &ledger, timeout)?,
         };
     let there = Plan::open(real_env().io, &args.data_dir).ok();
@@ -400,7 +400,8 @@ fn from_archive(
     let own = |id: SegmentId| {
         archived.entries().get(usize::try_from(id.0).ok()?).map(|entry| (entry.digest, entry.end_seq))
     };
-    let (origin, behind) = compare::with_archive(args, &runtime, origin, own, Seq(archived.records()));
+    let (origin, behind) =
+        compare::with_archive(args, &runtime, origin, own, Seq(archived.records()), timeout);
     let restore = begin(&env, args, origin.with_signers(&signers))?;
     let share = runtime.block_on(from_archive::sample(&store, archived.entries()));
     plan_room(&restore, &archived, share, args.local_bytes_max.unwrap_or(tiering.local_bytes_max), &tiering)?;
@@ -455,7 +456,12 @@ fn plan_room(
 }
 
 /// The segments are put in place first, and verified there.
-fn from_copy(args: &RestoreArgs, trust: &Trust, ledger: &LedgerConfig) -> Result<Done, Failure> {
+fn from_copy(
+    args: &RestoreArgs,
+    trust: &Trust,
+    ledger: &LedgerConfig,
+    timeout: Duration,
+) -> Result<Done, Failure> {
     if args.epoch.is_some() {
         return Err(Failure::Usage(
             "--epoch applies only to archives: a backup contains a single epoch".to_owned(),
@@ -490,7 +496,7 @@ fn from_copy(args: &RestoreArgs, trust: &Trust, ledger: &LedgerConfig) -> Result
         let segment = (id.0 < copy.segments()).then(|| copy.segment(id.0))?.ok()?;
         Some((segment.original_digest().ok()?, segment.summary().end_seq))
     };
-    let (origin, behind) = compare::with_archive(args, &runtime, origin, own, Seq(copy.records()));
+    let (origin, behind) = compare::with_archive(args, &runtime, origin, own, Seq(copy.records()), timeout);
     let restore = begin(&env, args, origin.with_signers(&signers))?.skipping_damage(args.skip_damaged);
     restore.copy(&copy).map_err(|error| damaged(args, error))?;
     let there = Plan::open(env.io.clone(), &restore.segments()).map_err(failed)?;

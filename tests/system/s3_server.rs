@@ -9,7 +9,7 @@
 mod versions;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     convert::Infallible,
     fs::File,
     io,
@@ -57,6 +57,8 @@ pub enum Fault {
     Cut,
     /// The body ends early, and the answer says so.
     Short,
+    /// The range that comes begins a byte later, and the answer says so.
+    Shifted,
     /// The body does not end.
     Endless,
     /// One bit of the answer's body is another.
@@ -144,6 +146,11 @@ struct Plan {
     requests: u64,
     /// The method and the path of each request.
     log: Vec<String>,
+    /// The names of the requests' headers.
+    headers: BTreeSet<String>,
+    connections: u64,
+    /// The connections up to this one meet this fault at each request.
+    broken: Option<(u64, Fault)>,
     /// Requests from this one on are lost: the client has died, or the network.
     dead_from: Option<u64>,
     /// Whether the last one before is done, and its answer lost.
@@ -206,9 +213,17 @@ impl Server {
             while let Ok((socket, _)) = listener.accept().await {
                 let (service, plan) = (service.clone(), shared.clone());
                 let (root, alone) = (root.clone(), one_at_a_time.clone());
+                plan.lock().unwrap().connections += 1;
+                let connection = plan.lock().unwrap().connections;
                 tokio::spawn(async move {
                     let answer = service_fn(move |request| {
-                        answer(service.clone(), plan.clone(), (root.clone(), alone.clone()), request)
+                        answer(
+                            service.clone(),
+                            plan.clone(),
+                            (root.clone(), alone.clone()),
+                            connection,
+                            request,
+                        )
                     });
                     // A connection that a fault ends is an error here.
                     let _ = Builder::new(TokioExecutor::new())
@@ -267,6 +282,17 @@ impl Server {
     /// The requests since the last call, as in `PUT /bucket/name`.
     pub fn take_log(&self) -> Vec<String> {
         std::mem::take(&mut self.plan.lock().unwrap().log)
+    }
+
+    /// The names of all headers that requests have had.
+    pub fn headers(&self) -> BTreeSet<String> {
+        self.plan.lock().unwrap().headers.clone()
+    }
+
+    /// From now on the connections that are open meet this fault, and new ones work: as behind a load balancer.
+    pub fn break_open_connections(&self, fault: Fault) {
+        let mut plan = self.plan.lock().unwrap();
+        plan.broken = Some((plan.connections, fault));
     }
 
     /// Another bucket beside the one there is, and where its objects are.
@@ -376,6 +402,7 @@ async fn answer(
     service: S3Service,
     plan: Arc<Mutex<Plan>>,
     (home, alone): (PathBuf, Arc<tokio::sync::RwLock<()>>),
+    connection: u64,
     mut request: Request<Incoming>,
 ) -> Result<Response<Body>, io::Error> {
     let path = home.join(request.uri().path().trim_start_matches('/'));
@@ -383,6 +410,8 @@ async fn answer(
         let mut plan = plan.lock().unwrap();
         plan.requests += 1;
         plan.log.push(format!("{} {}", request.method(), request.uri().path()));
+        plan.headers.extend(request.headers().keys().map(ToString::to_string));
+        let broken = plan.broken.filter(|(last, _)| connection <= *last).map(|(_, fault)| fault);
         let requests = plan.requests;
         let happens = plan.at.take_if(|(at, ..)| *at == requests);
         for name in plan.left_out {
@@ -395,6 +424,7 @@ async fn answer(
         });
         let fault = match armed {
             _ if dead => Some(Fault::LostRequest),
+            _ if broken.is_some() => broken,
             _ if untold => Some(Fault::LostReply),
             Some((_, _, fault, times)) => {
                 *times -= 1;
@@ -471,6 +501,12 @@ async fn answer(
         let answered = service.call(request).await.map_err(|error| io::Error::other(format!("{error:?}")))?;
         let (mut parts, body) = answered.into_parts();
         plan.lock().unwrap().versions.follow(&method, &path, &mut parts);
+        if fault == Some(Fault::Shifted) {
+            let range = parts.headers["content-range"].to_str().unwrap().split([' ', '-', '/']);
+            let numbers = Vec::from_iter(range.filter_map(|number| number.parse::<u64>().ok()));
+            let shifted = format!("bytes {}-{}/{}", numbers[0] + 1, numbers[1] + 1, numbers[2]);
+            parts.headers.insert("content-range", shifted.parse().unwrap());
+        }
         let bytes = match object.filter(|path| parts.status.is_success() && path.is_file()) {
             Some(path) => read(&path, &parts.headers)?,
             None => body.collect().await.map_err(|error| io::Error::other(error.to_string()))?.to_bytes(),

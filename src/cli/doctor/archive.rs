@@ -1,6 +1,6 @@
 //! The archive that the node will fill: whether it is there, whose it is, and whether it is a second copy at all.
 
-use std::{path::Path, sync::Arc};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use base::{
     config::{Config, ExtraConfig},
@@ -14,11 +14,7 @@ use super::Finding;
 
 const WHAT: &str = "archive";
 
-/// How long a store has for its answer.
-#[cfg(feature = "s3")]
-const PATIENCE: std::time::Duration = std::time::Duration::from_secs(10);
-
-pub(super) async fn examine(config: &Config, extra: &ExtraConfig) -> Vec<Finding> {
+pub(super) async fn examine(config: &Config, extra: &ExtraConfig, timeout: Duration) -> Vec<Finding> {
     let storage = &config.storage;
     if !storage.tiering.enable_auto_archival {
         let found = "nothing is archived: the members' disks have the only copies";
@@ -30,7 +26,7 @@ pub(super) async fn examine(config: &Config, extra: &ExtraConfig) -> Vec<Finding
     }
     if !storage.s3.bucket.is_empty() {
         let place = format!("s3://{}/{}", storage.s3.bucket, storage.s3.prefix);
-        return vec![match bucket(config, extra) {
+        return vec![match bucket(config, extra, timeout) {
             Ok(store) => asked(&*store).await,
             Err(error) => Finding::bad(WHAT, format!("{place} cannot be used: {error}"), "see [storage.s3]"),
         }];
@@ -64,13 +60,13 @@ async fn directory(dir: &Path, node: u64) -> Finding {
 }
 
 #[cfg(feature = "s3")]
-fn bucket(config: &Config, extra: &ExtraConfig) -> Result<Arc<dyn Store>, StoreError> {
+fn bucket(config: &Config, extra: &ExtraConfig, timeout: Duration) -> Result<Arc<dyn Store>, StoreError> {
     let options = S3Options::of(config.storage.s3.clone(), extra, |name| std::env::var(name).ok())?;
-    Ok(Arc::new(S3Store::new(options.within(PATIENCE))?))
+    Ok(Arc::new(S3Store::new(options.within(timeout))?))
 }
 
 #[cfg(not(feature = "s3"))]
-fn bucket(_: &Config, _: &ExtraConfig) -> Result<Arc<dyn Store>, StoreError> {
+fn bucket(_: &Config, _: &ExtraConfig, _: Duration) -> Result<Arc<dyn Store>, StoreError> {
     Err(StoreError::new(
         Trouble::Denied,
         "this build does not support object stores: it was built without the feature s3",

@@ -16,9 +16,6 @@ use tokio::runtime::Runtime;
 use super::{RestoreArgs, config_flag};
 use crate::cli::{bar, place};
 
-/// How long an archive may delay a restore.
-const TIMEOUT: Duration = Duration::from_secs(20);
-
 /// Fits a restore to the configured archive, and warns if the source is behind it. `own` tells the source's segments, which end
 /// before record `end`.
 pub(super) fn with_archive(
@@ -27,21 +24,21 @@ pub(super) fn with_archive(
     origin: Origin,
     own: impl Fn(SegmentId) -> Option<Own>,
     end: Seq,
+    timeout: Duration,
 ) -> (Origin, Option<Behind>) {
     let Some(place) = configured(args).filter(|place| !is_same_place(place, &args.from)) else {
         return (origin, None);
     };
     let compare = async {
-        let store = place::open(&place, &args.config, TIMEOUT).map_err(|failure| failure.message())?;
-        let compare = async {
+        let store = place::open(&place, &args.config, timeout).map_err(|failure| failure.message())?;
+        let compared: proof::error::Result<_> = async {
             let manifest = Manifest::new(store.clone(), origin.ledger(), Epoch::FIRST);
             if marks::store_id(&*store, origin.ledger()).await?.is_none() {
                 return Ok((None, None));
             }
             Ok((manifest.last_epoch().await?, manifest.behind(own, end).await?))
-        };
-        let compared: proof::error::Result<_> =
-            tokio::time::timeout(TIMEOUT, compare).await.map_err(|_| "timed out".to_owned())?;
+        }
+        .await;
         compared.map_err(|error| Some(error.to_string()))
     };
     match runtime.block_on(compare) {

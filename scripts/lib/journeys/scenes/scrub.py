@@ -96,7 +96,7 @@ def cannot_tell(run: Run) -> None:
         (glacier, "Glacier", "cold storage class"),
     ]:
         answer_with(reply)
-        check_exit(cluster, with_bucket(cluster, *verify), 3, says, "verify --archive")
+        check_exit(cluster, with_bucket(cluster, *verify, "--timeout", 4), 3, says, "verify --archive")
 
         def is_said(wanted: str = in_status) -> bool:
             return wanted in integrity(node)["summary"]

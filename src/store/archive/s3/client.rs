@@ -1,4 +1,4 @@
-//! The SDK's client as the archive wants it: which way it goes, how long it waits, how often it tries.
+//! The SDK's client as the archive wants it: which way it goes, and how long it waits. How often it tries is in `retry`.
 //!
 //! Takes options, gives a client with their region, and their access key or providers. Connections are
 //! those of the SDK's own client: by TLS (rustls with ring, the CAs of `trust`) unless the endpoint is `http://`, and
@@ -11,9 +11,7 @@ use aws_sdk_s3::{
     config::{
         BehaviorVersion, Credentials as SdkCredentials, IdentityCache, Region, RequestChecksumCalculation,
         ResponseChecksumValidation, SharedCredentialsProvider, SharedHttpClient,
-        StalledStreamProtectionConfig,
-        retry::{RetryConfig, RetryPartition},
-        timeout::TimeoutConfig,
+        StalledStreamProtectionConfig, timeout::TimeoutConfig,
     },
 };
 use aws_smithy_http_client::{
@@ -23,9 +21,22 @@ use aws_smithy_http_client::{
 };
 
 use super::{
-    options::{Credentials, S3Options, WAIT_MAX},
+    options::{Credentials, S3Options},
     providers::Renewing,
+    retry::{self, Reconnect},
 };
+
+/// How long an unused connection is kept.
+const IDLE_TIME_MAX: Duration = Duration::from_secs(90);
+
+/// The SDK's defaults as of one date, so that an update of the SDK changes none of them.
+///
+/// Later versions ignore our backoff unless the store throttles. They also leave expired credentials of the metadata service to
+/// the SDK's cache, which `providers` does not use.
+#[expect(deprecated, reason = "each version is deprecated as soon as there is a newer one")]
+pub(super) fn behavior_version() -> BehaviorVersion {
+    BehaviorVersion::v2026_01_12()
+}
 
 pub(super) fn client(options: &S3Options, tls: &TlsContext, place: &str) -> Client {
     let Credentials { access_key_id, secret_access_key, session_token } = &options.credentials;
@@ -38,17 +49,17 @@ pub(super) fn client(options: &S3Options, tls: &TlsContext, place: &str) -> Clie
             SdkCredentials::new(access_key_id, secret_access_key.expose(), token, None, "scribe-ledger");
         SharedCredentialsProvider::new(key)
     };
-    let retry = RetryConfig::standard().with_max_attempts(options.attempts.max(1));
     let mut config = aws_sdk_s3::Config::builder()
-        .behavior_version(BehaviorVersion::latest())
+        .behavior_version(behavior_version())
         .http_client(connections(ProxyConfig::from_env(), tls.clone()))
         .credentials_provider(credentials)
         .identity_cache(IdentityCache::no_cache())
         .region(region)
         .force_path_style(options.path_style)
-        .retry_config(retry.with_max_backoff(WAIT_MAX))
-        // Its own: what goes wrong with one store uses up no other's tries.
-        .retry_partition(RetryPartition::custom(place.to_owned()).build())
+        .retry_config(retry::config(options))
+        .retry_partition(retry::quota(place))
+        .interceptor(Reconnect)
+        .disable_clock_skew_correction(false)
         .timeout_config(timeouts(options, options.answer_time()))
         // Ours is the deadline, which also ends what is slow and does not stand still.
         .stalled_stream_protection(StalledStreamProtectionConfig::disabled())
@@ -63,7 +74,7 @@ pub(super) fn client(options: &S3Options, tls: &TlsContext, place: &str) -> Clie
 /// The time-outs of a request of which `one` try may take so long. They end where an answer's body begins.
 pub(super) fn timeouts(options: &S3Options, one: Duration) -> TimeoutConfig {
     // Within the time of one, others are made of what fails at once.
-    let all = if options.tells_silence { one } else { options.tries_time(one) };
+    let all = if options.tells_silence || options.patience.is_some() { one } else { options.tries_time(one) };
     TimeoutConfig::builder()
         .connect_timeout(options.connect_timeout)
         .read_timeout(one)
@@ -77,7 +88,9 @@ pub(super) fn connections(proxy: ProxyConfig, tls: TlsContext) -> SharedHttpClie
         let mut connector = ConnectorBuilder::default()
             .tls_provider(Provider::Rustls(CryptoMode::Ring))
             .tls_context(tls.clone())
-            .proxy_config(proxy.clone());
+            .proxy_config(proxy.clone())
+            .enable_tcp_nodelay(true)
+            .pool_idle_timeout(IDLE_TIME_MAX);
         connector.set_connector_settings(settings.cloned());
         if let Some(components) = components {
             connector.set_sleep_impl(components.sleep_impl());

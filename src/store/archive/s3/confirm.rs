@@ -1,27 +1,21 @@
-//! Asks the store again before an answer counts as damage, and while the store throttles.
+//! Asks the store again before an answer counts as damage.
 //!
 //! A gateway may answer 404 for an object that it cannot reach, and a proxy may cut a range short. So an object is missing only
 //! if the listing lacks it too, and too short only if its size says so.
 
-use std::{future::Future, time::Duration};
+use std::future::Future;
 
-use base::backoff::Backoff;
 use bytes::Bytes;
-use proof::error::StoreCause;
-use tokio::time::Instant;
 
-use super::S3Store;
+use super::{S3Store, retry::BACKOFF};
 use crate::archive::{
     layout,
     name::Name,
-    store::{Result, Store, StoreError, Trouble},
+    store::{Result, StoreError, Trouble},
 };
 
 /// Reads of an object about which the store contradicts itself.
 const READS_MAX: u32 = 6;
-
-/// Between two reads.
-const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 
 /// An empty directory has an empty listing, so a 404 is about the bucket or the way there.
 pub(super) fn of_listing(error: StoreError) -> StoreError {
@@ -39,24 +33,6 @@ fn contradicted(error: &StoreError, by: &str) -> StoreError {
 }
 
 impl S3Store {
-    /// Repeats a throttled read for twice the time of an attempt. A node does not: its callers wait, and its stages retry.
-    pub(super) async fn despite_throttling<T, F: Future<Output = Result<T>>>(
-        &self,
-        read: impl Fn() -> F,
-    ) -> Result<T> {
-        let (deadline, mut backoff) = (Instant::now() + 2 * self.options.attempt_timeout, BACKOFF);
-        loop {
-            match Box::pin(read()).await {
-                Err(error)
-                    if error.store_cause() == Some(StoreCause::Throttled)
-                        && !self.options.tells_silence
-                        && Instant::now() < deadline => {}
-                result => return result,
-            }
-            backoff.wait().await;
-        }
-    }
-
     /// Reads an object. [`Trouble::NotFound`] means that the listing lacks the object, too.
     pub(super) async fn confirmed<T, F: Future<Output = Result<T>>>(
         &self,
@@ -65,7 +41,7 @@ impl S3Store {
     ) -> Result<T> {
         let mut backoff = BACKOFF;
         loop {
-            let missing = match self.despite_throttling(&read).await {
+            let missing = match Box::pin(read()).await {
                 // A search does without its filter.
                 Err(error)
                     if error.trouble() == Trouble::NotFound
@@ -75,7 +51,7 @@ impl S3Store {
                 }
                 result => return result,
             };
-            let doubt = match self.despite_throttling(|| self.is_listed(name)).await {
+            let doubt = match Box::pin(self.is_listed(name)).await {
                 Ok(false) => return Err(missing),
                 Ok(true) => contradicted(&missing, "the store lists the object"),
                 Err(error) if error.trouble() == Trouble::NotFound => of_listing(error),
@@ -98,7 +74,10 @@ impl S3Store {
         let mut is_retry = false;
         loop {
             match self.confirmed(name, &read).await {
-                Err(error) if error.trouble() == Trouble::Broken && last < self.head(name).await? => {
+                Err(error)
+                    if error.trouble() == Trouble::Broken
+                        && last < self.confirmed(name, || self.size(name)).await? =>
+                {
                     if std::mem::replace(&mut is_retry, true) {
                         return Err(contradicted(&error, "the object has that range"));
                     }

@@ -1,13 +1,13 @@
 //! A bucket of an S3-compatible object store.
 //!
 //! ```text
-//! Store's calls ─► our deadline ─► SDK: standard retry ─► connect, attempt and operation time-outs ─► HTTP(S)
-//!                  over all of it, until the last byte of an answer has come; what is cut short is asked for again
+//! Store's calls ─► a command's retries ─► our deadline ─► the SDK's attempts and time-outs ─► HTTP(S)
+//!                  of reads               over all of it, until the last byte of an answer has come
 //! ```
 //!
-//! Takes the calls of [`Store`], sends signed requests (`client`), reads what comes. Writes and their conditions are in
-//! `write`, names in `list`, what an error means in `judge`. The SDK sends and checks no checksums of its own, which
-//! some servers refuse: what the ledger stores carries its own, and `Content-MD5` goes with every write.
+//! Takes the calls of [`Store`], and sends signed requests (`client`). Reads are in `read`, writes and their conditions in
+//! `write`, names in `list`, what an error means in `judge`, and retries in `retry`. The SDK sends and checks no checksums
+//! of its own, which some servers refuse: what the ledger stores carries its own, and `Content-MD5` goes with every write.
 
 use std::{
     fmt,
@@ -20,12 +20,10 @@ use aws_sdk_s3::{
     Client,
     config::http::HttpResponse,
     error::{ProvideErrorMetadata, SdkError},
-    operation::{get_object::GetObjectOutput, head_object::HeadObjectOutput},
-    types::StorageClass,
 };
 use aws_smithy_http_client::tls::TlsContext;
 use base::config::S3Config;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::{
@@ -35,7 +33,8 @@ use tokio::{
 
 use self::{
     client::{client, timeouts},
-    judge::{chain, judge, moved_away},
+    judge::judge,
+    retry::patiently,
     silence::Silence,
     write::{Encryption, Unknown},
 };
@@ -46,8 +45,8 @@ pub use self::{
 use super::{
     name::Name,
     store::{
-        Body, Condition, Object, Page, Put, RANGE_BYTES_MAX, Result, SMALL_BYTES_MAX, Store, StoreError,
-        Swap, Trouble, Version,
+        Body, Condition, Object, Page, Put, Result, SMALL_BYTES_MAX, Store, StoreError, Swap, Trouble,
+        Version,
     },
     throttle::Throttle,
 };
@@ -60,6 +59,8 @@ mod judge;
 mod list;
 mod options;
 mod providers;
+mod read;
+mod retry;
 mod silence;
 mod trust;
 mod versions;
@@ -183,97 +184,6 @@ impl S3Store {
         answer
     }
 
-    /// Reads an object or a range of it, at most `most` bytes.
-    async fn fetch(&self, name: &Name, range: Option<String>, most: usize) -> Result<Object> {
-        let doing = format!("reading {name}");
-        let tries = async {
-            let mut tries = 1;
-            loop {
-                // What is cut short is asked for again; the SDK does that only until the body begins.
-                let mut waiting_since = Instant::now();
-                let tried = timeout(self.options.attempt_time(most as u64), async {
-                    let answer = self.start_fetch(&doing, name, range.clone()).await?;
-                    waiting_since = Instant::now();
-                    let version = Version(answer.e_tag().unwrap_or_default().to_owned());
-                    Ok(Object { bytes: self.collect(name, answer, most).await?, version })
-                });
-                let tried = tried.await.unwrap_or_else(|_| {
-                    let what = format!("{doing} in {} stalled: try again later", self.place);
-                    self.silence.lock().note_timeout(waiting_since, what.clone());
-                    Err(StoreError::new(Trouble::Away, what))
-                });
-                let is_last = tries >= self.options.attempts
-                    || self.options.tells_silence && self.silence.lock().why().is_some();
-                match tried {
-                    Err(error) if error.trouble() == Trouble::Away && !is_last => tries += 1,
-                    done => return done,
-                }
-            }
-        };
-        self.in_time(&doing, most as u64, tries).await
-    }
-
-    async fn start_fetch(&self, doing: &str, name: &Name, range: Option<String>) -> Result<GetObjectOutput> {
-        let request = self.client().get_object().bucket(&self.options.bucket).key(self.key(name.as_str()));
-        let request = request.set_range(range).customize().config_override(self.timed_to_answer());
-        self.ask(doing, request.send()).await
-    }
-
-    /// Reads a range that is not empty.
-    async fn range(&self, name: &Name, offset: u64, bytes: u32) -> Result<Bytes> {
-        let (last, most) = (offset + u64::from(bytes) - 1, bytes.min(RANGE_BYTES_MAX) as usize);
-        let object = self.fetch(name, Some(format!("bytes={offset}-{last}")), most).await?;
-        if object.bytes.len() != bytes as usize {
-            let (place, came) = (&self.place, object.bytes.len());
-            let what = format!(
-                "reading {name} in {place} failed: expected {bytes} bytes at offset {offset}, got {came}"
-            );
-            return Err(StoreError::new(Trouble::Broken, what));
-        }
-        Ok(object.bytes)
-    }
-
-    async fn size(&self, name: &Name) -> Result<u64> {
-        let doing = format!("looking for {name}");
-        let request = self.client().head_object().bucket(&self.options.bucket).key(self.key(name.as_str()));
-        let request = request.customize().config_override(self.timed_to_answer());
-        let answer = match self.in_time(&doing, 0, self.ask(&doing, request.send())).await {
-            // The answer to HEAD has no body, so only a read tells the store's reason.
-            Err(error) if error.trouble() == Trouble::Denied => {
-                let reason = Box::pin(self.range(name, 0, 1)).await.err();
-                return Err(reason.filter(|reason| reason.trouble() == Trouble::Denied).unwrap_or(error));
-            }
-            answer => answer?,
-        };
-        if is_frozen(&answer) {
-            return Err(moved_away(&doing, &self.place));
-        }
-        let bytes = answer.content_length().and_then(|bytes| u64::try_from(bytes).ok());
-        bytes.ok_or_else(|| {
-            StoreError::new(Trouble::Denied, format!("{} returned no size for {name}", self.place))
-        })
-    }
-
-    /// The bytes of an answer, whatever it says how many they are.
-    async fn collect(&self, name: &Name, mut answer: GetObjectOutput, most: usize) -> Result<Bytes> {
-        let mut bytes = BytesMut::new();
-        loop {
-            let piece = answer.body.try_next().await.map_err(|error| {
-                let why = chain(&error);
-                let what =
-                    format!("reading {name} in {} was interrupted: try again later ({why})", self.place);
-                StoreError::new(Trouble::Away, what)
-            })?;
-            let Some(piece) = piece else { return Ok(bytes.freeze()) };
-            if bytes.len() + piece.len() > most {
-                let what =
-                    format!("{name} in {} is larger than expected: more than {most} bytes", self.place);
-                return Err(StoreError::new(Trouble::Broken, what));
-            }
-            bytes.extend_from_slice(&piece);
-        }
-    }
-
     fn version(&self, name: &Name, e_tag: Option<&str>) -> Result<Version> {
         let version = e_tag.filter(|tag| !tag.is_empty()).map(|tag| Version(tag.to_owned()));
         version.ok_or_else(|| {
@@ -284,15 +194,6 @@ impl S3Store {
             StoreError::new(Trouble::Denied, what)
         })
     }
-}
-
-/// Whether an object is where nothing can be read before it is restored.
-fn is_frozen(there: &HeadObjectOutput) -> bool {
-    let is_restored = there.restore().is_some_and(|restore| restore.contains("ongoing-request=\"false\""));
-    let class = there.storage_class();
-    let is_moved =
-        class.is_some_and(|class| [StorageClass::Glacier, StorageClass::DeepArchive].contains(class));
-    (is_moved || there.archive_status().is_some()) && !is_restored
 }
 
 impl fmt::Debug for S3Store {
@@ -354,7 +255,8 @@ impl Store for S3Store {
 
     fn get<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Object>> {
         Box::pin(async move {
-            let object = self.confirmed(name, || self.fetch(name, None, SMALL_BYTES_MAX)).await?;
+            let read = || self.confirmed(name, || self.fetch(name, None, SMALL_BYTES_MAX));
+            let object = patiently(&self.options, SMALL_BYTES_MAX as u64, read).await?;
             self.version(name, Some(&object.version.0))?;
             Ok(object)
         })
@@ -371,21 +273,24 @@ impl Store for S3Store {
             if bytes == 0 {
                 return Ok(Bytes::new());
             }
-            self.confirmed_range(name, last, || self.range(name, offset, bytes)).await
+            let read = || self.confirmed_range(name, last, || self.range(name, offset, bytes));
+            patiently(&self.options, bytes.into(), read).await
         })
     }
 
     fn head<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<u64>> {
-        Box::pin(self.confirmed(name, || self.size(name)))
+        Box::pin(patiently(&self.options, 0, move || self.confirmed(name, move || self.size(name))))
     }
 
     fn list<'a>(&'a self, dir: &'a str, after: Option<&'a str>) -> BoxFuture<'a, Result<Page>> {
-        Box::pin(self.despite_throttling(move || self.in_time("listing", 0, self.page(dir, after))))
+        Box::pin(patiently(&self.options, 0, move || self.in_time("listing", 0, self.page(dir, after))))
     }
 
     fn list_with_deleted<'a>(&'a self, dir: &'a str, start: &'a str) -> BoxFuture<'a, Result<Vec<Name>>> {
         Box::pin(async move {
-            self.in_time("listing versions", 0, self.names_with_bytes(&format!("{dir}/{start}"))).await
+            let start = format!("{dir}/{start}");
+            patiently(&self.options, 0, || self.in_time("listing versions", 0, self.names_with_bytes(&start)))
+                .await
         })
     }
 

@@ -33,6 +33,8 @@ pub struct S3Options {
     /// Whether a request that is not answered has failed after one time-out, and a short one where it sends nothing: of
     /// whoever asks again by himself, and tells others meanwhile that the store is away.
     pub tells_silence: bool,
+    /// How long a read is repeated while the store is away. None where the caller asks again by itself.
+    pub patience: Option<Duration>,
 }
 
 /// How long a store that is well may take to begin its answer.
@@ -40,6 +42,11 @@ const ANSWER_TIME: Duration = Duration::from_secs(5);
 
 /// Slower transfers than this end as time-outs.
 pub const BYTES_PER_SEC_MIN: u64 = 128 << 10;
+
+/// The longest time that so many bytes may need.
+pub(super) const fn transfer_time(bytes: u64) -> Duration {
+    Duration::from_secs(bytes / BYTES_PER_SEC_MIN)
+}
 
 pub(super) const NO_CREDENTIALS: &str = "no credentials found for the object store. Set storage.s3.access_key_id and storage.s3.secret_access_key, \
      AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE, or use an IAM role. An EC2 instance role needs \
@@ -102,6 +109,7 @@ impl S3Options {
             attempt_timeout: Duration::from_secs(15),
             attempts: 3,
             tells_silence: false,
+            patience: None,
         }
     }
 
@@ -125,17 +133,13 @@ impl S3Options {
         Ok(Self { providers, prefix, endpoint, path_style, ..Self::new(bucket, region, credentials) })
     }
 
-    /// The same, where somebody waits: a call ends within this time, tries and waits between them included, besides the
-    /// time that its bytes need. Of a short one a single try is made.
+    /// The same, where somebody waits: a read is repeated for this time, and then ends, besides the time that its bytes need.
     #[must_use]
     pub fn within(self, time: Duration) -> Self {
-        let for_tries = time.saturating_sub(WAITS_MAX) / self.attempts.max(1);
-        let (attempts, attempt_timeout) = match for_tries > self.connect_timeout {
-            true => (self.attempts, for_tries.min(self.attempt_timeout)),
-            false => (1, time.min(self.attempt_timeout)),
-        };
+        let attempt_timeout = time.min(self.attempt_timeout);
         let connect_timeout = self.connect_timeout.min(attempt_timeout);
-        Self { attempts, attempt_timeout, connect_timeout, ..self }
+        // The SDK needs a second attempt to correct its signature for a wrong clock.
+        Self { attempts: 2, attempt_timeout, connect_timeout, patience: Some(time), ..self }
     }
 
     /// The variable that names a proxy on the way there, where `NO_PROXY` does not name the store's host.
@@ -187,13 +191,16 @@ impl S3Options {
     /// How long one try to move this many bytes may take.
     #[must_use]
     pub fn attempt_time(&self, bytes: u64) -> Duration {
-        self.attempt_timeout + Duration::from_secs(bytes / BYTES_PER_SEC_MIN)
+        self.attempt_timeout + transfer_time(bytes)
     }
 
-    /// How long the answer to a request that sends nothing may take to begin.
+    /// How long the answer to a request that sends nothing may take to begin, at first.
     #[must_use]
     pub fn answer_time(&self) -> Duration {
-        if self.tells_silence { self.attempt_timeout.min(ANSWER_TIME) } else { self.attempt_timeout }
+        // The store doubles a short time that proves too short, so a command needs the patience for that.
+        let is_short =
+            self.tells_silence || self.patience.is_some_and(|time| time >= 2 * self.attempt_timeout);
+        if is_short { self.attempt_timeout.min(ANSWER_TIME) } else { self.attempt_timeout }
     }
 
     /// How long all tries together may, with the waits between them.
@@ -225,12 +232,10 @@ mod tests {
         let secs = Duration::from_secs;
         let usual = S3Options::new("b", "r", given("id", "key"));
         let within = |time| usual.clone().within(time);
-        assert_eq!((within(secs(600)).attempts, within(secs(600)).attempt_timeout), (3, secs(15)));
-        assert!(within(secs(30)).attempts == 3 && within(secs(30)).operation_time(0) <= secs(30));
-        for short in [secs(19), secs(2), Duration::from_millis(5)] {
-            let options = within(short);
-            assert_eq!((options.attempts, options.attempt_timeout), (1, short.min(secs(15))));
-            assert!(options.connect_timeout <= short);
+        for (time, first_answer, attempt) in [(600, 5, 15), (30, 5, 15), (19, 15, 15), (2, 2, 2)] {
+            let options = within(secs(time));
+            assert_eq!((options.answer_time(), options.attempt_timeout), (secs(first_answer), secs(attempt)));
+            assert!(options.connect_timeout <= secs(time));
         }
     }
 

@@ -21,7 +21,7 @@ use aws_credential_types::{
     credential_fn::provide_credentials_fn,
     provider::{self, ProvideCredentials, SharedCredentialsProvider, error::CredentialsError, future},
 };
-use aws_sdk_s3::config::{BehaviorVersion, Region, SharedHttpClient};
+use aws_sdk_s3::config::Region;
 use aws_smithy_http_client::{proxy::ProxyConfig, tls::TlsContext};
 use parking_lot::Mutex;
 use tokio::{
@@ -30,7 +30,11 @@ use tokio::{
 };
 use tracing::{Dispatch, instrument::WithSubscriber};
 
-use super::{S3Options, client::connections, judge::chain};
+use super::{
+    S3Options,
+    client::{behavior_version, connections},
+    judge::chain,
+};
 
 /// Credentials are renewed this long before they expire, or after half of a short lifetime.
 const RENEW_BEFORE: Duration = Duration::from_secs(300);
@@ -123,8 +127,7 @@ impl Renewing {
         let sources = Sources {
             providers: options.providers.clone(),
             region: Region::new(options.region.clone()),
-            proxied: connections(ProxyConfig::from_env(), tls.clone()),
-            direct: connections(ProxyConfig::disabled(), tls.clone()),
+            tls: tls.clone(),
         };
         Self { sources: Arc::new(sources), patience: options.answer_time() * 4 / 5, state: Arc::default() }
     }
@@ -176,9 +179,7 @@ impl Renewing {
 struct Sources {
     providers: Vec<Provider>,
     region: Region,
-    proxied: SharedHttpClient,
-    /// The container and metadata endpoints are on this machine and answer in clear text: no proxy may see that.
-    direct: SharedHttpClient,
+    tls: TlsContext,
 }
 
 impl Sources {
@@ -199,13 +200,16 @@ impl Sources {
         Err(reasons.join("; "))
     }
 
-    /// Built for each load, since a provider reads the profile files only once.
+    /// Built for each load, since a provider reads the profile files only once. Its connections are new, too: the clients of STS
+    /// and of the container endpoint ignore our behaviour version, and would keep one that only answers 500.
     fn build(&self, provider: Provider) -> SharedCredentialsProvider {
         let is_local = matches!(provider, Provider::Container | Provider::InstanceMetadata);
+        // The container and metadata endpoints are on this machine and answer in clear text: no proxy may see that.
+        let proxy = if is_local { ProxyConfig::disabled() } else { ProxyConfig::from_env() };
         let config = ProviderConfig::without_region()
             .with_region(Some(self.region.clone()))
-            .with_behavior_version(Some(BehaviorVersion::latest()))
-            .with_http_client(if is_local { self.direct.clone() } else { self.proxied.clone() });
+            .with_behavior_version(Some(behavior_version()))
+            .with_http_client(connections(proxy, self.tls.clone()));
         match provider {
             // A profile's `credential_source` is under the same rules as the provider that it names.
             Provider::Profile => SharedCredentialsProvider::new(

@@ -244,3 +244,14 @@ fn the_metadata_service_is_asked_only_where_the_setting_says_so() {
         assert_eq!(cloud.issuer.lock().asked.len(), requests);
     }
 }
+
+/// The service goes on handing them out during its own outages, and S3 goes on accepting them.
+#[test]
+fn expired_credentials_of_the_metadata_service_are_not_fetched_for_each_request() {
+    let cloud = Cloud::start();
+    cloud.issuer.lock().lifetime_secs = -60;
+    let node = cloud.node(&[("SCRIBE_STORAGE_S3_INSTANCE_METADATA", "true")]);
+    seal_a_record(&node);
+    wait_archived(&node);
+    assert_eq!(cloud.issuer.lock().asked.len(), 3);
+}

@@ -44,10 +44,10 @@ fn name(text: &str) -> Name {
     Name::parse(text).unwrap()
 }
 
-const BYTES: &[u8] = b"bytes of an object that is not very large, but has more than a few of them";
+pub const BYTES: &[u8] = b"bytes of an object that is not very large, but has more than a few of them";
 
 /// A bucket with one object in it.
-async fn with_object() -> (Server, S3Store, Name) {
+pub async fn with_object() -> (Server, S3Store, Name) {
     let server = Server::start().await;
     let (store, at) = (server.store(), name("dir/object.bin"));
     assert_eq!(store.put_once(&at, Bytes::from_static(BYTES).into()).await.unwrap(), Put::Created);
@@ -142,13 +142,6 @@ async fn a_disabled_key_or_an_expired_session_is_no_damage() {
     );
     server.arm(Method::HEAD, Fault::Error(400, ""), 1);
     assert_eq!(soon(store.head(&at)).await.unwrap_err().trouble(), Trouble::Denied);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn throttling_is_outlasted_beyond_the_usual_attempts() {
-    let (server, store, at) = with_object().await;
-    server.arm(Method::HEAD, Fault::SlowDown, 4);
-    assert_eq!(soon(store.head(&at)).await.unwrap(), BYTES.len() as u64);
 }
 
 /// An answer that has no end is read as far as was asked for.

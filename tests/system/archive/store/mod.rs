@@ -17,6 +17,7 @@ mod overlap;
 mod proxy;
 mod recovering;
 mod restoring;
+mod retries;
 mod tiering;
 mod verifying;
 
