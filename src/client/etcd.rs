@@ -52,7 +52,7 @@ impl Etcd {
         let request = pb::AuthenticateRequest { name, password };
         let answer: pb::AuthenticateResponse =
             self.call("/etcdserverpb.Auth/Authenticate", &request).await?.next().await?;
-        self.token = HeaderValue::try_from(answer.token).ok();
+        self.token = HeaderValue::from_bytes(answer.token.as_bytes()).ok();
         Ok(())
     }
 

@@ -59,7 +59,9 @@ impl Client {
     #[must_use]
     pub fn with_header(&self, name: &hyper::header::HeaderName, value: &str) -> Self {
         let mut client = self.clone();
-        client.headers.extend(value.parse().ok().map(|value| (name.clone(), value)));
+        client
+            .headers
+            .extend(HeaderValue::from_bytes(value.as_bytes()).ok().map(|value| (name.clone(), value)));
         if let Some(Failover { servers, .. }) = &mut client.failover {
             *servers = servers.iter().map(|server| server.with_header(name, value)).collect();
         }

@@ -274,9 +274,10 @@ pub(super) fn write_headers(options: &WriteOptions) -> Result<HeaderMap, ClientE
         }
     };
     if let Some(key) = &options.idempotency_key {
-        let value = HeaderValue::from_str(key).ok().filter(|_| !key.is_empty()).ok_or_else(|| {
-            ClientError::local(BAD_CALL, "an idempotency key must be 1 to 128 bytes of printable text")
-        })?;
+        let value =
+            HeaderValue::from_bytes(key.as_bytes()).ok().filter(|_| !key.is_empty()).ok_or_else(|| {
+                ClientError::local(BAD_CALL, "an idempotency key must be 1 to 128 bytes of printable text")
+            })?;
         headers.insert(IDEMPOTENCY_KEY, value);
     }
     Ok(headers)

@@ -3,6 +3,7 @@
 mod contract;
 mod events;
 mod handlers;
+mod header_values;
 mod key_proofs;
 mod proofs;
 mod retention;

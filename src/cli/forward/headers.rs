@@ -71,7 +71,7 @@ fn parse(bytes: &[u8]) -> Result<HeaderMap, String> {
         if name == CONTENT_LENGTH || name == TRANSFER_ENCODING {
             return Err(format!("line {number}: remove {name}, which the forwarder sets"));
         }
-        let mut value = HeaderValue::try_from(value.trim()).map_err(|_| invalid())?;
+        let mut value = HeaderValue::from_bytes(value.trim().as_bytes()).map_err(|_| invalid())?;
         value.set_sensitive(true);
         headers.try_append(name, value).map_err(|_| "the file has too many headers")?;
     }
@@ -99,6 +99,14 @@ mod tests {
                 );
             }
         }
+    }
+
+    #[test]
+    fn a_value_outside_ascii_is_sent_as_utf8() {
+        assert_eq!(
+            parse("X-Tenant: Zürich 東京".as_bytes()).unwrap()["x-tenant"].as_bytes(),
+            "Zürich 東京".as_bytes()
+        );
     }
 
     #[test]

@@ -48,7 +48,8 @@ impl Credentials {
         if matches!(request.uri().path(), AUTHENTICATE | AUTHENTICATE_JSON) {
             // A login that cannot be read goes on as one with a wrong password.
             let login = read_login(request, dialect, read_timeout).await.unwrap_or_default();
-            let key = HeaderValue::from_str(&login.password).unwrap_or(HeaderValue::from_static(""));
+            let key =
+                HeaderValue::from_bytes(login.password.as_bytes()).unwrap_or(HeaderValue::from_static(""));
             request.headers_mut().insert(X_API_KEY, key);
             request.extensions_mut().insert(login);
             return Self::Password;

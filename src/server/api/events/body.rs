@@ -23,14 +23,13 @@ use proof::{
     types::Op,
 };
 
-use super::{
-    loki,
-    protocol::{Protocol, media_type},
-    unwrapper::Unwrapper,
-};
+use super::{loki, protocol::Protocol, unwrapper::Unwrapper};
 use crate::api::{
     ops::append::Append,
-    request::body::{RequestBody, too_large},
+    request::{
+        body::{RequestBody, too_large},
+        headers::media_type,
+    },
     response::problem::Problem,
 };
 

@@ -1,9 +1,9 @@
 //! Which protocol a sender speaks, by the suffix that it adds to the stream's URL.
 
-use std::borrow::Cow;
-
-use hyper::{HeaderMap, header::CONTENT_TYPE};
+use hyper::HeaderMap;
 use input::events::loki::Encoding;
+
+use crate::api::request::headers::media_type;
 
 /// What the paths that name a stream begin with.
 pub const PATH_PREFIX: &str = "/api/v1/events/";
@@ -68,16 +68,5 @@ impl<'a> Target<'a> {
             (suffix, _) if suffix.rsplit('/').next() == Some("_bulk") => Protocol::Elasticsearch,
             _ => return None,
         })
-    }
-}
-
-/// The content type in lower case, without parameters; empty if there is none.
-pub fn media_type(headers: &HeaderMap) -> Cow<'_, str> {
-    let value = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    let name = value.split(';').next().unwrap_or_default().trim();
-    if name.bytes().any(|byte| byte.is_ascii_uppercase()) {
-        name.to_ascii_lowercase().into()
-    } else {
-        name.into()
     }
 }

@@ -16,8 +16,12 @@ pub(crate) fn client_of(peer: IpAddr, headers: &HeaderMap, trusted: &[Network]) 
     if !is_trusted(peer) {
         return peer;
     }
-    let lines: Vec<&str> =
-        headers.get_all(X_FORWARDED_FOR).iter().map(|line| line.to_str().unwrap_or("?")).collect();
+    // A proxy appends to the client's own line, which may hold any bytes.
+    let lines: Vec<_> = headers
+        .get_all(X_FORWARDED_FOR)
+        .iter()
+        .map(|line| String::from_utf8_lossy(line.as_bytes()))
+        .collect();
     let mut last = peer;
     for hop in lines.iter().rev().flat_map(|line| line.rsplit(',')) {
         let Some(address) = address_in(hop.trim()) else { return peer };
@@ -53,10 +57,12 @@ mod tests {
             ("10.0.0.1", &["10.0.0.3, 10.0.0.2"], "10.0.0.3"),
             ("10.0.0.1", &["198.51.100.1, unknown"], "10.0.0.1"),
             ("10.0.0.1", &[""], "10.0.0.1"),
+            ("10.0.0.1", &["é, 198.51.100.1"], "198.51.100.1"),
             ("::1", &["198.51.100.1:4711"], "198.51.100.1"),
             ("::1", &["[2001:db8::1]:80"], "2001:db8::1"),
         ] {
-            let headers = lines.iter().map(|line| (X_FORWARDED_FOR, HeaderValue::from_static(line)));
+            let headers =
+                lines.iter().map(|line| (X_FORWARDED_FOR, HeaderValue::from_bytes(line.as_bytes()).unwrap()));
             let found = client_of(peer.parse().unwrap(), &headers.collect(), &trusted);
             assert_eq!(found, client.parse::<IpAddr>().unwrap(), "{peer} {lines:?}");
         }

@@ -129,8 +129,8 @@ pub(super) fn prometheus_reply(text: impl Into<Body>) -> Response<Body> {
 
 /// The first type named decides; what scrapers send begins with one of theirs. `*/*` gets JSON.
 fn wants_prometheus(headers: &HeaderMap) -> bool {
-    let accept = headers.get(ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    let accept = accept.to_ascii_lowercase();
+    let accept = headers.get(ACCEPT).map(HeaderValue::as_bytes).unwrap_or_default();
+    let accept = String::from_utf8_lossy(accept).to_ascii_lowercase();
     for range in accept.split(',') {
         match range.split(';').next().unwrap_or_default().trim() {
             "application/json" => return false,

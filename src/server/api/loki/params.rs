@@ -4,7 +4,7 @@ use std::{ops::Range, sync::Arc};
 
 use axum::extract::{FromRequest, Request};
 use engine::read::search::{Order, Searcher};
-use hyper::{HeaderMap, Method, header::CONTENT_TYPE};
+use hyper::{HeaderMap, Method};
 use proof::error::{Code, Error, Result};
 use search::query::{Clock, Query, View};
 
@@ -13,6 +13,7 @@ use crate::api::{
     app::App,
     request::{
         body::{RequestBody, identity_only},
+        headers::media_type,
         query::{form_decode, parse_digits},
     },
     response::problem::Problem,
@@ -48,9 +49,7 @@ impl FromRequest<Arc<App>> for Params {
             Err(problem) => return Err(body.refuse(problem).await),
         };
         identity_only(&parts.headers)?;
-        let media_type =
-            parts.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()?.split(';').next());
-        if !form.is_empty() && !media_type.is_some_and(|name| name.trim().eq_ignore_ascii_case(FORM)) {
+        if !form.is_empty() && media_type(&parts.headers) != FORM {
             return Err(Problem::unsupported_media(format!("send the parameters as {FORM}"), FORM));
         }
         let form = str::from_utf8(&form).map_err(|_| not_utf8())?;

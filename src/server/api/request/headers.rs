@@ -2,12 +2,14 @@
 //!
 //! This module does not know records: a version is its seq, and the entity tag of seq 7 is `"7"`.
 
+use std::borrow::Cow;
+
 use base::wire::{IDEMPOTENCY_KEY, SCRIBE_RECEIPT};
 use bytes::Bytes;
 use hyper::{
     Method,
     header::{
-        CONTENT_RANGE, HeaderMap, HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH, IF_RANGE,
+        CONTENT_RANGE, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH, IF_RANGE,
         IF_UNMODIFIED_SINCE, RANGE,
     },
 };
@@ -93,6 +95,19 @@ impl WriteOptions {
             idempotency_key: idempotency_key(headers)?,
             receipt: wanted_receipt(headers)?,
         })
+    }
+}
+
+/// The content type in lower case, without parameters; empty if there is none.
+pub fn media_type(headers: &HeaderMap) -> Cow<'_, str> {
+    // A parameter, such as the name of a file, may hold any bytes.
+    let name =
+        headers.get(CONTENT_TYPE).and_then(|value| value.as_bytes().split(|byte| *byte == b';').next());
+    let name = name.and_then(|name| str::from_utf8(name).ok()).unwrap_or_default().trim();
+    if name.bytes().any(|byte| byte.is_ascii_uppercase()) {
+        name.to_ascii_lowercase().into()
+    } else {
+        name.into()
     }
 }
 
@@ -309,7 +324,7 @@ mod tests {
     fn headers(pairs: &[(&HeaderName, &str)]) -> HeaderMap {
         let mut headers = HeaderMap::new();
         for (name, value) in pairs {
-            headers.append(*name, HeaderValue::from_str(value).unwrap());
+            headers.append(*name, HeaderValue::from_bytes(value.as_bytes()).unwrap());
         }
         headers
     }
