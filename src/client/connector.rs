@@ -4,6 +4,7 @@ use std::{
     error::Error,
     pin::Pin,
     task::{Context, Poll},
+    time::Duration,
 };
 
 use base::tls::{ClientTls, HTTP1, HTTP2};
@@ -28,6 +29,9 @@ use super::{ClientError, error::BAD_CALL};
 
 pub(super) type Pool = legacy::Client<HttpsConnector<Connector>, Full<Bytes>>;
 
+/// How long an unused connection is kept.
+const IDLE_TIME_MAX: Duration = Duration::from_secs(90);
+
 pub(super) fn pool(tls: &ClientTls, is_http2: bool, proxy: Option<&Intercept>) -> Result<Pool, ClientError> {
     let mut direct = HttpConnector::new();
     direct.set_nodelay(true);
@@ -47,6 +51,9 @@ pub(super) fn pool(tls: &ClientTls, is_http2: bool, proxy: Option<&Intercept>) -
         .map_err(|error| ClientError::local(BAD_CALL, error.message()))?;
     Ok(legacy::Client::builder(TokioExecutor::new())
         .http2_only(is_http2)
+        .pool_idle_timeout(IDLE_TIME_MAX)
+        // Only a request of which nothing was sent, so no write happens twice.
+        .retry_canceled_requests(true)
         .build(HttpsConnector::from((connector, config))))
 }
 

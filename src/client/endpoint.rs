@@ -163,6 +163,9 @@ pub fn retry_after(headers: &HeaderMap, now_ms: u64) -> Option<Duration> {
 
 #[cfg(test)]
 mod tests {
+    use hyper::{Response, server::conn::http1, service::service_fn};
+    use hyper_util::rt::TokioIo;
+
     use super::*;
 
     #[test]
@@ -180,6 +183,28 @@ mod tests {
         ] {
             let error = Endpoint::new(bad, Duration::MAX).err().unwrap();
             assert!(error.slug() == BAD_CALL && !error.detail().contains("hunter2"), "{error}");
+        }
+    }
+
+    /// A receiver behind a load balancer: the first connection leads to a server that has failed.
+    #[tokio::test]
+    async fn a_connection_that_answers_with_a_server_error_is_not_used_again() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let endpoint =
+            Endpoint::new(&format!("http://{}", listener.local_addr().unwrap()), Duration::from_secs(60))
+                .unwrap();
+        tokio::spawn(async move {
+            for status in std::iter::once(500).chain(std::iter::repeat(200)) {
+                let socket = TokioIo::new(listener.accept().await.unwrap().0);
+                let answer =
+                    service_fn(
+                        move |_| async move { Response::builder().status(status).body(String::new()) },
+                    );
+                tokio::spawn(http1::Builder::new().serve_connection(socket, answer));
+            }
+        });
+        for status in [500, 200, 200] {
+            assert_eq!(endpoint.post(Bytes::new(), 100).await.unwrap().0, status);
         }
     }
 

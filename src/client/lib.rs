@@ -66,6 +66,7 @@ use hyper::{
     header::{self, HeaderName, HeaderValue},
     http::response,
 };
+use hyper_util::client::legacy::connect::capture_connection;
 use proof::types::Seq;
 use serde_json::Value as Json;
 
@@ -400,7 +401,7 @@ impl Client {
     #[doc(hidden)]
     pub async fn fetch_or_redirect(&self, path: &str, bytes_max: usize) -> Result<Fetched, ClientError> {
         let (parts, body) = self.ask(Method::GET, path, HeaderMap::new(), Bytes::new(), bytes_max).await?;
-        match parts.headers.get(header::LOCATION).and_then(|value| value.to_str().ok()) {
+        match parts.headers.get(header::LOCATION).and_then(|value| str::from_utf8(value.as_bytes()).ok()) {
             Some(location) if parts.status.is_redirection() => Ok(Fetched::Redirect(location.to_owned())),
             _ => self.decoded(path, &parts, body, bytes_max).map(Fetched::Body),
         }
@@ -440,9 +441,16 @@ impl Client {
         body: Bytes,
         bytes_max: usize,
     ) -> Result<(response::Parts, Bytes), ClientError> {
-        let request = self.request(method, path, headers, body)?;
+        let mut request = self.request(method, path, headers, body)?;
+        let connection = capture_connection(&mut request);
         let exchange = async {
             let answer = self.dispatch(request).await.map_err(|error| self.no_answer(&error, false))?;
+            // Behind a load balancer, the connection may be tied to a server that has failed. Retries would keep it open for ever.
+            if answer.status().is_server_error()
+                && let Some(connection) = &*connection.connection_metadata()
+            {
+                connection.poison();
+            }
             let (parts, body) = answer.into_parts();
             Ok((parts, self.whole(body, bytes_max).await?))
         };

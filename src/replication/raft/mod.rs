@@ -233,6 +233,14 @@ impl Consensus {
             enable_leader_restore: Some(false),
             // Not before the lease that it may have granted is over, see below.
             enable_elect: lease_end.is_none() && !needs_segments,
+            // Our guarantees rest on these, whatever openraft's defaults become.
+            enable_tick: true,
+            allow_log_reversion: Some(false),
+            enable_relaxed_read: Some(false),
+            enable_unbounded_state_machine_buffer: Some(false),
+            quorum_loss_probe_interval: None,
+            api_batch_linger_ms: Some(0),
+            purge_batch_size: 1,
             ..Config::default()
         };
         let config = Arc::new(config.validate().map_err(|e| Error::new(Code::InvalidConfig, e.to_string()))?);

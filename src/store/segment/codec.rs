@@ -323,6 +323,32 @@ mod tests {
         }
     }
 
+    /// An object's name is the hash of its bytes, so a lost one is repaired only while the libraries pack it as they once did.
+    #[test]
+    fn an_update_of_zstd_or_lz4_changes_no_stored_byte() {
+        let line = |n: u64| {
+            format!(
+                "{{\"user\":\"u{}\",\"path\":\"/api/{}\",\"ms\":{}}}\n",
+                n % 37,
+                n * n % 1_009,
+                n * 7_919 % 100_003
+            )
+        };
+        let block = String::from_iter((0..3_000).map(line)).into_bytes();
+        let hash = blake3::hash(&block);
+        let packings = [Packing::Lz4, Packing::Fast, Packing::FormerFast, Packing::Best]
+            .into_iter()
+            .chain((1..=9).map(Packing::Zstd));
+        let digest = |packing: Packing| {
+            let mut hasher = blake3::Hasher::new();
+            for kind in [Kind::Records, Kind::Events] {
+                hasher.update(&packing.encode(kind, &block, hash.as_bytes()).unwrap().1);
+            }
+            hasher.finalize().to_hex()[..8].to_owned()
+        };
+        assert_eq!(Vec::from_iter(packings.map(digest)).join(" "), "GOLDEN");
+    }
+
     /// In so regular a block many flips of the frame decode to the same bytes.
     #[test]
     fn every_flipped_bit_of_a_sealed_block_is_found_and_older_releases_read_it() {

@@ -212,6 +212,9 @@ async fn run_http1(
     // is no HTTP.
     builder
         .half_close(true)
+        .keep_alive(true)
+        // The watchdog has that deadline.
+        .header_read_timeout(None)
         .max_header_size(HEAD_BYTES_MAX)
         .max_headers(HEADERS_MAX)
         .max_buf_size(BUFFER_BYTES_MAX);

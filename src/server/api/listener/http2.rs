@@ -10,6 +10,7 @@ use std::{
     net::IpAddr,
     sync::{Arc, atomic::Ordering::Relaxed},
     task::{Context, Waker},
+    time::Duration,
 };
 
 use base::memory::{Account, Slot};
@@ -38,6 +39,10 @@ const STREAMS_MAX: u32 = 1_024;
 /// Streams that a client has reset and that we have not seen yet; more end the connection (rapid reset).
 /// A gRPC client that cancels a context resets all its streams at once.
 const RESETS_MAX: usize = STREAMS_MAX as usize;
+/// How long frames are ignored that were under way when we reset their stream, as we do after refusing its body.
+const RESET_REMEMBERED_FOR: Duration = Duration::from_secs(5);
+/// Streams that we reset for a client's violation of the protocol; more end the connection.
+const STREAM_ERRORS_MAX: usize = 1_024;
 /// Bytes of an answer that one stream queues for the socket.
 const SEND_BYTES_MAX: usize = 128 << 10;
 /// Bytes of a request that a client may send before its handler takes them.
@@ -71,6 +76,9 @@ pub(super) async fn run(
     let handshake = Builder::new()
         .max_concurrent_streams(STREAMS_MAX)
         .max_pending_accept_reset_streams(RESETS_MAX)
+        .max_concurrent_reset_streams(STREAMS_MAX as usize)
+        .reset_stream_duration(RESET_REMEMBERED_FOR)
+        .max_local_error_reset_streams(Some(STREAM_ERRORS_MAX))
         .max_header_list_size(HEAD_BYTES_MAX as u32)
         .max_send_buffer_size(SEND_BYTES_MAX)
         .initial_window_size(STREAM_WINDOW_BYTES)
