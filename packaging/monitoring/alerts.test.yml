@@ -487,6 +487,19 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="ScribeArchiveHoldsOtherLedger", alertstate="firing", instance="a", job="scribe-ledger", severity="critical"}', value: 1}
 
+  - name: a member lacks the archive setting
+    interval: 1m
+    input_series:
+      - {series: 'scribe_archive_differs{job="scribe-ledger", instance="a", member="1"}', values: '0x90'}
+      - {series: 'scribe_archive_differs{job="scribe-ledger", instance="a", member="3"}', values: '0x4 1x90'}
+      - {series: 'scribe_archive_differs{job="scribe-ledger", instance="c", member="3"}', values: '0x4 1x90'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeArchiveDiffers", alertstate="firing"}', eval_time: 14m}
+      - expr: 'ALERTS{alertname="ScribeArchiveDiffers", alertstate="firing"}'
+        eval_time: 16m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeArchiveDiffers", alertstate="firing", job="scribe-ledger", member="3", severity="warning"}', value: 1}
+
   - name: an older backup is started with the archive
     interval: 1m
     input_series:

@@ -264,6 +264,15 @@ groups:
           summary: "{{ $labels.instance }} cannot use its archive: {{ $labels.kind }}"
           runbook: "`archive.error` in /api/v1/status says what to put right: the bucket's key, its room, its address."
 
+      - alert: ScribeArchiveDiffers
+        expr: max by (job, member) (scribe_archive_differs{job="scribe-ledger"}) == 1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Member {{ $labels.member }} does not use the archive that the other members share"
+          runbook: "Give it their storage.s3 or storage.archive_dir, and restart it. While it leads, their archive gets nothing. `archive.warning` in /api/v1/status names both places."
+
       - alert: ScribeArchiveHangs
         expr: scribe_archive_busy_seconds{job="scribe-ledger"} > 30
         for: 10m

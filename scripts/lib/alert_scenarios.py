@@ -448,6 +448,15 @@ def tiering_on_one_member(site: Site, watch: Watch) -> None:
         node.restart(settings=TIERED)
 
 
+@causes("ScribeArchiveDiffers")
+def archive_setting_missing(site: Site, watch: Watch) -> None:
+    leader, follower, _ = site.cluster()
+    leader.archive_segments(1)
+    with watch.fault():
+        follower.restart(settings={"storage.archive_dir": ""})
+    follower.restart(settings={"storage.archive_dir": str(site.archive)})
+
+
 @causes("ScribeArchiveHoldsOtherLedger")
 def volume_lost(site: Site, watch: Watch) -> None:
     node = site.single()

@@ -38,7 +38,7 @@
  * @property {{ [name: string]: Stage }} stages
  * @property {{ place: string | null, state: string, error: string | null, local_bytes: number, cold_segments: number,
  *   cache_bytes: number, unarchived_records: number | null, unarchived_ms: number | null, damaged_segments: number[],
- *   eviction_error: string | null, busy_ms: number }} archive
+ *   eviction_error: string | null, busy_ms: number, differing_members?: number[], warning?: string | null }} archive
  * @property {{ state: string, summary: string, local: { verified_records: number, unverified_records: number } | null }} [integrity]
  * @property {{ warning: string | null }} clock
  * @property {{ error: string | null }} index

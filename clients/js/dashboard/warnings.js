@@ -105,6 +105,7 @@ export function warnings({ writes, archive, integrity, clock, index, security, s
     found.push({ isGrave: true, what, why: archive.error ?? `segment ${archive.damaged_segments.slice(0, 10).join(', ')}`, todo });
   }
   ofArchive(archive, slight);
+  if (archive.differing_members?.length) slight('The members do not share one archive', '', archive.warning);
   for (const { name, state, error } of witnesses) {
     const { [state]: todo } = NO_COSIGNATURE;
     if (todo) found.push({ isGrave: state === 'disputed', what: `Witness ${name} is not cosigning`, why: error ?? undefined, todo });

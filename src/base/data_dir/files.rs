@@ -36,6 +36,8 @@ pub const KEY_MAP_DIR: &str = "keymap";
 pub const ARCHIVE_DIR: &str = "archive";
 /// Which store the node last archived into.
 pub const LAST_STORE_FILE: &str = "archive.known";
+/// How far that store was last seen to hold the ledger.
+pub const EXTENT_FILE: &str = "archive.extent";
 /// Every place to which the node has archived.
 pub const PLACES_FILE: &str = "archive.places";
 /// The segments whose objects in the archive are damaged.

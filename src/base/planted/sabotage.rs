@@ -57,6 +57,10 @@ pub struct Sabotage {
     pub ignore_dropped_answers: Planted,
     /// A leader reads the whole manifest before it archives anything.
     pub read_whole_manifest: Planted,
+    /// A new ledger takes an archive that fails for an empty one, as 0.1.6 did.
+    pub found_without_answer: Planted,
+    /// A member reports the log's archived position beside its own archive, as 0.1.6 did.
+    pub claim_leaders_archive: Planted,
     /// A joiner whose segments end before its epoch's link takes the membership of the cluster before.
     pub inherit_membership: Planted,
     /// Fetched segments are put in place as they came.

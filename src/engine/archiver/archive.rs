@@ -9,8 +9,8 @@
 //!
 //! Who leads finds the end of the manifest in its own store and goes on behind it: what another leader has archived there
 //! is not uploaded again, and what it had not finished is. A follower probes its store once and otherwise only applies.
-//! Where every node has a directory of its own, each leader completes its own, and `archived` is what some leader has
-//! in its.
+//! Where every node has a directory of its own, each leader completes its own, and the log says what some leader has
+//! in its. What a member reports is `extent`'s.
 //!
 //! The cluster claims the archive when its leader begins, and looks whether it still has it before each segment. A cluster
 //! that was restored has the archive under its own epoch; the one before it, which may run on, finds that claim, says so
@@ -46,10 +46,10 @@ use replication::{cluster::vitals::PeerVitals, pipeline::gauge::Gauge, raft::Con
 use store::{
     archive::{
         Epoch, LedgerId, Manifest, Progress, Store, Tip,
-        fence::Claim,
+        fence::{Claim, holder},
         marker::StoreId,
         probe::try_out,
-        progress::{Condition, Failure},
+        progress::{Condition, Extent, Failure},
     },
     segment::{Packing, Segment, remove},
     state::{State, archived::Archived, attestation::ATTESTATION_LEVEL, boundary::Boundary, link::Link},
@@ -308,12 +308,23 @@ impl Archive {
                 (self.is_seen, self.warned) = (true, warnings);
                 Ok(())
             }
-            Step::Look => self.look().await,
+            Step::Look => {
+                self.look().await?;
+                self.look_for_fence().await
+            }
             Step::Learn => self.learn().await,
             Step::Probe => self.probe().await,
             Step::Read => self.read().await,
             Step::Propose(archived) => self.propose(archived).await,
-            Step::Add(_) => self.add_next().await,
+            Step::Add(_) => {
+                self.add_next().await?;
+                if self.store.is_some() {
+                    // Behind a gap, the manifest goes on.
+                    let progress = &self.deps.progress;
+                    progress.note_extent(progress.extent().max(self.tip.into()));
+                }
+                Ok(())
+            }
         }
     }
 
@@ -321,6 +332,16 @@ impl Archive {
         let look = look(self.deps.store.clone(), self.store);
         if !self.deps.executor.run(look).await? {
             self.other_store();
+        }
+        Ok(())
+    }
+
+    /// Has a leader without work claim the archive again if another cluster has taken it over, which then fails and says so.
+    async fn look_for_fence(&mut self) -> Result<()> {
+        if self.read_at.is_some() {
+            let Target { store, claim, .. } = self.target();
+            let holder = self.deps.executor.run(async move { Ok(holder(&*store).await?) }).await?;
+            self.read_at.take_if(|_| holder.is_some_and(|holder| holder != claim));
         }
         Ok(())
     }
@@ -387,10 +408,12 @@ impl Archive {
         );
         self.store = None;
         self.read_at = None;
+        self.deps.progress.note_extent(Extent::default());
     }
 
     /// What is known of another store says nothing of this one.
     fn goes_on_in(&mut self, store: StoreId) {
+        self.deps.progress.note_store(store);
         if self.store.replace(store) != Some(store) {
             self.tip = Tip::default();
             self.read_at = None;
@@ -453,6 +476,9 @@ impl Archive {
         self.audit.add_objects(objects.iter().copied());
         self.deps.progress.note_objects(from, objects);
         self.deps.progress.note_wrong(self.audit.wrong());
+        if !has_gap {
+            self.deps.progress.note_extent(tip.into());
+        }
         self.tip = tip;
         self.has_gap = has_gap;
         self.read_at = Some(Instant::now());

@@ -4,6 +4,7 @@
 //! open ─► archive (the leader): decide ─► work: pack, upload, manifest ─► "archived" in the log
 //!    │                             └────► audit ─────────────────────────────────┐
 //!    ├──► tier (every member): reads an object back ─► a stub replaces the file ─┤ missing or damaged
+//!    ├──► extent (every member): how far this member's own archive holds the ledger
 //!    ├──► mend (every member): uploads an object again ◄─────────────────────────┘
 //!    ├──► shrink (every member): drops expired idempotency outcomes from stubs
 //!    ├──► search_filters: the leader uploads them, every member fetches those of its cold segments
@@ -24,6 +25,7 @@ mod decide;
 pub mod editions;
 mod evict;
 pub mod executor;
+mod extent;
 mod failed;
 mod filter_objects;
 pub mod former;
@@ -45,4 +47,4 @@ mod stale_filters;
 pub mod tier;
 mod work;
 
-pub use self::open::{Archiver, ArchiverDeps, OpenedStore, cold_store, open_store};
+pub use self::open::{Archiver, ArchiverDeps, OpenedStore, cold_store, open_progress, open_store};

@@ -22,7 +22,7 @@ use proof::{
     proof::key::Signer,
 };
 use replication::{
-    cluster::vitals::PeerVitals, pipeline::gauge::Gauge, raft::Consensus, transfer::repair::Repairs,
+    cluster::archives::Archives, pipeline::gauge::Gauge, raft::Consensus, transfer::repair::Repairs,
 };
 use store::{
     archive::{
@@ -39,9 +39,11 @@ use super::{
     archive::{Archive, ArchiveDeps, Options},
     editions::ArchivedEditions,
     executor::ArchiveExecutor,
+    extent::{ExtentCheck, ExtentFile},
+    last_store::LastStore,
     ledger::Ledger,
     mend::Mend,
-    owner::OwnerCheck,
+    owner::{OwnerCheck, unanswered},
     reread::Reread,
     room::Room,
     running::{Running, renew_every},
@@ -61,8 +63,8 @@ pub struct ArchiverDeps<'a> {
     pub driver: Driver,
     /// Who leads, and where entries are proposed.
     pub consensus: &'a Consensus,
-    /// What the other members say of themselves.
-    pub peers: PeerVitals,
+    /// This member's archive, from [`open_progress`], and the others'.
+    pub archives: Archives,
     /// What is sealed and archived.
     pub state: &'a Arc<State>,
     /// Signs the checkpoints beside the segments.
@@ -94,6 +96,7 @@ pub struct Archiver {
     mend: Option<Mend>,
     shrink: Option<Shrink>,
     owner: Option<OwnerCheck>,
+    extent: Option<ExtentCheck>,
     running: Option<Running>,
     filters: Option<FilterCopies>,
 }
@@ -111,6 +114,7 @@ impl Archiver {
             mend: None,
             shrink: None,
             owner: None,
+            extent: None,
             running: None,
             filters: None,
         }
@@ -122,13 +126,14 @@ impl Archiver {
         let tier = self.tier.take().map(|tier| tasks.spawn("tier", tier.run()));
         let mend = self.mend.take().map(|mend| tasks.spawn("mend", mend.run()));
         let owner = self.owner.take().map(|owner| tasks.spawn("archive-owner", owner.run()));
+        let extent = self.extent.take().map(|extent| tasks.spawn("archive-extent", extent.run()));
         let running = self.running.take().map(|running| tasks.spawn("archive-marker", running.run()));
         let cache = self.filters.as_ref().map(|FilterCopies { room, ledger, .. }| {
             tasks.spawn("cold-cache", room.clone().guard_against_cache(ledger.state.sealed().clone()))
         });
         let filters = self.filters.take().map(|filters| tasks.spawn("archive-filters", filters.run()));
         let shrink = self.shrink.take().map(|shrink| tasks.spawn("shrink-stubs", shrink.run()));
-        [tier, mend, shrink, owner, running, cache, filters].into_iter().flatten().collect()
+        [tier, mend, shrink, owner, extent, running, cache, filters].into_iter().flatten().collect()
     }
 
     /// The archive that the configuration asks for, in its store, if there is to be one. A store that cannot be used is
@@ -141,7 +146,7 @@ impl Archiver {
             store,
             driver,
             consensus,
-            peers,
+            archives: members,
             state,
             signer,
             gauge,
@@ -149,14 +154,14 @@ impl Archiver {
             repairs,
             notice_secs,
         } = deps;
-        let tiering = &config.storage.tiering;
+        let (tiering, progress) = (&config.storage.tiering, members.own.clone());
         let (archives, room) = (tiering.enable_auto_archival, Room::new(env.io.clone(), config));
         let evicts = archives && tiering.local_bytes_max > 0;
         if !evicts {
             room.release_reserve();
         }
         let Some(store) = store.filter(|store| archives || store.is_ok()) else {
-            return Ok(Self::off(Progress::off()));
+            return Ok(Self::off(progress));
         };
         let opened = store.and_then(|store| {
             let cluster = LedgerId::parse(identity.cluster()).ok_or_else(|| {
@@ -170,8 +175,10 @@ impl Archiver {
             Err(error) => {
                 let (place, error) = (place(config), Error::from(error));
                 base::error!(%error, archive = place, "archiving is blocked by this error");
-                let progress = Progress::of(place, damaged);
                 progress.note_failure(&error);
+                if progress.owner() == Owner::Pending {
+                    progress.note_owner(unanswered(&place, error.message()));
+                }
                 return Ok(Self::off(progress));
             }
         };
@@ -205,11 +212,6 @@ impl Archiver {
             retry_max,
             audit_every,
         });
-        let progress = if archives {
-            Progress::of(store.place(), damaged.clone())
-        } else {
-            Progress::read_only(damaged.clone())
-        };
         let reread = Some(Reread {
             ledger: ledger.clone(),
             store: store.clone(),
@@ -228,10 +230,24 @@ impl Archiver {
                 ..Self::off(progress)
             });
         }
-        let owner = (epoch == Epoch::FIRST).then(|| {
-            progress.note_owner(Owner::Pending);
-            let (store, progress, executor) = (store.clone(), progress.clone(), executor.clone());
-            OwnerCheck { store, ledger: cluster, progress, executor, retry_max }
+        let owner = (epoch == Epoch::FIRST).then(|| OwnerCheck {
+            store: store.clone(),
+            ledger: cluster,
+            state: state.clone(),
+            progress: progress.clone(),
+            executor: executor.clone(),
+            retry_max,
+            sabotage: consensus.sabotage(),
+        });
+        let peers = members.peers.clone();
+        let extent = Some(ExtentCheck {
+            ledger: ledger.clone(),
+            store: store.clone(),
+            archives: members,
+            executor: executor.clone(),
+            file: extent_file(env, config, store.place(), epoch),
+            room: room.clone(),
+            look_every: retry_max,
         });
         let running = Some(Running {
             ledger: ledger.clone(),
@@ -300,6 +316,7 @@ impl Archiver {
             shrink,
             editions,
             owner,
+            extent,
             running,
             filters,
         })
@@ -327,6 +344,36 @@ pub fn open_store(
         true => Ok(Arc::new(DirectoryStore::new(env.io.clone(), &directory(config), identity.node_id))),
         false => bucket(config, extra),
     })
+}
+
+/// What a node knows of its archive before it has asked anything: only what its data directory remembers.
+pub fn open_progress(
+    env: &Env,
+    config: &Config,
+    identity: &Identity,
+    store: Option<&OpenedStore>,
+    damaged: DamagedObjects,
+) -> Arc<Progress> {
+    let place = match store {
+        None => return Progress::off(),
+        Some(_) if !config.storage.tiering.enable_auto_archival => return Progress::read_only(damaged),
+        Some(Ok(store)) => store.place().to_owned(),
+        Some(Err(_)) => place(config),
+    };
+    let (progress, epoch) = (Progress::of(&place, damaged), Epoch(identity.epoch()));
+    let known = LastStore { io: env.io.clone(), data_dir: config.node.data_dir.clone() };
+    match known.read(&place) {
+        // This ledger has put its marker there, so the archive has answered before.
+        Ok(Some(store)) => progress.note_store(store),
+        _ if epoch == Epoch::FIRST => progress.note_owner(Owner::Pending),
+        _ => {}
+    }
+    progress.note_extent(extent_file(env, config, &place, epoch).read().unwrap_or_default());
+    progress
+}
+
+fn extent_file(env: &Env, config: &Config, place: &str, epoch: Epoch) -> ExtentFile {
+    ExtentFile { io: env.io.clone(), data_dir: config.node.data_dir.clone(), place: place.to_owned(), epoch }
 }
 
 /// The store as readers of cold records have it, or why they have none.

@@ -128,7 +128,7 @@ pub(super) async fn read(
 
 /// The last of the `archived` segments' entries. A member's own directory may lack that one, and a restored ledger has archived
 /// nothing yet: then the store's newest entry.
-async fn newest(manifest: &Manifest, archived: u64, sealed: u64) -> Result<Option<Entry>> {
+pub(super) async fn newest(manifest: &Manifest, archived: u64, sealed: u64) -> Result<Option<Entry>> {
     let last_before = async |end: u64| match end.min(sealed).checked_sub(1) {
         Some(last) => manifest.entry(SegmentId(last)).await,
         None => Ok(None),

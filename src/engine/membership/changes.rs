@@ -88,7 +88,13 @@ impl Admin {
         if leaving.contains(&self.me) {
             // The next leader makes the change.
             let replicated = self.consensus.positions().replicated;
-            let fitness = |voter: &NodeId| (self.consensus.is_answered_by(*voter), replicated.get(voter));
+            let fitness = |voter: &NodeId| {
+                (
+                    self.consensus.is_answered_by(*voter),
+                    !self.consensus.is_last_resort(*voter),
+                    replicated.get(voter),
+                )
+            };
             let heir = staying.into_iter().max_by_key(fitness);
             if let Some(heir) = heir {
                 self.consensus.transfer_leadership(heir, self.patience).await?;

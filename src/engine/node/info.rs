@@ -2,6 +2,7 @@
 //!
 //! This module changes nothing, and keeps nothing running but its parts' memory.
 
+mod archive;
 pub(super) mod vitals;
 
 use std::{
@@ -22,23 +23,21 @@ use hdrhistogram::Histogram;
 use proof::{
     error::{Code, Error, Result},
     proof::Hash,
-    types::{NodeId, SegmentId, Seq},
+    types::{NodeId, Seq},
 };
 use replication::{
     cluster::{
+        archives::{Archives, Objection},
         raise::Offers,
         timings,
-        vitals::{PeerVitals, Trouble},
+        vitals::PeerVitals,
     },
     pipeline::{Gauges, gauge::Reading, ingest::Ingest, replicate::entry_clock::EntryClock},
     raft::{Consensus, Positions},
     transfer::{fetch::Progress as FetchProgress, repair::Repairs},
 };
 use store::{
-    archive::{
-        Progress,
-        progress::{Condition, Failure},
-    },
+    archive::{Progress, progress::Failure},
     sealed::{
         LostRecords, SealedSizes,
         cold::{
@@ -53,6 +52,7 @@ use store::{
 };
 use tokio::time::Instant;
 
+pub use self::archive::{ArchiveLag, Unarchived};
 use super::{Identity, last_backup::LastBackup, stalls::REPLICATION_STALLED};
 use crate::{
     conversion::Conversion,
@@ -89,6 +89,9 @@ pub struct NodeInfo {
     pub(super) repairs: Repairs,
     pub(super) remote_blocks: RemoteBlocks,
     pub(super) archive: Arc<Progress>,
+    pub(super) archives: Archives,
+    /// How long a segment stays open at most.
+    pub(super) segment_age: Duration,
     pub(super) ingest: Ingest,
     pub(super) mark: HighWaterMark,
     pub(super) witnesses: Arc<Witnesses>,
@@ -249,79 +252,6 @@ impl NodeInfo {
         self.state.sealed().end_seq()
     }
 
-    /// One past the newest record that is archived, by what the log says, and sealed here.
-    #[must_use]
-    pub fn archived(&self) -> Seq {
-        Seq(self.state.archived().end_seq).min(self.sealed())
-    }
-
-    /// How its archive fares.
-    #[must_use]
-    pub fn archive(&self) -> &Progress {
-        &self.archive
-    }
-
-    /// Whether what is sealed can be archived, read back from there, and why not: here, or where the leader does it.
-    #[must_use]
-    pub fn archive_condition(&self) -> (&'static str, Option<String>) {
-        let (name, why) = self.own_archive_condition();
-        let leader = self
-            .consensus
-            .leader()
-            .filter(|(leader, _)| name == Condition::Ok.name() && *leader != self.identity.node_id);
-        let said = leader.and_then(|(leader, _)| Some((leader, self.others.newest(leader)?.no_archive?)));
-        match said {
-            None => (name, why),
-            Some((leader, Trouble { what, why })) => {
-                let known = Failure::ALL.into_iter().map(Failure::name).find(|name| *name == what);
-                (
-                    known.unwrap_or(Failure::Refused.name()),
-                    Some(format!("member {leader} (the leader): {why}")),
-                )
-            }
-        }
-    }
-
-    /// The archive's condition as this node itself finds it.
-    #[must_use]
-    pub fn own_archive_condition(&self) -> (&'static str, Option<String>) {
-        let (condition, why) = match (self.archive.now(), self.cold_trouble()) {
-            // Copying may have nothing to do meanwhile.
-            ((Condition::Ok, _), Some((failure, why))) => (Condition::Failing(failure), Some(why)),
-            (now, _) => now,
-        };
-        (condition.name(), why)
-    }
-
-    /// What is sealed and not archived; nothing where nothing is to be.
-    #[must_use]
-    pub fn archive_lag(&self) -> ArchiveLag {
-        let segments = self.state.sealed().segments();
-        let archived = usize::try_from(self.state.archived().end).unwrap_or(usize::MAX);
-        let behind = segments.get(archived..).filter(|_| self.archive.is_on()).unwrap_or_default();
-        let with_records = behind.iter().map(|segment| segment.summary()).find(|of| of.records() > 0);
-        let now_ms = self.clock.now_ms().max(self.state.last_time_ms());
-        let age_ms = with_records.map_or(0, |of| now_ms.saturating_sub(of.first_timestamp_ms));
-        ArchiveLag {
-            segments: behind.len() as u64,
-            bytes: behind.iter().map(|segment| segment.stored_bytes()).sum(),
-            oldest: Duration::from_millis(age_ms),
-        }
-    }
-
-    /// What is applied and not archived, sealed or not; none where nothing is to be archived.
-    #[must_use]
-    pub fn unarchived(&self) -> Option<Unarchived> {
-        self.archive.is_on().then(|| {
-            let archived = self.state.archived();
-            let records = self.applied().0.saturating_sub(archived.end_seq);
-            let first_ms = self.state.first_time_ms_from(SegmentId(archived.end)).filter(|_| records > 0);
-            let now_ms = self.ledger_time().now_ms;
-            let age_ms = first_ms.map_or(0, |first_ms| now_ms.saturating_sub(first_ms));
-            Unarchived { records, oldest: Duration::from_millis(age_ms) }
-        })
-    }
-
     /// What a restore with `--skip-damaged` has left out.
     #[must_use]
     pub const fn lost_records(&self) -> LostRecords {
@@ -438,7 +368,16 @@ impl NodeInfo {
             }
             _ => error,
         })?;
+        self.check_archive_answered()?;
         self.check_keys()
+    }
+
+    /// Fails while the ledger is new, and waits for an archive that may hold an earlier one.
+    pub(super) fn check_archive_answered(&self) -> Result<()> {
+        match self.ingest.first_record_objection() {
+            Some(waiting @ (Objection::Pending(_) | Objection::Unanswered(_))) => Err(waiting.into()),
+            _ => Ok(()),
+        }
     }
 
     /// Which voters have not been heard lately, as the end of a sentence; nothing when all have.
@@ -540,24 +479,4 @@ impl NodeInfo {
     pub fn state_digest(&self) -> Result<[u8; 32]> {
         self.state.digest()
     }
-}
-
-/// What is sealed and not archived.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ArchiveLag {
-    /// Segments.
-    pub segments: u64,
-    /// Bytes of their files.
-    pub bytes: u64,
-    /// Age of the oldest record in them.
-    pub oldest: Duration,
-}
-
-/// What the loss of all members would cost: the recovery point.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Unarchived {
-    /// Records.
-    pub records: u64,
-    /// Age of the oldest of them.
-    pub oldest: Duration,
 }

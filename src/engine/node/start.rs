@@ -37,6 +37,7 @@ use proof::{
 use replication::{
     cluster::{
         answer::{self, VitalsSource},
+        archives::Archives,
         cosigner::Cosigner,
         leases::LeaseKeeper,
         vitals::{PeerVitals, keep_asking},
@@ -81,7 +82,7 @@ use super::{
     watched_disk::WatchedDisk,
 };
 use crate::{
-    archiver::{Archiver, ArchiverDeps, OpenedStore, cold_store, open_store, room::Room},
+    archiver::{Archiver, ArchiverDeps, OpenedStore, cold_store, open_progress, open_store, room::Room},
     witness::Witnesses,
 };
 
@@ -252,7 +253,7 @@ struct Storage {
 /// A member that deals with other members, and not yet with clients.
 struct Joined {
     tasks: Vec<Task>,
-    peers: PeerVitals,
+    archives: Archives,
     catch_up: CatchUp,
     fetching: FetchProgress,
     vitals: Arc<VitalsSource>,
@@ -431,7 +432,16 @@ impl Start<'_> {
 
         let (serving, fetching) = (Arc::<OnceLock<NodeInfo>>::default(), fetcher.progress());
         self.options.note.follow(fetching.clone());
-        let vitals = vitals(&consensus, &storage.wal, fetching.clone(), serving.clone());
+        let (peers, storage_config) = (PeerVitals::default(), &self.config.storage);
+        let archives = Archives {
+            consensus: consensus.clone(),
+            peers: peers.clone(),
+            state: storage.state.clone(),
+            own: open_progress(self.env, self.config, &self.identity, self.store.as_ref(), damaged.clone()),
+            is_default: storage_config.s3.bucket.is_empty()
+                && storage_config.archive_dir.as_os_str().is_empty(),
+        };
+        let vitals = vitals(archives.clone(), &storage.wal, fetching.clone(), serving.clone());
         let weak_cosigner = cosigner.as_ref().map_or_else(Weak::new, Arc::downgrade);
         let patience = self.config.consensus.leader_patience;
         let leases = Arc::new(LeaseKeeper::new(self.env, consensus.clone(), storage.state.clone(), patience));
@@ -445,13 +455,12 @@ impl Start<'_> {
         );
         let catch_up = CatchUp::start(fetcher, consensus.too_far_ahead(), tasks);
         // Asking the others shows them this member's address: a leader may still look for it at an older one.
-        let (peers, cosigned) = (PeerVitals::default(), self.witnesses.cosigned.clone());
-        let ask =
-            keep_asking(self.config.node.id, consensus.clone(), network.clone(), peers.clone(), cosigned);
+        let cosigned = self.witnesses.cosigned.clone();
+        let ask = keep_asking(self.config.node.id, consensus.clone(), network.clone(), peers, cosigned);
         let tasks = vec![tasks.spawn("vitals", ask)];
         Joined {
             tasks,
-            peers,
+            archives,
             catch_up,
             fetching,
             vitals,
@@ -570,7 +579,7 @@ impl Start<'_> {
             store: self.store.clone(),
             driver: self.options.wal.driver,
             consensus: &joined.consensus,
-            peers: joined.peers.clone(),
+            archives: joined.archives.clone(),
             damaged: joined.damaged.clone(),
             repairs: joined.repairs.clone(),
             state: &storage.state,

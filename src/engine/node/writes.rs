@@ -12,7 +12,7 @@
 use std::time::Duration;
 
 use proof::error::{Code, Error};
-use replication::cluster::vitals;
+use replication::cluster::{archives::Objection, vitals};
 use store::wal::WalHealth;
 use tokio::time::sleep;
 
@@ -21,7 +21,7 @@ use super::NodeInfo;
 /// Why a node takes no writes. [`Reason::slug`] is what clients see and match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// The node does not serve yet: it recovers, or others have to come first.
+    /// The node does not serve yet: it recovers, others have to come first, or a new ledger's archive has not answered.
     Starting,
     /// The node is about to end.
     Stopping,
@@ -113,7 +113,9 @@ impl NodeInfo {
                 Code::NoQuorum => Reason::NoQuorum,
                 Code::DiskFull => Reason::DiskFull,
                 _ if self.consensus.stall().is_some() => Reason::Stalled,
-                _ if self.check_keys().is_err() => Reason::Starting,
+                _ if self.check_archive_answered().and_then(|()| self.check_keys()).is_err() => {
+                    Reason::Starting
+                }
                 _ => Reason::LogFailed,
             };
             return Err(NoWrites::new(reason, error.message()));
@@ -121,7 +123,7 @@ impl NodeInfo {
         if let Some(why) = self.network.expulsion() {
             return Err(NoWrites::new(Reason::Removed, format!("the cluster refuses this node: {why}")));
         }
-        if let Some(why) = self.ingest.first_record_refusal() {
+        if let Some(Objection::OtherLedger(why)) = self.ingest.first_record_objection() {
             return Err(NoWrites::new(Reason::OtherLedger, why));
         }
         if self.consensus.is_leader() {

@@ -29,7 +29,7 @@ use proof::{
     retention::Removed,
     types::{NodeId, Op, Record, SegmentId, Seq},
 };
-use replication::pipeline::worker::Notifier;
+use replication::{cluster::archives::Archives, pipeline::worker::Notifier};
 use store::{
     archive::Progress,
     sealed::Segments,
@@ -46,7 +46,7 @@ pub struct Proofs {
     checkpoints: Checkpoints,
     /// What this member signs with; none in an embedded ledger.
     signer: Option<Signer>,
-    archive: Arc<Progress>,
+    archives: Archives,
     cosigned: Cosigned,
     prove: Notifier,
 }
@@ -108,11 +108,11 @@ impl Proofs {
         tree: Arc<Tree>,
         checkpoints: Checkpoints,
         signer: Option<Signer>,
-        archive: Arc<Progress>,
+        archives: Archives,
         cosigned: Cosigned,
         prove: Notifier,
     ) -> Self {
-        Self { state, tree, checkpoints, signer, archive, cosigned, prove }
+        Self { state, tree, checkpoints, signer, archives, cosigned, prove }
     }
 
     /// The newest checkpoints that witnesses have cosigned.
@@ -156,16 +156,16 @@ impl Proofs {
         self.state.unattested().start
     }
 
-    /// One past the newest segment that is archived, by what the log says.
+    /// One past the newest segment in the archive that this member reports.
     #[must_use]
     pub fn archived_end(&self) -> SegmentId {
-        SegmentId(self.state.archived().end)
+        SegmentId(self.archives.holding().extent.segments)
     }
 
     /// What is known of the archive's objects.
     #[must_use]
     pub fn archive(&self) -> &Progress {
-        &self.archive
+        &self.archives.own
     }
 
     /// All segments, in order.

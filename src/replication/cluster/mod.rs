@@ -18,6 +18,7 @@
 //! `engine::membership`'s to decide and Raft's to know: [`transport`] asks a hook.
 
 pub mod answer;
+pub mod archives;
 pub mod attest;
 pub mod cosign;
 pub mod cosigner;

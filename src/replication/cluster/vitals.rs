@@ -84,6 +84,9 @@ pub struct Vitals {
     pub no_writes: Option<Trouble>,
     /// Why it cannot archive; nothing while it can, or is not to.
     pub no_archive: Option<Trouble>,
+    /// Where it archives, and what it has seen there; nothing from a version that does not tell.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub archive: Option<ArchiveReport>,
     /// How long ago its archive last answered; nothing while that fails. Only leaders of 0.1.5 go by it.
     pub archive_reached_ms_ago: Option<u64>,
     /// How long ago it last proved that it can write to its archive; nothing after a failure, and from a version that does not tell.
@@ -117,6 +120,27 @@ pub struct Vitals {
     /// How far it is with retention; nothing where that is not in use.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retention: Option<RetentionReport>,
+}
+
+/// What a member says of its archive. [`archives`](super::archives) compares the reports.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ArchiveReport {
+    /// A path or an `s3://` URL; nothing if the member archives nothing.
+    pub place: Option<String>,
+    /// Whether the place is the default one, in the member's data directory.
+    pub is_default: bool,
+    /// The id in the store's marker; nothing until the member has probed the store.
+    pub store: Option<String>,
+    /// The segments that the member has seen there.
+    pub segments: u64,
+    /// Their records.
+    pub records: u64,
+    /// Whether the member finds that the other voters share another archive.
+    pub differs: bool,
+    /// While the ledger is new: why this archive keeps it from getting its first record.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub objection: Option<Trouble>,
 }
 
 /// How far a member is with retention. Positions are those of versions that removed records.
@@ -210,6 +234,14 @@ impl PeerVitals {
             .collect()
     }
 
+    /// What each member last said of its archive, however long ago: the archive outlasts the member's process.
+    #[must_use]
+    pub fn archives(&self) -> BTreeMap<NodeId, ArchiveReport> {
+        let report =
+            |(id, heard): (&NodeId, &LastReport)| Some((*id, heard.vitals.as_ref()?.archive.clone()?));
+        self.0.lock().iter().filter_map(report).collect()
+    }
+
     /// The version that a member runs; `None` while it does not answer, since it may come back as another.
     #[must_use]
     pub fn version(&self, id: NodeId) -> Option<String> {
@@ -254,7 +286,11 @@ impl PeerVitals {
         let mut others = self.0.lock();
         let heard =
             others.entry(id).or_insert_with(|| LastReport { vitals: None, lag: 0, at: Instant::now() });
-        if let Some(vitals) = answer {
+        if let Some(mut vitals) = answer {
+            // A leader whose replication is stalled keeps its answer short.
+            if vitals.archive.is_none() && vitals.no_writes.is_some() {
+                vitals.archive = heard.vitals.take().and_then(|before| before.archive);
+            }
             let lag = committed.saturating_sub(vitals.applied);
             *heard = LastReport { vitals: Some(vitals), lag, at: Instant::now() };
         }
@@ -343,6 +379,7 @@ mod tests {
                 archive_reached_ms_ago: clock_ms, archive_written_ms_ago: clock_ms, seeks_archive_writer: true, promotes_by_id: true,
                 authentication: Some(true), records: applied, grpc_port: Some(2379), ledger_offset_ms: Some(-1),
                 version: Some("0.1.1".into()), tuning: Some(Tuning::default()), segment_bytes_offer: disk_free_bytes, idempotency_keys_offer: clock_ms,
+                archive: Some(ArchiveReport { records: applied, ..ArchiveReport::default() }),
                 retention: Some(RetentionReport { cleared: Some(applied), ..RetentionReport::default() }),
             };
             prop_assert_eq!(Vitals::decode(&vitals.encode().unwrap()), Some(vitals));

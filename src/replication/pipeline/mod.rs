@@ -47,7 +47,7 @@ use base::{
     trace::Timeline,
 };
 use hdrhistogram::Histogram;
-use store::{archive::Progress, state::State, wal::Wal};
+use store::{state::State, wal::Wal};
 use tokio::sync::{mpsc, watch};
 
 use self::{
@@ -67,7 +67,10 @@ use self::{
     },
     seal::age,
 };
-use crate::raft::{Boundaries, Consensus};
+use crate::{
+    cluster::archives::Archives,
+    raft::{Boundaries, Consensus},
+};
 
 /// The gauges of all stages, made before the stages so that replay is measured, too.
 #[derive(Clone, Debug)]
@@ -151,8 +154,8 @@ pub struct PipelineDeps {
     pub tasks: Tasks,
     /// Whether the next segment has no room on the disk.
     pub disk_is_full: Arc<AtomicBool>,
-    /// Asked whether other members reach the archive while this one cannot.
-    pub archive: Arc<Progress>,
+    /// Asked which members can fill the archive.
+    pub archives: Archives,
     /// Tells this life of the member's process from all others.
     pub life: u64,
     /// When entries are packed.
@@ -192,7 +195,7 @@ impl Pipeline {
         let numbers = Numbers::new(consensus.id(), life, state.clone());
         let forward = Forward::new(network, proposer, numbers, bounds);
         let hand_over =
-            hand_over::hand_over_to_better(consensus.clone(), room, slowness, deps.archive, forward.clone());
+            hand_over::hand_over_to_better(consensus.clone(), room, slowness, deps.archives, forward.clone());
         let hand_over = tasks.spawn("hand-over", hand_over);
         let end_segment = EndSegment::new(
             consensus.clone(),

@@ -292,7 +292,13 @@ impl Consensus {
             .filter(|(id, _)| *id != self.me && positions.voters.contains(id));
         let fitness = |(id, has): &(NodeId, u64)| {
             let has_about_all = has.saturating_add(HEIR_BEHIND_MAX) >= positions.proposed;
-            (self.is_answered_by(*id), has_about_all, self.clocks.vouches_for(*id), *has)
+            (
+                self.is_answered_by(*id),
+                has_about_all,
+                self.clocks.vouches_for(*id),
+                !self.is_last_resort(*id),
+                *has,
+            )
         };
         let Some((heir, _)) = others.max_by_key(fitness) else { return };
         if let Err(error) = self.transfer_leadership(heir, patience).await {

@@ -34,6 +34,8 @@ pub struct Succession {
     heard: Mutex<Option<Heard>>,
     /// The transfers of leadership that this member is making.
     transfers: AtomicUsize,
+    /// The voters that should lead only while nobody else can.
+    last_resorts: Mutex<Vec<NodeId>>,
 }
 
 impl Succession {
@@ -82,6 +84,17 @@ impl Consensus {
     /// For how long this member has had a successor that its log has not recorded. It applies nothing meanwhile.
     pub(super) fn unrecorded_for(&self) -> Duration {
         self.successor().map_or(Duration::ZERO, |successor| successor.since.elapsed())
+    }
+
+    /// Records the voters that should lead only while nobody else can.
+    pub fn note_last_resorts(&self, members: Vec<NodeId>) {
+        *self.succession.last_resorts.lock() = members;
+    }
+
+    /// Whether a member should lead only while nobody else can.
+    #[must_use]
+    pub fn is_last_resort(&self, id: NodeId) -> bool {
+        self.succession.last_resorts.lock().contains(&id)
     }
 
     /// Whether this member is transferring leadership, and new entries have to wait for the next leader.

@@ -20,7 +20,7 @@ use proof::{
 };
 use tokio::{sync::watch, time::Instant};
 
-use super::{damaged::DamagedObjects, object::ObjectRef};
+use super::{damaged::DamagedObjects, manifest::Tip, marker::StoreId, object::ObjectRef};
 
 /// How an archive fares, as one word.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -98,13 +98,30 @@ const EVICTION_TIME_MAX: Duration = Duration::from_secs(60);
 pub enum Owner {
     /// The archive is being asked for the first time.
     Pending,
-    /// The archive is away, holds no ledger, or is not asked.
+    /// The archive has never answered, so it may hold any ledger; the text says why, and what to do.
+    Unanswered(String),
+    /// The archive holds no segments, or need not be asked.
     #[default]
-    Unknown,
+    Nobody,
     /// This node's.
     This,
     /// Another one; the text says which, and what to do.
     Other(String),
+}
+
+/// How far an archive holds the ledger.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Extent {
+    /// One past the newest segment.
+    pub segments: u64,
+    /// One past its last record.
+    pub records: u64,
+}
+
+impl From<Tip> for Extent {
+    fn from(tip: Tip) -> Self {
+        Self { segments: tip.next.0, records: tip.end_seq.0 }
+    }
 }
 
 /// The archive's condition and counters, for status and metrics.
@@ -132,6 +149,10 @@ struct Now {
     wrong: Option<(Failure, String)>,
     /// When the piece of work with the store began that is under way.
     busy_since: Option<Instant>,
+    /// Which store is in the place; none until this node has probed it once.
+    store: Option<StoreId>,
+    /// What this node itself has seen there.
+    extent: Extent,
     /// None until the store has been probed.
     is_write_once: Option<bool>,
     /// While this member leads and cannot archive: the members that can write to the store.
@@ -308,6 +329,45 @@ impl Progress {
     /// Records whose ledger the archive holds.
     pub fn note_owner(&self, owner: Owner) {
         self.owner.send_replace(owner);
+    }
+
+    /// Whose ledger the archive holds.
+    #[must_use]
+    pub fn owner(&self) -> Owner {
+        self.owner.borrow().clone()
+    }
+
+    /// Records which store is in the place. What was seen in another one no longer counts.
+    pub fn note_store(&self, store: StoreId) {
+        let mut now = self.now.lock();
+        if now.store.replace(store).is_some_and(|before| before != store) {
+            now.extent = Extent::default();
+        }
+    }
+
+    /// Which store is in the place, if this node has ever probed it.
+    #[must_use]
+    pub fn store(&self) -> Option<StoreId> {
+        self.now.lock().store
+    }
+
+    /// Records how far the archive holds the ledger.
+    pub fn note_extent(&self, extent: Extent) {
+        self.now.lock().extent = extent;
+    }
+
+    /// As [`Progress::note_extent`], for a look that began at the extent `before`. A note since then is newer, and stays.
+    pub fn note_extent_since(&self, before: Extent, extent: Extent) {
+        let mut now = self.now.lock();
+        if now.extent == before {
+            now.extent = extent;
+        }
+    }
+
+    /// How far this node itself has seen its archive hold the ledger.
+    #[must_use]
+    pub fn extent(&self) -> Extent {
+        self.now.lock().extent
     }
 
     /// Waits until the archive has been asked once whose ledger it holds.

@@ -52,10 +52,16 @@ impl State {
         &self.hidden.keys
     }
 
+    /// Whether a client has asked for any record. Records that were sealed before this start count as a client's.
+    #[must_use]
+    pub fn has_client_records(&self) -> bool {
+        self.applied().0 > self.hidden.unasked_end.load(SeqCst)
+    }
+
     /// Whether all records, if there are any, are the node's own doing and still in the open segment.
     #[must_use]
     pub fn is_unused(&self) -> bool {
-        self.applied().0 <= self.hidden.unasked_end.load(SeqCst) && self.closed_end() == Seq(0)
+        !self.has_client_records() && self.closed_end() == Seq(0)
     }
 }
 

@@ -10,6 +10,7 @@ from journeys.cluster import Run
 from journeys.scenes import (
     age,
     archive,
+    archive_truth,
     bulk,
     clocks,
     columns,
@@ -69,6 +70,8 @@ PLAIN = {
     "many-counts": Scene(tenants.many_counts, "400 counts of 11,000 steps stay within the memory limit"),
     "slow-downloads": Scene(tenants.slow_downloads, "two slow downloads block nobody else's reads"),
     "rehearsed-restore": Scene(removal_faults.rehearsal, "a rehearsed restore deletes nothing that production reads"),
+    "lost-volumes": Scene(archive_truth.lost_volumes, "empty disks beside a failing bucket begin no second ledger"),
+    "odd-member": Scene(archive_truth.odd_member, "a member without the archive setting is named, and does not lead"),
     "hold-without-archive": Scene(removal_faults.hold_without_archive, "a hold is in time while the archive is away"),
     "one-bad-bit": Scene(removal_faults.one_bad_bit, "a damaged object holds up no other, and is alerted"),
     "erasure-after-restore": Scene(

@@ -6,10 +6,10 @@ use base::config::profile::Tuning;
 use replication::{
     cluster::{
         answer::VitalsSource,
+        archives::Archives,
         raise::Size,
         vitals::{Trouble, Vitals},
     },
-    raft::Consensus,
     transfer::fetch::Progress as FetchProgress,
 };
 use store::wal::Wal;
@@ -19,12 +19,12 @@ use crate::node::writes::Reason;
 
 /// What the node says of itself from now on.
 pub(in crate::node) fn vitals(
-    consensus: &Consensus,
+    archives: Archives,
     wal: &Wal,
     progress: FetchProgress,
     serving: Arc<OnceLock<NodeInfo>>,
 ) -> Arc<VitalsSource> {
-    let (consensus, wal) = (consensus.clone(), wal.clone());
+    let (consensus, wal) = (archives.consensus.clone(), wal.clone());
     Arc::new(move || {
         let (catching_up, applied) = (progress.get(), consensus.positions().applied);
         let trouble = match catching_up {
@@ -63,6 +63,7 @@ pub(in crate::node) fn vitals(
             clock_ms,
             no_writes,
             no_archive,
+            archive: (!is_stalled).then(|| archives.report()),
             archive_reached_ms_ago: reached_at.and_then(|at| at.elapsed().as_millis().try_into().ok()),
             archive_written_ms_ago: written_at.and_then(|at| at.elapsed().as_millis().try_into().ok()),
             seeks_archive_writer: serving.get().is_some_and(|node| node.archive.seeks_writer()),

@@ -17,6 +17,7 @@ use replication::{
     raft::{Consensus, Positions, finish_changes, replace_who_is_gone},
 };
 use store::state::State;
+use tokio::time::timeout;
 
 use super::{Joined, Start, Storage};
 use crate::{
@@ -41,6 +42,9 @@ use crate::{
 /// How long a member that starts waits for the clocks of a majority before it gives entries their time.
 const CLOCKS_PATIENCE: Duration = Duration::from_secs(1);
 
+/// How long the start of a new ledger waits for the first answer of its archive.
+const ARCHIVE_PATIENCE: Duration = Duration::from_secs(1);
+
 impl Start<'_> {
     pub(super) async fn assemble(
         &self,
@@ -50,17 +54,23 @@ impl Start<'_> {
         archiver: Archiver,
     ) -> Result<Node> {
         let Self { env, config, .. } = *self;
-        let pipeline = self.start_pipeline(&storage, &mut joined, &archiver).await;
+        let pipeline = self.start_pipeline(&storage, &mut joined).await;
         let Storage { background, signer, mark, wal, state, tree, gauges, .. } = storage;
         let (checkpoints, cosigned) = (background.checkpoint.subscribe(), self.witnesses.cosigned.clone());
         let archive = archiver.progress.clone();
-        pipeline.ingest().guard_first_record(Founding::new(state.clone(), archive.clone()));
+        pipeline
+            .ingest()
+            .guard_first_record(Founding::new(joined.archives.clone(), config.consensus.leader_patience));
+        if !state.has_client_records() {
+            // An archive that takes longer finds the node running and not ready.
+            let _ = timeout(ARCHIVE_PATIENCE, archive.owner_looked_for()).await;
+        }
         let proofs = Proofs::new(
             state.clone(),
             tree.clone(),
             checkpoints,
             signer.clone(),
-            archive.clone(),
+            joined.archives.clone(),
             cosigned,
             background.notifier.clone(),
         );
@@ -79,13 +89,15 @@ impl Start<'_> {
             live_keys: LiveKeys::of(state.clone(), env.tasks.clone()),
             tree,
             key_proofs: KeyProofs::new(state.clone(), self.options.extra.key_proofs.then(Arc::default)),
-            others: joined.peers,
+            others: joined.archives.peers.clone(),
             fetching: joined.fetching,
             network: env.network.clone(),
             disputes: joined.disputes,
             repairs: joined.repairs,
             remote_blocks: joined.remote_blocks,
             archive,
+            archives: joined.archives,
+            segment_age: config.storage.segment_age(),
             ingest: pipeline.ingest(),
             mark,
             witnesses: self.witnesses.clone(),
@@ -139,11 +151,11 @@ impl Start<'_> {
         Conversion::new(state, consensus, self.env.clock.clone(), options)
     }
 
-    async fn start_pipeline(&self, storage: &Storage, joined: &mut Joined, archiver: &Archiver) -> Pipeline {
+    async fn start_pipeline(&self, storage: &Storage, joined: &mut Joined) -> Pipeline {
         let Env { network, tasks, rng, .. } = self.env;
         let consensus = &joined.consensus;
         let deps = PipelineDeps {
-            archive: archiver.progress.clone(),
+            archives: joined.archives.clone(),
             wal: storage.wal.clone(),
             consensus: consensus.clone(),
             state: storage.state.clone(),

@@ -1,50 +1,72 @@
-//! Keeps a ledger without records from getting its first one while its archive holds another ledger.
+//! Keeps a new ledger from serving until it is known that no member's archive holds another ledger.
+//!
+//! A node that has lost its volume starts as a new ledger. A write there would begin a second ledger, and a read would call the
+//! first ledger's keys absent.
 
-use std::{sync::Arc, time::Duration};
-
-use proof::{
-    error::{Code, Error, Result},
-    types::Seq,
+use std::{
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
 };
-use store::{archive::Progress, state::State};
-use tokio::time::{Instant, timeout_at};
 
-/// How long after a start the first write waits for the archive's answer.
-const FIRST_LOOK_TIMEOUT: Duration = Duration::from_secs(5);
+use proof::error::{Code, Error, Result};
+use tokio::time::{Instant, sleep};
+
+use crate::cluster::archives::{Archives, Objection};
+
+/// Between two looks of a request that waits for an answer which is on its way.
+const PAUSE: Duration = Duration::from_millis(10);
 
 /// Decides whether the first record may be written.
 #[derive(Debug)]
 pub struct Founding {
-    state: Arc<State>,
-    archive: Arc<Progress>,
-    wait_until: Instant,
+    archives: Archives,
+    /// How long a request waits.
+    patience: Duration,
+    is_over: AtomicBool,
 }
 
 impl Founding {
     /// For a node that starts now.
     #[must_use]
-    pub fn new(state: Arc<State>, archive: Arc<Progress>) -> Self {
-        Self { state, archive, wait_until: Instant::now() + FIRST_LOOK_TIMEOUT }
+    pub const fn new(archives: Archives, patience: Duration) -> Self {
+        Self { archives, patience, is_over: AtomicBool::new(false) }
     }
 
-    /// Whether the ledger has records, so that there is nothing to decide.
+    /// Whether a client has written to the ledger, so that there is nothing to decide.
     pub(super) fn is_over(&self) -> bool {
-        self.state.applied() > Seq(0)
-    }
-
-    /// Why writes are refused, if they are.
-    pub(super) fn refusal(&self) -> Option<String> {
-        self.archive.other_ledger().filter(|_| !self.is_over())
-    }
-
-    /// Waits for the first look at the archive.
-    pub(super) async fn check(&self) -> Result<()> {
-        // An archive that hangs stops no write.
-        let _ = timeout_at(self.wait_until, self.archive.owner_looked_for()).await;
-        match self.refusal() {
-            None => Ok(()),
-            Some(why) => Err(Error::new(Code::Unavailable, format!("nothing was written: {why}"))
-                .retry_after(Duration::from_secs(10))),
+        if !self.is_over.load(Relaxed) && self.archives.state.has_client_records() {
+            self.is_over.store(true, Relaxed);
         }
+        self.is_over.load(Relaxed)
+    }
+
+    /// Why the ledger does not serve, if it does not.
+    pub(super) fn objection(&self) -> Option<Objection> {
+        if self.is_over() { None } else { self.archives.objection() }
+    }
+
+    /// Waits for the answers that are on their way.
+    pub(super) async fn check(&self) -> Result<()> {
+        let give_up = Instant::now() + self.patience;
+        loop {
+            match self.objection() {
+                None => return Ok(()),
+                Some(Objection::Pending(_) | Objection::Unreported(_)) if Instant::now() < give_up => {
+                    sleep(PAUSE).await
+                }
+                Some(objection) => return Err(objection.into()),
+            }
+        }
+    }
+}
+
+impl From<Objection> for Error {
+    fn from(objection: Objection) -> Self {
+        let (code, why, retry_secs) = match objection {
+            Objection::OtherLedger(why) => (Code::Unavailable, why, 10),
+            Objection::Unanswered(why) | Objection::Pending(why) => (Code::Unavailable, why, 1),
+            Objection::Unreported(why) => (Code::NoQuorum, why, 1),
+        };
+        Self::new(code, why).retry_after(Duration::from_secs(retry_secs))
     }
 }

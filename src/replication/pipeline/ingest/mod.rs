@@ -49,7 +49,10 @@ use super::{
     gauge::{Gauge, Stay},
     message::{Inbox, Size, ToBatch, Write, Written},
 };
-use crate::raft::Consensus;
+use crate::{
+    cluster::archives::Objection,
+    raft::{Consensus, Consistency},
+};
 
 /// What a request costs beside its bytes: its task, its channels, its place in tables.
 const REQUEST_OVERHEAD_BYTES: usize = 512;
@@ -158,14 +161,28 @@ impl Ingest {
 
     /// Why the ledger's first record is refused, if it is.
     #[must_use]
-    pub fn first_record_refusal(&self) -> Option<String> {
-        self.0.founding.get()?.refusal()
+    pub fn first_record_objection(&self) -> Option<Objection> {
+        self.0.founding.get()?.objection()
+    }
+
+    /// Fails while the ledger is new and may stand in the place of another, whose keys a read would call absent. A stale read waits
+    /// for no other member.
+    ///
+    /// # Errors
+    /// As [`Ingest::check_first_record`].
+    pub async fn check_readable(&self, consistency: Consistency) -> Result<()> {
+        match self.first_record_objection() {
+            None => Ok(()),
+            Some(Objection::Unreported(_)) if consistency == Consistency::Stale => Ok(()),
+            Some(_) => self.0.check_first_record().await,
+        }
     }
 
     /// Waits until it is known whether the ledger may get its first record.
     ///
     /// # Errors
-    /// [`Code::Unavailable`] while its archive holds another ledger; nothing was written.
+    /// [`Code::Unavailable`] while an archive holds another ledger or has never answered, [`Code::NoQuorum`] while the other members
+    /// have not been heard; nothing was written.
     pub async fn check_first_record(&self) -> Result<()> {
         self.0.check_first_record().await
     }

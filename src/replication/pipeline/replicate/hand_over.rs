@@ -1,6 +1,7 @@
 //! Hands leadership to a member that does better: one whose disk has room while this one's is full or stalled, for writes
 //! then go on there; one whose clock is right while this one's is far off, for entries get the leader's time; one that
-//! keeps up with the load while this one is [slow](super::slowness); one that can write to the archive while this one cannot.
+//! keeps up with the load while this one is [slow](super::slowness); one that can write to the archive while this one cannot; one
+//! that uses the archive which the others share while this one does not.
 //!
 //! ```text
 //!  leads, and lacks something ─► look, look, look, look ─► ask the voters ─► one does better, and has the log ─► it leads
@@ -8,12 +9,11 @@
 //!                                    └ another leads ─► begin anew
 //! ```
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use base::planted::is_planted;
 use futures_util::future::join_all;
 use proof::{error::Code, types::NodeId};
-use store::archive::Progress;
 use tokio::time::sleep;
 
 use super::{
@@ -21,6 +21,7 @@ use super::{
     slowness::{LOOK_EVERY, Slowness},
 };
 use crate::{
+    cluster::archives::Archives,
     pipeline::ingest::disk_space::DiskSpace,
     raft::{Consensus, HEIR_BEHIND_MAX, Positions},
 };
@@ -39,11 +40,12 @@ const PATIENCE: Duration = Duration::from_secs(2);
 struct Fitness {
     has_room: bool,
     clock_is_right: bool,
+    shares_archive: bool,
     keeps_up: bool,
 }
 
 impl Fitness {
-    const WHOLE: Self = Self { has_room: true, clock_is_right: true, keeps_up: true };
+    const WHOLE: Self = Self { has_room: true, clock_is_right: true, shares_archive: true, keeps_up: true };
     /// Only a member that takes writes does better than a stalled one.
     const STALLED: Self = Self { has_room: false, ..Self::WHOLE };
     const SLOW: Self = Self { keeps_up: false, ..Self::WHOLE };
@@ -52,6 +54,9 @@ impl Fitness {
         match self {
             Self { has_room: false, .. } => "the disk is full",
             Self { clock_is_right: false, .. } => "the clock is far from the majority's",
+            Self { shares_archive: false, .. } => {
+                "this member does not use the archive that the others share"
+            }
             _ => "storage cannot keep up with the writes",
         }
     }
@@ -62,20 +67,21 @@ pub async fn hand_over_to_better(
     consensus: Consensus,
     room: DiskSpace,
     slowness: Slowness,
-    archive: Arc<Progress>,
+    archives: Archives,
     forward: Forward,
 ) {
     let (mut looks, mut told) = (0, false);
     loop {
         sleep(LOOK_EVERY).await;
         slowness.look(consensus.is_leader());
+        consensus.note_last_resorts(archives.last_resorts());
         let is_stalled = consensus.stall().is_some();
         let (mine, leads) = match is_stalled {
             true => (Fitness::STALLED, consensus.can_commit()),
             false => (own_fitness(&consensus, &room, &slowness), consensus.is_leader()),
         };
         // A leader without the archive hands over as a slow one does, so that its successor keeps the lead for a while.
-        let with_archive = Some(archive.writers())
+        let with_archive = Some(archives.own.writers())
             .filter(|members| !members.is_empty() && mine == Fitness::WHOLE && slowness.may_hand_over());
         let mine = if with_archive.is_some() { Fitness::SLOW } else { mine };
         if !leads || mine == Fitness::WHOLE {
@@ -121,8 +127,12 @@ pub async fn hand_over_to_better(
 
 fn own_fitness(consensus: &Consensus, room: &DiskSpace, slowness: &Slowness) -> Fitness {
     let sabotage = consensus.sabotage();
-    let fitness =
-        Fitness { has_room: !room.is_full(), clock_is_right: !consensus.clocks().is_off(), keeps_up: true };
+    let fitness = Fitness {
+        has_room: !room.is_full(),
+        clock_is_right: !consensus.clocks().is_off(),
+        shares_archive: !consensus.is_last_resort(consensus.id()),
+        keeps_up: true,
+    };
     let may_hand_over = slowness.may_hand_over() || is_planted(sabotage.pass_lead_on_at_once);
     let is_slow = slowness.is_slow() && may_hand_over && !is_planted(sabotage.lead_while_slow);
     if fitness == Fitness::WHOLE && is_slow { Fitness::SLOW } else { fitness }
@@ -140,7 +150,9 @@ async fn find_heir(
     let asked = heirs.iter().map(|heir| forward.is_accepted_by(*heir, offer));
     let answers = join_all(asked).await;
     let fitness = |(id, has_room)| {
-        (id, Fitness { has_room, clock_is_right: consensus.clocks().vouches_for(id), keeps_up: true })
+        let (clock_is_right, shares_archive) =
+            (consensus.clocks().vouches_for(id), !consensus.is_last_resort(id));
+        (id, Fitness { has_room, clock_is_right, shares_archive, keeps_up: true })
     };
     best(mine, heirs.into_iter().zip(answers).map(fitness))
 }
@@ -185,7 +197,7 @@ mod tests {
 
     #[test]
     fn the_lead_goes_to_the_best_and_never_to_an_equal() {
-        let fitness = |has_room, clock_is_right| Fitness { has_room, clock_is_right, keeps_up: true };
+        let fitness = |has_room, clock_is_right| Fitness { has_room, clock_is_right, ..Fitness::WHOLE };
         let (full, off, both) = (fitness(false, true), fitness(true, false), fitness(false, false));
         let heir = |mine, heirs: &[Fitness]| best(mine, (2..).zip(heirs.iter().copied()));
         assert_eq!(heir(off, &[]), None);
@@ -195,8 +207,11 @@ mod tests {
         assert_eq!(heir(both, &[both, full]), Some(3));
         assert_eq!(heir(Fitness::SLOW, &[full, off]), None);
         assert_eq!(heir(Fitness::SLOW, &[off, Fitness::WHOLE]), Some(3));
+        let odd = Fitness { shares_archive: false, ..Fitness::WHOLE };
+        assert_eq!((heir(Fitness::SLOW, &[odd]), heir(odd, &[odd, full, Fitness::WHOLE])), (None, Some(4)));
+        assert_eq!((heir(full, &[odd, Fitness::WHOLE]), heir(full, &[odd, full])), (Some(3), Some(2)));
         // Whoever has taken the lead never gives it back for the same reasons.
-        for (one, other) in [(full, off), (off, both), (Fitness::WHOLE, off)] {
+        for (one, other) in [(full, off), (off, both), (Fitness::WHOLE, off), (odd, Fitness::SLOW)] {
             assert!(heir(one, &[other]).is_none() || heir(other, &[one]).is_none());
         }
     }

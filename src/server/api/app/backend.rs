@@ -225,7 +225,10 @@ impl Backend for Live {
     }
 
     fn barrier(&self, consistency: Consistency) -> BoxFuture<'_, Result<()>> {
-        Box::pin(waiting("barrier", self.reader.barrier(consistency)))
+        Box::pin(waiting("barrier", async move {
+            self.reader.barrier(consistency).await?;
+            self.ingest.check_readable(consistency).await
+        }))
     }
 
     fn next_seq(&self) -> Seq {

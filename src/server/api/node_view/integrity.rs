@@ -147,7 +147,7 @@ pub(super) fn status(node: &NodeInfo) -> IntegrityStatus {
         archive: node.archive_scrub(),
         damaged_local: node.unrepaired_segments(),
         damaged_archive: node.damaged_in_archive().len(),
-        has_archive: node.archive().is_on() || node.archived().0 > 0,
+        has_archive: node.has_archive(),
         leads: node.consensus().is_leader(),
         records: node.applied().0,
         lost: node.lost_records().count,

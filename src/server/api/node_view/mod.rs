@@ -194,7 +194,7 @@ pub struct RecordPositions {
     pub proven: u64,
     /// In closed segments.
     pub sealed: u64,
-    /// In the archive, by what a leader has said in the log.
+    /// In the archive that `archive.place` names.
     pub archived: u64,
     /// In the key map, a multiple of 256; `null` while `ledger.key_proofs` is off.
     pub mapped: Option<u64>,
@@ -282,10 +282,16 @@ pub struct KeyMapStatus {
 pub struct ArchiveStatus {
     /// A path, or an `s3://` URL; `null` where nothing is archived.
     pub place: Option<String>,
+    /// Where members have archives of their own: the other member whose archive `place` is, because it has more.
+    pub held_by: Option<NodeId>,
     /// `off`; `starting` before the store was asked; `ok`; or what it is: `away`, `refused`, `full`, `broken`.
     pub state: &'static str,
     /// Why, in the last four cases.
     pub error: Option<String>,
+    /// The voters that do not use the archive which the others share.
+    pub differing_members: Vec<NodeId>,
+    /// What to do about those, or that the archive is far behind.
+    pub warning: Option<String>,
     /// Bytes of segments on this node's disk.
     pub local_bytes: u64,
     /// Segments whose records are in the archive alone.
@@ -304,12 +310,25 @@ pub struct ArchiveStatus {
     pub busy_ms: u64,
 }
 
+impl ArchiveStatus {
+    /// What is wrong, as a sentence; else the state.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        let Self { state, error, warning, .. } = self;
+        let failure = error.as_ref().map(|error| format!("the archive is {state}: {error}"));
+        failure.or_else(|| warning.clone()).unwrap_or_else(|| (*state).to_owned())
+    }
+}
+
 impl Default for ArchiveStatus {
     fn default() -> Self {
         Self {
             place: None,
+            held_by: None,
             state: "starting",
             error: None,
+            differing_members: Vec::new(),
+            warning: None,
             local_bytes: 0,
             cold_segments: 0,
             cache_bytes: 0,

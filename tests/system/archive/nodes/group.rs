@@ -100,15 +100,29 @@ impl Group {
         shared: bool,
         change: impl Fn(&mut Config),
     ) -> Self {
+        let mut first = None;
+        let archive = |new: SimIo| if shared { first.get_or_insert(new).clone() } else { new };
+        let mut group = Self::planned(seed, count, archive, change);
+        group.machines.iter_mut().for_each(|machine| machine.feature_level = level);
+        group.start_missing().await;
+        group
+    }
+
+    /// Members that do not run yet. `archive` gets a new disk for each, and says which one holds that member's archive.
+    pub fn planned(
+        seed: u64,
+        count: u64,
+        mut archive: impl FnMut(SimIo) -> SimIo,
+        change: impl Fn(&mut Config),
+    ) -> Self {
         let mut cluster = Cluster::new(seed, count);
         cluster.patience = PATIENCE;
         let (rng, mut disks, mut cluster_id) = (cluster.rng.fork(), Vec::new(), String::new());
-        let archive = SimIo::new(rng.next_u64());
+        let mut first = Some(SimIo::new(rng.next_u64()));
         let cluster = cluster.losing_one_in([0, 200][rng.below(2) as usize]).with(|machine| {
-            let archive = if shared { archive.clone() } else { SimIo::new(rng.next_u64()) };
-            let both = Disks::new(machine.disk.clone(), archive);
+            let new = first.take().unwrap_or_else(|| SimIo::new(seed ^ machine.id));
+            let both = Disks::new(machine.disk.clone(), archive(new));
             machine.io = Arc::new(Behind::new(both.clone()));
-            machine.feature_level = level;
             disks.push(both);
             configure(&mut machine.config, &change);
             // The archive is named after the cluster, so all members need the id that the founder draws.
@@ -119,7 +133,7 @@ impl Group {
                 machine.bootstrap = Bootstrap::Join { cluster_id: cluster_id.clone(), incarnation: None };
             }
         });
-        Self { cluster: cluster.start().await, disks, cluster_id, seen: BTreeMap::new() }
+        Self { cluster, disks, cluster_id, seen: BTreeMap::new() }
     }
 
     /// A machine with the first one's settings and clock.
@@ -204,6 +218,37 @@ impl Group {
         entries
     }
 
+    /// Has one of seven accidents happen; false if it needs a leader and there is none. Only the last loses what the archive's disk
+    /// has not synced.
+    pub async fn suffer(&mut self, accident: u64) -> bool {
+        let at = self.rng.below(self.nodes.len() as u64) as usize;
+        match (accident, self.leader()) {
+            (0, Some(leader)) => self.cut_off(leader),
+            (1, Some(leader)) => self.power_cut(leader).await,
+            // Somewhere between the first write of an object and the entry that names it.
+            (2 | 3, Some(leader)) => {
+                self.disks[leader].route.dies_after.store(1 + self.rng.below(60), Relaxed)
+            }
+            (4, _) => self.disks[at].route.is_cut.store(true, Relaxed),
+            (5, _) => {
+                let failure = [Failure::NotDone, Failure::Done, Failure::NoSpace][self.rng.below(3) as usize];
+                self.disks[0].archive.arm(Fault { op: Op::Any, nth: self.rng.below(60), failure });
+            }
+            (6, _) => {
+                let failure = Failure::Crash;
+                self.disks[0].archive.arm(Fault { op: Op::Any, nth: self.rng.below(60), failure });
+            }
+            _ => return false,
+        }
+        true
+    }
+
+    /// Mends the network, and every member's route to the archive.
+    pub fn heal(&self) {
+        self.network.heal();
+        self.disks.iter().for_each(|disks| disks.route.is_cut.store(false, Relaxed));
+    }
+
     /// Waits until all members have sealed the same and know that it is archived.
     pub async fn settle(&mut self) {
         self.tend_until("all is sealed and archived", |cluster| {
@@ -222,28 +267,9 @@ fn play(seed: u64) -> (u64, u64) {
         let mut group = Group::start(seed, 3, true).await;
         let (mut accidents, mut leaders) = (0, BTreeSet::new());
         for round in 0..8 {
-            let (at, leader) = (group.rng.below(3) as usize, group.leader());
-            leaders.extend(leader);
-            accidents += 1;
-            match (group.rng.below(7), leader) {
-                (0, Some(leader)) => group.cut_off(leader),
-                (1, Some(leader)) => group.power_cut(leader).await,
-                // Somewhere between the first write of an object and the entry that names it.
-                (2 | 3, Some(leader)) => {
-                    group.disks[leader].route.dies_after.store(1 + group.rng.below(60), Relaxed);
-                }
-                (4, _) => group.disks[at].route.is_cut.store(true, Relaxed),
-                (5, _) => {
-                    let failure =
-                        [Failure::NotDone, Failure::Done, Failure::NoSpace][group.rng.below(3) as usize];
-                    group.disks[0].archive.arm(Fault { op: Op::Any, nth: group.rng.below(60), failure });
-                }
-                (6, _) => {
-                    let failure = Failure::Crash;
-                    group.disks[0].archive.arm(Fault { op: Op::Any, nth: group.rng.below(60), failure });
-                }
-                _ => accidents -= 1,
-            }
+            leaders.extend(group.leader());
+            let accident = group.rng.below(7);
+            accidents += u64::from(group.suffer(accident).await);
             group.write(&format!("{round}"), 60).await;
             sleep(Duration::from_millis(group.rng.below(3_000))).await;
             if group.disks[0].archive.is_down() {
@@ -252,13 +278,11 @@ fn play(seed: u64) -> (u64, u64) {
             group.tend().await;
             group.check_archive(0, true).await;
             if group.rng.one_in(2) {
-                group.network.heal();
-                group.disks.iter().for_each(|disks| disks.route.is_cut.store(false, Relaxed));
+                group.heal();
             }
         }
-        group.network.heal();
         group.disks[0].archive.disarm();
-        group.disks.iter().for_each(|disks| disks.route.is_cut.store(false, Relaxed));
+        group.heal();
         group.settle().await;
         let entries = group.check_archive(0, true).await;
         let node = &group[0];

@@ -45,3 +45,4 @@ mod storms;
 mod tables;
 mod tiered;
 mod trouble;
+mod truth;

@@ -5,6 +5,7 @@ mod write_once;
 
 use std::{collections::BTreeMap, fs, io, path::Path, process::Output, sync::Arc};
 
+use hyper::Method;
 use scribe_ledger::{
     archive::{Entry, Store, s3::S3Store},
     types::SegmentId,
@@ -17,7 +18,7 @@ use support::{
 use tokio::runtime::Runtime;
 
 use super::real::{wait_archived, wait_state};
-use crate::s3_server::{BUCKET, Conditions, Server};
+use crate::s3_server::{BUCKET, Conditions, Fault, Server};
 
 pub const PREFIX: &str = "some/prefix";
 
@@ -164,7 +165,11 @@ fn what_a_start_finds_wrong_with_a_bucket_is_said_and_the_node_serves_on() {
         (("STORAGE_S3_BUCKET", "no-such-bucket"), "refused", "bucket not found"),
         (("STORAGE_S3_ENDPOINT", "http://127.0.0.1:9"), "away", "storage.s3.endpoint"),
     ];
-    let mut written = 0;
+    // Only a ledger that has records serves without its archive.
+    let (first, mut written) =
+        (good.clone().with(&[("STORAGE_TIERING_ENABLE_AUTO_ARCHIVAL", "false")]).start_ready(), 100);
+    write(&first, 0..written);
+    first.stop();
     for (setting, state, says) in cases {
         let node = good.clone().with(&[setting]).start_ready();
         write(&node, written..written + 300);
@@ -236,12 +241,27 @@ fn a_bucket_of_another_ledger_is_refused() {
     node.stop();
     let mut other = spec(home.path(), &server);
     other.dir = home.path().join("other");
-    // As after a lost volume: the node is ready, and founds no second ledger.
-    let founder = other.start_ready();
-    for (method, path) in [("PUT", "/key"), ("POST", "/api/v1/events/audit")] {
-        let problem = founder.call(method, path, &[], b"value").is_problem(503, "unavailable");
-        assert!(problem["detail"].as_str().unwrap().contains("scribe restore"), "{problem}");
-    }
+    // As after a lost volume, while the bucket fails: the node founds no second ledger, and calls no key absent.
+    server.arm(Method::GET, Fault::SlowDown, u64::MAX);
+    let founder = other.start();
+    let refuses = |why: &str| {
+        let reads =
+            ["/key-1", "/key-1?consistency=stale", "/api/v1/kv", "/api/v1/records/0", "/verify/key-1"];
+        let writes = [("PUT", "/key", "value"), ("POST", "/api/v1/events/audit", "value")];
+        for (method, path, body) in reads.map(|path| ("GET", path, "")).into_iter().chain(writes) {
+            let problem = founder.call(method, path, &[], body.as_bytes()).is_problem(503, "unavailable");
+            assert!(problem["detail"].as_str().unwrap().contains(why), "{path}: {problem}");
+        }
+    };
+    founder.wait_says("serves nothing until its archive");
+    founder.get("/readyz").is(503);
+    refuses("has answered");
+    server.revive();
+    founder.wait_ready();
+    refuses("scribe restore");
+    let health = programs::scribe().args(["--server", &founder.url(), "health"]).output().unwrap();
+    let said = String::from_utf8_lossy(&health.stdout);
+    assert!(health.status.success() && said.contains("serving, but the archive is refused"), "{said}");
     founder.post("/api/v1/seal", &serde_json::json!({})).is_problem(503, "unavailable");
     assert_eq!(founder.status().unwrap()["writes"]["reason"], "other-ledger");
     founder.stop();

@@ -11,10 +11,14 @@ pub(super) fn status(node: &NodeInfo) -> ArchiveStatus {
     let (archive, unarchived) = (node.archive(), node.unarchived());
     let (state, error) = node.archive_condition();
     let SealedSizes { local_bytes, cold_segments, .. } = node.sealed_sizes();
+    let holding = node.archives().holding();
     ArchiveStatus {
-        place: archive.place().map(String::from),
+        place: holding.place,
+        held_by: holding.member,
         state,
         error,
+        differing_members: node.archives().differing().members,
+        warning: node.archive_warning(),
         local_bytes,
         cold_segments,
         cache_bytes: node.cold().0.bytes,
@@ -144,6 +148,14 @@ fn trouble(node: &NodeInfo) -> Vec<Stat> {
         let help = "Archived segments that wait for eviction; only with tiered storage.";
         stats.extend(plain("archive", [("eviction_lag_segments", help, segments as f64)]));
     }
+    let differing = node.archives().differing().members;
+    stats.extend(node.positions().voters.into_iter().map(|id| Stat {
+        group: "archive",
+        name: "differs",
+        help: "1 if this voter does not use the archive that the others share, otherwise 0.",
+        label: Some(("member", id.to_string())),
+        value: f64::from(u8::from(differing.contains(&id))),
+    }));
     let (state, _) = node.own_archive_condition();
     stats.extend(Failure::ALL.map(|failure| Stat {
         group: "archive",
