@@ -231,7 +231,7 @@ enum Call {
     Erase(erase::EraseArgs),
     /// Show the node's role, record counts and write queues.
     Status,
-    /// Run a health check; exits 1 if the node is unhealthy.
+    /// Run a health check, and show any trouble with the archive; exits 1 if the node does not serve.
     Health,
     /// Show the status of each cluster member, as this node sees it.
     ClusterStatus,
@@ -338,7 +338,7 @@ async fn ask<W: Write>(client: &Client, printer: &mut Printer<W>, call: Call) ->
         Call::Health => match client.readiness().await {
             // A 503 is an answer to the question of health, not a failed call.
             Err(error) if error.status() == Some(503) => Err(Failure::Failed(error.to_string())),
-            health => Ok(printer.document(&health?)?),
+            health => Ok(printer.health(health?)?),
         },
         Call::ClusterStatus => Ok(printer.cluster(&client.cluster_status().await?)?),
         Call::Seal => Ok(printer.sealed(client.seal().await?)?),

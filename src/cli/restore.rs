@@ -212,27 +212,13 @@ pub(super) fn run<W: Write>(
                 }
                 None => "hashes are consistent, but no signed checkpoint covers the records".to_owned(),
             };
-            let needs_new_archive = (left_out.is_some() || behind.is_some()) && stubs == 0;
-            let start = match needs_new_archive {
-                true => {
-                    "set storage.archive_dir or storage.s3.prefix to a new, empty archive, and then start the node"
-                }
-                false => "start the node with its archive settings",
-            };
             printer.text(&format!(
                 "restored into {dir}: {proven}\n  node {id} of the new cluster {cluster}, in epoch {epoch}; record {} \
-                 links it to {}\n  verifier key: {key}\n  {start}: scribe-node{} --node-id {id} --data-dir {}\n",
-                link.size,
-                link.origin,
-                config_flag(args),
-                shell_word(&args.data_dir.to_string_lossy()),
+                 links it to {}\n  verifier key: {key}\n",
+                link.size, link.origin,
             ))?;
-            if !is_backup && !needs_new_archive && args.config.flag().is_none() {
-                printer.text(
-                    "  add the node's --config: without archive settings, the node archives into its own data directory, and \
-                     does not fence the old cluster\n",
-                )?;
-            }
+            let needs_new_archive = (left_out.is_some() || behind.is_some()) && stubs == 0;
+            printer.text(&how_to_start(args, id, needs_new_archive, stubs > 0))?;
             for key in &dropped_keys {
                 let key = printable(key.as_bytes(), usize::MAX);
                 printer.text(&format!("  not inherited: the unverified signing key {key}; if it is yours, keep it to verify old receipts\n"))?;
@@ -260,8 +246,9 @@ pub(super) fn run<W: Write>(
             }
             if let Some(secs) = written_lately(&report, real_env().clock.now_ms()) {
                 printer.text(&format!(
-                    "  the newest record is only {} old: is the old cluster stopped? If not, stop it and restore again \
-                     from its archive or a new backup, or its later writes will be missing\n",
+                    "  the newest record is only {} old, so the old cluster may still run. That is right for a rehearsal. To \
+                     replace that cluster, stop it and restore again from its archive or a new backup, or its later writes \
+                     will be missing\n",
                     counted(secs, "second")
                 ))?;
             }
@@ -273,6 +260,32 @@ pub(super) fn run<W: Write>(
         }
         None => lost::check("the restored ledger", &losses),
     }
+}
+
+/// How to start the restored node: in a rehearsal, and in place of a lost cluster. Only the operator knows which it is.
+fn how_to_start(args: &RestoreArgs, id: NodeId, needs_new_archive: bool, has_stubs: bool) -> String {
+    let node = format!("--node-id {id} --data-dir {}", shell_word(&args.data_dir.to_string_lossy()));
+    let replace = match (needs_new_archive, args.config.flag()) {
+        (true, _) => {
+            "set storage.archive_dir or storage.s3.prefix to a new, empty archive, and then start the node"
+        }
+        (false, Some(_)) => "start the node with its archive settings, so that it takes the archive over",
+        (false, None) => {
+            "add the node's --config with its archive settings, so that it takes the archive over"
+        }
+    };
+    let rehearse = match has_stubs {
+        true => "restore again with --local-bytes-max 0, because this copy needs the archive".to_owned(),
+        // The variable also outranks a bucket that the environment names.
+        false => format!(
+            "leave that cluster running, and start the node without its configuration or archive: \
+             SCRIBE_STORAGE_TIERING_ENABLE_AUTO_ARCHIVAL=false scribe-node {node} --http-port 8005 --raft-addr 127.0.0.1:9005"
+        ),
+    };
+    format!(
+        "  to replace a lost cluster, {replace}: scribe-node{} {node}\n  to rehearse beside a live cluster, {rehearse}\n",
+        config_flag(args)
+    )
 }
 
 /// The restore's `--config`, for a command that it advises.

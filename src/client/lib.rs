@@ -299,6 +299,7 @@ impl Client {
         // "ok", or what is wrong and refuses nothing; null from an older server.
         readiness["clock"] = ready["checks"]["clock"].take();
         readiness["integrity"] = ready["checks"]["integrity"].take();
+        readiness["archive"] = ready["checks"]["archive"].take();
         Ok(readiness)
     }
 

@@ -8,7 +8,7 @@ use std::{
 use proof::plural::counted;
 use serde_json::Value as Json;
 
-use super::{Printer, looks::Paint, text_of};
+use super::{Format, Printer, looks::Paint, text_of};
 
 /// In the order in which a record meets them; the server sorts them by name.
 const STAGES: [&str; 8] = ["ingest", "batch", "replicate", "apply", "prove", "seal", "index", "archive"];
@@ -22,6 +22,18 @@ impl<W: Write> Printer<W> {
         let text = self.status_text(status);
         self.out.write_all(text.as_bytes())?;
         self.members(status)
+    }
+
+    /// A node whose archive is in trouble serves, but a table does not call it ok.
+    pub(in crate::cli) fn health(&mut self, mut health: Json) -> io::Result<()> {
+        let trouble =
+            health["archive"].as_str().filter(|archive| !["ok", "off", "starting"].contains(archive));
+        if let Some(trouble) = trouble.filter(|_| self.format() == Format::Table) {
+            // The row of the archive has the details.
+            let headline = trouble.split_once(": ").map_or(trouble, |(headline, _)| headline);
+            health["status"] = format!("serving, but {headline}").into();
+        }
+        self.document(&health)
     }
 
     fn status_text(&self, status: &Json) -> String {
@@ -83,7 +95,8 @@ impl<W: Write> Printer<W> {
             conditions.push(("writes", accepted, why));
         }
         let archive = &status["archive"];
-        let place = text_of(&archive["place"]);
+        let holder = warning("/archive/held_by").map_or_else(String::new, |id| format!(" of member {id}"));
+        let place = text_of(&archive["place"]) + &holder;
         conditions.push(match warning("/archive/error") {
             Some(error) => ("archive", false, format!("{place}: {error}")),
             None => ("archive", true, format!("{place}: {}", text_of(&archive["state"]))),
@@ -146,6 +159,7 @@ fn archive_details(archive: &Json) -> Vec<(&'static str, bool, String)> {
             format!("segments whose objects are missing or damaged: {}{more}", ids.join(", ")),
         ));
     }
+    lines.extend(archive["warning"].as_str().map(|_| (false, text_of(&archive["warning"]))));
     if !archive["eviction_error"].is_null() {
         lines.push((false, format!("cannot evict local files: {}", text_of(&archive["eviction_error"]))));
     }

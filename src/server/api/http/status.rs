@@ -73,6 +73,7 @@ pub async fn readyz(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: P
             "applied": status.log.applied,
             "clock": status.clock.warning.as_deref().unwrap_or("ok"),
             "integrity": status.integrity.summary,
+            "archive": status.archive.summary(),
         },
         "stages": status.stages,
     }))
