@@ -29,6 +29,8 @@ pub enum Resource {
     WriteBytes,
     /// What writes hold while they wait to be admitted.
     WaitingRoom,
+    /// The first place in the line before the waiting room. Each key has a line of its own.
+    Entrances,
     /// Turns in which one such write may grow beyond the waiting room.
     Overdrafts,
     /// Rows of the tables of idempotency keys, leases and leased keys. All members must count alike, so the replicated state
@@ -87,6 +89,7 @@ impl Resource {
             Self::StreamMemory => (50, 50, 100),
             Self::WriteBytes => (75, 90, 100),
             Self::WaitingRoom => (75, 75, 100),
+            Self::Entrances => (100, 100, 1_000_000),
             Self::Overdrafts => (100, 100, 200),
             Self::TableRows => (50, 50, 100),
             Self::Connections => (50, 50, 100),

@@ -50,7 +50,7 @@ const WAIT_MAX: Duration = Duration::from_secs(3);
 pub enum Share {
     /// Decompressors of request bodies.
     Decoders,
-    /// gRPC messages that are read before they wait for the pipeline: those of `Append` streams and of OTLP.
+    /// gRPC messages that are read before they wait for the pipeline: those of `Append` streams, and events.
     Batches,
     /// The parsed queries of Loki's tails.
     Tails,

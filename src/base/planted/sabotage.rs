@@ -33,6 +33,16 @@ pub struct Sabotage {
     pub fixed_append_timeout: Planted,
     /// Writes wait in the queue however long it is.
     pub queue_for_ever: Planted,
+    /// The first bytes of a body count against the pipeline's budget, but against no share of it, as in 0.1.6.
+    pub first_bytes_without_share: Planted,
+    /// A queue's own refusals keep it shedding, as in 0.1.6.
+    pub shed_while_refusing: Planted,
+    /// What is in flight has to pass in the same time whatever a sync takes, as in 0.1.6.
+    pub window_ignores_sync: Planted,
+    /// Uploads do not overlap on a full disk, as in 0.1.6.
+    pub upload_singly_when_full: Planted,
+    /// Segments leave a full disk one at a time, as in 0.1.6.
+    pub evict_singly_when_full: Planted,
     /// A member is ready however far it is behind.
     pub ready_while_behind: Planted,
     /// A leader whose disk does not keep up leads on.
