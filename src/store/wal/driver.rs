@@ -184,9 +184,10 @@ pub(super) fn spawn_task(
     wake: Arc<Notify>,
     hangs: Arc<AtomicBool>,
     bytes_per_sec: Arc<AtomicU64>,
+    sync_ms: Arc<AtomicU64>,
 ) -> io::Result<()> {
     let runtime = tokio::runtime::Handle::try_current().map_err(io::Error::other)?;
-    runtime.spawn(run_task(writer, wake, hangs, bytes_per_sec));
+    runtime.spawn(run_task(writer, wake, hangs, bytes_per_sec, sync_ms));
     Ok(())
 }
 
@@ -195,6 +196,7 @@ async fn run_task(
     wake: Arc<Notify>,
     hangs: Arc<AtomicBool>,
     bytes_per_sec: Arc<AtomicU64>,
+    sync_ms: Arc<AtomicU64>,
 ) {
     let (queue, rng, shared, WalConfig { idle_close, group_bytes_max, .. }) = {
         let writer = &in_place.lock().writer;
@@ -203,6 +205,11 @@ async fn run_task(
     // Bytes whose time has passed. A group's time passes before it is written, as far as its size is known then.
     let mut paid = 0;
     loop {
+        let sync_time = Duration::from_millis(sync_ms.load(Relaxed));
+        if !sync_time.is_zero() && shared.log.lock().queued_bytes > 0 {
+            tokio::time::sleep(sync_time).await;
+            in_place.lock().writer.simulated_time += sync_time;
+        }
         let written = shared.counters.bytes_written.load(Relaxed);
         if let Some(rate) = NonZeroU64::new(bytes_per_sec.load(Relaxed)) {
             let due = written + shared.log.lock().queued_bytes.min(group_bytes_max as u64);
@@ -229,6 +236,7 @@ async fn run_task(
             Round::Idle { owes_closing } => {
                 if owes_closing {
                     if tokio::time::timeout(idle_close, wake.notified()).await.is_err() && queue.is_empty() {
+                        in_place.lock().writer.simulated_time += sync_time;
                         in_place.lock().close_idle();
                         continue;
                     }

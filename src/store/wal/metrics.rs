@@ -103,6 +103,8 @@ pub(super) struct Counters {
     pub(super) ready_bytes: AtomicU64,
     /// See [`Wal::sync_latency`](super::Wal::sync_latency).
     pub(super) sync_latency_us: AtomicU64,
+    /// See [`Wal::sync_cost`](super::Wal::sync_cost).
+    pub(super) sync_cost_us: AtomicU64,
 }
 
 #[cfg(test)]

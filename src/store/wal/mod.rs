@@ -63,6 +63,7 @@ mod reserve;
 mod shared;
 mod sink;
 mod space;
+mod sync_cost;
 mod uring;
 mod writer;
 
@@ -373,6 +374,13 @@ impl Wal {
     #[inline]
     pub fn sync_latency(&self) -> Duration {
         Duration::from_micros(self.inner.shared.counters.sync_latency_us.load(Relaxed))
+    }
+
+    /// What a sync takes beside the time of its bytes; zero while syncs are quick.
+    #[must_use]
+    #[inline]
+    pub fn sync_cost(&self) -> Duration {
+        Duration::from_micros(self.inner.shared.counters.sync_cost_us.load(Relaxed))
     }
 
     /// The file system under it, where that can be asked.

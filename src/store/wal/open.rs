@@ -111,8 +111,16 @@ impl RecoveredWal {
     pub fn begin(self) -> Result<Wal> {
         let Self { env, dir, options, recovered } = self;
         let (env, dir) = (&env, dir.as_path());
-        let WalOptions { mut config, driver, tail_weight, piece_bytes, sabotage, hangs, bytes_per_sec } =
-            options;
+        let WalOptions {
+            mut config,
+            driver,
+            tail_weight,
+            piece_bytes,
+            sabotage,
+            hangs,
+            bytes_per_sec,
+            sync_ms,
+        } = options;
         config.file_bytes = whole_blocks(config.file_bytes.max(2 * BLOCK_BYTES as u64));
         let mode = mode_asked(config.io);
         let mut log_dir = LogDir { env: env.clone(), path: dir.to_path_buf(), mode };
@@ -182,8 +190,10 @@ impl RecoveredWal {
                     let started = driver::spawn_thread(shared.clone());
                     thread = Some(started.map_err(doing("starting the WAL thread"))?);
                 }
-                Driver::Task => driver::spawn_task(shared.clone(), wake.clone(), hangs, bytes_per_sec)
-                    .map_err(doing("starting the WAL task"))?,
+                Driver::Task => {
+                    driver::spawn_task(shared.clone(), wake.clone(), hangs, bytes_per_sec, sync_ms)
+                        .map_err(doing("starting the WAL task"))?
+                }
                 Driver::Step => {}
             }
         }

@@ -31,6 +31,9 @@ pub struct WalOptions {
     /// Bytes a second that [`Driver::Task`] writes; 0 = no limit.
     #[doc(hidden)]
     pub bytes_per_sec: Arc<AtomicU64>,
+    /// Milliseconds that each sync of [`Driver::Task`] takes beside its bytes.
+    #[doc(hidden)]
+    pub sync_ms: Arc<AtomicU64>,
 }
 
 impl WalOptions {
@@ -45,6 +48,7 @@ impl WalOptions {
             sabotage: Sabotage::default(),
             hangs: Arc::default(),
             bytes_per_sec: Arc::default(),
+            sync_ms: Arc::default(),
         }
     }
 }

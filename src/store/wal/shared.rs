@@ -16,7 +16,7 @@ use proof::{
 };
 use tokio::{sync::watch, time::Instant};
 
-use super::{change::Work, index::LogMap, metrics::Counters, read::FileTable};
+use super::{change::Work, index::LogMap, metrics::Counters, read::FileTable, sync_cost::SyncCost};
 
 /// The shortest of so many syncs is the disk's latency. Longer ones have also waited for their bytes.
 const RECENT_SYNCS: usize = 16;
@@ -44,6 +44,7 @@ pub(super) struct Log {
     pub(super) closed: bool,
     /// The times of the last syncs, the newest first.
     recent_syncs_us: [u64; RECENT_SYNCS],
+    sync_cost: SyncCost,
 }
 
 impl Shared {
@@ -58,6 +59,7 @@ impl Shared {
                 queued_bytes: 0,
                 closed: false,
                 recent_syncs_us: [0; RECENT_SYNCS],
+                sync_cost: SyncCost::default(),
             }),
             files,
             counters: Counters::default(),
@@ -118,8 +120,11 @@ impl Shared {
         log.recent_syncs_us.rotate_right(1);
         log.recent_syncs_us[0] = took_us;
         let shortest = log.recent_syncs_us.iter().copied().min().unwrap_or(0);
+        let bytes = group.iter().map(|work| work.change.bytes()).sum();
+        let cost = log.sync_cost.note(bytes, took);
         drop(log);
-        load::note_log_write(group.iter().map(|work| work.change.bytes()).sum(), took);
+        load::note_log_write(bytes, took);
+        self.counters.sync_cost_us.store(u64::try_from(cost.as_micros()).unwrap_or(u64::MAX), Relaxed);
         self.counters.sync_latency_us.store(shortest, Relaxed);
         self.sync_us.lock().saturating_record(took_us);
     }
