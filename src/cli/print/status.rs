@@ -91,8 +91,10 @@ impl<W: Write> Printer<W> {
             conditions.push(("integrity", status["integrity"]["state"] != "damaged", summary));
         }
         if let Some(accepted) = status["writes"]["accepted"].as_bool() {
-            let why = warning("/writes/detail").unwrap_or_else(|| "accepted".to_owned());
-            conditions.push(("writes", accepted, why));
+            let is_shedding = status["writes"]["shedding"] == true;
+            let how = if is_shedding { "accepted, but shed while senders time out" } else { "accepted" };
+            let why = warning("/writes/detail").unwrap_or_else(|| how.to_owned());
+            conditions.push(("writes", accepted && !is_shedding, why));
         }
         let archive = &status["archive"];
         let holder = warning("/archive/held_by").map_or_else(String::new, |id| format!(" of member {id}"));

@@ -246,6 +246,12 @@ impl NodeInfo {
         self.ingest.has_backpressure()
     }
 
+    /// Whether writes are refused early, because senders have been timing out.
+    #[must_use]
+    pub fn is_shedding(&self) -> bool {
+        self.ingest.is_shedding()
+    }
+
     /// One past the newest sealed record.
     #[must_use]
     pub fn sealed(&self) -> Seq {

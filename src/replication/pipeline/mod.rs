@@ -221,7 +221,9 @@ impl Pipeline {
             wal.clone(),
             replicate,
             gauges.batch.clone(),
+            consensus.sabotage(),
         );
+        let is_shedding = batch.is_shedding();
         let batch = batch.spawn(queue, &tasks);
         let patience = config.consensus.leader_patience;
         let give_up = give_up::watch(wal.clone(), consensus.clone(), patience, lost, inbox.clone());
@@ -233,6 +235,7 @@ impl Pipeline {
                 wal,
                 consensus,
                 batch: inbox,
+                is_shedding,
                 gauge,
                 unsealed,
                 end_segment,

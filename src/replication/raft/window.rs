@@ -16,6 +16,8 @@ const QUICK_PARTS: u32 = 16;
 #[derive(Clone, Debug)]
 pub struct Window {
     target: Duration,
+    /// The part of each answer's time that does not depend on the bytes.
+    fixed: Duration,
     limits: RangeInclusive<u64>,
     bytes: u64,
     in_flight: u64,
@@ -37,12 +39,12 @@ impl Window {
     /// A window of `bytes` at first, which stays within `limits`.
     #[must_use]
     pub const fn new(target: Duration, bytes: u64, limits: RangeInclusive<u64>) -> Self {
-        Self { target, limits, bytes, in_flight: 0, delivered: 0, measured: None }
+        Self { target, fixed: Duration::ZERO, limits, bytes, in_flight: 0, delivered: 0, measured: None }
     }
 
-    /// The next measurement aims at this time.
-    pub const fn set_target(&mut self, target: Duration) {
-        self.target = target;
+    /// The next measurement aims at this time, of which `fixed` passes however little is sent.
+    pub const fn set_target(&mut self, target: Duration, fixed: Duration) {
+        (self.target, self.fixed) = (target, fixed);
     }
 
     /// The limit now.
@@ -75,11 +77,12 @@ impl Window {
         self.delivered += flight.bytes;
         let took = (now - flight.sent).max(Duration::from_micros(1));
         let delivered = (self.delivered - flight.delivered_before) as f64;
-        let factor = self.target.div_duration_f64(took);
+        let for_bytes = took.saturating_sub(self.fixed).max(Duration::from_micros(1));
+        let factor = self.target.saturating_sub(self.fixed).div_duration_f64(for_bytes);
         let bytes = (delivered * factor.min(factor.sqrt()).min(GROWTH_MAX)) as u64;
         let is_old = now - *self.measured.get_or_insert(now) > self.target;
         // After a quick answer, a low rate may only mean that there was little to send.
-        if took > self.target / QUICK_PARTS || is_old || bytes >= self.bytes {
+        if for_bytes > self.target / QUICK_PARTS || is_old || bytes >= self.bytes {
             self.bytes = bytes.clamp(*self.limits.start(), *self.limits.end());
             self.measured = Some(now);
         }

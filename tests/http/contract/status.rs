@@ -62,6 +62,7 @@ fn status_and_health(server: &mut dyn Server) {
         "/tree/size",
         "/tree/root",
         "/writes/accepted",
+        "/writes/shedding",
         "/writes/reason",
         "/stages",
         "/version",

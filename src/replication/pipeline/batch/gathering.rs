@@ -23,6 +23,7 @@ use std::{sync::Arc, time::Duration};
 
 use base::{
     config::{Config, PipelineConfig, SetLimits},
+    planted::{Sabotage, is_planted},
     threads::MANY_PROCESSORS,
 };
 use proof::error::Error;
@@ -168,6 +169,7 @@ pub struct Gathering {
     large_from: Option<Instant>,
     /// No deadline comes before this. It stays when its request leaves, so that a busy stage sets few timers.
     overdue_at: Option<Instant>,
+    pub(super) sabotage: Sabotage,
 }
 
 impl Gathering {
@@ -183,6 +185,7 @@ impl Gathering {
             crowd: 0,
             large_from: None,
             overdue_at: None,
+            sabotage: Sabotage::default(),
         }
     }
 
@@ -190,6 +193,13 @@ impl Gathering {
     pub fn set_latencies(&mut self, round_trip: Duration, sync: Duration) {
         self.bounds = self.configured.at(round_trip);
         self.large_bounds = self.bounds.grown(sync);
+    }
+
+    /// A sync of the log takes so long beside its bytes.
+    pub fn set_sync_cost(&mut self, cost: Duration) {
+        if !is_planted(self.sabotage.window_ignores_sync) {
+            (self.small.sync_cost, self.large.sync_cost) = (cost, cost);
+        }
     }
 
     /// Whether one more small entry may be in flight, and whether one more large one may.
@@ -265,11 +275,12 @@ impl Gathering {
                 self.large_from = self.keeps_distance().then(|| now + distance);
             }
         }
+        self.shorten_waits(was_shedding, now);
+    }
+
+    /// Those who wait in a lane that has begun to shed may be overdue now.
+    fn shorten_waits(&mut self, was_shedding: [bool; 2], now: Instant) {
         if self.shedding() != was_shedding {
-            base::warn!(
-                "senders time out before their writes are answered; until the overload is over, writes that have waited \
-                 1.5 s are refused with 503"
-            );
             self.overdue_at = Some(now);
         }
     }
@@ -283,10 +294,18 @@ impl Gathering {
         [self.small.overload.is_shedding(), self.large.overload.is_shedding()]
     }
 
+    /// Whether requests are refused early, because senders have been timing out.
+    #[must_use]
+    pub const fn is_shedding(&self) -> bool {
+        self.small.overload.is_shedding() || self.large.overload.is_shedding()
+    }
+
     /// A sender has stopped waiting for a slow answer.
-    pub const fn note_departure(&mut self) {
-        self.small.overload.note_departure();
-        self.large.overload.note_departure();
+    pub fn note_departure(&mut self, now: Instant) {
+        let was_shedding = self.shedding();
+        self.small.overload.note_departure(now);
+        self.large.overload.note_departure(now);
+        self.shorten_waits(was_shedding, now);
     }
 
     /// Answers everybody who is in no entry yet.
@@ -295,18 +314,24 @@ impl Gathering {
         self.large.refuse_all(why);
     }
 
-    /// Refuses the requests whose deadline has come.
+    /// Ends the shedding if its cause has gone, and refuses the requests whose deadline has come.
     pub fn refuse_overdue(&mut self, now: Instant) {
+        self.small.overload.expire(now);
+        self.large.overload.expire(now);
         if self.overdue_at.is_some_and(|at| at <= now) {
-            let deadlines = [self.small.refuse_overdue(now), self.large.refuse_overdue(now)];
+            let renews = self.sabotage.shed_while_refusing;
+            let deadlines = [self.small.refuse_overdue(renews, now), self.large.refuse_overdue(renews, now)];
             self.overdue_at = deadlines.into_iter().flatten().min().map(|at| at.max(now + OVERDUE_EVERY));
         }
     }
 
     /// When [`Gathering::refuse_overdue`] may have something to do.
     #[must_use]
-    pub const fn overdue_at(&self) -> Option<Instant> {
-        self.overdue_at
+    pub fn overdue_at(&self) -> Option<Instant> {
+        [self.overdue_at, self.small.overload.expires_at(), self.large.overload.expires_at()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// When the oldest request has waited long enough, or large ones have kept their distance.

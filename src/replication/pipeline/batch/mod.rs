@@ -10,9 +10,12 @@ mod lone_writer;
 mod overload;
 mod queue;
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering::Relaxed},
+};
 
-use base::runtime::Tasks;
+use base::{planted::Sabotage, runtime::Tasks};
 use futures_util::{
     FutureExt,
     future::{BoxFuture, Shared},
@@ -43,6 +46,7 @@ pub struct BatchStage {
     given_up: bool,
     lone_writer: Option<LoneWriter>,
     gauge: Arc<Gauge>,
+    is_shedding: Arc<AtomicBool>,
 }
 
 impl BatchStage {
@@ -53,16 +57,26 @@ impl BatchStage {
         wal: Wal,
         next: Replicate,
         gauge: Arc<Gauge>,
+        sabotage: Sabotage,
     ) -> Self {
+        let mut gathering = Gathering::new(bounds);
+        gathering.sabotage = sabotage;
         Self {
-            gathering: Gathering::new(bounds),
+            gathering,
             round_trips,
             wal,
             next,
             given_up: false,
             lone_writer: LoneWriter::where_it_pays(),
             gauge,
+            is_shedding: Arc::default(),
         }
+    }
+
+    /// Tells whether the stage refuses requests early, because senders have been timing out.
+    #[must_use]
+    pub fn is_shedding(&self) -> Arc<AtomicBool> {
+        self.is_shedding.clone()
     }
 
     /// Runs the stage on the current runtime until it is stopped, or until it panics, which `tasks` is told.
@@ -109,7 +123,7 @@ impl BatchStage {
                     lone.note_answer(now);
                 }
             }
-            ToBatch::Departure => self.gathering.note_departure(),
+            ToBatch::Departure => self.gathering.note_departure(now),
             ToBatch::GiveUp { refused, unknown } => {
                 self.gathering.refuse_all(&refused);
                 self.next.answer_unknown(&unknown);
@@ -126,10 +140,28 @@ impl BatchStage {
 
     async fn act(&mut self, now: Instant) {
         self.gathering.set_latencies(self.round_trips.to_farthest_voter(), self.wal.sync_latency());
+        self.gathering.set_sync_cost(self.wal.sync_cost());
         while let Some(closed) = self.gathering.close(now) {
             self.next.propose(closed).await;
         }
         self.gathering.refuse_overdue(now);
+        self.report_shedding();
+    }
+
+    fn report_shedding(&self) {
+        let is_shedding = self.gathering.is_shedding();
+        if is_shedding == self.is_shedding.load(Relaxed) {
+            return;
+        }
+        self.is_shedding.store(is_shedding, Relaxed);
+        if is_shedding {
+            base::warn!(
+                "senders time out before their writes are answered; until the overload is over, writes that have waited \
+                 1.5 s are refused with 503"
+            );
+        } else {
+            base::info!("senders no longer time out; writes may wait their full time again");
+        }
     }
 
     fn wake_at(&self) -> Option<Instant> {

@@ -3,10 +3,11 @@
 //! Under lasting overload, a request that waits long is written after its sender has given up and sent it again. So the
 //! wait is bounded three ways: a request is refused at its deadline; it is refused at once where the queue is measured to
 //! move too slowly for that; and no more is in flight, beyond recall, than the disks and links carry in a few seconds.
-//! Both times shrink while senders [leave](super::overload).
+//! Both times shrink while senders [leave](super::overload), but never below what the disk's syncs take anyway.
 
 use std::{collections::VecDeque, time::Duration};
 
+use base::planted::Planted;
 use proof::error::{Error, Result};
 use store::state::batch::{Batch, Draft};
 use tokio::{sync::oneshot, time::Instant};
@@ -30,6 +31,9 @@ const IN_FLIGHT_BYTES_MIN: u64 = 128 << 10;
 /// The wait and the time in flight while requests are shed. Together they stay below a timeout of five seconds.
 const SHEDDING_WAIT: Duration = Duration::from_millis(1_500);
 const SHEDDING_IN_FLIGHT_TIME: Duration = Duration::from_secs(2);
+
+/// What both times leave for an entry's bytes where syncs are slow. Less would lower the rate, and answer nobody sooner.
+const BESIDE_SYNCS: Duration = Duration::from_secs(1);
 
 /// Entries beyond their configured number are in flight only while all pass within this time.
 const WIDE_TIME: Duration = Duration::from_millis(500);
@@ -73,6 +77,8 @@ pub(super) struct Queue {
     /// What passes in [`WIDE_TIME`], at the rate of the last entry.
     wide_bytes: u64,
     pub overload: Overload,
+    /// What a sync takes beside its bytes.
+    pub sync_cost: Duration,
 }
 
 impl Queue {
@@ -89,6 +95,7 @@ impl Queue {
             rates: VecDeque::new(),
             wide_bytes: 0,
             overload: Overload::None,
+            sync_cost: Duration::ZERO,
         }
     }
 
@@ -108,13 +115,21 @@ impl Queue {
 
     /// When a request with this deadline is refused.
     pub fn refused_at(&self, deadline: Instant) -> Instant {
-        let earlier = deadline.checked_sub(WAIT_MAX.saturating_sub(SHEDDING_WAIT));
-        earlier.filter(|_| self.overload.is_shedding()).unwrap_or(deadline)
+        if !self.overload.is_shedding() {
+            return deadline;
+        }
+        let wait = SHEDDING_WAIT.max(self.sync_cost + BESIDE_SYNCS);
+        deadline.checked_sub(WAIT_MAX.saturating_sub(wait)).unwrap_or(deadline)
+    }
+
+    /// How long what is in flight may take. An entry waits for the sync that is under way, and then for its own.
+    fn in_flight_time(&self) -> Duration {
+        let time = if self.overload.is_recent() { SHEDDING_IN_FLIGHT_TIME } else { IN_FLIGHT_TIME };
+        time.max(2 * self.sync_cost + BESIDE_SYNCS)
     }
 
     /// Queues a request, or refuses it if what is ahead will take until after its deadline.
     pub fn push(&mut self, request: Queued) {
-        self.overload.expire(request.since);
         if self.rates.len() == RATES && !self.backlog.is_empty() {
             let rate = self.rates.iter().copied().fold(0.0, f64::max);
             let ahead = self.bytes as u64 + self.window.in_flight();
@@ -195,11 +210,7 @@ impl Queue {
         // A request's deadline counts from its arrival, so this includes its wait for room.
         let took = (now + WAIT_MAX).saturating_duration_since(ticket.deadline);
         self.overload.note_answers(ticket.requests, took, now);
-        self.window.set_target(if self.overload.is_shedding() {
-            SHEDDING_IN_FLIGHT_TIME
-        } else {
-            IN_FLIGHT_TIME
-        });
+        self.window.set_target(self.in_flight_time(), self.sync_cost);
         let rate = self.window.answered(ticket.flight, now);
         self.wide_bytes = (rate * WIDE_TIME.as_secs_f64()) as u64;
         if !self.is_in_use() || !ticket.is_saturated {
@@ -211,11 +222,11 @@ impl Queue {
     }
 
     /// Refuses the requests whose deadline has come, and returns the earliest deadline of the others.
-    pub fn refuse_overdue(&mut self, now: Instant) -> Option<Instant> {
+    pub fn refuse_overdue(&mut self, renews_shedding: Planted, now: Instant) -> Option<Instant> {
         for _ in 0..self.backlog.len() {
             match self.pop()? {
                 request if self.refused_at(request.deadline) <= now => {
-                    self.overload.note_refusal(now);
+                    self.overload.note_refusal(renews_shedding, now);
                     request.refuse(queue_too_long());
                 }
                 request => {

@@ -5,6 +5,9 @@ use std::time::Duration;
 use base::quota::{Claim, Holder, Quota, Resource};
 use proof::error::{Code, Error, Result};
 
+/// Large requests that can wait leave one part in so many to small ones.
+const KEPT_FOR_SMALL: usize = 16;
+
 /// Bytes of requests admitted and not yet answered.
 #[derive(Debug)]
 pub struct Budget(Quota);
@@ -19,6 +22,22 @@ impl Budget {
     /// Whether a quarter of it is free.
     pub fn has_room_to_spare(&self) -> bool {
         self.0.used() <= self.0.size() / 4 * 3
+    }
+
+    /// Checks that `more` bytes leave some of the budget, and some of the holder's part, to small requests.
+    ///
+    /// # Errors
+    /// [`Code::Overloaded`].
+    pub fn check_leaves_room(&self, holder: Holder, more: usize) -> Result<()> {
+        let size = self.0.size();
+        let leaves_room = |held: usize, of: usize| held + more <= of - of / KEPT_FOR_SMALL;
+        let part = Resource::WriteBytes.part_of(size, holder);
+        if leaves_room(self.0.used(), size)
+            && (!holder.is_limited() || leaves_room(self.0.held_by(holder), part))
+        {
+            return Ok(());
+        }
+        Err(used_up(size, holder))
     }
 
     /// Takes room for one request, within its holder's part.
@@ -52,15 +71,19 @@ impl Reservation {
             return Err(Error::new(Code::TooLarge, why));
         }
         if !self.claim.try_grow_to(bytes) {
-            let part = if self.claim.holder().is_limited() { ", or this API key's share of it" } else { "" };
-            let why = format!(
-                "other writes in progress have used up pipeline.ingest_bytes_max ({bytes_max}){part}; nothing was written"
-            );
-            return Err(Error::new(Code::Overloaded, why).retry_after(Duration::from_millis(500)));
+            return Err(used_up(bytes_max, self.claim.holder()));
         }
         self.bytes += more;
         Ok(more)
     }
+}
+
+fn used_up(bytes_max: usize, holder: Holder) -> Error {
+    let part = if holder.is_limited() { ", or this API key's share of it" } else { "" };
+    let why = format!(
+        "other writes in progress have used up pipeline.ingest_bytes_max ({bytes_max}){part}; nothing was written"
+    );
+    Error::new(Code::Overloaded, why).retry_after(Duration::from_millis(500))
 }
 
 #[cfg(test)]

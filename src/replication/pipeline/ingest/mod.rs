@@ -75,6 +75,8 @@ pub(super) struct IngestDeps {
     pub wal: Wal,
     pub consensus: Consensus,
     pub batch: Inbox,
+    /// Set by `batch`.
+    pub is_shedding: Arc<AtomicBool>,
     pub gauge: Arc<Gauge>,
     pub unsealed: Backpressure,
     pub end_segment: EndSegment,
@@ -89,6 +91,7 @@ struct Admission {
     wal: Wal,
     consensus: Consensus,
     batch: Inbox,
+    is_shedding: Arc<AtomicBool>,
     gauge: Arc<Gauge>,
     unsealed: Backpressure,
     end_segment: EndSegment,
@@ -119,16 +122,17 @@ impl Ingest {
     /// An entrance with a budget of `pipeline.ingest_bytes_max`.
     #[must_use]
     pub(super) fn new(config: &Config, deps: IngestDeps) -> Self {
-        let IngestDeps { wal, consensus, batch, gauge, unsealed, end_segment, bypass } = deps;
+        let IngestDeps { wal, consensus, batch, is_shedding, gauge, unsealed, end_segment, bypass } = deps;
         let bytes_max = config.pipeline.ingest_bytes_max;
         let (budget, stopping) = (Budget::new(bytes_max), AtomicBool::new(false));
         let admission = Admission {
             budget,
-            waiting_room: WaitingRoom::new(bytes_max),
+            waiting_room: WaitingRoom::new(bytes_max, consensus.sabotage()),
             stopping,
             wal,
             consensus,
             batch,
+            is_shedding,
             gauge,
             unsealed,
             end_segment,
@@ -245,8 +249,8 @@ impl Ingest {
         &self.0.waiting_room
     }
 
-    fn has_room_to_spare(&self) -> bool {
-        self.0.budget.has_room_to_spare()
+    fn budget(&self) -> &Budget {
+        &self.0.budget
     }
 
     /// Whether it refuses every request, because the node stops.
@@ -267,6 +271,12 @@ impl Ingest {
     #[must_use]
     pub fn has_backpressure(&self) -> bool {
         self.0.unsealed.is_active()
+    }
+
+    /// Whether writes are refused early, because senders have been timing out.
+    #[must_use]
+    pub fn is_shedding(&self) -> bool {
+        self.0.is_shedding.load(Ordering::Relaxed)
     }
 
     /// Ends the open segment; see [`EndSegment::end`].

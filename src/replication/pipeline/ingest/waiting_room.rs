@@ -5,16 +5,22 @@
 //! beyond that share and finish. A sender can stall in that turn, so another key gets a second turn if the first takes long.
 //!
 //! ```text
-//!  quick share, a quarter ──── the body is complete ────► the rest of the budget, until the answer
-//!        │ the sender is slow                                ▲
-//!        └─► slow share, a half ─────────────────────────────┘
+//!  line ──► quick share, a quarter ──── the body is complete ────► the rest of the budget, until the answer
+//!                 │ the sender is slow                                ▲
+//!                 └─► slow share, a half ─────────────────────────────┘
 //! ```
 //!
 //! Slow uploads hold their bytes for minutes, so they have a share and turns of their own, and keep no quick sender waiting.
+//!
+//! A request in the line holds nothing of the budget, and enters only while those inside have room to grow. So however many senders
+//! begin at once, some request can finish. A small request that is complete needs no share, and passes the line by.
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
-use base::quota::{Claim, Holder, Quota, Resource};
+use base::{
+    planted::{Planted, Sabotage, is_planted},
+    quota::{Claim, Holder, Quota, Resource},
+};
 use proof::error::{Code, Error, Result};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
@@ -29,8 +35,17 @@ pub const WAIT_MAX: Duration = Duration::from_secs(8);
 /// The pause between two tries of what gives no signal when it is over.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
-/// Bytes that a request may hold without queueing behind large ones; also the unit of the share.
-const UNIT_BYTES: usize = 32 << 10;
+/// The same for the first request in a line. All others wait behind it, so this pause limits their rate.
+const ENTRANCE_PAUSE: Duration = Duration::from_millis(1);
+
+/// What a request that leaves a line may still wait. In a long line, all would otherwise be read only to be refused as overdue.
+const ENTERED_PATIENCE_MIN: Duration = Duration::from_secs(1);
+
+/// Bytes that a complete request may hold without queueing behind large ones; also the unit of the share.
+pub const UNIT_BYTES: usize = 32 << 10;
+
+/// A request of more than one part in so many of the budget may need what is kept for small requests.
+const HUGE_PARTS: usize = 8;
 
 /// How long a request waits for another key's overdraft to end. Two that grow at once may leave no room for either to finish.
 const SECOND_TURN_AFTER: Duration = Duration::from_secs(2);
@@ -45,13 +60,35 @@ type Overdraft = (Claim, Option<OwnedSemaphorePermit>);
 #[derive(Debug)]
 pub(super) struct WaitingRoom {
     budget_bytes: usize,
+    /// The first place in each key's line.
+    entrance: Quota,
     quick: Share,
     slow: Share,
+    first_bytes_without_share: Planted,
 }
 
 impl WaitingRoom {
-    pub fn new(budget_bytes: usize) -> Self {
-        Self { budget_bytes, quick: Share::new(budget_bytes / 4), slow: Share::new(budget_bytes / 2) }
+    pub fn new(budget_bytes: usize, sabotage: Sabotage) -> Self {
+        Self {
+            budget_bytes,
+            entrance: Quota::new(Resource::Entrances, 1),
+            quick: Share::new(budget_bytes / 4),
+            slow: Share::new(budget_bytes / 2),
+            first_bytes_without_share: sabotage.first_bytes_without_share,
+        }
+    }
+
+    /// A first unit of the quick share, if the holder has no line and that needs no wait.
+    fn try_enter(&self, holder: Holder) -> Option<Claim> {
+        let may_enter = self.entrance.held_by(holder) == 0 && self.quick.admits(holder);
+        may_enter.then(|| self.quick.units.try_take(holder, 1)).flatten()
+    }
+
+    /// Waits in the holder's line for that unit.
+    async fn enter(&self, holder: Holder) -> Claim {
+        let _first = self.entrance.take(holder, 1).await;
+        self.quick.admit(holder, ENTRANCE_PAUSE).await;
+        self.quick.units.take(holder, 1).await
     }
 
     const fn share(&self, is_slow: bool) -> &Share {
@@ -86,15 +123,19 @@ impl Share {
         Resource::WaitingRoom.part_of(self.units.size(), holder)
     }
 
-    /// Whether a request of `bytes` can do without an overdraft.
-    fn fits(&self, holder: Holder, bytes: usize) -> bool {
-        bytes / UNIT_BYTES <= self.part_of(holder)
+    /// Whether a request of so many units can do without an overdraft.
+    fn fits(&self, holder: Holder, units: usize) -> bool {
+        units <= self.part_of(holder)
     }
 
-    /// Waits until a holder has half of its part left. Without that room, its new uploads would keep the older ones from finishing.
-    async fn admit(&self, holder: Holder) {
-        while self.units.held_by(holder) > self.part_of(holder) / 2 {
-            sleep(RETRY_PAUSE).await;
+    /// Whether a holder has half of its part left. Without that room, its new uploads would keep the older ones from finishing.
+    fn admits(&self, holder: Holder) -> bool {
+        self.units.held_by(holder) <= self.part_of(holder) / 2
+    }
+
+    async fn admit(&self, holder: Holder, pause: Duration) {
+        while !self.admits(holder) {
+            sleep(pause).await;
         }
     }
 }
@@ -123,6 +164,17 @@ impl Patience {
         !self.0.is_zero()
     }
 
+    /// Waits for room in a share, while there is time left.
+    async fn wait_for<T>(&mut self, room: impl Future<Output = T>) -> Result<T> {
+        let began = Instant::now();
+        let granted = timeout(self.0, room).await;
+        self.0 = self.0.saturating_sub(began.elapsed());
+        granted.map_err(|_| {
+            let why = "too many events are being written (pipeline.ingest_bytes_max); nothing was written";
+            Error::new(Code::Overloaded, why).retry_after(Duration::from_secs(1))
+        })
+    }
+
     /// Repeats `attempt` until it succeeds.
     ///
     /// # Errors
@@ -145,7 +197,12 @@ pub struct Seat {
     ingest: Ingest,
     holder: Holder,
     permit: Option<Permit>,
+    /// What `permit` covers.
+    permit_bytes: usize,
+    /// What the request may hold without asking again. Its first unit is taken from the budget only with the second, or at its end.
     covered_bytes: usize,
+    /// The units that the shares have granted; none before the request has entered.
+    units: usize,
     share: Vec<Claim>,
     overdraft: Option<Overdraft>,
     /// How much longer the sender may take before the upload counts as slow.
@@ -163,7 +220,9 @@ impl Seat {
             ingest,
             holder,
             permit: None,
-            covered_bytes: 0,
+            permit_bytes: 0,
+            covered_bytes: UNIT_BYTES,
+            units: 0,
             share: Vec::new(),
             overdraft: None,
             quick_for: SLOW_AFTER,
@@ -171,12 +230,47 @@ impl Seat {
         }
     }
 
+    /// As [`Seat::enter`]. False if the request would have to wait.
+    pub fn try_enter(&mut self) -> bool {
+        let room = self.ingest.waiting_room();
+        if self.units == 0
+            && !is_planted(room.first_bytes_without_share)
+            && let Some(unit) = room.try_enter(self.holder)
+        {
+            self.share.push(unit);
+            self.units = 1;
+        }
+        self.units > 0
+    }
+
+    /// Waits in the line. A request does that before it takes memory that it would hold while it waits for its sender or for room.
+    ///
+    /// # Errors
+    /// [`Code::Overloaded`] when its turn does not come in time.
+    pub async fn enter(&mut self) -> Result<()> {
+        if self.try_enter() {
+            return Ok(());
+        }
+        let room = self.ingest.waiting_room();
+        if is_planted(room.first_bytes_without_share) || self.ingest.is_closed() {
+            self.grow_permit(UNIT_BYTES).await?;
+        } else {
+            // Boxed, so that the futures of all requests stay small.
+            let entered = Box::pin(self.patience.wait_for(room.enter(self.holder))).await;
+            // The line stands still while the disk is full, and the sender should hear that cause.
+            self.share.push(entered.or_else(|late| self.ingest.0.check_open().and(Err(late)))?);
+            self.patience.0 = self.patience.0.max(ENTERED_PATIENCE_MIN);
+        }
+        self.units = 1;
+        Ok(())
+    }
+
     /// Waits for the sender's next bytes. If they take long, what the request holds moves to the slow share meanwhile.
     ///
     /// # Errors
     /// [`Code::Overloaded`] when that share has no room in time.
     pub async fn await_sender<T>(&mut self, arrival: impl Future<Output = T>) -> Result<T> {
-        if self.is_slow || self.covered_bytes < UNIT_BYTES {
+        if self.is_slow {
             return Ok(arrival.await);
         }
         let (mut arrival, began) = (pin!(arrival), Instant::now());
@@ -188,7 +282,7 @@ impl Seat {
         let quick = (std::mem::take(&mut self.share), self.overdraft.take());
         self.is_slow = true;
         // Boxed, so that the futures of all requests stay small.
-        Box::pin(self.grow_share(0, self.covered_bytes)).await?;
+        Box::pin(self.grow_share(0, self.units)).await?;
         drop(quick);
         Ok(arrival.await)
     }
@@ -202,12 +296,7 @@ impl Seat {
     #[must_use]
     pub fn could_cover(&self, bytes: usize) -> bool {
         let Share { units, .. } = self.ingest.waiting_room().share(self.is_slow);
-        units.used() + bytes.saturating_sub(self.covered_bytes) / UNIT_BYTES <= units.size()
-    }
-
-    /// Goes on with the permit that the request was read under. With two, a large request would stand in its own way.
-    pub fn adopt(&mut self, permit: Permit) {
-        self.permit = Some(permit);
+        units.used() + bytes.div_ceil(UNIT_BYTES).saturating_sub(self.units) <= units.size()
     }
 
     /// The most that one request can ever be given.
@@ -224,33 +313,50 @@ impl Seat {
         if self.try_cover(bytes) {
             return Ok(());
         }
+        let (units, bytes) = self.rounded_up(bytes);
         if !self.is_hopeless(bytes) {
-            self.grow_share(self.covered_bytes, bytes).await?;
+            self.enter().await?;
+            self.grow_share(self.units, units).await?;
         }
-        self.permit = Some(self.grow_permit(bytes).await?);
+        self.grow_permit(bytes).await?;
         self.covered_bytes = bytes;
         Ok(())
     }
 
-    /// As [`Seat::cover`], for a request that holds room already. False if it would have to wait.
+    /// As [`Seat::cover`]. False if the request would have to wait.
+    #[inline]
     pub fn try_cover(&mut self, bytes: usize) -> bool {
-        if bytes <= self.covered_bytes {
-            return true;
+        bytes <= self.covered_bytes || self.try_grow(bytes)
+    }
+
+    fn try_grow(&mut self, bytes: usize) -> bool {
+        let (units, bytes) = self.rounded_up(bytes);
+        if !self.try_enter() {
+            return false;
         }
-        let (more, mut units) = (bytes / UNIT_BYTES - self.covered_bytes / UNIT_BYTES, None);
-        if more > 0 && self.overdraft.is_none() {
+        let mut claim = None;
+        if units > self.units && self.overdraft.is_none() {
             let share = self.ingest.waiting_room().share(self.is_slow);
-            units = share.units.try_take(self.holder, more).filter(|_| share.fits(self.holder, bytes));
-            if units.is_none() {
+            claim = share
+                .units
+                .try_take(self.holder, units - self.units)
+                .filter(|_| share.fits(self.holder, units));
+            if claim.is_none() {
                 return false;
             }
         }
-        if self.permit.as_mut().is_none_or(|permit| permit.cover(bytes).is_err()) {
+        if self.try_grow_permit(bytes).is_err() {
             return false;
         }
-        self.share.extend(units);
-        self.covered_bytes = bytes;
+        self.share.extend(claim);
+        (self.units, self.covered_bytes) = (units, bytes);
         true
+    }
+
+    /// The units for `bytes`, and the bytes to take from the budget for them.
+    fn rounded_up(&self, bytes: usize) -> (usize, usize) {
+        let units = bytes.div_ceil(UNIT_BYTES);
+        (units, units.saturating_mul(UNIT_BYTES).min(self.bytes_max()).max(bytes))
     }
 
     /// Waits for the permit to submit a draft of `bytes` with. The request is complete, and needs no more of a share.
@@ -258,9 +364,11 @@ impl Seat {
     /// # Errors
     /// As [`Seat::cover`].
     pub async fn take_permit(&mut self, bytes: usize) -> Result<Permit> {
-        let permit = self.grow_permit(bytes).await?;
+        self.grow_permit(bytes).await?;
+        let permit = self.permit.take().map_or_else(|| self.ingest.permit_of(self.holder, bytes), Ok)?;
+        self.permit_bytes = 0;
         // In a pipeline that is nearly full, it keeps further events out: writes of keys do not wait for room.
-        if (!self.share.is_empty() || self.overdraft.is_some()) && self.ingest.has_room_to_spare() {
+        if (!self.share.is_empty() || self.overdraft.is_some()) && self.ingest.budget().has_room_to_spare() {
             (self.share, self.overdraft) = (Vec::new(), None);
         }
         Ok(permit.waiting_at_most(self.patience.0))
@@ -271,43 +379,50 @@ impl Seat {
         bytes > self.bytes_max() || self.ingest.is_closed()
     }
 
-    async fn grow_permit(&mut self, bytes: usize) -> Result<Permit> {
+    async fn grow_permit(&mut self, bytes: usize) -> Result<()> {
         if self.is_hopeless(bytes) {
-            return self.ingest.permit_of(self.holder, bytes);
+            return self.ingest.permit_of(self.holder, bytes).map(drop);
         }
-        match self.permit.take() {
-            Some(mut permit) => self.patience.retry(|| permit.cover(bytes)).await.map(|()| permit),
-            None => self.patience.retry(|| self.ingest.permit_of(self.holder, bytes)).await,
-        }
+        let mut patience = self.patience;
+        let grown = patience.retry(|| self.try_grow_permit(bytes)).await;
+        self.patience = patience;
+        grown
     }
 
-    async fn grow_share(&mut self, held_bytes: usize, bytes: usize) -> Result<()> {
-        let more = (bytes / UNIT_BYTES).saturating_sub(held_bytes / UNIT_BYTES);
-        if more == 0 || self.overdraft.is_some() {
-            return Ok(());
+    fn try_grow_permit(&mut self, bytes: usize) -> Result<()> {
+        let leaves_room = bytes > UNIT_BYTES && bytes <= self.bytes_max() / HUGE_PARTS;
+        if leaves_room && bytes > self.permit_bytes {
+            self.ingest.budget().check_leaves_room(self.holder, bytes - self.permit_bytes)?;
         }
-        let (share, holder) = (self.ingest.waiting_room().share(self.is_slow), self.holder);
-        let is_new_and_slow = self.is_slow && held_bytes == 0;
-        let units = async {
-            if is_new_and_slow {
-                share.admit(holder).await;
-            }
-            share.units.take(holder, more).await
-        };
-        let granted = async {
-            tokio::select! {
-                biased;
-                units = units, if share.fits(holder, bytes) => self.share.push(units),
-                turn = share.take_overdraft(holder) => (self.share, self.overdraft) = (Vec::new(), Some(turn)),
-            }
-        };
-        let began = Instant::now();
-        let granted = timeout(self.patience.0, granted).await;
-        self.patience.0 = self.patience.0.saturating_sub(began.elapsed());
-        granted.map_err(|_| {
-            let why = "too many events are being written (pipeline.ingest_bytes_max); nothing was written";
-            Error::new(Code::Overloaded, why).retry_after(Duration::from_secs(1))
-        })
+        match &mut self.permit {
+            Some(permit) => permit.cover(bytes)?,
+            None => self.permit = Some(self.ingest.permit_of(self.holder, bytes)?),
+        }
+        self.permit_bytes = self.permit_bytes.max(bytes);
+        Ok(())
+    }
+
+    /// Grows from `held` to `units` in the share of the request's speed.
+    async fn grow_share(&mut self, held: usize, units: usize) -> Result<()> {
+        if units > held && self.overdraft.is_none() {
+            let (share, holder) = (self.ingest.waiting_room().share(self.is_slow), self.holder);
+            let more = async {
+                if held == 0 {
+                    share.admit(holder, RETRY_PAUSE).await;
+                }
+                share.units.take(holder, units - held).await
+            };
+            let granted = async {
+                tokio::select! {
+                    biased;
+                    more = more, if share.fits(holder, units) => self.share.push(more),
+                    turn = share.take_overdraft(holder) => (self.share, self.overdraft) = (Vec::new(), Some(turn)),
+                }
+            };
+            self.patience.wait_for(granted).await?;
+        }
+        self.units = units;
+        Ok(())
     }
 }
 

@@ -130,11 +130,6 @@ pub trait WritePermit: Send + Sync + 'static {
     /// See [`ingest::Permit::submit`]. The request is handed over when the future is first polled: dropping it
     /// afterwards (the client went away) takes the write back only while it is in no entry.
     fn submit(self: Box<Self>, draft: Draft) -> BoxFuture<'static, Result<Written>>;
-
-    /// The running node's own permit; none of any other backend.
-    fn into_live(self: Box<Self>) -> Option<ingest::Permit> {
-        None
-    }
 }
 
 /// The running node's backend.
@@ -318,9 +313,5 @@ impl WritePermit for ingest::Permit {
 
     fn submit(self: Box<Self>, draft: Draft) -> BoxFuture<'static, Result<Written>> {
         Box::pin(Self::submit(*self, draft))
-    }
-
-    fn into_live(self: Box<Self>) -> Option<Self> {
-        Some(*self)
     }
 }

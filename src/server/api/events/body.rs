@@ -23,7 +23,7 @@ use proof::{
     types::Op,
 };
 
-use super::{loki, protocol::Protocol, unwrapper::Unwrapper};
+use super::{loki, opening::Opened, protocol::Protocol, unwrapper::Unwrapper};
 use crate::api::{
     ops::append::Append,
     request::{
@@ -78,8 +78,8 @@ pub async fn read(
     } else {
         Unwrapper::opaque(protocol)
     };
-    let mut next = body.next().await?;
-    append.cover_decoder(0, coding.memory_bytes(next.as_deref().unwrap_or_default())).await?;
+    let mut body = Opened::open(body, coding, append.seat()).await?;
+    append.cover_decoder(0, body.coding.memory_bytes(body.first())).await?;
     let mut events = Events {
         protocol,
         headers,
@@ -90,8 +90,8 @@ pub async fn read(
         announced,
         allocated: 0,
     };
-    let (mut decoder, mut received, mut decoded) = (Decoder::new(coding)?, 0, 0);
-    while let Some(chunk) = next {
+    let (mut decoder, mut received, mut decoded) = (Decoder::new(body.coding)?, 0, 0);
+    while let Some(chunk) = body.next(events.append.seat()).await? {
         received += chunk.len();
         decoder.feed(chunk);
         while let Some(piece) = decoder.next_piece()? {
@@ -102,7 +102,6 @@ pub async fn read(
             unwrapper.push(&piece, &mut events).await?;
         }
         events.append.cover_decoder(0, decoder.memory_bytes()).await?;
-        next = events.append.seat().await_sender(body.next()).await??;
     }
     events.append.seat().end_upload();
     if received > 0 {

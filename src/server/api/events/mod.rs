@@ -9,6 +9,7 @@ mod answer;
 mod body;
 pub(crate) mod fixed;
 mod loki;
+mod opening;
 mod params;
 mod protocol;
 pub(crate) mod refusal;

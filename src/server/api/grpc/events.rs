@@ -1,7 +1,5 @@
 //! `scribe.v1.Events`.
 
-use std::time::Duration;
-
 use base::{
     runtime::without_blocking_others,
     wire::grpc::{Message, scribe as pb},
@@ -13,7 +11,7 @@ use proof::{
     types::Seq,
 };
 use prost::encoding::{DecodeContext, decode_key};
-use replication::pipeline::ingest::waiting_room::Patience;
+use replication::pipeline::ingest::waiting_room::{Patience, WAIT_MAX};
 
 use super::{
     Call, Result, bulk, kv,
@@ -45,16 +43,16 @@ fn decode(
 }
 
 pub(crate) async fn append(call: Call, messages: Messages) -> Result<Answer> {
-    let mut room = Room::new(&call, Duration::ZERO);
+    // The message is held apart from the pipeline's budget while it waits, or it would keep others from finishing.
+    let mut room = Room::new(&call, WAIT_MAX);
     let message = messages.only(&mut room).await?;
     let request = without_blocking_others(message.len(), || decode(message.clone(), |_| Ok(())))?;
     let options = kv::write_options(&call, None, request.idempotency_key, request.receipt)?;
     let mut append =
         Append::begin(&call.app, &call.scope, &request.stream.parse()?, Patience::default()).await?;
-    if let Some(permit) = room.into_permit() {
-        append.adopt(permit);
-    }
     let len = message.len();
+    append.cover(len).await?;
+    drop(room);
     append
         .push_measured(len, move |emit| {
             decode(message.clone(), |event| emit(event, is_json(event))).map(drop)

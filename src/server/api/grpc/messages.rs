@@ -57,11 +57,6 @@ impl Room {
         }
     }
 
-    /// The permit that a large message was read under.
-    pub fn into_permit(self) -> Option<Permit> {
-        self.permit
-    }
-
     /// Grows to `bytes` in all.
     pub async fn cover(&mut self, bytes: usize) -> Result<()> {
         let Some((app, holder)) = self.app.as_ref().filter(|_| bytes > SMALL_BYTES_MAX) else {

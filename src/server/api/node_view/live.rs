@@ -19,7 +19,7 @@ use store::sealed::LostRecords;
 
 use super::{
     ClockStatus, IndexStatus, KeyMapStatus, LogPositions, MemberView, NodeView, RaftIds, RecordPositions,
-    SecurityStatus, StageStatus, Status, TreeStatus, WitnessStatus,
+    SecurityStatus, StageStatus, Status, TreeStatus, WitnessStatus, WritesStatus,
 };
 use crate::metrics::MetricsSnapshot;
 
@@ -57,7 +57,7 @@ impl NodeView for NodeInfo {
                 lost: self.lost_records().count,
             },
             tree: TreeStatus { size: size.0, root: root.to_string() },
-            writes: self.writes().into(),
+            writes: WritesStatus { shedding: self.is_shedding(), ..self.writes().into() },
             stages: stages.collect::<BTreeMap<_, _>>(),
             archive: archive::status(self),
             integrity: super::integrity::status(self),

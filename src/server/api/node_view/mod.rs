@@ -229,6 +229,8 @@ pub struct WritesStatus {
     pub reason: Option<&'static str>,
     /// Why not, as a sentence.
     pub detail: Option<String>,
+    /// Whether writes that wait are refused early, because senders have been timing out.
+    pub shedding: bool,
 }
 
 impl From<Result<(), NoWrites>> for WritesStatus {
@@ -238,6 +240,7 @@ impl From<Result<(), NoWrites>> for WritesStatus {
             accepted: refused.is_none(),
             reason: refused.as_ref().map(|refused| refused.reason.slug()),
             detail: refused.map(|refused| refused.why),
+            shedding: false,
         }
     }
 }

@@ -24,11 +24,7 @@ use super::{
     write::{self, Done},
 };
 use crate::{
-    api::{
-        app::{App, backend::Permit},
-        request::headers::WriteOptions,
-        response::problem::Problem,
-    },
+    api::{app::App, request::headers::WriteOptions, response::problem::Problem},
     metrics::EventCounts,
 };
 
@@ -89,13 +85,6 @@ impl<'a> Append<'a> {
         })
     }
 
-    /// Takes over the room that the request's message was read in.
-    pub fn adopt(&mut self, permit: Permit) {
-        if let Some(permit) = permit.into_live() {
-            self.seat.adopt(permit);
-        }
-    }
-
     /// The request's place in the waiting room.
     pub const fn seat(&mut self) -> &mut Seat {
         &mut self.seat
@@ -117,6 +106,8 @@ impl<'a> Append<'a> {
         if bytes <= self.decoder_bytes.get(layer).copied().unwrap_or(0) {
             return Ok(());
         }
+        // A request in the line would keep its decompressor from those that have entered.
+        self.seat.enter().await?;
         let is_first = self.decoder_bytes.is_empty();
         self.decoder_bytes.resize(self.decoder_bytes.len().max(layer + 1), 0);
         self.decoder_bytes[layer] = bytes;

@@ -1,6 +1,7 @@
 //! The router without a socket, for simulations.
 
 use std::{
+    convert::Infallible,
     net::{IpAddr, Ipv4Addr},
     sync::Arc,
 };
@@ -9,7 +10,7 @@ use axum::body::Body;
 use base::memory::Slot;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http_body_util::Full;
+use http_body_util::{BodyExt, combinators::BoxBody};
 use hyper::{Request, Response};
 
 use super::{call, carrier::Carrier, dispatch::Server, route};
@@ -53,9 +54,17 @@ impl InProcess {
         self.paths.at(path).map_or(KEY_ROUTE, |found| found.value)
     }
 
-    /// Answers one request. Boxed, so that the server is not compiled again in the caller's crate.
+    /// Answers one request.
     #[must_use = "the request is made when this is awaited"]
-    pub fn answer(&self, request: Request<Full<Bytes>>) -> BoxFuture<'_, Response<Body>> {
+    pub fn answer<B>(&self, request: Request<B>) -> BoxFuture<'_, Response<Body>>
+    where
+        B: hyper::body::Body<Data = Bytes, Error = Infallible> + Send + Sync + 'static,
+    {
+        self.answer_boxed(request.map(BodyExt::boxed))
+    }
+
+    /// Both the body and the future are boxed, so that the server is not compiled again in the caller's crate.
+    fn answer_boxed(&self, request: Request<BoxBody<Bytes, Infallible>>) -> BoxFuture<'_, Response<Body>> {
         Box::pin(async move {
             let slot = Slot::open(self.server.app.memory(), self.server.app.guard.asks());
             let carrier = Carrier { slot: &slot, stream: None, newcomer: None };

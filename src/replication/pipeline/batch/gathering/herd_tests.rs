@@ -72,7 +72,7 @@ fn play(load: Load, from_sec: usize) -> Counts {
                 Err(_) if now - sent < timeout => waiting.push((sent, answer)),
                 answered => {
                     if answered.is_err() && load.hears {
-                        gathering.note_departure();
+                        gathering.note_departure(now);
                     }
                     unread.extend((!load.cancels).then_some(answer));
                     due.push_back(now + Duration::from_secs(1));

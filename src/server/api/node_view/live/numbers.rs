@@ -144,6 +144,11 @@ fn storage(node: &NodeInfo) -> Vec<Stat> {
                 f64::from(u8::from(node.has_backpressure())),
             ),
             (
+                "shedding",
+                "1 if queued writes are refused early because senders have been timing out, otherwise 0.",
+                f64::from(u8::from(node.is_shedding())),
+            ),
+            (
                 "damaged_segments",
                 "Segments whose file on this node was found damaged and could not be repaired.",
                 node.unrepaired_segments() as f64,
