@@ -68,8 +68,8 @@ pub(super) async fn evict(
 ) -> Result<Eviction> {
     let sealed = state.sealed();
     let _alone = sealed.lock_file(id).await;
-    let (store, segments) = (manifest.store(), sealed.segments());
-    let segment = usize::try_from(id.0).ok().and_then(|at| segments.get(at));
+    // Not the list of all segments: that would keep the files of other evictions open, and their room taken.
+    let (store, segment) = (manifest.store(), sealed.segment(id));
     let segment = segment.ok_or_else(|| Error::new(Code::NotFound, format!("segment {id} not found")))?;
     let (place, ledger) = (store.place(), manifest.ledger());
     let entry = manifest.entry(id).await?;
@@ -113,9 +113,9 @@ pub(super) async fn evict(
     packed.check_blocks_beside(segment.open().ok().as_deref())?;
     // An edition's hashes are not under its digest.
     if packed.edition() > 0 {
-        check_copy(&packed, segment)?;
+        check_copy(&packed, &segment)?;
     }
-    search_filters::build_before_eviction(&state, &room, segment);
+    search_filters::build_before_eviction(&state, &room, &segment);
     if marks::store_id(&**store, ledger).await? != Some(there) {
         return Err(Error::new(
             Code::NotFound,
@@ -126,8 +126,12 @@ pub(super) async fn evict(
     }
     let idempotency = IdempotencyWindow::behind(&sealed.segments())?.of(packed.summary())?;
     let evict = || sealed.evict(id, &packed, &entry.object.for_stub(), idempotency);
+    drop(segment);
+    // Nothing is awaited from here on, and all evictions share a thread. So each finds the reserve, and puts it back for the next.
     let freed = match evict() {
-        Err(error) if error.code() == Code::DiskFull && room.release_reserve() => evict(),
+        Err(error) if error.code() == Code::DiskFull && room.release_reserve() => evict().inspect(|_| {
+            room.keep_reserve();
+        }),
         freed => freed,
     };
     freed.map(Eviction::Done)

@@ -376,7 +376,7 @@ pub(super) async fn evict_pages(
     let cold = |id| sealed.segment(id).filter(|segment| segment.stub().is_some());
     while (!has_cut || filters.bytes() > bytes_max) && began.elapsed() < PAUSE {
         let (mut ids, mut cuts, mut bytes) = (Vec::new(), Vec::new(), filters.bytes());
-        while (ids.is_empty() || bytes > bytes_max && ids.len() < UPLOADS_MAX && !room.is_short())
+        while (ids.is_empty() || bytes > bytes_max && ids.len() < UPLOADS_MAX)
             && let Some(segment) =
                 filters.oldest_whole(next, |id| failed.is_due(id) && cold(id).is_some()).and_then(cold)
         {

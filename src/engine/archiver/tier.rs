@@ -31,6 +31,7 @@ use std::{
 use base::{
     backoff::{Backoff, Retries},
     env::Clock,
+    planted::is_planted,
 };
 use futures_util::{FutureExt, future::join_all};
 use proof::{
@@ -59,7 +60,7 @@ use crate::jobs::Failed;
 /// Between two looks.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Segments that leave at once; the store paces their downloads. On a full disk they leave singly, because each stub may need the reserve.
+/// Segments that leave at once; the store paces their downloads. Their stubs are written one after the other.
 const EVICTIONS_MAX: usize = 4;
 
 /// After search filters have failed to leave for a cause that they share.
@@ -379,7 +380,8 @@ impl Tier {
             (archived, options.age_min) = (SegmentId(u64::MAX), Duration::ZERO);
         }
         let (mut ids, mut is_held_up, mut has_retry) = (Vec::new(), false, self.has_set_aside);
-        while ids.len() < if is_short { 1 } else { EVICTIONS_MAX }
+        let goes_singly = is_planted(self.deps.consensus.sabotage().evict_singly_when_full) && is_short;
+        while ids.len() < if goes_singly { 1 } else { EVICTIONS_MAX }
             && let Some(id) = decide(&rows, archived, now_ms, &options)
         {
             let waits = |id| !self.aside.is_due(&id) || has_retry && self.aside.has_failed(&id);
@@ -432,6 +434,10 @@ impl Tier {
         self.has_reserve = false;
         // Successes first, since they clear the status.
         evictions.sort_by_key(|(eviction, _)| !matches!(eviction, Ok(Eviction::Done(_))));
+        // A full disk tries segments that the archive has not come to. While others leave, that is no reason to pause.
+        if matches!(evictions.first(), Some((Ok(Eviction::Done(_)), _))) {
+            evictions.retain(|(eviction, _)| !matches!(eviction, Ok(Eviction::NotArchived(_))));
+        }
         for (eviction, id) in evictions {
             self.note_eviction(&manifest, id, eviction).await?;
         }

@@ -2,7 +2,7 @@
 
 use std::{mem, sync::Arc, time::Duration};
 
-use base::data_dir::files::STAGING_FILE;
+use base::{data_dir::files::STAGING_FILE, planted::is_planted};
 use proof::{error::Result, types::SegmentId};
 use store::{
     archive::{ObjectRef, Tip, manifest::Uploaded},
@@ -39,8 +39,11 @@ impl Ahead {
 impl Archive {
     pub(super) async fn add_next(&mut self) -> Result<()> {
         let id = self.tip.next;
-        // On a full disk, each segment has to leave before the next one takes room.
-        let goes_on = id.0 + 1 < self.ready() && !self.has_gap && !self.options.room.is_short();
+        // Uploads also overlap on a full disk, which stays full if the archive slows down. The next segment takes no more room
+        // now than in its own turn: it is staged only where there is room, and after this one's staging file is gone.
+        let goes_singly = is_planted(self.deps.consensus.sabotage().upload_singly_when_full)
+            && self.options.room.is_short();
+        let goes_on = id.0 + 1 < self.ready() && !self.has_gap && !goes_singly;
         let next = self
             .deps
             .state
