@@ -59,7 +59,7 @@ use replication::{
     },
 };
 use store::{
-    archive::{Epoch, damaged::DamagedObjects},
+    archive::{Epoch, Store, damaged::DamagedObjects},
     sealed::cold::fetch::RemoteBlocks,
     state::{
         State,
@@ -107,6 +107,9 @@ pub struct StartOptions {
     /// Planted bugs.
     #[doc(hidden)]
     pub sabotage: Sabotage,
+    /// A simulated bucket, in the place of the configured archive.
+    #[doc(hidden)]
+    pub store: Option<Arc<dyn Store>>,
 }
 
 impl From<WalOptions> for StartOptions {
@@ -119,6 +122,7 @@ impl From<WalOptions> for StartOptions {
             note: StartNote::default(),
             feature_level: FEATURE_LEVEL,
             sabotage: Sabotage::default(),
+            store: None,
         }
     }
 }
@@ -185,7 +189,7 @@ async fn attempt(
     let witnesses = Arc::new(Witnesses::new(config.ledger.witnesses()?)?);
     options.note.set("recovering the write-ahead log");
     let (lock, identity) = lock_and_identify(env, config, bootstrap)?;
-    let store = open_store(env, config, &options.extra, &identity);
+    let store = options.store.clone().map(Ok).or_else(|| open_store(env, config, &options.extra, &identity));
     if let (Some(Ok(store)), Some(bucket)) = (&store, &options.bucket) {
         store.follow_credentials(bucket.clone());
     }

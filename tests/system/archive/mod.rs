@@ -1,4 +1,4 @@
 //! The archive: its stores and the tools that read them (`store`), and running nodes that fill it (`nodes`).
 
 pub mod nodes;
-mod store;
+pub mod store;

@@ -8,6 +8,7 @@ mod full_disk;
 mod history_checker;
 mod key_proofs;
 mod leases;
+mod overload;
 mod procedures;
 mod replication;
 mod same_answers;

@@ -12,6 +12,7 @@ use std::{
 
 use parking_lot::Mutex;
 use scribe_ledger::{
+    archive::Store,
     config::{Config, ExtraConfig, WalConfig},
     env::{Clock, Io},
     node::{Bootstrap, StartOptions},
@@ -90,6 +91,10 @@ pub struct Machine {
     pub log_hangs: Arc<AtomicBool>,
     /// What the disk of the log carries; 0 = no limit. Takes effect at once.
     pub log_bytes_per_sec: Arc<AtomicU64>,
+    /// What each sync of the log takes beside its bytes. Takes effect at once.
+    pub log_sync_ms: Arc<AtomicU64>,
+    /// A bucket in the place of the configured archive.
+    pub bucket: Option<Arc<dyn Store>>,
     lives_ended: Arc<AtomicU64>,
     power: Notify,
 }
@@ -116,6 +121,8 @@ impl Machine {
             wal_sabotage: wal::Sabotage::default(),
             log_hangs: Arc::default(),
             log_bytes_per_sec: Arc::default(),
+            log_sync_ms: Arc::default(),
+            bucket: None,
             lives_ended: Arc::default(),
             power: Notify::new(),
         }
@@ -174,8 +181,10 @@ impl Machine {
         wal.sabotage = self.wal_sabotage;
         wal.hangs = self.log_hangs.clone();
         wal.bytes_per_sec = self.log_bytes_per_sec.clone();
+        wal.sync_ms = self.log_sync_ms.clone();
+        let (extra, store) = (self.extra.clone(), self.bucket.clone());
         let Self { feature_level, processors, sabotage, .. } = *self;
-        StartOptions { feature_level, processors, sabotage, extra: self.extra.clone(), ..wal.into() }
+        StartOptions { feature_level, processors, sabotage, extra, store, ..wal.into() }
     }
 }
 

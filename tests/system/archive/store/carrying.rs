@@ -183,12 +183,17 @@ pub const ROUND_TRIP: Duration = Duration::from_millis(30);
 pub struct Distant {
     pub store: Arc<dyn Store>,
     pub answers_left: AtomicU64,
+    pub round_trip: Duration,
 }
 
 impl Distant {
+    pub fn new(store: Arc<dyn Store>, answers: u64) -> Self {
+        Self { store, answers_left: answers.into(), round_trip: ROUND_TRIP }
+    }
+
     fn ask<'a, T: 'a>(&'a self, request: BoxFuture<'a, store::Result<T>>) -> BoxFuture<'a, store::Result<T>> {
         Box::pin(async move {
-            sleep(ROUND_TRIP).await;
+            sleep(self.round_trip).await;
             let answers = self.answers_left.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
             answers.map_err(|_| StoreError::new(Trouble::Away, "no answer"))?;
             request.await
@@ -254,7 +259,7 @@ fn entries_are_carried_in_less_than_a_round_trip_each_and_an_outage_repeats_few(
     runtime(1).block_on(async {
         let (ours, store) = (ledger(&[1; 200]), simulated_directory(&SimIo::new(1)));
         archive(store.clone(), &ours).await;
-        let (distant, began) = (Arc::new(Distant { store, answers_left: 0.into() }), Instant::now());
+        let (distant, began) = (Arc::new(Distant::new(store, 0)), Instant::now());
         let (carried, whole) = distant.requests(begin(distant.clone(), SECOND, &ours)).await;
         assert!(carried == Ok(200) && began.elapsed() < 100 * ROUND_TRIP, "{:?}", began.elapsed());
 
@@ -271,8 +276,7 @@ fn the_newest_entry_is_found_by_a_few_listings_wherever_the_gaps_are() {
     runtime(1).block_on(async {
         let rng = SimRng::new(1);
         for round in 0..40 {
-            let distant =
-                Arc::new(Distant { store: simulated_directory(&SimIo::new(1)), answers_left: 0.into() });
+            let distant = Arc::new(Distant::new(simulated_directory(&SimIo::new(1)), 0));
             let end = if round < 25 { round } else { rng.below(900) };
             let ids =
                 Vec::from_iter((0..end).filter(|id| round % 2 == 0 || id / 50 % 3 != 1 && !rng.one_in(3)));

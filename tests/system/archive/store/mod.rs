@@ -3,7 +3,7 @@
 
 mod backing_up;
 mod backup_pages;
-mod carrying;
+pub mod carrying;
 mod conformance;
 mod crash;
 mod deleting;
@@ -37,7 +37,7 @@ fn real_directory() -> (Arc<dyn Store>, tempfile::TempDir) {
 }
 
 /// A directory on a simulated disk.
-fn simulated_directory(io: &SimIo) -> Arc<dyn Store> {
+pub fn simulated_directory(io: &SimIo) -> Arc<dyn Store> {
     Arc::new(DirectoryStore::new(Arc::new(io.clone()), Path::new("/archive"), 1))
 }
 

@@ -26,11 +26,7 @@ async fn empty_store() -> Arc<dyn Store> {
 
 /// Archives as a leader does, until the store has given so many answers. Gives how many objects were uploaded ahead.
 async fn add_all(store: &Arc<dyn Store>, ledger: &Ledger, answers: u64, is_ours: bool) -> Result<u32> {
-    let manifest = Manifest::new(
-        Arc::new(Distant { store: store.clone(), answers_left: answers.into() }),
-        LEDGER,
-        Epoch::FIRST,
-    );
+    let manifest = Manifest::new(Arc::new(Distant::new(store.clone(), answers)), LEDGER, Epoch::FIRST);
     let (mut tip, mut ahead, mut count) = (Tip::default(), None, 0);
     for (at, segment) in ledger.segments.iter().enumerate() {
         let pack = |segment| stage(ledger, segment, Packing::Lz4, Epoch::FIRST);

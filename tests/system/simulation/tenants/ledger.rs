@@ -13,7 +13,7 @@ use hyper::{HeaderMap, Request, Version};
 use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions};
 use scribe_ledger::{
     api::{App, Guard, InProcess, Limits, Live},
-    config::Settings,
+    config::{Config, Settings},
     env::Env,
     membership::admin::{Admin, Stay},
     metrics::Metrics,
@@ -43,6 +43,30 @@ impl Stay for Stays {
     fn stay_no_longer(&self) {}
 }
 
+/// The server's handlers in front of a node.
+pub fn server_of(node: &Node, config: &Config, env: Env) -> InProcess {
+    let (info, patience) = (node.info(), config.consensus.leader_patience);
+    let admin = Admin::new(
+        info.consensus().clone(),
+        env.network,
+        &info.identity.cluster_id,
+        Arc::new(Stays),
+        patience,
+    );
+    let guard = Guard::new(config, env.clock).unwrap();
+    guard.set_key_store(Some(Arc::new(KeyStore::new(info.clone(), env.rng))));
+    InProcess::new(App {
+        backend: Box::new(Live::new(node, admin)),
+        node: Arc::new(info),
+        metrics: Arc::new(Metrics::new()),
+        tls: NodeTls::default(),
+        limits: Limits::default(),
+        reloads: None,
+        guard,
+        slow_request: Duration::ZERO,
+    })
+}
+
 pub struct Ledger {
     node: Node,
     pub server: InProcess,
@@ -58,26 +82,7 @@ impl Ledger {
         let node = Box::pin(Node::start(env.clone(), config, Bootstrap::alone(1, address(1)), options))
             .await
             .unwrap();
-        let (info, patience) = (node.info(), config.consensus.leader_patience);
-        let admin = Admin::new(
-            info.consensus().clone(),
-            env.network,
-            &info.identity.cluster_id,
-            Arc::new(Stays),
-            patience,
-        );
-        let guard = Guard::new(config, env.clock).unwrap();
-        guard.set_key_store(Some(Arc::new(KeyStore::new(info.clone(), env.rng))));
-        let server = InProcess::new(App {
-            backend: Box::new(Live::new(&node, admin)),
-            node: Arc::new(info),
-            metrics: Arc::new(Metrics::new()),
-            tls: NodeTls::default(),
-            limits: Limits::default(),
-            reloads: None,
-            guard,
-            slow_request: Duration::ZERO,
-        });
+        let server = server_of(&node, config, env);
         Self { node, server }
     }
 
