@@ -17,6 +17,8 @@ DATA, HEADERS, RESET, SETTINGS, PING, WINDOW_UPDATE = 0, 1, 3, 4, 6, 8
 END_STREAM, ACK, END_HEADERS = 1, 1, 4
 HEADER_TABLE_SIZE, INITIAL_WINDOW_SIZE = 1, 4
 FRAME_BYTES_MAX, FIRST_WINDOW, WINDOW_MAX = 1 << 14, (1 << 16) - 1, (1 << 31) - 1
+# In HPACK: a change of the dynamic table's size to 0, and row 8 of the static table.
+EMPTY_TABLE, STATUS_200 = b"\x20", b"\x88"
 # From HPACK's Huffman code (RFC 7541, appendix B).
 GRPC_STATUS = bytes.fromhex("889acac8b21234da8f")
 DIGITS = ["00000", "00001", "00010", "011001", "011010", "011011", "011100", "011101", "011110", "011111"]
@@ -79,6 +81,8 @@ class Http1:
         self._parts: deque[bytes | memoryview] = deque()
         for number, call in enumerate(caller.calls, 1):
             headers = {"Host": "localhost", "Authorization": f"Bearer {key}", "Content-Length": len(call.body)}
+            if "Transfer-Encoding" in call.headers:
+                del headers["Content-Length"]
             if number == len(caller.calls) and not caller.stays:
                 headers["Connection"] = "close"
             lines = "".join(f"{name}: {value}\r\n" for name, value in {**headers, **call.headers}.items())
@@ -115,7 +119,7 @@ def grpc_status(block: bytes) -> int | None:
 
 
 class Http2:
-    """One connection. A call counts as 200 from its first message on."""
+    """One connection. A call of gRPC counts as 200 from its first message on. Any other counts as 200 or as 503."""
 
     def __init__(self, caller: Caller, key: str, tally: Tally) -> None:
         self.is_over, self._caller, self._tally, self._received = False, caller, tally, bytearray()
@@ -175,6 +179,8 @@ class Http2:
             if kind == DATA and self._tally.messages is not None:
                 self._tally.messages += payload
             status = grpc_status(payload) if kind == HEADERS else 200 if kind == DATA and payload else None
+            if kind == HEADERS and self._caller.calls[stream // 2].method != GRPC:
+                status = 200 if payload.lstrip(EMPTY_TABLE).startswith(STATUS_200) else 503
             if status and stream in self._unanswered:
                 self._unanswered.remove(stream)
                 self._tally.add(status)
