@@ -1,7 +1,7 @@
-# A ledger of three nodes: kubectl apply -k packaging/kubernetes/base
+# A ledger of three nodes. Install it as docs/packages.md says, which also creates an API key and a NetworkPolicy.
 #
-# Two things are yours to give: the image (below) and the secret, whose keys become the nodes' environment:
-#   kubectl create secret generic scribe-ledger --from-literal=SCRIBE_CLUSTER_SECRET="$(openssl rand -hex 32)"
+# Two things are yours to give: the image (below) and the secret scribe-ledger, whose keys become the nodes' environment.
+# The secret turns authentication on, so that applying these files neither opens a ledger nor locks its senders out.
 # Keep your changes in a kustomization of your own that has this one among its resources.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
