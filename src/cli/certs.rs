@@ -183,6 +183,7 @@ fn show<W: Write>(source: &str, asking: &Asking, printer: &mut Printer<W>) -> Re
 
 async fn chain_of(url: &str, asking: &Asking) -> Result<Vec<CertificateDer<'static>>, Failure> {
     if !is_https(url) {
+        let url = base::config::url_secrets::hide(url);
         return Err(Failure::Usage(format!("{url} does not use TLS: expected https://HOST:PORT")));
     }
     let authority = authority_of(&split_url(url).0)?;

@@ -15,7 +15,7 @@ use std::{
 #[cfg(feature = "s3")]
 use base::config::{S3Config, environment::process_environment};
 use base::{
-    config::{environment::CONFIG_FILE, paths::resolve},
+    config::{environment::CONFIG_FILE, paths::resolve, url_secrets::hide},
     env::real::RealIo,
     wire::text::as_utf8,
 };
@@ -77,13 +77,17 @@ pub(super) fn local(text: &str) -> Result<PathBuf, String> {
 /// [`Failure::Usage`] for a place that is none, or settings that cannot work.
 pub(super) fn open(place: &str, config: &ConfigArgs, time: Duration) -> Result<Arc<dyn Store>, Failure> {
     if let Some(bucket) = place.strip_prefix("s3://") {
+        if bucket.contains('@') && bucket.split('/').next().is_some_and(|name| name.contains([':', '@'])) {
+            let advice = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead";
+            return Err(Failure::Usage(format!("{} has a user or password: {advice}", hide(place))));
+        }
         return open_bucket(bucket, config, time);
     }
     let path = Path::new(place);
     if !path.is_dir() {
         let what =
             "is not a directory; a node creates its archive directory when it archives its first segment";
-        return Err(Failure::Usage(format!("{place} {what}")));
+        return Err(Failure::Usage(format!("{} {what}", hide(place))));
     }
     // Nothing is written there: it matters not who it is.
     Ok(Arc::new(DirectoryStore::new(Arc::new(RealIo::new()), path, 0)))

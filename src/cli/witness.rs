@@ -69,7 +69,6 @@ fn log(text: &str) -> Result<Log, String> {
         Some((origin, url)) => (Some(origin.to_owned()), url),
         None => (None, text),
     };
-    Client::new(url).map_err(|error| error.to_string())?;
     Ok(Log::Ledger { url: url.to_owned(), origin })
 }
 
@@ -85,6 +84,12 @@ pub(super) fn run<W: io::Write>(
     asking: &Asking,
     printer: &mut Printer<W>,
 ) -> Result<(), Failure> {
+    // The parser of arguments would repeat an invalid URL with its password.
+    for log in &args.log {
+        if let Log::Ledger { url, .. } = log {
+            Client::new(url).map_err(|error| Failure::Usage(format!("--log: {error}")))?;
+        }
+    }
     let keeper =
         Keeper::open(real_env(), &args.dir, args.name.as_deref()).map_err(|error| failure(&error))?;
     if args.print_key {

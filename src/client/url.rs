@@ -1,5 +1,6 @@
 //! Server URLs.
 
+use base::config::url_secrets::hide;
 use hyper::Uri;
 
 use super::{ClientError, error::BAD_CALL};
@@ -27,7 +28,8 @@ pub fn authority_of(url: &str) -> Result<String, ClientError> {
         ClientError::local(
             BAD_CALL,
             format!(
-                "\"{url}\" is not a server URL: {why}; write it as http://HOST:PORT or https://HOST:PORT"
+                "\"{}\" is not a server URL: {why}; write it as http://HOST:PORT or https://HOST:PORT",
+                hide(url)
             ),
         )
     };

@@ -1,9 +1,12 @@
 //! Flags, and the commands that print or check a configuration.
 
-use std::{fs, path::Path};
+use std::{fs, os::unix::fs::PermissionsExt, path::Path};
 
 use clap::Parser;
-use scribe_ledger::config::{LogFormat, NodeArgs, render, run_config_command};
+use scribe_ledger::config::{
+    LogFormat, NodeArgs, render, run_config_command,
+    schema::{all_keys, environment_name},
+};
 
 use crate::config::{Start, start};
 
@@ -66,6 +69,7 @@ fn the_commands_answer_and_leave_the_disk_alone() {
     let generate = start().args(&["--generate-config", path.to_str().unwrap()]);
     assert!(command(&generate).unwrap().0);
     assert_eq!(fs::read_to_string(&path).unwrap(), render::defaults(true));
+    assert_eq!(path.metadata().unwrap().permissions().mode() & 0o077, 0, "secrets go into this file");
     fs::write(&path, "mine").unwrap();
     assert!(command(&generate).unwrap_err().contains("already exists"));
     assert_eq!(fs::read_to_string(&path).unwrap(), "mine", "an existing file is never touched");
@@ -73,4 +77,47 @@ fn the_commands_answer_and_leave_the_disk_alone() {
     assert!(!Path::new("-").exists(), "a dash is standard output and no file");
     let two = NodeArgs::try_parse_from(["scribe-node", "--print-config", "--validate-config"]);
     assert!(two.is_err_and(|error| error.exit_code() == 2), "one answer at a time");
+}
+
+#[test]
+fn a_password_in_a_url_is_shown_by_no_setting() {
+    const WITNESS_KEY: &str = "witness.example/a+3cc0854b+BIqI4910CfGV/VLbLTy6XXLKZwm/HZQSG/N0iAG0D29c";
+    // These hold names and grants, and the origin is in every checkpoint. A profile's file is named as it was given.
+    let names = [
+        "profile",
+        "ledger.origin",
+        "security.auth.certificates",
+        "security.auth.subjects",
+        "security.oidc.groups",
+    ];
+    let mut shown = Vec::new();
+    for key in all_keys().filter(|key| !names.contains(&key.name)) {
+        for url in [
+            "https://ann:hunter2@db.example",
+            "s3://ann:a/hunter2@db.example/a",
+            "https://db.example/?key=hunter2",
+        ] {
+            let value =
+                if key.name == "ledger.witnesses" { format!("{WITNESS_KEY} {url}") } else { url.to_owned() };
+            for flag in ["--print-config", "--validate-config"] {
+                let start = start().args(&[flag]).env(&environment_name(key.name), &value);
+                let said = format!("{:?}", command(&start));
+                shown.extend(said.contains("hunter2").then(|| format!("{flag}: {} = {url}", key.name)));
+            }
+        }
+    }
+    assert!(shown.is_empty(), "{shown:#?}");
+    let of_aws = start().args(&["--print-config"]).env("AWS_ENDPOINT_URL", "http://ann:hunter2@s3:9000");
+    assert!(!format!("{:?}", of_aws.config()).contains("hunter2"));
+    let (_, printed) = command(&of_aws).unwrap();
+    assert!(printed.contains("endpoint = \"http://***@s3:9000\""), "{printed}");
+}
+
+#[test]
+fn an_allowed_host_is_a_name_and_no_url_or_pattern() {
+    for bad in ["*", "*.example", "https://db.example", "db.example/ui"] {
+        start()
+            .env("SCRIBE_SECURITY_ALLOWED_HOSTS", bad)
+            .refused(&["security.allowed_hosts", "invalid host"]);
+    }
 }

@@ -46,6 +46,7 @@ fn other_value(key: &Key) -> (String, String) {
         ("tracing.headers", _) => ("a=1,b=2".into(), "[\"a=1\", \"b=2\"]".into()),
         ("security.auth.jwks_path", _) => quoted("tests/golden/jwks.json"),
         ("security.cors_origins", _) => ("https://a.example".into(), "[\"https://a.example\"]".into()),
+        ("security.allowed_hosts", _) => ("a,b.example".into(), "[\"a\", \"b.example\"]".into()),
         ("security.auth.certificates", _) => ("CN=a:admin".into(), "[\"CN=a:admin\"]".into()),
         ("security.oidc.issuer", _) => quoted("https://idp.example"),
         ("security.auth.subjects" | "security.oidc.groups", _) => {

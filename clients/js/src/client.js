@@ -687,7 +687,8 @@ function refuse(unknown) {
 function readUrl(text) {
   const url = URL.canParse(text) ? new URL(text) : undefined;
   if (url && /^https?:$/.test(url.protocol) && url.href === `${url.origin}/`) return url.origin;
-  throw new TypeError(`"${text}" is not a server URL: use http://HOST:PORT or https://HOST:PORT`);
+  const shown = String(text).replace(/^(\w+:\/\/)?.*@/, '$1***@');
+  throw new TypeError(`"${shown}" is not a server URL: use http://HOST:PORT or https://HOST:PORT`);
 }
 
 /**

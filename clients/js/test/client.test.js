@@ -140,6 +140,7 @@ test('settings that make no sense are refused', () => {
   ]) {
     assert.throws(() => new Client(servers, options), TypeError, JSON.stringify([servers, options]));
   }
+  assert.throws(() => new Client('http://ann:hunter2@127.0.0.1:8001'), /"http:\/\/\*\*\*@127.0.0.1:8001"/);
 });
 
 test('a key that no URL can name is written by batch and read by scan', async () => {

@@ -74,6 +74,8 @@ def test_a_sender_is_no_part_of_a_records_shape() -> None:
 
 
 def test_bad_arguments_are_refused_before_any_request(connect: Connect, nobody: str) -> None:
+    with pytest.raises(ValueError, match=r"'http://\*\*\*@127"):
+        connect(nobody.replace("://", "://:hunter2@"))
     ledger = connect(nobody)
     with pytest.raises(ValueError, match="stream name"):
         ledger.append("a/b", ["x"])

@@ -89,7 +89,7 @@ impl Load {
 
 /// Who is asked, and where; `None` is ours.
 fn resolve(url: &str) -> Result<(Option<Peer>, Target), String> {
-    let bad = |why: &str| format!("{url}: {why}");
+    let bad = |why: &str| format!("{}: {why}", base::config::url_secrets::hide(url));
     let uri: Uri = url.parse().map_err(|_| bad("invalid URL"))?;
     let (user, host) = match uri.authority().map(|authority| authority.as_str()) {
         None => return Err(bad("invalid URL: missing host")),

@@ -4,7 +4,7 @@ use std::fs;
 
 use proof::error::Result;
 
-use super::{AuthConfig, Config, layers::invalid, value::is_loopback};
+use super::{AuthConfig, Config, layers::invalid, url_secrets::hide, value::is_loopback};
 use crate::{
     access::{Table, TokenRules, TokenVerifier},
     wire::text::as_utf8,
@@ -29,7 +29,7 @@ impl AuthConfig {
         if path.is_empty() {
             return Ok(keys);
         }
-        let named = |why: String| invalid(format!("security.auth.api_keys_path = {path:?}: {why}"));
+        let named = |why: String| invalid(format!("security.auth.api_keys_path = {:?}: {why}", hide(path)));
         read_text(path).and_then(|text| keys.add_file(&text)).map_err(named)?;
         Ok(keys)
     }
@@ -43,7 +43,7 @@ impl AuthConfig {
         if jwks_path.is_empty() {
             return Ok(None);
         }
-        let named = |why: &str| invalid(format!("security.auth.jwks_path = {jwks_path:?}: {why}"));
+        let named = |why: &str| invalid(format!("security.auth.jwks_path = {:?}: {why}", hide(&jwks_path)));
         if jwks_path.contains("://") {
             return Err(named(
                 "URLs are not supported: use a local file, or set security.oidc.issuer to have the keys fetched",

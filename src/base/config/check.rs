@@ -15,6 +15,7 @@ use super::{
     layers::{Origin, Settings, invalid},
     oidc,
     schema::find,
+    url_secrets::without_user,
     value::{format_size, is_loopback, parse_host},
 };
 
@@ -38,6 +39,14 @@ pub fn reconcile(settings: &mut Settings) {
     super::tls::note(settings);
     note_keys(settings);
     note_limit(settings);
+    let endpoint = &settings.config.storage.s3.endpoint;
+    if without_user(endpoint) != *endpoint {
+        settings.notes.push(format!(
+            "{} has a user or password, which is not used: set storage.s3.access_key_id and \
+             storage.s3.secret_access_key instead",
+            said(settings, "storage.s3.endpoint")
+        ));
+    }
     let cache = settings.config.storage.max_cache_size;
     if (1..CACHE_BYTES_PLAUSIBLE).contains(&cache) {
         settings.notes.push(format!(
@@ -186,6 +195,12 @@ fn check_audit_and_clients(settings: &Settings) -> Result<()> {
             "{} lists an invalid origin: expected scheme, host and port without a path or *, as in \
              \"https://app.example:8443\"",
             said(settings, "security.cors_origins")
+        )));
+    }
+    if !settings.extra.allowed_hosts.iter().all(|host| parse_host(host).is_some()) {
+        return Err(invalid(format!(
+            "{} lists an invalid host: expected names without a scheme, a path or *, as in \"ledger.example\"",
+            said(settings, "security.allowed_hosts")
         )));
     }
     Ok(())
@@ -446,6 +461,6 @@ const fn rank(origin: &Origin) -> u8 {
 
 /// A key with its value and where that came from.
 pub(super) fn said(settings: &Settings, name: &str) -> String {
-    let value = find(name).map(|(key, _)| key.kind.write(&settings.value_of(key)));
+    let value = find(name).map(|(key, _)| key.shown(&settings.value_of(key)));
     format!("{name} = {} ({})", value.unwrap_or_default(), settings.source(name))
 }

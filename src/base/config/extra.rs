@@ -18,6 +18,9 @@ pub struct ExtraConfig {
     pub s3_sse: ServerSideEncryption,
     /// `storage.s3.kms_key_id`: the key for [`ServerSideEncryption::Kms`]. Default empty: the store chooses one.
     pub s3_kms_key_id: String,
+    /// `security.allowed_hosts`: further host names under which a node without authentication serves reads and web pages.
+    /// Default none.
+    pub allowed_hosts: Vec<String>,
     /// `security.auth.subjects`: grants of bearer tokens, each `SUBJECT:GRANTS`. Default none.
     pub auth_subjects: Vec<String>,
     /// `security.oidc.issuer`: the URL of an OpenID Connect provider whose tokens are accepted. Default empty: none.
@@ -82,6 +85,7 @@ impl Default for ExtraConfig {
             s3_instance_metadata: false,
             s3_sse: ServerSideEncryption::default(),
             s3_kms_key_id: String::new(),
+            allowed_hosts: Vec::new(),
             auth_subjects: Vec::new(),
             oidc_issuer: String::new(),
             oidc_audience: String::new(),

@@ -6,6 +6,7 @@
 use std::{borrow::Cow, time::Duration};
 
 use super::networks::Network;
+use super::url_secrets::hide;
 use super::value::{
     digits, format_duration, format_size, parse_duration, parse_host, parse_host_port, parse_node_id,
     parse_size,
@@ -217,14 +218,14 @@ pub const NODE_ID_FORM: &str = "a positive integer, or a name such as \"node2\" 
 pub const INT_MAX: u64 = i64::MAX as u64;
 
 impl Raw {
-    /// The value as a message shows it: short, on one line.
+    /// The value as a message shows it: short, on one line, and without the credentials of a URL.
     #[must_use]
     pub fn shown(&self) -> String {
         let mut shown = match self {
-            Self::Untyped(text) | Self::Text(text) => quote(text),
+            Self::Untyped(text) | Self::Text(text) => quote(&hide(text)),
             Self::Int(number) => number.to_string(),
             Self::Bool(value) => value.to_string(),
-            Self::List(items) => format!("{items:?}"),
+            Self::List(items) => format!("{:?}", items.iter().map(|item| hide(item)).collect::<Vec<_>>()),
             Self::Other(what) => what.clone(),
         };
         if let Some((cut, _)) = shown.char_indices().nth(100) {

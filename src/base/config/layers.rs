@@ -146,7 +146,7 @@ impl Layer {
                 let Some((key, scale)) = find(here) else { return Err(unknown(name, origin)) };
                 self.set(key, scale, name, &unit.convert(raw), origin.clone(), unit == Unit::IsJson)?;
                 let value = self.settings.iter().find(|setting| setting.key == here && !key.secret);
-                let value = value.map(|setting| format!(" = {}", key.kind.write(&setting.value)));
+                let value = value.map(|setting| format!(" = {}", key.shown(&setting.value)));
                 self.note(format!("{name} ({origin}) is treated as {here}{}", value.unwrap_or_default()));
             }
             Meaning::Always(why) if manuals::is_off(raw) => {

@@ -3,6 +3,7 @@
 use std::{
     fs::OpenOptions,
     io::Write,
+    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
 };
 
@@ -190,7 +191,7 @@ pub fn run_config_command_within(
         render::defaults(true)
     } else if let Some(path) = &args.generate_config {
         generate(path)?;
-        format!("wrote {}; every setting in it is commented out\n", path.display())
+        format!("wrote {}, which only you can read; every setting in it is commented out\n", path.display())
     } else if args.list_config_paths {
         list_paths(args.config.as_deref())
     } else if args.print_config {
@@ -208,7 +209,7 @@ pub fn run_config_command_within(
     Ok(true)
 }
 
-/// Writes a new file; what is there already is never touched.
+/// Writes a new file that only its owner can read, since secrets go into it; what is there already is never touched.
 fn generate(path: &Path) -> Result<()> {
     let refused = |error: std::io::Error| {
         let why = match error.kind() {
@@ -217,7 +218,7 @@ fn generate(path: &Path) -> Result<()> {
         };
         invalid(format!("--generate-config {}: {why}; expected the name of a new file", path.display()))
     };
-    let mut file = OpenOptions::new().write(true).create_new(true).open(path).map_err(refused)?;
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path).map_err(refused)?;
     file.write_all(render::defaults(true).as_bytes()).map_err(|error| {
         // Half a file would look like a whole one; the error that counts is the first.
         let _ = std::fs::remove_file(path);

@@ -16,6 +16,8 @@ pub mod environment;
 mod extra;
 pub mod file;
 pub mod foreign;
+#[doc(hidden)]
+pub mod host_names;
 pub mod kind;
 pub mod layers;
 mod load;
@@ -30,6 +32,8 @@ pub mod render;
 pub mod schema;
 mod tls;
 mod traces;
+#[doc(hidden)]
+pub mod url_secrets;
 pub mod value;
 mod witnesses;
 
@@ -207,7 +211,7 @@ impl StorageConfig {
 }
 
 /// `[storage.s3]`
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, PartialEq)]
 pub struct S3Config {
     /// The bucket, which exists; empty = the archive is a directory. Default empty.
     pub bucket: String,
@@ -223,6 +227,21 @@ pub struct S3Config {
     pub secret_access_key: Secret,
     /// Whether the bucket stands in the path instead of the host. Default false.
     pub path_style: bool,
+}
+
+impl fmt::Debug for S3Config {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { bucket, prefix, region, endpoint, access_key_id, secret_access_key, path_style } = self;
+        f.debug_struct("S3Config")
+            .field("bucket", bucket)
+            .field("prefix", prefix)
+            .field("region", region)
+            .field("endpoint", &url_secrets::hide(endpoint))
+            .field("access_key_id", access_key_id)
+            .field("secret_access_key", secret_access_key)
+            .field("path_style", path_style)
+            .finish()
+    }
 }
 
 /// `[storage.tiering]`

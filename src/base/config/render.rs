@@ -63,7 +63,7 @@ pub fn in_force(settings: &Settings) -> String {
             Value::List(items) if key.secret => {
                 key.kind.write(&Value::List(items.iter().map(|item| without_secret(item)).collect()))
             }
-            value => key.kind.write(value),
+            value => key.shown(value),
         };
         let _ = writeln!(text, "{} = {value}  # {}", key.leaf(), settings.source(key.name));
     });

@@ -6,7 +6,7 @@ use proof::{
     proof::cosignature::{Quorum, WITNESSES_MAX, WitnessKey},
 };
 
-use super::{LedgerConfig, layers::invalid};
+use super::{LedgerConfig, layers::invalid, url_secrets::hide};
 
 /// A witness that is asked to cosign checkpoints.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,7 +36,7 @@ impl LedgerConfig {
             let url = url.trim().trim_end_matches('/');
             let uri = url.parse::<Uri>().ok().filter(|uri| uri.scheme().is_some() && uri.query().is_none());
             if uri.and_then(|uri| Some(uri.host()?.is_empty())).unwrap_or(true) {
-                return Err(named(&format!("{url:?} is not a URL")));
+                return Err(named(&format!("{:?} is not a URL", hide(url))));
             }
             all.push(WitnessAddress { key, url: url.to_owned() });
         }

@@ -172,10 +172,10 @@ impl Reloader {
             ledger: was.ledger || will_be.ledger,
         });
         for key in all_keys().filter(|key| changed.contains(&key.name)) {
-            let [old, new] = [before, next].map(|settings| key.kind.write(&settings.value_of(key)));
+            let [old, new] = [before, next].map(|settings| key.shown(&settings.value_of(key)));
             let message = match key.secret {
                 true => "a secret has changed".to_owned(),
-                false if old == new => format!("the file {new} has changed"),
+                false if before.value_of(key) == next.value_of(key) => format!("the file {new} has changed"),
                 false => format!("from {old} to {new}"),
             };
             audit.record(Event::new(AuditEvent::ConfigChange, "reload").by(by).on(key.name).saying(message));

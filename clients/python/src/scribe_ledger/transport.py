@@ -5,6 +5,7 @@ A :class:`Transport` of :mod:`blocking` never suspends, so that its coroutines r
 
 from __future__ import annotations
 
+import re
 import ssl
 from dataclasses import dataclass, field
 from os import PathLike
@@ -52,9 +53,10 @@ class Server:
     def parse(url: str, tls: Optional[ssl.SSLContext]) -> Server:
         """Reads ``http://HOST:PORT`` or ``https://HOST:PORT``."""
         parts = urlsplit(url.strip())
-        is_plain = parts.path in ("", "/") and not (parts.query or parts.fragment or parts.username)
+        is_plain = parts.path in ("", "/") and not (parts.query or parts.fragment or "@" in parts.netloc)
         if parts.scheme not in ("http", "https") or not parts.hostname or not is_plain:
-            raise ValueError(f"{url!r} is not a server URL: use http://HOST:PORT or https://HOST:PORT")
+            shown = re.sub(r"^(\w+://)?.*@", r"\1***@", url.strip())
+            raise ValueError(f"{shown!r} is not a server URL: use http://HOST:PORT or https://HOST:PORT")
         is_secure = parts.scheme == "https"
         port = parts.port or (443 if is_secure else 80)
         context = tls or ssl.create_default_context() if is_secure else None

@@ -137,6 +137,14 @@ pub(super) static EXTRA_KEYS: &[ExtraKey] = &[
     ),
     key!(
         Live,
+        "security.allowed_hosts",
+        allowed_hosts,
+        Kind::Texts,
+        "Further host names under which a node without authentication serves reads and web pages. If set, reads are \
+         checked beyond loopback, too."
+    ),
+    key!(
+        Live,
         "security.auth.subjects",
         auth_subjects,
         Kind::Texts,

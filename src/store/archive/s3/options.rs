@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use base::config::{ExtraConfig, S3Config, Secret};
+use base::config::{ExtraConfig, S3Config, Secret, url_secrets};
 
 use super::Provider;
 use crate::archive::store::{Result, StoreError, Trouble};
@@ -130,6 +130,8 @@ impl S3Options {
         if credentials.access_key_id.is_empty() && providers.is_empty() {
             return Err(StoreError::new(Trouble::Denied, NO_CREDENTIALS));
         }
+        // S3 has no use for a password in the URL, and the SDK repeats the endpoint in its errors and logs.
+        let endpoint = url_secrets::without_user(&endpoint).into_owned();
         Ok(Self { providers, prefix, endpoint, path_style, ..Self::new(bucket, region, credentials) })
     }
 
@@ -173,10 +175,10 @@ impl S3Options {
             );
         }
         let host = ["http://", "https://"].iter().find_map(|scheme| self.endpoint.strip_prefix(scheme));
-        if !self.endpoint.is_empty() && host.is_none_or(str::is_empty) {
+        let shown = url_secrets::hide(&self.endpoint);
+        if !self.endpoint.is_empty() && (host.is_none_or(str::is_empty) || shown != self.endpoint) {
             return refuse(format!(
-                "storage.s3.endpoint must be a URL such as \"https://s3.example.com\", got {:?}",
-                self.endpoint
+                "storage.s3.endpoint must be a URL such as \"https://s3.example.com\", got {shown:?}"
             ));
         }
         if self.prefix.split('/').any(str::is_empty) && !self.prefix.is_empty() {
