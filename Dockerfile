@@ -1,7 +1,8 @@
 # A node without shell, package manager or root: docker build --tag scribe-ledger .
 #
 # The data is in /data. HTTP is open to the container's network, as a container is of no use otherwise: read
-# docs/security.md before you publish the port beyond this machine.
+# docs/security.md before you publish the port beyond this machine. Without authentication, list the container's names in
+# SCRIBE_SECURITY_ALLOWED_HOSTS, or a web page can read the ledger through a port on this machine.
 
 ARG RUST=rust:1.95-trixie
 ARG BASE=gcr.io/distroless/cc-debian13:nonroot

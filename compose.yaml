@@ -28,6 +28,8 @@ x-settings: &settings
   SCRIBE_CLUSTER_PEERS: node1:9001,node2:9001,node3:9001
   SCRIBE_CLUSTER_BOOTSTRAP_EXPECT: 3
   SCRIBE_NETWORK_RAFT_LISTEN_ADDR: 0.0.0.0
+  # Reads under any name but these and localhost are refused, so that no web page reaches the nodes by DNS rebinding.
+  SCRIBE_SECURITY_ALLOWED_HOSTS: node1,node2,node3,${ALLOWED_HOSTS:-}
   SCRIBE_STORAGE_ARCHIVE_DIR: ${ARCHIVE_DIR-/archive}
   SCRIBE_STORAGE_S3_BUCKET: ${S3_BUCKET:-}
   SCRIBE_STORAGE_S3_ENDPOINT: ${S3_BUCKET:+http://s3:9000}

@@ -189,6 +189,7 @@ async fn reads_go_through_many_pages_and_survive_a_restart() {
     }
     let mut client = process::connect(member.http_addr().unwrap(), PATIENCE).unwrap();
     assert_eq!(client.get("/key%2F9999").is(200).body, b"later");
+    client.call("GET", "/key%2F9999", &[("Host", "elsewhere.example")], b"").is_problem(403, "forbidden");
     client.post("/api/v1/config/reload", "application/json", "").is_problem(400, "invalid-config");
     member.shutdown().await.unwrap();
 }

@@ -19,7 +19,7 @@ mod state;
 
 use std::{future::pending, path::PathBuf, sync::Arc, thread, time::Duration};
 
-use base::{access::Purpose, wire::SCRIBE_PURPOSE};
+use base::{access::Purpose, config::host_names::HostNames, wire::SCRIBE_PURPOSE};
 use clap::Args;
 use client::{ClientError, SearchQuery, View, endpoint::Endpoint, error::TIMED_OUT};
 use search::query::{Query, Selector};
@@ -169,9 +169,11 @@ async fn forward(
         let metrics = Arc::clone(metrics);
         match monitor {
             Some(socket) => {
+                let is_on_loopback = socket.local_addr().is_ok_and(|address| address.ip().is_loopback());
+                let names = is_on_loopback.then(|| HostNames::new(args.monitor_addr.as_deref()));
                 listener::serve(
                     socket,
-                    move |request| std::future::ready(metrics.answer(&request)),
+                    move |request| std::future::ready(metrics.answer(&request, names.as_ref())),
                     pending(),
                 )
                 .await

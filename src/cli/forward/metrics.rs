@@ -2,6 +2,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use base::config::host_names::HostNames;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::{Request, Response};
@@ -53,7 +54,15 @@ impl Metrics {
         text
     }
 
-    pub fn answer<B>(&self, request: &Request<B>) -> Response<Full<Bytes>> {
+    /// With `names`, a request under any other name is refused.
+    pub fn answer<B>(&self, request: &Request<B>, names: Option<&HostNames>) -> Response<Full<Bytes>> {
+        if names.is_some_and(|names| names.unknown(request.uri(), request.headers()).next().is_some()) {
+            return reply(
+                403,
+                TEXT,
+                "unknown host name: use localhost, an IP address or the name in --monitor-addr\n",
+            );
+        }
         if request.uri().path() != "/metrics" {
             return reply(404, TEXT, "not found: the forwarder serves /metrics\n");
         }

@@ -63,13 +63,15 @@ impl<'a> HttpPort<'a> {
             let failed = |e| Error::io(format!("binding gRPC to {bind} (network.grpc_port)"), &e);
             listener.add_grpc(Listeners::bind(&bind).await.map_err(failed)?);
         }
-        self.bound = Some(listener.local_addr().map_err(failed)?);
+        let bound = listener.local_addr().map_err(failed)?;
+        self.bound = Some(bound);
         if let Some(address) = Some(&config.network.monitor_addr).filter(|address| !address.is_empty()) {
             let failed = |e| Error::io(format!("binding {address} (network.monitor_addr)"), &e);
             let monitor = Listeners::bind(address).await.map_err(failed)?;
             self.monitor_bound = Some(monitor.local_addr().map_err(failed)?);
             listener.add_monitor(monitor);
         }
+        self.guard.set_bound(bound, self.monitor_bound);
         self.listener = Some(listener);
         Ok(())
     }

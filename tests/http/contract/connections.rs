@@ -33,11 +33,11 @@ contract! {
 
 fn half_closed_sockets(server: &mut dyn Server) {
     let mut client = server.client();
-    client.send(b"PUT /k HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nv").unwrap();
+    client.send(b"PUT /k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\nv").unwrap();
     client.stream.get_ref().shutdown(Shutdown::Write).unwrap();
     client.answer(false).unwrap().is(201);
     let mut client = server.client();
-    client.send(b"GET /k HTTP/1.1\r\nHost: x\r\n\r\n").unwrap();
+    client.send(b"GET /k HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
     client.stream.get_ref().shutdown(Shutdown::Write).unwrap();
     assert_eq!(client.answer(false).unwrap().is(200).body, b"v");
     assert!(client.is_closed_within(PATIENCE));
@@ -46,14 +46,14 @@ fn half_closed_sockets(server: &mut dyn Server) {
 /// Several requests in one packet are answered in order, and what follows them keeps no answer back.
 fn pipelined_requests(server: &mut dyn Server) {
     let mut client = server.client();
-    let put = "PUT /k HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nv";
-    let get = "GET /k HTTP/1.1\r\nHost: x\r\n\r\n";
+    let put = "PUT /k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\nv";
+    let get = "GET /k HTTP/1.1\r\nHost: localhost\r\n\r\n";
     client.send(format!("{put}{get}{get}GET /k HTTP/1.1\r\nHo").as_bytes()).unwrap();
     client.answer(false).unwrap().is(201);
     for _ in 0..2 {
         assert_eq!(client.answer(false).unwrap().is(200).body, b"v");
     }
-    client.send(b"st: x\r\n\r\n").unwrap();
+    client.send(b"st: localhost\r\n\r\n").unwrap();
     client.answer(false).unwrap().is(200);
     // What is no HTTP is answered behind what was.
     client.send(format!("{put}\0\0 nonsense \r\n\r\n").as_bytes()).unwrap();
@@ -65,9 +65,9 @@ fn pipelined_requests(server: &mut dyn Server) {
 fn broken_bodies_store_nothing(server: &mut dyn Server) {
     let body = frames_of(&[(Op::Put, b"k", b"v")]);
     for request in [
-        b"PUT /k HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n\r\nhalf".to_vec(),
-        b"PUT /k HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n".to_vec(),
-        [format!("POST /api/v1/batch HTTP/1.1\r\nHost: x\r\nContent-Type: {FRAMES}\r\nContent-Length: 99\r\n\r\n").as_bytes(), &body].concat(),
+        b"PUT /k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\nhalf".to_vec(),
+        b"PUT /k HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n".to_vec(),
+        [format!("POST /api/v1/batch HTTP/1.1\r\nHost: localhost\r\nContent-Type: {FRAMES}\r\nContent-Length: 99\r\n\r\n").as_bytes(), &body].concat(),
     ] {
         let mut client = server.client();
         client.send(&request).unwrap();
@@ -106,7 +106,7 @@ fn slow_clients(server: &mut dyn Server) {
     const BEFORE_IDLE: Duration = Duration::from_secs(7);
     // A body that pauses is answered and closed.
     let mut client = server.client();
-    client.send(b"PUT /k HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n\r\nhalf").unwrap();
+    client.send(b"PUT /k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\nhalf").unwrap();
     let answer = client.answer(false).unwrap();
     answer.is_problem(408, "timeout");
     assert!(client.is_closed_within(BEFORE_IDLE));
@@ -114,7 +114,7 @@ fn slow_clients(server: &mut dyn Server) {
     // A busy machine can make this thread pause, too: then it tries again.
     wait_until("a moving body is taken", || {
         let mut client = server.client();
-        client.send(b"PUT /moving HTTP/1.1\r\nHost: x\r\nContent-Length: 10240\r\n\r\n").unwrap();
+        client.send(b"PUT /moving HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10240\r\n\r\n").unwrap();
         let is_sent = (0..10).all(|_| {
             thread::sleep(Duration::from_millis(100));
             client.send(&[b'x'; 1_024]).is_ok()
@@ -124,7 +124,7 @@ fn slow_clients(server: &mut dyn Server) {
     // One that only pretends to move is, also after a fast start: it would hold its memory for ever.
     for (path, at_first) in [("/dripping", 0), ("/prepaid", 100_000)] {
         let mut client = server.client();
-        let head = format!("PUT {path} HTTP/1.1\r\nHost: x\r\nContent-Length: 1000000\r\n\r\n");
+        let head = format!("PUT {path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000000\r\n\r\n");
         client.send((head + &"x".repeat(at_first)).as_bytes()).unwrap();
         let started = Instant::now();
         while client.send(b"x").is_ok() {
@@ -136,7 +136,7 @@ fn slow_clients(server: &mut dyn Server) {
     }
     // A head that never ends.
     let mut client = server.client();
-    client.send(b"GET /k HTTP/1.1\r\nHost: x\r\nX-Slow: ").unwrap();
+    client.send(b"GET /k HTTP/1.1\r\nHost: localhost\r\nX-Slow: ").unwrap();
     client.answer(false).unwrap().is_problem(408, "timeout");
     let mut client = server.client();
     client.send(b"PRI").unwrap();
@@ -163,9 +163,9 @@ fn slow_readers(server: &mut dyn Server) {
     });
     let before = timed_out(server);
     let mut raw = server.client();
-    raw.send(b"GET /large HTTP/1.1\r\nHost: x\r\n\r\n").unwrap();
+    raw.send(b"GET /large HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
     let mut json = server.client();
-    json.send(b"GET /api/v1/kv/large HTTP/1.1\r\nHost: x\r\n\r\n").unwrap();
+    json.send(b"GET /api/v1/kv/large HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
     wait_until("both readers are timed out", || timed_out(server) >= before + 2);
     // An HTTP/2 client that opens no window blocks no socket, and is as slow.
     let addr = server.addr();
@@ -203,12 +203,12 @@ fn heads_are_bounded(server: &mut dyn Server) {
     let mut client = server.client();
     client.get(&format!("/api/v1/kv?prefix={bound}&start={bound}&end={bound}")).is(200);
     client.call("GET", "/livez", &[("Cookie", &"c".repeat(16 << 10))], b"").is(200);
-    let mut many = String::from("GET /livez HTTP/1.1\r\nHost: x\r\n");
+    let mut many = String::from("GET /livez HTTP/1.1\r\nHost: localhost\r\n");
     (0..200).for_each(|n| many.push_str(&format!("X-{n}: v\r\n")));
     for head in [
-        format!("GET /livez HTTP/1.1\r\nHost: x\r\nCookie: {}\r\n\r\n", "c".repeat(40 << 10)),
-        format!("GET /livez HTTP/1.1\r\nHost: x\r\nCookie: {}", "c".repeat(300 << 10)),
-        format!("GET /{} HTTP/1.1\r\nHost: x\r\n\r\n", "k".repeat(40 << 10)),
+        format!("GET /livez HTTP/1.1\r\nHost: localhost\r\nCookie: {}\r\n\r\n", "c".repeat(40 << 10)),
+        format!("GET /livez HTTP/1.1\r\nHost: localhost\r\nCookie: {}", "c".repeat(300 << 10)),
+        format!("GET /{} HTTP/1.1\r\nHost: localhost\r\n\r\n", "k".repeat(40 << 10)),
         format!("{many}\r\n"),
     ] {
         let mut client = server.client();
@@ -275,7 +275,7 @@ fn too_many_connections(server: &mut dyn Server) {
     open.truncate(4);
     wait_until("room comes back", || {
         let mut client = server.client();
-        let _ = client.send(b"GET /livez HTTP/1.1\r\nHost: x\r\n\r\n");
+        let _ = client.send(b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n");
         client.answer(false).is_ok_and(|answer| answer.status == 200)
     });
 }
@@ -287,7 +287,7 @@ fn too_many_requests(server: &mut dyn Server) {
     let refused = wait_for("some are refused", || {
         let mut burst: Vec<Client> = (0..12).map(|_| server.client()).collect();
         for client in &mut burst {
-            client.send(b"PUT /k HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nv").unwrap();
+            client.send(b"PUT /k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\nv").unwrap();
         }
         burst.iter_mut().map(|client| client.answer(false).unwrap()).find(|answer| answer.status == 429)
     });
@@ -328,7 +328,7 @@ fn http2_with_prior_knowledge(server: &mut dyn Server) {
         for (name, value) in [
             (":method", "PUT"),
             (":scheme", "http"),
-            (":authority", "x"),
+            (":authority", "localhost"),
             (":path", path),
             ("content-length", length),
         ] {
@@ -383,7 +383,7 @@ fn stops_gracefully(server: &mut dyn Server) {
     let never_used = server.client();
     // A request under way is finished.
     let mut busy = server.client();
-    busy.send(b"PUT /late HTTP/1.1\r\nHost: x\r\nContent-Length: 4\r\n\r\nla").unwrap();
+    busy.send(b"PUT /late HTTP/1.1\r\nHost: localhost\r\nContent-Length: 4\r\n\r\nla").unwrap();
     thread::sleep(Duration::from_millis(100));
     let finish = thread::spawn(move || {
         thread::sleep(Duration::from_millis(500));

@@ -140,7 +140,7 @@ fn reserved_names(server: &mut dyn Server) {
     // A body that comes after the refusal was clear does not end the connection under the next request.
     let mut slow = server.client();
     for _ in 0..3 {
-        slow.send(b"PUT /health HTTP/1.1\r\nHost: test\r\nContent-Length: 1\r\n\r\n").unwrap();
+        slow.send(b"PUT /health HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\n").unwrap();
         slow.patience(Duration::from_millis(20));
         assert!(slow.stream.fill_buf().is_err(), "it is answered when the body has come");
         slow.patience(Duration::from_secs(60));

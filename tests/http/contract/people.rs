@@ -152,7 +152,9 @@ fn pages_of_other_sites_write_nothing(server: &mut dyn Server) {
         assert_eq!(client.call("GET", "/k", &[foreign], b"").is(200).body, b"v");
     }
     // DNS rebinding: `Host` has the same name.
-    client.call("PUT", "/k", &[("Origin", "http://test:8001")], b"x").is_problem(403, "forbidden");
+    client
+        .call("PUT", "/k", &[("Host", "test:8001"), ("Origin", "http://test:8001")], b"x")
+        .is_problem(403, "forbidden");
     for own in [("Sec-Fetch-Site", "same-origin"), ("Sec-Fetch-Site", "none")] {
         client.call("POST", "/write", &[own], write.as_bytes()).is(200);
     }

@@ -119,7 +119,7 @@ fn a_watch_that_is_not_read_holds_up_no_stop(server: &mut dyn Server) {
     (0..200).for_each(|n| drop(server.client().put(&format!("/k-{n}"), vec![b'v'; 64 << 10]).is(201)));
     let mut watchers: Vec<Client> = (0..3).map(|_| server.client()).collect();
     for (from, watcher) in watchers.iter_mut().enumerate() {
-        let request = format!("GET /api/v1/watch?from={from} HTTP/1.1\r\nHost: x\r\n\r\n");
+        let request = format!("GET /api/v1/watch?from={from} HTTP/1.1\r\nHost: localhost\r\n\r\n");
         watcher.send(request.as_bytes()).unwrap();
         // The first bytes have come, so the rest is under way; nobody takes it.
         watcher.stream.fill_buf().unwrap();

@@ -92,7 +92,7 @@ fn batches(server: &mut dyn Server) {
     assert_eq!(client.get("/b?at=3").is(200).body, b"2");
     // The same bytes in many small chunks.
     client
-        .send(format!("POST /api/v1/batch HTTP/1.1\r\nHost: x\r\nContent-Type: {FRAMES}\r\nTransfer-Encoding: chunked\r\n\r\n").as_bytes())
+        .send(format!("POST /api/v1/batch HTTP/1.1\r\nHost: localhost\r\nContent-Type: {FRAMES}\r\nTransfer-Encoding: chunked\r\n\r\n").as_bytes())
         .unwrap();
     for piece in body.chunks(5) {
         client.send(format!("{:x}\r\n", piece.len()).as_bytes()).unwrap();
@@ -222,7 +222,7 @@ fn sizes_of_values(server: &mut dyn Server) {
     // What another transfer coding hides is not a value.
     for coding in ["gzip, chunked", "chunked, chunked", "identity, chunked"] {
         let mut client = server.client();
-        let head = format!("PUT /coded HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: {coding}\r\n\r\n");
+        let head = format!("PUT /coded HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: {coding}\r\n\r\n");
         client.send(format!("{head}1\r\nv\r\n0\r\n\r\n").as_bytes()).unwrap();
         let answer = client.answer(false).unwrap();
         assert!(matches!(answer.status, 400 | 501), "{coding}: {answer:?}");
@@ -231,7 +231,7 @@ fn sizes_of_values(server: &mut dyn Server) {
     }
     // Without a length the server finds out on the way.
     let mut client = server.client();
-    client.send(b"PUT /larger HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n").unwrap();
+    client.send(b"PUT /larger HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n").unwrap();
     for piece in value.chunks(1 << 20) {
         client.send(format!("{:x}\r\n", piece.len()).as_bytes()).unwrap();
         client.send(piece).unwrap();
@@ -243,7 +243,7 @@ fn sizes_of_values(server: &mut dyn Server) {
     let mut client = server.client();
     client
         .send(
-            b"PUT /larger HTTP/1.1\r\nHost: x\r\nContent-Length: 99999999999\r\nExpect: 100-continue\r\n\r\n",
+            b"PUT /larger HTTP/1.1\r\nHost: localhost\r\nContent-Length: 99999999999\r\nExpect: 100-continue\r\n\r\n",
         )
         .unwrap();
     client.answer(false).unwrap().is_problem(413, "too-large");

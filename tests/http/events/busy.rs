@@ -48,7 +48,8 @@ fn uploads_that_pause_keep_no_other_sender_out_and_finish() {
     let (first, rest) = body.split_at(400_000);
     let begin = |_| {
         let mut upload = TcpStream::connect(addr).unwrap();
-        let head = format!("POST {STREAM} HTTP/1.1\r\nHost: x\r\nContent-Length: {}\r\n\r\n", body.len());
+        let head =
+            format!("POST {STREAM} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {}\r\n\r\n", body.len());
         upload.write_all([&head, first].concat().as_bytes()).unwrap();
         upload
     };

@@ -13,6 +13,18 @@ use crate::wait::outwait;
 /// The least that a server waits for a checkpoint before it says to ask again.
 pub const CHECKPOINT_WAIT: Duration = Duration::from_millis(100);
 
+/// The head of a request with a Content-Length. Its host is `localhost`, unless `headers` name another.
+pub(crate) fn request_head(method: &str, path: &str, headers: &[(&str, &str)], body_bytes: usize) -> String {
+    let mut head = format!("{method} {path} HTTP/1.1\r\nContent-Length: {body_bytes}\r\n");
+    if !headers.iter().any(|(name, _)| *name == "Host") {
+        head.push_str("Host: localhost\r\n");
+    }
+    for (name, value) in headers {
+        head.push_str(&format!("{name}: {value}\r\n"));
+    }
+    head + "\r\n"
+}
+
 /// One connection, kept alive as long as the server does.
 pub struct Client {
     pub stream: BufReader<TcpStream>,
@@ -75,12 +87,7 @@ impl Client {
 
     /// Head and body of a request with a Content-Length.
     pub fn call(&mut self, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
-        let mut head =
-            format!("{method} {path} HTTP/1.1\r\nHost: test\r\nContent-Length: {}\r\n", body.len());
-        for (name, value) in headers {
-            head.push_str(&format!("{name}: {value}\r\n"));
-        }
-        head.push_str("\r\n");
+        let head = request_head(method, path, headers, body.len());
         self.send(head.as_bytes()).expect("send head");
         // A server may refuse before it has read everything; the answer is what counts.
         let _ = self.send(body);

@@ -420,11 +420,7 @@ pub fn ask(
     headers: &[(&str, &str)],
     body: &[u8],
 ) -> io::Result<Answer> {
-    let mut request = format!("{method} {path} HTTP/1.1\r\nHost: test\r\nContent-Length: {}\r\n", body.len());
-    for (name, value) in headers {
-        request += &format!("{name}: {value}\r\n");
-    }
-    request += "\r\n";
+    let request = crate::client::request_head(method, path, headers, body.len());
     client.send(&[request.as_bytes(), body].concat())?;
     client.answer(method == "HEAD")
 }

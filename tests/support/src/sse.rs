@@ -30,7 +30,7 @@ impl Watcher {
     /// Begins to watch.
     pub fn start(addr: SocketAddr, path: &str, headers: &[(&str, &str)]) -> Result<Self, Answer> {
         let mut client = Client::connect(addr);
-        let mut head = format!("GET {path} HTTP/1.1\r\nHost: test\r\n");
+        let mut head = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n");
         headers.iter().for_each(|(name, value)| head.push_str(&format!("{name}: {value}\r\n")));
         client.send(format!("{head}\r\n").as_bytes()).unwrap();
         let mut line = String::new();

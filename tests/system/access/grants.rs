@@ -58,7 +58,8 @@ fn guard(config: &Config) -> Guard {
 /// One call on a connection of its own; what follows its head is not waited for.
 fn status(server: &impl Server, grants: &str, call: &Call) -> u16 {
     let Call { method, path, content_type, body, .. } = call;
-    let mut head = format!("{method} {path} HTTP/1.1\r\nHost: test\r\nContent-Length: {}\r\n", body.len());
+    let mut head =
+        format!("{method} {path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {}\r\n", body.len());
     if grants != "none" {
         let _ = write!(head, "Authorization: Bearer {}\r\n", key_of(grants));
     }
@@ -299,7 +300,7 @@ fn a_key_is_shown_in_three_ways_and_never_in_the_url() {
     // For a page on another port, the browser adds what its user has typed, and a sign-in proxy adds anything.
     let (as_basic, as_bearer) = (format!("Basic {basic}"), format!("Bearer {key}"));
     for shown in [("Authorization", &*as_basic), ("Authorization", &*as_bearer), ("X-API-Key", &*key)] {
-        for neighbour in [("Sec-Fetch-Site", "same-site"), ("Origin", "http://test:3000")] {
+        for neighbour in [("Sec-Fetch-Site", "same-site"), ("Origin", "http://localhost:3000")] {
             client.call("PUT", "/k", &[shown, neighbour], b"v").is_problem(403, "forbidden");
             client.call("GET", "/k", &[shown, neighbour], b"").is(200);
         }
@@ -408,7 +409,7 @@ fn scribe(server: &impl Server, arguments: &[&str], key: Option<&str>) -> Output
 /// Watches with this key, and gives what was read when this text had come.
 fn watch(server: &impl Server, key: &str, until: &str) -> (Client, String) {
     // To a client of version 1.0 the stream's end is that of the connection.
-    let request = format!("GET /api/v1/watch?from=0 HTTP/1.0\r\nHost: test\r\nX-API-Key: {key}\r\n\r\n");
+    let request = format!("GET /api/v1/watch?from=0 HTTP/1.0\r\nHost: localhost\r\nX-API-Key: {key}\r\n\r\n");
     let mut watch = server.client();
     watch.send(request.as_bytes()).unwrap();
     let mut seen = String::new();

@@ -5,6 +5,7 @@ mod audit;
 mod customers;
 mod forward;
 mod grants;
+mod host_names;
 mod ledger_keys;
 mod limits;
 mod parts;
@@ -13,6 +14,7 @@ mod removals;
 mod sign_in;
 mod tokens;
 mod tools;
+mod url_passwords;
 
 use std::{
     fs,

@@ -24,8 +24,8 @@ fn a_node_that_listens_everywhere_is_told_by_an_address_that_the_client_can_use(
     spec.http.set_ip([0, 0, 0, 0].into());
     let node = spec.start();
     let port = spec.http.port();
-    // The harness says "Host: test".
-    let expected = format!("test:{port}");
+    // The harness says "Host: localhost".
+    let expected = format!("localhost:{port}");
     wait_until("the leader is told", || {
         node.look("/cluster/leader").is_some_and(|leader| leader["http_addr"] == expected)
     });

@@ -66,7 +66,7 @@ fn requests_that_have_begun_are_answered_and_no_write_is_left_in_doubt() {
         // A connection that was used before is closed most easily.
         ask(&mut in_head, "PUT", "/before", &[], b"value").unwrap().is(201);
         in_head.send(b"PUT /in-head HTTP/1.1\r\nHost: te").unwrap();
-        in_body.send(b"PUT /in-body HTTP/1.1\r\nHost: test\r\nContent-Length: 7\r\n\r\nin-").unwrap();
+        in_body.send(b"PUT /in-body HTTP/1.1\r\nHost: localhost\r\nContent-Length: 7\r\n\r\nin-").unwrap();
 
         let written = AtomicUsize::new(0);
         let keys: Vec<String> = thread::scope(|threads| {

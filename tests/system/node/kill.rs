@@ -63,7 +63,7 @@ fn keeps_every_answer(setup: &Setup) {
                         let key = format!("{life}-{writer}-{n}");
                         let value = value(&key);
                         let head = format!(
-                            "PUT /{key} HTTP/1.1\r\nHost: x\r\nIdempotency-Key: {key}\r\nContent-Length: {}\r\n\r\n",
+                            "PUT /{key} HTTP/1.1\r\nHost: localhost\r\nIdempotency-Key: {key}\r\nContent-Length: {}\r\n\r\n",
                             value.len()
                         );
                         // The end of the node is the end of this client.

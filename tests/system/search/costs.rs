@@ -54,7 +54,9 @@ fn a_tenant_whose_tails_fill_its_half_stops_no_other_tail_and_no_search() {
 }
 
 fn request(client: &mut Client, key: &str, path: &str) {
-    client.send(format!("GET {path} HTTP/1.1\r\nHost: test\r\nX-API-Key: {key}\r\n\r\n").as_bytes()).unwrap();
+    client
+        .send(format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nX-API-Key: {key}\r\n\r\n").as_bytes())
+        .unwrap();
 }
 
 fn has_answer(client: &Client) -> bool {

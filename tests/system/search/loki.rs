@@ -266,7 +266,7 @@ fn a_search_stops_when_its_caller_leaves() {
     let request = |path: &str| {
         let mut client = Client::connect(node.spec.http);
         client
-            .send(format!("GET {path} HTTP/1.1\r\nHost: test\r\nX-API-Key: {ROOT}\r\n\r\n").as_bytes())
+            .send(format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nX-API-Key: {ROOT}\r\n\r\n").as_bytes())
             .unwrap();
         // To the node this looks like a close, and the test still sees what is sent.
         client.stream.get_ref().shutdown(Shutdown::Write).unwrap();

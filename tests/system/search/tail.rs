@@ -26,7 +26,7 @@ impl Tail {
     pub fn try_open(node: &Node, key: &str, params: &[(&str, &str)], headers: &str) -> (Answer, Self) {
         let mut client = Client::connect(node.spec.http);
         let head = format!(
-            "GET {} HTTP/1.1\r\nHost: test\r\nX-API-Key: {key}\r\nConnection: keep-alive, Upgrade\r\nUpgrade: websocket\r\n\
+            "GET {} HTTP/1.1\r\nHost: localhost\r\nX-API-Key: {key}\r\nConnection: keep-alive, Upgrade\r\nUpgrade: websocket\r\n\
              Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n{headers}\r\n",
             path("tail", params)
         );
@@ -118,7 +118,7 @@ fn a_tail_replays_follows_and_resumes_without_a_gap() {
 #[test]
 fn a_tail_needs_its_key_to_the_end_and_is_not_for_other_origins() {
     let (node, _home) = start(&[]);
-    for (origin, status) in [("http://test", 101), ("http://test:3000", 403), ("null", 403)] {
+    for (origin, status) in [("http://localhost", 101), ("http://localhost:3000", 403), ("null", 403)] {
         Tail::try_open(&node, ROOT, &[APP], &format!("Origin: {origin}\r\n")).0.is(status);
     }
     let admin = [("X-API-Key", ROOT), ("Content-Type", "application/json")];

@@ -172,10 +172,21 @@ fn a_stop_finishes_requests_and_ends_sessions_with_close_notify() {
     let node = site.start("");
     let (mut idle, mut busy) = (site.connect(&node, None), site.connect(&node, None));
     idle.ask("HEAD /livez");
-    busy.send("PUT /k HTTP/1.1\r\nHost: test\r\nContent-Length: 2\r\n\r\na");
+    busy.send("PUT /k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\n\r\na");
     node.terminate();
     assert_eq!(idle.rest().unwrap(), "");
     busy.send("b");
     assert!(busy.rest().unwrap().starts_with("HTTP/1.1 201"));
     assert_eq!(node.wait_ended(), Some(0));
+}
+
+#[test]
+fn a_node_without_authentication_knows_the_names_in_its_certificate() {
+    let Some(site) = Site::empty() else { return };
+    let node = site.start_with(1, &site.ok("scribe certs init certs --host db1.example"));
+    for version in ["--http1.1", "--http2"] {
+        let status =
+            |host| site.status(&https(&node, "/api/v1/status"), &format!("{version} -H Host:{host}"));
+        assert_eq!(["db1.example:8001", "db2.example:8001"].map(status), [200, 403], "{version}");
+    }
 }

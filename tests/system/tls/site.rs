@@ -142,7 +142,7 @@ impl Kept {
     /// Sends a request without a body and reads the answer's head, which must say 200.
     #[track_caller]
     pub fn ask(&mut self, request: &str) {
-        self.send(&format!("{request} HTTP/1.1\r\nHost: test\r\n\r\n"));
+        self.send(&format!("{request} HTTP/1.1\r\nHost: localhost\r\n\r\n"));
         let head: Vec<_> =
             (&mut self.0).lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
         assert_eq!(head[0], "HTTP/1.1 200 OK");

@@ -22,6 +22,7 @@ use super::{
 };
 use crate::api::{
     grpc::{Call, Result, messages::Room},
+    guard::UnknownHost,
     response::problem::Problem,
 };
 
@@ -55,6 +56,9 @@ pub(in crate::api) async fn txn(
     mut room: Room,
 ) -> Result<pb::TxnResponse> {
     check(call, &request)?;
+    if only_reads(&request) {
+        UnknownHost::check(&call.parts.extensions)?;
+    }
     let mut attempts = Attempts::default();
     loop {
         let is_fresh = attempts.next(call).await?;
@@ -76,6 +80,15 @@ pub(in crate::api) async fn txn(
             Problem::new(Code::Internal, format!("the write succeeded, but reading its result failed: {why}"))
         });
     }
+}
+
+/// Whether no branch of a transaction writes.
+fn only_reads(txn: &pb::TxnRequest) -> bool {
+    operations(txn, true).chain(operations(txn, false)).all(|op| match op {
+        Request::RequestRange(_) => true,
+        Request::RequestTxn(inner) => only_reads(inner),
+        Request::RequestPut(_) | Request::RequestDeleteRange(_) => false,
+    })
 }
 
 /// Answers the operations on a plan's way. The snapshot passes the written records, so that reads see earlier writes.

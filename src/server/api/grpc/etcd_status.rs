@@ -7,7 +7,7 @@ use serde_json::json;
 use tonic::{Code, Code as GrpcCode, Status};
 
 use super::status::Failure;
-use crate::api::response::json::reply;
+use crate::api::response::{json::reply, problem::Problem};
 
 pub(crate) const FUTURE_REVISION: &str = "future-revision";
 
@@ -30,6 +30,10 @@ pub fn to_status(failure: &Failure) -> Status {
         BAD_PASSWORD => (Code::InvalidArgument, "authentication failed, invalid user ID or password"),
         EXPIRED | ERASED => (Code::OutOfRange, "mvcc: required revision has been compacted"),
         "unauthorized" => (Code::Unauthenticated, "invalid auth token"),
+        // etcd's own text would send the reader to look for a grant.
+        "forbidden" if failure.detail.ends_with(Problem::UNKNOWN_HOST_ADVICE) => {
+            (ours.code(), ours.message())
+        }
         "forbidden" => (Code::PermissionDenied, "permission denied"),
         "too-large" => (Code::InvalidArgument, "request is too large"),
         "overloaded" | "rate-limited" => (Code::ResourceExhausted, "too many requests"),

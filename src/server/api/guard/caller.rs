@@ -10,12 +10,12 @@ use base::{
 };
 use hyper::{
     HeaderMap, Method, Request, StatusCode, Uri,
-    header::{CACHE_CONTROL, HeaderValue},
+    header::{CACHE_CONTROL, HeaderValue, ORIGIN},
 };
 use proof::error::Code;
 use replication::pipeline::ingest::waiting_room::Patience;
 
-use super::{Guard, Policy, credentials::credentials};
+use super::{Guard, Policy, UnknownHost, credentials::credentials};
 use crate::api::{
     extensions::{Paced, Vouched},
     guard::{
@@ -39,8 +39,6 @@ pub(in crate::api) struct Caller {
     pub sharing: Sharing,
     /// Behind trusted proxies, the address that they name.
     pub address: IpAddr,
-    /// Whether the connection comes from this machine.
-    is_local: bool,
     allowance: Option<Allowance>,
     /// Set once the request is admitted: refusals are free.
     meter: Option<Meter>,
@@ -78,20 +76,13 @@ impl Guard {
         };
         self.note_alone(&policy, &scope);
         let address = client_of(peer, headers, &policy.proxies);
-        Caller {
-            scope,
-            sharing: policy.cors.judge(headers),
-            address,
-            is_local: peer.to_canonical().is_loopback(),
-            allowance: None,
-            meter: None,
-        }
+        Caller { scope, sharing: policy.cors.judge(headers), address, allowance: None, meter: None }
     }
 
     /// Notes the login and charges the request to the caller's limits.
     ///
     /// # Errors
-    /// 403 for a write that the page of another site has made; 429.
+    /// 403 for a write that the page of another site has made, and for any page under an unknown host name; 429.
     pub(in crate::api) fn admit<B>(&self, caller: &mut Caller, request: &Request<B>) -> Result<(), Problem> {
         // A listed page may use a key of its own, but not the token that a proxy adds for its visitor.
         if matches!(&caller.scope, Scope::Of(identity) if identity.has_signed_in()) {
@@ -100,8 +91,8 @@ impl Guard {
         }
         if !caller.sharing.is_allowed() {
             origin::check(request.method(), request.uri(), request.headers())?;
-            if caller.is_local && matches!(caller.scope, Scope::Open) {
-                origin::check_rebinding(request.method(), request.uri(), request.headers())?;
+            if request.headers().contains_key(ORIGIN) {
+                UnknownHost::check(request.extensions())?;
             }
             // A browser, or a sign-in proxy, may have added any kind of credentials, whoever has made the page.
             if matches!(caller.scope, Scope::Of(_))
@@ -213,7 +204,7 @@ fn by_channel(policy: &Policy, vouched: Option<&Vouched>) -> Scope {
     }
 }
 
-fn is_member<B>(policy: &Policy, request: &Request<B>) -> bool {
+pub(super) fn is_member<B>(policy: &Policy, request: &Request<B>) -> bool {
     request.method() == Method::GET
         && request.uri().path() == MEMBER_PATH
         && request

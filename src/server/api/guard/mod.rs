@@ -20,12 +20,17 @@ pub mod limit;
 pub mod member_pass;
 mod origin;
 mod policy;
+mod unknown_host;
 
-use std::{future::Future, net::IpAddr, sync::Arc};
+use std::{
+    future::Future,
+    net::IpAddr,
+    sync::{Arc, atomic::AtomicBool},
+};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use hyper::{
-    HeaderMap,
+    HeaderMap, Request,
     header::{HeaderName, HeaderValue, WWW_AUTHENTICATE},
 };
 
@@ -43,8 +48,8 @@ use proof::{
 };
 use store::state::batch::{Condition, Draft};
 
-pub(crate) use self::key_fetches::KeyFetches;
 pub use self::policy::Policy;
+pub(crate) use self::{key_fetches::KeyFetches, unknown_host::UnknownHost};
 use self::{
     limit::{ConnectionPermit, Connections},
     member_pass::MemberPass,
@@ -68,6 +73,9 @@ struct Shared {
     key_store: ArcSwapOption<KeyStore>,
     key_fetches: KeyFetches,
     connections: Arc<Connections>,
+    /// Whether the clients' ports are bound to loopback, and whether `network.monitor_addr` is.
+    is_on_loopback: AtomicBool,
+    is_monitor_on_loopback: AtomicBool,
     audit: Arc<Audit>,
     clock: Arc<dyn Clock>,
 }
@@ -98,6 +106,8 @@ impl Guard {
             key_store: ArcSwapOption::empty(),
             key_fetches: KeyFetches::default(),
             connections: Arc::default(),
+            is_on_loopback: AtomicBool::new(false),
+            is_monitor_on_loopback: AtomicBool::new(false),
             audit: Arc::new(Audit::new(config, clock.clone())),
             clock,
         }))
@@ -229,6 +239,15 @@ impl Drop for RecordOnDrop<'_> {
     fn drop(&mut self) {
         self.audit.record(self.event.clone());
     }
+}
+
+/// Holds a request against the need of its route, before its body is asked for.
+///
+/// # Errors
+/// 401 or 403, and 503 for credentials that cannot be checked now.
+pub(crate) fn admit_to_route<B>(scope: &Scope, need: Need, request: &Request<B>) -> Result<(), Problem> {
+    scope.admit(need).map_err(|error| refusal(error, request.headers()))?;
+    UnknownHost::check_route(need, request)
 }
 
 /// The answer to a request that was not let through. 401 says how to ask again, to a page's own calls without the way that

@@ -4,14 +4,11 @@
 //! cannot read the answer, but a write needs none. Browsers say where a request comes from; programs say nothing, and are
 //! let through. Who may write at all is not judged here.
 
-use std::net::IpAddr;
-
 use hyper::{
     HeaderMap, Method, Uri,
     header::{HOST, HeaderName, ORIGIN},
     http::uri::Authority,
 };
-use proof::error::Code;
 
 use crate::api::response::problem::Problem;
 
@@ -44,31 +41,6 @@ pub(crate) fn is_foreign(uri: &Uri, headers: &HeaderMap) -> bool {
         Some(site) => site != "same-origin" && site != "none",
         None => is_from_elsewhere(uri, headers, |ours, origin| ours == origin),
     }
-}
-
-/// Refuses a page that reaches an open node on loopback under a DNS name. Any site can point its name at 127.0.0.1 (DNS
-/// rebinding), and the browser then takes the node for the page's own origin.
-///
-/// # Errors
-/// 403.
-pub(crate) fn check_rebinding(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<(), Problem> {
-    if !headers.contains_key(ORIGIN) {
-        return Ok(());
-    }
-    let host = uri.authority().cloned().or_else(|| headers.get(HOST)?.to_str().ok()?.parse().ok());
-    // The browser hides the answer to another origin's read.
-    let is_hidden = method.is_safe() && is_from_elsewhere(uri, headers, is_same_host);
-    if is_hidden || host.is_some_and(|host| needs_no_dns(host.host())) {
-        return Ok(());
-    }
-    let detail = "without authentication, a web page must reach this node as localhost or by IP address; or list the page's \
-                  origin in security.cors_origins";
-    Err(Problem::new(Code::Forbidden, detail))
-}
-
-fn needs_no_dns(host: &str) -> bool {
-    let top_level = host.trim_end_matches('.').rsplit('.').next().unwrap_or_default();
-    top_level.eq_ignore_ascii_case("localhost") || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
 }
 
 fn is_same_host(ours: &Authority, origin: &Authority) -> bool {
@@ -161,26 +133,6 @@ mod tests {
             let uri = Uri::from_static("/k");
             assert_eq!(check_strictly(&Method::PUT, &uri, &headers).is_err(), is_refused, "{pairs:?}");
             assert!(check_strictly(&Method::GET, &uri, &headers).is_ok());
-        }
-    }
-
-    #[test]
-    fn only_names_that_dns_resolves_can_be_rebound() {
-        for (host, is_refused) in [
-            ("evil.example:8001", true),
-            ("localhost.evil.example", true),
-            ("127.0.0.1.evil.example", true),
-            ("localhost:8001", false),
-            ("app.localhost", false),
-            ("127.0.0.1:8001", false),
-            ("[::1]:8001", false),
-        ] {
-            let (uri, origin) = (Uri::from_static("/k"), format!("http://{host}"));
-            for method in [Method::GET, Method::PUT] {
-                let of_page = headers(&[("host", host), ("origin", &origin)]);
-                assert_eq!(check_rebinding(&method, &uri, &of_page).is_err(), is_refused, "{host}");
-                assert!(check_rebinding(&method, &uri, &headers(&[("host", host)])).is_ok());
-            }
         }
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base::{
     access::{Provider, Public, Table, TokenVerifier},
-    config::{Config, ExtraConfig, networks::Network},
+    config::{Config, ExtraConfig, host_names::HostNames, networks::Network},
     env::Clock,
     tls::ClusterSecrets,
 };
@@ -28,6 +28,9 @@ pub struct Policy {
     pub(super) members: MemberPass,
     pub(super) proxies: Vec<Network>,
     pub(super) cors: Cors,
+    pub(super) host_names: HostNames,
+    /// Whether `security.allowed_hosts` is set.
+    pub(super) lists_hosts: bool,
     pub(super) limiter: Arc<Limiter>,
     pub(super) warning: Option<String>,
 }
@@ -69,6 +72,8 @@ impl Policy {
             members: MemberPass::new(ClusterSecrets::of(&config.cluster), clock),
             proxies: config.network.trusted_proxies.iter().filter_map(|text| Network::parse(text)).collect(),
             cors: Cors::new(&config.security.cors_origins),
+            host_names: HostNames::of_node(config, extra),
+            lists_hosts: !extra.allowed_hosts.is_empty(),
             limiter: match before.limiter.config == limit {
                 true => Arc::clone(&before.limiter),
                 false => Arc::new(Limiter::new(&limit)),

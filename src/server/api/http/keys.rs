@@ -30,7 +30,7 @@ use super::written;
 use crate::{
     api::{
         app::{App, Reply, backend::Permit},
-        guard::refusal,
+        guard::admit_to_route,
         ops::{keys::find, write},
         request::{
             body::{RequestBody, grown, identity_only, too_large},
@@ -56,12 +56,13 @@ pub async fn call<Bd>(app: &App, scope: &Scope, request: Request<Bd>) -> Reply
 where
     Bd: hyper::body::Body<Data = Bytes> + Unpin,
 {
+    let admitted = admit_to_route(scope, need(request.method()), &request);
     let (parts, body) = request.into_parts();
     let key = parts.uri.path().strip_prefix('/').unwrap_or_default();
-    if let Err(error) = scope.admit(need(&parts.method)) {
+    if let Err(problem) = admitted {
         let body = RequestBody::new(body, &parts.headers, app.limits.read_timeout());
         // Boxed: requests that are let through do not carry it.
-        return Err(Box::pin(body.refuse(refusal(error, &parts.headers))).await);
+        return Err(Box::pin(body.refuse(problem)).await);
     }
     // Pinned, so that `timed` holds a reference and no second copy.
     match parts.method {

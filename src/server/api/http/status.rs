@@ -18,6 +18,7 @@ use super::server_metrics::measured;
 use crate::api::{
     app::{App, Reply},
     extensions::Scoped,
+    guard::UnknownHost,
     ops::status::status_of,
     request::query::{Query, no_query},
     response::{json, problem::Problem},
@@ -56,7 +57,8 @@ pub async fn livez() -> Reply {
 /// 503 with the reason.
 pub async fn readyz(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     let verbose = Query::parse(parts.uri.query(), &["verbose"])?.flag("verbose")?;
-    let verbose = verbose && scope.admit(Need::Metrics).is_ok();
+    let verbose =
+        verbose && scope.admit(Need::Metrics).is_ok() && UnknownHost::check(&parts.extensions).is_ok();
     app.node.healthy().map_err(unavailable)?;
     if !verbose {
         return Ok(json::reply(StatusCode::OK, r#"{"status":"ok"}"#));

@@ -115,6 +115,20 @@ impl Problem {
         Self::new(Code::Forbidden, detail)
     }
 
+    /// 403: a node without authentication was called by a name that may be another site's.
+    #[must_use]
+    pub fn unknown_host(host: &str) -> Self {
+        let detail = format!(
+            "this node has no authentication and does not know the host name {host:?}, {}",
+            Self::UNKNOWN_HOST_ADVICE
+        );
+        Self::new(Code::Forbidden, detail)
+    }
+
+    /// How the detail of [`Problem::unknown_host`] ends.
+    pub(crate) const UNKNOWN_HOST_ADVICE: &str = "which a web page could use for DNS rebinding: add the name to security.allowed_hosts, or use \
+        localhost or an IP address";
+
     /// 400: clear HTTP on a port that takes TLS only.
     #[must_use]
     pub fn tls_required() -> Self {

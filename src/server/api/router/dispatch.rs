@@ -168,6 +168,7 @@ impl Server {
         if let Some(preflight) = caller.sharing.preflight(request.method(), request.headers()) {
             return preflight;
         }
+        self.app.guard.judge_host(caller, &self.app.tls, &mut request);
         // The rare steps are boxed: requests that are let through do not carry them.
         let (method, path) = (request.method(), request.uri().path());
         let is_guarded = !route::is_probe(method, path) && !ui::is_file(method, path);

@@ -11,7 +11,8 @@ use base::access::Need;
 use futures_util::future::Either;
 
 use crate::api::{
-    app::App, extensions::scope_of, guard::refusal, request::body::RequestBody, response::problem::Problem,
+    app::App, extensions::scope_of, guard::admit_to_route, request::body::RequestBody,
+    response::problem::Problem,
 };
 
 /// A handler behind the need of its route.
@@ -29,12 +30,9 @@ where
     type Future = Either<H::Future, Pin<Box<dyn Future<Output = Response> + Send>>>;
 
     fn call(self, request: Request, app: Arc<App>) -> Self::Future {
-        match scope_of(request.extensions()).admit(self.need) {
+        match admit_to_route(&scope_of(request.extensions()), self.need, &request) {
             Ok(()) => Either::Left(self.handler.call(request, app)),
-            Err(error) => Either::Right(Box::pin(async move {
-                let problem = refusal(error, request.headers());
-                refuse(&app, request, problem).await
-            })),
+            Err(problem) => Either::Right(Box::pin(async move { refuse(&app, request, problem).await })),
         }
     }
 }
