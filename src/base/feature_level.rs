@@ -18,4 +18,5 @@
 /// | 12 | search filters of version 5 in the archive; `LEVEL_DATES` |
 /// | 13 | tables in members' segment files: `LEVEL_TABLES` |
 /// | 14 | tables of the wide form: `LEVEL_WIDE_TABLES`; `LEVEL_TIME_IN_FIELD_TEXT` |
-pub const FEATURE_LEVEL: u32 = 14;
+/// | 15 | apply moves a plain put off the position that its key names: `LEVEL_SPACERS` |
+pub const FEATURE_LEVEL: u32 = 15;

@@ -2,6 +2,7 @@
 
 mod coverage;
 mod erase_by_query;
+mod keys;
 mod readers;
 mod verifiers;
 

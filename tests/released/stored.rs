@@ -234,3 +234,12 @@ fn has_transactions_and_leases_of(release: &str) {
     assert_eq!(at(0), ["8/0", "11/4"]);
     takes_events(&node, &[]);
 }
+
+#[test]
+fn the_first_put_after_an_upgrade_is_no_event() {
+    let home = tempfile::tempdir().unwrap();
+    let ledger = Ledger::open(unpack("embedded", home.path())).unwrap();
+    let next = ledger.next_seq();
+    assert_eq!(ledger.put(format!("block/{:016x}", next.0), "value").unwrap(), next.plus(1));
+    assert!(ledger.streams().unwrap().is_empty());
+}

@@ -108,13 +108,14 @@ def write_drawn(ledger: Ledger, draw: random.Random, streams: list[str], keys: l
         stream = draw.choice(streams[: draw.choice([3, len(streams)])])
         near = f"{stream}/{max(0, len(keys) + draw.randint(-2, 4)):016x}"
         key, kind = draw.choice(keys) if keys and draw.random() < 0.5 else near, draw.randrange(10)
-        if kind < 3:
+        # Up to 0.1.6, a put of a key that names its own position became an event.
+        if kind < 3 and not key.endswith(f"/{len(keys):016x}"):
             method, headers = [("PUT", {}), ("DELETE", {}), ("PUT", {"If_None_Match": "*"})][kind]
             status, _ = ledger.connection.call(method, f"/{key}", b"put" if method == "PUT" else None, **headers)
             said.append(status)
             keys += [key] * (status < 300)
         else:
-            sizes = [draw.choice([1, 50, 900, 16_384, 16_385][: draw.choice([3] * 9 + [5])]) for _ in range(kind * 2)]
+            sizes = [draw.choice([1, 50, 900, 16_384, 16_385][: draw.choice([3] * 9 + [5])]) for _ in range(kind * 2 or 1)]
             ledger.send(stream, [b"e" * size for size in sizes])
             keys += [f"{stream}/{len(keys) + at:016x}" for at in range(len(sizes))]
     return said

@@ -40,6 +40,7 @@ use replication::{
         archives::Archives,
         cosigner::Cosigner,
         leases::LeaseKeeper,
+        level::raise_if_alone,
         vitals::{PeerVitals, keep_asking},
     },
     pipeline::{
@@ -222,7 +223,10 @@ async fn attempt(
         finish_adoption(env, &config.node.data_dir, &start.identity)?;
     }
     start.agree_on_settings(&storage.state, &joined.consensus).await?;
-    start.assemble(lock, storage, joined, archiver).await.map(Some)
+    let node = start.assemble(lock, storage, joined, archiver).await?;
+    let NodeInfo { consensus, state, network, .. } = &node.info;
+    raise_if_alone(consensus, state, &**network, options.feature_level).await;
+    Ok(Some(node))
 }
 
 /// What every step needs.

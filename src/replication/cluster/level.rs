@@ -9,7 +9,7 @@ use std::{sync::Arc, time::Duration};
 use base::env::Network;
 use proof::types::NodeId;
 use store::state::{State, settings::Settings};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::raft::Consensus;
 
@@ -25,28 +25,37 @@ pub async fn raise_feature_level(
 ) {
     loop {
         sleep(PAUSE).await;
-        // Before the first settings there is nothing to raise: whoever founds proposes them.
-        let Some(settings) = state.settings() else { continue };
-        if settings.feature_level >= mine {
+        if state.has_level(mine) {
             return;
         }
-        if !consensus.is_leader() {
-            continue;
-        }
-        let positions = consensus.positions();
-        let others = positions.members.keys().filter(|id| Some(**id) != positions.leader_id);
-        let level = known_to_all(mine, others.map(|id| (*id, network.feature_level(*id))));
-        if level <= settings.feature_level {
-            continue;
-        }
-        let Ok(entry) = (Settings { feature_level: level, ..settings }).encode() else { continue };
-        let outcome = consensus.commit(entry).await;
-        // The state decides: an entry may be refused, or be committed although its outcome is unknown.
-        if state.has_level(level) {
-            base::info!(level, "feature level enabled: all members support it");
-        } else {
-            base::debug!(?outcome, level, "failed to raise the feature level");
-        }
+        try_to_raise(&consensus, &state, &*network, mine).await;
+    }
+}
+
+/// Raises the level of a ledger with one member at once, so that its first write already follows this build's rules.
+pub async fn raise_if_alone(consensus: &Consensus, state: &State, network: &dyn Network, mine: u32) {
+    if consensus.positions().members.len() == 1 {
+        // On a slow disk the start goes on. The entry is then in the log before any write all the same.
+        let _ = timeout(PAUSE, try_to_raise(consensus, state, network, mine)).await;
+    }
+}
+
+async fn try_to_raise(consensus: &Consensus, state: &State, network: &dyn Network, mine: u32) {
+    // Before the first settings there is nothing to raise: whoever founds proposes them.
+    let Some(settings) = state.settings().filter(|_| consensus.is_leader()) else { return };
+    let positions = consensus.positions();
+    let others = positions.members.keys().filter(|id| Some(**id) != positions.leader_id);
+    let level = known_to_all(mine, others.map(|id| (*id, network.feature_level(*id))));
+    if level <= settings.feature_level {
+        return;
+    }
+    let Ok(entry) = (Settings { feature_level: level, ..settings }).encode() else { return };
+    let outcome = consensus.commit(entry).await;
+    // The state decides: an entry may be refused, or be committed although its outcome is unknown.
+    if state.has_level(level) {
+        base::info!(level, "feature level enabled: all members support it");
+    } else {
+        base::debug!(?outcome, level, "failed to raise the feature level");
     }
 }
 

@@ -17,12 +17,15 @@ use super::{
     State, StateOptions,
     batch::{Batch, BatchView, Condition, Draft, EventDraft},
     record::{Record, Scan},
-    settings::Settings,
+    settings::{LEVEL_SPACERS, Settings},
     tests::{Then, sealed_on},
 };
 use crate::index::KeyRange;
 
 const CATALOG: &str = "/data/segments/catalog";
+
+/// At this level plain puts still become events, as they have in stored ledgers.
+const UPGRADED: Settings = Settings { feature_level: LEVEL_SPACERS - 1, ..Settings::BUILT_IN };
 
 struct Ledger {
     io: SimIo,
@@ -185,7 +188,7 @@ fn every_read_agrees_with_the_list_of_records() {
         let upgrade = ledger.rng.below(10);
         for step in 0..30 {
             if step == upgrade {
-                ledger.state.apply_settings(Settings::BUILT_IN);
+                ledger.state.apply_settings(UPGRADED);
             }
             ledger.write();
             [Then::GoOn, Then::GoOn, Then::Close, Then::Seal, Then::Index][ledger.rng.below(5) as usize]
@@ -206,7 +209,7 @@ fn every_read_agrees_with_the_list_of_records() {
 fn a_segment_that_began_before_the_upgrade_is_of_version_1() {
     let mut ledger = Ledger::new(1, 1, 6);
     (0..9).for_each(|_| ledger.write());
-    ledger.state.apply_settings(Settings::BUILT_IN);
+    ledger.state.apply_settings(UPGRADED);
     for _ in 0..2 {
         (0..9).for_each(|_| ledger.write());
         Then::Seal.happen(&ledger.state);

@@ -51,6 +51,7 @@ pub mod settings;
 pub mod shares;
 pub mod signers;
 mod since;
+pub mod spacers;
 mod span;
 pub mod txn;
 mod values;
@@ -91,7 +92,7 @@ use self::{
     outcome::{Outcome, Skipped, Why},
     run::Run,
     segment::{Filling, RECORD_OVERHEAD_BYTES},
-    settings::Settings,
+    settings::{LEVEL_SPACERS, Settings},
     signers::{Enrolment, encode_rows, enrol},
     view::View,
 };
@@ -414,6 +415,8 @@ impl State {
             term: *term,
             skipped: Vec::new(),
             record_bytes: 0,
+            has_spacers: settings.feature_level >= LEVEL_SPACERS,
+            spacers: 0,
         };
         let mut conditions = batch.conditions().peekable();
         let mut next_op = 0;

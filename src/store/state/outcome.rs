@@ -41,7 +41,8 @@ pub enum Why {
     IdempotencyFull,
     /// A copy of an entry that was applied before: what became of that is not known any more.
     Forgotten,
-    /// The operation is a [transaction](super::txn), and other than one record was appended in its place.
+    /// The operation is a [transaction](super::txn), and other than one record was appended in its place. With a run of no
+    /// operations, these are the [spacers](super::spacers) before `first_op`.
     Expanded {
         /// How many records, which may be none.
         count: u64,

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use bytes::Bytes;
 use proof::{
     error::Result,
     proof::key_map::HEAD_KEY,
@@ -10,7 +11,7 @@ use proof::{
 use search::query::SETTINGS_KEY;
 
 use super::{
-    batch::OpCondition,
+    batch::{Batch, BatchView, Draft, OpCondition},
     hidden::Hidden,
     leases::Leases,
     memtable::{Appending, Source},
@@ -34,6 +35,9 @@ pub(super) struct Run<'a> {
     pub skipped: Vec<Skipped>,
     /// Bytes of the keys and values it appended, and of its transactions.
     pub record_bytes: u64,
+    /// Whether the ledger's level has [spacers](super::spacers), and how many it appended.
+    pub has_spacers: bool,
+    pub spacers: u64,
 }
 
 impl Run<'_> {
@@ -44,8 +48,8 @@ impl Run<'_> {
         mut ops: Range<u32>,
         conditions: &mut std::iter::Peekable<impl Iterator<Item = OpCondition>>,
     ) -> Result<Answer> {
-        let first_seq = self.into.next_seq();
-        let mut failed = None;
+        let (start, earlier_spacers) = (self.into.next_seq(), self.spacers);
+        let (mut failed, mut stretch_end) = (None, ops.start);
         while let Some(number) = ops.next() {
             let op = self.source.batch.op(number as usize);
             if let Some(OpCondition { condition, .. }) = conditions.next_if(|c| c.op == number) {
@@ -56,6 +60,10 @@ impl Run<'_> {
                     self.skipped.push(Skipped { first_op: number, op_count: 1, why });
                     continue;
                 }
+            }
+            if number >= stretch_end {
+                let end = conditions.peek().map_or(ops.end, |next| next.op.min(ops.end));
+                stretch_end = self.make_way(self.source.batch, number..end, number)?;
             }
             if self.source.batch.is_event(number) {
                 ops.start = self.append_events(number..ops.end);
@@ -77,6 +85,8 @@ impl Run<'_> {
             self.into.push(&mut self.source, number, op.key);
             self.record_bytes += (op.key.len() + op.value.len()) as u64;
         }
+        // The spacers of one request all stand before its records.
+        let first_seq = start + (self.spacers - earlier_spacers);
         let count = self.into.next_seq() - first_seq;
         Ok(match failed {
             Some(newest) if count == 0 => Answer::PreconditionFailed { newest },
@@ -91,6 +101,14 @@ impl Run<'_> {
         self.into.push_events(&mut self.source.part(&events), ops.clone());
         self.record_bytes += bytes;
         ops.end
+    }
+
+    /// Records that apply itself has decided on, as a batch of their own.
+    pub fn batch_of(&self, draft: Draft) -> Result<BatchView> {
+        let mut batch = Batch::default();
+        batch.append(draft);
+        // The copy has no spare capacity, which the memtable would hold without counting it.
+        BatchView::open(Bytes::copy_from_slice(&batch.encode(self.source.timestamp_ms)?))
     }
 
     /// The key's newest version in the segments before the open one.

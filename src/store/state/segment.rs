@@ -110,7 +110,7 @@ impl ClosedSegment {
             if let Some(prefix) = run.event_prefix() {
                 prefixes.insert(prefix);
             } else {
-                // A plain put is an event, too, if its key names its position.
+                // Before `LEVEL_SPACERS` a plain put became an event, too, if its key names its position.
                 let puts = run.iter().filter(|(.., op)| op.op == Op::Put);
                 prefixes.extend(puts.filter_map(|(seq, _, op)| own_prefix(op.key, seq)));
             }

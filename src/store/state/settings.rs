@@ -8,6 +8,9 @@ use rkyv::{Archive, Deserialize, Serialize, rancor};
 
 use crate::state::entry::{self, KIND_SETTINGS};
 
+/// From this level on no plain put becomes an event, because apply appends [spacers](super::spacers) before it.
+pub const LEVEL_SPACERS: u32 = 15;
+
 /// From this level on a table may have the wide form. This release converts segments only from this level on.
 pub const LEVEL_WIDE_TABLES: u32 = 14;
 

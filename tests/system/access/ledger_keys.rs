@@ -2,7 +2,6 @@
 
 use std::{fs, os::unix::fs::PermissionsExt, path::Path};
 
-use base64::{Engine, prelude::BASE64_STANDARD};
 use scribe_ledger::{
     env::real::RealIo,
     segment::{BlockCache, Segment},
@@ -218,18 +217,18 @@ fn a_backup_is_private_and_cannot_claim_more_records_than_exist() {
 }
 
 #[test]
-fn a_segment_keeps_who_sent_each_event_by_any_route() {
+fn a_segment_keeps_who_sent_each_event_through_any_member() {
     let trio = Trio::start(&CLOSED);
     let (node, other) = (&trio.nodes[0], &trio.nodes[1]);
     let key = new_key(node, "create ci read-write");
-    wait_until("the key is known", || me(other, &key).status == 200);
+    wait_until("the key is known", || trio.nodes.iter().all(|node| me(node, &key).status == 200));
     let first = call(other, &key, "POST", "/api/v1/events/s", "one\ntwo").is(200).json()["first_seq"]
         .as_u64()
         .unwrap();
-    call(node, ROOT, "PUT", &format!("/s/{:016x}", first + 2), "a put that names its position").is(201);
-    let put = |key: String| json!({ "request_put": { "key": BASE64_STANDARD.encode(key) } });
-    let txn = json!({ "success": [put(format!("s/{:016x}", first + 3)), put("keyed".into())] });
-    call(other, &key, "POST", "/v3/kv/txn", &txn.to_string()).is(200);
+    call(node, ROOT, "POST", "/api/v1/events/s", "three").is(200);
+    call(&trio.nodes[2], &key, "POST", "/api/v1/events/t", "four").is(200);
+    call(node, ROOT, "PUT", &format!("/s/{:016x}", first + 4), "no event, though it names the next position")
+        .is(201);
     scribe(node, "seal", 0);
 
     let ci = format!("ci#{}", id_of(&key));

@@ -18,7 +18,10 @@ use scribe_ledger::{
     },
     read::{digests::Digests, search::Searcher},
     sim,
-    state::batch::{Draft, EventDraft},
+    state::{
+        batch::{Draft, EventDraft},
+        settings::LEVEL_SPACERS,
+    },
     types::{ASKED_KEY, DIGEST_KEY_PREFIX, RESERVED_KEY_PREFIX, ROUND_KEY, Record, Seq},
     verify::Plan,
 };
@@ -277,6 +280,8 @@ fn a_round_finds_new_events_behind_a_whole_pass_of_idle_streams() {
             machine.config.storage.segment_size = 16 << 20;
             machine.config.wal.file_bytes = 16 << 20;
             machine.config.wal.group_bytes_max = 4 << 20;
+            // At this level one request of plain puts can begin any number of streams.
+            machine.feature_level = LEVEL_SPACERS - 1;
         });
         let mut cluster = cluster.start().await;
         cluster.tend_until_settled().await;

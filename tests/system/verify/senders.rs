@@ -12,7 +12,7 @@ use support::{
     wait::wait_until,
 };
 
-/// The sender of each position: events, a keyed record, a large event, and a put that names its own position.
+/// The sender of each position: events, a keyed record, a large event, and small ones.
 const SENDERS: [Option<&str>; 7] =
     [Some("shipper"), Some("shipper"), Some("root"), None, Some("shipper"), Some("shipper"), Some("root")];
 
@@ -56,7 +56,7 @@ fn filled(home: &Path) -> Node {
     call(&node, "shipper", "PUT", "/key", b"value").is(201);
     append("shipper", &b"large".repeat(5_000));
     append("shipper", b"six");
-    scribe(&node, "put audit/0000000000000006 seven", 0);
+    append("root", b"seven");
     node
 }
 

@@ -13,7 +13,7 @@ use crate::{
     segment::Note,
     state::{
         Run,
-        batch::{Batch, BatchView, Draft, check_client_key},
+        batch::{Draft, check_client_key},
         memtable::Source,
         outcome::{Skipped, Why},
     },
@@ -167,10 +167,8 @@ impl Run<'_> {
         let Some(last) = (draft.len() as u32).checked_sub(1) else { return Ok(0) };
         let sender = str::from_utf8(self.source.batch.sender(txn)).ok().filter(|sender| !sender.is_empty());
         draft.set_sender(sender.map(str::to_owned));
-        let mut batch = Batch::default();
-        batch.append(draft);
-        // The copy has no spare capacity, which the memtable would hold without counting it.
-        let batch = BatchView::open(Bytes::copy_from_slice(&batch.encode(self.source.timestamp_ms)?))?;
+        let batch = self.batch_of(draft)?;
+        self.make_way(&batch, 0..last + 1, txn)?;
         let mut source = Source::new(&batch, self.source.timestamp_ms);
         for ((number, op), lease) in (0..).zip(batch.ops()).zip(leases) {
             let seq = Seq(self.into.next_seq());
