@@ -1,12 +1,13 @@
 //! Members inside this program: among themselves, with `scribe-node`, and as guests of the process.
 
-use std::{collections::BTreeSet, fs, path::Path, process::Command, time::Duration};
+mod tiering;
 
-use clap::Parser;
+use std::{cell::Cell, collections::BTreeSet, fs, path::Path, process::Command, time::Duration};
+
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use scribe_ledger::{
-    Member, Result,
-    config::{Config, NodeArgs, Settings},
+    Ledger, Member, Result,
+    config::Config,
     error::{Advice, Code},
     member::{Batch, Consistency, Keys, Options, Role},
     types::{Op, Seq},
@@ -23,13 +24,6 @@ use tokio::time::{sleep, timeout};
 mod embedded_cluster;
 
 const FRESH: Consistency = Consistency::Linearizable;
-
-/// The settings with which the spec would start `scribe-node`.
-fn options(spec: &Spec) -> Options {
-    let command = spec.command();
-    let args = NodeArgs::parse_from([command.get_program()].into_iter().chain(command.get_args()));
-    Settings::load(&args, spec.settings.iter().cloned()).unwrap().into()
-}
 
 async fn start_ready(options: impl Into<Options>) -> Member {
     let member = Member::start(options).await.unwrap();
@@ -73,7 +67,7 @@ async fn a_member_among_nodes_keeps_every_answered_write_when_the_leader_is_kill
     let home = tempfile::tempdir().unwrap();
     let specs = specs(home.path(), &[]);
     let mut nodes = [specs[0].start(), specs[1].start()];
-    let member = start_ready(options(&specs[2])).await;
+    let member = start_ready(specs[2].member_options()).await;
     wait_until("a process leads", || {
         if member.role() == Role::Leader {
             nodes[0].post("/api/v1/cluster/transfer-leader", &serde_json::json!({"to": 1}));
@@ -133,7 +127,7 @@ async fn a_member_that_is_removed_ends_with_that_error() {
     let home = tempfile::tempdir().unwrap();
     let specs = specs(home.path(), &[]);
     let nodes = [specs[0].start(), specs[1].start()];
-    let member = start_ready(options(&specs[2])).await;
+    let member = start_ready(specs[2].member_options()).await;
     wait_voters(&nodes[0], &[1, 2, 3]);
     wait_until("the member is removed", || {
         nodes[0].call("DELETE", "/api/v1/cluster/nodes/3", &[], b"").status < 300
@@ -152,7 +146,7 @@ async fn a_member_that_is_removed_ends_with_that_error() {
 async fn reads_go_through_many_pages_and_survive_a_restart() {
     let home = tempfile::tempdir().unwrap();
     let spec = Spec::new(home.path(), 1);
-    let mut options = options(&spec);
+    let mut options = spec.member_options();
     options.serves_http = true;
     let member = start_ready(options.clone()).await;
     assert_eq!(Member::start(options.clone()).await.unwrap_err().code(), Code::Io, "the directory is locked");
@@ -224,6 +218,111 @@ async fn settings_that_came_from_a_profile_file_are_taken() {
     assert!(error.message().contains("heartbeat_interval_ms"), "{error}");
 }
 
+#[tokio::test]
+async fn a_history_passes_erased_versions_and_names_them() {
+    let home = tempfile::tempdir().unwrap();
+    let mut options = Spec::new(home.path(), 1).member_options();
+    let extra = &mut options.extra;
+    (extra.retention, extra.retention_notice_secs, extra.retention_check_secs) = (true, 0, 1);
+    options.serves_http = true;
+    let member = start_ready(options).await;
+    for n in 0..6 {
+        assert_eq!(member.put("key", n.to_string()).await.unwrap(), Seq(n));
+    }
+    let mut client = process::connect(member.http_addr().unwrap(), PATIENCE).unwrap();
+    client.post("/api/v1/erasures", "application/json", r#"{"seqs":[0,2,3],"reason":"test"}"#).is(202);
+    wait_until("they are erased", || client.get("/api/v1/records/3").status == 403);
+
+    let (mut history, mut values) = (member.history("key", FRESH), Vec::new());
+    while let Some(version) = history.next().await.unwrap() {
+        values.push(version.value);
+    }
+    assert_eq!(values, ["5", "4", "1"]);
+    assert_eq!(history.removed(), [3, 2, 0].map(Seq));
+    member.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn events_that_are_too_large_are_refused_at_the_first_that_does_not_fit() {
+    let home = tempfile::tempdir().unwrap();
+    let member = start_ready(Spec::new(home.path(), 1).member_options()).await;
+    let ledger = Ledger::temp().unwrap();
+    let (zeros, asked) = (vec![0; (64 << 20) + 1], Cell::new(0));
+    for (bytes, asked_max) in [(zeros.len(), 1), (1 << 20, 256)] {
+        let endless = || std::iter::repeat(&zeros[..bytes]).inspect(|_| asked.set(asked.get() + 1));
+        assert_eq!(member.append_events("s", endless(), None).await.unwrap_err().code(), Code::TooLarge);
+        assert!(asked.take() <= asked_max);
+        assert_eq!(ledger.append_events("s", endless()).unwrap_err().code(), Code::TooLarge);
+        assert!(asked.take() <= asked_max);
+    }
+    assert_eq!(member.append_events("s", ["fits"], None).await.unwrap().first_seq, Seq(0));
+    member.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_put_that_names_the_next_position_is_no_event_on_any_member() {
+    let home = tempfile::tempdir().unwrap();
+    let specs = specs(home.path(), &[]);
+    let nodes = [specs[0].start(), specs[1].start()];
+    let member = start_ready(specs[2].member_options()).await;
+    let batch = || batch_of("block/0000000000000000", "value");
+    assert_eq!(retried(async || member.apply_batch(batch(), Some("once")).await).await.first_seq, Seq(1));
+    for node in &nodes {
+        node.wait_ready();
+        assert_eq!(node.get("/block/0000000000000000").is(200).header("scribe-seq"), Some("1"));
+    }
+    member.shutdown().await.unwrap();
+}
+
+/// Runs itself in a process of its own, because the working directory belongs to all threads.
+#[test]
+fn relative_paths_stay_where_they_were_when_the_program_changes_its_directory() {
+    if std::env::var_os("MEMBER_TEST_HOME").is_none() {
+        let home = tempfile::tempdir().unwrap();
+        return run_alone(
+            "relative_paths_stay_where_they_were_when_the_program_changes_its_directory",
+            home.path(),
+        );
+    }
+    let home = std::env::current_dir().unwrap();
+    let small = [("STORAGE_SEGMENT_SIZE", "32KiB"), ("STORAGE_ARCHIVE_DIR", "archive")];
+    let options = Spec::new("".as_ref(), 1).with(&small).member_options();
+    let mut config = Config::default();
+    (config.node.data_dir, config.storage.segment_size) = ("ledger".into(), 32 << 10);
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let (member, ledger) = (start_ready(options).await, Ledger::open_with(&config).unwrap());
+        fs::create_dir("elsewhere").unwrap();
+        std::env::set_current_dir("elsewhere").unwrap();
+        for _ in 0..4 {
+            member.put("key", [7; 40_000]).await.unwrap();
+            ledger.put("key", [7; 40_000]).unwrap();
+        }
+        for dir in ["node1", "ledger"] {
+            let third = home.join(dir).join("segments/segment-00000000000000000002.seg");
+            wait_until_async("the segments are sealed", || third.exists()).await;
+        }
+        wait_until_async("the archive is in use", || home.join("archive").exists()).await;
+        assert_eq!(member.history("key", FRESH).collect().await.unwrap().len(), 4);
+        member.shutdown().await.unwrap();
+        ledger.close().unwrap();
+    });
+    assert_eq!(fs::read_dir(".").unwrap().count(), 0);
+}
+
+/// Runs a test of this module in a process of its own, in `home`. A service manager would listen at `notify` there.
+fn run_alone(test: &str, home: &Path) {
+    let mut command = Command::new(std::env::current_exe().unwrap());
+    command.args(["--exact", &format!("member::{test}"), "--nocapture"]).current_dir(home);
+    command.env("MEMBER_TEST_HOME", home).env("NOTIFY_SOCKET", home.join("notify"));
+    let output = command.output().unwrap();
+    let said = String::from_utf8_lossy(&output.stdout);
+    assert!(
+        said.contains("1 passed") && output.stderr.is_empty(),
+        "{said}{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+}
+
 /// The caught signals, the limits and the names of the threads.
 fn process_state() -> (String, String, BTreeSet<String>) {
     let read = |path: &Path| fs::read_to_string(path).unwrap_or_default();
@@ -243,16 +342,7 @@ fn a_member_leaves_its_process_as_it_was() {
     let Some(home) = std::env::var_os("MEMBER_TEST_HOME") else {
         let home = tempfile::tempdir().unwrap();
         let manager = std::os::unix::net::UnixDatagram::bind(home.path().join("notify")).unwrap();
-        let mut command = Command::new(std::env::current_exe().unwrap());
-        command.args(["--exact", "member::a_member_leaves_its_process_as_it_was", "--nocapture"]);
-        command.env("MEMBER_TEST_HOME", home.path()).env("NOTIFY_SOCKET", home.path().join("notify"));
-        let output = command.output().unwrap();
-        let said = String::from_utf8_lossy(&output.stdout);
-        assert!(
-            said.contains("1 passed") && output.stderr.is_empty(),
-            "{said}{}",
-            String::from_utf8_lossy(&output.stderr)
-        );
+        run_alone("a_member_leaves_its_process_as_it_was", home.path());
         manager.set_nonblocking(true).unwrap();
         assert!(manager.recv(&mut [0; 64]).is_err(), "the service manager was notified");
         return;
@@ -264,7 +354,7 @@ fn a_member_leaves_its_process_as_it_was() {
     runtime.block_on(async {
         let spec = Spec::new(home.as_ref(), 1);
         for round in 0..3 {
-            let member = Member::start(options(&spec)).await.unwrap();
+            let member = Member::start(spec.member_options()).await.unwrap();
             // The first round shuts down a member that is still starting.
             if round > 0 {
                 member.ready().await.unwrap();
@@ -272,7 +362,8 @@ fn a_member_leaves_its_process_as_it_was() {
             }
             member.shutdown().await.unwrap();
         }
-        let waiting = Member::start(options(&specs(&Path::new(&home).join("trio"), &[])[0])).await.unwrap();
+        let waiting =
+            Member::start(specs(&Path::new(&home).join("trio"), &[])[0].member_options()).await.unwrap();
         assert_eq!(waiting.role(), Role::Starting);
         assert_eq!(waiting.put("key", "value").await.unwrap_err().code(), Code::Unavailable);
         waiting.shutdown().await.unwrap();

@@ -141,6 +141,8 @@ impl Ledger {
     /// As [`Ledger::open`].
     pub fn open_with_extra(config: &Config, extra: &ExtraConfig) -> Result<Self> {
         ignored::warn(config, extra);
+        let mut config = config.clone();
+        config.make_paths_absolute();
         base::threads::fit_processors_into(extra.memory_limit);
         raise_descriptors_max();
         let worker_threads = match config.node.worker_threads {
@@ -156,12 +158,12 @@ impl Ledger {
                 .enable_time()
                 .build()
                 .map_err(|e| Error::io("starting the ledger's runtime", &e))?;
-            let node = runtime.block_on(Node::start(real_env(), config, Bootstrap::Embedded, options))?;
+            let node = runtime.block_on(Node::start(real_env(), &config, Bootstrap::Embedded, options))?;
             Ok::<_, Error>(Running { node, runtime })
         })?;
         let Running { node, .. } = &running;
         let (ingest, reader, info) = (node.ingest(), node.reader(), node.info());
-        let path = config.node.data_dir.clone();
+        let path = config.node.data_dir;
         Ok(Self { ingest, reader, info, running: Some(running), path, _temp: None })
     }
 
@@ -180,7 +182,7 @@ impl Ledger {
         Ok(ledger)
     }
 
-    /// The directory that holds the ledger.
+    /// The directory that holds the ledger, as an absolute path.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path

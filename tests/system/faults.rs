@@ -5,3 +5,9 @@ mod archive;
 mod s3_server;
 mod simulation;
 mod storage;
+
+#[test]
+#[ignore = "no test, but the program around a member that the scenes of tiering start"]
+fn member_host() {
+    support::member::host();
+}

@@ -87,7 +87,7 @@ impl Settings {
         Ok(settings)
     }
 
-    /// Checks the values that a program has put together, by the rules for a file.
+    /// Checks the values that a program has put together, by the rules for a file, and resolves their paths.
     ///
     /// # Errors
     /// As [`Settings::load`].
@@ -102,11 +102,18 @@ impl Settings {
             return Err(invalid(format!("invalid value for {}: expected {}", key.name, key.kind.accepts())));
         }
         drop(set);
+        // A size that a profile or a memory limit may have chosen is not known to be the program's own.
+        let is_own = |name| is_set(name) && !is_set("profile") && settings.extra.memory_limit == 0;
+        let (segment_size, idempotency_keys) =
+            (is_own("storage.segment_size"), is_own("limits.idempotency_keys_max"));
         if is_set("network.raft_tcp_port") {
             settings.config.network.raft_port_given_by = Given("network.raft_tcp_port".into());
         }
+        settings.extra.set_limits.segment_size |= segment_size;
+        settings.extra.set_limits.idempotency_keys |= idempotency_keys;
         reconcile(&mut settings);
         check(&settings)?;
+        settings.config.make_paths_absolute();
         Ok(settings)
     }
 }
@@ -275,6 +282,21 @@ mod tests {
 
         assert!(logged(|| Settings::load(&args, metadata(true))).is_empty(), "the node loads this way");
         assert!(logged(|| Config::load(&NodeArgs::default(), metadata(false))).is_empty(), "a default");
+    }
+
+    #[test]
+    fn sizes_that_a_program_has_set_count_as_set_and_those_of_a_profile_do_not() {
+        let set = |config| {
+            let limits = Settings::of_program(config, ExtraConfig::default()).unwrap().extra.set_limits;
+            (limits.segment_size, limits.idempotency_keys)
+        };
+        let mut config = Config::default();
+        assert_eq!(set(config.clone()), (false, false));
+        config.storage.segment_size /= 2;
+        config.limits.idempotency_keys_max *= 2;
+        assert_eq!(set(config.clone()), (true, true));
+        config.profile = "low-latency".into();
+        assert_eq!(set(config), (false, false));
     }
 
     #[test]

@@ -40,9 +40,11 @@ impl Ledger {
         stream: &str,
         events: impl IntoIterator<Item: AsRef<[u8]>>,
     ) -> Result<Appended> {
-        let mut draft = EventDraft::new(&stream.parse()?);
+        let stream = stream.parse()?;
+        let events = EventDraft::measured(&stream, events, self.ingest.bytes_max())?;
+        let mut draft = EventDraft::new(&stream);
         events.into_iter().try_for_each(|event| draft.push(event.as_ref()))?;
-        // A ledger of an earlier release raises its feature level a second after it is opened.
+        // A ledger of an earlier release may still be raising its feature level, if its disk is slow.
         let _timers = self.running.as_ref().map(|running| running.runtime.enter());
         wait(Patience::default().retry(|| self.reader.check_takes_events()))?;
         self.apply_batch(Batch { draft: draft.finish() })

@@ -101,6 +101,7 @@ pub struct NodeInfo {
     pub(super) last_backup: Arc<LastBackup>,
     pub(super) started: Instant,
     pub(super) authentication: Arc<AtomicBool>,
+    pub(super) serves_clients: bool,
     pub(super) lacks_keys: Arc<AtomicBool>,
     pub(super) digests_fail: Arc<AtomicBool>,
     pub(super) retention: Arc<crate::retention::Shared>,
@@ -408,11 +409,12 @@ impl NodeInfo {
         self.consensus.is_led()
     }
 
-    /// Whether a member, this one or another, asks clients for credentials; `None` when that is not known here.
+    /// Whether a member, this one or another, lets no client in without credentials; `None` when that is not known here.
+    /// That holds for a member that serves no clients, too.
     #[must_use]
     pub fn authenticates(&self, id: NodeId) -> Option<bool> {
         match id == self.identity.node_id {
-            true => Some(self.authentication.load(Relaxed)),
+            true => Some(self.authentication.load(Relaxed) || !self.serves_clients),
             false => self.others.authenticates(id),
         }
     }
@@ -439,7 +441,7 @@ impl NodeInfo {
         }
     }
 
-    /// Sets what this member tells the others about asking clients for credentials.
+    /// Sets whether this member asks clients for credentials.
     pub fn set_authentication(&self, is_on: bool) {
         self.authentication.store(is_on, Relaxed);
     }

@@ -359,7 +359,7 @@ fn load_page(state: &State, scan: &Scan) -> Result<Page> {
 impl NodeInfo {
     /// Fails while the node asks clients for credentials and cannot read the ledger's API keys.
     pub(super) fn check_keys(&self) -> Result<()> {
-        if self.authentication.load(SeqCst) && self.lacks_keys.load(SeqCst) {
+        if self.serves_clients && self.authentication.load(SeqCst) && self.lacks_keys.load(SeqCst) {
             let why = "the ledger's API keys are not loaded: check the archive and the node's log";
             return Err(Error::new(Code::Unavailable, why));
         }

@@ -105,6 +105,8 @@ pub struct StartOptions {
     pub extra: ExtraConfig,
     /// The processors that the write path counts on. A simulation does not ask the host, so that a seed replays anywhere.
     pub processors: usize,
+    /// False for a member that only its own program can reach.
+    pub serves_clients: bool,
     /// Planted bugs.
     #[doc(hidden)]
     pub sabotage: Sabotage,
@@ -122,6 +124,7 @@ impl From<WalOptions> for StartOptions {
             extra: ExtraConfig::default(),
             note: StartNote::default(),
             feature_level: FEATURE_LEVEL,
+            serves_clients: true,
             sabotage: Sabotage::default(),
             store: None,
         }

@@ -12,7 +12,7 @@ use proof::{
     types::Seq,
 };
 use replication::pipeline::{ingest::waiting_room::Patience, message::Written};
-use store::state::batch::{Draft, check_key};
+use store::state::batch::{Draft, EventDraft, check_key};
 use tokio::time::Instant;
 
 use super::{
@@ -26,24 +26,29 @@ use crate::metrics::Operation;
 const HISTORY_PAGE: PageSize = PageSize { limit: 100, bytes_max: 1 << 20 };
 
 /// Copies of events, in one buffer.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct EventList {
     bytes: Vec<u8>,
     ends: Vec<usize>,
 }
 
-impl<E: AsRef<[u8]>> FromIterator<E> for EventList {
-    fn from_iter<I: IntoIterator<Item = E>>(events: I) -> Self {
-        let mut list = Self::default();
-        for event in events {
-            list.bytes.extend_from_slice(event.as_ref());
-            list.ends.push(list.bytes.len());
-        }
-        list
-    }
-}
-
 impl EventList {
+    /// Copies the events, unless they are too large for a request of `bytes_max`.
+    pub fn copy(
+        stream: &StreamName,
+        events: impl IntoIterator<Item: AsRef<[u8]>>,
+        bytes_max: usize,
+    ) -> Result<Self> {
+        let events = EventDraft::measured(stream, events, bytes_max)?;
+        let mut bytes = Vec::with_capacity(events.iter().map(|event| event.as_ref().len()).sum());
+        let mut ends = Vec::with_capacity(events.len());
+        for event in events {
+            bytes.extend_from_slice(event.as_ref());
+            ends.push(bytes.len());
+        }
+        Ok(Self { bytes, ends })
+    }
+
     fn iter(&self) -> impl Iterator<Item = &[u8]> {
         let starts = [0].into_iter().chain(self.ends.iter().copied());
         starts.zip(&self.ends).map(|(start, end)| &self.bytes[start..*end])
@@ -65,6 +70,11 @@ pub(crate) async fn write(
     let permit = app.backend.permit(Scope::Open.holder(), draft.bytes())?;
     let done = timed(&app, operation, ops::write::submit(&app, &Scope::Open, permit, draft, options)).await?;
     Ok(done.written)
+}
+
+/// The size above which [`append_events`] is sure to refuse events and their keys.
+pub(crate) fn events_bytes_max(app: &App) -> Result<usize> {
+    Ok(ops::append::expanded_bytes_max(app).min(app.backend.live()?.ingest.bytes_max()))
 }
 
 pub(crate) async fn append_events(
@@ -92,17 +102,40 @@ pub(crate) async fn get(app: Arc<App>, key: Bytes, consistency: Consistency) -> 
     Ok(unless_absent(found)?.map(|record| Bytes::copy_from_slice(&record.value)))
 }
 
-/// A page of a key's versions, and the `before` of the next page.
+/// Some versions of a key, or the position of one that retention has removed.
+#[derive(Debug)]
+pub(crate) struct HistoryPage {
+    pub versions: Vec<Record>,
+    pub removed: Option<Seq>,
+    /// The `before` of the next page.
+    pub next: Option<Seq>,
+}
+
 pub(crate) async fn history(
     app: Arc<App>,
     key: Bytes,
     before: Option<Seq>,
     consistency: Consistency,
-) -> Result<(Vec<Record>, Option<Seq>)> {
+) -> Result<HistoryPage> {
     check_key(&key)?;
-    let read = ops::keys::history(&app, Scope::Open, key, before, HISTORY_PAGE, OnErased::Fail, consistency);
-    let (versions, next) = unless_absent(timed(&app, Operation::History, read).await)?.unwrap_or_default();
-    Ok((copies(&versions), next))
+    let read = async {
+        app.backend.barrier(consistency).await?;
+        // Both reads below have to begin at the same version.
+        let (before, scope) = (before.unwrap_or_else(|| app.backend.next_seq()), Scope::Open);
+        let (size, stale) = (HISTORY_PAGE, Consistency::Stale);
+        let page =
+            ops::keys::history(&app, Scope::Open, key.clone(), Some(before), size, OnErased::Fail, stale);
+        match page.await.map_err(Problem::into_error) {
+            Ok((versions, next)) => Ok(HistoryPage { versions: copies(&versions), removed: None, next }),
+            // A page fails only if it begins with the removed version.
+            Err(error) if error.removal().is_some() => {
+                let removed = ops::keys::version_before(&app, &scope, &key, before).await?;
+                Ok(HistoryPage { versions: Vec::new(), removed, next: removed })
+            }
+            Err(error) => Err(Problem::from(error)),
+        }
+    };
+    timed(&app, Operation::History, read).await
 }
 
 /// A page of a scan, and the read of the next page.

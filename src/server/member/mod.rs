@@ -21,7 +21,7 @@ use proof::{
 };
 use replication::pipeline::message::Written;
 use store::state::batch::Draft;
-use tokio::{task::JoinSet, time::sleep};
+use tokio::{runtime::Handle, task::JoinSet, time::sleep};
 
 pub use self::records::Records;
 use self::{guest::Guest, records::PageRead};
@@ -110,7 +110,7 @@ pub struct Member {
 
 impl Member {
     /// Locks the data directory and binds the ports. The member then bootstraps, joins or recovers in the background, since it
-    /// may have to wait for members that start later: see [`Member::ready`].
+    /// may have to wait for members that start later: see [`Member::ready`]. Relative paths are resolved during this call.
     ///
     /// # Errors
     /// [`Code::InvalidConfig`] for a wrong setting; [`Code::Io`] when the directory or a port is in use.
@@ -182,14 +182,17 @@ impl Member {
     /// [scan](Member::scan) of the prefix `{stream}/` reads them in order.
     ///
     /// # Errors
-    /// As [`Member::apply_batch`]; [`Code::InvalidKey`] for a name that no stream can have.
+    /// As [`Member::apply_batch`]; [`Code::InvalidKey`] for a name that no stream can have; [`Code::TooLarge`] before any
+    /// event is copied.
     pub async fn append_events(
         &self,
         stream: &str,
         events: impl IntoIterator<Item: AsRef<[u8]>>,
         idempotency_key: Option<&str>,
     ) -> Result<Appended> {
-        let (stream, events) = (stream.parse()?, EventList::from_iter(events));
+        let stream = stream.parse()?;
+        let bytes_max = self.while_open(|app, _| direct::events_bytes_max(app))??;
+        let events = EventList::copy(&stream, events, bytes_max)?;
         let key = idempotency_key.map(str::to_owned);
         self.write(|app| direct::append_events(app, stream, events, key)).await
     }
@@ -204,7 +207,7 @@ impl Member {
         self.read(|app| direct::get(app, key, consistency)).await
     }
 
-    /// All versions of a key, tombstones included, newest first.
+    /// All versions of a key, tombstones included, newest first. It passes those that were [removed](Records::removed).
     pub fn history(&self, key: impl AsRef<[u8]>, consistency: Consistency) -> Records<'_> {
         let key = Bytes::copy_from_slice(key.as_ref());
         Records::new(self, PageRead::History { key, before: None }, consistency)
@@ -302,12 +305,19 @@ impl Member {
         call: impl FnOnce(Arc<App>) -> BoxFuture<'static, Result<T>>,
     ) -> Option<Result<T>> {
         let mut task = JoinSet::new();
-        match &self.guest.state.borrow().phase {
-            Phase::Open(app, runtime) => drop(task.spawn_on(call(app.clone()), runtime)),
-            Phase::Closed(Some(error)) => return Some(Err(error.clone())),
-            Phase::Closed(None) | Phase::Binding => return Some(Err(shut_down())),
+        if let Err(error) = self.while_open(|app, runtime| task.spawn_on(call(app.clone()), runtime)) {
+            return Some(Err(error));
         }
         task.join_next().await?.ok()
+    }
+
+    /// Looks at the node, unless it has ended. The node cannot end meanwhile, so `look` must not run the program's code.
+    fn while_open<T>(&self, look: impl FnOnce(&Arc<App>, &Handle) -> T) -> Result<T> {
+        match &self.guest.state.borrow().phase {
+            Phase::Open(app, runtime) => Ok(look(app, runtime)),
+            Phase::Closed(Some(error)) => Err(error.clone()),
+            Phase::Closed(None) | Phase::Binding => Err(shut_down()),
+        }
     }
 }
 

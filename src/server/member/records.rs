@@ -7,7 +7,7 @@ use engine::read::{Consistency, Record, Scan};
 use proof::{error::Result, types::Seq};
 
 use super::Member;
-use crate::api::direct;
+use crate::api::direct::{self, HistoryPage};
 
 /// The records of [`Member::scan`] or [`Member::history`]. All are as of the first call of [`Records::next`].
 #[derive(Debug)]
@@ -18,6 +18,7 @@ pub struct Records<'a> {
     /// `None` after the last page.
     next_page: Option<PageRead>,
     page: vec::IntoIter<Record>,
+    removed: Vec<Seq>,
 }
 
 #[derive(Clone, Debug)]
@@ -28,10 +29,18 @@ pub(super) enum PageRead {
 
 impl<'a> Records<'a> {
     pub(super) fn new(member: &'a Member, first_page: PageRead, consistency: Consistency) -> Self {
-        Self { member, consistency, next_page: Some(first_page), page: Vec::new().into_iter() }
+        Self {
+            member,
+            consistency,
+            next_page: Some(first_page),
+            page: Vec::new().into_iter(),
+            removed: Vec::new(),
+        }
     }
 
     /// The next record, or `None` after the last. A call that fails or is cancelled skips nothing, and can be repeated.
+    ///
+    /// A value that was erased or has expired is left out. For a history, [`Records::removed`] then has its position.
     ///
     /// # Errors
     /// As [`Member::get`].
@@ -48,13 +57,20 @@ impl<'a> Records<'a> {
                 }
                 PageRead::History { key, before } => {
                     let read = |app| direct::history(app, key.clone(), before, consistency);
-                    let (records, before) = self.member.read(read).await?;
-                    (records, before.is_some().then_some(PageRead::History { key, before }))
+                    let HistoryPage { versions, removed, next } = self.member.read(read).await?;
+                    self.removed.extend(removed);
+                    (versions, next.is_some().then_some(PageRead::History { key, before: next }))
                 }
             };
             (self.page, self.next_page) = (records.into_iter(), next_page);
         }
         Ok(self.page.next())
+    }
+
+    /// The positions of the erased or expired versions that a history has passed so far, newest first.
+    #[must_use]
+    pub fn removed(&self) -> &[Seq] {
+        &self.removed
     }
 
     /// All records that are left.

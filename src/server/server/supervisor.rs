@@ -102,7 +102,13 @@ impl Supervisor<'_> {
         let http_bound = self.http.bound;
         let http_addr = http_bound.map(|bound| config.network.http_advertised(bound)).unwrap_or_default();
         let secrets = self.http.tls.secrets().clone();
-        let bucket = self.bucket.clone();
+        let options = StartOptions {
+            note: note.clone(),
+            bucket: Some(self.bucket.clone()),
+            extra: extra.clone(),
+            serves_clients: self.host.serves_http,
+            ..WalOptions::new(config.wal.clone(), Driver::Thread).into()
+        };
         self.host.open(self.stand_in(&note));
         let Host { shutdown, state, start_thread, .. } = &mut *self.host;
         let start = async {
@@ -113,10 +119,7 @@ impl Supervisor<'_> {
             state.send_modify(|state| {
                 (state.raft_addr, state.http_addr) = (membership.raft_addr(), http_bound)
             });
-            Ok(Some((
-                start_node(config, extra.clone(), membership, note, bucket, start_thread).await?,
-                membership,
-            )))
+            Ok(Some((start_node(config, options, membership, start_thread).await?, membership)))
         };
         let started = tokio::select! {
             biased;
@@ -145,10 +148,6 @@ impl Supervisor<'_> {
         let live = Live::new(node, admin);
         let keys = Arc::new(KeyStore::new(info.clone(), self.env.rng.clone()));
         self.http.guard.set_key_store(Some(keys.clone()));
-        if !self.host.serves_http {
-            // No client can reach the ledger here, so the other members have nothing to warn of.
-            info.set_authentication(true);
-        }
         self.host.open(self.http.app(live.clone(), Arc::new(info.clone())));
         server.handover.complete(self.http.app(live, Arc::new(info.clone())));
         self.announce_ready(&info, membership);
@@ -232,10 +231,8 @@ impl Supervisor<'_> {
 /// Starts the node on a thread of its own: a long replay blocks, and signals and probes must not wait for it.
 async fn start_node(
     config: &Config,
-    extra: ExtraConfig,
+    options: StartOptions,
     membership: &mut Membership,
-    note: StartNote,
-    bucket: watch::Receiver<S3Config>,
     thread: &mut Option<JoinHandle<()>>,
 ) -> Result<Node> {
     let refused = membership.refused();
@@ -243,19 +240,13 @@ async fn start_node(
     let bootstrap = tokio::select! {
         biased;
         why = &mut refused => return Err(why),
-        bootstrap = membership.begin(&note) => bootstrap?,
+        bootstrap = membership.begin(&options.note) => bootstrap?,
     };
     let (config, env) = (config.clone(), membership.env());
     let (mut done, started) = oneshot::channel();
     let runtime = tokio::runtime::Handle::current();
     let tasks = env.tasks.clone();
     let start = move || {
-        let options = StartOptions {
-            note,
-            bucket: Some(bucket),
-            extra,
-            ..WalOptions::new(config.wal.clone(), Driver::Thread).into()
-        };
         runtime.block_on(async {
             // The receiver is gone when the host is shutting down.
             let node = tokio::select! {

@@ -3,6 +3,7 @@
 #![cfg(feature = "harness")]
 
 // Real processes.
+pub mod member;
 pub mod node;
 pub mod process;
 pub mod programs;

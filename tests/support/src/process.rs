@@ -19,6 +19,7 @@ use serde_json::Value;
 
 use crate::{
     client::{Answer, Client},
+    member::Program,
     programs,
     wait::{wait_for, wait_until},
 };
@@ -54,6 +55,7 @@ pub struct Spec {
     pub settings: Vec<(String, String)>,
     /// Arguments of the shell's `ulimit`, such as `-n 256`.
     pub ulimit: Option<String>,
+    pub program: Program,
 }
 
 impl Spec {
@@ -79,6 +81,7 @@ impl Spec {
             flags: Vec::new(),
             settings: Vec::new(),
             ulimit: None,
+            program: Program::Node,
         }
     }
 
@@ -110,22 +113,34 @@ impl Spec {
 
     /// The command that starts the node.
     pub fn command(&self) -> Command {
+        let mut command = match self.program {
+            Program::Node => self.node_command(),
+            Program::Member => self.host_command(),
+        };
+        programs::without_aws(&mut command);
+        command.envs(self.settings.iter().map(|(key, value)| (key, value))).stdin(Stdio::null());
+        command
+    }
+
+    fn node_command(&self) -> Command {
         let program = programs::path("scribe-node");
         let mut command = Command::new(&program);
         if let Some(limit) = &self.ulimit {
             command = Command::new("sh");
             command.args(["-c", &format!("ulimit {limit} && exec \"$0\" \"$@\"")]).arg(program);
         }
-        if self.raft.is_empty() {
-            command.args(["--http-port", &self.http.port().to_string()]);
-        } else {
-            command.args(["--node-id", &self.id.to_string(), "--raft-addr", &self.raft]);
-            command.args(["--http-addr", &self.http.to_string()]);
-        }
-        command.arg("--data-dir").arg(&self.dir).args(&self.flags);
-        programs::without_aws(&mut command);
-        command.envs(self.settings.iter().map(|(key, value)| (key, value))).stdin(Stdio::null());
+        command.args(self.arguments());
         command
+    }
+
+    pub(crate) fn arguments(&self) -> Vec<String> {
+        let (id, http, port) = (self.id.to_string(), self.http.to_string(), self.http.port().to_string());
+        let mut own = match self.raft.is_empty() {
+            true => vec!["--http-port", &port],
+            false => vec!["--node-id", &id, "--raft-addr", &self.raft, "--http-addr", &http],
+        };
+        own.extend(["--data-dir", self.dir.to_str().unwrap()]);
+        own.into_iter().map(String::from).chain(self.flags.iter().cloned()).collect()
     }
 
     /// Starts it; it may not be ready for long, or ever.

@@ -1,6 +1,6 @@
 //! What a node tells the other members about itself.
 
-use std::sync::{Arc, OnceLock, atomic::Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 
 use base::config::profile::Tuning;
 use replication::{
@@ -53,7 +53,7 @@ pub(in crate::node) fn vitals(
         let cosigned =
             leads.filter(|_| !is_stalled).map(|node| node.witnesses.cosigned.all()).unwrap_or_default();
         let cosigned = cosigned.iter().map(|each| each.signed.note.clone()).collect();
-        let authentication = serving.get().map(|node| node.authentication.load(Relaxed));
+        let authentication = serving.get().and_then(|node| node.authenticates(node.identity.node_id));
         let records = serving.get().map_or(0, |node| node.applied().0);
         Vitals {
             trouble,

@@ -107,6 +107,7 @@ impl Start<'_> {
             last_backup: Arc::new(LastBackup::open(env, config.node.data_dir.clone())),
             started: self.began,
             authentication: Arc::new(config.security.auth.enabled.into()),
+            serves_clients: self.options.serves_clients,
             lacks_keys: Arc::default(),
             grpc_port: config.network.grpc_port_advertised(),
             feature_level_max: self.options.feature_level,

@@ -19,6 +19,11 @@ impl Budget {
         Self(Quota::new(Resource::WriteBytes, bytes_max))
     }
 
+    /// Its size.
+    pub fn bytes_max(&self) -> usize {
+        self.0.size()
+    }
+
     /// Whether a quarter of it is free.
     pub fn has_room_to_spare(&self) -> bool {
         self.0.used() <= self.0.size() / 4 * 3

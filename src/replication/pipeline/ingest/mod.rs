@@ -191,6 +191,12 @@ impl Ingest {
         self.0.check_first_record().await
     }
 
+    /// `pipeline.ingest_bytes_max`: a larger request never gets a permit.
+    #[must_use]
+    pub fn bytes_max(&self) -> usize {
+        self.0.budget.bytes_max()
+    }
+
     /// As [`Ingest::permit_of`], for the node itself or the program that embeds it.
     ///
     /// # Errors

@@ -8,14 +8,14 @@ use base::{
 };
 use input::events::split::Emit;
 use proof::{
-    error::{Code, Error, Result},
-    stream_name::{SEQ_DIGITS, StreamName},
+    error::{Code, Result},
+    stream_name::StreamName,
 };
 use replication::pipeline::{
     ingest::waiting_room::{Patience, Seat},
     message::Size,
 };
-use store::state::batch::{Draft, EventDraft, OpHead};
+use store::state::batch::{Draft, EventDraft};
 use tokio::time::Instant;
 
 use super::{
@@ -69,7 +69,6 @@ impl<'a> Append<'a> {
         scope.allow(Act::Create, stream.prefix())?;
         let mut seat = Seat::new(app.backend.live()?.ingest.clone(), scope.holder(), patience);
         wait_until_writable(app, &mut seat).await?;
-        let body_bytes_max = app.limits.max_batch_request_bytes();
         Ok(Self {
             app,
             scope,
@@ -79,8 +78,8 @@ impl<'a> Append<'a> {
             counts: EventCounts::default(),
             decoders: None,
             decoder_bytes: Vec::new(),
-            overhead_bytes: stream.prefix().len() + SEQ_DIGITS + size_of::<OpHead>(),
-            bytes_max: body_bytes_max.saturating_add(body_bytes_max / 4),
+            overhead_bytes: EventDraft::overhead_bytes(stream),
+            bytes_max: expanded_bytes_max(app),
             returns_buffer: false,
         })
     }
@@ -142,7 +141,7 @@ impl<'a> Append<'a> {
 
     /// Adds an event; the caller reserves its memory.
     pub fn push(&mut self, event: &[u8], is_json: bool) -> Result<()> {
-        check_size(self.draft.bytes() + self.overhead_bytes + event.len(), self.bytes_max)?;
+        EventDraft::check_size(self.draft.bytes() + self.overhead_bytes + event.len(), self.bytes_max)?;
         self.counts.events += 1;
         self.counts.bytes += event.len() as u64;
         self.counts.not_json += u64::from(!is_json);
@@ -176,7 +175,7 @@ impl<'a> Append<'a> {
                     return self.push(event, is_json);
                 }
                 left_bytes = bytes - self.draft.bytes();
-                check_size(bytes, self.bytes_max)
+                EventDraft::check_size(bytes, self.bytes_max)
             })
         })?;
         if left_bytes == 0 {
@@ -207,7 +206,7 @@ impl<'a> Append<'a> {
         let mut bytes = 0;
         let mut measure = |event: &[u8], _| {
             bytes += self.overhead_bytes + event.len();
-            check_size(self.draft.bytes() + bytes, self.bytes_max)
+            EventDraft::check_size(self.draft.bytes() + bytes, self.bytes_max)
         };
         without_blocking_others(held_bytes, || split(&mut measure))?;
         self.cover(held_bytes + bytes).await
@@ -302,11 +301,8 @@ async fn wait_until_writable(app: &App, seat: &mut Seat) -> Result<()> {
     seat.patience.retry(|| if live.ingest.is_closed() { Ok(check()) } else { check().map(Ok) }).await?
 }
 
-fn check_size(bytes: usize, bytes_max: usize) -> Result<()> {
-    if bytes <= bytes_max {
-        return Ok(());
-    }
-    let why =
-        format!("the events and their keys expand to more than {bytes_max} bytes: send smaller batches");
-    Err(Error::new(Code::TooLarge, why))
+/// What a request's events and their keys may expand to.
+pub fn expanded_bytes_max(app: &App) -> usize {
+    let body_bytes_max = app.limits.max_batch_request_bytes();
+    body_bytes_max.saturating_add(body_bytes_max / 4)
 }

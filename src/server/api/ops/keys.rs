@@ -166,6 +166,14 @@ fn history_with_removed(
     Ok((versions, false))
 }
 
+/// The position of a key's newest version below `before`, also if its value was removed.
+pub async fn version_before(app: &App, scope: &Scope, key: &[u8], before: Seq) -> Result<Option<Seq>, Error> {
+    let Some(at) = before.0.checked_sub(1) else { return Ok(None) };
+    let reader = app.backend.live()?.reader(scope);
+    let read = |meter: Meter<'_>| reader.with(Values::Skip).as_of(key, Seq(at), meter);
+    Ok(in_place(app, scope.holder(), read).await?.map(|version| version.seq))
+}
+
 /// Whether a position has been written.
 ///
 /// # Errors

@@ -46,12 +46,7 @@ impl Draft {
     /// [`Code::InvalidKey`] for an empty, long or reserved key, [`Code::TooLarge`] for a value over
     /// 64 MiB or a request beyond the 32-bit offsets of the format.
     pub fn put(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
-        if value.len() > VALUE_BYTES_MAX {
-            return Err(Error::new(
-                Code::TooLarge,
-                format!("value too large: {} bytes exceeds the limit of {VALUE_BYTES_MAX}", value.len()),
-            ));
-        }
+        check_value_bytes(value.len())?;
         self.push(Op::Put, key, value)
     }
 
@@ -64,10 +59,7 @@ impl Draft {
             return Err(Error::new(Code::Internal, "there is no put to extend"));
         };
         let len = head.value_len as usize + part.len();
-        if len > VALUE_BYTES_MAX {
-            let message = format!("value too large: {len} bytes exceeds the limit of {VALUE_BYTES_MAX}");
-            return Err(Error::new(Code::TooLarge, message));
-        }
+        check_value_bytes(len)?;
         if self.blob.len() + part.len() > REQUEST_BYTES_MAX {
             return Err(request_too_large());
         }
@@ -256,6 +248,15 @@ impl Draft {
             content_hash: first_16(self.content_hash()),
         })
     }
+}
+
+#[inline]
+pub(super) fn check_value_bytes(bytes: usize) -> Result<()> {
+    if bytes > VALUE_BYTES_MAX {
+        let message = format!("value too large: {bytes} bytes exceeds the limit of {VALUE_BYTES_MAX}");
+        return Err(Error::new(Code::TooLarge, message));
+    }
+    Ok(())
 }
 
 fn request_too_large() -> Error {

@@ -7,12 +7,12 @@ use std::{ops::Range, sync::OnceLock};
 
 use bytes::Bytes;
 use proof::{
-    error::Result,
+    error::{Code, Error, Result},
     stream_name::{SEQ_DIGITS, StreamName, seq_digits},
     types::Seq,
 };
 
-use super::{BatchView, Draft, OpHead};
+use super::{BatchView, Draft, OpHead, draft::check_value_bytes};
 
 /// The mark in the head of an event.
 pub(super) const EVENT: u8 = 1;
@@ -32,6 +32,44 @@ impl EventDraft {
     #[must_use]
     pub fn new(stream: &StreamName) -> Self {
         Self { placeholder_key: stream.key(Seq(0)), draft: Draft::new() }
+    }
+
+    /// What an event of this stream takes in a request beside its value.
+    #[must_use]
+    pub fn overhead_bytes(stream: &StreamName) -> usize {
+        stream.prefix().len() + SEQ_DIGITS + size_of::<OpHead>()
+    }
+
+    /// Checks the size of a request, as [`EventDraft::bytes`] counts it.
+    ///
+    /// # Errors
+    /// [`Code::TooLarge`].
+    #[inline]
+    pub fn check_size(bytes: usize, bytes_max: usize) -> Result<()> {
+        if bytes <= bytes_max {
+            return Ok(());
+        }
+        let why =
+            format!("the events and their keys expand to more than {bytes_max} bytes: send smaller batches");
+        Err(Error::new(Code::TooLarge, why))
+    }
+
+    /// Takes a program's events without copying them, if they fit a request of `bytes_max`.
+    ///
+    /// # Errors
+    /// [`Code::TooLarge`] at the first event that does not. No further one is asked for.
+    pub fn measured<E: AsRef<[u8]>>(
+        stream: &StreamName,
+        events: impl IntoIterator<Item = E>,
+        bytes_max: usize,
+    ) -> Result<Vec<E>> {
+        let mut bytes = 0;
+        let measure = |event: E| {
+            check_value_bytes(event.as_ref().len())?;
+            bytes += Self::overhead_bytes(stream) + event.as_ref().len();
+            Self::check_size(bytes, bytes_max).map(|()| event)
+        };
+        events.into_iter().map(measure).collect()
     }
 
     /// Makes room for this many more bytes.

@@ -4,6 +4,7 @@ use std::{fs, path::Path};
 
 use scribe_ledger::archive::layout;
 use support::{
+    member::Program,
     process::Spec,
     programs::{self, exits_with},
     trio::wait_same_trees,
@@ -34,38 +35,42 @@ fn count(dir: &Path, extension: &str) -> usize {
 
 #[test]
 fn a_ledger_is_restored_and_joined_as_stubs_and_all_of_it_is_read() {
-    let home = tempfile::tempdir().unwrap();
-    let home = home.path();
-    let first = spec(home, "first", 1).with(&ALL_STAYS).start_ready();
-    write(&first, 0..RECORDS);
-    wait_archived(&first, RECORDS);
-    let expected = expected(&first);
-    first.stop();
+    for program in Program::BOTH {
+        let home = tempfile::tempdir().unwrap();
+        let home = home.path();
+        let first = spec(home, "first", 1).with(&ALL_STAYS).start_ready();
+        write(&first, 0..RECORDS);
+        wait_archived(&first, RECORDS);
+        let expected = expected(&first);
+        first.stop();
 
-    let (archive, dir) = (home.join("archive"), home.join("restored"));
-    let (from, to) = (archive.to_str().unwrap(), dir.to_str().unwrap());
-    let told = scribe(&["restore", "--from", from, "--data-dir", to, "--local-bytes-max", "1"]);
-    let stubs = count(&dir, "stub");
-    assert!(stubs >= 6 && told["cold_segments"] == stubs && told["records"] == RECORDS, "{told}");
-    assert_eq!(count(&dir, "seg"), 2, "the archive's newest segment, and the link");
+        let (archive, dir) = (home.join("archive"), home.join("restored"));
+        let (from, to) = (archive.to_str().unwrap(), dir.to_str().unwrap());
+        let told = scribe(&["restore", "--from", from, "--data-dir", to, "--local-bytes-max", "1"]);
+        let stubs = count(&dir, "stub");
+        assert!(stubs >= 6 && told["cold_segments"] == stubs && told["records"] == RECORDS, "{told}");
+        assert_eq!(count(&dir, "seg"), 2, "the archive's newest segment, and the link");
 
-    let restored = spec(home, "restored", 1).with(&ALL_LEAVES).start_ready();
-    all_is_right(&restored, &expected);
-    wait_archived(&restored, RECORDS + 1);
-    wait_until("it has marked the archive", || archive.join(layout::member(1).as_str()).exists());
+        let restored = Spec { program, ..spec(home, "restored", 1) }.with(&ALL_LEAVES).start_ready();
+        all_is_right(&restored, &expected);
+        wait_archived(&restored, RECORDS + 1);
+        wait_until("it has marked the archive", || archive.join(layout::member(1).as_str()).exists());
 
-    let joined =
-        spec(home, "joined", 2).with(&ALL_LEAVES).flags(&["--peers", &restored.spec.raft]).start_ready();
-    wait_same_trees(&[&restored, &joined]);
-    assert!(count(&joined.spec.dir, "stub") >= stubs, "{}", joined.said());
-    assert!(!joined.said().contains("moved to the cold tier"), "no file was written: {}", joined.said());
-    all_is_right(&joined, &expected);
-    let joined_dir = joined.spec.dir.clone();
-    joined.stop();
-    for dir in [&dir, &joined_dir] {
-        exits_with(&programs::scribe().arg("verify").arg(dir).output().unwrap(), 0);
+        let joined = Spec { program, ..spec(home, "joined", 2) }
+            .with(&ALL_LEAVES)
+            .flags(&["--peers", &restored.spec.raft])
+            .start_ready();
+        wait_same_trees(&[&restored, &joined]);
+        assert!(count(&joined.spec.dir, "stub") >= stubs, "{}", joined.said());
+        assert!(!joined.said().contains("moved to the cold tier"), "no file was written: {}", joined.said());
+        all_is_right(&joined, &expected);
+        let joined_dir = joined.spec.dir.clone();
+        joined.stop();
+        for dir in [&dir, &joined_dir] {
+            exits_with(&programs::scribe().arg("verify").arg(dir).output().unwrap(), 0);
+        }
+        exits_with(&programs::scribe().args(["verify", "--archive", from]).output().unwrap(), 0);
     }
-    exits_with(&programs::scribe().args(["verify", "--archive", from]).output().unwrap(), 0);
 }
 
 #[test]
