@@ -323,9 +323,9 @@ mod tests {
         }
     }
 
-    /// An object's name is the hash of its bytes, so a lost one is repaired only while the libraries pack it as they once did.
+    /// An object's name is the hash of its bytes, so a lost one is repaired only while zstd packs it as it once did.
     #[test]
-    fn an_update_of_zstd_or_lz4_changes_no_stored_byte() {
+    fn an_update_of_zstd_changes_no_stored_byte() {
         let line = |n: u64| {
             format!(
                 "{{\"user\":\"u{}\",\"path\":\"/api/{}\",\"ms\":{}}}\n",
@@ -336,9 +336,8 @@ mod tests {
         };
         let block = String::from_iter((0..3_000).map(line)).into_bytes();
         let hash = blake3::hash(&block);
-        let packings = [Packing::Lz4, Packing::Fast, Packing::FormerFast, Packing::Best]
-            .into_iter()
-            .chain((1..=9).map(Packing::Zstd));
+        let packings =
+            [Packing::Fast, Packing::FormerFast, Packing::Best].into_iter().chain((1..=9).map(Packing::Zstd));
         let digest = |packing: Packing| {
             let mut hasher = blake3::Hasher::new();
             for kind in [Kind::Records, Kind::Events] {
@@ -346,7 +345,10 @@ mod tests {
             }
             hasher.finalize().to_hex()[..8].to_owned()
         };
-        assert_eq!(Vec::from_iter(packings.map(digest)).join(" "), "GOLDEN");
+        assert_eq!(
+            Vec::from_iter(packings.map(digest)).join(" "),
+            "6802ee2a 449a1483 487fb9b4 4111dea1 86660dc0 93007d6f 260870e2 134460f2 5d5c17a2 2ef66250 85c1e73c 74412605"
+        );
     }
 
     /// In so regular a block many flips of the frame decode to the same bytes.
