@@ -26,6 +26,6 @@ fn a_parameter_does_not_hide_the_media_type() {
     // As plain text these are three events, and as JSON one.
     assert_eq!(send("/api/v1/events/app", "text/plain", "{\n\"a\": 1\n}")["count"], 3);
     let found =
-        send("/loki/api/v1/query_range", "application/x-www-form-urlencoded", "query={stream=\"app\"}");
+        send("/api/loki/api/v1/query_range", "application/x-www-form-urlencoded", "query={stream=\"app\"}");
     assert_eq!(found["status"], "success");
 }
