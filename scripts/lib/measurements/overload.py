@@ -33,6 +33,8 @@ SHEDDING_SECS_MAX = 25
 
 @dataclass(frozen=True)
 class Scene:
+    """Who sends what, and the budget of the node, if that is not the default."""
+
     senders: int
     request_bytes: int
     timeout_secs: float = 120
