@@ -49,7 +49,7 @@ use store::{
         fence::{Claim, holder},
         marker::StoreId,
         probe::try_out,
-        progress::{Condition, Extent, Failure},
+        progress::{Condition, Extent, Failure, Owner},
     },
     segment::{Packing, Segment, remove},
     state::{State, archived::Archived, attestation::ATTESTATION_LEVEL, boundary::Boundary, link::Link},
@@ -548,15 +548,19 @@ impl Archive {
             return;
         }
         let archive = store.place();
+        // A new ledger does wait for its archive.
+        let waits = matches!(progress.owner(), Owner::Pending | Owner::Unanswered(_) | Owner::Other(_))
+            && !state.has_client_records();
+        let retrying = if waits { "retrying" } else { "retrying without blocking writes" };
         match failure {
             Failure::Away | Failure::Full => {
-                base::warn!(%error, archive, "the archive is behind; retrying without blocking writes");
+                base::warn!(%error, archive, "the archive is behind; {retrying}");
             }
             Failure::Refused | Failure::Broken => {
                 base::error!(
                     %error,
                     archive,
-                    "archiving is blocked by this error; retrying without blocking writes"
+                    "archiving is blocked by this error; {retrying}"
                 );
             }
         }

@@ -53,7 +53,7 @@ impl ExtentCheck {
         let progress = self.archives.own.clone();
         let (mut backoff, mut saved) = (Backoff::new(RETRY_MIN, RETRY_MAX), progress.extent());
         // What was known at the last look, and when that was.
-        let mut last: Option<((u64, u64, Extent), Instant)> = None;
+        let mut last: Option<((u64, Extent, Extent), Instant)> = None;
         loop {
             let (state, extent) = (&self.ledger.state, progress.extent());
             let wanted = state.archived().end.min(state.sealed().next_id().0);
@@ -64,12 +64,12 @@ impl ExtentCheck {
                     progress.failure().is_some() && at.elapsed() >= self.look_every
                 }
                 Some((known, at)) => {
-                    known != (wanted, self.archives.segments_seen_by_others(), extent)
+                    known != (wanted, self.archives.seen_by_others(), extent)
                         || at.elapsed() >= self.look_every
                 }
             };
             if is_due && backoff.is_due() {
-                let seen_by_others = self.archives.segments_seen_by_others();
+                let seen_by_others = self.archives.seen_by_others();
                 match self.look(wanted).await {
                     Ok(Some(found)) => {
                         progress.note_extent_since(extent, found);
@@ -81,8 +81,13 @@ impl ExtentCheck {
                     Err(error) => {
                         base::debug!(%error, "failed to find out how far the archive holds the ledger");
                         backoff.fail();
+                        last = None;
                     }
                 }
+            }
+            // A member that cannot look goes by those whose store has the same id, and looks again when it can.
+            if backoff.failures() > 0 && progress.store().is_some() {
+                progress.note_extent_since(extent, extent.max(self.archives.seen_by_others()));
             }
             if progress.extent() != saved && !self.room.is_short() {
                 saved = progress.extent();

@@ -10,6 +10,7 @@ use base::{
     planted::{Sabotage, is_planted},
 };
 use proof::error::Result;
+use replication::cluster::archives::waits_for_answer;
 use store::{
     archive::{
         LedgerId, Marker, Progress, Store, Trouble, layout, manifest::newest_epoch, marks, progress::Owner,
@@ -64,7 +65,9 @@ impl OwnerCheck {
         if let Ok(answer) = timeout(SILENCE_MAX, &mut look).await {
             return answer;
         }
-        self.note_no_answer("the request hangs");
+        // The archive stage asks too, and may know more.
+        let why = self.progress.failure().map(|(_, why)| why);
+        self.note_no_answer(why.as_deref().unwrap_or("the request hangs"));
         look.await
     }
 
@@ -81,10 +84,7 @@ impl OwnerCheck {
 
 /// The owner of an archive that cannot be asked.
 pub(super) fn unanswered(place: &str, why: &str) -> Owner {
-    Owner::Unanswered(format!(
-        "this new ledger serves nothing until its archive {place} has answered, because the archive may hold an earlier \
-         ledger: {why}"
-    ))
+    Owner::Unanswered(format!("{}: {why}", waits_for_answer(place)))
 }
 
 async fn look(store: Arc<dyn Store>, own: LedgerId) -> Result<Owner> {

@@ -84,10 +84,12 @@ impl Archives {
     pub fn holding(&self) -> Holding {
         let archived = self.state.archived();
         let of_log = Extent { segments: archived.end, records: archived.end_seq };
-        if is_planted(self.consensus.sabotage().claim_leaders_archive) {
+        let comparison = self.compare();
+        // A ledger whose archiving is switched off shows how far that had come.
+        if comparison.is_off() || is_planted(self.consensus.sabotage().claim_leaders_archive) {
             return Holding { place: self.own.place().map(String::from), member: None, extent: of_log };
         }
-        let holding = self.compare().holding();
+        let holding = comparison.holding();
         Holding { extent: holding.extent.min(of_log), ..holding }
     }
 
@@ -106,12 +108,12 @@ impl Archives {
         reports.filter(|(id, report)| report.differs || comparison.differs(**id)).map(|(id, _)| *id).collect()
     }
 
-    /// The most segments that another member has seen in this member's archive.
+    /// The most that another member has seen in this member's archive.
     #[must_use]
-    pub fn segments_seen_by_others(&self) -> u64 {
+    pub fn seen_by_others(&self) -> Extent {
         let comparison = self.compare();
         let sharers = comparison.sharers().filter_map(|id| comparison.reports.get(&id));
-        sharers.map(|report| report.segments).max().unwrap_or(0)
+        sharers.map(extent).max().unwrap_or_default()
     }
 
     /// What keeps a new ledger from getting its first record, the gravest first.
@@ -130,10 +132,7 @@ impl Archives {
     }
 
     fn waits_for_answer(&self) -> String {
-        format!(
-            "this new ledger waits for the first answer of its archive {}",
-            self.own.place().unwrap_or_default()
-        )
+        waits_for_answer(self.own.place().unwrap_or_default())
     }
 
     /// Every member gets a few seconds to report. After that a majority suffices, without which nothing is written anyway.
@@ -173,12 +172,24 @@ impl Archives {
     }
 }
 
+/// Why a new ledger does not serve before its archive at `place` has answered.
+#[must_use]
+pub fn waits_for_answer(place: &str) -> String {
+    format!(
+        "this new ledger serves nothing until its archive {place} has answered, because the archive may hold an earlier ledger"
+    )
+}
+
 /// The kinds of places, the one that outlasts most last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
     Default,
     Directory,
     Bucket,
+}
+
+const fn extent(report: &ArchiveReport) -> Extent {
+    Extent { segments: report.segments, records: report.records }
 }
 
 fn kind(report: &ArchiveReport) -> Option<Kind> {
@@ -203,6 +214,12 @@ struct Comparison {
 impl Comparison {
     fn own(&self) -> &ArchiveReport {
         &self.reports[&self.me]
+    }
+
+    /// Whether it is known that no member archives.
+    fn is_off(&self) -> bool {
+        self.voters.iter().all(|id| self.reports.contains_key(id))
+            && self.reports.values().all(|report| report.place.is_none())
     }
 
     /// None for a member that archives nothing, has not reported, or has never probed its directory.
@@ -274,8 +291,7 @@ impl Comparison {
         let fullest =
             others.filter(|(_, other)| other.segments > own.segments).max_by_key(|(_, other)| other.segments);
         let (member, report) = fullest.map_or((None, own), |(id, other)| (Some(*id), other));
-        let extent = Extent { segments: report.segments, records: report.records };
-        Holding { place: report.place.clone(), member, extent }
+        Holding { place: report.place.clone(), member, extent: extent(report) }
     }
 
     /// An archive with the name of this member's own counts only if it holds another ledger: one member's answer is everybody's.

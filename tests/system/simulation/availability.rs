@@ -40,8 +40,13 @@ impl Way for ArchiveAway {
         &self.0
     }
 
-    fn pass<T>(&self, _: Call, path: &Path, make: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-        if path.starts_with("/ledger/archive") { Err(io::ErrorKind::TimedOut.into()) } else { make() }
+    fn pass<T>(&self, call: Call, path: &Path, make: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        // A new ledger has to see that the archive is empty.
+        if call.changes() && path.starts_with("/ledger/archive") {
+            Err(io::ErrorKind::TimedOut.into())
+        } else {
+            make()
+        }
     }
 }
 

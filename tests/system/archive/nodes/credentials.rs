@@ -127,10 +127,17 @@ impl Cloud {
         path.display().to_string()
     }
 
-    /// The container endpoint has no default, so only tests of that provider name it.
+    /// A node with one record, without which it would wait for its bucket. The container endpoint has no default, so only tests
+    /// of that provider name it.
     fn node(&self, variables: &[(&str, &str)]) -> Node {
-        Spec::new(self.home.path(), 1)
-            .with(&[("STORAGE_S3_BUCKET", BUCKET), ("STORAGE_TIERING_ARCHIVAL_CHECK_INTERVAL_SECS", "1")])
+        let spec = Spec::new(self.home.path(), 1);
+        if !spec.dir.exists() {
+            let founder =
+                spec.clone().with(&[("STORAGE_TIERING_ENABLE_AUTO_ARCHIVAL", "false")]).start_ready();
+            founder.put("k", "v");
+            founder.stop();
+        }
+        spec.with(&[("STORAGE_S3_BUCKET", BUCKET), ("STORAGE_TIERING_ARCHIVAL_CHECK_INTERVAL_SECS", "1")])
             .with_environment(&[
                 ("AWS_ENDPOINT_URL", &self.store.options().endpoint),
                 ("AWS_ENDPOINT_URL_STS", &self.url),
@@ -142,8 +149,7 @@ impl Cloud {
     }
 }
 
-fn seal_a_record(node: &Node) {
-    node.put("k", "v");
+fn seal_the_record(node: &Node) {
     exits_with(&scribe().args(["--server", &node.url(), "seal"]).output().unwrap(), 0);
 }
 
@@ -156,7 +162,7 @@ fn a_web_identity_is_exchanged_once_sts_accepts_it() {
     let cloud = Cloud::start();
     cloud.issuer.lock().is_refusing = true;
     let node = cloud.node(&[("AWS_WEB_IDENTITY_TOKEN_FILE", &cloud.file("token")), ("AWS_ROLE_ARN", ROLE)]);
-    seal_a_record(&node);
+    seal_the_record(&node);
     node.wait_says("(WebIdentity: ");
     cloud.issuer.lock().is_refusing = false;
     wait_archived(&node);
@@ -169,7 +175,7 @@ fn an_sts_that_takes_longer_than_a_request_waits_is_asked_once() {
     let cloud = Cloud::start();
     cloud.issuer.lock().delay = Duration::from_millis(4_500);
     let node = cloud.node(&[("AWS_WEB_IDENTITY_TOKEN_FILE", &cloud.file("token")), ("AWS_ROLE_ARN", ROLE)]);
-    seal_a_record(&node);
+    seal_the_record(&node);
     wait_archived(&node);
     assert_eq!(cloud.issuer.lock().asked.len(), 1);
 }
@@ -194,7 +200,7 @@ fn the_store_and_sts_are_trusted_by_the_bundle_that_the_environment_names() {
         node.stop();
     }
     let node = start(&ca);
-    seal_a_record(&node);
+    seal_the_record(&node);
     wait_archived(&node);
 }
 
@@ -204,7 +210,7 @@ fn the_credentials_of_a_pod_are_renewed() {
     cloud.issuer.lock().lifetime_secs = 2;
     let secret = std::mem::replace(&mut cloud.issuer.lock().secret, "withdrawn".into());
     let node = cloud.node(&[("AWS_CONTAINER_CREDENTIALS_FULL_URI", &format!("{}/pod", cloud.url))]);
-    seal_a_record(&node);
+    seal_the_record(&node);
     node.wait_says("SignatureDoesNotMatch");
     cloud.issuer.lock().secret = secret;
     wait_archived(&node);
@@ -214,7 +220,7 @@ fn the_credentials_of_a_pod_are_renewed() {
 fn a_profile_is_read_again() {
     let cloud = Cloud::start();
     let node = cloud.node(&[("AWS_SHARED_CREDENTIALS_FILE", &cloud.file("")), ("AWS_PROFILE", "ledger")]);
-    seal_a_record(&node);
+    seal_the_record(&node);
     node.wait_says("(Profile: ");
     let key = cloud.store.options().credentials;
     let (id, secret) = (key.access_key_id, key.secret_access_key.expose());
@@ -233,7 +239,7 @@ fn the_metadata_service_is_asked_only_where_the_setting_says_so() {
         variables.extend(through_profile.then_some(("AWS_CONFIG_FILE", profile.as_str())));
         variables.extend(is_allowed.then_some(("SCRIBE_STORAGE_S3_INSTANCE_METADATA", "true")));
         let node = cloud.node(&variables);
-        seal_a_record(&node);
+        seal_the_record(&node);
         if is_allowed {
             wait_archived(&node);
         } else {
@@ -251,7 +257,7 @@ fn expired_credentials_of_the_metadata_service_are_not_fetched_for_each_request(
     let cloud = Cloud::start();
     cloud.issuer.lock().lifetime_secs = -60;
     let node = cloud.node(&[("SCRIBE_STORAGE_S3_INSTANCE_METADATA", "true")]);
-    seal_a_record(&node);
+    seal_the_record(&node);
     wait_archived(&node);
     assert_eq!(cloud.issuer.lock().asked.len(), 3);
 }

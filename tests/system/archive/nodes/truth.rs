@@ -94,7 +94,14 @@ async fn check_reports(group: &Group) {
         let there = match &status.archive.place {
             _ if group.disks[at].own.is_down() => continue,
             Some(place) => restorable(group, at, place).await,
-            None => 0,
+            None if group
+                .machines
+                .iter()
+                .any(|machine| machine.config.storage.tiering.enable_auto_archival) =>
+            {
+                0
+            }
+            None => continue,
         };
         assert!(
             archived <= there,
