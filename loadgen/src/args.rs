@@ -115,6 +115,7 @@ pub struct Common {
         long,
         value_name = "URL",
         env = "SCRIBE_SERVER",
+        hide_env_values = true,
         default_value = "http://127.0.0.1:8001",
         value_delimiter = ','
     )]
@@ -443,7 +444,13 @@ pub struct LoadArgs {
     #[arg(long, value_name = "NAME")]
     pub stream: Option<StreamName>,
     /// Server URL. Of a comma-separated list, the first is used.
-    #[arg(long, value_name = "URL", env = "SCRIBE_SERVER", default_value = "http://127.0.0.1:8001")]
+    #[arg(
+        long,
+        value_name = "URL",
+        env = "SCRIBE_SERVER",
+        hide_env_values = true,
+        default_value = "http://127.0.0.1:8001"
+    )]
     #[arg(help_heading = "Connection options")]
     pub url: String,
     /// Records in one request.
@@ -483,7 +490,13 @@ pub struct VerifyArgs {
     #[arg(long, value_name = "FILE", conflicts_with_all = ["file", "first_seq", "in_order", "connections", "consistency"])]
     pub journal: Option<PathBuf>,
     /// Server URLs, comma-separated. Without --journal, the first is used [default: the URL in the journal, or http://127.0.0.1:8001].
-    #[arg(long, value_name = "URL", env = "SCRIBE_SERVER", help_heading = "Connection options")]
+    #[arg(
+        long,
+        value_name = "URL",
+        env = "SCRIBE_SERVER",
+        hide_env_values = true,
+        help_heading = "Connection options"
+    )]
     pub url: Option<String>,
     /// Number of connections.
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..))]

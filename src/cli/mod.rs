@@ -75,6 +75,7 @@ pub struct Cli {
         long,
         global = true,
         env = "SCRIBE_SERVER",
+        hide_env_values = true,
         value_name = "URL,…",
         default_value = "http://127.0.0.1:8001",
         help_heading = CONNECTION
