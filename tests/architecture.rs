@@ -27,7 +27,7 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
             &["crypto", "jobs"],
         ],
     ),
-    ("replication", &[&["transfer"], &["pipeline", "cluster"], &["raft"]]),
+    ("replication", &[&["transfer"], &["pipeline"], &["cluster"], &["raft"]]),
     ("input", &[&["files"], &["decode"], &["events"]]),
     ("search", &[&["piece_filter", "table"], &["query"], &["bits"]]),
     ("store", &[&["state", "tree"], &["sealed"], &["archive"], &["wal", "segment", "index", "key_map"]]),
