@@ -403,8 +403,11 @@ impl Progress {
         let Now { condition, why, wrong, .. } = self.now.lock().clone();
         let other = self.other_ledger().map(|why| (Failure::Refused, why));
         let damaged = self.damaged.first_reason().map(|why| (Failure::Broken, why));
+        // Another ledger's archive stays refused when it is back.
+        let is_told =
+            condition == Condition::Ok || other.is_some() && condition == Condition::Failing(Failure::Away);
         match other.or(damaged).or(wrong) {
-            Some((failure, why)) if condition == Condition::Ok => (Condition::Failing(failure), Some(why)),
+            Some((failure, why)) if is_told => (Condition::Failing(failure), Some(why)),
             _ => (condition, why),
         }
     }
