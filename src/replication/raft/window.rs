@@ -35,6 +35,14 @@ pub struct Flight {
     delivered_before: u64,
 }
 
+impl Flight {
+    /// Its size, and how long it has taken until `now`.
+    #[must_use]
+    pub fn measured(&self, now: Instant) -> (u64, Duration) {
+        (self.bytes, now - self.sent)
+    }
+}
+
 impl Window {
     /// A window of `bytes` at first, which stays within `limits`.
     #[must_use]
@@ -87,6 +95,11 @@ impl Window {
             self.measured = Some(now);
         }
         delivered / took.as_secs_f64()
+    }
+
+    /// Makes the limit at least `bytes`, until the next answer.
+    pub fn widen_to(&mut self, bytes: u64) {
+        self.bytes = self.bytes.max(bytes).min(*self.limits.end());
     }
 
     /// Forgets what is in flight, whose answers nobody waits for any more.

@@ -212,12 +212,26 @@ impl Queue {
         self.overload.note_answers(ticket.requests, took, now);
         self.window.set_target(self.in_flight_time(), self.sync_cost);
         let rate = self.window.answered(ticket.flight, now);
+        self.try_one_more(&ticket, now);
         self.wide_bytes = (rate * WIDE_TIME.as_secs_f64()) as u64;
         if !self.is_in_use() || !ticket.is_saturated {
             self.rates.clear();
         } else {
             self.rates.truncate(RATES - 1);
             self.rates.push_front(rate);
+        }
+    }
+
+    /// Makes room for one request more than an entry that was answered in time. A window grows by a factor, which may come to less
+    /// than a request. Entries would then all have one size, and never show that a slow sync takes no longer for more.
+    fn try_one_more(&mut self, ticket: &Ticket, now: Instant) {
+        let Some(next) = self.backlog.front().filter(|_| ticket.is_saturated && !self.overload.is_shedding())
+        else {
+            return;
+        };
+        let (bytes, took) = ticket.flight.measured(now);
+        if took < self.in_flight_time() || (ticket.requests == 1 && took < IN_FLIGHT_TIME) {
+            self.window.widen_to(bytes + next.draft.bytes() as u64);
         }
     }
 

@@ -198,6 +198,12 @@ fn a_node_recovers_from_another_tenants_timeouts() {
     recovers(Trouble::Visitors, 2);
 }
 
+/// The window had shrunk to one request for each sync of a second, and never grew by enough for a second one.
+#[test]
+fn a_window_of_one_request_grows_again() {
+    check(Trouble::Visitors, 123_482, Sabotage::default()).unwrap();
+}
+
 #[test]
 fn a_node_recovers_from_a_full_disk() {
     recovers(Trouble::FullDisk, 1);

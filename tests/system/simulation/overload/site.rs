@@ -52,6 +52,8 @@ fn settings(scene: &Scene) -> Settings {
     let mut settings = Settings::load(&NodeArgs::default(), variables.into_iter()).unwrap();
     let (wal, storage) = (&mut settings.config.wal, &mut settings.config.storage);
     wal.file_bytes = 4 << 20;
+    // A real disk shows progress within a group. The simulated one does not, and would count as stalled after five seconds.
+    wal.group_bytes_max = wal.group_bytes_max.min(2 * scene.disk_bytes_per_sec as usize);
     storage.tiering.enable_auto_archival = is_tiered;
     if is_tiered {
         // The node looks there for the room that its archive has.
