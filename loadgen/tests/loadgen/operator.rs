@@ -76,7 +76,8 @@ async fn keys_take_a_prefix_and_a_ledger_in_use_gets_one_warning() {
     assert!(has("/load/0000000000000008") && !has("/0000000000000008"));
     assert_eq!(json(&loadgen(&["verify", "--json", "--journal", &journal]).await)["good"], true);
     let second = run("mixed --fill --key-space 9 --count 9 --quiet", &node.url()).await;
-    assert_eq!(stderr(&second).matches("already has 9 records").count(), 1, "{}", stderr(&second));
+    // The first key named its own position, so the ledger has put a spacer before it.
+    assert_eq!(stderr(&second).matches("already has 10 records").count(), 1, "{}", stderr(&second));
 }
 
 #[tokio::test]

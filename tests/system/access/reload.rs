@@ -75,12 +75,15 @@ fn a_reload_replaces_the_access_key_of_the_bucket() {
         format!("[storage.s3]\naccess_key_id = {:?}\nsecret_access_key = {secret:?}", key.access_key_id)
     };
     let spec = configured(home.path(), &file("withdrawn")).with(&place);
-    let node = spec.with(&[("STORAGE_TIERING_ARCHIVAL_CHECK_INTERVAL_SECS", "1")]).start_ready();
-    node.put("k", "v");
-    scribe(&node, "seal", 0);
-    wait_until("the store refuses", || node.status().unwrap()["archive"]["state"] == "refused");
+    let node = spec.with(&[("STORAGE_TIERING_ARCHIVAL_CHECK_INTERVAL_SECS", "1")]).start();
+    wait_until("the store refuses", || {
+        node.status().is_some_and(|status| status["archive"]["state"] == "refused")
+    });
     write_config(home.path(), &file(key.secret_access_key.expose()));
     assert_eq!(scribe_json(&node, "reload")["changed"], json!(["storage.s3.secret_access_key"]));
+    node.wait_ready();
+    node.put("k", "v");
+    scribe(&node, "seal", 0);
     wait_until("the record is archived", || node.status().unwrap()["records"]["archived"] == 1);
 }
 

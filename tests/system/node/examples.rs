@@ -135,14 +135,20 @@ fn file(name: &str) -> String {
 
 /// Starts a node with a configuration file, on ports of its own, and uses it.
 fn works(name: &str) {
-    // Nobody's bucket: the node serves while its archive is away.
+    // Nobody's bucket: a ledger that has a record serves while its archive is away.
     let nobody = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let mut environment =
         vec![("SCRIBE_CONFIG", file(name)), ("SCRIBE_NETWORK_RAFT_TCP_PORT", "0".to_owned())];
     if std::fs::read_to_string(file(name)).unwrap().contains("endpoint") {
         environment.push(("SCRIBE_STORAGE_S3_ENDPOINT", format!("http://{nobody}")));
+        let off = ("SCRIBE_STORAGE_TIERING_ENABLE_AUTO_ARCHIVAL", "false".to_owned());
+        let environment = [environment.clone(), vec![off]].concat();
+        let founder = node::start_in(dir.path(), &Setup { environment, ..Setup::default() });
+        founder.client().put("/key0", "value0").is(201);
+        founder.stop();
     }
-    let node = node::start(&Setup { environment, ..Setup::default() });
+    let node = node::start_in(dir.path(), &Setup { environment, ..Setup::default() });
     node.client().put("/key1", "value1").is(201);
     assert_eq!(node.client().get("/key1").is(200).body, b"value1", "{name}");
     node.stop();
