@@ -115,7 +115,9 @@ def write_drawn(ledger: Ledger, draw: random.Random, streams: list[str], keys: l
             said.append(status)
             keys += [key] * (status < 300)
         else:
-            sizes = [draw.choice([1, 50, 900, 16_384, 16_385][: draw.choice([3] * 9 + [5])]) for _ in range(kind * 2 or 1)]
+            sizes = [
+                draw.choice([1, 50, 900, 16_384, 16_385][: draw.choice([3] * 9 + [5])]) for _ in range(kind * 2 or 1)
+            ]
             ledger.send(stream, [b"e" * size for size in sizes])
             keys += [f"{stream}/{len(keys) + at:016x}" for at in range(len(sizes))]
     return said
