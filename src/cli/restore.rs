@@ -278,7 +278,8 @@ fn how_to_start(args: &RestoreArgs, id: NodeId, needs_new_archive: bool, has_stu
         true => "restore again with --local-bytes-max 0, because this copy needs the archive".to_owned(),
         // The variable also outranks a bucket that the environment names.
         false => format!(
-            "leave that cluster running, and start the node without its configuration or archive: \
+            "leave that cluster running, and start the node without its configuration, so with no archive \
+             and no authentication: \
              SCRIBE_STORAGE_TIERING_ENABLE_AUTO_ARCHIVAL=false scribe-node {node} --http-port 8005 --raft-addr 127.0.0.1:9005"
         ),
     };

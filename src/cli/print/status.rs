@@ -31,7 +31,8 @@ impl<W: Write> Printer<W> {
         if let Some(trouble) = trouble.filter(|_| self.format() == Format::Table) {
             // The row of the archive has the details.
             let headline = trouble.split_once(": ").map_or(trouble, |(headline, _)| headline);
-            health["status"] = format!("serving, but {headline}").into();
+            let serves = if health["writes"]["reason"] == "other-ledger" { "running" } else { "serving" };
+            health["status"] = format!("{serves}, but {headline}").into();
         }
         self.document(&health)
     }

@@ -109,7 +109,7 @@ async fn look(store: Arc<dyn Store>, own: LedgerId) -> Result<Owner> {
         (store.place(), ledger.map_or_else(|| "a ledger".to_owned(), |id| format!("the ledger {id}")));
     Ok(Owner::Other(format!(
         "the archive {place} holds {ledger}, but this node has started a different one. If its data directory was lost, stop \
-         it and run `scribe restore --from {place} --data-dir NEW_DIR`, or add it to its cluster. For a new ledger, configure \
-         another archive"
+         it and run `scribe restore --from {place} --data-dir NEW_DIR` with the node's --config, or add it to its cluster. \
+         For a new ledger, configure another archive"
     )))
 }

@@ -261,23 +261,27 @@ impl Comparison {
     }
 
     fn differing(&self) -> Differing {
-        let (members, sharing) =
-            (Vec::from_iter(self.voters.iter().copied().filter(|id| self.differs(*id))), self.sharing());
+        let sharing = self.sharing();
+        // A member that has just started may not have heard one of those that share.
+        let says_so =
+            |id: &NodeId| sharing.is_empty() && self.reports.get(id).is_some_and(|report| report.differs);
+        let members =
+            Vec::from_iter(self.voters.iter().copied().filter(|id| self.differs(*id) || says_so(id)));
         let place = |id: &NodeId| self.reports.get(id)?.place.as_deref();
+        let shared = sharing.first().and_then(place);
         let uses = |id: &NodeId| match place(id) {
-            Some(own) if Some(own) == sharing.first().and_then(place) => {
-                format!("member {id} archives to another store at {own}")
-            }
+            Some(own) if Some(own) == shared => format!("member {id} archives to another store at {own}"),
             Some(own) => format!("member {id} archives to {own}"),
             None => format!("member {id} archives nothing"),
         };
-        let why = sharing.first().and_then(place).filter(|_| !members.is_empty()).map(|shared| {
-            let (uses, sharing) = (Vec::from_iter(members.iter().map(uses)), Vec::from_iter(sharing.iter().map(NodeId::to_string)));
-            format!(
-                "{}, while members {} share {shared}: give all members the same storage.s3 or storage.archive_dir",
-                uses.join(" and "),
-                sharing.join(", ")
-            )
+        let why = (!members.is_empty()).then(|| {
+            let sharing = Vec::from_iter(sharing.iter().map(NodeId::to_string)).join(", ");
+            let others = shared.map_or_else(
+                || "the others share an archive".to_owned(),
+                |shared| format!("members {sharing} share {shared}"),
+            );
+            let uses = Vec::from_iter(members.iter().map(uses)).join(" and ");
+            format!("{uses}, while {others}: give all members the same storage.s3 or storage.archive_dir")
         });
         Differing { members, why }
     }
@@ -359,6 +363,14 @@ mod tests {
             "member 3 archives to /own, while members 1, 2 share s3://a: give all members the same storage.s3 or \
              storage.archive_dir"
         );
+    }
+
+    #[test]
+    fn a_member_that_says_it_differs_is_named_while_a_sharer_is_unheard() {
+        let mut comparison = compare(1, &["s3://a x 0", "s3://a x 0", "/own y 0"]);
+        comparison.reports.remove(&2);
+        comparison.reports.get_mut(&3).unwrap().differs = true;
+        assert_eq!(comparison.differing().members, [3]);
     }
 
     #[test]

@@ -140,7 +140,8 @@ async fn mark(store: &dyn Store, ledger: LedgerId, rng: &dyn Rng) -> Result<Stor
 
 fn of_another_ledger(store: &dyn Store, other: LedgerId, own: LedgerId) -> StoreError {
     let what = format!(
-        "{} is the archive of the ledger {other}, not of {own}: use another bucket, prefix or directory",
+        "{} is the archive of the ledger {other}, not of {own}: use another bucket, prefix or directory. If this node has \
+         lost its data directory, stop it and restore that ledger with scribe restore",
         store.place()
     );
     StoreError::new(Trouble::Denied, what)

@@ -8,6 +8,7 @@ mod grants;
 mod host_names;
 mod ledger_keys;
 mod limits;
+mod lost_volume;
 mod parts;
 mod reload;
 mod removals;

@@ -5,7 +5,8 @@
 use std::sync::Arc;
 
 use axum::{body::Body, extract::State};
-use base::access::Need;
+use base::access::{Need, Scope};
+use engine::node::Reason;
 use hyper::{
     HeaderMap, Response, StatusCode,
     header::{ACCEPT, CONTENT_TYPE, HeaderValue},
@@ -57,8 +58,14 @@ pub async fn livez() -> Reply {
 /// 503 with the reason.
 pub async fn readyz(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     let verbose = Query::parse(parts.uri.query(), &["verbose"])?.flag("verbose")?;
-    let verbose =
-        verbose && scope.admit(Need::Metrics).is_ok() && UnknownHost::check(&parts.extensions).is_ok();
+    // The caller's key may be in the ledger that the archive holds, and this node would otherwise seem well.
+    let has_lost_keys = || {
+        matches!(scope, Scope::Unverified(_))
+            && app.node.status().writes.reason == Some(Reason::OtherLedger.slug())
+    };
+    let verbose = verbose
+        && (scope.admit(Need::Metrics).is_ok() || has_lost_keys())
+        && UnknownHost::check(&parts.extensions).is_ok();
     app.node.healthy().map_err(unavailable)?;
     if !verbose {
         return Ok(json::reply(StatusCode::OK, r#"{"status":"ok"}"#));

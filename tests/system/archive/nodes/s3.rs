@@ -261,7 +261,7 @@ fn a_bucket_of_another_ledger_is_refused() {
     refuses("scribe restore");
     let health = programs::scribe().args(["--server", &founder.url(), "health"]).output().unwrap();
     let said = String::from_utf8_lossy(&health.stdout);
-    assert!(health.status.success() && said.contains("serving, but the archive is refused"), "{said}");
+    assert!(health.status.success() && said.contains("running, but the archive is refused"), "{said}");
     founder.post("/api/v1/seal", &serde_json::json!({})).is_problem(503, "unavailable");
     assert_eq!(founder.status().unwrap()["writes"]["reason"], "other-ledger");
     founder.stop();
