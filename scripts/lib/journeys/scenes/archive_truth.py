@@ -7,14 +7,14 @@ import time
 from journeys.cluster import Cluster, Member, Run
 from journeys.report import expect
 
-NO_BUCKET: dict[str, object] = {"storage.s3.bucket": ""}
 EVENTS = "/api/v1/events/ops-logs"
 # Longer than a leader needs to give up on its bucket, and to hand over.
 OUTAGE_SECS = 12
 
 
 def start_without_bucket(cluster: Cluster, member: Member) -> None:
-    shared, cluster.settings = cluster.settings, cluster.settings | NO_BUCKET
+    shared = cluster.settings
+    cluster.settings = {name: value for name, value in shared.items() if name not in cluster.bucket.settings}
     member.start(cluster.members)
     cluster.settings = shared
 
@@ -42,7 +42,8 @@ def lost_volumes(run: Run) -> None:
             run.report.check(is_refused, f"{member} refuses a write and a read", ", ".join(map(str, answers)))
 
     check_refused("has answered")
-    run.report.check(not any(member.readiness().is_ok for member in cluster.members), "no member is ready", "one is")
+    probes = [member.readiness().status for member in cluster.members]
+    run.report.check(probes == [503] * 3, "no member is ready", probes)
     cluster.bucket.is_away = False
     check_refused("scribe restore")
 
