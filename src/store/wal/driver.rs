@@ -206,7 +206,9 @@ async fn run_task(
     let mut paid = 0;
     loop {
         let sync_time = Duration::from_millis(sync_ms.load(Relaxed));
-        if !sync_time.is_zero() && shared.log.lock().queued_bytes > 0 {
+        let owes_sync = || !sync_time.is_zero() && shared.log.lock().queued_bytes > 0;
+        let has_synced = owes_sync();
+        if has_synced {
             tokio::time::sleep(sync_time).await;
             in_place.lock().writer.simulated_time += sync_time;
         }
@@ -222,6 +224,10 @@ async fn run_task(
         }
         while hangs.load(Relaxed) {
             tokio::time::sleep(SIM_HANG_POLL).await;
+        }
+        // Work that has come meanwhile takes its sync too.
+        if !has_synced && owes_sync() {
+            continue;
         }
         let round = in_place.lock().round();
         match round {

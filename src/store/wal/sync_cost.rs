@@ -5,19 +5,15 @@
 
 use std::{collections::VecDeque, time::Duration};
 
-/// So many quicker syncs in a row show that the cost is too low to matter. A single one may have been lucky, and a cost that is
-/// forgotten takes several slow syncs to measure again.
+/// A quicker sync shows that the cost is too low to matter.
 const SLOW_FROM: Duration = Duration::from_millis(250);
-const QUICK_IN_A_ROW: u8 = 3;
 
 const GROUPS: usize = 8;
 
 #[derive(Debug, Default)]
 pub(super) struct SyncCost {
-    /// The bytes and times of the last slow groups.
+    /// The bytes and times of the last groups, while all of them are slow.
     groups: VecDeque<(u64, Duration)>,
-    /// The quick syncs since then.
-    quick: u8,
     cost: Duration,
 }
 
@@ -25,14 +21,10 @@ impl SyncCost {
     /// Counts a group that was written, and returns the cost.
     pub fn note(&mut self, bytes: u64, took: Duration) -> Duration {
         if took < SLOW_FROM {
-            self.quick = self.quick.saturating_add(1);
-            if self.quick >= QUICK_IN_A_ROW {
-                self.groups.clear();
-                self.cost = Duration::ZERO;
-            }
+            self.groups.clear();
+            self.cost = Duration::ZERO;
             return self.cost;
         }
-        self.quick = 0;
         self.groups.truncate(GROUPS - 1);
         self.groups.push_front((bytes, took));
         let pairs = self.groups.iter().flat_map(|small| self.groups.iter().map(move |large| (small, large)));
@@ -82,8 +74,7 @@ mod tests {
         assert_eq!(cost_ms(&mut cost, 20_000, &[100]), 0, "one sync has stalled");
         assert_eq!(cost_ms(&mut cost, 2_500, &sizes.repeat(3)), 2_500);
         assert_eq!(cost_ms(&mut cost, 2_500, &[500_000; 20]), 2_500);
-        assert_eq!(cost_ms(&mut cost, 1, &[100]), 2_500, "one sync was lucky");
-        assert_eq!(cost_ms(&mut cost, 1, &[100; 2]), 0);
+        assert_eq!(cost_ms(&mut cost, 1, &[100]), 0);
         assert_eq!(cost_ms(&mut cost, 2_500, &[400_000, 400_000, 400_000, 200_000, 200_000]), 2_500);
     }
 

@@ -222,15 +222,15 @@ impl Queue {
         }
     }
 
-    /// Makes room for one request more than an entry that was answered in time. A window grows by a factor, which may come to less
-    /// than a request. Entries would then all have one size, and never show that a slow sync takes no longer for more.
+    /// Makes room for a second request after a single one was answered in time. A window grows by a factor, which may come to
+    /// less than that. Entries would then all have one size, and never show that a slow sync takes no longer for more.
     fn try_one_more(&mut self, ticket: &Ticket, now: Instant) {
         let Some(next) = self.backlog.front().filter(|_| ticket.is_saturated && !self.overload.is_shedding())
         else {
             return;
         };
         let (bytes, took) = ticket.flight.measured(now);
-        if took < self.in_flight_time() || (ticket.requests == 1 && took < IN_FLIGHT_TIME) {
+        if ticket.requests == 1 && took < IN_FLIGHT_TIME {
             self.window.widen_to(bytes + next.draft.bytes() as u64);
         }
     }
