@@ -18,7 +18,7 @@ use super::{
 const PARSER_VERSION: u32 = 3;
 
 /// As [`PARSER_VERSION`], for the times that are searched in a text. It is never lower. Raise only this for a change that concerns no field.
-const LINE_PARSER_VERSION: u32 = 4;
+const LINE_PARSER_VERSION: u32 = 5;
 
 /// How the rules of a filter name the setting `infer_year`.
 const INFER_YEAR: &str = "infer-year";

@@ -100,6 +100,7 @@ fn only_the_filters_of_times_in_lines_are_stale_since_0_1_5() {
     for (field, is_current) in [("time", true), ("__line__", false), ("message.__line__", false)] {
         let field = TimeField::parse(field).unwrap();
         assert_eq!(field.agrees_with("3", [].into_iter()), is_current);
+        assert!(!field.agrees_with("4", [].into_iter()), "the lines of 0.1.6 took hosts for PM");
         assert!(field.agrees_with(&TimeField::rules_of([&field]), [].into_iter()));
     }
 }

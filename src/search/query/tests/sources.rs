@@ -177,6 +177,67 @@ fn what_only_resembles_a_time_is_passed_over() {
 }
 
 #[test]
+fn a_host_or_a_word_behind_a_time_does_not_change_it() {
+    let hosts = [
+        "PM-APP01",
+        "AM-DB",
+        "PM.example.org",
+        "PM-0500",
+        "pm",
+        "AM",
+        "CAT",
+        "EST",
+        "UTC-APP01",
+        "GMT-01",
+        "GMT.lan",
+    ];
+    let of_syslog =
+        hosts.iter().flat_map(|host| ["sshd[7]: up", "kernel: up"].map(|rest| format!("{host} {rest}")));
+    let words = [
+        "PM-APP01 up",
+        "AM-DB up",
+        "PM.example.org up",
+        "UTC-APP01 sshd[7]: up",
+        "pm@example.org left",
+        "PM/web up",
+        "Amélie left",
+        "Am Montag",
+        "ESTÁ listo",
+        "CAT=3",
+        "+12.5 degrees",
+        "-05% left",
+    ];
+    let texts =
+        of_syslog.map(|text| ("Mar  5", text)).chain(words.map(|text| ("2026-03-05", text.to_owned())));
+    for (date, text) in texts {
+        for hour in [3, 12, 15] {
+            let line = format!("{date} {hour:02}:04:05 {text}");
+            assert_eq!(read(&line, "zone year"), Ok(WRITTEN_SECS + (hour - 15) * 3_600), "{line}");
+        }
+    }
+}
+
+#[test]
+fn a_half_of_the_day_or_a_zone_may_be_joined_to_what_follows() {
+    for line in [
+        "2026-03-05 03:04:05 PM-INFO-up",
+        "2026-03-05 3:04:05 PM-APP01 up",
+        "2026-03-05 03:04:05PM-up",
+        "03/05/2026 03:04:05 PM-User logged in",
+        "2026-03-05 09:04:05 AM-05:00 up",
+        "2026-03-05 03:04:05 PM app[7]: up",
+        "Mar  5 03:04:05 PM web sshd[7]: up",
+        "Mar  5 03:04:05 PM error: down",
+        "Thu Mar  5 02:04:05 PM UTC 2026: up",
+        "Mar  5 14:04:05 UTC sshd[7]: up",
+        "2026-03-05 14:04:05 UTC-5f3a1b2c.1a-LOG:  up",
+        "2026-03-05 09:04:05 EST postgres[7]: up",
+    ] {
+        assert_eq!(read(line, "zone year month-first"), Ok(WRITTEN_SECS), "{line}");
+    }
+}
+
+#[test]
 fn a_line_number_is_no_hour() {
     for line in ["12:05/Mar/2026:15:04:05 +0100", "7:05.03.2026 15:04:05 up", "12:2026-03-05 15:04:05 up"] {
         assert_eq!(read(line, "zone"), Ok(WRITTEN_SECS), "{line}");

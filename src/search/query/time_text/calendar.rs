@@ -4,7 +4,7 @@
 use super::{
     SECOND_NS,
     date::{Date, Day},
-    zone_text,
+    next_word, zone_text,
 };
 
 const MONTHS: [&str; 12] = [
@@ -320,7 +320,7 @@ impl Parser<'_> {
 
     /// `9:00`, `09:00:00.123` or `9:00:00 PM`. Returns the number of digits in the fraction, if there are seconds.
     fn clock(&mut self, separator: u8) -> Option<Option<usize>> {
-        let hour = self.short_number()?;
+        let (may_be_24_hours, hour) = (self.digits() == 2, self.short_number()?);
         self.one_of(&[separator])?;
         let (is_padded, minute) = (self.digits() == 2, self.short_number()?);
         let second = match self.rest {
@@ -330,7 +330,7 @@ impl Parser<'_> {
             _ => is_padded.then_some(None)?,
         };
         let fraction_digits = second.map(|_| self.fraction());
-        let hour = match self.attempt(Self::is_afternoon) {
+        let hour = match self.attempt(|this| this.is_afternoon(may_be_24_hours)) {
             Some(is_afternoon) if (1..=12).contains(&hour) => hour % 12 + 12 * u32::from(is_afternoon),
             // In a line, `PM` behind a 24-hour clock may begin the message.
             Some(_) if !self.is_in_line => 24,
@@ -347,7 +347,8 @@ impl Parser<'_> {
     }
 
     /// Takes `AM`, `pm` or `p.m.`.
-    fn is_afternoon(&mut self) -> Option<bool> {
+    fn is_afternoon(&mut self, may_be_24_hours: bool) -> Option<bool> {
+        let behind_clock = self.rest;
         self.any_of(&NO_BREAK_SPACES);
         self.rest = self.rest.trim_ascii_start();
         if let Some(is_afternoon) = self.attempt(Self::is_foreign_afternoon) {
@@ -360,7 +361,14 @@ impl Parser<'_> {
             [next, ..] => next.is_ascii_alphanumeric() || b"_=".contains(next),
             [] => false,
         };
-        (!is_within_word).then_some(half.eq_ignore_ascii_case(&b'p'))
+        // In a line, a host or the message may follow such a clock.
+        let is_other_word = self.is_in_line
+            && may_be_24_hours
+            && matches!(behind_clock, [b' ' | b'\t', ..])
+            && (matches!(behind_clock, [_, b'A' | b'P', b'm', ..])
+                || next_word::continues_half(self.rest, self.time.date)
+                || next_word::is_host(behind_clock, self.time.date));
+        (!is_within_word && !is_other_word).then_some(half.eq_ignore_ascii_case(&b'p'))
     }
 
     /// In a field, such a word is an unknown zone, which gets a warning.
@@ -402,7 +410,7 @@ impl Parser<'_> {
     fn zone(&mut self) {
         if self.time.zone.is_empty() {
             (self.time.zone, self.rest) = match self.is_in_line {
-                true => zone_text::split_in_line(self.rest),
+                true => zone_text::split_in_line(self.rest, self.time.date),
                 false => (self.rest.trim_ascii(), &[][..]),
             };
         }

@@ -6,6 +6,7 @@ mod calendar;
 mod date;
 mod flaw;
 mod line;
+mod next_word;
 mod number;
 mod zone_text;
 

@@ -4,6 +4,7 @@ use std::sync::LazyLock;
 
 use regex::bytes::{Regex, RegexBuilder};
 
+use super::{date::Date, next_word};
 use crate::query::time_zone;
 
 /// The abbreviations that have several meanings. Any other word behind a time, such as `INFO` or `GET`, is no zone.
@@ -42,10 +43,14 @@ pub(super) fn split(text: &[u8]) -> (&[u8], &[u8]) {
 }
 
 /// As [`split`], in a line. There a zone has to end its word: `CAT-3850` is a host, and `-1234-INFO` has a process id.
-pub(super) fn split_in_line(text: &[u8]) -> (&[u8], &[u8]) {
+pub(super) fn split_in_line(text: &[u8], date: Date) -> (&[u8], &[u8]) {
     let (zone, rest) = split(text);
-    let ends_word = !matches!(rest, [b'-' | b'.', next, ..] if next.is_ascii_alphanumeric());
+    let ends_word = !next_word::goes_on(rest);
     let is_zone = match zone {
+        [] => false,
+        [b'A'..=b'Z', ..] if next_word::is_host(text, date) => false,
+        // An amount, such as `+12.5`.
+        [b'+' | b'-', _, _] if matches!(rest, [b'.', b'0'..=b'9', ..] | [b'%', ..]) => false,
         b"UTC" | b"GMT" | b"Z" => true,
         b"-10" | b"-11" | b"-12" | b"-1000" | b"-1100" | b"-1200" => ends_word,
         [b'-', b'1'..=b'9', _] | [b'-', b'1'..=b'9', _, _, _] => false,
