@@ -17,7 +17,7 @@ use verify::heads::Tally;
 use super::{
     Format, Printer,
     heads::heads_json,
-    removed::{first_line, write_removals},
+    removed::{VERIFIED, first_line, write_removals},
     verdict::{Sections, escaped, utc},
 };
 
@@ -92,7 +92,15 @@ impl<W: Write> Printer<W> {
         }
         let (verb, except) = first_line(excused, 0, problem.is_some());
         let (entries, origin) = (counted(size, "entry"), escaped(origin));
-        writeln!(self.out, "{verb} {entries} of {origin}, {new} of them new, root {root}{except}")?;
+        // The state file does not say whether earlier runs read their entries, or skipped them with --from-now.
+        let what = if verb != VERIFIED || (*has_entries && new == size) {
+            format!("{entries} of {origin}, {new} of them new")
+        } else if *has_entries && *new > 0 {
+            format!("the checkpoint and the newest {new} of the {entries} of {origin}")
+        } else {
+            format!("the checkpoint of {entries} of {origin}, {new} of them new")
+        };
+        writeln!(self.out, "{verb} {what}, root {root}{except}")?;
         let mut sections = Sections::default();
         sections.detail(format!("signed by {}", escaped(&signers.join(", "))));
         sections.removals(excused);

@@ -3,6 +3,9 @@
 use proof::retention::Excused;
 use serde_json::Value as Json;
 
+/// The first word of a verdict with exit code 0.
+pub(super) const VERIFIED: &str = "verified";
+
 /// The first words and the end of a verdict's first line. `on_trust` of the expired records are events only by the server's word.
 pub(super) fn first_line(excused: &Excused, on_trust: u64, is_open: bool) -> (&'static str, String) {
     let said = if excused.doubt.is_some() { "reportedly " } else { "" };
@@ -14,7 +17,7 @@ pub(super) fn first_line(excused: &Excused, on_trust: u64, is_open: bool) -> (&'
         (counts, 0) => format!(", except {counts}"),
         (counts, _) => format!(", except {counts}, {on_trust} of them taken on trust"),
     };
-    (if is_open || excused.doubt.is_some() { "not verified:" } else { "verified" }, except)
+    (if is_open || excused.doubt.is_some() { "not verified:" } else { VERIFIED }, except)
 }
 
 /// Adds the fields on removals to a verdict, if anything was missing.

@@ -22,7 +22,7 @@ use super::{
     Format, Printer,
     heads::heads_json,
     printable,
-    removed::{first_line, write_removals},
+    removed::{VERIFIED, first_line, write_removals},
 };
 use crate::cli::{lost::numbered, verify::Unsigned};
 
@@ -164,7 +164,10 @@ impl<W: Write> Printer<W> {
         let (verb, except) = first_line(&visited.excused, visited.on_trust, visited.problem.is_some());
         let except =
             if visited.is_all { except } else { except.replacen(", ", "; the samples are valid, ", 1) };
-        let records = counted(size, "record");
+        let mut records = counted(size, "record");
+        if verb == VERIFIED && !visited.is_all && visited.unread > 0 {
+            records = format!("the checkpoint and a sample of {samples} of the {records}");
+        }
         writeln!(self.out, "{verb} {records} of {origin} at {server}, root {root}{except}")?;
         let mut sections = Sections::default();
         sections.detail(format!("signed by {}", escaped(&visited.signers.join(", "))));
@@ -338,10 +341,14 @@ fn headline_of_files(report: &Report, terms: &Terms<'_>) -> String {
             .map(|_| "you have not accepted the removals with --accept-removals".to_owned()),
         terms.doubt.map(|_| "the verdict is inconclusive".to_owned()),
     ];
-    match Vec::from_iter(exceptions.into_iter().flatten()).split_last() {
-        None => format!("verified {all}"),
-        Some((only, [])) => format!("verified {all}, but {only}"),
-        Some((last, others)) => format!("verified {all}, but {} and {last}", others.join(", ")),
+    let exceptions = match Vec::from_iter(exceptions.into_iter().flatten()).split_last() {
+        None => return format!("verified {all}"),
+        Some((only, [])) => only.clone(),
+        Some((last, others)) => format!("{} and {last}", others.join(", ")),
+    };
+    match terms.problem() {
+        None => format!("verified {all}, but {exceptions}"),
+        Some(_) => format!("not verified: {all}; {exceptions}"),
     }
 }
 

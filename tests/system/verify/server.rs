@@ -84,7 +84,9 @@ fn an_honest_server_is_followed() {
     let output = visitor.visit(&["--samples", "3"]);
     exits_with(&output, 0);
     let text = stdout(&output);
-    assert!(text.starts_with(&format!("verified 1200 records of {ORIGIN} at http://")), "{text}");
+    let headline =
+        format!("verified the checkpoint and a sample of 4 of the 1200 records of {ORIGIN} at http://");
+    assert!(text.starts_with(&headline), "{text}");
     assert!(
         text.contains("consistent with the saved checkpoint of 1000 records")
             && text.contains("\n  4 records"),

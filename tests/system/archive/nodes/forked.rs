@@ -44,6 +44,6 @@ fn what_the_old_cluster_archived_meanwhile_is_told_and_brought_back() {
     has_all(&third, 0..1_400, &[(1_400, 3)]);
     // The second cluster's link is left behind now.
     let told = verify(&[], 3);
-    assert!(told.contains("verified 1401 records"), "{told}");
+    assert!(told.contains("not verified: 1401 records"), "{told}");
     assert!(told.contains("epoch 2 holds record 600, which epoch 3 does not include"), "{told}");
 }

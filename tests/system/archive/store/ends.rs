@@ -116,7 +116,7 @@ fn one_entry_that_is_gone_leaves_a_doubt() {
     archive.remove_entries(5);
     let told = archive.verify(3);
     let missing = layout::entry(Epoch::FIRST, SegmentId(5));
-    assert!(told.contains("verified 74 records in 5 segments"), "{told}");
+    assert!(told.contains("not verified: 74 records in 5 segments"), "{told}");
     assert!(told.contains(missing.as_str()) && told.contains("cannot tell yet"), "{told}");
     let json = archive.json();
     assert_eq!((&json["verified"], &json["records"]), (&Value::Null, &74.into()));
@@ -165,7 +165,7 @@ fn a_manifest_without_entries_beside_objects_is_not_verified() {
     // One object is what the first kill leaves; one checkpoint, too.
     archive.files(layout::segments(Epoch::FIRST))[1..].iter().for_each(|file| fs::remove_file(file).unwrap());
     archive.checkpoints()[1..].iter().for_each(|file| fs::remove_file(file).unwrap());
-    assert!(archive.verify(3).contains("verified 0 records"));
+    assert!(archive.verify(3).contains("not verified: 0 records"));
     fs::remove_file(&archive.checkpoints()[0]).unwrap();
     archive.verify(3);
     fs::remove_file(&archive.files(layout::segments(Epoch::FIRST))[0]).unwrap();

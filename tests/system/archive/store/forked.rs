@@ -100,7 +100,7 @@ fn people_and_scripts_are_told_and_can_have_it_back() {
     let place = dir.to_str().unwrap();
     let says = "epoch 1 holds records 50 to 68, which epoch 2 does not include";
     let told = exits_with(&scribe(&["verify", "--archive", place], &[]), 3);
-    assert!(told.contains("verified 50 records in 3 segments") && told.contains(says), "{told}");
+    assert!(told.contains("not verified: 50 records in 3 segments") && told.contains(says), "{told}");
     assert!(told.contains("archived 19 records that the restored ledger lacks"), "{told}");
     let output = scribe(&["verify", "--archive", place, "--format", "json"], &[]);
     exits_with(&output, 3);

@@ -389,7 +389,10 @@ fn half_a_restore_is_not_verified() {
     fs::remove_file(data.join("segments").join(file_name(SegmentId(3)))).unwrap();
     fs::write(data.join("restoring"), "what and who").unwrap();
     let told = exits_with(&verify(&[]), 3);
-    assert!(told.contains("verified 130 records") && told.contains("Run `scribe restore` again"), "{told}");
+    assert!(
+        told.contains("not verified: 130 records") && told.contains("Run `scribe restore` again"),
+        "{told}"
+    );
     let told: serde_json::Value = serde_json::from_slice(&verify(&["--format", "json"]).stdout).unwrap();
     assert_eq!((&told["verified"], &told["records"]), (&serde_json::Value::Null, &130.into()));
     // Segments come in any order.
