@@ -52,6 +52,7 @@ use super::{
     visitor::{
         foreign::{cannot_tell, is_foreign},
         keyring::{SIGNER_PATIENCE, name_new_origin},
+        servers::Servers,
     },
 };
 
@@ -78,7 +79,8 @@ Exit codes:
      The evidence is saved.
   2  invalid arguments
   3  inconclusive or incomplete. Only unknown or retired keys have signed, or cosignatures or signed data are unavailable.
-     Also used when events expired before they were checked, unless --accept-removals covers them.
+     Also used when a URL shows another ledger than before, and when events expired before they were checked, unless
+     --accept-removals covers them.
   4  no server answered in time
   5  refused: invalid credentials, missing permission, or a limit exceeded
 
@@ -247,7 +249,7 @@ impl Monitor<'_> {
                     return Err(Failure::Failed(format!("verification of {url} failed: {why}")));
                 };
                 let remembered = seen.followed.as_ref().map(Followed::remembered);
-                let why = name_new_origin(why, seen.note.as_bytes(), remembered);
+                let why = name_new_origin(why, seen.note.as_bytes(), remembered, &seen.servers);
                 let evidence =
                     Evidence { server: url, found: &why.0, remembered, served: &seen.note, answers };
                 let kept = keep_evidence_of(&*self.env.io, &*self.env.rng, path, &evidence);
@@ -268,7 +270,8 @@ impl Monitor<'_> {
     ) -> Result<(), Trouble> {
         let first = self.source.get("/checkpoint").await?;
         let origin = self.args.origin.clone().map_or_else(|| Visit::origin_of(&first), Ok)?;
-        let file = StateFile::lock(self, &origin)?;
+        seen.servers = state::servers(self)?;
+        let file = StateFile::lock(self, &seen.servers, &origin)?;
         let path = file.path.clone();
         seen.followed = Followed::load(&*self.env.io, &path)?;
         let checked = seen.followed.as_ref().map(|followed| followed.checked().clone());
@@ -278,12 +281,20 @@ impl Monitor<'_> {
         seen.path = Some(path.clone());
         let remembered = seen.followed.as_ref().map(Followed::remembered);
         if remembered.is_none() && self.pinned.keys.is_empty() {
-            file.check_first_use()?;
+            // A restored log is not trusted on first use, even if there is no checkpoint to compare.
+            seen.servers.check_unchanged(&origin)?;
         }
 
         let keyring = self.keyring(&first, remembered).await?;
         let mut tiles = Tiles::default();
-        let visit = self.newest(&keyring, remembered, &mut seen.note, &mut tiles).await?;
+        let visit = self.newest(&keyring, remembered, &mut seen.note, &mut tiles).await;
+        if matches!(visit, Err(Trouble::Distrust(..)))
+            && remembered.is_some_and(|remembered| remembered.checkpoint().origin() != origin)
+        {
+            seen.servers.check_descent(&origin, async || self.source.get("/api/v1/keys").await.ok()).await?;
+        }
+        let visit = visit?;
+        seen.servers.remember(&self.env, &file.name)?;
         let (now, verified) = (visit.checkpoint(), keyring.remember(&visit));
         let mut edge = match checked {
             Some(checked) => checked,
@@ -467,6 +478,7 @@ impl Monitor<'_> {
 /// What a look has come to, in case that it ends badly.
 #[derive(Default)]
 struct Seen {
+    servers: Servers,
     path: Option<PathBuf>,
     followed: Option<Followed>,
     note: String,

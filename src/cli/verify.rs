@@ -50,7 +50,7 @@ Exit codes:
   1  failed: something is damaged or missing, or contradicts a signature or a saved checkpoint
   2  invalid arguments, or no ledger, evidence or archive found
   3  cannot tell yet: nothing is wrong, but something is not proven. The message says what to do.
-     Usual causes are an unknown key, unsigned records, and removals that you have not accepted.
+     Usual causes are an unknown key, another ledger at the URL, unsigned records, and removals that you have not accepted.
 
 Without --key or --keys, a directory or an archive is only checked against the keys recorded in it.";
 

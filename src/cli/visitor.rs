@@ -5,6 +5,7 @@
 
 pub(super) mod foreign;
 pub(super) mod keyring;
+pub(super) mod servers;
 
 use std::{
     io::ErrorKind,
@@ -26,7 +27,10 @@ use verify::{
     ConsistencyAnswer, CosignedCheckpoint, Distrust, Evidence, Remembered, Visit, keep_evidence_of,
 };
 
-use self::keyring::{Keyring, SIGNER_ASK_EVERY, SIGNER_PATIENCE, name_new_origin};
+use self::{
+    keyring::{Keyring, SIGNER_ASK_EVERY, SIGNER_PATIENCE, name_new_origin},
+    servers::Servers,
+};
 use super::{Failure, home, lag, patience::within_rate_limit};
 
 /// How long a server has, at most, to have its newest checkpoint cosigned.
@@ -94,12 +98,17 @@ pub(super) struct Visitor<'a> {
     pub env: Env,
     /// The state file.
     pub path: PathBuf,
+    servers: Servers,
+    /// The origin that the server claimed first, which names the default state file.
+    origin: String,
     remembered: Option<Remembered>,
+    /// What the servers showed before a restore, if that is not `remembered`.
+    before_restore: Vec<Remembered>,
     note: Bytes,
 }
 
 impl<'a> Visitor<'a> {
-    /// Fetches the checkpoint and reads the state file.
+    /// Fetches the checkpoint and reads the state file. Fails if the server showed another ledger before.
     pub async fn begin(
         client: &'a Client,
         url: &'a str,
@@ -111,12 +120,35 @@ impl<'a> Visitor<'a> {
         let note = checkpoint(client).await?;
         let origin = Visit::origin_of(&note)
             .map_err(|why| Failure::Failed(format!("verification of {url} failed: {why}")))?;
+        let load = |path: &Path| Remembered::load(&*env.io, path).map_err(state_failure);
+        let (mut servers, mut before_restore) = (Servers::default(), Vec::new());
         let path = match state {
             Some(path) => path.to_owned(),
-            None => home::directory("checkpoints")?.join(Remembered::file_name(&origin)),
+            None => {
+                let directory = home::directory("checkpoints")?;
+                // The servers are read first, because a concurrent run writes them after the state file.
+                servers = Servers::load(&env, &directory, url)?;
+                servers.check(&origin)?;
+                for earlier in servers.earlier_origins(&origin) {
+                    before_restore.extend(load(&directory.join(Remembered::file_name(earlier)))?);
+                }
+                directory.join(Remembered::file_name(&origin))
+            }
         };
-        let remembered = Remembered::load(&*env.io, &path).map_err(state_failure)?;
-        Ok(Self { client, url, pinned, patience, env, path, remembered, note })
+        let remembered = load(&path)?.or_else(|| before_restore.pop());
+        Ok(Self {
+            client,
+            url,
+            pinned,
+            patience,
+            env,
+            path,
+            servers,
+            origin,
+            remembered,
+            before_restore,
+            note,
+        })
     }
 
     /// The keys whose signatures count.
@@ -168,8 +200,27 @@ impl<'a> Visitor<'a> {
         Ok(lag::rule_out(&keyring.read(&self.note)?, keyring.keys(), remembered, get).await?)
     }
 
-    async fn check_continues(&self, keyring: &Keyring) -> Result<Visit, Trouble> {
-        let visit = keyring.compare(&keyring.read(&self.note)?, self.remembered.as_ref())?;
+    async fn check_continues(&mut self, keyring: &Keyring) -> Result<Visit, Trouble> {
+        let compared = self.compare(keyring).await;
+        if matches!(compared, Err(Trouble::Distrust(_))) {
+            let listed = async || get_bytes(self.client, "/api/v1/keys").await.ok();
+            self.servers.check_descent(&self.origin, listed).await?;
+        }
+        compared
+    }
+
+    async fn compare(&mut self, keyring: &Keyring) -> Result<Visit, Trouble> {
+        let served = keyring.read(&self.note)?;
+        for earlier in &self.before_restore {
+            let continues =
+                async { check_growth(self.client, &keyring.compare(&served, Some(earlier))?).await };
+            if let Err(trouble) = continues.await {
+                // The evidence needs the checkpoint that is contradicted.
+                self.remembered = Some(earlier.clone());
+                return Err(trouble);
+            }
+        }
+        let visit = keyring.compare(&served, self.remembered.as_ref())?;
         check_growth(self.client, &visit).await?;
         Ok(visit)
     }
@@ -188,14 +239,17 @@ impl<'a> Visitor<'a> {
     pub async fn remember(&mut self, keyring: &Keyring, visit: &Visit) -> Result<(), Trouble> {
         let verified = keyring.remember(visit);
         keyring.read(verified.note().as_bytes())?.signers?;
-        remember(self.client, &self.env, &self.path, &mut self.remembered, &verified).await
+        remember(self.client, &self.env, &self.path, &mut self.remembered, &verified).await?;
+        Ok(self.servers.remember(&self.env, &self.origin)?)
     }
 
     /// What a command ends with. Of a lie the evidence is kept, with the server's `answers` unless they are null.
     pub fn verdict(&self, trouble: Trouble, answers: Json) -> Failure {
         let why = match trouble {
             Trouble::Failure(failure) => return failure,
-            Trouble::Distrust(why) => name_new_origin(why, &self.note, self.remembered.as_ref()),
+            Trouble::Distrust(why) => {
+                name_new_origin(why, &self.note, self.remembered.as_ref(), &self.servers)
+            }
         };
         let served = String::from_utf8_lossy(&self.note);
         let remembered = self.remembered.as_ref();

@@ -102,7 +102,7 @@ def run(script: str, home: Path) -> tuple[bool, str]:
     programs = (ROOT / os.environ.get("BIN", "target/debug")).resolve()
     env = {name: value for name, value in os.environ.items() if not name.startswith("SCRIBE_")}
     env.update(PATH=f"{programs}{os.pathsep}{env['PATH']}", no_proxy="localhost,127.0.0.1")
-    env.update(HOME=str(home), XDG_CONFIG_HOME=str(home))
+    env.update(HOME=str(home), XDG_CONFIG_HOME=str(home / ".config"))
     output = home / "output"
     with output.open("wb") as file:
         shell = subprocess.Popen(

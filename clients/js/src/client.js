@@ -145,7 +145,7 @@ export class Client {
     if (verify) {
       const get = async (/** @type {string} */ path, headers = {}) => (await this.#call({ method: 'GET', path, headers })).body;
       const policy = witnesses.length > 0 ? new Quorum(witnesses.map(WitnessKey.parse), quorum) : undefined;
-      this.#verifier = new Verifier({ get, pause: (ms) => this.#turn(ms), keys, quorum: policy, storage, state, onClaim: trustErasures ? () => {} : refuseClaim });
+      this.#verifier = new Verifier({ get, pause: (ms) => this.#turn(ms), keys, quorum: policy, storage, state, servers: this.#servers, onClaim: trustErasures ? () => {} : refuseClaim });
       if (complete) this.#proven = new ProvenKeys(get, this.#verifier, maxAgeMs);
       if (policy) this.#receipt = `witnesses=${policy.count}`;
     }

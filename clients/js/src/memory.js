@@ -24,6 +24,7 @@ import { Checkpoint, VerifierKey } from './proof/note.js';
  * @property {(place: string) => Promise<string | null>} read
  * @property {(place: string, text: string, before?: string | null) => Promise<boolean>} write Replaces a text as a whole or
  *   not at all; with `before`, only if no other text than that is there.
+ * @property {(places: string[]) => string} removal The command with which a user removes these texts.
  */
 
 /**
@@ -45,10 +46,18 @@ export const inBrowser = {
     localStorage.setItem(place, text);
     return true;
   },
+  removal: (places) => places.map((place) => `localStorage.removeItem('${place}')`).join('; '),
 };
 
 const FORMAT = 1;
 const NAME_BYTES_MAX = 120;
+
+/**
+ * The epoch in `scribe/ID/EPOCH`, which a restore raises; 0 for any other origin.
+ *
+ * @param {string} origin
+ */
+export const epochOf = (origin) => Number(/^scribe\/[0-9a-f]{32}\/(\d{1,10})$/.exec(origin)?.[1] ?? 0);
 
 /**
  * The origins that the ledger of these keys had before it was restored as `origin`, the newest first.
@@ -57,9 +66,17 @@ const NAME_BYTES_MAX = 120;
  * @param {VerifierKey[]} keys
  */
 export function earlierOrigins(origin, keys) {
-  const epoch = (/** @type {string} */ name) => Number(/^scribe\/[0-9a-f]{32}\/(\d{1,10})$/.exec(name)?.[1] ?? 0);
   const names = [...new Set(keys.map(({ name }) => name))];
-  return names.filter((name) => epoch(name) > 0 && epoch(name) < epoch(origin)).sort((one, other) => epoch(other) - epoch(one));
+  return names.filter((name) => epochOf(name) > 0 && epochOf(name) < epochOf(origin)).sort((one, other) => epochOf(other) - epochOf(one));
+}
+
+/**
+ * @param {string} place
+ * @param {Error} cause
+ * @returns {never}
+ */
+export function unusable(place, cause) {
+  throw new ScribeError(`cannot use the state file ${place} (${cause.message}): set state to a writable path`, { cause });
 }
 
 /** The state is empty or damaged. */
@@ -107,7 +124,7 @@ export class Memory {
    * @returns {Promise<Remembered | null>}
    */
   async newest() {
-    const text = await this.#storage.read(this.#place).catch((cause) => this.#fail(cause));
+    const text = await this.#storage.read(this.#place).catch((cause) => unusable(this.#place, cause));
     // What was removed on purpose begins anew with the next client, not in the middle of this one.
     if (text !== null && text !== this.#remembered?.text) this.#remembered = await this.#parse(text);
     return this.#remembered;
@@ -124,7 +141,7 @@ export class Memory {
   async replace(known, keys, checkpoint) {
     const { origin, note } = checkpoint;
     const text = `${JSON.stringify({ format: FORMAT, origin, keys: keys.map(String), checkpoint: note })}\n`;
-    const isDone = await this.#storage.write(this.#place, text, known?.text ?? null).catch((cause) => this.#fail(cause));
+    const isDone = await this.#storage.write(this.#place, text, known?.text ?? null).catch((cause) => unusable(this.#place, cause));
     if (isDone) this.#remembered = { text, keys, checkpoint };
     return isDone;
   }
@@ -154,14 +171,6 @@ export class Memory {
     const place = `${this.#place}.evidence-${toHex(sha256(toUtf8(text))).slice(0, 16)}.json`;
     await this.#storage.write(place, `${text}\n`);
     return place;
-  }
-
-  /**
-   * @param {Error} cause
-   * @returns {never}
-   */
-  #fail(cause) {
-    throw new ScribeError(`cannot use the state file ${this.#place} (${cause.message}): set state to a writable path`, { cause });
   }
 
   /**

@@ -46,6 +46,8 @@ const inFiles = {
       await rm(draft, { force: true });
     }
   },
+
+  removal: (paths) => `rm ${paths.map((path) => `'${path.replaceAll("'", "'\\''")}'`).join(' ')}`,
 };
 
 /** @param {string} path */

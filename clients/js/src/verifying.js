@@ -25,9 +25,10 @@ import { Checkpoint, parseNote, VerifierKey } from './proof/note.js';
 import { Receipt } from './proof/receipt.js';
 import { leafHash, verifyConsistency, verifyInclusion, verifyRun } from './proof/tree.js';
 import { isLeafOf, readJson, readRecord } from './records.js';
+import { KnownServers } from './servers.js';
 
 /** @import { OnClaim } from './erasures.js' */
-/** @import { Storage } from './memory.js' */
+/** @import { Remembered, Storage } from './memory.js' */
 /** @import { Quorum } from './proof/cosignature.js' */
 /** @import { KeyQuery } from './proof/key-map.js' */
 /** @import { Record } from './records.js' */
@@ -60,6 +61,8 @@ export class Verifier {
   #lagMs;
   #storage;
   #state;
+  #servers;
+  #areServersKnown = false;
   /** @type {Memory | undefined} */
   #memory;
   /** @type {VerifierKey[]} */
@@ -91,10 +94,11 @@ export class Verifier {
    * @param {Quorum} [how.quorum]
    * @param {Storage} how.storage
    * @param {string} [how.state]
+   * @param {string[]} [how.servers] The URLs whose ledger is remembered.
    * @param {OnClaim} how.onClaim
    * @param {boolean} [how.lacksProofs] If the caller knows it. Else one refusal shows it.
    */
-  constructor({ get, pause, keys, quorum, storage, state, onClaim, lacksProofs = false }) {
+  constructor({ get, pause, keys, quorum, storage, state, servers = [], onClaim, lacksProofs = false }) {
     this.#erasures = new Erasures(this, onClaim);
     this.#lacksProofs = lacksProofs;
     this.#get = get;
@@ -104,6 +108,8 @@ export class Verifier {
     this.#lagMs = quorum ? WITNESSES_MS : LAG_MS;
     this.#storage = storage;
     this.#state = state;
+    // A state that the user names stands for one ledger, wherever that is served.
+    this.#servers = new KnownServers(storage, state === undefined ? servers : []);
   }
 
   /** Whose signatures are believed; none before the first check. */
@@ -567,14 +573,33 @@ export class Verifier {
    * @param {string} note
    */
   async #checkUnsigned(answers, memory, note) {
+    const seen = Checkpoint.hearsay(note);
+    // A missing proof contradicts nothing: a new member may lag.
+    const unlessMissing = (/** @type {unknown} */ error) => {
+      if (![NotShown, ServerError, Undecided].some((Kind) => error instanceof Kind)) throw error;
+    };
+    await this.#checkRestore(answers, seen, unlessMissing);
     for (const kept of new Set([(await memory.newest())?.checkpoint, this.#newest])) {
-      try {
-        if (kept) await this.#checkKept(answers, kept, Checkpoint.hearsay(note));
-      } catch (error) {
-        // A missing proof contradicts nothing: a new member may lag.
-        if (![NotShown, ServerError, Undecided].some((Kind) => error instanceof Kind)) throw error;
-      }
+      if (kept) await this.#checkKept(answers, kept, seen).catch(unlessMissing);
     }
+  }
+
+  /**
+   * Compares `seen` with what the servers showed under another origin, and says whether it covers all that.
+   *
+   * @param {Answers} answers
+   * @param {Checkpoint} seen
+   * @param {(error: unknown) => void} [excuse] Throws the errors that count; without it, all do.
+   */
+  async #checkRestore(answers, seen, excuse) {
+    const before = await this.#servers.beforeRestore(seen.origin);
+    try {
+      for (const { checkpoint } of before) await this.#checkKept(answers, checkpoint, seen).catch(excuse);
+    } catch (error) {
+      if (error instanceof VerificationError) await this.#servers.checkDescent(seen.origin, (await this.#document(answers, '/api/v1/keys')).keys);
+      throw error;
+    }
+    return before.every(({ checkpoint }) => checkpoint.size <= seen.size);
   }
 
   /**
@@ -646,6 +671,8 @@ export class Verifier {
     if (this.#origins.length > 0 && !this.#origins.includes(seen.origin)) {
       throw new VerificationError(`log mismatch: got ${seen.origin}, expected ${this.#origins[0]}`);
     }
+    // The servers keep their earlier origin until the new state covers all that they showed under it.
+    const isCovered = !this.#areServersKnown && (await this.#checkRestore(answers, seen));
     for (;;) {
       const known = await memory.newest();
       let newest = seen;
@@ -658,6 +685,10 @@ export class Verifier {
       const isSigned = [seen.note, this.#trusted?.note].includes(newest.note) || (await isSignedBy(newest, this.#keys));
       const isNews = isSigned && known?.checkpoint.note !== newest.note;
       if (isNews && !(await memory.replace(known, this.#keys, newest))) continue;
+      if (isCovered && this.#origins[0] === seen.origin) {
+        await this.#servers.remember(seen.origin);
+        this.#areServersKnown = true;
+      }
       // What is remembered need not be cosigned.
       const trusted = isSigned && !this.#quorum ? newest : seen;
       if (!this.#trusted || trusted.size >= this.#trusted.size) this.#trusted = trusted;
@@ -726,12 +757,15 @@ export class Verifier {
     if (this.#memory) return this.#memory;
     /** @type {string[]} */
     let origins = [];
+    /** @type {Remembered[]} */
+    let before = [];
     let place = this.#state;
     if (place === undefined) {
       const named = await this.#byGrant(
         async () => Checkpoint.hearsay(toText(await this.#show(answers, '/checkpoint'))).origin,
         async () => String((await this.#document(answers, '/api/v1/keys')).origin),
       );
+      before = await this.#servers.beforeRestore(named);
       // An unsigned name must not lead away from what is remembered of the pinned ledger.
       const origin = this.#given.some(({ name }) => name === named) ? named : (this.#given[0]?.name ?? named);
       origins = [origin, ...earlierOrigins(origin, this.#given)];
@@ -740,17 +774,19 @@ export class Verifier {
     const memory = new Memory(this.#storage, place);
     let remembered = await memory.newest();
     for (const earlier of origins.slice(1)) remembered ??= await new Memory(this.#storage, this.#storage.place(Memory.fileName(earlier))).newest();
-    let keys = this.#given.length > 0 ? this.#given : remembered?.keys;
+    let keys = this.#given.length > 0 ? this.#given : (remembered ?? before.at(0))?.keys;
     if (!keys) {
       const listed = await this.#document(answers, '/api/v1/keys');
       const [named, retired] = [listed.keys, listed.retired].map((each) => (Array.isArray(each) ? each : []));
       // Whoever has a retired key can still sign.
       keys = named.filter((key) => !retired.includes(key)).map((key) => VerifierKey.parse(String(key)));
     }
-    const isTrusted = remembered && !this.#quorum && (await isSignedBy(remembered.checkpoint, keys));
+    const areServersKnown = origins.length === 0 || (await this.#servers.allShow(origins[0]));
+    const isTrusted = remembered && areServersKnown && !this.#quorum && (await isSignedBy(remembered.checkpoint, keys));
     // Another call may have begun meanwhile.
     if (!this.#memory) {
       [this.#memory, this.#keys, this.#origins, this.#newest] = [memory, keys, origins, remembered?.checkpoint ?? null];
+      this.#areServersKnown = areServersKnown;
       if (isTrusted) this.#trusted = remembered?.checkpoint;
     }
     return this.#memory;

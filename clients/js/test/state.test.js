@@ -7,10 +7,19 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { promisify } from 'node:util';
 
+import { Memory } from '../src/memory.js';
 import { Client, Undecided } from '../src/node.js';
+import { addressOf } from '../src/servers.js';
 import { bin, startNode, temporary } from './nodes.js';
 
 const node = await startNode({ after });
+
+test('all spellings of a URL name the file of the command line', async () => {
+  const vectors = JSON.parse(await readFile(new URL('../../vectors/servers.json', import.meta.url), 'utf8'));
+  for (const [file, urls] of Object.entries(vectors)) {
+    for (const url of urls) assert.equal(Memory.fileName(addressOf(url)), file.replace(/origin$/, 'json'), url);
+  }
+});
 
 test('what is remembered is that of the command line, and never falls back', async (t) => {
   const directory = await temporary(t);

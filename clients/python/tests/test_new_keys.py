@@ -119,6 +119,45 @@ def test_ledgers_of_one_epoch_are_remembered_apart(ledgers: Ledgers, visit: Visi
     assert not visit("unrelated", _keys(ledgers["original"]) + _keys(ledgers["unrelated"])).error
 
 
+@pytest.fixture
+def at_one_url(ledgers: Ledgers, player: Player, tmp_path: Path) -> Iterator[Visit]:
+    """Asks one URL, behind which the named ledger has replaced the original."""
+    with Relay() as relay:
+
+        def visited(name: str, keys: List[str]) -> Outcome:
+            relay.script = lambda request: request.send(ledgers[name])
+            call = {"url": relay.url, "home": str(tmp_path / "the user's"), "patient": False, "method": "checkpoint"}
+            return player({**call, "client": {"verify": True, "keys": keys}})
+
+        try:
+            assert not visited("original", []).error
+            yield visited
+        finally:
+            relay.shutdown()
+
+
+def test_another_ledger_is_undecided_until_it_is_accepted(ledgers: Ledgers, at_one_url: Visit) -> None:
+    for keys in ([], _keys(ledgers["unrelated"]), []):
+        outcome = at_one_url("unrelated", keys)
+        assert outcome.error == "Undecided", outcome.message
+    subprocess.run(["sh", "-c", outcome.message.split("`")[1]], check=True)
+    assert not at_one_url("unrelated", []).error
+    for name in ("original", "restored", "shorter"):
+        outcome = at_one_url(name, [])
+        assert (outcome.error, "now shows another ledger" in outcome.message) == ("Undecided", True), outcome.message
+
+
+def test_a_restore_is_compared_with_what_its_url_showed(ledgers: Ledgers, at_one_url: Visit) -> None:
+    for name in ("shorter", "regrown"):
+        for keys in ([], list(set(_keys(ledgers[name])) - set(_keys(ledgers["original"])))):
+            assert at_one_url(name, keys).error == "VerificationError"
+    assert "unknown key" in at_one_url("restored", []).message
+    new = set(_keys(ledgers["restored"])) - set(_keys(ledgers["original"]))
+    assert not at_one_url("restored", list(new)).error
+    assert not at_one_url("restored", []).error
+    assert at_one_url("original", []).error == "Undecided"
+
+
 @pytest.mark.parametrize("visit", ["named state"], indirect=True)
 def test_a_retired_key_verifies_only_the_kept_checkpoint(ledgers: Ledgers, visit: Visit, tmp_path: Path) -> None:
     path = tmp_path / "state.json"

@@ -8,9 +8,16 @@ from typing import Callable
 
 import pytest
 from conftest import Connect
-from nodes import Node
+from nodes import ROOT, Node
 
 from scribe_ledger import AsyncClient, Client, NoAnswer, ScribeError, Undecided
+from scribe_ledger.servers import _path, address_of
+from scribe_ledger.transport import Server
+
+
+def test_all_spellings_of_a_url_name_the_file_of_the_command_line() -> None:
+    for file, urls in json.loads((ROOT / "clients/vectors/servers.json").read_text()).items():
+        assert {_path(address_of(Server.parse(url, None))).name for url in urls} == {file}
 
 
 def test_what_is_remembered_is_that_of_the_command_line(connect: Connect, node: Node, tmp_path: Path) -> None:

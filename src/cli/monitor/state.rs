@@ -6,58 +6,57 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use base::env::{read_small, replace_small};
 use verify::{Followed, file_stem};
 
 use super::Monitor;
-use crate::cli::{Failure, home};
-
-const ORIGIN_BYTES_MAX: u64 = 1 << 20;
+use crate::cli::{Failure, home, visitor::servers::Servers};
 
 /// A state file, locked until this is dropped.
 pub(super) struct StateFile {
     pub path: PathBuf,
     /// The log's file for no watched keys. Its keys and checkpoint hold for a new list of watched keys, too.
     pub unwatched: Option<PathBuf>,
-    /// Why the log is not trusted on first use: the URLs showed another one before.
-    replaced: Option<String>,
+    /// The origin that names the default files.
+    pub name: String,
     _lock: Box<dyn Send + Sync>,
 }
 
+/// Which logs the monitor's URLs showed, unless the user names the log or the state file.
+pub(super) fn servers(Monitor { env, args, urls, .. }: &Monitor<'_>) -> Result<Servers, Failure> {
+    if args.state.is_some() || args.origin.is_some() {
+        return Ok(Servers::default());
+    }
+    let directory = home::directory("monitors")?;
+    let mut servers = Servers::load(env, &directory, &urls.join(","))?;
+    // Up to 0.1.6, the list of URLs had one file.
+    servers.add_shared(env, directory.join(digest(urls) + ".origin"))?;
+    Ok(servers)
+}
+
 impl StateFile {
-    /// The file of the log that calls itself `origin`.
+    /// The file of the log that calls itself `origin`. Fails if `servers` showed another log before.
     ///
-    /// Default files go by the origin that the URLs showed first. A restored or replaced log would otherwise pass as a
-    /// first visit.
-    pub fn lock(monitor: &Monitor<'_>, origin: &str) -> Result<Self, Failure> {
-        let Monitor { env, args, .. } = monitor;
-        let (mut name, mut replaced) = (origin.to_owned(), None);
-        if args.state.is_none() && args.origin.is_none() {
-            let pin = home::directory("monitors")?.join(digest(monitor.urls) + ".origin");
-            let first = pin_origin(monitor, &pin, origin)?;
-            if first != origin && is_meant(monitor, &first)? {
-                replaced = Some(format!(
-                    "cannot tell: the log {first:?} was replaced by {origin:?}. If this is expected, such as after a \
-                     restore, pin the new keys with --keys, or remove {}",
-                    pin.display()
-                ));
-                name = first;
+    /// Default files go by the origin that the URLs showed first. A restored log would otherwise pass as a first visit.
+    pub fn lock(monitor: &Monitor<'_>, servers: &Servers, origin: &str) -> Result<Self, Failure> {
+        let env = &monitor.env;
+        let mut name = origin.to_owned();
+        if let Some(&first) = servers.earlier_origins(origin).first()
+            && is_meant(monitor, first, origin)?
+        {
+            if followed_origin(monitor, first)?.as_deref() != Some(origin) {
+                servers.check(origin)?;
             }
+            first.clone_into(&mut name);
         }
         let (path, unwatched) = paths(monitor, &name)?;
         let made = path.parent().map_or(Ok(()), |dir| env.io.create_dir_all(dir));
         match made.and_then(|()| env.io.lock(&path.with_added_extension("lock"))) {
-            Ok(lock) => Ok(Self { path, unwatched, replaced, _lock: lock }),
+            Ok(lock) => Ok(Self { path, unwatched, name, _lock: lock }),
             Err(error) if error.kind() == ErrorKind::WouldBlock => {
                 Err(failed(&path, "another monitor is using it"))
             }
             Err(error) => Err(failed(&path, error)),
         }
-    }
-
-    /// Fails if the log's own list of keys must not be trusted.
-    pub fn check_first_use(&self) -> Result<(), Failure> {
-        self.replaced.clone().map_or(Ok(()), |why| Err(Failure::Undecided(why)))
     }
 }
 
@@ -74,27 +73,22 @@ fn paths(Monitor { args, .. }: &Monitor<'_>, origin: &str) -> Result<(PathBuf, O
     })
 }
 
-/// Whether the user still means the log that began as `first`. Whoever pins only another log's keys means that one.
-fn is_meant(monitor: &Monitor<'_>, first: &str) -> Result<bool, Failure> {
+/// Whether the user still means the log that began as `first`, and not `origin`. A user who has followed `origin` before,
+/// and pins no key of the first log, has moved on.
+fn is_meant(monitor: &Monitor<'_>, first: &str, origin: &str) -> Result<bool, Failure> {
     let keys = &monitor.pinned.keys;
     let has_key_of = |origin: &str| keys.iter().any(|key| key.name() == origin);
-    if keys.is_empty() || has_key_of(first) {
-        return Ok(true);
-    }
-    let followed = Followed::load(&*monitor.env.io, &paths(monitor, first)?.0);
-    let followed = followed.map_err(|error| Failure::Undecided(error.to_string()))?;
-    Ok(followed.is_some_and(|followed| has_key_of(followed.remembered().checkpoint().origin())))
+    Ok(keys.is_empty()
+        || has_key_of(first)
+        || followed_origin(monitor, first)?.is_some_and(|followed| has_key_of(&followed))
+        || followed_origin(monitor, origin)?.is_none())
 }
 
-/// The origin in the file at `path`, which gets `origin` if it is new.
-fn pin_origin(Monitor { env, .. }: &Monitor<'_>, path: &Path, origin: &str) -> Result<String, Failure> {
-    let pinned = match read_small(&*env.io, path, ORIGIN_BYTES_MAX) {
-        Err(error) if error.kind() == ErrorKind::NotFound => {
-            replace_small(&*env.io, &*env.rng, path, origin.as_bytes()).map(|()| origin.to_owned())
-        }
-        read => read.map(|pinned| String::from_utf8_lossy(&pinned).into_owned()),
-    };
-    pinned.map_err(|error| failed(path, error))
+/// The origin of the checkpoint in the state file that is named after `name`. They differ after a restore.
+fn followed_origin(monitor: &Monitor<'_>, name: &str) -> Result<Option<String>, Failure> {
+    let followed = Followed::load(&*monitor.env.io, &paths(monitor, name)?.0);
+    let followed = followed.map_err(|error| Failure::Undecided(error.to_string()))?;
+    Ok(followed.map(|followed| followed.remembered().checkpoint().origin().to_owned()))
 }
 
 /// A short name for a set of texts.

@@ -14,6 +14,7 @@ use proof::{
 };
 use verify::{Distrust, Remembered, Visit};
 
+use super::servers::Servers;
 use crate::cli::Failure;
 
 /// How long servers are asked for a checkpoint with a trusted signature.
@@ -104,11 +105,13 @@ pub(in crate::cli) fn name_new_origin(
     why: Distrust,
     served: &[u8],
     remembered: Option<&Remembered>,
+    servers: &Servers,
 ) -> Distrust {
     match (Visit::origin_of(served), remembered.map(|remembered| remembered.checkpoint().origin())) {
         (Ok(now), Some(before)) if now != before => Distrust(format!(
             "{why}; the log {before:?} was replaced by {now:?}. If this is expected, such as after a restore that lost \
-             records, use a new state file"
+             records, {}",
+            servers.how_to_accept(&now)
         )),
         _ => why,
     }

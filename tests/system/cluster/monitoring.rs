@@ -1,9 +1,9 @@
-//! `scribe monitor` with its default state files, as cron runs it.
+//! `scribe monitor`, and the other verifiers of a server, with their default state files, as cron runs them.
 
 use std::{
     fs::{self, File},
     path::Path,
-    process::Output,
+    process::{Command, Output},
 };
 
 use support::{
@@ -57,14 +57,79 @@ fn one_monitor_at_a_time_uses_a_state_file() {
 }
 
 #[test]
-fn a_monitor_notices_another_ledger_at_the_same_address() {
+fn another_ledger_at_the_same_address_is_inconclusive_until_it_is_accepted() {
+    let home = tempfile::tempdir().unwrap();
+    let mut spec = Spec::new(home.path(), 1).with(&[("LEDGER_KEY_PROOFS", "true")]);
+    let mut node = start_with_two_records(&spec);
+    let url = node.url();
+    let verifiers = ["verify", "get a --prove", "monitor"];
+    let run = |verifier: &str, urls: &str, flags: &str, code| {
+        let mut command = scribe();
+        command.args(["--server", urls]).args(verifier.split(' ')).args(flags.split_whitespace());
+        let config = home.path().join(format!("the user's {verifier}"));
+        exits_with(&command.env("XDG_CONFIG_HOME", config).current_dir(&home).output().unwrap(), code)
+    };
+    for verifier in verifiers {
+        run(verifier, &url, "", 0);
+    }
+    node.kill();
+    spec.dir = home.path().join("another");
+    let node = start_with_two_records(&spec);
+    fs::write(home.path().join("keys.json"), node.get("/api/v1/keys").is(200).body).unwrap();
+    let respelled = format!("{}/", url.replace("127.0.0.1", "LOCALHOST"));
+    for verifier in verifiers {
+        run(verifier, &url, "--keys keys.json", 3);
+        run(verifier, &format!("{url},{respelled}"), "", 3);
+        let said = run(verifier, &respelled, "", 3);
+        assert!(said.contains("was replaced by") && !said.contains("verified"), "{said}");
+        let advice = said.split('`').nth(1).unwrap();
+        assert!(Command::new("sh").args(["-c", advice]).status().unwrap().success(), "{said}");
+        run(verifier, &url, "", 0);
+    }
+}
+
+#[test]
+fn a_restore_of_another_ledger_is_not_accused() {
     let home = tempfile::tempdir().unwrap();
     let mut spec = Spec::new(home.path(), 1);
     let mut node = start_with_two_records(&spec);
-    assert!(monitor(&node, home.path(), &[]).status.success());
+    let url = node.url();
+    let run = |line: &str, code| {
+        let mut command = scribe();
+        command.args(["--server", &url]).args(line.split(' ')).env("XDG_CONFIG_HOME", home.path());
+        exits_with(&command.current_dir(&home).output().unwrap(), code)
+    };
+    run("backup --to backup", 0);
+    run("restore --from backup --data-dir restored", 0);
     node.kill();
     spec.dir = home.path().join("another");
-    fails(&monitor(&start_with_two_records(&spec), home.path(), &[]), 1, "was replaced by");
+    let mut node = start_with_two_records(&spec);
+    run("verify", 0);
+    run("monitor", 0);
+    node.kill();
+    spec.dir = home.path().join("restored");
+    let _node = spec.start_ready();
+    for verifier in ["verify", "monitor"] {
+        assert!(run(verifier, 3).contains("another ledger"));
+    }
+}
+
+#[test]
+fn a_monitors_first_line_counts_only_the_entries_that_it_read() {
+    let home = tempfile::tempdir().unwrap();
+    let node = start_with_two_records(&Spec::new(home.path(), 1));
+    let run = |flags: &str, headline: &str| {
+        let mut command = scribe();
+        command.args(["monitor", &node.url()]).args(flags.split(' ')).current_dir(&home);
+        let said = exits_with(&command.output().unwrap(), 0);
+        assert!(said.starts_with(headline), "{said}");
+    };
+    run("--state all", "verified 2 entries");
+    run("--state hashes --hashes-only", "verified the checkpoint of 2 entries");
+    run("--state late --from-now", "verified the checkpoint of 2 entries");
+    node.put("c", "3");
+    wait_until("it is signed", || String::from_utf8_lossy(&node.get("/checkpoint").body).contains("\n3\n"));
+    run("--state late", "verified the checkpoint and the newest 1 of the 3 entries");
 }
 
 #[test]
@@ -97,7 +162,7 @@ fn follow_restores(variables: &[(&str, &str)]) {
         exits_with(&command.env("XDG_CONFIG_HOME", home.path()).current_dir(&home).output().unwrap(), code)
     };
     let verify = |flags: &str, code, says: &str| {
-        for verifier in ["monitor", "verify --state visit.json", "get a --prove --state read.json"] {
+        for verifier in ["monitor", "verify", "get a --prove", "verify --state visit.json"] {
             let said = run(&format!("{verifier} --timeout 2 {flags}"), code);
             assert!(said.contains(says), "{verifier}: {said}");
         }

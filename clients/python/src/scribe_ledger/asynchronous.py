@@ -170,7 +170,7 @@ class AsyncClient:
             path = None if state is None else Path(state)
             policy = Quorum([WitnessKey.parse(key) for key in witnesses], quorum) if witnesses else None
             self._verifier = Verifier(
-                self._get, self._turn, self._transport.work, believed, policy, path, trust_erasures
+                self._get, self._turn, self._transport.work, believed, policy, path, self._servers, trust_erasures
             )
             self._receipt = f"witnesses={policy.count}" if policy else "true"
         self._proven = ProvenKeys(self._get, self._verifier, max_age) if self._verifier and complete else None

@@ -84,7 +84,7 @@ class Memory:
                     "keys": [str(key) for key in newer.keys],
                     "checkpoint": newer.checkpoint.note,
                 }
-                _write(self.path, json.dumps(stored, ensure_ascii=False) + "\n")
+                write_whole(self.path, json.dumps(stored, ensure_ascii=False) + "\n")
                 self._stamp, self._remembered = _stamp_of(self.path), newer
                 return True
 
@@ -96,7 +96,7 @@ class Memory:
             text = json.dumps(evidence, indent=2)
             path = self.path.with_name(f"{self.path.name}.evidence-{sha256(text.encode()).hexdigest()[:16]}.json")
             path.parent.mkdir(parents=True, exist_ok=True)
-            _write(path, f"{text}\n")
+            write_whole(path, f"{text}\n")
             return path
 
     @contextmanager
@@ -136,15 +136,16 @@ class Memory:
             ) from error
 
 
+def epoch_of(origin: str) -> int:
+    """The epoch in ``scribe/ID/EPOCH``, which a restore raises; 0 for any other origin."""
+    found = re.fullmatch(r"scribe/[0-9a-f]{32}/([0-9]{1,10})", origin)
+    return int(found[1]) if found else 0
+
+
 def earlier_origins(origin: str, keys: Sequence[VerifierKey]) -> List[str]:
     """The origins that the ledger of these keys had before it was restored as ``origin``, the newest first."""
-
-    def epoch(name: str) -> int:
-        found = re.fullmatch(r"scribe/[0-9a-f]{32}/([0-9]{1,10})", name)
-        return int(found[1]) if found else 0
-
     names = dict.fromkeys(key.name for key in keys)
-    return sorted((name for name in names if 0 < epoch(name) < epoch(origin)), key=epoch, reverse=True)
+    return sorted((name for name in names if 0 < epoch_of(name) < epoch_of(origin)), key=epoch_of, reverse=True)
 
 
 def _stamp_of(path: Path) -> Tuple[int, int, int]:
@@ -165,7 +166,7 @@ def _locked(path: Path) -> Iterator[None]:
                 fcntl.flock(lock, fcntl.LOCK_UN)
 
 
-def _write(path: Path, text: str) -> None:
+def write_whole(path: Path, text: str) -> None:
     """Puts a whole file in the place of another, or leaves that."""
     draft = path.with_name(f"{path.name}.{secrets.token_hex(8)}.tmp")
     try:

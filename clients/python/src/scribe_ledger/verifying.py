@@ -32,6 +32,7 @@ from typing import (
     Sequence,
     Set,
     Tuple,
+    Type,
     TypeVar,
 )
 
@@ -46,6 +47,8 @@ from .proof.leaf import LEAF_BYTES, hash_leaves
 from .proof.note import parse_note
 from .proof.tree import leaf_hash
 from .records import Record, leaf_of, read_json, read_record
+from .servers import KnownServers
+from .transport import Server
 
 #: Leaves that are proven together.
 _TILE = 256
@@ -81,6 +84,7 @@ class Verifier:
         keys: Sequence[VerifierKey],
         quorum: Optional[Quorum],
         state: Optional[Path],
+        servers: Sequence[Server],
         trusts_erasures: bool = False,
     ) -> None:
         self._get = get
@@ -96,6 +100,9 @@ class Verifier:
         self._origins: List[str] = []
         self._is_ready = False
         self._state = state
+        # A state file that the user names stands for one ledger, wherever that is served.
+        self._servers = KnownServers(servers if state is None else ())
+        self._are_servers_known = False
         self._memory: Optional[Memory] = None
         self._keys: Tuple[VerifierKey, ...] = ()
         self._newest: Optional[Checkpoint] = None
@@ -445,10 +452,24 @@ class Verifier:
     async def _check_unsigned(self, answers: Dict[str, Any], memory: Memory, note: str) -> None:
         """Fails if an unknown signer's checkpoint contradicts the remembered one: a new key must not hide that."""
         seen, known = Checkpoint.hearsay(note), memory.newest()
+        # A missing proof contradicts nothing: a new member may lag.
+        passing = (_NotShown, ServerError, Undecided)
+        await self._check_restore(answers, seen, *passing)
         for kept in filter(None, {known.checkpoint if known else None, self._newest}):
-            # A missing proof contradicts nothing: a new member may lag.
-            with suppress(_NotShown, ServerError, Undecided):
+            with suppress(*passing):
                 await self._check_kept(answers, kept, seen)
+
+    async def _check_restore(self, answers: Dict[str, Any], seen: Checkpoint, *passing: Type[Exception]) -> bool:
+        """Compares ``seen`` with what the servers showed under another origin, and says whether it covers all that."""
+        before = [each.checkpoint for each in self._servers.before_restore(seen.origin)]
+        try:
+            for kept in before:
+                with suppress(*passing):
+                    await self._check_kept(answers, kept, seen)
+        except VerificationError:
+            self._servers.check_descent(seen.origin, (await self._document(answers, "/api/v1/keys")).get("keys"))
+            raise
+        return all(kept.size <= seen.size for kept in before)
 
     async def _is_continued(self, answers: Dict[str, Any], memory: Memory, old: Checkpoint) -> bool:
         """Whether a trusted checkpoint continues one that the ledger has kept for its cosignatures.
@@ -484,6 +505,8 @@ class Verifier:
         """
         if self._origins and seen.origin not in self._origins:
             raise VerificationError(f"log mismatch: got {seen.origin}, expected {self._origins[0]}")
+        # The servers keep their earlier origin until the new state file covers all that they showed under it.
+        is_covered = not self._are_servers_known and await self._check_restore(answers, seen)
         while True:
             known = memory.newest()
             newest = seen
@@ -496,6 +519,9 @@ class Verifier:
             is_news = is_signed and not (known and known.checkpoint == newest)
             if is_news and not await self._work(partial(memory.replace, known, Remembered(self._keys, newest))):
                 continue
+            if is_covered and self._origins[:1] == [seen.origin]:
+                await self._work(partial(self._servers.remember, seen.origin))
+                self._are_servers_known = True
             # What is remembered need not be cosigned.
             trusted = newest if is_signed and not self._quorum else seen
             trusted = max(trusted, self._trusted or trusted, key=lambda each: each.size)
@@ -546,9 +572,10 @@ class Verifier:
     async def _begin(self, answers: Dict[str, Any]) -> Memory:
         """Finds what is remembered of the log, and whose signatures are believed."""
         if self._memory is None:
-            origins, path = [], self._state
+            origins, path, before = [], self._state, []
             if path is None:
                 origin = await self._claimed_origin(answers)
+                before = self._servers.before_restore(origin)
                 # An unsigned name must not lead away from what is remembered of the pinned ledger.
                 if self._given and all(key.name != origin for key in self._given):
                     origin = self._given[0].name
@@ -557,14 +584,17 @@ class Verifier:
             remembered = memory.newest()
             for earlier in origins[1:]:
                 remembered = remembered or Memory(Memory.default_path(earlier)).newest()
-            keys = self._given or (remembered.keys if remembered else ())
-            if not (keys or remembered):
+            known = remembered or next(iter(before), None)
+            keys = self._given or (known.keys if known else ())
+            if not (keys or known):
                 keys = _current_keys(await self._document(answers, "/api/v1/keys"))
+            are_servers_known = not origins or self._servers.all_show(origins[0])
             # Another call may have begun meanwhile.
             if self._memory is None:
+                self._are_servers_known = are_servers_known
                 self._newest = remembered.checkpoint if remembered else None
                 self._keys, self._origins, self._memory = keys, origins, memory
-                if remembered and not self._quorum and self._is_signed(remembered.checkpoint):
+                if remembered and are_servers_known and not self._quorum and self._is_signed(remembered.checkpoint):
                     self._trusted = remembered.checkpoint
         return self._memory
 

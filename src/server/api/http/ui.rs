@@ -118,6 +118,7 @@ const FILES: &[File] = files![
     "src/proof/stream.js",
     "src/proof/tree.js",
     "src/records.js",
+    "src/servers.js",
     "src/stream-reads.js",
     "src/streams.js",
     "src/times.js",
