@@ -21,7 +21,6 @@ mod source;
 
 use std::{
     ffi::OsString,
-    fs::File,
     io::{self, IsTerminal, Write},
     os::unix::ffi::OsStringExt,
     path::{Path, PathBuf},
@@ -32,7 +31,8 @@ use base::{access::Purpose, config::value::parse_size, wire::SCRIBE_PURPOSE};
 use clap::{ArgGroup, Args};
 use client::{Client, RecordFilter};
 use proof::{plural::counted, stream_name::StreamName, terminal};
-use search::query::{Query, View};
+use scribe_verify::replace;
+use search::query::{Query, Selector, View};
 use serde_json::json;
 
 use self::{
@@ -43,11 +43,12 @@ use self::{
     source::each_batch,
 };
 use super::{
-    Asking, Failure, bar, empty, lost,
+    Asking, Failure, bar, empty, ledger_time, lost,
     moment::{Moment, Typed},
     print::{Format, Printer},
     runtime,
     selection::{Question, Selection},
+    streams,
     table::Table,
 };
 
@@ -275,7 +276,11 @@ fn export<W: Write>(
     let purpose = if args.evidence.is_some() { Purpose::Evidence } else { Purpose::Export };
     let (client, format) =
         (asking.client()?.with_header(&SCRIBE_PURPOSE, purpose.name()), FileFormat::of(args)?);
-    let clock_warning = runtime()?.block_on(selection.warn(&client, &args.filter()))?;
+    let mut clock_warning = runtime()?.block_on(selection.warn(&client, &args.filter()))?;
+    // However a bundle was selected, its auditor may ask for a range of times.
+    if args.evidence.is_some() && !selection.is_by_arrival() {
+        clock_warning = runtime()?.block_on(ledger_time::warn_if_off(&client, &args.filter()))?;
+    }
     runtime()?.block_on(warn_of_defaults(args, selection, &client));
     if let Some(dir) = &args.evidence {
         return evidence::run(dir, args, &client, clock_warning.as_deref(), printer);
@@ -284,14 +289,18 @@ fn export<W: Write>(
         return to_pipe(args, &client, format, &mut |bytes| printer.data(bytes));
     }
     // Renaming a file into place would replace a pipe or a device.
-    if args.file.exists() && !args.file.is_file() {
-        let mut file =
-            File::options().write(true).open(&args.file).map_err(|error| unwritable(&args.file, &error))?;
+    if replace::target(&args.file).is_none() {
+        let mut file = replace::open_in_place(&args.file).map_err(|error| unwritable(&args.file, &error))?;
         let is_terminal = file.is_terminal();
         return to_pipe(args, &client, format, &mut |bytes| match is_terminal {
             true => file.write_all(terminal::escape(bytes).as_bytes()),
             false => file.write_all(bytes),
         });
+    }
+    let replaces = args.split.is_none() && args.file.metadata().is_ok_and(|older| older.len() > 0);
+    if replaces && !args.is_records() {
+        let advice = format!("{} was not replaced: export to a new file", args.file.display());
+        runtime()?.block_on(lost::check_keys(&client)).map_err(|failure| failure.and(&advice))?;
     }
     let target = match args.split {
         Some(bytes_max) => Target::split(&args.file, format, bytes_max)?,
@@ -307,9 +316,20 @@ fn export<W: Write>(
             Ok(())
         })
     });
-    match exported.and_then(|()| output.finish()) {
+    let check_empty = || runtime()?.block_on(check_stream(args, selection, &client));
+    match exported.and_then(|()| output.finish(check_empty)) {
         Ok(()) => Ok(report(&args.file, &output, printer).map(|()| output.records())?),
         Err(failure) => Err(output.abandon(failure)),
+    }
+}
+
+/// Fails if the stream of an empty export is misspelt, or may not be read.
+async fn check_stream(args: &ExportArgs, selection: &Selection, client: &Client) -> Result<(), Failure> {
+    let Some(name) = selection.selector.as_ref().and_then(Selector::only_stream) else { return Ok(()) };
+    streams::check_grant(client, name).await?;
+    match streams::known(client).await.and_then(|known| streams::missing(name, &known)) {
+        Some(why) => Err(Failure::Usage(format!("{} was not replaced: {why}", args.file.display()))),
+        None => Ok(()),
     }
 }
 
@@ -325,7 +345,7 @@ fn to_pipe(
     }
     let mut output = Output::new(Target::Pipe(write), format, args.table()?);
     each_batch(args, client, format.layout, None, |batch, cursor| output.add(batch, cursor))?;
-    output.finish().map(|()| output.records())
+    output.finish(|| Ok(())).map(|()| output.records())
 }
 
 fn report<W: Write>(file: &Path, output: &Output<'_>, printer: &mut Printer<W>) -> io::Result<()> {

@@ -1,11 +1,16 @@
 //! What shells and `man` are told of the programs: the same as `--help`, from the same source.
 
-use std::{fs, io::Write, path::PathBuf};
+use std::{
+    fs,
+    io::{self, Write},
+    path::{Path, PathBuf},
+};
 
 use base::config::NodeArgs;
 use clap::{Args, Command, CommandFactory, ValueEnum};
 use clap_complete::Shell;
 use clap_mangen::Man;
+use scribe_verify::replace;
 
 use super::{Failure, help, print::Printer};
 
@@ -48,13 +53,22 @@ pub(super) struct ManualArgs {
     dir: PathBuf,
 }
 
+/// Writes the page of a command, and those of its subcommands.
+fn write_pages(command: Command, dir: &Path) -> io::Result<()> {
+    for subcommand in command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()) {
+        write_pages(subcommand.clone(), dir)?;
+    }
+    let page = Man::new(command);
+    replace::write(&dir.join(page.get_filename()), replace::SHARED, |mut file| page.render(&mut file))
+}
+
 pub(super) fn pages(args: &ManualArgs) -> Result<(), Failure> {
     let write = || {
         fs::create_dir_all(&args.dir)?;
-        clap_mangen::generate_to(help::command(), &args.dir)?;
-        let mut page = Vec::new();
-        Man::new(NodeArgs::command()).render(&mut page)?;
-        fs::write(args.dir.join("scribe-node.1"), page)
+        let mut scribe = help::command().disable_help_subcommand(true);
+        scribe.build();
+        write_pages(scribe, &args.dir)?;
+        write_pages(NodeArgs::command(), &args.dir)
     };
     write().map_err(|error| Failure::Usage(format!("failed to write to {}: {error}", args.dir.display())))
 }

@@ -4,7 +4,7 @@ use std::{
     ffi::OsString,
     fs,
     io::{self, IsTerminal, Read, Write},
-    os::unix::{ffi::OsStringExt, fs::OpenOptionsExt},
+    os::unix::ffi::OsStringExt,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -15,6 +15,7 @@ use client::{BatchBody, Client, Frames, ReadOptions, WriteOptions};
 use engine::read::Consistency;
 use futures_util::{StreamExt, stream};
 use proof::{stream_name::StreamName, terminal, types::VALUE_BYTES_MAX};
+use scribe_verify::replace;
 use store::state::batch::Condition;
 use tokio::time::timeout;
 
@@ -238,8 +239,7 @@ pub(super) fn show_value<W: Write>(
         None if io::stdout().is_terminal() => return Ok(printer.text(&printable_lines(value))?),
         None => return Ok(printer.raw(value)?),
     };
-    let file = fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
-    file.and_then(|mut file| match file.is_terminal() {
+    replace::write(path, replace::PRIVATE, |mut file| match file.is_terminal() {
         true => file.write_all(terminal::escape(value).as_bytes()),
         false => file.write_all(value),
     })

@@ -7,6 +7,8 @@ mod moment;
 mod output;
 mod page;
 mod receipt;
+#[doc(hidden)]
+pub mod replace;
 pub mod sheet;
 
 use std::{

@@ -6,9 +6,12 @@ use std::{
     path::Path,
 };
 
-use proof::evidence::{RECORDS_FILE, Rejection};
+use proof::{
+    evidence::{RECORDS_FILE, Rejection},
+    terminal::printable,
+};
 
-use crate::{Answer, Report, Request, events, page, sheet};
+use crate::{Answer, Report, Request, events, page, replace, sheet};
 
 /// Refuses files that would change the evidence, or replace keys, a kept checkpoint or each other.
 pub fn check_paths(Request { path: bundle, expected, .. }: &Request<'_>) -> Result<(), Rejection> {
@@ -40,8 +43,8 @@ pub fn write(
     outcome: &Result<Report, Rejection>,
     answer: Option<&dyn Answer>,
 ) -> Result<(), Rejection> {
-    if let Some(path) = &request.expected.report {
-        create(path, |out| out.write_all(page::render(request, outcome, answer).as_bytes()))?;
+    if matches!(outcome, Err(Rejection::Usage(_))) {
+        return Ok(());
     }
     match (&request.expected.csv, outcome) {
         (Some(path), Ok(_)) => create(path, |out| {
@@ -50,21 +53,28 @@ pub fn write(
                 Some(answer) => answer.write_csv(out),
                 None => events::write_csv(&File::open(request.path.join(RECORDS_FILE))?, out),
             }
-        }),
-        // The events of an earlier run must not pass for these.
-        (Some(path), Err(rejection)) if !matches!(rejection, Rejection::Usage(_)) && has_content(path) => {
-            create(path, |_| Ok(()))
+        })?,
+        // The events of an earlier run may be the last true copy, but must not pass for these.
+        (Some(path), Err(_)) if has_content(path) => {
+            let name = printable(path.as_os_str().as_encoded_bytes(), usize::MAX);
+            let _ = writeln!(
+                io::stderr(),
+                "warning: {name} was not written, and is still that of an earlier run"
+            );
         }
-        _ => Ok(()),
+        _ => {}
     }
+    // A rejection is a verdict, too, and takes the place of an earlier one.
+    request.expected.report.iter().try_for_each(|path| {
+        create(path, |out| out.write_all(page::render(request, outcome, answer).as_bytes()))
+    })
 }
 
 /// A new file is private to its owner, as an export is.
 fn create(path: &Path, write: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> Result<(), Rejection> {
-    let mut options = File::options();
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    let file = options.write(true).create(true).truncate(true).open(path).map(BufWriter::new);
-    file.and_then(|mut out| write(&mut out).and_then(|()| out.flush()))
-        .map_err(|error| Rejection::Undecided(format!("writing {} failed: {error}", path.display())))
+    replace::write(path, replace::PRIVATE, |file| {
+        let mut out = BufWriter::new(file);
+        write(&mut out).and_then(|()| out.flush())
+    })
+    .map_err(|error| Rejection::Undecided(format!("writing {} failed: {error}", path.display())))
 }

@@ -17,10 +17,11 @@ mod stages;
 mod table;
 pub mod units;
 
-use std::{path::Path, time::Duration};
+use std::{io::Write, path::Path, time::Duration};
 
 use hdrhistogram::Histogram;
 use proof::plural::counted;
+use scribe_verify::replace;
 
 use crate::measured::{Measured, Queueing, Searches, Storage};
 
@@ -140,13 +141,13 @@ fn kept(storage: Storage) -> String {
 /// # Errors
 /// When the file cannot be written; the message names it.
 pub fn write_page(path: &Path, page: &str) -> Result<(), String> {
-    std::fs::write(path, page).map_err(|error| format!("failed to write {}: {error}", path.display()))
+    replace::write(path, replace::SHARED, |mut file| file.write_all(page.as_bytes()))
+        .map_err(|error| format!("failed to write {}: {error}", path.display()))
 }
 
 /// Whether a page can be written there, before a run that would have been for nothing.
 pub fn try_page(path: &Path) -> Result<(), String> {
-    let opened = std::fs::OpenOptions::new().append(true).create(true).open(path);
-    opened.map(drop).map_err(|error| format!("--report {}: {error}", path.display()))
+    replace::check(path).map_err(|error| format!("--report {}: {error}", path.display()))
 }
 
 #[cfg(test)]

@@ -135,10 +135,15 @@ async fn fetch_all(
     rows: &[Row],
     args: &BackupArgs,
 ) -> Result<(), Failure> {
+    // A later segment may show that the copy is of another ledger, so all are compared before one is fetched.
+    let mut missing = Vec::new();
     for row in rows {
         if !copy.has(SegmentId(row.id), &row.digest.0).map_err(failed)? {
-            fetch(client, copy, row, args.skip_damaged).await?;
+            missing.push(row);
         }
+    }
+    for row in missing {
+        fetch(client, copy, row, args.skip_damaged).await?;
     }
     for row in rows {
         if copy.is_outdated(SegmentId(row.id), row.edition).map_err(failed)? {

@@ -7,11 +7,13 @@ mod bundle;
 mod continuity;
 mod digests;
 mod leaves;
+mod older;
 mod retention;
 mod witnesses;
 
 use std::{
     io::Write,
+    ops::Range,
     path::{Path, PathBuf},
     sync::atomic::AtomicU64,
     time::Duration,
@@ -21,7 +23,10 @@ use base::config::value::parse_duration_or_seconds;
 use clap::Args;
 use client::{Client, ClientError};
 use proof::{
-    evidence::{self, Bound, CHECKPOINT_FILE, Closing, MANIFEST_FILE, Manifest, VERSION_ERASURE_CLAIMED},
+    evidence::{
+        self, Bound, CHECKPOINT_FILE, CLOCK_WARNING_FILE, CONSISTENCY_FILE, Closing, MANIFEST_FILE, Manifest,
+        PROOF_FILE, VERSION_ERASURE_CLAIMED,
+    },
     plural::counted,
     proof::{Hash, ProofError, checkpoint::Checkpoint, note::Note, stream::check::Signers},
     terminal::shell_word,
@@ -56,6 +61,9 @@ pub(super) struct EvidenceArgs {
     /// Add proof that the ledger is consistent with this earlier checkpoint, such as last month's; repeatable.
     #[arg(long, value_name = "FILE", requires = "evidence", help_heading = "Evidence")]
     checkpoint: Vec<PathBuf>,
+    /// Replace the evidence in DIR even if the new evidence lacks some of it.
+    #[arg(long, requires = "evidence", help_heading = "Evidence")]
+    replace: bool,
 }
 
 fn period(text: &str) -> Result<Duration, &'static str> {
@@ -98,9 +106,14 @@ struct Written {
     removed: Removed,
 }
 
-/// What the finished bundle was found to prove.
+/// What a bundle was found to prove.
 struct Checked {
     manifest: Manifest,
+    /// The bundle's own checkpoint.
+    signed: (Note, Checkpoint),
+    /// The positions of which no event is left out.
+    positions: Range<u64>,
+    cosigned_digests: usize,
     records: u64,
     signers: Signers,
     /// Whether the ledger has reached the start of the range.
@@ -123,6 +136,7 @@ pub(super) fn run<W: Write>(
     printer: &mut Printer<W>,
 ) -> Result<u64, Failure> {
     let mut bundle = Bundle::new(dir)?;
+    older::check_claim(dir, args)?;
     let earlier = args.proof.checkpoint.iter().map(|path| Earlier::read(path)).collect::<Result<_, _>>()?;
     let export = Export { args, client, earlier, done: AtomicU64::new(0) };
     let Written { cosigners, contradiction, removed } = bar::watched(None, "records", &export.done, || {
@@ -141,20 +155,30 @@ pub(super) fn run<W: Write>(
         }
         _ => failure,
     })?;
-    removed.retention.warning().inspect(|warning| bar::say(&format!("warning: {warning}")));
-    let checked =
-        check(dir, args).map_err(|error| failure(error).and("the exported evidence failed verification"))?;
-    if let Some(why) = contradiction {
-        return Err(Failure::Failed(format!(
-            "{why}; the ledger's current records were exported to {}",
-            dir.display()
+    let drafts = bundle.drafts();
+    let checked = check(&drafts)
+        .map_err(|error| failure(error).and("the new evidence failed verification, and was not written"))?;
+    if let Some(unknown) = checked.signers.unknown.as_ref().filter(|_| contradiction.is_none()) {
+        return Err(Failure::Undecided(format!(
+            "no evidence was written, because it is signed only by {unknown}, which GET /api/v1/keys does not list. A \
+             new member's key can take a moment to appear: export again"
         )));
     }
-    if let Some(unknown) = &checked.signers.unknown {
-        return Err(Failure::Undecided(format!(
-            "the evidence in {} is signed only by {unknown}, which GET /api/v1/keys does not list. A new member's key \
-             can take a moment to appear: export again",
-            dir.display()
+    runtime()?.block_on(older::check_replaceable(
+        &export,
+        dir,
+        &drafts,
+        &checked,
+        contradiction.as_deref(),
+    ))?;
+    bundle.finish()?;
+    removed.retention.warning().inspect(|warning| bar::say(&format!("warning: {warning}")));
+    if let Some(why) = contradiction {
+        return Err(Failure::Failed(format!(
+            "{why}; the ledger's current records were exported to {}. Keep both: `{}` shows that the history has \
+             changed",
+            dir.display(),
+            verify_command(dir, &args.proof.checkpoint, &checked)
         )));
     }
     if let Some(until) = checked.manifest.until.filter(|_| !checked.is_closed) {
@@ -180,7 +204,7 @@ pub(super) fn run<W: Write>(
     }
     if clock_warning.is_some() {
         bar::say(
-            "warning: this evidence may be incomplete for its time range, and `scribe verify` will report that",
+            "warning: the evidence notes the wrong clock, so `scribe verify` will not confirm it for a range of times",
         );
     }
     runtime()?.block_on(arrival::warn(args, client, checked.records));
@@ -218,9 +242,14 @@ impl Export<'_> {
         bundle.add_json(MANIFEST_FILE, &manifest)?;
         bundle.add(CHECKPOINT_FILE, note.to_string().as_bytes())?;
 
-        let contradiction = continuity::add_proofs(self, &checkpoints, bundle).await?;
+        let (proofs, contradiction) = continuity::compare(self, &self.earlier, &checkpoints).await?;
+        if !self.earlier.is_empty() {
+            bundle.add_json(CONSISTENCY_FILE, &proofs)?;
+        }
         bundle.add_readme(removed.retention.records > 0)?;
-        bundle.finish(clock_warning)?;
+        if let Some(warning) = clock_warning {
+            bundle.add(CLOCK_WARNING_FILE, format!("{warning}\n").as_bytes())?;
+        }
         Ok(Written { cosigners: cosigners(note).into_iter().collect(), contradiction, removed })
     }
 
@@ -239,9 +268,8 @@ impl Export<'_> {
     }
 }
 
-fn check(dir: &Path, args: &ExportArgs) -> proof::error::Result<Checked> {
-    let bundle = evidence::Directory::new(dir);
-    if args.proof.digests {
+fn check(bundle: &dyn evidence::Bundle) -> proof::error::Result<Checked> {
+    if bundle.has(PROOF_FILE) {
         let evidence::ProvenByDigests {
             manifest,
             records,
@@ -249,19 +277,53 @@ fn check(dir: &Path, args: &ExportArgs) -> proof::error::Result<Checked> {
             is_closed,
             begins,
             ends,
+            range,
             digests,
             closing,
             ..
-        } = evidence::verify_digests(&bundle, &[])?;
-        let has_begun = manifest.since.is_none_or(|since| digests.last.place().reaches(since.into()));
-        let (begins, ends, closing) = (Some(begins), Some(ends), Some(closing));
-        return Ok(Checked { manifest, records, signers, has_begun, is_closed, begins, ends, closing });
+        } = evidence::verify_digests(bundle, &[])?;
+        let start = range.before.map_or(0, |before| before.seq.saturating_add(1));
+        return Ok(Checked {
+            has_begun: manifest.since.is_none_or(|since| digests.last.place().reaches(since.into())),
+            positions: start..range.after.map_or(digests.last.digest.size, |after| after.seq),
+            cosigned_digests: digests.all().filter(|digest| !cosigners(&digest.note).is_empty()).count(),
+            signed: (digests.last.note, digests.last.checkpoint),
+            begins: Some(begins),
+            ends: Some(ends),
+            closing: Some(closing),
+            manifest,
+            records,
+            signers,
+            is_closed,
+        });
     }
-    let proven = evidence::verify_leaves(&bundle, &[], |_, _| {})?;
-    let has_begun = proven.manifest.since.is_none_or(|since| proven.covers_until(since));
-    let is_closed = proven.manifest.until.is_none_or(|until| proven.covers_until(until));
-    let evidence::Proven { manifest, records, signers, .. } = proven;
-    Ok(Checked { manifest, records, signers, has_begun, is_closed, begins: None, ends: None, closing: None })
+    let proven = evidence::verify_leaves(bundle, &[], |_, _| {})?;
+    Ok(Checked {
+        has_begun: proven.manifest.since.is_none_or(|since| proven.covers_until(since)),
+        is_closed: proven.manifest.until.is_none_or(|until| proven.covers_until(until)),
+        positions: proven.positions(),
+        cosigned_digests: 0,
+        signed: (proven.note, proven.checkpoint),
+        begins: None,
+        ends: None,
+        closing: None,
+        manifest: proven.manifest,
+        records: proven.records,
+        signers: proven.signers,
+    })
+}
+
+/// The command that checks the evidence against the `earlier` checkpoints.
+fn verify_command(dir: &Path, earlier: &[PathBuf], checked: &Checked) -> String {
+    let manifest = &checked.manifest;
+    let bound = |bound: Bound| if let Bound::Seq(seq) = bound { seq.to_string() } else { bound.to_string() };
+    let options = (checked.signers.trusted.iter().map(|key| ("key", key.clone())))
+        .chain(manifest.stream.clone().map(|stream| ("stream", stream)))
+        .chain(manifest.since.filter(|_| checked.has_begun).map(|since| ("since", bound(since))))
+        .chain(manifest.until.filter(|_| checked.is_closed).map(|until| ("until", bound(until))))
+        .chain(earlier.iter().map(|path| ("checkpoint", path.display().to_string())));
+    let options: Vec<_> = options.map(|(name, value)| format!("--{name} {}", shell_word(&value))).collect();
+    format!("scribe verify {} {}", shell_word(&dir.display().to_string()), options.join(" "))
 }
 
 /// Where the evidence is, and the command that checks it.
@@ -273,19 +335,11 @@ fn summary(
     removed: &Removed,
 ) -> String {
     let Checked { manifest, records, .. } = checked;
-    let bound = |bound: Bound| if let Bound::Seq(seq) = bound { seq.to_string() } else { bound.to_string() };
-    let options = (checked.signers.trusted.iter().map(|key| ("key", key.clone())))
-        .chain(manifest.stream.clone().map(|stream| ("stream", stream)))
-        .chain(manifest.since.filter(|_| checked.has_begun).map(|since| ("since", bound(since))))
-        .chain(manifest.until.filter(|_| checked.is_closed).map(|until| ("until", bound(until))))
-        .chain(earlier.iter().map(|path| ("checkpoint", path.display().to_string())));
-    let options: Vec<_> = options.map(|(name, value)| format!("--{name} {}", shell_word(&value))).collect();
-    let name = dir.display().to_string();
     let mut text = format!(
-        "{} exported with evidence to {name}; verify with\n  scribe verify {} {}\n",
+        "{} exported with evidence to {}; verify with\n  {}\n",
         counted(records, "record"),
-        shell_word(&name),
-        options.join(" ")
+        dir.display(),
+        verify_command(dir, earlier, checked)
     );
     if manifest.version == VERSION_ERASURE_CLAIMED {
         text += "That command checks all but the erased values and exits with 3: this API key cannot export proof of an erasure\n";

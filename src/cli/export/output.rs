@@ -236,7 +236,8 @@ impl<'a> Output<'a> {
     fn count_row(&mut self, bytes: usize) -> Result<(), Failure> {
         let size = self.file_bytes + bytes as u64;
         if self.records > 0 && matches!(&self.target, Target::Split(_, split) if size > split.bytes_max) {
-            self.end_file()?;
+            self.write_rest()?;
+            self.name_file()?;
             if let Target::Split(part, split) = &mut self.target {
                 *part = split.open_next()?;
             }
@@ -274,7 +275,8 @@ impl<'a> Output<'a> {
             .try_for_each(|(job, progress)| self.target.write(&job.wait()?, progress))
     }
 
-    fn end_file(&mut self) -> io::Result<()> {
+    /// Completes the current file, which does not have its name yet.
+    fn write_rest(&mut self) -> io::Result<()> {
         if let Some(columns) = self.columns.take() {
             self.buffer.extend(columns.finish()?);
         }
@@ -282,7 +284,10 @@ impl<'a> Output<'a> {
         if !self.buffer.is_empty() || self.records == 0 {
             self.flush(None)?;
         }
-        self.write_compressed(0)?;
+        self.write_compressed(0)
+    }
+
+    fn name_file(&mut self) -> io::Result<()> {
         match &mut self.target {
             Target::Pipe(_) => {}
             Target::File(part) => part.finish()?,
@@ -294,8 +299,16 @@ impl<'a> Output<'a> {
         Ok(())
     }
 
-    pub(super) fn finish(&mut self) -> Result<(), Failure> {
-        self.end_file()?;
+    /// Ends the export. One without records takes the place of a longer file only if `check_empty` passes.
+    pub(super) fn finish(
+        &mut self,
+        check_empty: impl FnOnce() -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        self.write_rest()?;
+        if self.records == 0 && matches!(&self.target, Target::File(part) if part.is_shorter()) {
+            check_empty()?;
+        }
+        self.name_file()?;
         if let Some(warning) = self.lines.warning() {
             bar::say(&warning);
         }

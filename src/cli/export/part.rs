@@ -13,6 +13,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use scribe_verify::replace;
 use serde::{Deserialize, Serialize};
 
 use super::job::Job;
@@ -56,7 +57,7 @@ impl Part {
     /// Begins `path`, or resumes where a run with the same `asked` has ended.
     pub(super) fn open(path: &Path, asked: &str) -> io::Result<Self> {
         // A link stays, and the file behind it is replaced.
-        let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+        let path = replace::target(path).ok_or_else(|| io::Error::other("it is not a regular file"))?;
         let mut file = open_private(&beside(&path, ".part"), false)?;
         file.try_lock().map_err(|_| io::Error::other("another export to this file is in progress"))?;
         // A leftover file may have another mode. Not every file system has permissions.
@@ -73,6 +74,20 @@ impl Part {
         file.set_len(saved.bytes)?;
         file.seek(SeekFrom::End(0))?;
         Ok(Self { file, path, bytes: saved.bytes, saved, saving: None, is_finished: false })
+    }
+
+    /// Where the bytes are until [`Part::finish`].
+    pub(super) fn draft(&self) -> PathBuf {
+        beside(&self.path, ".part")
+    }
+
+    /// Whether the file that this one is going to replace has more bytes.
+    pub(super) fn is_shorter(&self) -> bool {
+        self.path.metadata().is_ok_and(|older| older.len() > self.bytes)
+    }
+
+    pub(super) fn sync(&self) -> io::Result<()> {
+        self.file.sync_all()
     }
 
     pub(super) const fn saved(&self) -> &Saved {
@@ -113,14 +128,12 @@ impl Part {
         Ok(())
     }
 
-    /// Gives the complete file its name, and the mode of the file that it replaces.
+    /// Gives the complete file its name, and the owner and mode of the file that it replaces.
     pub(super) fn finish(&mut self) -> io::Result<()> {
         self.wait_until_saved()?;
-        self.file.sync_all()?;
-        if let Ok(older) = self.path.metadata() {
-            let _ = self.file.set_permissions(Permissions::from_mode(older.permissions().mode() & 0o777));
-        }
-        fs::rename(beside(&self.path, ".part"), &self.path)?;
+        self.sync()?;
+        replace::inherit(&self.file, &self.path);
+        fs::rename(self.draft(), &self.path)?;
         self.is_finished = true;
         // The progress file is not there after a short export.
         let _ = fs::remove_file(beside(&self.path, ".part.json"));
@@ -132,7 +145,7 @@ impl Drop for Part {
     fn drop(&mut self) {
         let _ = self.wait_until_saved();
         if !self.is_finished && self.saved.cursor.is_none() {
-            let _ = fs::remove_file(beside(&self.path, ".part"));
+            let _ = fs::remove_file(self.draft());
         }
     }
 }

@@ -132,7 +132,7 @@ impl Backup {
         let segment = match Segment::open(&*self.io, &path, self.cache.clone()) {
             Err(error) if error.code() == Code::Corrupt => {
                 base::warn!(%error, "segment in the backup is damaged; copying it again");
-                remove(&*self.io, &path)?;
+                // The file stays until a verified one takes its name: most of its records can still be salvaged.
                 return Ok(false);
             }
             opened => opened?,

@@ -88,7 +88,7 @@ fn a_customer_proves_its_own_stream_and_sees_no_other_leaves() {
     it.run("verify second --keys keys.json --csv second/records.ndjson", 2);
     it.run("verify second --keys keys.json --report first/checkpoint", 2);
     it.run(&format!("{verify} --stream other"), 1);
-    assert_eq!(it.read("events.csv"), "");
+    assert_eq!(it.read("events.csv"), events);
     let refused = it.run("export --stream acme --evidence third", 5);
     assert!(refused.contains("add --digests") && !refused.contains("proofs"), "{refused}");
 }

@@ -203,7 +203,10 @@ fn a_stream_that_was_held_while_a_wider_pattern_expired_verifies_after_its_relea
     assert_eq!(site.proof("admin")["retention"].as_array().unwrap().len(), 2);
 
     // The customer's bundle replaces it, and reveals nothing.
-    let said = site.export(&site.customer(), "admin");
+    let customer = site.customer();
+    let refused = site.run(&customer, "export --stream acme --digests --evidence admin", 2);
+    assert!(refused.contains("it has retention records"), "{refused}");
+    let said = site.export(&customer, "admin --replace");
     assert!(said.contains("have expired") && !said.contains("reveal"), "{said}");
     assert!(!site.read("admin/README.txt").contains("legal holds"));
     assert_eq!(site.proof("admin")["retention"], Value::Null);
@@ -281,7 +284,7 @@ fn a_customer_exports_erased_events_as_marks_that_never_verify() {
     for (start, end, version, code) in [(0, 5, 2, 0), (5, 96, 4, 3), (96, 196, 4, 3), (196, 200, 2, 0)] {
         let part =
             format!("part --since {} --until {} --checkpoint all/checkpoint", first + start, first + end);
-        site.export(&customer, &part);
+        site.export(&customer, &format!("{part} --replace"));
         let said = site.run(&customer, &format!("verify {part} --keys keys.json --format json{after}"), code);
         let verdict: Value = serde_json::Deserializer::from_str(&said).into_iter().next().unwrap().unwrap();
         assert_eq!(verdict["version"], version, "{said}");
@@ -309,8 +312,9 @@ fn evidence_after_a_restore_continues_the_old_one_once_the_new_key_is_pinned() {
 fn evidence_of_a_time_says_that_it_goes_by_arrival() {
     let site = Site::start(&[]);
     site.send("other", "first");
-    let export =
-        |range: &str| site.run(ROOT, &format!("export --stream acme --digests --evidence e {range}"), 0);
+    let export = |range: &str| {
+        site.run(ROOT, &format!("export --stream acme --digests --evidence e --replace {range}"), 0)
+    };
     site.send("acme", r#"{"time":"2021-07-04T12:00:00Z"}"#);
     let said = export("--since 2021-07-01T00:00Z --until 2021-08-01T00:00Z");
     assert!(said.contains("before the ledger began") && said.contains("Imported events"), "{said}");

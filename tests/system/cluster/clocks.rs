@@ -118,6 +118,10 @@ fn a_corrected_clock_is_followed_and_a_ledger_that_differs_from_it_says_so() {
     assert!(scribe(&node, "health", 0).contains("restart the node"));
     assert!(scribe(&node, &evidence, 0).contains("behind the server's clock"));
     assert!(scribe(&node, &verify, 3).contains("its export noted that ledger time is"));
+    scribe(&node, "export --evidence whole", 0);
+    let whole = format!("verify whole --key {key}");
+    scribe(&node, &whole, 0);
+    assert!(scribe(&node, &format!("{whole} --since {}", Iso(right_ms)), 3).contains("its export noted"));
     node.stop();
 
     let node = spec.start_ready();
@@ -129,7 +133,7 @@ fn a_corrected_clock_is_followed_and_a_ledger_that_differs_from_it_says_so() {
     assert!(scribe(&node, &evidence, 0).contains("ahead of the server's clock"));
     fs::remove_file(home.path().join("e/clock-warning.txt")).unwrap();
     assert!(scribe(&node, &verify, 3).contains("ahead of this machine's clock"));
-    assert!(!scribe(&node, "export --since 1 --evidence e", 0).contains("warning"));
+    assert!(scribe(&node, "export --since 1 --evidence e", 0).contains("notes the wrong clock"));
     assert!(scribe(&node, &verify, 0).contains("\n  the records' times"));
     node.stop();
 }

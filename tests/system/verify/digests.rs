@@ -91,7 +91,9 @@ fn model(node: &Node, digest: &Digest) -> Option<StreamLink> {
 fn verdict(node: &Node, home: &Path, stream: &str, since: u64, until: u64) -> Value {
     let dir = home.join("evidence");
     let mut export = programs::scribe();
-    export.args(["--server", &node.url(), "export", "--digests", "--stream", stream, "--evidence"]).arg(&dir);
+    export
+        .args(["--server", &node.url(), "export", "--digests", "--replace", "--stream", stream, "--evidence"])
+        .arg(&dir);
     exits_with(
         &export.args(["--since", &since.to_string(), "--until", &until.to_string()]).output().unwrap(),
         0,

@@ -133,7 +133,8 @@ fn a_clients_record_cannot_pass_for_an_internal_one() {
 #[test]
 fn times_empty_ranges_and_open_ends_are_stated_as_proven() {
     let site = Site::start();
-    let export = |range: &str| site.scribe(&format!("export --stream audit --evidence e {range}"), 0);
+    let export =
+        |range: &str| site.scribe(&format!("export --stream audit --evidence e --replace {range}"), 0);
     export("");
     site.verdict("e", 0, "empty ledger");
     let mut times = Vec::new();

@@ -39,17 +39,23 @@ fn a_digest_is_asked_for_only_where_none_closes_the_range() {
     site.append("other", &b"secret\n".repeat(12_000));
     let large = stderr(&site.scribe("export --stream audit --evidence e", 0));
     assert!(large.contains("1.1 MB") && large.contains("--digests"), "{large}");
-    assert!(!stderr(&site.scribe("export --stream audit --until 2 --evidence e", 0)).contains("--digests"));
-    site.scribe("export --stream audit --digests --since 99999 --evidence e", 2);
+    assert!(
+        !stderr(&site.scribe("export --stream audit --until 2 --evidence e --replace", 0))
+            .contains("--digests")
+    );
+    site.scribe("export --stream audit --digests --since 99999 --evidence e --replace", 2);
     assert_eq!(records(&site), 12_002);
 
-    assert_eq!(export_and_verify(&site, "--digests --evidence e")["records"], 2);
+    assert_eq!(export_and_verify(&site, "--digests --evidence e --replace")["records"], 2);
     let with_digest = records(&site);
-    assert_eq!(export_and_verify(&site, "--digests --evidence e --until 1")["records"], 1);
+    assert_eq!(export_and_verify(&site, "--digests --evidence e --until 1 --replace")["records"], 1);
     assert_eq!(records(&site), with_digest);
     // The second digest within a second is refused at first.
     site.append("audit", b"cay");
-    assert_eq!(export_and_verify(&site, "--digests --evidence e --since 1 --every 1h")["records"], 2);
+    assert_eq!(
+        export_and_verify(&site, "--digests --evidence e --since 1 --every 1h --replace")["records"],
+        2
+    );
     assert!(site.read("e/records.ndjson").ends_with("\"cay\",\"value_b64\":null,\"sender\":null}\n"));
     let open = site.scribe("export --stream audit --digests --evidence e --until 2999-01-01T00:00Z", 0);
     assert!(stderr(&open).contains("has not reached 2999") && stdout(&open).starts_with("3 records"));
@@ -79,13 +85,13 @@ fn a_bundle_replaces_one_of_the_other_version_and_continues_only_its_own_history
     );
     export_and_verify(
         &site,
-        "--evidence e --digests --checkpoint first/checkpoint --checkpoint e/checkpoint",
+        "--evidence e --replace --digests --checkpoint first/checkpoint --checkpoint e/checkpoint",
     );
     assert_eq!(
         files(&site, "e"),
         "README.txt checkpoint consistency.json evidence.json proof.json records.ndjson"
     );
-    export_and_verify(&site, "--evidence e");
+    export_and_verify(&site, "--evidence e --replace");
     assert_eq!(files(&site, "e"), "README.txt checkpoint evidence.json leaves.bin records.ndjson");
 
     fs::copy(site.path("first/checkpoint"), other.path("kept")).unwrap();

@@ -187,7 +187,12 @@ fn an_operator_and_an_auditor_get_through_two_months() {
     );
     manual.stamp(time_stamp);
     manual.run(version_1, 0);
+    manual.run(version_1, 0);
+    let export_again = export_march.replace("--evidence march", "--evidence again");
+    manual.run(&export_again, 0);
+    manual.run(&export_again, 0);
     let up_to_now = r#"for version in "" --digests; do
+        scribe export --stream audit --evidence now $version --replace
         scribe export --stream audit --evidence now $version
         scribe verify now --keys keys.json --witness "$WITNESS" --since 2026-02-01T00:00Z
     done"#;

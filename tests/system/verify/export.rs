@@ -77,7 +77,7 @@ fn the_file_ending_picks_the_format() {
     let site = Site::start();
     site.append("audit", b"say \"hi\",\n\xff\n");
     site.node.put("k", "=1+1");
-    for options in ["", "--records", "--stream none"] {
+    for options in ["--stream none", "", "--records"] {
         let plain = io::read_to_string(site.export(options, "a.ndjson")).unwrap();
         assert_eq!(plain.contains(r#""value_b64":"/w==""#), options != "--stream none");
         assert_eq!(io::read_to_string(MultiGzDecoder::new(site.export(options, "a.gz"))).unwrap(), plain);

@@ -24,6 +24,7 @@ mod proxies;
 mod recomputed_digests;
 mod reindex;
 mod removals;
+mod replacing;
 mod senders;
 mod server;
 mod site;

@@ -1,6 +1,12 @@
-//! The files of a bundle while they are written. An older bundle in the directory stays until all of them are complete.
+//! The files of a bundle while they are written. An older bundle in the directory stays until all of them are complete
+//! and checked.
 
-use std::{fs, io, path::Path};
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    io::{self, BufRead, BufReader},
+    path::{Path, PathBuf},
+};
 
 use proof::evidence::{self, CLOCK_WARNING_FILE, CONSISTENCY_FILE, FILES, PROOF_FILE};
 use serde::Serialize;
@@ -20,6 +26,20 @@ const README_RETENTION: &str = include_str!("README-retention.txt");
 pub(super) struct Bundle<'a> {
     dir: &'a Path,
     complete: Vec<(&'static str, Part)>,
+}
+
+/// The complete files of a new bundle, by the names that they are going to have.
+pub(super) struct Drafts(BTreeMap<&'static str, PathBuf>);
+
+impl evidence::Bundle for Drafts {
+    fn names(&self) -> Vec<String> {
+        self.0.keys().map(ToString::to_string).collect()
+    }
+
+    fn open(&self, name: &str) -> io::Result<Option<Box<dyn BufRead + '_>>> {
+        let Some(path) = self.0.get(name) else { return Ok(None) };
+        Ok(Some(Box::new(BufReader::with_capacity(1 << 18, File::open(path)?))))
+    }
 }
 
 /// The files that a bundle of either version can have, the clock warning last.
@@ -74,11 +94,15 @@ impl<'a> Bundle<'a> {
         self.add(README_FILE, text.as_bytes())
     }
 
-    /// Replaces an older bundle. The warning comes first and goes last, so that a bundle that needs it is never without it.
-    pub(super) fn finish(&mut self, clock_warning: Option<&str>) -> Result<(), Failure> {
-        if let Some(warning) = clock_warning {
-            self.add(CLOCK_WARNING_FILE, format!("{warning}\n").as_bytes())?;
-        }
+    pub(super) fn drafts(&self) -> Drafts {
+        Drafts(self.complete.iter().map(|(name, file)| (*name, file.draft())).collect())
+    }
+
+    /// Replaces an older bundle. The clock warning, which is added last, comes first and goes last, so that a bundle that
+    /// needs it is never without it.
+    pub(super) fn finish(&mut self) -> Result<(), Failure> {
+        self.complete.iter().try_for_each(|(_, file)| file.sync())?;
+        // From here on the older bundle changes, by renames that need no room on the disk.
         self.complete.iter_mut().rev().try_for_each(|(_, file)| file.finish())?;
         for stale in all_files().filter(|file| self.complete.iter().all(|(name, _)| name != file)) {
             let path = self.dir.join(stale);

@@ -10,7 +10,7 @@ use std::{
 use base::wire::SCRIBE_CHECKPOINTS;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use proof::{
-    evidence::{CONSISTENCY_FILE, ConsistencyFile, KeptCheckpoint},
+    evidence::{ConsistencyFile, KeptCheckpoint},
     proof::{
         checkpoint::Checkpoint,
         consistency::verify_consistency,
@@ -20,7 +20,7 @@ use proof::{
 };
 use verify::ConsistencyAnswer;
 
-use super::{Export, bundle::Bundle, get, invalid, open_checkpoint};
+use super::{Export, get, invalid, open_checkpoint};
 use crate::cli::{Failure, patience::until_answered};
 
 /// A checkpoint that the auditor has kept.
@@ -52,26 +52,30 @@ impl Earlier {
     }
 }
 
-/// Adds the file of proofs, if there are earlier checkpoints. Returns how the ledger contradicts one of them, if it does: the
-/// bundle is written all the same, because it shows that.
-pub(super) async fn add_proofs(
+/// The proofs between the `kept` checkpoints and a bundle's, and how the ledger contradicts a kept one, if it does. A proof
+/// that fails is among them, because it shows that to a verifier.
+pub(super) async fn compare(
     export: &Export<'_>,
+    kept: &[Earlier],
     checkpoints: &[(Note, Checkpoint)],
-    bundle: &mut Bundle<'_>,
-) -> Result<Option<String>, Failure> {
-    if export.earlier.is_empty() {
-        return Ok(None);
+) -> Result<(ConsistencyFile, Option<String>), Failure> {
+    if kept.is_empty() {
+        return Ok((ConsistencyFile::default(), None));
     }
     let Export { client, args, .. } = export;
     let checkpoints: BTreeMap<_, _> = checkpoints.iter().map(|signed| (signed.1.size(), signed)).collect();
     let end = until_answered(async || client.ledger_end(&args.filter()).await).await?.0;
     let (mut proofs, mut contradiction) = (BTreeMap::new(), None);
     for Earlier { path, checkpoint: earlier, note, .. } in
-        export.earlier.iter().filter(|earlier| earlier.checkpoint.size() > 0)
+        kept.iter().filter(|earlier| earlier.checkpoint.size() > 0)
     {
         let (name, size) = (path.display(), earlier.size());
         if size > end {
             contradiction = Some(format!("{name} covers {size} records, but the ledger has only {end}"));
+            // The ledger has no proof to give. Without an entry, a verifier would only ask for another export.
+            for &from in checkpoints.keys().filter(|from| (1..size).contains(*from)) {
+                proofs.insert((from, size), ConsistencyProof::new(from, size, Vec::new()));
+            }
             continue;
         }
         for (own_note, own) in checkpoints.values().copied().filter(|(_, own)| own.size() > 0) {
@@ -92,6 +96,5 @@ pub(super) async fn add_proofs(
             }
         }
     }
-    bundle.add_json(CONSISTENCY_FILE, &ConsistencyFile { proofs: proofs.into_values().collect() })?;
-    Ok(contradiction)
+    Ok((ConsistencyFile { proofs: proofs.into_values().collect() }, contradiction))
 }
