@@ -19,7 +19,7 @@ use std::{
 
 use proof::{
     evidence::{
-        self, Bundle, Directory, Extent, KeptCheckpoint, MANIFEST_FILE, Rejection, Statement, Topic, Trust,
+        self, Bundle, Directory, Expected, Extent, KeptCheckpoint, MANIFEST_FILE, Rejection, Statement, Topic, Trust,
     },
     proof::{
         cosignature::{Quorum, WitnessKey},
@@ -38,6 +38,9 @@ pub use crate::{
 /// More than a ledger's keys, a checkpoint or a receipt can take.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
+/// The [standing assumptions](Topic::StandingAssumption) of a plain bundle, in one line.
+const STANDING_IN_BRIEF: &str = "that the senders reported the truth, that your keys are this ledger's, and that its clock never went back";
+
 /// What is to be verified, and against what.
 #[derive(Clone, Copy, Debug)]
 pub struct Request<'a> {
@@ -53,6 +56,9 @@ pub struct Request<'a> {
 
 /// What a caller has computed from verified events, for the files of `--report` and `--csv`.
 pub trait Answer {
+    /// What the answer leaves out of the question. The verdict's first line names each.
+    fn exceptions(&self) -> &[String];
+
     /// The first rows of the report: a heading and its lines.
     fn rows(&self) -> Vec<(&'static str, Vec<String>)>;
 
@@ -68,6 +74,8 @@ pub trait Answer {
 pub struct Report {
     headline: String,
     statements: Vec<Statement>,
+    /// The last of the five lines that say all of a plain bundle.
+    in_brief: Option<String>,
     /// Empty for a receipt.
     pub extent: Extent,
     /// For scripts.
@@ -79,6 +87,10 @@ impl Report {
     #[must_use]
     pub fn text(&self) -> String {
         let line = |text: &str| format!("{}\n", printable(text.as_bytes(), usize::MAX));
+        if let Some(details) = &self.in_brief {
+            let assumed = self.texts(|topic| topic == Topic::Assumption).join("; ");
+            return format!("{}Not proven:\n  {assumed}\n  {STANDING_IN_BRIEF}\n{details}\n", line(&self.headline));
+        }
         let mut not_proven = self.texts(|topic| matches!(topic, Topic::Gap | Topic::Assumption));
         let standing = self.texts(|topic| topic == Topic::StandingAssumption);
         not_proven.extend((!standing.is_empty()).then(|| standing.join("; ")));
@@ -92,6 +104,19 @@ impl Report {
             text.extend(items.into_iter().map(|item| format!("  {}", line(&item))));
         }
         text
+    }
+
+    fn except(&mut self, exception: &str) {
+        self.headline += if self.extent.exceptions.is_empty() { ", but not " } else { ", nor " };
+        self.headline += exception;
+        self.extent.exceptions.push(exception.to_owned());
+        self.statements.insert(0, Topic::Gap.says(exception));
+        self.in_brief = None;
+        for field in ["exceptions", "not_covered"] {
+            if let Some(phrases) = self.document[field].as_array_mut() {
+                phrases.push(exception.into());
+            }
+        }
     }
 
     fn texts(&self, is_wanted: impl Fn(Topic) -> bool) -> Vec<String> {
@@ -119,21 +144,25 @@ pub fn verify(request: &Request<'_>) -> Result<Report, Rejection> {
     if !request.path.is_dir() {
         return receipt::verify(request);
     }
-    write_files(request, verify_bundle(request, &Directory::new(request.path)), None)
+    write_files(request, verify_bundle(request, &Directory::new(request.path), request.expected.expected()), None)
 }
 
-/// Verifies the bundle of a request, as `bundle` reads it. Calls `answer` only if the bundle is verified.
+/// Verifies the bundle of a request, as `bundle` reads it, against what is `expected` of it. Calls `answer` only if the bundle is verified.
 ///
 /// # Errors
 /// As [`verify`], and those of `answer`.
 pub fn verify_and_answer<A: Answer>(
     request: &Request<'_>,
     bundle: &dyn Bundle,
+    expected: Expected,
     answer: impl FnOnce(&Report) -> Result<A, Rejection>,
 ) -> Result<(Report, A), Rejection> {
     output::check_paths(request)?;
-    match verify_bundle(request, bundle).and_then(|report| Ok((answer(&report)?, report))) {
-        Ok((answer, report)) => Ok((write_files(request, Ok(report), Some(&answer))?, answer)),
+    match verify_bundle(request, bundle, expected).and_then(|report| Ok((answer(&report)?, report))) {
+        Ok((answer, mut report)) => {
+            answer.exceptions().iter().for_each(|exception| report.except(exception));
+            Ok((write_files(request, Ok(report), Some(&answer))?, answer))
+        }
         Err(rejection) => write_files(request, Err(rejection.clone()), None).and(Err(rejection)),
     }
 }
@@ -148,7 +177,7 @@ fn write_files(
     outcome.and_then(|report| written.map(|()| report))
 }
 
-fn verify_bundle(request: &Request<'_>, bundle: &dyn Bundle) -> Result<Report, Rejection> {
+fn verify_bundle(request: &Request<'_>, bundle: &dyn Bundle, mut expected: Expected) -> Result<Report, Rejection> {
     // An export is private to its owner, and another account would see no file in it.
     fs::read_dir(request.path).map_err(|error| {
         Rejection::Undecided(format!("cannot tell: failed to list {}: {error}", request.path.display()))
@@ -160,7 +189,6 @@ fn verify_bundle(request: &Request<'_>, bundle: &dyn Bundle) -> Result<Report, R
             request.path.display()
         )));
     }
-    let mut expected = request.expected.expected();
     for path in request.checkpoints {
         let name = path.display();
         let kept = KeptCheckpoint::parse(name.to_string(), &read_checkpoint(path)?)
@@ -169,8 +197,10 @@ fn verify_bundle(request: &Request<'_>, bundle: &dyn Bundle) -> Result<Report, R
     }
     let verdict = evidence::verify(bundle, request.trust, &expected, started_ms())?;
     let headline = verdict.lines.into_iter().next().unwrap_or_default();
+    let next = verdict.ends.map(|ends| format!(". To verify the next range, add --after {ends}"));
     Ok(Report {
         headline,
+        in_brief: verdict.is_plain.then(|| format!("Details: see --format json{}", next.unwrap_or_default())),
         statements: verdict.statements,
         extent: verdict.extent,
         document: verdict.document,

@@ -88,5 +88,5 @@ pub(crate) fn verify(request: &Request<'_>) -> Result<Report, Rejection> {
         "cosigners": cosigners,
         "witnessed": witnessed,
     });
-    Ok(Report { headline, statements, extent: Extent::default(), document })
+    Ok(Report { headline, statements, in_brief: None, extent: Extent::default(), document })
 }

@@ -64,6 +64,12 @@ struct Queue {
 }
 
 impl DigestCheck {
+    /// A check that also finds [what should be deleted](Removed::undeleted), in a copy that was listed with so many records.
+    #[must_use]
+    pub fn of_listed(records: u64) -> Self {
+        Self(Mutex::new(Queue { removals: Missing::of_listed(records), ..Queue::default() }))
+    }
+
     /// Takes a segment that has been verified. Fails only if the segment cannot be read.
     #[doc(hidden)]
     pub fn push(&self, segment: &Segment) -> Result<()> {

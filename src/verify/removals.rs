@@ -4,9 +4,10 @@
 //! it, and an expired piece also until a digest (`pieces`) does. What is open at the end is tampering, unless records are missing
 //! here. This module does not own which checkpoints are trusted.
 
+mod kept;
 mod pieces;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proof::{
     error::{Code, Error, Result},
@@ -14,13 +15,16 @@ use proof::{
         Hash,
         stream::{Digest, check::Place},
     },
-    retention::{Excused, Excuses, RETENTION_KEY, RemovalCheck, Version},
+    retention::{Excused, Excuses, RETENTION_KEY, RemovalCheck, Undeleted, Version},
     stream_name::StreamName,
     types::{Record, SegmentId, TimestampMs},
 };
 use store::segment::Segment;
 
-use self::pieces::{Piece, Pieces};
+use self::{
+    kept::Kept,
+    pieces::{Piece, Pieces},
+};
 use super::{CheckedNote, Note, digests::found::records_below, expired::DIGESTS_ARE_TRUE};
 
 const ONLY_IN_ARCHIVE: &str = "cannot tell whether all removals were authorized: their records are only in the archive. Run scribe verify --archive";
@@ -41,9 +45,18 @@ pub struct Removed {
     doubt: Option<String>,
     /// The roots at the ends of the segments, by size.
     ends: BTreeMap<u64, Hash>,
+    kept: Kept,
 }
 
 impl Removed {
+    /// What the copy still holds, although it records the deletion as done. `segment` opens a verified segment by its number.
+    ///
+    /// # Errors
+    /// Those of `segment`, and of reading one.
+    pub fn undeleted(&self, segment: impl Fn(u64) -> Result<Segment>) -> Result<Undeleted> {
+        self.kept.undeleted(segment)
+    }
+
     /// How many records a trusted checkpoint has to cover.
     #[must_use]
     pub fn size_needed(&self) -> u64 {
@@ -82,6 +95,8 @@ pub(super) struct Found {
     expired: Vec<(StreamName, Piece)>,
     /// Stream, position and request. A keyed record has the empty name, and so has any record of a stub.
     erased: Vec<(String, u64, u64)>,
+    /// The streams whose events are here.
+    streams: BTreeSet<StreamName>,
     /// None if the segment's records are not all here.
     versions: Option<Vec<Record>>,
 }
@@ -91,6 +106,10 @@ impl Found {
         let (summary, removed) = (segment.summary(), segment.all_removed()?);
         let mut found = Self { end: (summary.end_seq.0, Hash(summary.root_after)), ..Self::default() };
         let is_whole = segment.stub().is_none() && !segment.is_salvaged();
+        for part in segment.stream_parts().filter(|_| is_whole) {
+            let stream = StreamName::of_prefix(&part?.prefix);
+            found.streams.extend(stream.filter(|stream| !removed.expired.contains(stream)));
+        }
         for stream in removed.expired {
             let part = segment.stream(stream.prefix())?.unwrap_or_default();
             let piece = Piece {
@@ -116,6 +135,7 @@ pub(super) struct Missing {
     check: RemovalCheck,
     pieces: Pieces,
     ends: BTreeMap<u64, Hash>,
+    kept: Kept,
 }
 
 const fn place_of(record: &Record) -> Place {
@@ -123,9 +143,15 @@ const fn place_of(record: &Record) -> Place {
 }
 
 impl Missing {
+    /// Also finds what should be missing, by the versions among the first `listed` records.
+    pub(super) fn of_listed(listed: u64) -> Self {
+        Self { kept: Kept::new(listed), ..Self::default() }
+    }
+
     /// Takes the next segment, before its digests.
     pub(super) fn follow(&mut self, found: Found) -> Result<()> {
         self.ends.insert(found.end.0, found.end.1);
+        self.kept.follow(&found);
         for (stream, piece) in found.expired {
             self.check.add_expired(&stream, piece.last, piece.events);
             self.pieces.add(stream, piece);
@@ -140,6 +166,7 @@ impl Missing {
         for record in versions.iter().filter(|record| record.key == RETENTION_KEY) {
             let version = Version::decode(record.seq.0, record.timestamp_ms, &record.value)?;
             self.check.add_version(place_of(record), &version)?;
+            self.kept.add_version(place_of(record), &version);
         }
         Ok(())
     }
@@ -165,6 +192,6 @@ impl Missing {
             (Some(what), _) => return Err(Error::new(Code::Corrupt, what)),
             (None, unproven) => unproven,
         };
-        Ok(Removed { excuses, doubt, ends: self.ends })
+        Ok(Removed { excuses, doubt, ends: self.ends, kept: self.kept })
     }
 }

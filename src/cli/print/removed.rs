@@ -22,7 +22,7 @@ pub(super) fn first_line(excused: &Excused, on_trust: u64, is_open: bool) -> (&'
 
 /// Adds the fields on removals to a verdict, if anything was missing.
 pub(super) fn write_removals(document: &mut Json, excused: &Excused, problem: Option<&str>) {
-    if excused.expired_records + excused.erased_records > 0 {
+    if excused.expired_records + excused.erased_records > 0 || !excused.undeleted.is_empty() {
         excused.write_fields(document);
     }
     if let Some(problem) = problem {

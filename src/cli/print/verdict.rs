@@ -326,6 +326,9 @@ fn headline_of_files(report: &Report, terms: &Terms<'_>) -> String {
         let signed = if *from == 0 { "none of them".to_owned() } else { format!("only the first {from}") };
         return format!("not verified: {all}; a trusted key has signed {signed}");
     }
+    if !excused.undeleted.is_empty() {
+        return format!("not verified: {all}; this copy still holds data that its ledger has erased or expired");
+    }
     if !cold.is_empty() && report.wal.is_none() {
         return format!("not verified: {all}; this copy lacks the records of {} of the segments", cold.len());
     }

@@ -1,6 +1,6 @@
 //! `scribe verify --url … --all`: computes the signed root from every record that a server gives.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use client::{Client, ClientError, RecordFilter};
 use futures_util::{StreamExt, stream};
@@ -8,7 +8,7 @@ use proof::{
     error::{Code, Error},
     evidence::mark_of_line,
     proof::{checkpoint::Checkpoint, frontier::Frontier, leaf::Leaf, stream::check::Place},
-    retention::{Erased, Excused, RETENTION_KEY, RemovalCheck, Version},
+    retention::{Deletions, Erased, Excused, RETENTION_KEY, RemovalCheck, Version},
     types::Record,
 };
 use verify::{
@@ -65,7 +65,8 @@ struct Reading<'a> {
     removals: RemovalCheck,
     /// The first retention record that breaks the rules.
     invalid: Option<Error>,
-    erased: u64,
+    deletions: Deletions,
+    erased: BTreeSet<u64>,
     /// The position before which the server says that events have expired.
     expired_before: u64,
     /// The span of the next position, where events have expired.
@@ -89,7 +90,8 @@ impl<'a> Reading<'a> {
             tree,
             removals,
             invalid,
-            erased: 0,
+            deletions: Deletions::default(),
+            erased: BTreeSet::new(),
             expired_before: 0,
             span,
             left: None,
@@ -102,12 +104,16 @@ impl<'a> Reading<'a> {
     fn add(&mut self, Record { seq, op, timestamp_ms, key, value }: &Record, mark: Option<Erased>) {
         let mut leaf = Leaf::of(*op, *seq, *timestamp_ms, key, value);
         if let Some(mark) = mark {
-            (leaf.value_commit, self.erased) = (mark.value_sha256, self.erased + 1);
+            leaf.value_commit = mark.value_sha256;
+            self.erased.insert(seq.0);
             self.removals.add_erased(&stream_of_record(key, seq.0), seq.0, mark.request);
         } else if key == RETENTION_KEY && self.invalid.is_none() {
             let version = Version::decode(seq.0, *timestamp_ms, value);
-            self.invalid =
-                version.and_then(|version| self.removals.add_version(Place::of(&leaf), &version)).err();
+            let added = version.and_then(|version| {
+                self.deletions.add_version(Place::of(&leaf), &version);
+                self.removals.add_version(Place::of(&leaf), &version)
+            });
+            self.invalid = added.err();
         }
         if let Some(span) = &mut self.span {
             span.add_record(&leaf, key);
@@ -199,8 +205,11 @@ impl<'a> Reading<'a> {
 
     /// Judges what was missing, once the records have led to the signed root.
     fn finish(self) -> Result<Lacking, Trouble> {
+        let erased = self.erased.len() as u64;
+        // Among expired events, a position without a mark may be a gap.
+        let undeleted = self.deletions.undeleted(|seq| self.expired_before <= seq && !self.erased.contains(&seq));
         let excused = match (self.invalid, self.mismatch) {
-            _ if self.erased + self.expired == 0 => Ok(Excused::default()),
+            _ if erased + self.expired == 0 => Ok(Excused::default()),
             (Some(invalid), _) => Err(Distrust(invalid.message().to_owned()).into()),
             (None, Some(why)) => Err(why.into()),
             (None, None) => judge(self.removals, self.checkpoint).map(|mut excused| {
@@ -208,7 +217,9 @@ impl<'a> Reading<'a> {
                 excused
             }),
         };
-        Lacking::new(excused, self.erased, self.expired)
+        let mut lacking = Lacking::new(excused, erased, self.expired)?;
+        lacking.excused.undeleted = undeleted;
+        Ok(lacking)
     }
 }
 

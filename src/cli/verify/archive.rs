@@ -41,7 +41,7 @@ pub(super) fn verify<W: Write>(
     }
     signatures.add_files(&args.checkpoint, None)?;
     let given = signatures.notes.clone();
-    let (digests, mut walked) = (DigestCheck::default(), Walked::default());
+    let (digests, mut walked) = (DigestCheck::of_listed(archived.records()), Walked::default());
     let verified = loop {
         signatures = Signatures::new(trust, archived.boundary());
         signatures.notes.clone_from(&given);
@@ -68,6 +68,7 @@ pub(super) fn verify<W: Write>(
     let doubt =
         doubt(&report, &if unsigned.is_none() { keys_named_by(archived.boundary()) } else { Vec::new() });
     let mut excused = removals::judge(&digests.removed, &report, args, witnessed);
+    excused.undeleted = digests.removed.undeleted(segment).map_err(failure)?;
     excused.unchecked.extend(unsigned_state::of_copy(
         archived.boundary(),
         signatures.is_pinned(),

@@ -72,7 +72,7 @@ pub(super) fn verify<W: Write>(
     if signatures.is_pinned() {
         signatures.notes.extend(sealed.clone());
     }
-    let digests = DigestCheck::default();
+    let digests = DigestCheck::of_listed(plan.records());
     let check =
         |threads, progress: &Progress| plan.verify_with(&signatures.notes, threads, progress, &digests);
     let verified = bar::beside(plan.records(), check);
@@ -115,6 +115,7 @@ pub(super) fn verify<W: Write>(
     }
     let unsigned = signatures.judge(&report, witnessed);
     let mut excused = removals::judge(&digests.removed, &report, args, witnessed);
+    excused.undeleted = digests.removed.undeleted(|number| plan.segment(number)).map_err(failure)?;
     excused.unchecked.extend(unsigned_state::of_copy(
         plan.boundary(),
         signatures.is_pinned(),

@@ -6,6 +6,7 @@
 
 mod advice;
 mod answer;
+mod reach;
 mod same_bytes;
 
 use std::{
@@ -19,12 +20,10 @@ use clap::Args;
 use proof::{
     error::Error,
     evidence::{
-        Bound, Bundle, Directory, LINE_BYTES_MAX, MANIFEST_FILE, Manifest, RECORDS_FILE, Rejection,
+        Bound, Bundle, Directory, Extent, LINE_BYTES_MAX, RECORDS_FILE, Rejection,
         is_bundle, mark_of_line, parse_line_with_sender,
     },
-    proof::stream::check::Place,
     stream_name::own_prefix,
-    time::Iso,
     types::{Op, TimestampMs},
 };
 use scribe_verify::{Report, Request, parse_bound};
@@ -35,6 +34,7 @@ use search::query::{
 use self::{
     advice::Advice,
     answer::{Answer, Found, Matches, Tally},
+    reach::{Late, Reach, time_of},
     same_bytes::SameBytes,
 };
 use crate::cli::{Failure, print::Format};
@@ -53,10 +53,13 @@ pub(super) struct QueryArgs {
     /// The time at which the window of a metric query ends, exclusive. Defaults to the end of the range.
     #[arg(long, value_name = "TIME", value_parser = time, requires = "query", help_heading = "Query options")]
     at: Option<TimestampMs>,
-    /// Count and list events by the time in this JSON field, or with __line__ by the first time in their text. Defaults to
-    /// their arrival.
+    /// Apply --since, --until and the window to this JSON field of the events, or with __line__ to the first time in their
+    /// text. The evidence must cover those times as arrivals, too.
     #[arg(long, value_name = "PATH", requires = "query", help_heading = "Query options")]
     time_field: Option<String>,
+    /// Go by arrival, as by default, and do not report events that are dated in the period but arrived outside it.
+    #[arg(long, requires = "query", conflicts_with = "time_field", help_heading = "Query options")]
+    arrival: bool,
     /// Time zone for --time-field values without a UTC offset, such as Europe/Berlin.
     #[arg(long, value_name = "ZONE", requires = "time_field", help_heading = "Query options")]
     time_zone: Option<String>,
@@ -83,6 +86,8 @@ pub(super) struct Question {
     settings: StreamSettings,
     table: Arc<SettingsTable>,
     at: Option<TimestampMs>,
+    /// Whether the auditor has chosen the arrival over the events' own times.
+    is_arrival_chosen: bool,
 }
 
 impl QueryArgs {
@@ -103,7 +108,7 @@ impl QueryArgs {
             .with_view(View::Line);
         if self.at.is_some() && matches!(query, Query::Log(_)) {
             return Err(Failure::Usage(
-                "--at applies only to a metric query, such as sum(count_over_time(QUERY [1d])); --since and --until limit a log query by arrival"
+                "--at applies only to a metric query, such as sum(count_over_time(QUERY [1d])); --since and --until limit a log query"
                     .to_owned(),
             ));
         }
@@ -114,98 +119,59 @@ impl QueryArgs {
         let table = SettingsTable::default()
             .with("*", settings.clone())
             .map_err(|error| Failure::Usage(error.to_string()))?;
-        Ok(Some(Question { text: text.clone(), query, settings, table: Arc::new(table), at: self.at }))
+        Ok(Some(Question { text: text.clone(), query, settings, table: Arc::new(table), at: self.at, is_arrival_chosen: self.arrival }))
     }
 }
 
 impl Question {
-    /// Gives no answer unless the bundle is verified.
+    /// Gives no answer unless the bundle is verified, and covers the question.
     pub fn verify_and_answer(
         &self,
         request: &Request<'_>,
         format: Format,
     ) -> Result<(Report, Answer), Rejection> {
         let bundle = SameBytes::new(Directory::new(request.path));
-        scribe_verify::verify_and_answer(request, &bundle, |report| {
-            self.check_stream(report)?;
-            let expected = request.expected.expected();
+        let mut asked = request.expected.expected();
+        asked.goes_by_own_times = self.settings.time_field.is_some();
+        scribe_verify::verify_and_answer(request, &bundle, asked.clone(), |report| {
+            let reach = Reach { question: self, asked: &asked, extent: &report.extent };
+            reach.check_streams()?;
             let query = match &self.query {
                 Query::Log(log) => Query::Log(log.clone().with_settings(&self.table)),
                 Query::Metric(metric) => Query::Metric(metric.clone().with_settings(&self.table)),
             };
-            let mut events = Events {
-                bundle: &bundle,
-                range: (expected.since, expected.until),
-                has_senders: report.extent.has_senders,
-                clock: Clock::new(Arc::clone(&self.table)),
-                tally: Tally::default(),
-                advice: Advice::new(&query),
-            };
+            let mut events = Events::new(&bundle, &reach, &query)?;
             let found = match &query {
                 Query::Log(log) => {
                     let matches = Matches::new(format, request.expected.csv.is_some()).map_err(not_stored)?;
                     events.list(log, matches)
                 }
                 Query::Metric(metric) => {
-                    let at = self
-                        .at
-                        .or_else(|| expected.until?.split().1)
-                        .unwrap_or_else(|| end_ms(&bundle, report));
+                    let at = self.at.or(time_of(asked.until)).unwrap_or_else(|| end_ms(&report.extent));
                     events.count(metric, at)
                 }
             }?;
             if !bundle.is_unchanged() {
                 return Err(changed());
             }
-            events.tally.warnings = events.advice.warnings(found.is_empty());
-            events.tally.warnings.extend(query.warning());
-            // Own times cannot be compared with a range of arrivals.
-            if let (Found::Counts { window, .. }, None) = (&found, &self.settings.time_field) {
-                events.tally.warnings.extend(uncovered(window, events.range, report));
+            let Events { mut tally, advice, late, .. } = events;
+            tally.late = late.map_or(0, |late| late.count);
+            tally.warnings = advice.warnings(found.is_empty());
+            tally.warnings.extend(query.warning());
+            reach.check_ledger_start(&tally)?;
+            if let Some(window) = found.window() {
+                reach.check_window(window)?;
+                tally.warnings.extend(reach.cuts(window));
             }
-            Ok(Answer::new(self, report, events.range, &events.tally, found))
+            Ok(Answer::new(&reach, &tally, found))
         })
-    }
-
-    /// An empty answer about another stream would pass for a proof that nothing happened there.
-    fn check_stream(&self, report: &Report) -> Result<(), Rejection> {
-        let Some(stream) = &report.extent.stream else { return Ok(()) };
-        if self.query.logs().iter().all(|log| log.selector().matches(stream) != Ok(false)) {
-            return Ok(());
-        }
-        Err(Rejection::Usage(format!(
-            "--query selects other streams, but the evidence is of {stream}: use {{stream=\"{stream}\"}}"
-        )))
     }
 }
 
 /// The end that the export was given, or else the first time after all that is proven. The answer names it.
-fn end_ms(bundle: &dyn Bundle, report: &Report) -> TimestampMs {
-    let proven = report.extent.before_ms.map_or(0, |end| end + 1);
-    let manifest = bundle
-        .open(MANIFEST_FILE)
-        .ok()
-        .flatten()
-        .and_then(|file| serde_json::from_reader::<_, Manifest>(file).ok());
-    manifest.and_then(|manifest| manifest.until?.split().1).map_or(proven, |until| until.min(proven))
-}
-
-/// Warns of a window that reaches beyond the events that were counted. A range from the ledger's beginning covers all earlier times.
-fn uncovered(
-    window: &Range<TimestampMs>,
-    (since, until): (Option<Bound>, Option<Bound>),
-    report: &Report,
-) -> Vec<String> {
-    let asked = |bound: Option<Bound>| bound?.split().1;
-    let start = asked(since).max(report.extent.after_ms.map(|last| last + 1));
-    let end = asked(until).or(report.extent.before_ms.map(|end| end + 1));
-    let early = start.filter(|start| window.start < *start).map(|start| {
-        format!("the window begins before {}, and earlier events did not count: shorten the range in brackets, or use evidence that begins earlier", Iso(start))
-    });
-    let late = end.filter(|end| *end < window.end).map(|end| {
-        format!("the window ends after {}, and later events did not count: set an earlier --at, or use evidence that ends later", Iso(end))
-    });
-    early.into_iter().chain(late).collect()
+fn end_ms(extent: &Extent) -> TimestampMs {
+    let proven = extent.before_ms.map_or(0, |end| end + 1);
+    time_of(extent.until).map_or(proven, |until| until.min(proven))
 }
 
 fn changed() -> Rejection {
@@ -227,18 +193,47 @@ fn to_ns(time_ms: TimestampMs) -> i64 {
 /// The events of a verified bundle within the auditor's range.
 struct Events<'a> {
     bundle: &'a dyn Bundle,
-    range: (Option<Bound>, Option<Bound>),
+    positions: Range<u64>,
+    /// Of own times with a time field, and else of arrivals. None if neither bound is a time.
+    period_ns: Option<Range<i64>>,
+    has_own_times: bool,
     has_senders: bool,
     clock: Clock,
     tally: Tally,
     advice: Advice,
+    late: Option<Late>,
 }
 
-impl Events<'_> {
+impl<'a> Events<'a> {
+    fn new(bundle: &'a dyn Bundle, reach: &Reach<'_>, query: &Query) -> Result<Self, Rejection> {
+        let Reach { question, asked, extent } = reach;
+        let [(from, since), (to, until)] =
+            [asked.since, asked.until].map(|bound| bound.map_or((None, None), Bound::split));
+        let period_ns = since.map_or(i64::MIN, to_ns)..until.map_or(i64::MAX, to_ns);
+        let has_own_times = question.settings.time_field.is_some();
+        let late = (!has_own_times && !question.is_arrival_chosen).then(|| Late::new(query, period_ns.clone()));
+        Ok(Self {
+            bundle,
+            positions: from.unwrap_or(0)..to.unwrap_or(u64::MAX),
+            period_ns: since.or(until).map(|_| period_ns),
+            has_own_times,
+            has_senders: extent.has_senders,
+            clock: Clock::new(Arc::clone(&question.table)),
+            tally: Tally::default(),
+            advice: Advice::new(query),
+            late: late.transpose()?,
+        })
+    }
+
     fn list(&mut self, query: &LogQuery, mut matches: Matches) -> Result<Found, Rejection> {
         self.check_senders(query.uses_sender())?;
         let (mut matcher, mut unreadable) = (query.matcher(), None);
+        let (needs_time, mut without_time) = (self.period_ns.is_some(), 0);
         self.visit(|event, time_ns, stored| match matcher.matches(event)? {
+            true if needs_time && time_ns.is_none() => {
+                without_time += 1;
+                Ok(())
+            }
             true => matches
                 .push(event.seq, time_ns.map(|ns| (ns / NS_PER_MS) as u64), matcher.line(event), stored)
                 .map_err(not_stored),
@@ -247,7 +242,7 @@ impl Events<'_> {
                 Ok(())
             }
         })?;
-        self.tally.unreadable = unreadable;
+        (self.tally.unreadable, self.tally.without_time) = (unreadable, without_time);
         matches.flush().map_err(not_stored)?;
         Ok(Found::Matches(matches))
     }
@@ -261,6 +256,11 @@ impl Events<'_> {
         let windows = Vec::from_iter(
             counters.iter().filter_map(|counter| Some(*counter.edges().first()?..*counter.edges().last()?)),
         );
+        let start_ns = windows.iter().map(|window| window.start).min();
+        let end_ns = windows.iter().map(|window| window.end).max();
+        if let (Some(Late { period_ns, .. }), Some((start, end))) = (&mut self.late, start_ns.zip(end_ns)) {
+            *period_ns = period_ns.start.max(start)..period_ns.end.min(end);
+        }
         let (mut outside, mut without_time) = (0, 0);
         self.visit(|event, time_ns, _| {
             match time_ns {
@@ -278,9 +278,7 @@ impl Events<'_> {
             series.sort_by(|a, b| answer::value_of(b).total_cmp(&answer::value_of(a)));
         }
         let to_ms = |ns: Option<i64>| ns.map_or(at, |ns| (ns.max(0) / NS_PER_MS) as u64);
-        let window = to_ms(windows.iter().map(|window| window.start).min())
-            ..to_ms(windows.iter().map(|window| window.end).max());
-        Ok(Found::Counts { series, window })
+        Ok(Found::Counts { series, window: to_ms(start_ns)..to_ms(end_ns) })
     }
 
     fn check_senders(&self, are_needed: bool) -> Result<(), Rejection> {
@@ -293,7 +291,7 @@ impl Events<'_> {
         Ok(())
     }
 
-    /// Gives each event that has its value, with its time if that is readable, and with its line in the bundle.
+    /// Gives each event that has its value and may be in the range, with its time if that is readable, and with its line in the bundle.
     fn visit(
         &mut self,
         mut each: impl FnMut(&Event<'_>, Option<i64>, &[u8]) -> Result<(), Rejection>,
@@ -309,22 +307,28 @@ impl Events<'_> {
                 return Ok(());
             }
             let (record, sender) = parse_line_with_sender(&stored).map_err(|_| changed())?;
-            let reaches =
-                |bound: Bound| Place { seq: record.seq.0, ms: record.timestamp_ms }.reaches(bound.into());
-            let is_wanted = record.op == Op::Put
-                && self.range.0.is_none_or(reaches)
-                && !self.range.1.is_some_and(reaches);
+            let is_wanted = record.op == Op::Put && self.positions.contains(&record.seq.0);
             let stream = own_prefix(&record.key, record.seq)
                 .and_then(|prefix| str::from_utf8(prefix).ok()?.strip_suffix('/'));
             let Some(stream) = stream.filter(|_| is_wanted) else { continue };
+            let arrival_ns = to_ns(record.timestamp_ms);
+            let is_in_period = |ns: i64| self.period_ns.as_ref().is_none_or(|period| period.contains(&ns));
             if mark_of_line(&stored).is_some() {
-                self.tally.erased += 1;
+                // An own time is erased with its event.
+                self.tally.erased += u64::from(self.has_own_times || is_in_period(arrival_ns));
                 continue;
             }
-            self.tally.events += 1;
             let event = Event { stream, seq: record.seq.0, sender: sender.as_bytes(), line: &record.value };
-            self.advice.note(&event);
-            each(&event, self.clock.time_ns(&event, to_ns(record.timestamp_ms)).ok(), &stored)?;
+            if let Some(late) = &mut self.late {
+                late.note(&event, arrival_ns);
+            }
+            let time_ns = self.clock.time_ns(&event, arrival_ns).ok();
+            if time_ns.is_none_or(is_in_period) {
+                self.tally.events += 1;
+                self.tally.dated += u64::from(time_ns.is_some());
+                self.advice.note(&event);
+                each(&event, time_ns, &stored)?;
+            }
         }
     }
 }

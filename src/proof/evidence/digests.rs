@@ -1,6 +1,6 @@
 //! Bundles of version 2: reads their files and feeds the checks of `proof::stream::check`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     Bound, Bundle, CHECKPOINT_FILE, Closing, MANIFEST_FILE, Manifest, PROOF_FILE, RECORDS_FILE,
@@ -95,6 +95,10 @@ pub(super) fn verify_digests_until(
         EventsCheck::begin(&stream, &proof, &digests, since, until).map_err(wrong_in(PROOF_FILE))?;
     let versions = Versions::open(&proof, &digests, &keys).map_err(wrong_in(PROOF_FILE))?;
     let (mut erased, mut claimed_erasures) = (RemovalCheck::of_selection(), 0);
+    let mut deletions = versions.deletions();
+    let requests = deletions.erasures(true).chain(deletions.erasures(false));
+    let named: BTreeSet<u64> = requests.flat_map(|(_, request)| &request.seqs).copied().collect();
+    let mut with_values = BTreeSet::new();
     let mut lines = Lines::open(bundle, RECORDS_FILE)?;
     let (mut senders, mut canonical) = (BTreeMap::new(), Vec::new());
     let mut closing = Closing::new(&digests, manifest.until, asked);
@@ -104,7 +108,7 @@ pub(super) fn verify_digests_until(
         match mark {
             Some(_) if manifest.version == VERSION_ERASURE_CLAIMED => claimed_erasures += 1,
             Some(mark) => erased.add_erased(stream.as_str(), leaf.seq.0, mark.request),
-            None => {}
+            None => with_values.extend(named.get(&leaf.seq.0).copied()),
         }
         check.push(&leaf, sender.as_bytes()).map_err(|error| lines.wrong(&error.to_string()))?;
         closing.push(Place::of(&leaf));
@@ -117,8 +121,12 @@ pub(super) fn verify_digests_until(
     if let Some(after) = range.after {
         closing.push(after);
     }
+    if let Some(first) = range.first {
+        deletions.add_event(&stream, first.seq);
+    }
     let removals = Removals::check(versions, erased, claimed_erasures, &stream, (&proof, &range))
-        .map_err(wrong_in(PROOF_FILE))?;
+        .map_err(wrong_in(PROOF_FILE))?
+        .with_deletions(&deletions, |seq| with_values.contains(&seq));
     Ok(ProvenByDigests {
         removals,
         manifest,

@@ -33,6 +33,9 @@ pub struct Expected {
     pub checkpoints: Vec<KeptCheckpoint>,
     /// The retention policies and erasure requests up to this position are known to the auditor, and accepted.
     pub accept_removals: Option<u64>,
+    /// The caller selects events by their own times, which may precede the ledger. The arrivals have to be covered all the same.
+    #[doc(hidden)]
+    pub goes_by_own_times: bool,
 }
 
 /// A checkpoint that the auditor has kept. It may be of an epoch whose keys are gone, so its signatures are not checked.
@@ -163,7 +166,7 @@ impl Expected {
             )));
         }
         if let Some((Bound::TimeMs(until_ms), start_ms)) =
-            self.until.or(found.manifest.until).zip(found.ledger_start_ms)
+            self.until.filter(|_| !self.goes_by_own_times).or(found.manifest.until).zip(found.ledger_start_ms)
             && until_ms <= start_ms
         {
             return Err(Rejection::Undecided(format!(

@@ -112,6 +112,7 @@ impl Findings {
             }
         })?;
         let (positions, edges) = (proven.positions(), proven.edges);
+        let removals = Removals::default().with_deletions(&proven.deletions, |seq| positions.contains(&seq));
         let time = |leaf: Leaf| leaf.timestamp_ms;
         let end_ms = edges.last.map(time);
         Ok(Self {
@@ -137,7 +138,7 @@ impl Findings {
             restored_ms: edges.after.filter(is_restore).or(restore).map(time),
             fixed,
             chained: None,
-            removals: Removals::default(),
+            removals,
         })
     }
 

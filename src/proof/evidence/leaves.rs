@@ -4,7 +4,10 @@
 //! key ─► checkpoint ─► range proof ─► leaves ─► which positions must have a line ─► each line
 //! ```
 
-use std::io::{BufRead, ErrorKind};
+use std::{
+    io::{BufRead, ErrorKind},
+    mem,
+};
 
 use super::{
     Bundle, CHECKPOINT_FILE, Edges, LEAVES_FILE, MANIFEST_FILE, Manifest, Proven, VERSION,
@@ -54,8 +57,9 @@ pub fn verify_leaves(
     })?;
     // A line is blamed only once the leaves are known to be right.
     compared?;
+    let deletions = mem::take(&mut lines.deletions);
     let (records, internal_records) = lines.finish()?;
-    Ok(Proven { manifest, note, checkpoint, signers, edges, records, internal_records })
+    Ok(Proven { manifest, note, checkpoint, signers, edges, records, internal_records, deletions })
 }
 
 /// Checks that the leaves are in the tree and span the claimed range. `visit` gets those within the range.

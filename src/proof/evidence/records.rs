@@ -11,7 +11,9 @@ use super::{
 };
 use crate::{
     error::{Error, Result},
-    proof::{Hash, leaf::Leaf},
+    proof::{Hash, leaf::Leaf, stream::check::Place},
+    retention::{Deletions, RETENTION_KEY, Version},
+    stream_name::{StreamName, is_event},
     types::{Record, Seq, is_hidden_key},
 };
 
@@ -54,12 +56,17 @@ pub(super) struct RecordsCheck<'a> {
     /// Only in a bundle of the whole ledger.
     internal: Option<Lines<'a>>,
     canonical: Vec<u8>,
+    /// A bundle of the whole ledger has the retention records among its lines.
+    pub(super) deletions: Deletions,
+    /// The stream of the last event.
+    stream: Option<StreamName>,
 }
 
 impl<'a> RecordsCheck<'a> {
     pub(super) fn open(bundle: &'a dyn Bundle, has_internal: bool) -> Result<Self> {
         let internal = has_internal.then(|| Lines::open(bundle, INTERNAL_FILE)).transpose()?;
-        Ok(Self { records: Lines::open(bundle, RECORDS_FILE)?, internal, canonical: Vec::new() })
+        let (canonical, deletions, stream) = Default::default();
+        Ok(Self { records: Lines::open(bundle, RECORDS_FILE)?, internal, canonical, deletions, stream })
     }
 
     /// Checks that the next line is the record of `leaf`. Returns `false` for an internal record, which has no line.
@@ -88,7 +95,25 @@ impl<'a> RecordsCheck<'a> {
         ];
         match differences.into_iter().find(|(_, differs)| *differs) {
             Some((part, _)) => Err(self.records.wrong(&format!("the {part} of record {seq} was changed"))),
-            None => self.records.advance().map(|()| true),
+            None => {
+                self.note(&record);
+                self.records.advance().map(|()| true)
+            }
+        }
+    }
+
+    fn note(&mut self, Record { seq, op, timestamp_ms, key, value }: &Record) {
+        let is_same_stream = self.stream.as_ref().is_some_and(|stream| stream.has_event(key, *seq));
+        if key == RETENTION_KEY {
+            // No excuse rests on these records, so an invalid one is only a record.
+            if let Ok(version) = Version::decode(seq.0, *timestamp_ms, value) {
+                self.deletions.add_version(Place { seq: seq.0, ms: *timestamp_ms }, &version);
+            }
+        } else if !is_same_stream && is_event(*op, key, *seq) {
+            self.stream = StreamName::of_key(key);
+            if let Some(stream) = &self.stream {
+                self.deletions.add_event(stream, seq.0);
+            }
         }
     }
 

@@ -7,7 +7,7 @@ use crate::{
         ExpiryClaim, StreamProof,
         check::{Place, ProvenRange},
     },
-    retention::{Excused, Excuses, Horizon, RemovalCheck},
+    retention::{Deletions, Excused, Excuses, Horizon, RemovalCheck, Undeleted},
     stream_name::StreamName,
     time::Iso,
     types::TimestampMs,
@@ -31,6 +31,9 @@ pub(super) struct Removals {
     /// Number of marks in a bundle of version 4, which no version accounts for.
     pub claimed_erasures: u64,
     pub expiry: Option<Expiry>,
+    pub undeleted: Undeleted,
+    /// The requests whose values the bundle holds, and whose erasure it shows only as begun.
+    pub pending: Vec<u64>,
 }
 
 /// What removals mean for the range that the auditor asks for.
@@ -54,7 +57,7 @@ impl Removals {
         (proof, range): (&StreamProof, &ProvenRange),
     ) -> Result<Self> {
         versions.feed(&mut erased)?;
-        let mut removals = Self { erasures: erased.finish()?, claimed_erasures, versions, expiry: None };
+        let mut removals = Self { erasures: erased.finish()?, claimed_erasures, versions, ..Self::default() };
         // Events before the range need an excuse only if the auditor asks for them.
         let Some(last) = range.before else { return Ok(removals) };
         let mut expired = RemovalCheck::of_selection();
@@ -70,6 +73,14 @@ impl Removals {
         Ok(removals)
     }
 
+    /// Adds what the bundle holds of what was removed. `has_value` says whether it has the value at a position.
+    pub fn with_deletions(self, deletions: &Deletions, has_value: impl Fn(u64) -> bool) -> Self {
+        let pending =
+            deletions.erasures(false).filter(|(_, request)| request.seqs.iter().any(|seq| has_value(*seq)));
+        let pending = pending.map(|(id, _)| *id).collect();
+        Self { undeleted: deletions.undeleted(&has_value), pending, ..self }
+    }
+
     /// Fails only for a forged cosignature.
     pub fn judge(
         found: &Findings,
@@ -77,7 +88,7 @@ impl Removals {
         expected: &Expected,
         now_ms: TimestampMs,
     ) -> Result<Judged, Rejection> {
-        let Self { versions, erasures, claimed_erasures, expiry } = &found.removals;
+        let Self { versions, erasures, claimed_erasures, expiry, undeleted, .. } = &found.removals;
         // Each version has a receipt of its own, which `doubt` judges.
         let judge = |excuses: &Excuses| excuses.judge(u64::MAX, now_ms);
         let doubt = versions.doubt(trust, expected, now_ms)?;
@@ -116,6 +127,7 @@ impl Removals {
                  proof, ask the ledger's operator for an export that includes the retention records"
             ));
         }
+        excused.undeleted = undeleted.clone();
         Ok(Judged { problem: excused.problem(expected.accept_removals), excused, gaps, expired_before })
     }
 }

@@ -6,7 +6,7 @@ use serde_json::{Value as Json, json};
 
 use super::{
     Bound, Bundle, CONSISTENCY_FILE, Expected, FILES, INTERNAL_FILE, LEAVES_FILE, PROOF_FILE, Rejection,
-    Statement, Topic, findings::Findings, removals::Judged, times::Times,
+    Statement, Topic, findings::Findings, format::is_own_readme, removals::Judged, times::Times,
 };
 use crate::{plural::counted, proof::Hash, time::Iso, types::TimestampMs};
 
@@ -38,6 +38,9 @@ pub struct Verdict {
     pub statements: Vec<Statement>,
     #[doc(hidden)]
     pub extent: Extent,
+    /// Whether the details hold no surprise: nothing is left out, and only the keys vouch for the evidence.
+    #[doc(hidden)]
+    pub is_plain: bool,
 }
 
 /// Which events a verdict is about, for a caller that answers a question from them.
@@ -52,6 +55,10 @@ pub struct Extent {
     pub after_ms: Option<TimestampMs>,
     /// Nothing is left out that arrived before this time. None for an empty ledger.
     pub before_ms: Option<TimestampMs>,
+    /// The end that the export was given.
+    pub until: Option<Bound>,
+    /// When the ledger began, if the evidence shows it.
+    pub ledger_start_ms: Option<TimestampMs>,
     /// Whether the senders of the events are proven.
     pub has_senders: bool,
     /// How many events of the range have expired.
@@ -87,13 +94,16 @@ impl Grounds<'_> {
         let mut document = self.document(&not_covered);
         document["exceptions"] = json!(exceptions);
         let has_claims = found.removals.claimed_erasures > 0;
-        if !found.removals.versions.is_empty() || found.removals.expiry.is_some() || has_claims {
+        let has_undeleted = !found.removals.undeleted.is_empty();
+        if !found.removals.versions.is_empty() || found.removals.expiry.is_some() || has_claims || has_undeleted {
             document["expired_before"] = json!(removed.expired_before);
             removed.excused.write_fields(&mut document);
         }
         if let Some(problem) = &removed.problem {
-            let mut why =
-                format!("the evidence is intact, but lacks {}: {problem}", removed.gaps.join(", and "));
+            let mut why = match has_undeleted {
+                true => format!("the evidence is intact, but {problem}"),
+                false => format!("the evidence is intact, but lacks {}: {problem}", removed.gaps.join(", and ")),
+            };
             // No flag leads to a full verdict on such a bundle, so this message has to give the range and its hash.
             if let Some(chained) = found.chained.as_ref().filter(|_| has_claims) {
                 let continues =
@@ -113,13 +123,23 @@ impl Grounds<'_> {
         statements.extend(removed.excused.described().map(|removal| Topic::Removal.says(removal)));
         statements.extend(removed.excused.unchecked.iter().map(|what| Topic::Assumption.says(what)));
         let lines = [headline].into_iter().chain(statements.iter().map(Statement::line)).collect();
+        // The headline names an open end.
+        let is_plain = exceptions.is_empty()
+            && not_covered.len() == usize::from(found.manifest.until.is_none())
+            && self.times.cosigned.names.is_empty()
+            && self.fixed.is_none()
+            && self.expected.after.is_none()
+            && self.retired.as_ref().is_none_or(Vec::is_empty);
         Ok(Verdict {
+            is_plain,
             statements,
             extent: Extent {
                 stream: found.manifest.stream.as_ref().map(ToString::to_string),
                 positions: found.positions.clone(),
                 after_ms: found.before.map(|before| before.ms),
                 before_ms: found.end_ms,
+                until: found.manifest.until,
+                ledger_start_ms: found.ledger_start_ms,
                 has_senders: found.chained.is_some(),
                 expired_records: removed.excused.expired_records,
                 exceptions: exceptions.clone(),
@@ -363,8 +383,11 @@ impl Grounds<'_> {
                 counted(found.internal_records, "internal record")
             ));
         }
+        gaps.extend(found.removals.pending.iter().map(|id| {
+            format!("that erasure request {id} was completed: the evidence still has values that it names")
+        }));
         let mut others = self.bundle.names();
-        others.retain(|name| !self.is_checked(name));
+        others.retain(|name| !self.is_checked(name) && !is_own_readme(self.bundle, name));
         others.sort();
         gaps.extend(others.iter().map(|name| format!("the file {name}")));
         gaps

@@ -16,7 +16,7 @@ use crate::{
             check::{Digests, Place, Signers},
         },
     },
-    retention::{RETENTION_KEY, RemovalCheck, Version},
+    retention::{Deletions, RETENTION_KEY, RemovalCheck, Version},
     time::{APART_MS_MAX, Iso},
     types::TimestampMs,
 };
@@ -137,6 +137,12 @@ impl Versions {
 
     pub fn feed(&self, check: &mut RemovalCheck) -> Result<()> {
         self.0.values().try_for_each(|proven| check.add_version(proven.record, &proven.version))
+    }
+
+    pub fn deletions(&self) -> Deletions {
+        let mut deletions = Deletions::default();
+        self.0.values().for_each(|proven| deletions.add_version(proven.record, &proven.version));
+        deletions
     }
 
     /// Whether only the operator's signature says that a version is of the digests' history. Witnesses cosign one history of a log.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value as Json, json};
 
-use super::{Horizon, Policy, Removal, covers};
+use super::{Horizon, Policy, Removal, Undeleted, covers};
 use crate::{duration::spelled, stream_name::StreamName, terminal::printable};
 
 /// The most rules, and the most holds, of a policy that are listed in words. JSON has all.
@@ -29,6 +29,8 @@ pub struct Excused {
     pub doubt: Option<String>,
     /// What is taken on trust. Each phrase begins with "that".
     pub unchecked: BTreeSet<String>,
+    /// What should be missing, and is not.
+    pub undeleted: Undeleted,
 }
 
 impl Excused {
@@ -42,11 +44,18 @@ impl Excused {
         self.horizons.extend(other.horizons);
         self.doubt = self.doubt.take().or(other.doubt);
         self.unchecked.extend(other.unchecked);
+        self.undeleted.values.extend(other.undeleted.values);
+        self.undeleted.events.extend(other.undeleted.events);
     }
 
     /// Why the verdict stays open, if its user has `accepted` the policies and requests up to this position.
     #[must_use]
     pub fn problem(&self, accepted: Option<u64>) -> Option<String> {
+        let problems = self.undeleted.problem().into_iter().chain(self.unexcused(accepted));
+        problems.reduce(|first, second| format!("{first}. Also, {second}"))
+    }
+
+    fn unexcused(&self, accepted: Option<u64>) -> Option<String> {
         if self.doubt.is_some() {
             return self.doubt.clone();
         }
@@ -78,6 +87,9 @@ impl Excused {
         document["removals"] = json!(self.removals);
         document["policies"] = self.policies.iter().map(terms).collect();
         document["unchecked"] = json!(self.unchecked);
+        if !self.undeleted.is_empty() {
+            document["undeleted"] = self.undeleted.to_json();
+        }
     }
 
     /// A policy is shown by what it does: its reason is only its author's claim.
@@ -110,7 +122,7 @@ impl Excused {
     }
 }
 
-fn listed(entries: impl ExactSizeIterator<Item = String>) -> String {
+pub(super) fn listed(entries: impl ExactSizeIterator<Item = String>) -> String {
     let more = entries.len().saturating_sub(ENTRIES_SHOWN_MAX);
     let more = (more > 0).then(|| format!("{more} more (see --format json)"));
     Vec::from_iter(entries.take(ENTRIES_SHOWN_MAX).chain(more)).join(", ")

@@ -6,6 +6,7 @@
 //! This module does not own the files: `segment::edition` rewrites them, and the engine's `retention` decides when.
 
 mod check;
+mod deletions;
 mod excused;
 mod horizons;
 mod policy;
@@ -16,6 +17,7 @@ mod version;
 
 pub use self::{
     check::{Excuses, RemovalCheck},
+    deletions::{Deletions, Undeleted},
     excused::Excused,
     horizons::{Horizon, Horizons, best_match, check_pattern, covers},
     policy::{Hold, Origin, Policy, Rule},

@@ -3,11 +3,12 @@
 use std::{collections::BTreeMap, fs, io};
 
 use flate2::read::MultiGzDecoder;
-use scribe_ledger::{env::Rng, sim::SimRng};
+use scribe_ledger::{env::Rng, sim::SimRng, wire::time::Iso};
 use serde_json::{Value, json};
 use support::{
     process::Node,
     programs::{exits_with, scribe},
+    wait::wait_until,
 };
 
 use super::site::{Site, erase, says, send, wait_until_gone};
@@ -57,6 +58,21 @@ fn generate(rng: &SimRng, events: &[Value]) -> [String; 2] {
     [log, metric]
 }
 
+/// Flags that select by own times, by positions or by both. A metric query takes only times.
+fn generate_range(rng: &SimRng, events: &[Value], is_metric: bool) -> String {
+    let draw = |count: usize| (rng.next_u64() % count as u64) as usize;
+    let (from, to) = (draw(events.len() / 3), events.len() - 1 - draw(events.len() / 3));
+    let [since, until] = [from, to].map(|at| events[at]["stageTimestamp"].as_str().unwrap());
+    match draw(if is_metric { 3 } else { 6 }) {
+        0 => String::new(),
+        1 => format!("--time-field stageTimestamp --since {since} --until {until}"),
+        2 => format!("--time-field stageTimestamp --until {until}"),
+        3 => format!("--time-field stageTimestamp --since {since}"),
+        4 => format!("--time-field stageTimestamp --since {since} --until {to}"),
+        _ => format!("--since {from} --until {to}"),
+    }
+}
+
 #[test]
 fn generated_queries_get_the_servers_answers_and_a_changed_bundle_gets_none() {
     let (site, rng) = (Site::new(), SimRng::new(103));
@@ -89,18 +105,30 @@ fn generated_queries_get_the_servers_answers_and_a_changed_bundle_gets_none() {
                 .map(|series| (series["labels"].to_string(), series.pointer(at).cloned())),
         )
     };
-    let (rounds, mut found) = (if is_long { 100 } else { 8 }, 0);
+    let (rounds, mut found) = (if is_long { 100 } else { 16 }, 0);
     for round in 0..rounds {
         let ([log, metric], bundle) = (generate(&rng, &events), ["digests", "leaves"][round % 2]);
-        let listed: Value = verify(&site, &format!("{bundle} --format json"), &log, 0).parse().unwrap();
-        assert_eq!(positions(listed["matches"].as_array().unwrap()), positions(&search(&log, "")), "{log}");
+        // Only the bundle of the whole ledger can answer for other streams.
+        let wider = [r#"{stream=~"k8s|other"}"#, r#"{stream!="none"}"#, r#"{stream=~".+"}"#][round % 3];
+        let [wide_log, wide_metric] = [&log, &metric].map(|query| query.replace(r#"{stream="k8s"}"#, wider));
+        let [log, metric] = if bundle == "leaves" {
+            [wide_log, wide_metric]
+        } else {
+            says(&verify(&site, bundle, [&wide_log, &wide_metric][round / 2 % 2], 3), "add --stream k8s");
+            [log, metric]
+        };
+        let range = generate_range(&rng, &events, false);
+        let listed: Value = verify(&site, &format!("{bundle} --format json {range}"), &log, 0).parse().unwrap();
+        assert_eq!(
+            positions(listed["matches"].as_array().unwrap()),
+            positions(&search(&log, &range)),
+            "{log} {range}"
+        );
         found += usize::from(listed["answer"]["count"] != 0);
-        let own_time = events[events.len() / 2]["stageTimestamp"].as_str().unwrap();
-        let when =
-            if round % 3 == 0 { format!("{own_time} --time-field stageTimestamp") } else { AT.to_owned() };
+        let when = generate_range(&rng, &events, true);
         let counted: Value =
-            verify(&site, &format!("{bundle} --format json --at {when}"), &metric, 0).parse().unwrap();
-        let served = search(&metric, &format!("--until {when}")).pop().unwrap_or_default();
+            verify(&site, &format!("{bundle} --format json {when}"), &metric, 0).parse().unwrap();
+        let served = search(&metric, &if when.is_empty() { format!("--until {AT}") } else { when.clone() }).pop().unwrap_or_default();
         assert_eq!(
             values(&counted["answer"]["series"], "/value"),
             values(&served["series"], "/samples/0/value"),
@@ -120,6 +148,11 @@ fn generated_queries_get_the_servers_answers_and_a_changed_bundle_gets_none() {
     }
     assert!(2 * found >= rounds, "only {found} queries match anything");
     says(&verify(&site, "digests", r#"{stream="other"}"#, 2), "the evidence is of k8s");
+    let all = verify(&site, "digests --stream k8s", r#"{stream=~".+"}"#, 0);
+    says(&all, &format!("{0} of {0} events matched", events.len()));
+    for flags in ["--until 999999", "--time-field stageTimestamp --until 2040-01-01"] {
+        says(&verify(&site, &format!("leaves {flags}"), r#"{stream="k8s"}"#, 3), "complete until");
+    }
     says(&verify(&site, "leaves", r#"{stream="k8s"} | sender="ops""#, 2), "--digests");
 }
 
@@ -160,8 +193,10 @@ fn an_answer_names_its_range_and_what_could_not_be_judged() {
     assert!(said.starts_with("verified") && !page.contains("<u17>"));
     says(&verify(&site, &format!("{accepted} --since {}", first + 2), refunds, 0), "1 of 1 event matched");
     let count = format!("sum by (user) (count_over_time({refunds} [1h]))");
-    says(&verify(&site, accepted, &count, 0), "  2  user=\"<u17>\"");
-    says(&verify(&site, &format!("{accepted} --at {AT}"), &count, 0), "2 events outside the window");
+    says(&verify(&site, accepted, &count, 3), "the evidence lacks what arrived up to");
+    says(&verify(&site, &format!("{accepted} --since 0"), &count, 0), "  2  user=\"<u17>\"");
+    let said = verify(&site, &format!("{accepted} --since 0 --at 2020-01-01"), &count, 0);
+    says(said.lines().next().unwrap(), "nor 2 events of the range outside the query's window");
     says(
         &verify(&site, &format!("{accepted} --time-field at"), &count, 0),
         "2 events without a readable time",
@@ -207,10 +242,58 @@ fn an_answer_has_the_servers_warnings_and_a_true_zero_has_none() {
 
     let day = r#"sum(count_over_time({stream="audit"} [1d]))"#;
     assert_eq!(warnings("", day), "[]", "the window begins before the ledger");
-    says(&warnings(&format!("--at {AT}"), day), "later events did not count");
+    follow_advice(&site, &format!("bundle --at {AT}"), day, "--until");
     let next = node.call("POST", "/api/v1/events/audit", &[], event.as_bytes()).json()["first_seq"].clone();
     fs::remove_dir_all(site.home().join("bundle")).unwrap();
     export(&site, &node, &format!("--records --since {next} --evidence bundle"));
-    says(&warnings("", day), "earlier events did not count");
+    follow_advice(&site, "bundle", day, "--since");
     assert_eq!(warnings("--time-field at", day), "[]");
+}
+
+/// A window beyond the evidence gets no answer, until the range is limited as the refusal says.
+#[track_caller]
+fn follow_advice(site: &Site, arguments: &str, query: &str, flag: &str) {
+    let refusal = verify(site, arguments, query, 3);
+    let advice = refusal.rsplit_once("only what it has with ").unwrap().1;
+    assert!(advice.starts_with(flag), "{refusal}");
+    verify(site, &format!("{arguments} {advice}"), query, 0);
+}
+
+/// Refunds that were dated in a period, and arrived after it, used to be a certified zero.
+#[test]
+fn late_events_are_found_or_named_in_the_first_line() {
+    let site = Site::new();
+    let node = site.spec("node").start_ready();
+    let append = |action: &str, time: &str, count: usize| {
+        let event = format!("{}\n", json!({ "time": time, "action": action })).repeat(count);
+        let seq = node.call("POST", "/api/v1/events/audit", &[], event.as_bytes()).json()["first_seq"].clone();
+        node.get(&format!("/api/v1/records/{seq}")).json()["timestamp_ms"].as_u64().unwrap()
+    };
+    let since_ms = append("login", "2020-01-01T00:00:00Z", 1);
+    let (since, mut until_ms) = (Iso(since_ms).to_string(), since_ms);
+    wait_until("the period is over", || {
+        until_ms = append("login", &since, 1);
+        since_ms < until_ms
+    });
+    append("refund", &since, 40);
+    let period = format!("--since {since} --until {}", Iso(until_ms));
+    export(&site, &node, "--stream audit --digests --evidence whole");
+    export(&site, &node, &format!("--stream audit --digests {period} --evidence period"));
+
+    let (log, own) = (r#"{stream="audit"} |= "refund""#, format!("{period} --time-field time"));
+    let first_line = |said: &str| said.lines().next().unwrap().to_owned();
+    for (query, found) in [(log, "40 of "), (&format!("sum(count_over_time({log} [1h]))"), "Values:\n  40\n")] {
+        let said = verify(&site, &format!("whole {own}"), query, 0);
+        assert!(said.contains(found) && !first_line(&said).contains("but not"), "{said}");
+        says(&first_line(&verify(&site, &format!("period {own}"), query, 0)), "which this evidence cannot have");
+        // The stream may have a time field.
+        says(&first_line(&verify(&site, &format!("whole {period}"), query, 0)), "but not 40 events that the query");
+        let said = verify(&site, &format!("whole {period} --arrival"), query, 0);
+        assert!(!first_line(&said).contains("but not"), "{said}");
+    }
+    let said = verify(&site, &format!("whole {period} --time-field at"), log, 0);
+    says(&first_line(&said), "but not 40 events without a readable time");
+    says(&verify(&site, "whole --time-field time --until 2019-01-01", log, 3), "this ledger began at");
+    let later = "period --time-field time --since 2020-01-01 --until 2040-01-01";
+    says(&verify(&site, later, log, 1), "ends before");
 }

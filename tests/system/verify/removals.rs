@@ -138,6 +138,50 @@ fn every_honest_copy_has_a_signature_over_its_removals() {
     }
 }
 
+/// Each of these copies used to be verified without a word.
+#[test]
+fn a_copy_that_holds_what_its_ledger_has_deleted_is_not_verified() {
+    let site = Site::new();
+    let node = site.spec("node").start_ready();
+    let [secret, log] = ["audit", "logs"].map(|stream| send(&node, stream, 2));
+    site.back_up(&node, "whole");
+    site.ask(&node, "retention set logs 1s --reason test");
+    wait_until_gone(&node, log);
+    site.back_up(&node, "expired");
+    let files = |dir: &str| fs::read_dir(site.home().join(dir)).unwrap().map(|file| file.unwrap().path());
+    let archived = ["manifest", "segments"].map(|kind| format!("node/archive/epoch-0000000001/{kind}"));
+    let objects = Vec::from_iter(
+        archived.iter().flat_map(|dir| files(dir)).filter_map(|path| Some((fs::read(&path).ok()?, path))),
+    );
+    erase(&node, secret);
+    site.back_up(&node, "backup");
+    let end = node.status().unwrap()["records"]["sealed"].as_u64();
+    wait_until("all is archived", || node.status().unwrap()["records"]["archived"].as_u64() >= end);
+    node.stop();
+
+    let first = "segment-00000000000000000000.seg";
+    let undeleted = |what: &str| {
+        let said = site.run(&format!("verify {what} {ACCEPT}"), 3);
+        assert!(said.starts_with("not verified") && said.contains("still present"), "{said}");
+        let undeleted = site.json(&format!("verify {what} {ACCEPT}"), 3)["undeleted"].clone();
+        assert_eq!(undeleted[0]["seqs"], json!([secret]), "{what}: {undeleted}");
+        undeleted[1]["stream"].clone()
+    };
+    for (copy, dir) in [("backup", "backup"), ("node", "node/segments")] {
+        site.run(&format!("verify {copy} {ACCEPT}"), 0);
+        for (old, stream) in [("expired", Value::Null), ("whole", json!("logs"))] {
+            site.copy(&format!("{old}/{first}"), &format!("{dir}/{first}"));
+            assert_eq!(undeleted(copy), stream, "{old} in {copy}");
+        }
+    }
+    site.run(&format!("verify --archive node/archive {ACCEPT}"), 0);
+    for (bytes, path) in objects {
+        fs::write(path, bytes).unwrap();
+    }
+    assert_eq!(undeleted("--archive node/archive"), Value::Null);
+    site.run(&format!("verify whole {ACCEPT}"), 0);
+}
+
 #[test]
 fn a_true_expiry_covers_no_later_event() {
     let site = Site::new();

@@ -17,7 +17,7 @@ use scribe_verify::{Report, sheet};
 use search::query::Series;
 use serde_json::{Value as Json, json};
 
-use super::Question;
+use super::reach::{Reach, time_of};
 use crate::cli::print::{Format, Printer, printable};
 
 /// What a printed report has room for.
@@ -31,8 +31,12 @@ const BUFFER_BYTES: usize = 256 << 10;
 pub(super) struct Tally {
     /// Those that have their values.
     pub events: u64,
+    /// Those of them whose time is readable.
+    pub dated: u64,
     pub erased: u64,
-    /// Those that a metric query leaves out for their time, or for having none.
+    /// See [`Late`](super::reach::Late).
+    pub late: u64,
+    /// Those that are left out for a time outside a metric query's window, or for having none.
     pub outside: u64,
     pub without_time: u64,
     pub unreadable: Option<search::query::UnreadableNumber>,
@@ -46,6 +50,13 @@ pub(super) enum Found {
 }
 
 impl Found {
+    pub const fn window(&self) -> Option<&Range<TimestampMs>> {
+        match self {
+            Self::Matches(_) => None,
+            Self::Counts { window, .. } => Some(window),
+        }
+    }
+
     pub const fn is_empty(&self) -> bool {
         match self {
             Self::Matches(matches) => matches.count == 0,
@@ -126,19 +137,15 @@ pub(in crate::cli::verify) struct Answer {
     query: Vec<String>,
     /// The result in a few words, the range for which it is complete, and what it leaves out.
     summary: Vec<String>,
+    exceptions: Vec<String>,
     document: Json,
     found: Found,
 }
 
 impl Answer {
-    pub(super) fn new(
-        question: &Question,
-        report: &Report,
-        (since, until): (Option<Bound>, Option<Bound>),
-        tally: &Tally,
-        found: Found,
-    ) -> Self {
-        let (extent, settings) = (&report.extent, &question.settings);
+    pub(super) fn new(reach: &Reach<'_>, tally: &Tally, found: Found) -> Self {
+        let Reach { question, asked, extent } = reach;
+        let (settings, exceptions) = (&question.settings, reach.exceptions(found.window(), tally));
         let flags = [
             ("time field", &settings.time_field),
             ("time zone", &settings.time_zone),
@@ -151,7 +158,8 @@ impl Answer {
         let side = |asked: Option<Bound>, proven: u64| {
             asked.map_or_else(|| format!("position {proven}"), |bound| bound.to_string())
         };
-        let (since, until) = (side(since, extent.positions.start), side(until, extent.positions.end));
+        let sides = |since, until| (side(since, extent.positions.start), side(until, extent.positions.end));
+        let (since, until) = sides(asked.since, asked.until);
         let expired = extent.expired_records;
         let warnings = Vec::from_iter(
             tally.unreadable.iter().map(|number| number.warning()).chain(tally.warnings.iter().cloned()),
@@ -160,6 +168,7 @@ impl Answer {
             "query": question.text, "time_field": settings.time_field, "time_zone": settings.time_zone, "line_field": settings.line_field,
             "date_order": settings.date_order, "infer_year": settings.infer_year, "warnings": warnings,
             "stream": extent.stream, "since": since, "until": until, "events": tally.events, "erased": tally.erased, "expired": expired,
+            "without_time": tally.without_time,
         });
         let result = match &found {
             Found::Matches(matches) => {
@@ -179,11 +188,21 @@ impl Answer {
         };
         let streams =
             extent.stream.as_ref().map_or("all streams".to_owned(), |stream| format!("stream {stream}"));
+        // With a time field, the times are of the events, and only positions limit their arrival.
+        let own = |bound| time_of(bound).filter(|_| settings.time_field.is_some());
+        let dated = match (own(asked.since).map(Iso), own(asked.until).map(Iso)) {
+            (Some(since), Some(until)) => format!(" dated from {since} to {until} (exclusive)"),
+            (Some(since), None) => format!(" dated from {since} on"),
+            (None, Some(until)) => format!(" dated before {until}"),
+            (None, None) => String::new(),
+        };
+        let arrival = |bound: Option<Bound>| bound.filter(|_| own(bound).is_none());
+        let (from, to) = sides(arrival(asked.since), arrival(asked.until));
         let mut summary = vec![
             result,
-            format!("complete for the events of {streams} that arrived from {since} to {until} (exclusive)"),
+            format!("complete for the events of {streams}{dated} that arrived from {from} to {to} (exclusive)"),
         ];
-        summary.extend(extent.exceptions.iter().map(|exception| format!("not proven: {exception}")));
+        summary.extend(extent.exceptions.iter().chain(&exceptions).map(|exception| format!("not proven: {exception}")));
         let left_out = [
             (tally.erased, "erased event", "could not be judged"),
             (expired, "expired event", "could not be judged"),
@@ -205,7 +224,7 @@ impl Answer {
                 .map(|(count, what, why)| format!("{} {why}", counted(count, what))),
         );
         summary.extend(warnings.iter().map(|warning| format!("warning: {warning}")));
-        Self { query: [question.text.clone()].into_iter().chain(flags).collect(), summary, document, found }
+        Self { query: [question.text.clone()].into_iter().chain(flags).collect(), summary, exceptions, document, found }
     }
 
     /// Prints the verdict, and then the answer.
@@ -238,6 +257,10 @@ impl Answer {
 }
 
 impl scribe_verify::Answer for Answer {
+    fn exceptions(&self) -> &[String] {
+        &self.exceptions
+    }
+
     fn rows(&self) -> Vec<(&'static str, Vec<String>)> {
         let (heading, mut shown, count) = match &self.found {
             Found::Matches(matches) => ("Matches", matches.for_report.clone(), matches.count),

@@ -1,5 +1,6 @@
 //! The bundles and their expected verdicts. Six days of March 2025 have two events each, and a digest at each midnight.
 
+mod deletions;
 mod digests;
 mod excuses;
 mod promises;
@@ -166,6 +167,10 @@ pub fn generate() -> Files {
     excuses::for_something_else(&mut vectors);
     excuses::only_claimed(&mut vectors);
     excuses::malformed(&mut vectors);
+    deletions::erased_values(&mut vectors);
+    deletions::expired_events(&mut vectors);
+    deletions::in_the_whole_ledger(&mut vectors);
+    deletions::readmes(&mut vectors);
     vectors.files.insert("index.json".into(), pretty(&json!({ "cases": vectors.cases })));
     vectors.files
 }

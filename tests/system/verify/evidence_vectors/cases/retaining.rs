@@ -126,9 +126,13 @@ impl Retaining {
     }
 
     /// The bundle of the last two events.
-    pub fn export(mut self) -> Files {
+    pub fn export(self) -> Files {
+        self.export_from(EXPIRED_BEFORE)
+    }
+
+    pub fn export_from(mut self, since: u64) -> Files {
         self.ledger.round(at(30), Some(at(30) + 2_000));
-        let files = self.ledger.by_digests(Bound::Seq(EXPIRED_BEFORE), Bound::Open, &[0]);
+        let files = self.ledger.by_digests(Bound::Seq(since), Bound::Open, &[0]);
         let history = self.has_history.then(|| self.history());
         let proven = |(value, receipt): (String, Receipt)| ProvenDigest::new(value, receipt.to_string());
         let versions: Vec<_> = self.versions.into_iter().map(proven).collect();
