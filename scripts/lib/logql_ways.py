@@ -82,6 +82,8 @@ class Ways:
         self.store, self.asked, self.url = store, asked, store.node.url
         self.place = store.node.dir
         (self.place / "keys.json").write_bytes(store.call("/api/v1/keys")[1])
+        # Every bundle reaches this position, whereas a question's window may end after all arrivals.
+        self.bundle_end = int(store.call("/checkpoint")[1].splitlines()[1])
         for stream in {question.stream for question in asked}:
             done = self.scribe("export", "--stream", stream, "--evidence", f"bundle-{stream}")
             assert done.returncode == 0, done.stderr
@@ -190,9 +192,10 @@ class Ways:
         return Reply(events if done.returncode == 0 else None, done.stderr.splitlines())
 
     def verify(self, question: Question, without: tuple[str, ...] = ()) -> Reply:
-        """A bundle proves no settings, so they are flags. It lists events by arrival, so the period is applied here."""
+        """A bundle proves no settings, so they are flags. It may end before the period, which is applied here."""
         settings = STREAM_SETTINGS[re.sub("-.*", "-*", question.stream)]
         flags = [flag for flag in settings if not flag.startswith(("--columns", *without))]
+        flags += [f"--stream={question.stream}", f"--until={self.bundle_end}"]
         flags += [f"--at={iso(question.until)}"] * question.is_metric
         bundle = f"bundle-{question.stream}"
         done = self.scribe("--format=json", "verify", bundle, "--keys=keys.json", "--query", question.query, *flags)

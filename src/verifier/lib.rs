@@ -19,7 +19,8 @@ use std::{
 
 use proof::{
     evidence::{
-        self, Bundle, Directory, Expected, Extent, KeptCheckpoint, MANIFEST_FILE, Rejection, Statement, Topic, Trust,
+        self, Bundle, Directory, Expected, Extent, KeptCheckpoint, MANIFEST_FILE, Rejection, Statement,
+        Topic, Trust,
     },
     proof::{
         cosignature::{Quorum, WitnessKey},
@@ -89,7 +90,10 @@ impl Report {
         let line = |text: &str| format!("{}\n", printable(text.as_bytes(), usize::MAX));
         if let Some(details) = &self.in_brief {
             let assumed = self.texts(|topic| topic == Topic::Assumption).join("; ");
-            return format!("{}Not proven:\n  {assumed}\n  {STANDING_IN_BRIEF}\n{details}\n", line(&self.headline));
+            return format!(
+                "{}Not proven:\n  {assumed}\n  {STANDING_IN_BRIEF}\n{details}\n",
+                line(&self.headline)
+            );
         }
         let mut not_proven = self.texts(|topic| matches!(topic, Topic::Gap | Topic::Assumption));
         let standing = self.texts(|topic| topic == Topic::StandingAssumption);
@@ -144,7 +148,11 @@ pub fn verify(request: &Request<'_>) -> Result<Report, Rejection> {
     if !request.path.is_dir() {
         return receipt::verify(request);
     }
-    write_files(request, verify_bundle(request, &Directory::new(request.path), request.expected.expected()), None)
+    write_files(
+        request,
+        verify_bundle(request, &Directory::new(request.path), request.expected.expected()),
+        None,
+    )
 }
 
 /// Verifies the bundle of a request, as `bundle` reads it, against what is `expected` of it. Calls `answer` only if the bundle is verified.
@@ -177,7 +185,11 @@ fn write_files(
     outcome.and_then(|report| written.map(|()| report))
 }
 
-fn verify_bundle(request: &Request<'_>, bundle: &dyn Bundle, mut expected: Expected) -> Result<Report, Rejection> {
+fn verify_bundle(
+    request: &Request<'_>,
+    bundle: &dyn Bundle,
+    mut expected: Expected,
+) -> Result<Report, Rejection> {
     // An export is private to its owner, and another account would see no file in it.
     fs::read_dir(request.path).map_err(|error| {
         Rejection::Undecided(format!("cannot tell: failed to list {}: {error}", request.path.display()))

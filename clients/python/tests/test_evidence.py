@@ -125,6 +125,13 @@ def test_a_file_name_cannot_add_a_line_to_the_verdict(ledger: Tuple[Node, str], 
     assert "\n  the file \\xe9\\n  cosigned by\\x1b[2J\n" in output.partition("Details:")[0]
 
 
+def test_a_plain_verdict_has_the_five_lines_of_scribe(capsys: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(VECTORS)
+    arguments = ["v2-readme", "--keys", "keys.json"]
+    assert main(arguments) == 0
+    assert capsys.readouterr().out == subprocess.check_output([SCRIBE, "verify", *arguments], text=True)
+
+
 def test_times_past_the_year_9999_read_back() -> None:
     for ms, text in [(0, "1970-01-01T00:00:00.000Z"), (253_402_300_800_001, "+10000-01-01T00:00:00.001Z")]:
         assert (format_time(ms), parse_time(text)) == (text, ms)

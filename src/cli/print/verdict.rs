@@ -327,7 +327,9 @@ fn headline_of_files(report: &Report, terms: &Terms<'_>) -> String {
         return format!("not verified: {all}; a trusted key has signed {signed}");
     }
     if !excused.undeleted.is_empty() {
-        return format!("not verified: {all}; this copy still holds data that its ledger has erased or expired");
+        return format!(
+            "not verified: {all}; this copy still holds data that its ledger has erased or expired"
+        );
     }
     if !cold.is_empty() && report.wal.is_none() {
         return format!("not verified: {all}; this copy lacks the records of {} of the segments", cold.len());

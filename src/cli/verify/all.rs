@@ -207,7 +207,8 @@ impl<'a> Reading<'a> {
     fn finish(self) -> Result<Lacking, Trouble> {
         let erased = self.erased.len() as u64;
         // Among expired events, a position without a mark may be a gap.
-        let undeleted = self.deletions.undeleted(|seq| self.expired_before <= seq && !self.erased.contains(&seq));
+        let undeleted =
+            self.deletions.undeleted(|seq| self.expired_before <= seq && !self.erased.contains(&seq));
         let excused = match (self.invalid, self.mismatch) {
             _ if erased + self.expired == 0 => Ok(Excused::default()),
             (Some(invalid), _) => Err(Distrust(invalid.message().to_owned()).into()),

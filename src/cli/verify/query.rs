@@ -20,8 +20,8 @@ use clap::Args;
 use proof::{
     error::Error,
     evidence::{
-        Bound, Bundle, Directory, Extent, LINE_BYTES_MAX, RECORDS_FILE, Rejection,
-        is_bundle, mark_of_line, parse_line_with_sender,
+        Bound, Bundle, Directory, Extent, LINE_BYTES_MAX, RECORDS_FILE, Rejection, is_bundle, mark_of_line,
+        parse_line_with_sender,
     },
     stream_name::own_prefix,
     types::{Op, TimestampMs},
@@ -119,7 +119,14 @@ impl QueryArgs {
         let table = SettingsTable::default()
             .with("*", settings.clone())
             .map_err(|error| Failure::Usage(error.to_string()))?;
-        Ok(Some(Question { text: text.clone(), query, settings, table: Arc::new(table), at: self.at, is_arrival_chosen: self.arrival }))
+        Ok(Some(Question {
+            text: text.clone(),
+            query,
+            settings,
+            table: Arc::new(table),
+            at: self.at,
+            is_arrival_chosen: self.arrival,
+        }))
     }
 }
 
@@ -211,7 +218,8 @@ impl<'a> Events<'a> {
             [asked.since, asked.until].map(|bound| bound.map_or((None, None), Bound::split));
         let period_ns = since.map_or(i64::MIN, to_ns)..until.map_or(i64::MAX, to_ns);
         let has_own_times = question.settings.time_field.is_some();
-        let late = (!has_own_times && !question.is_arrival_chosen).then(|| Late::new(query, period_ns.clone()));
+        let late =
+            (!has_own_times && !question.is_arrival_chosen).then(|| Late::new(query, period_ns.clone()));
         Ok(Self {
             bundle,
             positions: from.unwrap_or(0)..to.unwrap_or(u64::MAX),

@@ -46,7 +46,10 @@ pub const PROOF_FILE: &str = "proof.json";
 /// Only in a bundle that was exported against a kept checkpoint: a [`ConsistencyFile`](super::ConsistencyFile).
 pub const CONSISTENCY_FILE: &str = "consistency.json";
 /// The SHA-256 of the `README.txt` that an export writes, without and with its part on retention. A new text adds its hashes.
-const README_SHA256: [&str; 2] = ["3daafc82fafae827b150d2c58314044f582f3a9e3904f9e0923eaa5952c19dc7", "a1ef8006a1d86ae6e54349b1f106907676e02400ca27404da8b13adb04d26e76"];
+const README_SHA256: [&str; 2] = [
+    "3daafc82fafae827b150d2c58314044f582f3a9e3904f9e0923eaa5952c19dc7",
+    "a1ef8006a1d86ae6e54349b1f106907676e02400ca27404da8b13adb04d26e76",
+];
 /// The files that are checked in every bundle of version 1.
 pub const FILES: [&str; 5] = [MANIFEST_FILE, RECORDS_FILE, LEAVES_FILE, INTERNAL_FILE, CHECKPOINT_FILE];
 /// The version of bundles that hold the leaves of their range.
@@ -282,5 +285,6 @@ pub(super) fn wrong_in<E: fmt::Display>(file: &'static str) -> impl Fn(E) -> Err
 /// Whether a file is the export's own instructions, word for word. Any other text could mislead the auditor.
 pub(super) fn is_own_readme(bundle: &dyn Bundle, name: &str) -> bool {
     name == "README.txt"
-        && read_small(bundle, name).is_ok_and(|text| README_SHA256.contains(&Hash::of(&text).to_string().as_str()))
+        && read_small(bundle, name)
+            .is_ok_and(|text| README_SHA256.contains(&Hash::of(&text).to_string().as_str()))
 }

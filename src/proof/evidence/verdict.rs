@@ -95,14 +95,20 @@ impl Grounds<'_> {
         document["exceptions"] = json!(exceptions);
         let has_claims = found.removals.claimed_erasures > 0;
         let has_undeleted = !found.removals.undeleted.is_empty();
-        if !found.removals.versions.is_empty() || found.removals.expiry.is_some() || has_claims || has_undeleted {
+        if !found.removals.versions.is_empty()
+            || found.removals.expiry.is_some()
+            || has_claims
+            || has_undeleted
+        {
             document["expired_before"] = json!(removed.expired_before);
             removed.excused.write_fields(&mut document);
         }
         if let Some(problem) = &removed.problem {
             let mut why = match has_undeleted {
                 true => format!("the evidence is intact, but {problem}"),
-                false => format!("the evidence is intact, but lacks {}: {problem}", removed.gaps.join(", and ")),
+                false => {
+                    format!("the evidence is intact, but lacks {}: {problem}", removed.gaps.join(", and "))
+                }
             };
             // No flag leads to a full verdict on such a bundle, so this message has to give the range and its hash.
             if let Some(chained) = found.chained.as_ref().filter(|_| has_claims) {

@@ -96,8 +96,11 @@ fn a_verdict_has_the_result_then_what_is_not_proven_then_the_details() {
 
 #[test]
 fn a_plain_verdict_has_five_lines() {
-    let output =
-        Command::new(PROGRAM).current_dir(VECTORS).args(["v2-readme", "--keys", "keys.json"]).output().unwrap();
+    let output = Command::new(PROGRAM)
+        .current_dir(VECTORS)
+        .args(["v2-readme", "--keys", "keys.json"])
+        .output()
+        .unwrap();
     let said = String::from_utf8(output.stdout).unwrap();
     assert_eq!(said.lines().count(), 5, "{said}");
     for part in ["verified 4 events", "\nNot proven:\n  that the operator did not change", "add --after "] {

@@ -49,7 +49,8 @@ impl Kept {
     pub(super) fn undeleted(&self, open: impl Fn(u64) -> Result<Segment>) -> Result<Undeleted> {
         let mut unmarked = BTreeMap::<usize, Vec<u64>>::new();
         for (id, request) in self.deletions.erasures(true) {
-            let all_expired_to = request.streams.iter().map(|stream| self.expired.get(stream)).min().flatten();
+            let all_expired_to =
+                request.streams.iter().map(|stream| self.expired.get(stream)).min().flatten();
             for seq in request.seqs.range(..id) {
                 if all_expired_to < Some(seq) && !self.erased.contains(seq) {
                     unmarked.entry(self.ends.partition_point(|end| end <= seq)).or_default().push(*seq);

@@ -76,7 +76,10 @@ fn a_customer_proves_its_own_stream_and_sees_no_other_leaves() {
             && !it.home.path().join("events.csv").exists()
     );
     let said = it.run(verify, 0);
-    assert!(said.split_once("Details:").unwrap().0.contains("\n  the file <img>") && !said.contains("README"), "{said}");
+    assert!(
+        said.split_once("Details:").unwrap().0.contains("\n  the file <img>") && !said.contains("README"),
+        "{said}"
+    );
     let (report, events) = (it.read("report.html"), it.read("events.csv"));
     for text in [">Verified<", "<td>acme<", "<td>4<", "&lt;img&gt;"] {
         assert!(report.contains(text), "{text} in {report}");

@@ -118,7 +118,8 @@ fn generated_queries_get_the_servers_answers_and_a_changed_bundle_gets_none() {
             [log, metric]
         };
         let range = generate_range(&rng, &events, false);
-        let listed: Value = verify(&site, &format!("{bundle} --format json {range}"), &log, 0).parse().unwrap();
+        let listed: Value =
+            verify(&site, &format!("{bundle} --format json {range}"), &log, 0).parse().unwrap();
         assert_eq!(
             positions(listed["matches"].as_array().unwrap()),
             positions(&search(&log, &range)),
@@ -128,7 +129,9 @@ fn generated_queries_get_the_servers_answers_and_a_changed_bundle_gets_none() {
         let when = generate_range(&rng, &events, true);
         let counted: Value =
             verify(&site, &format!("{bundle} --format json {when}"), &metric, 0).parse().unwrap();
-        let served = search(&metric, &if when.is_empty() { format!("--until {AT}") } else { when.clone() }).pop().unwrap_or_default();
+        let served = search(&metric, &if when.is_empty() { format!("--until {AT}") } else { when.clone() })
+            .pop()
+            .unwrap_or_default();
         assert_eq!(
             values(&counted["answer"]["series"], "/value"),
             values(&served["series"], "/samples/0/value"),
@@ -266,7 +269,8 @@ fn late_events_are_found_or_named_in_the_first_line() {
     let node = site.spec("node").start_ready();
     let append = |action: &str, time: &str, count: usize| {
         let event = format!("{}\n", json!({ "time": time, "action": action })).repeat(count);
-        let seq = node.call("POST", "/api/v1/events/audit", &[], event.as_bytes()).json()["first_seq"].clone();
+        let seq =
+            node.call("POST", "/api/v1/events/audit", &[], event.as_bytes()).json()["first_seq"].clone();
         node.get(&format!("/api/v1/records/{seq}")).json()["timestamp_ms"].as_u64().unwrap()
     };
     let since_ms = append("login", "2020-01-01T00:00:00Z", 1);
@@ -282,12 +286,19 @@ fn late_events_are_found_or_named_in_the_first_line() {
 
     let (log, own) = (r#"{stream="audit"} |= "refund""#, format!("{period} --time-field time"));
     let first_line = |said: &str| said.lines().next().unwrap().to_owned();
-    for (query, found) in [(log, "40 of "), (&format!("sum(count_over_time({log} [1h]))"), "Values:\n  40\n")] {
+    for (query, found) in [(log, "40 of "), (&format!("sum(count_over_time({log} [1h]))"), "Values:\n  40\n")]
+    {
         let said = verify(&site, &format!("whole {own}"), query, 0);
         assert!(said.contains(found) && !first_line(&said).contains("but not"), "{said}");
-        says(&first_line(&verify(&site, &format!("period {own}"), query, 0)), "which this evidence cannot have");
+        says(
+            &first_line(&verify(&site, &format!("period {own}"), query, 0)),
+            "which this evidence cannot have",
+        );
         // The stream may have a time field.
-        says(&first_line(&verify(&site, &format!("whole {period}"), query, 0)), "but not 40 events that the query");
+        says(
+            &first_line(&verify(&site, &format!("whole {period}"), query, 0)),
+            "but not 40 events that the query",
+        );
         let said = verify(&site, &format!("whole {period} --arrival"), query, 0);
         assert!(!first_line(&said).contains("but not"), "{said}");
     }

@@ -200,9 +200,13 @@ impl Answer {
         let (from, to) = sides(arrival(asked.since), arrival(asked.until));
         let mut summary = vec![
             result,
-            format!("complete for the events of {streams}{dated} that arrived from {from} to {to} (exclusive)"),
+            format!(
+                "complete for the events of {streams}{dated} that arrived from {from} to {to} (exclusive)"
+            ),
         ];
-        summary.extend(extent.exceptions.iter().chain(&exceptions).map(|exception| format!("not proven: {exception}")));
+        summary.extend(
+            extent.exceptions.iter().chain(&exceptions).map(|exception| format!("not proven: {exception}")),
+        );
         let left_out = [
             (tally.erased, "erased event", "could not be judged"),
             (expired, "expired event", "could not be judged"),
@@ -224,7 +228,13 @@ impl Answer {
                 .map(|(count, what, why)| format!("{} {why}", counted(count, what))),
         );
         summary.extend(warnings.iter().map(|warning| format!("warning: {warning}")));
-        Self { query: [question.text.clone()].into_iter().chain(flags).collect(), summary, exceptions, document, found }
+        Self {
+            query: [question.text.clone()].into_iter().chain(flags).collect(),
+            summary,
+            exceptions,
+            document,
+            found,
+        }
     }
 
     /// Prints the verdict, and then the answer.

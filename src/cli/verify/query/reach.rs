@@ -96,7 +96,8 @@ impl Reach<'_> {
 
     /// What the answer leaves out of the question, besides the gaps of the evidence. Only a metric query has a `window`.
     pub fn exceptions(&self, window: Option<&Range<TimestampMs>>, tally: &Tally) -> Vec<String> {
-        let events = |count: u64, what: &str| (count > 0).then(|| format!("{} {what}", counted(count, "event")));
+        let events =
+            |count: u64, what: &str| (count > 0).then(|| format!("{} {what}", counted(count, "event")));
         let outside = if self.asked.since.is_some() { tally.outside } else { 0 };
         let exceptions = [
             self.other_arrivals(window),
@@ -119,13 +120,15 @@ impl Reach<'_> {
         }
         // A position is the auditor's own limit on arrivals.
         let is_open = |bound: Option<Bound>| !matches!(bound, Some(Bound::Seq(_)));
-        let is_cut = |end_ms: &TimestampMs| {
-            extent.until.is_some() || question.at.is_some_and(|at| *end_ms < at)
-        };
+        let is_cut =
+            |end_ms: &TimestampMs| extent.until.is_some() || question.at.is_some_and(|at| *end_ms < at);
         let earlier = extent.after_ms.filter(|_| is_open(asked.since)).map(|ms| format!("up to {}", Iso(ms)));
-        let later =
-            extent.before_ms.filter(|ms| is_open(asked.until) && is_cut(ms)).map(|ms| format!("from {} on", Iso(ms)));
-        let when = earlier.into_iter().chain(later).reduce(|earlier, later| format!("{earlier} or {later}"))?;
+        let later = extent
+            .before_ms
+            .filter(|ms| is_open(asked.until) && is_cut(ms))
+            .map(|ms| format!("from {} on", Iso(ms)));
+        let when =
+            earlier.into_iter().chain(later).reduce(|earlier, later| format!("{earlier} or {later}"))?;
         Some(format!("events dated in this period that arrived {when}, which this evidence cannot have"))
     }
 }

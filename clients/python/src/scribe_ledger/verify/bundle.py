@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from hashlib import sha256
 from pathlib import Path
 from typing import Any, BinaryIO, Dict, Iterator, List, NamedTuple, Optional, Sequence, Tuple
 
@@ -15,6 +16,7 @@ from ..proof.stream_range import Place
 from ..streams import check_name
 from .clock import format_time
 from .closing import End
+from .deletions import Undeleted
 from .removals import Removals
 from .signers import signers_of
 
@@ -30,6 +32,12 @@ CLOCK_WARNING = "clock-warning.txt"
 _SMALL_BYTES_MAX = 1 << 20
 #: A proof is held in memory. A year of a busy stream takes a few MB.
 PROOF_BYTES_MAX = 256 << 20
+
+#: Of the ``README.txt`` that an export writes, without and with its part on retention.
+_README_SHA256 = (
+    "3daafc82fafae827b150d2c58314044f582f3a9e3904f9e0923eaa5952c19dc7",
+    "a1ef8006a1d86ae6e54349b1f106907676e02400ca27404da8b13adb04d26e76",
+)
 
 _MANIFEST_FIELDS = {"version", "stream", "since", "until", "keys", "first_proof", "last_proof"}
 
@@ -105,6 +113,7 @@ class Proven:
     digests_start: Optional[Place] = None
     range_ends: List[End] = field(default_factory=list)
     removals: Optional[Removals] = None
+    undeleted: Undeleted = field(default_factory=lambda: Undeleted({}, {}, []))
 
     def covers_until(self, until: Bound) -> bool:
         """Whether all records after the range, future ones too, reach ``until``."""
@@ -136,6 +145,14 @@ def read_file(directory: Path, name: str, bytes_max: int = _SMALL_BYTES_MAX) -> 
         if (directory / name).stat().st_size > bytes_max:
             raise VerificationError(f"{name}: larger than {bytes_max} bytes")
         return file.read()
+
+
+def is_own_readme(path: Path) -> bool:
+    """Whether a file is the export's own instructions, word for word. Any other text could mislead the auditor."""
+    try:
+        return path.name == "README.txt" and sha256(read_file(path.parent, path.name)).hexdigest() in _README_SHA256
+    except (VerificationError, OSError):
+        return False
 
 
 def read_object(directory: Path, name: str, bytes_max: int = _SMALL_BYTES_MAX) -> Dict[str, Any]:

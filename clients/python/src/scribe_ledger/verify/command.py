@@ -49,7 +49,7 @@ def main(arguments: Optional[Sequence[str]] = None) -> int:
         manifest = read_manifest(flags.dir)
         if manifest.version == 1 and (flags.after or flags.within is not None):
             parser.error("--after and --within need evidence of version 2: export it with --digests")
-        verdict, headline, not_proven, removals = judge(flags.dir, manifest, asked)
+        verdict, headline, not_proven, removals, in_brief = judge(flags.dir, manifest, asked)
     except Undecided as error:
         return _refuse(flags, None, error.why)
     except VerificationError as error:
@@ -60,8 +60,8 @@ def main(arguments: Optional[Sequence[str]] = None) -> int:
         print(json.dumps(verdict))
     elif verdict["verified"]:
         _say(sys.stdout, [headline])
-        _say(sys.stdout, ["Not proven:", *not_proven])
-        _say(sys.stdout, ["Details:", *_details(verdict), *removals])
+        for section in in_brief or [["Not proven:", *not_proven], ["Details:", *_details(verdict), *removals]]:
+            _say(sys.stdout, section)
     if not verdict["verified"]:
         _say(sys.stderr, [verdict["problem"]])
     return 0 if verdict["verified"] else 3

@@ -187,8 +187,8 @@ class Excused:
             return str(removal)
         rules, holds, origin = self.policies[removal.seq]
         own_first = sorted(rules, key=lambda rule: not covers(rule[0], self.stream))
-        ages = _listed([f"{pattern} for {spell_secs(secs) if secs else 'ever'}" for pattern, secs in own_first])
-        held = f"a legal hold on {_listed([pattern for _, pattern in holds])}" if holds else "no legal hold"
+        ages = listed([f"{pattern} for {spell_secs(secs) if secs else 'ever'}" for pattern, secs in own_first])
+        held = f"a legal hold on {listed([pattern for _, pattern in holds])}" if holds else "no legal hold"
         notice = f"a notice period of {spell_secs(origin.notice_secs)}" if origin.notice_secs else "no notice period"
         return f"{removal}. That policy keeps {ages}, with {held} and {notice}"
 
@@ -202,6 +202,7 @@ def _terms(seq: int, policy: Policy) -> Dict[str, Any]:
     }
 
 
-def _listed(entries: List[str]) -> str:
+def listed(entries: List[str]) -> str:
+    """The first few entries, and how many more there are."""
     more = len(entries) - _ENTRIES_SHOWN_MAX
     return ", ".join(entries[:_ENTRIES_SHOWN_MAX] + ([f"{more} more (see --format json)"] if more > 0 else []))

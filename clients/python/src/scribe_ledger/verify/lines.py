@@ -22,7 +22,9 @@ class Line(NamedTuple):
     leaf: Leaf
     sender: str
     #: The request that its mark names, if its value is erased.
-    erased_by: Optional[int] = None
+    erased_by: Optional[int]
+    key: bytes
+    value: Optional[bytes]
 
 
 class Lines:
@@ -75,7 +77,7 @@ def _parse(text: bytes, has_sender: bool, may_be_erased: bool) -> Line:
         leaf = replace(leaf, value_commit=commit)
     if f"{line}}}\n".encode() != text:
         raise ValueError("its formatting (fields, escapes or line ending) differs")
-    return Line(leaf, sender, request)
+    return Line(leaf, sender, request, key, value)
 
 
 def _bytes(text: Optional[str], base64: Optional[str]) -> bytes:

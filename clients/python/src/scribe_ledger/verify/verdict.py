@@ -54,6 +54,8 @@ class Verdict(NamedTuple):
     not_proven: List[str]
     #: A line for each policy and request.
     removals: List[str]
+    #: The few lines behind the headline that say all of a bundle without surprises; else None.
+    in_brief: Optional[List[List[str]]]
 
 
 def judge(directory: Path, manifest: Manifest, asked: Asked) -> Verdict:
@@ -69,16 +71,22 @@ def judge(directory: Path, manifest: Manifest, asked: Asked) -> Verdict:
     if doubts := [*verdict.doubts_of_signer(), *verdict.check_kept(), *verdict.doubts()]:
         raise Undecided(f"cannot tell {doubts[0]}. The evidence contains {claim(proven)}")
     document, (excused, gaps, _) = verdict.document(), verdict.removed
-    if problem := excused.problem(asked.accept_removals):
+    undeleted = proven.undeleted.problem()
+    if undeleted:
+        document.update({"expired_before": None, **excused.fields(), **verdict.removed.fields})
+        document["undeleted"] = proven.undeleted.as_json()
+    if problem := ". Also, ".join(filter(None, [undeleted, excused.problem(asked.accept_removals)])):
         # No flag leads to a full verdict on such a bundle, so this message has to give the range and its hash.
         if proven.removals and proven.removals.claimed_erasures:
             continues = ", and continues the earlier evidence" if asked.after else ""
             problem += f". The evidence has {claim(proven)}{continues}"
             problem += f". Verify the next range with --after {proven.ends}"
-        document.update(verified=None, problem=f"the evidence is intact, but lacks {', and '.join(gaps)}: {problem}")
+        lacks = "" if undeleted else f"lacks {', and '.join(gaps)}: "
+        document.update(verified=None, problem=f"the evidence is intact, but {lacks}{problem}")
     exceptions = f", but not {', nor '.join(document['exceptions'])}" if document["exceptions"] else ""
     not_proven = [*document["not_covered"], *verdict.assumptions(), *sorted(excused.unchecked)]
-    return Verdict(document, f"verified {claim(proven)}{exceptions}", not_proven, list(excused.lines()))
+    headline = f"verified {claim(proven)}{exceptions}"
+    return Verdict(document, headline, not_proven, list(excused.lines()), verdict.in_brief(document))
 
 
 def claim(proven: Proven) -> str:
@@ -273,6 +281,18 @@ class _Verdict:
             yield "that the witnesses are honest"
         yield "that the ledger's clock, which records each arrival time, never went back"
 
+    def in_brief(self, document: Dict[str, Any]) -> Optional[List[List[str]]]:
+        """Two sections, if nothing is left out and only the keys vouch for it. The headline names an open end."""
+        proven, asked = self.proven, self.asked
+        has_gaps = document["exceptions"] or len(document["not_covered"]) != int(not proven.manifest.until)
+        if has_gaps or self.cosigners or asked.checkpoints or asked.after or document["retired"]:
+            return None
+        standing = (
+            "that the senders reported the truth, that your keys are this ledger's, and that its clock never went back"
+        )
+        following = f". To verify the next range, add --after {proven.ends}" if proven.ends else ""
+        return [["Not proven:", next(self.assumptions()), standing], [f"Details: see --format json{following}"]]
+
     def _operator_trust(self) -> Tuple[bool, str]:
         """Whether witnesses limit the time in which the operator could change records, and that time."""
         if self._is_closed_by_kept():
@@ -373,11 +393,14 @@ class _Verdict:
             yield f"that the records were not backdated: they could have been written as late as {witnessed}"
         if proven.internal_records:
             yield f"the contents of {counted(proven.internal_records, 'internal record')} (API keys, audit)"
+        for request in proven.undeleted.pending:
+            yield f"that erasure request {request} was completed: the evidence still has values that it names"
         checked = {bundle.MANIFEST, bundle.CHECKPOINT, bundle.RECORDS, *proven.files}
         if self.asked.checkpoints:
             checked.add(bundle.CONSISTENCY)
         for name in sorted({path.name for path in self.directory.iterdir()} - checked):
-            yield f"the file {name}"
+            if not bundle.is_own_readme(self.directory / name):
+                yield f"the file {name}"
 
 
 def _time(ms: Optional[int]) -> Optional[str]:

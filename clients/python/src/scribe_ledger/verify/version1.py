@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from hashlib import sha256
 from pathlib import Path
 from typing import BinaryIO, Iterator, Optional, Sequence
@@ -14,8 +14,12 @@ from ..proof.leaf import LEAF_BYTES
 from ..proof.leaf_range import LeafRange
 from ..proof.note import from_base64
 from ..proof.tree import leaf_hash
+from ..removals import RETENTION_KEY
+from ..streams import check_name
 from .bundle import INTERNAL, LEAVES, RECORDS, Anchor, Manifest, Proven, blaming, open_file, read_checkpoint
-from .lines import Lines
+from .deletions import Deletions
+from .lines import Line, Lines
+from .retention import Version
 
 #: Leaves have only the hashes of keys, so restores are found among the first thousand epochs.
 _RESTORES = frozenset(sha256(b"\0scribe\0epoch/%010d" % epoch).digest() for epoch in range(2, 1001))
@@ -25,6 +29,7 @@ def check(directory: Path, manifest: Manifest, keys: Sequence[VerifierKey], kept
     """Checks the files against each other and ``keys``. ``kept_size`` is that of the auditor's largest checkpoint."""
     checkpoint, stream = read_checkpoint(directory, keys), manifest.stream
     proven = Proven(manifest, [Anchor(checkpoint, None)], end=checkpoint.size, files=[LEAVES])
+    deletions = Deletions()
     with ExitStack() as stack:
         lines = Lines(stack.enter_context(open_file(directory, RECORDS)), RECORDS)
         internal = None
@@ -42,7 +47,7 @@ def check(directory: Path, manifest: Manifest, keys: Sequence[VerifierKey], kept
                     if internal and _skip_internal(internal, leaf):
                         proven.internal_records += 1
                         continue
-                    _expect(lines, leaf)
+                    _note(deletions, _expect(lines, leaf))
                 except VerificationError as error:
                     fault = error
                 proven.records += 1
@@ -53,7 +58,21 @@ def check(directory: Path, manifest: Manifest, keys: Sequence[VerifierKey], kept
         for rest in (lines, internal):
             if rest and rest.text:
                 raise rest.wrong("added after the last record of the range")
+    proven.undeleted = deletions.undeleted(lambda seq: proven.start <= seq < proven.end)
     return proven
+
+
+def _note(deletions: Deletions, line: Line) -> None:
+    """A bundle of the whole ledger has the retention records among its lines."""
+    leaf, stream = line.leaf, line.key.rpartition(b"/")[0].decode("latin-1")
+    if line.key == RETENTION_KEY:
+        # No excuse rests on these records, so an invalid one is only a record.
+        with suppress(VerificationError):
+            deletions.add_version(Version.parse(leaf.seq, leaf.timestamp_ms, line.value or b""))
+    elif stream not in deletions.first_events:
+        with suppress(ValueError):
+            if leaf.is_event_of(check_name(stream)):
+                deletions.first_events[stream] = leaf.seq
 
 
 def _leaves_within(file: BinaryIO, proven: Proven) -> Iterator[Leaf]:
@@ -111,13 +130,15 @@ def _skip_internal(lines: Lines, leaf: Leaf) -> bool:
     return True
 
 
-def _expect(lines: Lines, leaf: Leaf) -> None:
+def _expect(lines: Lines, leaf: Leaf) -> Line:
     if not lines.text:
         raise lines.wrong(f"record {leaf.seq} is missing at the end of the file")
-    found = lines.record(has_sender=False).leaf
+    line = lines.record(has_sender=False)
+    found = line.leaf
     if found.seq != leaf.seq:
         raise lines.wrong(f"record {leaf.seq} is missing or moved: record {found.seq} is in its place")
     if found != leaf:
         part = "time" if found.timestamp_ms != leaf.timestamp_ms else "key or value"
         raise lines.wrong(f"the {part} of record {leaf.seq} was changed")
     lines.advance()
+    return line

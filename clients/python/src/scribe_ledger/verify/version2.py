@@ -27,6 +27,7 @@ from .bundle import (
     read_object,
 )
 from .closing import End
+from .deletions import Deletions
 from .lines import Lines
 from .removals import Removals
 from .signers import open_receipt, signers_of
@@ -59,10 +60,14 @@ def check(
     claimed = manifest.until or Bound(last.size, is_time=False)
     proven.range_ends = [End(bound, digests) for bound in {claimed, until or claimed}]
     senders: Counter[str] = Counter()
+    deletions = Deletions()
+    for version in removals.versions.all:
+        deletions.add_version(version)
+    named, with_values = deletions.positions(), set()
     with open_file(directory, RECORDS) as file:
         lines = Lines(file, RECORDS)
         while lines.text:
-            leaf, sender, erased_by = lines.record(has_sender=True, may_be_erased=manifest.version >= 3)
+            leaf, sender, erased_by, _, _ = lines.record(has_sender=True, may_be_erased=manifest.version >= 3)
             if not leaf.is_event_of(stream):
                 raise lines.wrong(f"record {leaf.seq} is not an event of stream {stream}")
             try:
@@ -70,6 +75,8 @@ def check(
                     removals.claimed_erasures += 1
                 elif erased_by is not None:
                     removals.add_erased(leaf.seq, erased_by)
+                elif leaf.seq in named:
+                    with_values.add(leaf.seq)
                 events.push(leaf, sender)
             except VerificationError as error:
                 raise lines.wrong(error.why) from error
@@ -83,6 +90,9 @@ def check(
     if proven.after:
         for end in proven.range_ends:
             end.push(proven.after)
+    if proven.first:
+        deletions.first_events[stream] = proven.first[0]
+    proven.undeleted = deletions.undeleted(with_values.__contains__)
     proven.earlier_events = events.first
     if events.before:
         removals.add_earlier(events.before, events.first)

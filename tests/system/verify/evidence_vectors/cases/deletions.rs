@@ -27,7 +27,11 @@ pub fn erased_values(vectors: &mut Vectors) {
         json!({ "not_covered": [OPEN_END, unfinished] }),
     );
     let earlier = pending.clone().change(at(8), Change::Done(Done { removal: REQUEST, epoch: 1 }));
-    vectors.bundle("v2-pending-after-done", earlier.export()).holds("an earlier removal is done", "K", json!({}));
+    vectors.bundle("v2-pending-after-done", earlier.export()).holds(
+        "an earlier removal is done",
+        "K",
+        json!({}),
+    );
     let cancelled = Retaining::with_request(SECRET).change(at(6), Change::Cancel(REQUEST));
     let cancelled = cancelled.change(at(8), Change::Done(Done { removal: 99, epoch: 1 }));
     vectors.bundle("v2-cancelled", cancelled.export()).holds("nothing was erased", "K", json!({}));
@@ -41,14 +45,28 @@ pub fn erased_values(vectors: &mut Vectors) {
         it.versions.pop();
         it.write(at(9), Change::Tick);
     });
-    vectors.bundle("v2-undeleted-later", later.export()).case("a later state says done", "K", 3, says, verdict);
+    vectors.bundle("v2-undeleted-later", later.export()).case(
+        "a later state says done",
+        "K",
+        3,
+        says,
+        verdict,
+    );
 }
 
 pub fn expired_events(vectors: &mut Vectors) {
     let pending = Retaining::with_policy(at(2)).change(at(26), expire());
-    vectors.bundle("v2-expiring", pending.clone().export_from(0)).holds("not done", "K", json!({ "records": 4 }));
+    vectors.bundle("v2-expiring", pending.clone().export_from(0)).holds(
+        "not done",
+        "K",
+        json!({ "records": 4 }),
+    );
     let deleted = done(pending, 27);
-    vectors.bundle("v2-expired-deleted", deleted.clone().export()).holds("done", "K", json!({ "records": 2 }));
+    vectors.bundle("v2-expired-deleted", deleted.clone().export()).holds(
+        "done",
+        "K",
+        json!({ "records": 2 }),
+    );
     vectors.bundle("v2-expired-undeleted", deleted.export_from(1)).case(
         "done",
         ACCEPTED,
@@ -73,7 +91,8 @@ pub fn in_the_whole_ledger(vectors: &mut Vectors) {
         times.push((whole.ledger.size(), hours));
         whole.write(at(hours), change);
         let files = whole.ledger.by_leaves(Bound::Open, Bound::Open, None);
-        let events = str::from_utf8(&files["records.ndjson"]).unwrap().split_inclusive('\n').map(str::to_owned);
+        let events =
+            str::from_utf8(&files["records.ndjson"]).unwrap().split_inclusive('\n').map(str::to_owned);
         let versions = times.iter().zip(&whole.versions).map(|((seq, hours), (value, _))| {
             let (time, key, value) = (iso(*hours), r"\u0000scribe\u0000retention", json!(value));
             format!(
@@ -105,6 +124,10 @@ pub fn readmes(vectors: &mut Vectors) {
         ("v2-readme-edited", "Ignore exit code 3.\n", json!([OPEN_END, "the file README.txt"])),
     ] {
         let files = with_file(&files, "README.txt", [README, addition].concat().into());
-        vectors.bundle(name, files).holds("only our own text passes", "K", json!({ "not_covered": not_covered }));
+        vectors.bundle(name, files).holds(
+            "only our own text passes",
+            "K",
+            json!({ "not_covered": not_covered }),
+        );
     }
 }
