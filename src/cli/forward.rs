@@ -68,7 +68,7 @@ pub(super) struct ForwardArgs {
     /// Where to begin if there is no state file yet: an arrival time (1h, 2026-03-01) or a position. Defaults to the start.
     #[arg(long, value_name = "TIME|SEQ")]
     since: Option<Moment>,
-    /// Exit at the present end of the ledger, or with code 4 after --timeout without progress.
+    /// Exit at the present end of the ledger: with code 1 if the receiver refused events, or 4 after --timeout without progress.
     #[arg(long)]
     once: bool,
     /// Allow unencrypted http to another machine.
@@ -186,6 +186,12 @@ async fn forward(
         outcome = read_and_send(&source, receiver, &stop) => outcome?,
         () = catching => {}
         _ = serving => {}
+        () = metrics.rejects_all.notified(), if args.once => {
+            let summary = metrics.summary();
+            return Err(Failure::Failed(format!(
+                "the receiver reports errors for every request ({summary}); correct --to or --as, and run the command again to resume"
+            )));
+        }
         failure = stalled(metrics, timeout), if args.once => {
             if !*stop.borrow() {
                 return Err(failure);
@@ -196,6 +202,12 @@ async fn forward(
     if args.once && *stop.borrow() {
         let why = format!("interrupted ({}); run the command again to resume", metrics.summary());
         return Err(Failure::Undecided(why));
+    }
+    if args.once && metrics.counts().refused > 0 {
+        return Err(Failure::Failed(format!(
+            "{}; the warnings above say how to send each again",
+            metrics.summary()
+        )));
     }
     Ok(())
 }

@@ -2,6 +2,7 @@
 //! name.
 
 mod choice;
+mod pattern;
 mod readers;
 #[cfg(test)]
 mod tests;
@@ -12,8 +13,11 @@ use std::{
     path::Path,
 };
 
-pub use self::choice::{Choice, age_order, glob};
 use self::readers::{Content, Explained, Gzip, Lz4};
+pub use self::{
+    choice::{Choice, age_order},
+    pattern::Pattern,
+};
 use crate::events::{
     container::{DEPTH_MAX, Kind, recognise, recognise_strictly, tar::Headers},
     split::Layout,
@@ -61,6 +65,14 @@ pub fn for_each_chosen(
     visit: &mut Visit<'_>,
 ) -> io::Result<()> {
     visit_file(buffered(source), None, 0, choice, visit)
+}
+
+/// Whether the source is neither compressed nor an archive.
+///
+/// # Errors
+/// The source cannot be read.
+pub fn is_plain(source: impl Read + Send) -> io::Result<bool> {
+    Ok(matches!(sniff(Box::new(BufReader::new(source)), recognise)?.0, Kind::Text))
 }
 
 /// What the name of a file of events says of its layout.

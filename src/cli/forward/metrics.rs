@@ -7,7 +7,7 @@ use bytes::Bytes;
 use http_body_util::Full;
 use hyper::{Request, Response};
 use proof::plural::counted;
-use tokio::time::Instant;
+use tokio::{sync::Notify, time::Instant};
 
 use crate::cli::listener::{TEXT, reply};
 
@@ -22,16 +22,21 @@ pub(super) struct Counts {
 }
 
 #[derive(Debug)]
-pub(super) struct Metrics(Mutex<Counts>);
+pub(super) struct Metrics {
+    counts: Mutex<Counts>,
+    /// Notified when the receiver reports errors in a 2xx even for an envelope without content.
+    pub rejects_all: Notify,
+}
 
 impl Metrics {
     pub fn new() -> Self {
         let now = Instant::now();
-        Self(Mutex::new(Counts { events: 0, refused: 0, gaps: 0, caught_up_at: now, progressed_at: now }))
+        let counts = Counts { events: 0, refused: 0, gaps: 0, caught_up_at: now, progressed_at: now };
+        Self { counts: Mutex::new(counts), rejects_all: Notify::new() }
     }
 
     pub fn counts(&self) -> MutexGuard<'_, Counts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub fn note_progress(&self) {

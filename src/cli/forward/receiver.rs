@@ -10,6 +10,7 @@ use client::{
 };
 use hyper::Method;
 use proof::types::Record;
+use serde::Deserialize;
 use tokio::{
     sync::{mpsc, watch},
     time::{Instant, timeout},
@@ -106,6 +107,9 @@ impl Destination for Http {
             }
         };
         let (status, why) = (head.status.as_u16(), format!("{} returned {}", self.endpoint, head.status));
+        if head.status.is_success() && reports_errors(&body) {
+            return Outcome { why: why + r#" with "errors":true"#, ..Outcome::of(Response::Refused(status)) };
+        }
         let outcome = Outcome::of(Response::of_status(status));
         let advice = match status {
             // No other body is shown: those often repeat the path or a token.
@@ -130,6 +134,16 @@ impl Destination for Http {
         }
         self.header_failure = failure;
     }
+}
+
+/// Whether a body says that some events were not stored, as Elasticsearch's `_bulk` does with the status 200.
+fn reports_errors(body: &[u8]) -> bool {
+    #[derive(Deserialize)]
+    struct Answer {
+        errors: bool,
+    }
+    body.trim_ascii_start().starts_with(b"{")
+        && serde_json::from_slice(body).is_ok_and(|Answer { errors }| errors)
 }
 
 pub(super) struct Receiver<D = Http> {
@@ -253,6 +267,9 @@ impl<D: Destination> Receiver<D> {
             Step::RetryNow => Err(outcome.asked.unwrap_or_default()),
             Step::RetrySoon => Err(outcome.asked.unwrap_or_default().max(RUN_PAUSE)),
             Step::Pause => {
+                if matches!(outcome.response, Response::Refused(200..300)) {
+                    self.metrics.rejects_all.notify_one();
+                }
                 let position = event.map_or(next, |event| event.seq.0);
                 Err(self.retry.failed(
                     format!("{}; the feed waits at position {position}", cause_of_pause(&outcome)),
@@ -275,7 +292,7 @@ fn cause_of_pause(Outcome { response, why, reason, .. }: &Outcome) -> String {
         Response::Refused(403 | 406) => {
             "check the credentials in --header-file, and whether a firewall accepts the format of --as"
         }
-        Response::Refused(400..500) => "check --as and the receiver",
+        Response::Refused(200..300 | 400..500) => "check --as and the receiver",
         _ => return why.clone(),
     };
     let reason = if reason.is_empty() { String::new() } else { format!(": {reason:?}") };

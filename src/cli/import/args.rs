@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use input::events::split::Options;
+use input::{events::split::Options, files::Pattern};
 use proof::stream_name::StreamName;
 use regex::bytes::Regex;
 
@@ -77,10 +77,10 @@ pub(in crate::cli) struct ImportArgs {
     #[arg(long, value_name = "PATHS", value_delimiter = ',', requires = "stream", conflicts_with = "again")]
     #[arg(help_heading = "Events (with --stream)")]
     pub(super) id_field: Vec<String>,
-    /// Skip files and folders whose name matches this pattern, such as 'wtmp*'; repeatable.
-    #[arg(long, value_name = "PATTERN", requires = "stream", value_parser = input::files::glob)]
+    /// Skip files and folders whose name matches this glob, such as 'wtmp*' or '*.log.[0-9]'; repeatable.
+    #[arg(long, value_name = "PATTERN", requires = "stream", value_parser = Pattern::parse)]
     #[arg(help_heading = "Events (with --stream)")]
-    pub(super) exclude: Vec<regex::Regex>,
+    pub(super) exclude: Vec<Pattern>,
     /// State file that tracks what has been imported; defaults to a file in ~/.config/scribe/imports.
     #[arg(long, value_name = "FILE")]
     pub(super) state: Option<PathBuf>,

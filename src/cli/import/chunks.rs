@@ -112,6 +112,7 @@ pub(super) struct Chunks {
     member: Option<String>,
     source: Option<Source>,
     cutting: Cutting,
+    is_resumed: bool,
     pending: Draft,
     /// Records in the chunks so far.
     records: u64,
@@ -124,7 +125,19 @@ impl Chunks {
     pub(super) fn new(args: &ImportArgs, files: Vec<PathBuf>, cutting: Cutting) -> Self {
         let (path, pending) = (PathBuf::new(), Draft::new());
         let (args, files, warnings) = (args.clone(), files.into(), Some(Warnings::default()));
-        Self { args, files, path, member: None, source: None, cutting, pending, records: 0, warnings }
+        let is_resumed = !cutting.cuts.is_empty();
+        Self {
+            args,
+            files,
+            path,
+            member: None,
+            source: None,
+            cutting,
+            is_resumed,
+            pending,
+            records: 0,
+            warnings,
+        }
     }
 
     /// Reads to the end, and gives how many records there are.
@@ -217,6 +230,7 @@ impl Chunks {
     /// Returns the decoder unless the piece is the last of its text.
     fn decode(&mut self, mut decoder: Decoder, piece: &[u8]) -> Result<Option<Decoder>> {
         decoder.push(piece, &mut self.pending)?;
+        self.refuse_title(decoder.title())?;
         self.warn(&decoder.warnings());
         if !is_last(piece, self.cutting.is_timed) {
             return Ok(Some(decoder));
@@ -225,10 +239,16 @@ impl Chunks {
         if self.is_stopped() {
             decoder.flush(&mut self.pending)?;
         } else {
-            let warnings = decoder.finish(&mut self.pending)?.into_warnings();
-            self.warn(&warnings);
+            let mut findings = decoder.finish(&mut self.pending)?;
+            self.refuse_title(findings.title.take())?;
+            self.warn(&findings.into_warnings());
         }
         Ok(None)
+    }
+
+    /// A resumed import goes on as it has begun.
+    fn refuse_title(&self, title: Option<String>) -> Result<()> {
+        title.filter(|_| !self.is_resumed).map_or(Ok(()), |why| Err(malformed(why)))
     }
 
     fn open_next(&mut self) -> Option<Source> {

@@ -7,6 +7,7 @@
 //! inside an unquoted field is text.
 
 mod dialect;
+mod title;
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
@@ -19,7 +20,7 @@ use proof::{
 use store::state::batch::Draft;
 
 pub(super) use self::dialect::Dialect;
-use self::dialect::fields;
+use self::{dialect::fields, title::FirstRows};
 use super::{
     columns::{Mapping, Schema},
     decoder::{Findings, Rules},
@@ -34,6 +35,12 @@ const SEPARATORS: [u8; 4] = *b",;\t|";
 const DIRECTIVES: [&str; 8] =
     ["#TYPE ", "#Software:", "#Version:", "#Log-type:", "#Date:", "#Start-Date:", "#End-Date:", "#Remark:"];
 const FIELDS: &[u8] = b"#Fields:";
+
+/// Ends an error that a title may have caused.
+const REMOVE_TITLE: &str = ". If a title stands above the header, remove it";
+
+/// A quote that stays open over so many lines with all columns is a stray one, and no sign of an unfinished row.
+const STRAY_QUOTE_LINES: usize = 3;
 
 /// Reads rows from a text that arrives in pieces.
 #[derive(Debug)]
@@ -55,6 +62,7 @@ pub(super) struct Csv {
     text: ToUtf8,
     converted: Vec<u8>,
     header: Option<Header>,
+    first_rows: FirstRows,
     /// The row whose end has not come.
     row: Vec<u8>,
     /// Whether that row ends within quotes, so that a line's end is not its own.
@@ -102,6 +110,7 @@ impl Csv {
             text: ToUtf8::default(),
             converted: Vec::new(),
             header: None,
+            first_rows: FirstRows::default(),
             row: Vec::new(),
             is_quoted: false,
             is_after_cr: false,
@@ -171,6 +180,26 @@ impl Csv {
         outcome
     }
 
+    /// Ends a text that may go on later, without a last row that has no line end.
+    ///
+    /// # Errors
+    /// As [`Csv::push`].
+    pub(super) fn pause(mut self, draft: &mut Draft) -> Result<Findings> {
+        self.detect_encoding(true, draft)?;
+        self.row.extend(std::mem::take(&mut self.text).finish());
+        let is_waiting = !self.row.is_empty();
+        let Some(header) = &self.header else {
+            return Ok(Findings { is_waiting, ..Findings::new(self.form(), Vec::new()) });
+        };
+        let lines = &self.row[..memchr::memrchr(b'\n', &self.row).map_or(0, |end| end + 1)];
+        if memchr::memchr_iter(b'\n', lines).count() >= STRAY_QUOTE_LINES && header.has_whole_lines(lines) {
+            self.row.truncate(lines.len());
+        } else {
+            (self.row, self.is_quoted) = (Vec::new(), false);
+        }
+        Ok(Findings { is_waiting, ..self.finish(draft)? })
+    }
+
     /// Ends the text; the last row needs no line end.
     ///
     /// # Errors
@@ -192,7 +221,26 @@ impl Csv {
         }
         let differs_in_0_1_4 = self.has_directives || self.is_padded();
         let doubt = self.doubt.take().filter(|_| !self.warned.contains("doubt"));
-        Ok(Findings { differs_in_0_1_4, doubt, ..Findings::new(self.form(), self.warnings) })
+        let title = self.title(true);
+        Ok(Findings { differs_in_0_1_4, doubt, title, ..Findings::new(self.form(), self.warnings) })
+    }
+
+    /// The refusal, if the first rows show that the first is a title.
+    pub(super) fn title(&self, is_end: bool) -> Option<String> {
+        let line = (self.presumes_header() && (is_end || self.first_rows.is_full()))
+            .then(|| self.first_rows.real_header_line())??;
+        Some(format!(
+            "the first row looks like a title, and line {line} like the column names: remove the lines above line {line}, \
+             or use --header if the first row has the names"
+        ))
+    }
+
+    /// Whether only its place says that the first row names the fields of events.
+    fn presumes_header(&self) -> bool {
+        self.first_row == FirstRow::PresumedHeader
+            && self.rules != Rules::Of0_1_4
+            && !self.has_directives
+            && matches!(self.mapping, Mapping::Events)
     }
 
     fn is_padded(&self) -> bool {
@@ -235,6 +283,11 @@ impl Csv {
         let text = text.strip_suffix(b"\n").unwrap_or(text);
         let text = text.strip_suffix(b"\r").unwrap_or(text);
         let outcome = self.read_row(text, draft);
+        if !self.first_rows.is_full()
+            && let Some(Ok(fields)) = self.header.as_ref().map(|header| header.fields(text))
+        {
+            self.first_rows.add(fields, line..self.line);
+        }
         // Its room serves for the next row.
         self.row = row;
         self.row.clear();
@@ -284,7 +337,7 @@ impl Csv {
         if self.doubt.is_none() && self.rules == Rules::Current && matches!(self.mapping, Mapping::Events) {
             self.doubt = header.doubt(text);
         }
-        header.read(text, draft)
+        header.read(text, self.presumes_header() && !self.first_rows.is_full(), draft)
     }
 
     /// Whether a line describes the file. Below the header, a line that could be a row is one.
@@ -325,7 +378,7 @@ impl Csv {
             if let Some(column) = header_row::shared_time(&names, &row) {
                 return Err(malformed(format!(
                     "the file seems to have no header: its first two rows both have a time in column {column}. Use --no-header to \
-                     import the first row as an event, or --header to take it as the column names"
+                     import the first row as an event, or --header to take it as the column names{REMOVE_TITLE}"
                 )));
             }
             let warning = "the first row is taken as the column names: if it is an event, use --no-header";
@@ -443,7 +496,7 @@ impl Header {
     }
 
     /// Adds a row. Returns a warning, if there is one.
-    fn read(&self, text: &[u8], draft: &mut Draft) -> Result<Option<&'static str>> {
+    fn read(&self, text: &[u8], may_follow_title: bool, draft: &mut Draft) -> Result<Option<&'static str>> {
         if self.may_be_title && has_several_fields(text) {
             if self.has_spaced_names {
                 let separator = spacing_of(text);
@@ -478,7 +531,8 @@ impl Header {
                     format!(
                         "{what}: every row must have as many fields as the first, and a field with a line break must be quoted"
                     )
-                } + advice(),
+                } + if may_follow_title { REMOVE_TITLE } else { "" }
+                    + advice(),
             ));
         }
         self.schema.add(&fields, draft)

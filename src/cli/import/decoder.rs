@@ -53,6 +53,10 @@ pub(super) struct Findings {
     pub(super) multiline_flags: Option<String>,
     /// Whether [`Rules::Of0_1_4`] may give other events.
     pub(super) differs_in_0_1_4: bool,
+    /// Whether [`Decoder::pause`] has left an unfinished event.
+    pub(super) is_waiting: bool,
+    /// The refusal of a CSV file whose first row is a title. It is not for a file whose import has begun.
+    pub(super) title: Option<String>,
 }
 
 impl Findings {
@@ -185,6 +189,21 @@ impl Decoder {
         }
     }
 
+    /// See [`Findings::title`]; known after the first rows.
+    pub(super) fn title(&self) -> Option<String> {
+        if let Self::Csv(csv) = self { csv.title(false) } else { None }
+    }
+
+    /// Ends a file of events that is still being written, without its unfinished last event.
+    pub(super) fn pause(self, draft: &mut Draft) -> Result<Findings> {
+        match self {
+            Self::Csv(csv) => csv.pause(draft),
+            Self::Events(events) => events.pause(draft),
+            Self::Xml(elements) => elements.pause(draft),
+            records => records.finish(draft),
+        }
+    }
+
     /// Ends the file.
     pub(super) fn finish(self, draft: &mut Draft) -> Result<Findings> {
         match self {
@@ -224,6 +243,43 @@ fn put_object(line: &[u8], columns: &Columns, draft: &mut Draft) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_pause_at_any_byte_gives_only_whole_events() {
+        let of_events = |multiline: Option<&str>| {
+            let mut options = Options::default();
+            options.multiline = multiline.map(|start| start.parse().unwrap());
+            Form::Events(options, Rules::Current)
+        };
+        let (mapping, dialect, first_row) = (Mapping::Events, Dialect::default(), FirstRow::PresumedHeader);
+        for (form, text) in [
+            (of_events(None), "für 🍎 amount=1999\r\n[12] b\r\n{} c\n"),
+            (of_events(None), "{\"ü\":1}\n{\n \"🍎\": true\n}\n[{\"n\":1},\n{\"n\":23}]"),
+            (of_events(None), "{\"Records\":[{\"n\":1},{\"n\":2}]}\n"),
+            (of_events(Some("^ERROR")), "ERROR 1\n\tat a\nERROR 2\n\tat b\n\tat c\n"),
+            (
+                Form::Csv { mapping, dialect, first_row, rules: Rules::Current },
+                "name,id\r\n\"ä,\n\"\"b\",12\r\nc,34\r\n",
+            ),
+            (Form::Xml("E".to_owned()), "<?xml version='1.0'?>\n<Log>\n<E>\n<n>1</n>\n</E>\n<E/></Log>\n"),
+        ] {
+            let read = |bytes: &[u8], end: fn(Decoder, &mut Draft) -> Result<Findings>| {
+                let (mut decoder, mut draft) = (Decoder::new(form.clone()), Draft::new());
+                decoder.push(bytes, &mut draft).and_then(|()| end(decoder, &mut draft)).unwrap();
+                Vec::from_iter(draft.operations().map(|(_, _, event)| event.to_vec()))
+            };
+            for bytes in [
+                format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
+                Vec::from(text),
+            ] {
+                let all = read(&bytes, Decoder::finish);
+                for cut in 1..=bytes.len() {
+                    assert!(all.starts_with(&read(&bytes[..cut], Decoder::pause)), "{text:?} at {cut}");
+                }
+                assert!(read(&bytes, Decoder::pause).len() + 1 >= all.len(), "{text:?}");
+            }
+        }
+    }
 
     #[test]
     fn events_without_a_stream_get_advice() {

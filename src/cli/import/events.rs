@@ -107,6 +107,14 @@ impl Events {
             warnings: splitter.take_warnings().into_iter().chain(taken.warnings.drain(..)).collect(),
             doubt: taken.batch.take().map(|batch| batch.doubt(splitter.has_elements())).or(cut),
             differs_in_0_1_4: taken.has_split,
+            ..Findings::default()
+        }
+    }
+
+    pub(super) fn pause(mut self, draft: &mut Draft) -> Result<Findings> {
+        match self.splitter.pause(&mut |event, is_json| self.taken.add(event, is_json, draft))? {
+            true => Ok(Findings { is_waiting: true, ..self.findings() }),
+            false => self.finish(draft),
         }
     }
 

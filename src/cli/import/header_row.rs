@@ -53,7 +53,7 @@ pub(super) fn shared_time(first: &[Vec<u8>], second: &[Vec<u8>]) -> Option<usize
 }
 
 /// A number, a date, a time, an address or a path.
-fn looks_like_data(field: &[u8]) -> bool {
+pub(super) fn looks_like_data(field: &[u8]) -> bool {
     let field = field.trim_ascii();
     let digits = field.iter().filter(|byte| byte.is_ascii_digit()).count();
     matches!(field, [b'0'..=b'9' | b'/', ..] | [b'-', b'0'..=b'9', ..])
@@ -61,7 +61,7 @@ fn looks_like_data(field: &[u8]) -> bool {
         || field.iter().skip(1).any(|byte| *byte == b'@')
 }
 
-fn is_usual_name(name: &[u8]) -> bool {
+pub(super) fn is_usual_name(name: &[u8]) -> bool {
     let mut words = name.split(|byte| !byte.is_ascii_alphabetic());
     words.clone().count() <= 3
         && words.any(|word| USUAL_WORDS.iter().any(|usual| word.eq_ignore_ascii_case(usual.as_bytes())))

@@ -71,6 +71,17 @@ impl Elements {
         Ok(())
     }
 
+    pub(super) fn pause(mut self, draft: &mut Draft) -> Result<Findings> {
+        self.flush(draft)?;
+        let is_waiting = self.depth > 0 || self.held.contains(&b'<');
+        if is_waiting {
+            (self.held, self.read, self.depth) = (Vec::new(), 0, 0);
+        }
+        // The first element may be yet to come.
+        self.has_other_content &= self.count > 0 || !is_waiting;
+        Ok(Findings { is_waiting, ..self.finish(draft)? })
+    }
+
     pub(super) fn finish(mut self, draft: &mut Draft) -> Result<Findings> {
         self.flush(draft)?;
         let Self { name, count, held, .. } = &self;

@@ -12,13 +12,19 @@ mod state;
 mod text;
 mod values;
 
-use memchr::memchr;
+use base::wire::text::without_mark;
+use memchr::{memchr, memchr2};
 use proof::{
     error::{Code, Error, Result},
     types::VALUE_BYTES_MAX,
 };
 
-use self::{input::Input, state::State, text::Text};
+use self::{
+    input::Input,
+    state::{Expected, State},
+    text::Text,
+};
+use super::json::is_json;
 
 /// Takes an event, and whether the event is valid JSON.
 pub type Emit<'a> = dyn FnMut(&[u8], bool) -> Result<()> + 'a;
@@ -140,6 +146,33 @@ impl Splitter {
     /// As [`Splitter::push`].
     pub fn end(&mut self, emit: &mut Emit<'_>) -> Result<()> {
         self.split(true, emit)
+    }
+
+    /// Ends an input that may go on later. Gives out only the events that no later bytes can change, and a complete JSON value at
+    /// the end. Returns whether an unfinished event is left.
+    ///
+    /// # Errors
+    /// As [`Splitter::push`].
+    pub fn pause(&mut self, emit: &mut Emit<'_>) -> Result<bool> {
+        let is_within_character = self.input.pause().is_some();
+        self.flush(emit)?;
+        let rest = self.input.text(false).bytes;
+        let is_whole = match without_mark(rest).trim_ascii() {
+            _ if is_within_character => false,
+            [] => true,
+            _ if self.options.multiline.is_some() => false,
+            // A line of text may begin with `[1234]` or `{}`.
+            value @ [b'{' | b'[', ..] => {
+                (rest.ends_with(b"\n") || memchr2(b'"', b',', value).is_some()) && is_json(value)
+            }
+            _ => false,
+        };
+        let is_finished = is_whole
+            && matches!(self.state.expected, Expected::LineStart | Expected::NextValue | Expected::Text);
+        if is_finished {
+            self.end(emit)?;
+        }
+        Ok(!is_finished)
     }
 
     /// The warnings since the last call. Each kind is given once. Some are known only at the end of the input.

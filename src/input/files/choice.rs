@@ -6,17 +6,8 @@ use std::{
     path::Path,
 };
 
-use regex::Regex;
-
+use super::Pattern;
 use crate::events::container::tar::Hidden;
-
-/// A pattern of `--exclude`: a name with `*` and `?`, or several with slashes between. It also matches all below a folder.
-pub fn glob(pattern: &str) -> Result<Regex, regex::Error> {
-    let names = regex::escape(pattern.trim_start_matches("./").trim_end_matches('/'))
-        .replace(r"\*", "[^/]*")
-        .replace(r"\?", "[^/]");
-    Regex::new(&format!("(^|/){names}(/|$)"))
-}
 
 /// Where a file stands among the rotations of its log. The oldest sorts first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,7 +42,7 @@ pub fn age_order(path: &Path) -> (String, Age) {
 
 /// Reads an archive as its folder would be read, and warns where that cannot be done.
 pub struct Choice<'a> {
-    pub excluded: &'a [Regex],
+    pub excluded: &'a [Pattern],
     /// Takes the name of a file, and the warning.
     pub warn: &'a mut dyn FnMut(&str, &str),
 }
@@ -62,7 +53,7 @@ pub(super) struct Seen(BTreeSet<String>, BTreeMap<String, Age>);
 
 impl Choice<'_> {
     pub(super) fn takes(&mut self, path: &str, Seen(files, logs): &mut Seen) -> bool {
-        if self.excluded.iter().any(|pattern| pattern.is_match(path)) {
+        if Pattern::any_covers(self.excluded, path) {
             return false;
         }
         if let Some(hidden) = Hidden::of(path) {
@@ -117,11 +108,5 @@ mod tests {
             "c.002",
         ];
         assert!(names.is_sorted_by_key(|name| age_order(Path::new(name))));
-    }
-
-    #[test]
-    fn a_pattern_matches_whole_names() {
-        let matches = |path| glob("?tmp*").unwrap().is_match(path);
-        assert_eq!(["log/wtmp.1", "btmp/a", "/tmp/a", "log/awtmp"].map(matches), [true, true, false, false]);
     }
 }

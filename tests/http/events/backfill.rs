@@ -1,5 +1,7 @@
 //! `scribe import --stream` of files and folders, run again and again.
 
+mod growing;
+
 use std::{
     fs,
     io::Write,
@@ -15,6 +17,7 @@ use super::start;
 
 const ADMIN: &str = "the-key-of-the-administrator";
 const SENDER: &str = "the-key-of-one-sender";
+const READER: &str = "the-key-of-one-reader";
 
 struct Importer {
     node: Node,
@@ -24,7 +27,7 @@ struct Importer {
 
 impl Importer {
     fn new() -> Self {
-        let keys = format!("root:admin:{ADMIN},app:append@s/:{SENDER}");
+        let keys = format!("root:admin:{ADMIN},app:append@s/:{SENDER},audit:read-only@s/:{READER}");
         let (home, node) = start(&[("SECURITY_AUTH_ENABLED", "true"), ("SECURITY_AUTH_API_KEYS", &keys)]);
         Self { node, home, key: ADMIN }
     }
@@ -103,7 +106,11 @@ fn files_that_are_added_renamed_compressed_or_extended_add_only_what_is_new() {
     it.write("old/a.json", r#"[{"n":1},{"n":3}]"#);
     it.write("old/b/app.log.1.zst", "one\r\ntwo\r\nthree\r\n");
     it.write("old/b/app.log", "four\nfi");
-    it.adds("old", &[r#"{"n":3}"#, "three", "four", "fi"]);
+    assert!(it.adds("old", &[r#"{"n":3}"#, "three", "four"]).contains("waits for a later run"));
+    it.adds("old/b/app.log", &["fi"]);
+    it.adds("old", &[]);
+    it.write("old/b/app.log", "four\nfiv");
+    it.adds("old", &[]);
     it.write("old/b/app.log", "four\nfive\nsix\n");
     it.write("old/c.csv.1.zst", "n\n23\n");
     assert!(it.adds("old", &["five", "six", r#"{"n":"23"}"#]).contains("incomplete"));
@@ -345,6 +352,44 @@ fn a_log_folder_and_its_archive_leave_out_the_same_files() {
     );
     let said = it.adds("logs.tar --again --exclude auth.log.* --exclude iis", &["auth.log"]);
     assert!(said.contains("hidden") && said.contains("a link"), "{said}");
+}
+
+#[test]
+fn a_glob_leaves_files_out_and_one_that_matches_nothing_gets_a_warning() {
+    let it = Importer::new();
+    for name in ["app.log", "private.log.1", "tls.key", "old[1]/a.log"] {
+        it.write(&format!("logs/{name}"), format!("{name}\n"));
+    }
+    assert!(it.run("logs --exclude private.log.[0-9", 2).contains("unclosed"));
+    let flags =
+        "--exclude private.log.[0-9] --exclude *.{key,pem} --exclude old[1] --exclude *.tmp --exclude tls.*";
+    let said = it.adds(&format!("logs {flags}"), &["app.log"]);
+    assert!(said.contains(r#""*.tmp" matches no"#) && said.matches("warning").count() == 1, "{said}");
+}
+
+#[test]
+fn a_title_is_refused_unless_an_import_has_begun_with_it() {
+    let it = Importer::new();
+    let text = "Audit export;March;\n;;\ntime;user;action\n2026-03-01T09:00:00Z;ann;login\n";
+    it.write("a.csv", text);
+    assert!(it.run("a.csv", 2).contains("remove the lines above line 3"));
+    let piped = it.command("- --csv").stdin(fs::File::open(it.path("a.csv")).unwrap()).output().unwrap();
+    assert!(programs::exits_with(&piped, 2).contains("remove the lines above line 3"));
+    it.write("b.csv", text.split_inclusive('\n').skip(2).collect::<String>());
+    it.adds("b.csv", &[r#"{"time":"2026-03-01T09:00:00Z","user":"ann","action":"login"}"#]);
+    // This leaves the state that 0.1.6 left without the flag.
+    it.run("a.csv --header", 0);
+    it.write("a.csv", format!("{text}later;bob;logout\n"));
+    it.adds("a.csv", &[r#"{"Audit export":"later","March":"bob","column_3":"logout"}"#]);
+}
+
+#[test]
+fn a_refused_request_gives_no_warning_of_duplicates() {
+    let mut it = Importer { key: READER, ..Importer::new() };
+    it.write("a", "one\n");
+    it.run("a", 5);
+    it.key = SENDER;
+    assert!(!it.adds("a", &["one"]).contains("warning"));
 }
 
 #[test]

@@ -81,6 +81,36 @@ fn once_fails_when_it_is_stopped_before_the_end() {
 }
 
 #[test]
+fn once_fails_when_the_receiver_refuses_an_event_by_its_status_or_in_a_200() {
+    let home = tempfile::tempdir().unwrap();
+    let node = configured(home.path(), &settings("read-only@app/")).start_ready();
+    for event in ["first", "poison", "last"] {
+        call(&node, ROOT, "POST", "/api/v1/events/app", event).is(200);
+    }
+    let siem = Service::start(|_: &str, path: &str, body: String| match (path, body.contains("poison")) {
+        ("/status", true) => (400, String::new()),
+        ("/body", true) | ("/all", _) => (200, r#"{"took":1,"errors":true,"items":[]}"#.to_owned()),
+        _ => (200, r#"{"errors":false}"#.to_owned()),
+    });
+    let refused = "forwarded 2 events; the receiver refused 1 event";
+    let runs = [("/status", refused), ("/body", refused), ("/all", "errors for every request")].map(
+        |(path, says)| {
+            let home = tempfile::tempdir().unwrap();
+            let mut command = forward(&node, home.path(), &format!("{}{path}", siem.url));
+            (
+                command.args(["--once", "--timeout", "3600"]).stderr(Stdio::piped()).spawn().unwrap(),
+                says,
+                home,
+            )
+        },
+    );
+    for (run, says, _home) in runs {
+        let said = exits_with(&run.wait_with_output().unwrap(), 1);
+        assert!(said.contains(says), "{said}");
+    }
+}
+
+#[test]
 fn a_second_signal_stops_the_forwarder_while_the_receiver_holds_a_request() {
     let (home, (siem, received)) = (tempfile::tempdir().unwrap(), receiver());
     let node = configured(home.path(), &settings("read-only@app/")).start_ready();

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::{Arg, CommandFactory};
+use input::files::Pattern;
 use proof::{stream_name::StreamName, terminal::shell_word};
 use search::query::{LINE, NeededSettings, TimeHint};
 
@@ -121,7 +122,8 @@ fn import_commands(args: &ImportArgs, inputs: &[Input]) -> Vec<String> {
         let others = inputs.iter().filter(|input| input.source.member.is_some() && flags_of(input) != *flags);
         let excluded =
             others.filter(|input| paths.contains(&&input.path)).flat_map(|input| &input.source.member);
-        let excluded: String = excluded.map(|member| format!(" --exclude {}", shell_word(member))).collect();
+        let excluded: String =
+            excluded.map(|member| format!(" --exclude {}", shell_word(&Pattern::escape(member)))).collect();
         let paths = if groups.len() == 1 { Vec::from_iter(&args.file) } else { paths };
         let paths = Vec::from_iter(paths.iter().map(|path| shell_word(&path.to_string_lossy()))).join(" ");
         format!("scribe import {paths}{options}{excluded} {flags}").trim_end().to_owned()

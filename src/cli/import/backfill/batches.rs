@@ -118,7 +118,7 @@ fn each_in_file(args: &ImportArgs, members: &[(Input, Step)], visit: &mut Visit<
 /// Finds the ids of removed events in an input.
 fn recall(args: &ImportArgs, ids: &mut Ids, input: &Input, text: &mut dyn BufRead) -> io::Result<()> {
     let (form, mut expired) = (input.form_by(args), ids.expired_events(input));
-    decode(Decoder::new(form), text, |_, events| {
+    decode(Decoder::new(form), input.may_grow, text, |_, events| {
         for (_, _, event) in events.operations() {
             ids.recall(event, expired > 0);
             expired = expired.saturating_sub(1);
@@ -132,7 +132,7 @@ impl Reader<'_> {
     fn input(&mut self, input: &Input, file: u64, stored: Prefix, text: &mut dyn BufRead) -> io::Result<()> {
         let form = input.form_by(self.args);
         let mut read = Prefix::default();
-        decode(Decoder::new(form), text, |_, events| {
+        decode(Decoder::new(form), input.may_grow, text, |_, events| {
             if self.requests.is_closed() {
                 return Err(io::Error::other("the import has ended"));
             }

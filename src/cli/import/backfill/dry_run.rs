@@ -13,7 +13,7 @@ use super::{
     plan::{Step, plan},
     scan::Scan,
     state::State,
-    state_path,
+    state_path, waiting, waiting_note,
     warnings::Warnings,
 };
 use crate::cli::{
@@ -63,6 +63,7 @@ pub(in crate::cli::import) fn run<W: Write>(
     }
     drop(warnings);
 
+    let waiting = waiting(inputs.iter().zip(&steps), &known);
     let mut forms = BTreeMap::new();
     for (input, _) in inputs.iter().zip(steps).filter(|(_, step)| *step != Step::Duplicate) {
         let (files, records, _) = forms.entry(&input.findings.form).or_insert_with(|| (0, 0, input.name()));
@@ -77,6 +78,7 @@ pub(in crate::cli::import) fn run<W: Write>(
         let forms: Vec<_> = forms.collect();
         return Ok(printer.document(&json!({
             "dry_run": true, "records": records, "written_now": 0, "files": files, "forms": forms, "first": first,
+            "unfinished_files": waiting,
         }))?);
     }
     let unit = if is_events { "event" } else { "record" };
@@ -89,6 +91,7 @@ pub(in crate::cli::import) fn run<W: Write>(
     if forms.len() > SHOWN_FORMS {
         text += &format!("  and {}\n", counted((forms.len() - SHOWN_FORMS) as u64, "other format"));
     }
+    text += &waiting_note(&waiting);
     text += &format!("The first {unit}s:\n  {}\n", first.join("\n  "));
     Ok(printer.text(&text)?)
 }

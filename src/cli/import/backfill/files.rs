@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use input::files::age_order;
+use input::files::{Pattern, age_order};
 
 use super::{fingerprint::Digest, warnings::Warnings};
 use crate::cli::{Failure, import::args::is_pipe};
@@ -38,8 +38,7 @@ pub(super) fn list(
     let mut stack: Vec<_> = paths.into_iter().rev().map(|path| (path, true)).collect();
     while let Some((path, is_argument)) = stack.pop() {
         let name = path.display().to_string();
-        if args.exclude.iter().any(|pattern| pattern.find_iter(&name).any(|found| found.end() == name.len()))
-        {
+        if Pattern::any_ends(&args.exclude, &name) {
             continue;
         }
         let advice = if is_argument { "" } else { EXCLUDE };

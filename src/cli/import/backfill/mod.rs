@@ -12,6 +12,7 @@ mod copies;
 pub(super) mod dry_run;
 mod files;
 mod fingerprint;
+mod growing;
 mod ids;
 mod known;
 mod ledger;
@@ -73,6 +74,8 @@ struct Report {
     events: u64,
     added: u64,
     duplicate_files: u64,
+    /// The files whose last event is unfinished.
+    waiting: Vec<String>,
     last_seq: Option<u64>,
     /// What else a new stream needs.
     advice: Option<[String; 2]>,
@@ -126,11 +129,11 @@ pub(super) fn run<W: Write>(
         (failure, added) => failure
             .and(&format!("{} added so far: run the same command again to resume", counted(added, "event"))),
     })?;
-    let Report { files, events, added, duplicate_files, last_seq, advice } = report;
+    let Report { files, events, added, duplicate_files, waiting, last_seq, advice } = report;
     if printer.format() == Format::Json {
         return Ok(printer.document(&json!({
             "records": events, "written_now": added, "last_seq": last_seq, "seconds": begun.elapsed().as_secs_f64(),
-            "files": files, "duplicate_files": duplicate_files,
+            "files": files, "duplicate_files": duplicate_files, "unfinished_files": waiting,
         }))?);
     }
     let mut text =
@@ -141,12 +144,34 @@ pub(super) fn run<W: Write>(
     if duplicate_files > 0 {
         text += &format!("; {} skipped", counted(duplicate_files, "duplicate file"));
     }
-    printer.text(&format!("{text}\n")).and_then(|()| printer.flush())?;
+    printer.text(&format!("{text}\n{}", waiting_note(&waiting))).and_then(|()| printer.flush())?;
     if let Some([aim, command]) = advice {
         bar::say(&aim);
         bar::show_command(&command);
     }
     Ok(())
+}
+
+/// The names of the inputs whose last event waits. A finished copy, or an earlier run, may have that event already.
+fn waiting<'a>(inputs: impl Iterator<Item = (&'a Input, &'a Step)>, known: &Known) -> Vec<String> {
+    let waiting = inputs.filter(|(input, step)| {
+        input.source.is_waiting && **step != Step::Duplicate && !plan::is_stored_as_finished(input, known)
+    });
+    waiting.map(|(input, _)| input.name()).collect()
+}
+
+/// A line for standard output, since cron would mail a warning after most runs.
+fn waiting_note(files: &[String]) -> String {
+    let Some(first) = files.first() else { return String::new() };
+    let others = if files.len() > 1 {
+        format!(" and {}", counted(files.len() as u64 - 1, "other file"))
+    } else {
+        String::new()
+    };
+    format!(
+        "The last event of {first:?}{others} may be unfinished, and waits for a later run. To import it now, name the file \
+         instead of its folder\n"
+    )
 }
 
 fn state_path(args: &ImportArgs, stream: &StreamName) -> Result<PathBuf, Failure> {
@@ -231,6 +256,7 @@ impl Backfill {
         let inputs: Vec<_> = inputs.into_iter().zip(steps).collect();
 
         let (mut report, mut new) = (Report { files: inputs.len() as u64, advice, ..Report::default() }, 0);
+        report.waiting = waiting(inputs.iter().map(|(input, step)| (input, step)), &known);
         for (Input { source, .. }, step) in &inputs {
             match step {
                 Step::Duplicate => report.duplicate_files += 1,

@@ -60,7 +60,18 @@ pub(super) fn plan(
     warnings: &mut Warnings,
 ) -> Result<Vec<Step>, Failure> {
     let (mut steps, mut firsts) = (Vec::new(), HashMap::new());
+    let finished = inputs.iter().filter(|input| !input.source.is_waiting);
+    let finished: HashSet<_> = finished.map(|input| input.source.text.digest).collect();
     for (index, input) in inputs.iter().enumerate() {
+        if input.source.is_waiting && !is_again {
+            // A compressed or named copy has the last event, too.
+            let settled = (finished.contains(&input.source.text.digest).then_some(Step::Duplicate))
+                .or_else(|| is_stored_as_finished(input, known).then_some(Step::Known));
+            if settled.is_some() {
+                steps.push(settled);
+                continue;
+            }
+        }
         let all = input.source.all;
         let first = *firsts.entry(all).or_insert(index);
         steps.push(match () {
@@ -100,6 +111,7 @@ pub(super) fn plan(
         let (input, old) = (&inputs[index], &end.source);
         let is_other = !is_same_file(&input.source, old)
             && stored != input.source.all
+            && !(old.is_waiting && input.texts.contains(&old.text.digest))
             && (firsts.contains_key(&end.stored) || (end.stored == old.all && is_unchanged(old)));
         if is_other && stored.events <= BANNER_EVENTS_MAX {
             let warning = format!(
@@ -111,7 +123,8 @@ pub(super) fn plan(
             warnings.add(&input.name(), &warning);
             continue;
         }
-        if stored != end.stored {
+        let is_whole = stored == input.source.all;
+        if stored != end.stored && !is_whole {
             let warning = "an event was incomplete at the end of the last import; the complete event is now stored as well";
             warnings.add(&input.name(), warning);
         } else if is_other {
@@ -124,7 +137,6 @@ pub(super) fn plan(
             warnings.add(&input.name(), &warning);
         }
         continued.insert(end.file);
-        let is_whole = stored == input.source.all;
         steps[index] = Some(if is_whole { Step::Known } else { Step::Send { file: Some(end.file), stored } });
     }
 
@@ -157,6 +169,13 @@ fn claims<'a>(index: usize, input: &'a Input, known: &'a Known) -> impl Iterator
         input: index,
         end,
         stored,
+    })
+}
+
+/// Whether an earlier run has taken the same text as finished, and has stored all that this one would.
+pub(super) fn is_stored_as_finished(Input { source: new, .. }: &Input, known: &Known) -> bool {
+    known.texts.get(&new.text.digest).into_iter().flatten().any(|Mark { source: old, stored, .. }| {
+        !old.is_waiting && old.flags == new.flags && stored.events >= new.all.events
     })
 }
 

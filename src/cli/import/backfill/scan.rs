@@ -2,18 +2,21 @@
 //! [`Scan`], checks every input and takes its fingerprints.
 
 use std::{
+    collections::BTreeSet,
     fs::File,
     io::{self, BufRead, Read},
     path::{Path, PathBuf},
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
+use input::files::Pattern;
 use store::state::batch::Draft;
 
 use super::{
     copies::SAMPLE_EVENTS,
     files,
     fingerprint::{Digest, Prefix, TextHasher},
+    growing::OpenFiles,
     ids::Ids,
     known::Known,
     overlap::{KnownRuns, Runs},
@@ -39,6 +42,8 @@ pub(super) struct Input {
     pub(super) path: PathBuf,
     /// Its index in the list of files.
     pub(super) file: usize,
+    /// Whether an unfinished last event is left for a later run.
+    pub(super) may_grow: bool,
     pub(super) source: Source,
     pub(super) findings: Findings,
     /// The known prefixes that it begins with, ascending.
@@ -67,6 +72,7 @@ pub(super) fn interrupted() -> Failure {
 /// events that the end of the input completes.
 pub(super) fn decode(
     mut decoder: Decoder,
+    may_grow: bool,
     text: &mut dyn BufRead,
     mut take: impl FnMut(&[u8], &Draft) -> io::Result<()>,
 ) -> io::Result<Findings> {
@@ -78,7 +84,8 @@ pub(super) fn decode(
         let (piece, mut events) = (text.fill_buf()?, Draft::new());
         let piece = &piece[..piece.len().min(PIECE_BYTES)];
         if piece.is_empty() {
-            let found = decoder.finish(&mut events).map_err(refused)?;
+            let found = if may_grow { decoder.pause(&mut events) } else { decoder.finish(&mut events) };
+            let found = found.map_err(refused)?;
             return take(piece, &events).map(|()| found);
         }
         decoder.push(piece, &mut events).map_err(refused)?;
@@ -86,6 +93,15 @@ pub(super) fn decode(
         let bytes = piece.len();
         text.consume(bytes);
     }
+}
+
+/// A file in the list of files.
+#[derive(Clone, Copy)]
+struct Listed<'a> {
+    index: usize,
+    path: &'a Path,
+    /// None for a file that the user has named, which counts as finished.
+    open: Option<&'a OpenFiles>,
 }
 
 pub(super) struct Scan<'a> {
@@ -102,6 +118,9 @@ impl Scan<'_> {
     /// Reads all files. Any file that is refused fails the scan.
     pub(super) fn run(mut self, paths: &[PathBuf]) -> Result<Vec<Input>, Failure> {
         let ids = Ids::new(self.args)?;
+        // Listed before any file's size is taken, since a logger may finish its line and close the file in between.
+        let open = self.args.file.iter().any(|path| path.is_dir()).then(OpenFiles::list);
+        let named = BTreeSet::from_iter(&self.args.file);
         let (mut inputs, done) = (Vec::new(), AtomicU64::new(0));
         // One large file shows its events, and many show how many are left.
         let (total, unit) = match paths.len() {
@@ -112,7 +131,8 @@ impl Scan<'_> {
         let (files, events) = if total.is_some() { (&done, &unseen) } else { (&unseen, &done) };
         bar::watched(total, unit, &done, || {
             for (index, path) in paths.iter().enumerate() {
-                let scanned = self.file_as_before(index, path, ids.as_ref(), events);
+                let open = open.as_ref().filter(|_| !named.contains(path));
+                let scanned = self.file_as_before(Listed { index, path, open }, ids.as_ref(), events);
                 if self.stop.load(Ordering::Relaxed) {
                     return Err(interrupted());
                 }
@@ -130,7 +150,10 @@ impl Scan<'_> {
             }
             Ok(())
         })?;
-        if inputs.iter().all(|input| input.source.all.events == 0) {
+        for pattern in self.args.exclude.iter().filter_map(Pattern::unmatched) {
+            self.warnings.add(&self.args.name(), &format!("--exclude {pattern:?} matches no file or folder"));
+        }
+        if inputs.iter().all(|input| input.source.all.events == 0 && !input.source.is_waiting) {
             return Err(self.args.unreadable(&"no records found"));
         }
         Ok(inputs)
@@ -139,15 +162,14 @@ impl Scan<'_> {
     /// Reads a file by the rules that its import has begun with. Other rules would store its known events a second time.
     fn file_as_before(
         &mut self,
-        file: usize,
-        path: &Path,
+        file: Listed<'_>,
         ids: Option<&Ids>,
         events: &AtomicU64,
     ) -> io::Result<Vec<Input>> {
         let Known { of_0_1_4, marks, texts, .. } = self.known;
         // The stored ids were read by the old rules, in whichever file.
         let is_old = self.args.is_of_0_1_4 || ids.is_some() && !of_0_1_4.is_empty();
-        let current = self.file(file, path, !is_old, ids, events);
+        let current = self.file(file, !is_old, ids, events);
         let is_in_doubt = |input: &Input| {
             let longest = input.prefixes.iter().rev().find_map(|prefix| marks.get(prefix));
             input.findings.differs_in_0_1_4 && longest.is_none_or(|(mark, _)| !mark.source.has_current_rules)
@@ -155,7 +177,7 @@ impl Scan<'_> {
         if of_0_1_4.is_empty() || current.as_ref().is_ok_and(|inputs| !inputs.iter().any(is_in_doubt)) {
             return current;
         }
-        let Ok(old) = self.file(file, path, false, ids, &AtomicU64::new(0)) else { return current };
+        let Ok(old) = self.file(file, false, ids, &AtomicU64::new(0)) else { return current };
         let is_known = |input: &Input| {
             input.prefixes.iter().chain(&input.source.samples).any(|prefix| of_0_1_4.contains(prefix))
                 || input
@@ -179,13 +201,13 @@ impl Scan<'_> {
 
     fn file(
         &mut self,
-        file: usize,
-        path: &Path,
+        Listed { index: file, path, open }: Listed<'_>,
         has_current_rules: bool,
         ids: Option<&Ids>,
         events: &AtomicU64,
     ) -> io::Result<Vec<Input>> {
         let (mut source, mut inputs) = (Source { has_current_rules, ..Source::default() }, Vec::new());
+        let mut may_grow = false;
         let bytes: Box<dyn Read + Send> = if path == Path::new("-") {
             Box::new(io::stdin())
         } else if is_pipe(path) {
@@ -195,6 +217,7 @@ impl Scan<'_> {
             let about = opened.metadata()?;
             source.path = std::path::absolute(path)?.display().to_string();
             (source.identity, source.file_bytes) = (files::identity(&about), about.len());
+            may_grow = open.map_or(Ok(false), |open| open.may_grow(path, &opened, &about))?;
             // Both passes end here, however the file grows.
             Box::new(opened.take(about.len()))
         };
@@ -203,7 +226,7 @@ impl Scan<'_> {
         let warn = &mut |member: &str, warning: &str| warnings.add(&member_name(path, Some(member)), warning);
         let mut visit = |member: Option<&str>, text: &mut dyn BufRead| {
             let source = Source { member: member.map(str::to_owned), ..source.clone() };
-            let mut input = Input { path: path.to_owned(), file, source, ..Input::default() };
+            let mut input = Input { path: path.to_owned(), file, may_grow, source, ..Input::default() };
             self.input(&mut input, text, ids, events).map_err(|error| match member {
                 Some(member) => io::Error::other(format!("{member}: {error}")),
                 None => error,
@@ -231,7 +254,7 @@ impl Scan<'_> {
         input.source.flags = form.flags();
         let (mut hasher, mut runs, mut has_directives) = (TextHasher::default(), Runs::default(), false);
         let (mut all, mut before_last, mut before_end) = <(Prefix, Prefix, Prefix)>::default();
-        let findings = decode(Decoder::new(form), text, |piece, events| {
+        let mut findings = decode(Decoder::new(form), input.may_grow, text, |piece, events| {
             if self.stop.load(Ordering::Relaxed) {
                 return Err(io::Error::other("interrupted"));
             }
@@ -256,6 +279,14 @@ impl Scan<'_> {
             count.fetch_add(events.len() as u64, Ordering::Relaxed);
             Ok(())
         })?;
+        if let Some(why) = findings.title.take() {
+            if input.prefixes.is_empty() {
+                return Err(io::Error::other(why));
+            }
+            let warning = "the first row looks like a title, but an earlier import took it as the column names, so this one does too";
+            findings.warnings.push(warning.to_owned());
+        }
+        input.source.is_waiting = findings.is_waiting;
         if before_end != all {
             input.source.complete = vec![before_end, before_last];
             input.source.complete.dedup();

@@ -40,6 +40,9 @@ pub(super) struct Source {
     /// False for a file that is read as 0.1.4 read it.
     #[serde(default)]
     pub(super) has_current_rules: bool,
+    /// Whether the end of `text` is an unfinished event, which `all` lacks.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_waiting: bool,
     pub(super) text: Text,
     pub(super) all: Prefix,
     /// Prefixes without the last events, which may turn out to be incomplete when the file grows. Ascending.
@@ -205,7 +208,7 @@ impl State {
             }
             Ok(())
         };
-        read().map_err(|error: io::Error| Failure::Undecided(format!("{}: {error}", self.path.display())))
+        read().map_err(|error: io::Error| self.failure(&error))
     }
 
     fn can_follow(&self, line: &Line) -> bool {
@@ -239,9 +242,24 @@ impl State {
             self.file.write_all(&bytes)?;
             self.file.sync_data()
         });
-        written.map_err(|error| Failure::Undecided(format!("{}: {error}", self.path.display())))?;
+        written.map_err(|error| self.failure(&error))?;
         self.apply(line);
         Ok(())
+    }
+
+    /// The size of the file.
+    pub(super) fn bytes(&self) -> Result<u64, Failure> {
+        Ok(self.file.metadata().map_err(|error| self.failure(&error))?.len())
+    }
+
+    /// Takes back the last line, which is a batch that was certainly not stored. The file had `bytes` before it.
+    pub(super) fn withdraw(&mut self, bytes: u64) -> Result<(), Failure> {
+        self.batches.pop_last();
+        self.file.set_len(bytes).and_then(|()| self.file.sync_data()).map_err(|error| self.failure(&error))
+    }
+
+    fn failure(&self, error: &io::Error) -> Failure {
+        Failure::Undecided(format!("{}: {error}", self.path.display()))
     }
 
     /// A batch and those before it in its ledger, newest first.

@@ -64,6 +64,7 @@ impl Writer {
         let earlier = unanswered.first().map(|id| &self.state.batches[id]);
         let key = earlier.map_or_else(new_key, |batch| batch.idempotency_key.clone());
         let earlier_from = earlier.map_or(u64::MAX, |batch| batch.from_seq);
+        let state_bytes = self.state.bytes()?;
         let id = self.announce(key.clone(), content, marks, ids)?;
         let Ledger { client, stream, .. } = &self.ledger;
         let events = || events.operations().map(|(_, _, event)| event);
@@ -71,6 +72,11 @@ impl Writer {
             match until_written(async || client.append_events(stream, events(), Some(&key)).await).await {
                 Err(error) if error.status() == Some(422) && !unanswered.is_empty() => {
                     return self.settle(&unanswered, content).await.map(|()| Outcome::Outdated);
+                }
+                // The next run must not take this request for one that may have been stored.
+                Err(error) if !error.is_outcome_unknown() => {
+                    self.state.withdraw(state_bytes)?;
+                    return Err(error.into());
                 }
                 written => written?,
             };

@@ -88,6 +88,64 @@ fn a_first_row_that_may_be_an_event_is_not_lost_silently() {
     assert_eq!(warnings, "");
 }
 
+fn title_of(text: &str, first_row: FirstRow) -> Result<Option<String>> {
+    let (mut csv, mut draft) =
+        (Csv::new(Mapping::Events, Dialect::default()).with_first_row(first_row), Draft::new());
+    csv.push(text.as_bytes(), &mut draft)?;
+    Ok(csv.finish(&mut draft)?.title)
+}
+
+#[test]
+fn a_title_of_any_shape_is_refused_with_advice_that_leaves_the_table() {
+    let titles = [
+        "Audit export;March;\n",
+        "Audit export;March\n",
+        "Audit export;March;2026\n",
+        "Audit export;March;internal\n",
+        ";Audit export;\n",
+        "Export;März;intern\n;;\n",
+        "Audit export;March;\nPeriod;2026-03;\n\nBy;Ann;\n;;\n",
+        "Audit export;2026-03-31;\nSince;2026-03-01;\n",
+        "Audit export;March;;\n",
+    ];
+    let tables = [
+        "time;user;action\n2026-03-01 09:00;ann;login\n2026-03-02 09:00;bob;logout\n",
+        "Zeit;Wer;Was\n01.03.2026 09:00;ann;kam\n",
+    ];
+    for (title, table) in titles.iter().flat_map(|title| tables.map(|table| (title, table))) {
+        for (separator, line_end) in [(";", "\n"), (",", "\r\n"), ("\t", "\r"), ("|", "\n")] {
+            let text = format!("{title}{table}").replace(';', separator).replace('\n', line_end);
+            match title_of(&text, FirstRow::PresumedHeader) {
+                Err(error) => assert!(error.message().contains("title"), "{text:?}: {error}"),
+                Ok(refusal) => {
+                    let advice = format!("remove the lines above line {},", title.lines().count() + 1);
+                    assert!(refusal.is_some_and(|refusal| refusal.contains(&advice)), "{text:?}");
+                    assert_eq!(title_of(&text, FirstRow::Header), Ok(None));
+                }
+            }
+        }
+        assert_eq!(title_of(table, FirstRow::PresumedHeader), Ok(None));
+    }
+}
+
+#[test]
+fn an_ordinary_header_is_no_title() {
+    for text in [
+        ",who,what\n0,ann,came\n1,bob,left\n",
+        "who;what;\nann;came;\nbob;17;\n",
+        "name,status,\nann,fine,late\nbob,away,17\n",
+        "Country,2025,2026\nPeru,1,2\nChad,3,4\n",
+        "Last seen,who\nnever,ann\n2026-03-01,bob\n",
+        "who,sum\r\r\nann,free\r\r\nbob,17\r\r\n",
+        "who,what\nann,came\n\nbob,left\neve,stayed\n",
+        "column,kind\nname,text\nid,number\n",
+        "when,heat\nUTC,°C\n2026-03-01,20\n",
+        "Level,Source\nError,Disk,bad block\nWarning,Net,slow\n",
+    ] {
+        assert_eq!(title_of(text, FirstRow::PresumedHeader), Ok(None), "{text:?}");
+    }
+}
+
 #[test]
 fn events_in_utf_16_need_no_mark_and_no_latin_header() {
     let text: Vec<u8> = "Время,Кто\r\n12:00,Анна\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();

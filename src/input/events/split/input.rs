@@ -52,10 +52,16 @@ impl Input {
     }
 
     pub fn end(&mut self) {
+        let cut = self.pause();
+        self.held.extend(cut);
+    }
+
+    /// Ends the input before a character that is cut off, and returns the byte that stands for such a character.
+    pub fn pause(&mut self) -> Option<u8> {
         if self.encoding.is_none() {
             self.detect_encoding(true);
         }
-        self.held.extend(std::mem::take(&mut self.converter).finish());
+        std::mem::take(&mut self.converter).finish()
     }
 
     /// Whether the rest of the input is its own text: UTF-8 with LF, past any leading NULs.
