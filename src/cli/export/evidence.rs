@@ -153,6 +153,7 @@ pub(super) fn run<W: Write>(
         {
             failure.and("if your API key has the `evidence` grant, add --digests")
         }
+        Failure::Call(error) if error.status() == Some(400) => export.shrinkage(dir).unwrap_or(failure),
         _ => failure,
     })?;
     let drafts = bundle.drafts();
@@ -251,6 +252,18 @@ impl Export<'_> {
             bundle.add(CLOCK_WARNING_FILE, format!("{warning}\n").as_bytes())?;
         }
         Ok(Written { cosigners: cosigners(note).into_iter().collect(), contradiction, removed })
+    }
+
+    /// The server refuses a position that is not written yet. That is no mistake of the caller's if the ledger has shrunk.
+    fn shrinkage(&self, dir: &Path) -> Option<Failure> {
+        let older = Earlier::read(&dir.join(CHECKPOINT_FILE)).ok();
+        let kept = self.earlier.iter().chain(&older).max_by_key(|kept| kept.checkpoint.size())?;
+        let compared = runtime().ok()?.block_on(continuity::compare(self, std::slice::from_ref(kept), &[]));
+        Some(Failure::Failed(format!(
+            "{}. To show that the history has changed, export to a new directory without --since, and with --checkpoint {}",
+            compared.ok()?.1?,
+            shell_word(&kept.path.display().to_string())
+        )))
     }
 
     /// The manifest without the proofs of version 1.

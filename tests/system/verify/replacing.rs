@@ -68,6 +68,12 @@ fn a_bundle_outlasts_a_rollback_of_the_volume_and_shows_it() {
         site.scribe(&format!("export {options} --evidence {dir}"), 0);
     }
     site.offline("rm -r node1; mv snapshot node1");
+    for target in ["digests", "next --checkpoint digests/checkpoint"] {
+        let said = stderr(
+            &site.scribe(&format!("export --stream audit --digests --since 20 --evidence {target}"), 1),
+        );
+        assert!(said.contains("but the ledger has only") && said.contains("without --since"), "{said}");
+    }
 
     for (events, says) in [(1, "but the ledger has only"), (40, "does not match the ledger's history")] {
         site.append("audit", &b"login\n".repeat(events));
