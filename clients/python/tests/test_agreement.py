@@ -47,7 +47,7 @@ def test_both_say_the_same_of_every_vector(capsys: Any, monkeypatch: pytest.Monk
     monkeypatch.chdir(VECTORS)
     for case in json.loads(Path("index.json").read_text(encoding="utf-8"))["cases"]:
         # The others have no verdict to compare but their exit code.
-        if case["exit"] == 0 or "removals" in case["verdict"]:
+        if case["exit"] == 0 or case["verdict"].keys() & {"removals", "undeleted"}:
             _agreed(case["args"], capsys)
 
 
