@@ -21,7 +21,9 @@ mod destination;
 mod doubt;
 mod events;
 mod header_row;
+mod inseparable;
 mod journal;
+mod parts;
 mod xml;
 
 use std::{
@@ -46,6 +48,7 @@ use tokio::{
 pub(super) use self::args::ImportArgs;
 use self::{
     chunks::{Chunk, Chunks, Cutting},
+    decoder::Rules,
     destination::Destination,
     journal::{Journal, Progress, digest},
 };
@@ -148,6 +151,11 @@ fn import(
     // An import that began without cuts in its journal has to go on without them.
     let notes_cuts =
         earlier.as_ref().map_or(args.has_pipe() || args.stream.is_some(), |earlier| earlier.cut.is_some());
+    let mut args = args.clone();
+    if args.rules == Rules::Current && earlier.as_ref().is_some_and(|earlier| !earlier.joins_parts) {
+        args.rules = Rules::Of0_1_6;
+    }
+    let (args, joins_parts) = (&args, args.stream.is_some() && args.rules == Rules::Current);
     let stop = stop.cloned().unwrap_or_default();
     let cutting = Cutting {
         cuts: journal.iter().flat_map(|journal| &journal.cuts).copied().collect(),
@@ -156,7 +164,8 @@ fn import(
     };
     // The same events for another stream are another import.
     let digest = args.stream.as_ref().map(ToString::to_string).unwrap_or_default();
-    let progress = Progress { name, digest, cut: notes_cuts.then_some(0), ..Progress::default() };
+    let progress =
+        Progress { name, digest, cut: notes_cuts.then_some(0), joins_parts, ..Progress::default() };
     let destination = Destination { client, stream: args.stream.as_ref() };
     let mut import = Import { args, destination, journal, progress, earlier, done };
     runtime()?.block_on(async {
@@ -217,7 +226,10 @@ impl Import<'_> {
         let mut imported = Imported::default();
         let (mut chunks, reader) = read_ahead(chunks);
         while let Some(chunk) = chunks.recv().await {
-            let chunk = chunk.map_err(|error| self.told(Failure::Usage(error.message().to_owned())))?;
+            let chunk = chunk.map_err(|error| match (self.progress.done, &self.earlier) {
+                (0, None) => Failure::Usage(format!("{}. Nothing was written", error.message())),
+                _ => self.told(Failure::Usage(error.message().to_owned())),
+            })?;
             let all = digest(&self.progress.digest, &chunk.frames);
             let last = match self.written_before(&chunk, &all).await? {
                 Some(last) => {

@@ -41,7 +41,7 @@ pub(in crate::cli) struct ImportArgs {
     #[arg(long, value_name = "FIELD", requires = "stream", conflicts_with_all = ["csv", "multiline"])]
     #[arg(help_heading = "Events (with --stream)")]
     envelope: Option<String>,
-    /// Import each XML element of this name as an event. For Windows Event Viewer, use --xml-element Event.
+    /// Import each XML element of this name as an event. Separate several names with commas.
     #[arg(long, value_name = "NAME", requires = "stream", conflicts_with_all = ["csv", "multiline", "envelope", "header", "no_header"])]
     #[arg(help_heading = "Events (with --stream)")]
     xml_element: Option<String>,
@@ -84,9 +84,9 @@ pub(in crate::cli) struct ImportArgs {
     /// State file that tracks what has been imported; defaults to a file in ~/.config/scribe/imports.
     #[arg(long, value_name = "FILE")]
     pub(super) state: Option<PathBuf>,
-    /// Whether all files are read by [`Rules::Of0_1_4`].
+    /// The rules of the release that began this import.
     #[arg(skip)]
-    pub(super) is_of_0_1_4: bool,
+    pub(super) rules: Rules,
 }
 
 impl ImportArgs {
@@ -96,12 +96,8 @@ impl ImportArgs {
     }
 
     /// The form of a file, or of a member if the file is a tar archive.
-    pub(super) fn form(&self, path: &Path, member: Option<&str>, is_of_0_1_4: bool) -> Form {
-        let rules = match (is_of_0_1_4, self.keep_whole) {
-            (true, _) => Rules::Of0_1_4,
-            (_, true) => Rules::KeepWhole,
-            _ => Rules::Current,
-        };
+    pub(super) fn form(&self, path: &Path, member: Option<&str>, rules: Rules) -> Form {
+        let rules = if self.keep_whole && rules != Rules::Of0_1_4 { Rules::KeepWhole } else { rules };
         let name = member.map_or(path, Path::new);
         let extension = &*input::files::extension(name, self.stream.is_some());
         let columns = Columns {

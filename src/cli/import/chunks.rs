@@ -7,6 +7,7 @@ use std::{
     collections::VecDeque,
     fs::File,
     io::{self, BufRead, Read},
+    os::fd::AsFd,
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -27,10 +28,10 @@ use store::state::batch::Draft;
 use tokio::time::Instant;
 
 use super::{
-    args::{ImportArgs, member_name},
+    args::{ImportArgs, is_pipe, member_name},
     backfill::Warnings,
     csv::malformed,
-    decoder::Decoder,
+    decoder::{Decoder, Findings},
 };
 
 /// A chunk ends with the piece of the file that makes it this large. A value may be larger still.
@@ -214,7 +215,7 @@ impl Chunks {
             Ok(Ok(Piece::EndOfFile)) => return Ok(true),
             Ok(Ok(Piece::Start(member))) => {
                 source.decoder =
-                    Some(Decoder::new(self.args.form(&self.path, member.as_deref(), self.args.is_of_0_1_4)));
+                    Some(Decoder::new(self.args.form(&self.path, member.as_deref(), self.args.rules)));
                 self.member = member;
             }
             Ok(Ok(Piece::Text(piece))) => {
@@ -231,7 +232,7 @@ impl Chunks {
     fn decode(&mut self, mut decoder: Decoder, piece: &[u8]) -> Result<Option<Decoder>> {
         decoder.push(piece, &mut self.pending)?;
         self.refuse_title(decoder.title())?;
-        self.warn(&decoder.warnings());
+        self.report(decoder.findings())?;
         if !is_last(piece, self.cutting.is_timed) {
             return Ok(Some(decoder));
         }
@@ -241,7 +242,7 @@ impl Chunks {
         } else {
             let mut findings = decoder.finish(&mut self.pending)?;
             self.refuse_title(findings.title.take())?;
-            self.warn(&findings.into_warnings());
+            self.report(findings)?;
         }
         Ok(None)
     }
@@ -268,14 +269,29 @@ impl Chunks {
         member_name(&self.path, self.member.as_deref())
     }
 
-    fn warn(&mut self, warnings: &[String]) {
-        for warning in warnings {
+    /// A refusal would end a running program and lose its output, so only what comes from a file is refused.
+    fn report(&mut self, findings: Findings) -> Result<()> {
+        if let Some(doubt) = findings
+            .doubt
+            .as_ref()
+            .filter(|_| !self.is_resumed && self.warnings.is_some() && self.records == 0)
+            && (doubt.is_of_file || !is_pipe(&self.path) || self.path == Path::new("-") && is_stdin_a_file())
+        {
+            return Err(malformed(doubt.advice()));
+        }
+        for warning in findings.into_warnings() {
             let name = self.name();
             if let Some(shown) = &mut self.warnings {
-                shown.add(&name, warning);
+                shown.add(&name, &warning);
             }
         }
+        Ok(())
     }
+}
+
+fn is_stdin_a_file() -> bool {
+    let stdin = io::stdin().as_fd().try_clone_to_owned();
+    stdin.and_then(|stdin| File::from(stdin).metadata()).is_ok_and(|about| about.is_file())
 }
 
 impl Iterator for Chunks {

@@ -1,9 +1,9 @@
 //! Recognises a log of text whose events go on over several lines, and finds the pattern of their first lines.
 
-use std::{collections::BTreeSet, sync::LazyLock};
+use std::{collections::BTreeSet, ops::Range, sync::LazyLock};
 
 use proof::terminal::{printable, shell_word};
-use regex::bytes::{Regex, RegexBuilder};
+use regex::bytes::{Regex, RegexBuilder, RegexSet, RegexSetBuilder};
 
 use super::doubt::Doubt;
 
@@ -20,21 +20,31 @@ const SHOWN_CHARS: usize = 60;
 enum Kind {
     /// One program's format, in which every event has it.
     Exclusive,
+    /// As `Exclusive`, in a program's output.
+    Console,
     /// A time or a level. A log may have several.
     Usual,
     /// Says nothing about the other lines.
-    Object,
+    Other,
     /// Only what the log's first line happens to begin with.
     Guessed,
 }
 
 /// How events begin. The first match counts.
-const STARTS: [(Kind, &str); 17] = [
-    // apt's history and terminal logs, java.util.logging, and the slow and the general log of MariaDB and MySQL.
+const STARTS: [(Kind, &str); 28] = [
+    // apt's history and terminal logs, and java.util.logging.
     (Kind::Exclusive, r"(Start-Date|Log started): "),
-    (Kind::Exclusive, r"[A-Z][a-z]{2} \d\d, \d{4} \d+:"),
-    (Kind::Exclusive, r"# (Time|User@Host):"),
-    (Kind::Exclusive, r"(\d{6} +\d+:\d\d:\d\d)?\t+ *\d+ [A-Z]"),
+    (Kind::Console, r"[A-Z][a-z]{2} \d\d, \d{4} \d+:"),
+    // The slow log of MySQL and MariaDB, its short format, and their general log.
+    (Kind::Exclusive, r"# (Time: \d|User@Host: )"),
+    (Kind::Exclusive, r"# Query_time: "),
+    (Kind::Exclusive, r"(\d{6} +\d+:\d\d:\d\d|\d{4}-\d\d-\d\dT\S+|\t)\t *\d+ [A-Z][A-Za-z ]*\t"),
+    // PostgreSQL's csvlog, ModSecurity, OpenLDAP's audit log, OSSEC's alerts and wevtutil's text.
+    (Kind::Exclusive, r#"\d{4}-\d\d-\d\d [\d:.]+ [\w+-]+,("[^"]*")?,("[^"]*")?,\d+,"#),
+    (Kind::Exclusive, r"-{2,3}\w+-{1,3}A--$"),
+    (Kind::Exclusive, r"# (add|modify|modrdn|delete) \d{10} "),
+    (Kind::Exclusive, r"\*\* Alert \d"),
+    (Kind::Exclusive, r"Event\[\d+\]:?$"),
     (Kind::Usual, r"\d{4}[-/.]\d\d[-/.]\d\d"),
     (Kind::Usual, r"\[\d{4}[-/.]\d\d[-/.]\d\d"),
     (Kind::Usual, r"\[?([A-Z][a-z]{2} ){1,2} ?\d+ \d\d:"),
@@ -43,13 +53,24 @@ const STARTS: [(Kind, &str); 17] = [
     (Kind::Usual, r"[IWEF]\d{4} \d\d:"),
     (Kind::Usual, r"(\[[^\]]+\] | |\[)?(TRACE|DEBUG|INFO|WARN(ING)?|ERROR|FATAL|CRITICAL)\b"),
     (Kind::Usual, r"(time|ts|t|level)="),
+    // .NET's console, and PostgreSQL behind any prefix.
+    (Kind::Usual, r"[a-z]{4}: \S+\[\d+\]$"),
+    (Kind::Usual, r"(\S.{0,99} )?(LOG|STATEMENT|DETAIL|HINT|CONTEXT|ERROR|FATAL|WARNING):  "),
+    // A crash, and a request in an access log.
+    (Kind::Other, r"(panic: |Exception in thread )"),
+    (Kind::Other, r"\S+ \S+ \S+ \[\d\d/[A-Z][a-z]{2}/\d{4}:"),
     // A JSON object on a line of its own, which `| json` would no longer find within another event.
-    (Kind::Object, r#"\{".*\}\s*$"#),
+    (Kind::Other, r#"\{".*\}\s*$"#),
     (Kind::Guessed, r"\d"),
     (Kind::Guessed, r"\["),
     (Kind::Guessed, r"<\d+>"),
     (Kind::Guessed, r"\x1b"),
+    (Kind::Guessed, r"[A-Za-z].{0,59}\d:\d\d:\d\d"),
 ];
+
+/// The indexes of the [`STARTS`] of MySQL's logs, and how the greeting begins that each start of the server adds to them.
+const OF_MYSQL: Range<usize> = 2..5;
+const MYSQL_GREETING: &str = r"^\S.*, Version: .* started with:$";
 
 fn compiled(pattern: &str) -> Option<Regex> {
     RegexBuilder::new(&format!("^(?:{pattern})")).unicode(false).build().ok()
@@ -57,6 +78,11 @@ fn compiled(pattern: &str) -> Option<Regex> {
 
 static MATCHERS: LazyLock<[Option<Regex>; STARTS.len()]> =
     LazyLock::new(|| STARTS.map(|(_, start)| compiled(start)));
+
+/// Reads a line that has none of a log's starts once, however many starts there are.
+static MATCHER_SET: LazyLock<Option<RegexSet>> = LazyLock::new(|| {
+    RegexSetBuilder::new(STARTS.map(|(_, start)| format!("^(?:{start})"))).unicode(false).build().ok()
+});
 
 /// Lines that begin no event: those of the traces of Java, Python, Go and PHP, and the second line of MariaDB's greeting.
 static TRACE: LazyLock<Option<Regex>> = LazyLock::new(|| {
@@ -67,6 +93,14 @@ static TRACE: LazyLock<Option<Regex>> = LazyLock::new(|| {
 
 static CLOCK: LazyLock<Option<Regex>> = LazyLock::new(|| compiled(r".*\d:\d\d:\d\d"));
 
+/// A line that has nothing but a time, as above each entry of Oracle's logs.
+static HEADING: LazyLock<Option<Regex>> = LazyLock::new(|| {
+    compiled(
+        r"([A-Z][a-z]{2} ){2} ?\d+ [\d:]{8} \d{4}( [+-][\d:]{5})?$|\d{4}-\d\d-\d\dT[\d:]{8}\.\d{6}[+-][\d:]{5}$",
+    )
+});
+const HEADING_BYTES: Range<usize> = 23..33;
+
 fn is_match(pattern: &Option<Regex>, line: &[u8]) -> bool {
     pattern.as_ref().is_some_and(|pattern| pattern.is_match(line))
 }
@@ -75,32 +109,102 @@ fn is_match(pattern: &Option<Regex>, line: &[u8]) -> bool {
 #[derive(Debug, Default)]
 pub(super) struct Continued {
     lines: u64,
-    /// How many events of text have begun.
-    pub(super) events: u64,
-    /// The indexes of the [`STARTS`] that have occurred.
+    /// How many events of text have begun, and how many indented JSON objects they have announced.
+    events: u64,
+    payloads: u64,
+    /// The indexes of the [`STARTS`] that have occurred, and of the latest.
     starts: Vec<usize>,
+    latest_start: usize,
+    is_exclusive: bool,
+    last: Last,
     /// The first of the latest lines that have neither a start nor a time, and their number.
     bare: Option<(String, u64)>,
     /// The first line that goes on with an earlier one.
     example: Option<String>,
+    /// A line that the next may show to be `unclear`.
+    suspect: Option<String>,
+    /// The first line that a pattern may put on the wrong side: one with a time but no start that stands between two events, or one
+    /// with another start in the middle of a trace.
+    unclear: Option<String>,
+}
+
+/// What a line was.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Last {
+    Start,
+    /// A start that is only a time.
+    Heading,
+    /// A start that ends with a colon.
+    Announcement,
+    /// Has a time, and no start.
+    Timed,
+    Bare,
+    #[default]
+    Indented,
 }
 
 impl Continued {
     pub(super) fn add(&mut self, line: &[u8]) {
         self.lines += 1;
-        if self.is_start(line) {
-            self.events += u64::from(!line.starts_with(b"{"));
-            let bare = self.bare.take().filter(|(_, count)| *count >= BARE_LINES_MIN);
-            self.example = self.example.take().or(bare.map(|(first, _)| first));
+        match self.start_of(line) {
+            Some(start) => self.begin(start, line),
+            None if self.lines > 1 => self.go_on(line),
+            None => {}
+        }
+    }
+
+    /// How many of the events so far are text, or belong to it.
+    pub(super) fn events(&self) -> u64 {
+        self.events + self.payloads
+    }
+
+    fn begin(&mut self, start: usize, line: &[u8]) {
+        self.events += u64::from(!line.starts_with(b"{"));
+        if let Some((first, BARE_LINES_MIN..)) = self.bare.take() {
+            self.example.get_or_insert(first);
+        }
+        if let Some(suspect) = self.suspect.take().filter(|_| self.last == Last::Timed) {
+            self.unclear.get_or_insert(suspect);
+        }
+        if self.last == Last::Bare && start != self.latest_start && STARTS[start].0 == Kind::Usual {
+            self.suspect = Some(printable(line, SHOWN_CHARS));
+        }
+        self.latest_start = start;
+        self.last = match line {
+            [.., b':'] => Last::Announcement,
+            _ if HEADING_BYTES.contains(&line.len()) && is_match(&HEADING, line) => Last::Heading,
+            _ => Last::Start,
+        };
+    }
+
+    fn go_on(&mut self, line: &[u8]) {
+        let (last, is_usual) = (self.last, self.has(Kind::Usual));
+        self.last = match line.first() {
+            Some(first) if first.is_ascii_whitespace() => Last::Indented,
+            _ if is_usual && is_match(&CLOCK, line) => Last::Timed,
+            _ => Last::Bare,
+        };
+        match (last, self.last, self.suspect.take()) {
+            (Last::Timed, Last::Timed, suspect) => self.suspect = suspect,
+            (Last::Start, Last::Indented, Some(suspect)) => _ = self.unclear.get_or_insert(suspect),
+            (Last::Start, Last::Timed, _) if self.unclear.is_none() => {
+                self.suspect = Some(printable(line, SHOWN_CHARS))
+            }
+            _ => {}
+        }
+        let is_payload = last == Last::Announcement && line.starts_with(b"{") && line.contains(&b'\n');
+        self.payloads += u64::from(is_payload);
+        if self.example.is_some() {
             return;
         }
-        if self.example.is_some() || self.lines == 1 {
-            return;
-        }
-        let is_indented = line.first().is_some_and(u8::is_ascii_whitespace);
-        if self.has(Kind::Exclusive) || is_indented && !self.starts.is_empty() || is_match(&TRACE, line) {
+        if self.is_exclusive
+            || is_payload
+            || self.last == Last::Indented && !self.starts.is_empty()
+            || (last, self.last) == (Last::Heading, Last::Bare)
+            || is_match(&TRACE, line)
+        {
             self.example = Some(printable(line, SHOWN_CHARS));
-        } else if self.has(Kind::Usual) && !is_match(&CLOCK, line) {
+        } else if is_usual && self.last == Last::Bare {
             self.bare.get_or_insert_with(|| (printable(line, SHOWN_CHARS), 0)).1 += 1;
         } else {
             self.bare = None;
@@ -111,29 +215,32 @@ impl Continued {
         self.starts.iter().any(|at| STARTS[*at].0 == kind)
     }
 
-    fn is_start(&mut self, line: &[u8]) -> bool {
-        if self.starts.iter().any(|at| is_match(&MATCHERS[*at], line)) {
-            return true;
+    fn start_of(&mut self, line: &[u8]) -> Option<usize> {
+        if let Some(known) = self.starts.iter().find(|at| is_match(&MATCHERS[**at], line)) {
+            return Some(*known);
         }
-        if self.has(Kind::Exclusive) || self.starts.is_empty() && self.lines > BANNER_LINES_MAX {
-            return false;
+        if self.is_exclusive || self.starts.is_empty() && self.lines > BANNER_LINES_MAX {
+            return None;
         }
         let may_be = |kind| match kind {
-            Kind::Exclusive => self.starts.is_empty(),
+            Kind::Exclusive | Kind::Console => self.starts.is_empty(),
             Kind::Usual => true,
-            Kind::Object => self.has(Kind::Usual),
+            Kind::Other => self.has(Kind::Usual),
             Kind::Guessed => self.lines == 1,
         };
-        let found = (0..STARTS.len()).find(|at| may_be(STARTS[*at].0) && is_match(&MATCHERS[*at], line));
-        self.starts.extend(found);
-        found.is_some()
+        let found = MATCHER_SET.as_ref()?.matches(line).iter().find(|at| may_be(STARTS[*at].0))?;
+        self.starts.push(found);
+        self.is_exclusive = matches!(STARTS[found].0, Kind::Exclusive | Kind::Console);
+        Some(found)
     }
 
     /// The regular expression for `--multiline`; none if no line had a known start.
     fn pattern(&self) -> Option<String> {
         let mut starts = self.starts.clone();
         starts.sort_unstable();
-        starts.iter().map(|at| format!("^{}", STARTS[*at].1)).reduce(|first, second| first + "|" + &second)
+        let greeting = starts.first().filter(|at| OF_MYSQL.contains(*at)).map(|_| MYSQL_GREETING.to_owned());
+        let starts = starts.iter().map(|at| format!("^{}", STARTS[*at].1)).chain(greeting);
+        starts.reduce(|first, second| first + "|" + &second)
     }
 
     /// The flags that this log needs once it has an event of several lines.
@@ -142,8 +249,15 @@ impl Continued {
     }
 
     pub(super) fn doubt(&self) -> Option<Doubt> {
-        // Without a known start, the last line of Python's trace cannot be told from a new event.
-        Some(doubt(self.example.as_ref()?, &self.pattern().unwrap_or_else(|| r"^\S".to_owned())))
+        let mut doubt = doubt(self.example.as_ref()?, &self.pattern().unwrap_or_else(|| r"^\S".to_owned()));
+        doubt.is_of_file = self.has(Kind::Exclusive);
+        if let Some(line) = &self.unclear {
+            doubt.flags.clear();
+            doubt.aim = format!(
+                "The file does not show whether `{line}` begins an event, so give --multiline a pattern for the first line of each"
+            );
+        }
+        Some(doubt)
     }
 }
 
@@ -227,7 +341,17 @@ mod tests {
     use super::*;
 
     /// For each program, events as it writes them. The first has one line.
-    const LOGS: [&[&str]; 9] = [
+    const LOGS: [&[&str]; 13] = [
+        &["[71] LOG:  checkpoint starting", "[72] ann@shop STATEMENT:  select *\n\tfrom t"],
+        &["shop 15:04:05 up", "shop 15:04:06 failed\njava.lang.Error\n\tat a.B.c(B.java:1)"],
+        &[
+            "2026-03-05T15:04:05.116516Z\t   11 Quit\t",
+            "2026-03-05T15:04:05.116517Z\t   11 Query\tselect 1 from t where at >\n2024-01-02",
+        ],
+        &[
+            "2026-03-05 15:04:05.123 UTC,,,71,,65e7.47,1,\"checkpoint\"",
+            "2026-03-05 15:04:05.124 UTC,\"ann\",\"shop\",72,\"[local]\",65e7.48,1,\"select 1\nfrom t\"",
+        ],
         &[
             "2026-03-05 15:04:05.123 UTC [71] LOG:  checkpoint starting: time",
             "2026-03-05 15:04:05.124 UTC [72] ann@shop STATEMENT:  select *\n\tfrom t where at >\n\t'2024-01-02 00:00:00'",
@@ -257,7 +381,12 @@ mod tests {
         &["Mar 05, 2026 3:04:05 PM Main main", "Mar 05, 2026 3:04:06 PM Main main\nINFO: up"],
     ];
 
-    const BETWEEN_OBJECTS: [&str; 7] = [
+    const CHAINED: &str = "Traceback (most recent call last):\n  File \"a.py\", line 1\nKeyError: 'a'\n\n\
+        During handling of the above exception, another exception occurred:\n\n\
+        Traceback (most recent call last):\n  File \"a.py\", line 3\nValueError";
+
+    const BETWEEN_OBJECTS: [&str; 8] = [
+        CHAINED,
         "Listening on port 80",
         "[GIN] 200 GET /",
         "2026/03/05 15:04:05 http: TLS handshake error",
@@ -270,6 +399,7 @@ mod tests {
     fn split(text: &str, pattern: Option<String>) -> Vec<String> {
         let (mut options, mut stored) = (Options::default(), Vec::new());
         options.multiline = pattern.map(|pattern| Regex::new(&pattern).unwrap());
+        options.goes_on = Some(crate::cli::import::inseparable::goes_on);
         let mut splitter = Splitter::with_options(options);
         let emit = &mut |event: &[u8], _| {
             stored.push(String::from_utf8_lossy(event).into_owned());
@@ -313,6 +443,32 @@ mod tests {
     }
 
     #[test]
+    fn traces_stay_whole_in_a_log_without_starts() {
+        let go = "panic: nil map\n[signal SIGSEGV]\n\ngoroutine 1 [running]:\nmain.(*A).run(0x1)\n\t/a.go:5 +0x1\n\
+                  created by main.main\n\t/a.go:9\nexit status 2";
+        let java = "java.lang.Error\n\tat a.B.c(B.java:1)\nCaused by: java.io.IOException\n\t... 1 more";
+        let events =
+            ["up", CHAINED, "up", go, "up", java, "Error: no\n    at main (/a.js:1:1) {\n  code: 1\n}", "up"];
+        let text = events.join("\n");
+        assert_eq!(split(&text, read(&text).doubt().unwrap().flags.pop()), events);
+    }
+
+    #[test]
+    fn a_line_that_may_or_may_not_begin_an_event_is_named_in_place_of_a_pattern() {
+        let trace = "2026-03-05 15:04:05 ERROR failed\njava.lang.Error\n";
+        for (line, rest) in [
+            ("ERROR: duplicate key", "LINE\n\tat a.B.c(B.java:1)"),
+            (
+                "cron ran at 15:04:06",
+                "\tat a.B.c(B.java:1)\n2026-03-05 15:04:06 up\nLINE\n2026-03-05 15:04:07 up",
+            ),
+        ] {
+            let doubt = read(&format!("{trace}{}", rest.replace("LINE", line))).doubt().unwrap();
+            assert!(doubt.flags.is_empty() && doubt.aim.contains(line), "{doubt:?}");
+        }
+    }
+
+    #[test]
     fn an_object_among_events_of_text_stays_by_itself() {
         let events = ["INFO up", r#"{"a":1}"#, "ERROR failed\n\tat a.B.c(B.java:1)"];
         let continued = read(&events.join("\n"));
@@ -337,6 +493,8 @@ mod tests {
             "2026/03/05 15:04:05 [notice] 7#7: start\nnginx: [warn] a duplicate\n2026/03/05 15:04:06 [notice] 7#7: exit",
             "Mar  5 15:04:05 web sshd[1]: a\n2026-03-05T15:04:06Z web b\n2026-03-05T15:04:07Z web c\n2026-03-05T15:04:08Z web d",
             "  .   ____\n /\\\\ / ___'_\n :: Spring Boot ::\n2026-03-05 15:04:05 INFO up",
+            "Thu Mar 05 15:04:05 2026\n05-MAR-2026 15:04:05 * service_update * orcl * 0",
+            "type=SYSCALL msg=audit(1772723045.123:7): pid=1\ntype=PATH msg=audit(1772723045.123:7): item=0",
             "a list\n  of things\n  that are indented",
         ] {
             assert_eq!(read(text).doubt(), None, "{text}");

@@ -334,7 +334,7 @@ impl Csv {
             Some(_) => self.confirm_header(Some(text))?,
         }
         let Some(header) = &self.header else { return Ok(None) };
-        if self.doubt.is_none() && self.rules == Rules::Current && matches!(self.mapping, Mapping::Events) {
+        if self.doubt.is_none() && self.rules.is_splitting() && matches!(self.mapping, Mapping::Events) {
             self.doubt = header.doubt(text);
         }
         header.read(text, self.presumes_header() && !self.first_rows.is_full(), draft)

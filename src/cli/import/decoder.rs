@@ -38,8 +38,18 @@ pub(super) enum Rules {
     Current,
     /// A batch stays one event, also one of OTLP.
     KeepWhole,
+    /// For a file that 0.1.5 or 0.1.6 has begun to import: a container's long line stays in parts, and each match of `--multiline`
+    /// begins an event.
+    Of0_1_6,
     /// For a file that 0.1.4 or an earlier release has begun to import: OTLP is not split, and CSV has neither padding nor `#` lines.
     Of0_1_4,
+}
+
+impl Rules {
+    /// Whether batches are split or doubted.
+    pub(super) fn is_splitting(self) -> bool {
+        matches!(self, Self::Current | Self::Of0_1_6)
+    }
 }
 
 /// What a decoder has to say about a file.
@@ -53,6 +63,10 @@ pub(super) struct Findings {
     pub(super) multiline_flags: Option<String>,
     /// Whether [`Rules::Of0_1_4`] may give other events.
     pub(super) differs_in_0_1_4: bool,
+    /// Whether [`Rules::Of0_1_6`] may give other events.
+    pub(super) differs_in_0_1_6: bool,
+    /// Whether more than a header of XML is left out.
+    pub(super) omits_entries: bool,
     /// Whether [`Decoder::pause`] has left an unfinished event.
     pub(super) is_waiting: bool,
     /// The refusal of a CSV file whose first row is a title. It is not for a file whose import has begun.
@@ -84,7 +98,7 @@ pub(super) enum Form {
     /// One JSON object a line if the text begins with `{`, otherwise CSV.
     ObjectsOrCsv(Columns),
     Events(Options, Rules),
-    /// The elements of this name.
+    /// The elements of these names, which commas separate.
     Xml(String),
 }
 
@@ -180,12 +194,12 @@ impl Decoder {
         }
     }
 
-    /// Takes the warnings since the last call.
-    pub(super) fn warnings(&mut self) -> Vec<String> {
+    /// Takes what has been found since the last call.
+    pub(super) fn findings(&mut self) -> Findings {
         match self {
-            Self::Csv(csv) => csv.warnings(),
-            Self::Events(events) => events.findings().into_warnings(),
-            _ => Vec::new(),
+            Self::Csv(csv) => Findings { warnings: csv.warnings(), ..Findings::default() },
+            Self::Events(events) => events.findings(false),
+            _ => Findings::default(),
         }
     }
 
@@ -253,6 +267,14 @@ mod tests {
         };
         let (mapping, dialect, first_row) = (Mapping::Events, Dialect::default(), FirstRow::PresumedHeader);
         for (form, text) in [
+            (
+                of_events(None),
+                "2026-03-05T15:04:05Z stdout P a\n2026-03-05T15:04:05Z stderr F b\n2026-03-05T15:04:05Z stdout F c\n",
+            ),
+            (
+                of_events(Some("^# (Time|User@Host):")),
+                "# Time: 1\n# User@Host: a\nb;\n# Time: 2\n# User@Host: c\nd;\n",
+            ),
             (of_events(None), "für 🍎 amount=1999\r\n[12] b\r\n{} c\n"),
             (of_events(None), "{\"ü\":1}\n{\n \"🍎\": true\n}\n[{\"n\":1},\n{\"n\":23}]"),
             (of_events(None), "{\"Records\":[{\"n\":1},{\"n\":2}]}\n"),

@@ -1,5 +1,5 @@
-//! The events of a file of JSON or text. Beyond what the splitter does for a request, this splits OTLP, and looks for what an import
-//! would store badly.
+//! The events of a file of JSON or text. Beyond what the splitter does for a request, this splits OTLP, joins the parts of a
+//! container's lines, and looks for what an import would store badly.
 
 use std::sync::LazyLock;
 
@@ -18,6 +18,9 @@ use super::{
     batch_shape::Batch,
     continued::{Continued, RawTraces},
     decoder::{EVENT_KEY, Findings, Rules},
+    inseparable,
+    parts::Parts,
+    xml::outline::Outline,
 };
 
 /// So many events at the start of an input are tested for being batches. The first pages of an export may be empty.
@@ -32,6 +35,8 @@ static BYTE_ARRAY: LazyLock<Option<Regex>> =
 
 pub(super) struct Events {
     splitter: Splitter,
+    /// None where the rules leave the parts of a line apart.
+    parts: Option<Parts>,
     taken: Taken,
 }
 
@@ -49,6 +54,8 @@ struct Taken {
     continued: Option<Continued>,
     /// Takes its place unless the events of text outnumber the JSON objects.
     raw_traces: Option<RawTraces>,
+    /// Of an input that begins as XML does.
+    outline: Option<Outline>,
     has_otlp: bool,
     has_split: bool,
     has_broken_otlp: bool,
@@ -57,21 +64,25 @@ struct Taken {
 }
 
 impl Events {
-    pub(super) fn new(options: Options, rules: Rules) -> Self {
+    pub(super) fn new(mut options: Options, rules: Rules) -> Self {
         let is_told = rules == Rules::KeepWhole || options.envelope.is_some() || options.multiline.is_some();
         let (tests_left, continued) =
             if is_told { (0, None) } else { (TESTED_EVENTS, Some(Continued::default())) };
         let raw_traces = (!is_told).then(RawTraces::default);
         let taken = Taken { rules, tests_left, continued, raw_traces, ..Taken::default() };
-        Self { splitter: Splitter::with_options(options), taken }
+        let parts = (rules == Rules::Current).then(Parts::default);
+        if parts.is_some() {
+            options.goes_on = Some(inseparable::goes_on);
+        }
+        Self { splitter: Splitter::with_options(options), parts, taken }
     }
 
     pub(super) fn push(&mut self, piece: &[u8], draft: &mut Draft) -> Result<()> {
-        self.splitter.push(piece, &mut |event, is_json| self.taken.add(event, is_json, draft))
+        self.splitter.push(piece, &mut taking(&mut self.parts, &mut self.taken, draft))
     }
 
     pub(super) fn flush(&mut self, draft: &mut Draft) -> Result<()> {
-        self.splitter.flush(&mut |event, is_json| self.taken.add(event, is_json, draft))
+        self.splitter.flush(&mut taking(&mut self.parts, &mut self.taken, draft))
     }
 
     pub(super) fn held_bytes(&self) -> usize {
@@ -79,18 +90,24 @@ impl Events {
     }
 
     /// Takes what has been found since the last call.
-    pub(super) fn findings(&mut self) -> Findings {
-        let Self { splitter, taken } = self;
+    pub(super) fn findings(&mut self, is_end: bool) -> Findings {
+        let Self { splitter, parts, taken } = self;
+        let xml = taken.outline.as_mut().and_then(|outline| outline.doubt(is_end));
+        if xml.is_some() {
+            (taken.outline, taken.continued, taken.raw_traces) = (None, None, None);
+            (taken.batch, taken.tests_left) = (None, 0);
+        }
         if taken.batch.is_some() || taken.has_otlp || taken.rules == Rules::KeepWhole {
             splitter.mute_envelopes();
         }
         let objects = taken.raw_traces.as_ref().map_or(0, |traces| traces.objects);
-        let text = taken.continued.as_ref().filter(|continued| objects == 0 || continued.events > objects);
+        let text = taken.continued.as_ref().filter(|continued| objects == 0 || continued.events() > objects);
         let multiline_flags = text.and_then(Continued::flags);
         let cut = match text {
             Some(continued) => continued.doubt(),
             None => taken.raw_traces.as_ref().filter(|_| !splitter.has_elements()).and_then(RawTraces::doubt),
         };
+        let cut = xml.or(cut);
         if cut.is_some() {
             (taken.continued, taken.raw_traces) = (None, None);
         }
@@ -107,23 +124,42 @@ impl Events {
             warnings: splitter.take_warnings().into_iter().chain(taken.warnings.drain(..)).collect(),
             doubt: taken.batch.take().map(|batch| batch.doubt(splitter.has_elements())).or(cut),
             differs_in_0_1_4: taken.has_split,
+            differs_in_0_1_6: splitter.has_overruled() || parts.as_ref().is_some_and(Parts::has_parts),
             ..Findings::default()
         }
     }
 
     pub(super) fn pause(mut self, draft: &mut Draft) -> Result<Findings> {
-        match self.splitter.pause(&mut |event, is_json| self.taken.add(event, is_json, draft))? {
-            true => Ok(Findings { is_waiting: true, ..self.findings() }),
+        let is_waiting = self.splitter.pause(&mut taking(&mut self.parts, &mut self.taken, draft))?;
+        match is_waiting || self.parts.as_ref().is_some_and(Parts::is_open) {
+            true => Ok(Findings { is_waiting: true, ..self.findings(true) }),
             false => self.finish(draft),
         }
     }
 
     pub(super) fn finish(mut self, draft: &mut Draft) -> Result<Findings> {
-        self.splitter.end(&mut |event, is_json| self.taken.add(event, is_json, draft))?;
+        self.splitter.end(&mut taking(&mut self.parts, &mut self.taken, draft))?;
+        if let Some(parts) = &mut self.parts {
+            parts.end(&mut |event, is_json| self.taken.add(event, is_json, draft))?;
+            let warning = "a line of the container lacks its last part, and is stored as far as it goes";
+            self.taken.warnings.extend(parts.has_unfinished.then(|| warning.to_owned()));
+        }
         if self.taken.count == 1 && !self.splitter.has_elements() {
             self.taken.batch = self.taken.batch.take().or(self.taken.batch_if_only.take());
         }
-        Ok(self.findings())
+        Ok(self.findings(true))
+    }
+}
+
+/// Takes the events of the splitter.
+fn taking(
+    parts: &mut Option<Parts>,
+    taken: &mut Taken,
+    draft: &mut Draft,
+) -> impl FnMut(&[u8], bool) -> Result<()> {
+    move |event, is_json| match parts {
+        Some(parts) => parts.add(event, is_json, &mut |event, is_json| taken.add(event, is_json, draft)),
+        None => taken.add(event, is_json, draft),
     }
 }
 
@@ -136,12 +172,16 @@ impl Taken {
         {
             self.continued = None;
         }
+        if self.count == 1 && self.continued.is_some() {
+            self.outline = Outline::of(event);
+        }
+        self.outline.iter_mut().for_each(|outline| outline.add(event));
         self.raw_traces.iter_mut().for_each(|traces| traces.add(event, is_json));
         self.continued.iter_mut().for_each(|continued| continued.add(event));
         let members = event.trim_ascii_start().strip_prefix(b"{").unwrap_or_default().trim_ascii_start();
         if members.starts_with(br#""resourceLogs""#) || members.starts_with(br#""resource_logs""#) {
             self.has_otlp = true;
-            if self.rules == Rules::Current && self.split_otlp(event, draft)? {
+            if self.rules.is_splitting() && self.split_otlp(event, draft)? {
                 return Ok(());
             }
         } else if self.tests_left > 0 {

@@ -37,6 +37,9 @@ pub(super) struct Progress {
     /// later chunk can be in the ledger.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) cut: Option<u64>,
+    /// False for events that are read as 0.1.6 read them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) joins_parts: bool,
 }
 
 /// What has been read so far, by what it was before and the chunk that has come.

@@ -1,4 +1,6 @@
-//! Cuts the elements of one name out of XML, byte for byte, as in an export of Windows Event Viewer.
+//! Cuts the elements of some names out of XML, byte for byte, as in an export of Windows Event Viewer.
+
+pub(super) mod outline;
 
 use base::wire::text::{ToUtf8, without_mark};
 use memchr::{memchr, memmem};
@@ -15,7 +17,10 @@ const OPAQUE: [(&[u8], &[u8]); 3] = [(b"<!--", b"-->"), (b"<![CDATA[", b"]]>"), 
 
 #[derive(Default)]
 pub(super) struct Elements {
+    /// Commas separate the names.
     name: String,
+    /// Which of them the open element has.
+    open: usize,
     text: ToUtf8,
     /// The open element, or else what is not read yet; and how much of that is read.
     held: Vec<u8>,
@@ -24,6 +29,8 @@ pub(super) struct Elements {
     depth: usize,
     count: u64,
     has_other_content: bool,
+    /// Other content has followed an element.
+    omits_entries: bool,
     /// Unfinished markup is read again once this much is held, so that a long one costs linear time.
     retry_bytes: usize,
 }
@@ -48,13 +55,19 @@ impl Elements {
             && let Some(markup) = markup(&self.held[at..])
         {
             let (is_closing, is_empty) = (markup[1] == b'/', markup.ends_with(b"/>"));
-            let after_name = markup[1 + usize::from(is_closing)..].strip_prefix(self.name.as_bytes());
+            let tag = &markup[1 + usize::from(is_closing)..];
+            let has =
+                |name: &str| matches!(tag.strip_prefix(name.as_bytes()), Some([..=b' ' | b'/' | b'>', ..]));
+            let named = self.name.split(',').position(|name| !name.is_empty() && has(name));
             let is_named =
-                matches!(after_name, Some([..=b' ' | b'/' | b'>', ..])) && (self.depth > 0 || !is_closing);
+                named.is_some_and(|name| if self.depth > 0 { name == self.open } else { !is_closing });
             if self.depth == 0 {
-                self.has_other_content |= !is_blank(&self.held[self.read..at])
+                let is_other = !is_blank(&self.held[self.read..at])
                     || !is_named && is_empty
                     || markup.starts_with(b"<![");
+                self.has_other_content |= is_other;
+                self.omits_entries |= is_other && self.count > 0;
+                self.open = named.unwrap_or_default();
                 start = at;
             }
             self.read = at + markup.len();
@@ -96,10 +109,11 @@ impl Elements {
         }
         let warning =
             || format!("--xml-element stores only the elements {name:?}: other content is left out");
-        Ok(Findings::new(
-            format!("the XML elements {name:?}"),
-            Vec::from_iter(has_other_content.then(warning)),
-        ))
+        let warnings = Vec::from_iter(has_other_content.then(warning));
+        Ok(Findings {
+            omits_entries: self.omits_entries || !is_blank(held),
+            ..Findings::new(format!("the XML elements {name:?}"), warnings)
+        })
     }
 }
 

@@ -58,7 +58,12 @@ pub struct Options {
     pub envelope: Option<String>,
     /// Matches the lines that begin an event; other lines belong to the event before them. Overrides the other options.
     pub multiline: Option<regex::bytes::Regex>,
+    /// Overrules `multiline` for a line that matches.
+    pub goes_on: Option<GoesOn>,
 }
+
+/// Takes the text of an event so far and the next line, and says whether the line belongs to the event.
+pub type GoesOn = fn(&[u8], &[u8]) -> bool;
 
 /// Gives the same events however its input is cut into pieces.
 #[derive(Debug)]
@@ -101,6 +106,12 @@ impl Splitter {
     #[must_use]
     pub fn has_event_list(&self) -> bool {
         self.state.has_event_list
+    }
+
+    /// Whether [`Options::goes_on`] has kept a line with its event.
+    #[must_use]
+    pub fn has_overruled(&self) -> bool {
+        self.state.has_overruled
     }
 
     /// Takes the next piece. Complete events may be held back until [`Splitter::flush`].

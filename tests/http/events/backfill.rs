@@ -1,5 +1,6 @@
 //! `scribe import --stream` of files and folders, run again and again.
 
+mod entries;
 mod growing;
 
 use std::{
@@ -393,7 +394,7 @@ fn a_refused_request_gives_no_warning_of_duplicates() {
 }
 
 #[test]
-fn a_likely_batch_is_refused_before_the_first_write_to_a_stream() {
+fn a_likely_batch_is_refused_unless_its_job_has_run_before() {
     let mut it = Importer::new();
     let page = |n| format!(r#"{{"value":[{{"n":{n}}}]}}"#);
     it.write("a.xml", "<?xml version='1.0'?>\n<Events><Event>1\n</Event><Event>2</Event></Events>");
@@ -405,10 +406,11 @@ fn a_likely_batch_is_refused_before_the_first_write_to_a_stream() {
         let said = it.run(file, 2);
         assert!(said.contains(flag) && said.contains("--keep-whole") && it.values().is_empty(), "{said}");
     }
-    // This key cannot tell whether a job has been running.
     it.key = SENDER;
-    assert!(it.adds("2.json", &[&page(2)]).contains("--again"));
+    it.run("2.json", 2);
+    it.adds("2.json --keep-whole", &[&page(2)]);
     it.key = ADMIN;
+    it.run("a.xml", 2);
     assert!(it.adds("3.json", &[&page(3)]).contains("--again"));
     assert!(!it.adds("4.json --keep-whole", &[&page(4)]).contains("warning"));
     it.adds("1.json --envelope value", &[r#"{"n":1}"#]);

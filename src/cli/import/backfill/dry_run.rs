@@ -6,7 +6,7 @@ use proof::terminal;
 use serde_json::json;
 
 use super::{
-    counted, files,
+    commands, counted, files,
     ids::Ids,
     known::Known,
     overlap::KnownRuns,
@@ -45,9 +45,12 @@ pub(in crate::cli::import) fn run<W: Write>(
     };
     let stop = AtomicBool::new(false);
     let runs = imported_runs(args).unwrap_or_default();
-    let inputs =
+    let mut inputs =
         Scan { args, known: &known, runs, stop: &stop, warnings: &mut warnings, preview }.run(&paths)?;
     let steps = plan(&inputs, &known, args.again || ids.is_some() || !args.is_backfill(), &mut warnings)?;
+    if !args.has_pipe() && inputs.iter().any(|input| input.findings.doubt.is_some()) {
+        commands::try_advice(args, &mut inputs, |_| true, &stop);
+    }
     for input in &inputs {
         input.findings.doubt.iter().for_each(|doubt| warnings.add(&input.name(), &doubt.advice()));
     }

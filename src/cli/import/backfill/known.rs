@@ -19,6 +19,8 @@ pub(super) struct Known {
     pub(super) texts: HashMap<Digest, Vec<Mark>>,
     /// The prefixes of the files that are read as 0.1.4 read them.
     pub(super) of_0_1_4: HashSet<Prefix>,
+    /// The same for 0.1.6 and all earlier releases.
+    pub(super) of_0_1_6: HashSet<Prefix>,
     /// The lengths of those texts, by their start.
     lengths: HashMap<Digest, HashSet<u64>>,
 }
@@ -43,9 +45,13 @@ impl Known {
             let text = mark.source.text;
             known.prefixes.insert(mark.stored);
             known.prefixes.extend(mark.source.complete.iter().copied());
+            let all = [&mark.stored].into_iter().chain(&mark.source.complete).chain(&mark.source.samples);
+            let all = all.filter(|prefix| prefix.events > 0);
             if !mark.source.has_current_rules {
-                let all = [&mark.stored].into_iter().chain(&mark.source.complete).chain(&mark.source.samples);
-                known.of_0_1_4.extend(all.filter(|prefix| prefix.events > 0));
+                known.of_0_1_4.extend(all.clone());
+            }
+            if !mark.source.joins_parts {
+                known.of_0_1_6.extend(all);
             }
             known.marks.entry(mark.stored).or_insert_with(|| (mark.clone(), seq));
             if files.insert(mark.file) {

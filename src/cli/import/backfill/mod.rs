@@ -8,6 +8,7 @@
 
 mod advice;
 mod batches;
+mod commands;
 mod copies;
 pub(super) mod dry_run;
 mod files;
@@ -240,7 +241,8 @@ impl Backfill {
         let (args, stop, mut sample) = (&self.args, &*self.stop, Sample::default());
         let preview = &mut |_: &[u8], event: &[u8]| sample.add(event);
         let runs = KnownRuns::of(known.ends.values().flatten().map(|mark| &mark.source));
-        let inputs = Scan { args, known: &known, runs, stop, warnings: &mut warnings, preview }.run(paths)?;
+        let mut inputs =
+            Scan { args, known: &known, runs, stop, warnings: &mut warnings, preview }.run(paths)?;
         let mut ids = Ids::new(args)?;
         let steps = match &mut ids {
             Some(ids) => runtime.block_on(ids.load(writer)).map(|()| plan::by_ids(&inputs))?,
@@ -248,8 +250,9 @@ impl Backfill {
         };
         let advice = runtime.block_on(advice::check(
             args,
-            (&inputs, &steps, &sample),
-            &writer.ledger,
+            (&mut inputs, &steps, &sample),
+            (&writer.ledger, &known),
+            stop,
             &mut warnings,
         ))?;
         drop(warnings);

@@ -21,7 +21,7 @@ use super::{
 };
 use crate::cli::{
     Failure, bar,
-    import::{import, journal::Journal},
+    import::{decoder::Rules, import, journal::Journal},
 };
 
 /// An old import that is now complete.
@@ -35,7 +35,7 @@ pub(super) struct Resumed {
 /// Resumes the old import of the same paths, if there is one.
 pub(super) fn resume(backfill: &Backfill) -> Result<Option<Resumed>, Failure> {
     let mut args = backfill.args.clone();
-    args.is_of_0_1_4 = true;
+    args.rules = Rules::Of0_1_4;
     let (args, stop) = (&args, &backfill.stop);
     let Ok(Some(path)) = args.journal() else { return Ok(None) };
     // With `--state`, the journal makes way for the state file, and waits here until that has the marks.

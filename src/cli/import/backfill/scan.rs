@@ -28,7 +28,7 @@ use crate::cli::{
     import::{
         ImportArgs,
         args::{is_pipe, member_name},
-        decoder::{Decoder, Findings, Form},
+        decoder::{Decoder, Findings, Form, Rules},
     },
 };
 
@@ -56,7 +56,7 @@ pub(super) struct Input {
 
 impl Input {
     pub(super) fn form_by(&self, args: &ImportArgs) -> Form {
-        args.form(&self.path, self.source.member.as_deref(), !self.source.has_current_rules)
+        args.form(&self.path, self.source.member.as_deref(), self.source.rules())
     }
 
     pub(super) fn name(&self) -> String {
@@ -168,8 +168,11 @@ impl Scan<'_> {
     ) -> io::Result<Vec<Input>> {
         let Known { of_0_1_4, marks, texts, .. } = self.known;
         // The stored ids were read by the old rules, in whichever file.
-        let is_old = self.args.is_of_0_1_4 || ids.is_some() && !of_0_1_4.is_empty();
-        let current = self.file(file, !is_old, ids, events);
+        let is_old = self.args.rules == Rules::Of0_1_4 || ids.is_some() && !of_0_1_4.is_empty();
+        let current = match is_old {
+            true => self.file(file, Rules::Of0_1_4, ids, events),
+            false => self.file_since_0_1_5(file, ids, events),
+        };
         let is_in_doubt = |input: &Input| {
             let longest = input.prefixes.iter().rev().find_map(|prefix| marks.get(prefix));
             input.findings.differs_in_0_1_4 && longest.is_none_or(|(mark, _)| !mark.source.has_current_rules)
@@ -177,7 +180,7 @@ impl Scan<'_> {
         if of_0_1_4.is_empty() || current.as_ref().is_ok_and(|inputs| !inputs.iter().any(is_in_doubt)) {
             return current;
         }
-        let Ok(old) = self.file(file, false, ids, &AtomicU64::new(0)) else { return current };
+        let Ok(old) = self.file(file, Rules::Of0_1_4, ids, &AtomicU64::new(0)) else { return current };
         let is_known = |input: &Input| {
             input.prefixes.iter().chain(&input.source.samples).any(|prefix| of_0_1_4.contains(prefix))
                 || input
@@ -199,14 +202,65 @@ impl Scan<'_> {
         Ok(current?.into_iter().zip(old).map(choose).collect())
     }
 
-    fn file(
+    /// Leaves parts apart in a file of which some are stored that way.
+    fn file_since_0_1_5(
         &mut self,
-        Listed { index: file, path, open }: Listed<'_>,
-        has_current_rules: bool,
+        file: Listed<'_>,
         ids: Option<&Ids>,
         events: &AtomicU64,
     ) -> io::Result<Vec<Input>> {
-        let (mut source, mut inputs) = (Source { has_current_rules, ..Source::default() }, Vec::new());
+        let Known { of_0_1_6, marks, .. } = self.known;
+        let current = self.file(file, Rules::Current, ids, events)?;
+        // Joining would change the ids of Docker's lines, which the stream may have without any state file knowing.
+        let is_text_in_id = self.args.id_field.iter().any(|field| field == "log");
+        let is_in_doubt = |input: &Input| {
+            let longest = input.prefixes.iter().rev().find_map(|prefix| marks.get(prefix));
+            let may_be_old = !of_0_1_6.is_empty() && longest.is_none_or(|(mark, _)| !mark.source.joins_parts);
+            input.findings.differs_in_0_1_6 && (is_text_in_id || may_be_old)
+        };
+        if !current.iter().any(is_in_doubt) {
+            return Ok(current);
+        }
+        let old = self.file(file, Rules::Of0_1_6, ids, &AtomicU64::new(0))?;
+        let stored = |input: &Input| {
+            let prefixes = input.prefixes.iter().chain(&input.source.samples);
+            prefixes.filter(|prefix| of_0_1_6.contains(*prefix)).map(|prefix| prefix.events).max()
+        };
+        let choose = |(current, mut old): (Input, Input)| {
+            if !is_in_doubt(&current) || !is_text_in_id && stored(&old) <= stored(&current) {
+                return current;
+            }
+            let warning = match is_text_in_id {
+                true => "--id-field has the field log, so the parts of a long line stay separate events",
+                false => {
+                    "an earlier release began to import this file, so it is split as before; new files get whole entries"
+                }
+            };
+            old.findings.warnings.extend((!marks.contains_key(&old.source.all)).then(|| warning.to_owned()));
+            old
+        };
+        Ok(current.into_iter().zip(old).map(choose).collect())
+    }
+
+    /// Reads the file of an input that other arguments have found.
+    pub(super) fn once_more(&mut self, Input { file, path, may_grow, .. }: &Input) -> io::Result<Vec<Input>> {
+        let open = (*may_grow && !self.args.file.contains(path)).then(OpenFiles::list);
+        self.file(
+            Listed { index: *file, path, open: open.as_ref() },
+            Rules::Current,
+            None,
+            &AtomicU64::new(0),
+        )
+    }
+
+    fn file(
+        &mut self,
+        Listed { index: file, path, open }: Listed<'_>,
+        rules: Rules,
+        ids: Option<&Ids>,
+        events: &AtomicU64,
+    ) -> io::Result<Vec<Input>> {
+        let (mut source, mut inputs) = (Source::read_by(rules), Vec::new());
         let mut may_grow = false;
         let bytes: Box<dyn Read + Send> = if path == Path::new("-") {
             Box::new(io::stdin())

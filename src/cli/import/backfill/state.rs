@@ -21,7 +21,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use super::fingerprint::{Digest, Prefix, Text};
-use crate::cli::Failure;
+use crate::cli::{Failure, import::decoder::Rules};
 
 const HEADER: &[u8] = b"{\"scribe_imports\":1}\n";
 
@@ -40,6 +40,9 @@ pub(super) struct Source {
     /// False for a file that is read as 0.1.4 read it.
     #[serde(default)]
     pub(super) has_current_rules: bool,
+    /// False for a file that is read as 0.1.6 or an earlier release read it.
+    #[serde(default)]
+    pub(super) joins_parts: bool,
     /// Whether the end of `text` is an unfinished event, which `all` lacks.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_waiting: bool,
@@ -53,6 +56,24 @@ pub(super) struct Source {
     /// See `overlap`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) runs: Vec<super::overlap::Run>,
+}
+
+impl Source {
+    pub(super) fn read_by(rules: Rules) -> Self {
+        Self {
+            has_current_rules: rules != Rules::Of0_1_4,
+            joins_parts: rules == Rules::Current,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn rules(&self) -> Rules {
+        match (self.has_current_rules, self.joins_parts) {
+            (false, _) => Rules::Of0_1_4,
+            (_, false) => Rules::Of0_1_6,
+            _ => Rules::Current,
+        }
+    }
 }
 
 /// How much of an input is in the ledger once a batch is.

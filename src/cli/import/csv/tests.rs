@@ -217,7 +217,7 @@ fn rows_that_stray_quotes_or_spaces_would_spoil_name_the_flags_that_read_them() 
     let read = |text: &str, dialect| {
         let (mut csv, mut draft) = (Csv::new(Mapping::Events, dialect), Draft::new());
         csv.push(text.as_bytes(), &mut draft)?;
-        Ok::<_, Error>((csv.finish(&mut draft)?.doubt.map(|doubt| doubt.flags), draft.len()))
+        Ok::<_, Error>((csv.finish(&mut draft)?.doubt.map(|doubt| doubt.flags.join(" ")), draft.len()))
     };
     let (usual, in_doubt) = (Dialect::default(), |flags: &str, rows| Ok((Some(flags.to_owned()), rows)));
     let stray = "id\tname\n1\t\"cut off\n2\tplain\n3\t27\"\n";

@@ -5,7 +5,7 @@ use proof::types::VALUE_BYTES_MAX;
 use regex::bytes::Regex;
 
 use super::{
-    Emit, Layout,
+    Emit, GoesOn, Layout,
     input::leading_nuls,
     report::Form,
     state::{Expected, State},
@@ -66,6 +66,7 @@ impl State {
         &mut self,
         text: Text<'_>,
         first_line: &Regex,
+        goes_on: Option<GoesOn>,
         emit: &mut Emit<'_>,
     ) -> Result<usize, Halt> {
         if self.joined_bytes == 0 {
@@ -83,7 +84,11 @@ impl State {
         while self.joined_bytes < text.bytes.len() || !text.is_whole {
             let (line, used) = text.after(self.joined_bytes).first_line()?;
             if first_line.is_match(without_mark(line)) {
-                break;
+                let event = without_mark(&text.bytes[..self.joined_bytes]);
+                if !goes_on.is_some_and(|goes_on| goes_on(event, line)) {
+                    break;
+                }
+                self.has_overruled = true;
             }
             self.joined_bytes += used;
         }

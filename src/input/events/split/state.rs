@@ -43,6 +43,7 @@ pub(super) struct State {
     pub broken_bytes: usize,
     /// With `multiline`: how much of what follows is known to belong to one event.
     pub joined_bytes: usize,
+    pub has_overruled: bool,
     pub report: Report,
 }
 
@@ -56,6 +57,7 @@ impl State {
             has_event_list: false,
             broken_bytes: 0,
             joined_bytes: 0,
+            has_overruled: false,
             report: Report::default(),
         }
     }
@@ -87,7 +89,7 @@ impl State {
     #[inline]
     fn step(&mut self, text: Text<'_>, options: &Options, emit: &mut Emit<'_>) -> Result<usize, Halt> {
         if let Some(first_line) = &options.multiline {
-            return self.joined_lines(text, first_line, emit);
+            return self.joined_lines(text, first_line, options.goes_on, emit);
         }
         let field = options.envelope.as_deref();
         match self.expected {

@@ -25,7 +25,7 @@ const FORMS: [[&str; 5]; 7] = [
     ["indented.json", "", "", "{\n \"n\": #\n}\n", "{\n \"n\": #\n}"],
     ["array.json", "", "[", "{\"n\":#},\n", "{\"n\":#}"],
     ["trace.log", " --multiline ^ERROR", "", "ERROR #\n\tat a\n\tat b\n", "ERROR #\n\tat a\n\tat b"],
-    ["app.csv", "", "message,id\r\n", "\"ä,\n\"\"b\",#\r\n", r##"{"message":"ä,\n\"b","id":"#"}"##],
+    ["app.csv", "", "message,id\r\n", "\"ä,,\n\"\"b\",#\r\n", r##"{"message":"ä,,\n\"b","id":"#"}"##],
     ["audit.xml", " --xml-element E", "<Log>\n", "<E>\n<n>#</n>\n</E>\n", "<E>\n<n>#</n>\n</E>"],
 ];
 
