@@ -99,9 +99,8 @@ def follow_file(cluster: SecureCluster) -> None:
     cluster.start(node)
     log.check("a lost answer, kills of the node and the import, and two rotations meanwhile")
 
-    # The page warns that the part is stored, and then the whole line.
+    # An unfinished last line waits for its rest.
     log.append('{"half":')
-    log.expected.append('{"half":')
     log.check("half a line")
     log.append('"written"}\n')
     log.expected.append('{"half":"written"}')
