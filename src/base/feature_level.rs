@@ -20,3 +20,19 @@
 /// | 14 | tables of the wide form: `LEVEL_WIDE_TABLES`; `LEVEL_TIME_IN_FIELD_TEXT` |
 /// | 15 | apply moves a plain put off the position that its key names: `LEVEL_SPACERS` |
 pub const FEATURE_LEVEL: u32 = 15;
+
+/// The level of [`FLOOR_RELEASE`], the oldest release that may be a member beside this one.
+///
+/// The handshake refuses a peer below it, and a leader raises an older ledger to it without waiting for absent members. So no code
+/// asks whether a member understands a format up to this level. Segments of every level are still written, because a replay, a
+/// repair and a restore have to give the bytes that the old release gave.
+pub const FEATURE_LEVEL_FLOOR: u32 = 14;
+
+/// The release from which a rolling upgrade works.
+pub const FLOOR_RELEASE: &str = "0.1.6";
+
+/// The floor of a member that understands levels up to `mine`. Only a test that makes old data has a member below the real floor.
+#[must_use]
+pub fn floor_of(mine: u32) -> u32 {
+    mine.min(FEATURE_LEVEL_FLOOR)
+}

@@ -3,8 +3,9 @@
 use std::path::Path;
 
 use scribe_ledger::{
-    Ledger,
+    Ledger, Member,
     index::{Index, IndexOptions},
+    state::settings::{FEATURE_LEVEL, FEATURE_LEVEL_FLOOR},
     types::Op,
 };
 use serde_json::json;
@@ -12,7 +13,7 @@ use support::{
     process::{Node, Spec},
     programs,
     unpacked::{checkpoint, unpack, unpack_of},
-    wait::{wait_for, wait_until},
+    wait::{PATIENCE, wait_for, wait_until},
 };
 
 /// What `make` has written singly, behind 3,000 records in bulk.
@@ -106,15 +107,64 @@ fn a_directory_of_a_killed_node_opens_whole() {
 }
 
 /// They come back at other addresses, because a test cannot have those of then for itself.
+fn three_members(home: &Path) -> Vec<Spec> {
+    support::trio::specs(&unpack("three", home), &[("CLUSTER_SECRET", "released")])
+}
+
+#[test]
+fn two_of_three_members_reach_the_floor_and_the_third_follows() {
+    let home = tempfile::tempdir().unwrap();
+    let specs = three_members(home.path());
+    let level = |node: &Node| node.status().unwrap()["feature_level"].clone();
+    let mut nodes = vec![specs[0].start(), specs[1].start()];
+    for node in &nodes {
+        node.wait_ready();
+        assert_eq!(
+            level(node),
+            FEATURE_LEVEL_FLOOR,
+            "a member is ready at the floor, and no higher while one is away"
+        );
+        takes_events(node, &[]);
+    }
+    nodes[0].post("/v3/lease/grant", &json!({ "TTL": 600 })).is(200);
+    nodes[0].post("/api/v1/seal", &json!({})).is(200);
+
+    nodes.push(specs[2].start_ready());
+    wait_until("the level rises", || nodes.iter().all(|node| level(node) == FEATURE_LEVEL));
+    has_all_of(&nodes[2], "three");
+    takes_events(&nodes[2], &[]);
+    support::trio::wait_same_trees(&Vec::from_iter(&nodes));
+    let digests = |node: &Node| {
+        let segments = node.get("/api/v1/segments").is(200).json();
+        Vec::from_iter(segments.as_array().unwrap().iter().map(|segment| segment["digest"].clone()))
+    };
+    wait_until("all have sealed the same", || nodes.iter().all(|node| digests(node) == digests(&nodes[0])));
+}
+
+#[tokio::test]
+async fn a_library_member_and_a_new_replica_reach_the_floor() {
+    let home = tempfile::tempdir().unwrap();
+    let specs = three_members(home.path());
+    let (node, member) = (specs[0].start(), Member::start(specs[1].member_options()).await.unwrap());
+    tokio::time::timeout(PATIENCE, member.ready()).await.unwrap().unwrap();
+    let seq = member.append_events("upgraded", ["one"], None).await.unwrap().last_seq.0;
+
+    let replica = Spec::new(home.path(), 4).with(&[("CLUSTER_SECRET", "released")]).start_ready();
+    scribe(&["--server", &node.url(), "member", "add", "4", &replica.spec.raft, "--learner"]);
+    wait_until("the replica has the event", || {
+        let answer = replica.try_call("GET", &format!("/upgraded/{seq:016x}"), &[], b"");
+        answer.is_ok_and(|answer| answer.body == b"one")
+    });
+    has_all_of(&replica, "three");
+    takes_events(&replica, &[]);
+    assert_eq!(replica.status().unwrap()["feature_level"], FEATURE_LEVEL_FLOOR);
+    member.shutdown().await.unwrap();
+}
+
 #[test]
 fn three_members_open_whole_and_are_a_cluster_again() {
     let home = tempfile::tempdir().unwrap();
-    let dir = unpack("three", home.path());
-    let specs: Vec<Spec> = (1..=3).map(|id| Spec::new(&dir, id)).collect();
-    let peers = specs.iter().map(|spec| &*spec.raft).collect::<Vec<_>>().join(",");
-    let settings = [("CLUSTER_SECRET", "released"), ("CLUSTER_BOOTSTRAP_EXPECT", "3")];
-    let nodes: Vec<Node> =
-        specs.into_iter().map(|spec| spec.flags(&["--peers", &peers]).with(&settings).start()).collect();
+    let nodes: Vec<Node> = three_members(home.path()).iter().map(Spec::start).collect();
     nodes.iter().for_each(Node::wait_ready);
     for node in &nodes {
         has_all_of(node, "three");

@@ -73,6 +73,10 @@ pub struct Sabotage {
     pub claim_leaders_archive: Planted,
     /// A joiner whose segments end before its epoch's link takes the membership of the cluster before.
     pub inherit_membership: Planted,
+    /// A new leader raises the feature level before it has applied its log.
+    pub raise_before_barrier: Planted,
+    /// Writes enter a ledger that is below the floor of feature levels.
+    pub write_below_floor: Planted,
     /// Fetched segments are put in place as they came.
     pub skip_verification: Planted,
     /// Retention is refused on a full disk as clients are.

@@ -45,6 +45,8 @@ pub struct PeerSurvey {
     own: Mutex<BTreeSet<String>>,
     /// Why those were not heard that were asked last.
     silent: Mutex<BTreeMap<String, String>>,
+    /// Listed peers that were refused for their release. Such a peer may hold the ledger, so it is not given up.
+    too_old: Mutex<BTreeSet<String>>,
 }
 
 impl PeerSurvey {
@@ -60,6 +62,7 @@ impl PeerSurvey {
             heard: Mutex::default(),
             own: Mutex::default(),
             silent: Mutex::default(),
+            too_old: Mutex::default(),
         }
     }
 
@@ -112,6 +115,16 @@ impl PeerSurvey {
             // What it said before may not be true any more.
             heard.remove(&address);
             silent.remove(&address);
+            match &told {
+                Ok(_) => {
+                    self.too_old.lock().remove(&address);
+                }
+                Err(Unanswered { objection: Some(Objection::Version), .. }) => {
+                    self.too_old.lock().insert(address.clone());
+                }
+                // It may be stopped for its upgrade.
+                Err(_) => {}
+            }
             match told {
                 Ok(ControlReply::Me(report)) => drop(heard.insert(address, report)),
                 Ok(_) => {}
@@ -125,13 +138,15 @@ impl PeerSurvey {
 
     /// What somebody who is not heard has to do with the waiting: it may refuse this node, and say why.
     fn why_silent(&self) -> String {
-        self.silent.lock().first_key_value().map_or_else(String::new, |(_, why)| format!("; {why}"))
+        let (silent, too_old) = (self.silent.lock(), self.too_old.lock());
+        let why = too_old.iter().find_map(|address| silent.get(address)).or_else(|| silent.values().next());
+        why.map_or_else(String::new, |why| format!("; {why}"))
     }
 
     fn unheard(&self, began: Instant) -> usize {
         let waited = began.elapsed();
         let peers = match waited >= GIVEN_UP_AFTER {
-            true => 0,
+            true => self.too_old.lock().len(),
             false => {
                 let (heard, own) = (self.heard.lock(), self.own.lock());
                 self.peers.iter().filter(|peer| !heard.contains_key(*peer) && !own.contains(*peer)).count()

@@ -375,12 +375,18 @@ impl NodeInfo {
             }
             _ => error,
         })?;
+        self.check_started()
+    }
+
+    /// Fails while a node that runs still waits for something that its start needs.
+    pub(super) fn check_started(&self) -> Result<()> {
+        self.ingest.check_floor()?;
         self.check_archive_answered()?;
         self.check_keys()
     }
 
     /// Fails while the ledger is new, and waits for an archive that may hold an earlier one.
-    pub(super) fn check_archive_answered(&self) -> Result<()> {
+    fn check_archive_answered(&self) -> Result<()> {
         match self.ingest.first_record_objection() {
             Some(waiting @ (Objection::Pending(_) | Objection::Unanswered(_))) => Err(waiting.into()),
             _ => Ok(()),

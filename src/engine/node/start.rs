@@ -40,7 +40,7 @@ use replication::{
         archives::Archives,
         cosigner::Cosigner,
         leases::LeaseKeeper,
-        level::raise_if_alone,
+        level::await_raise_if_alone,
         vitals::{PeerVitals, keep_asking},
     },
     pipeline::{
@@ -97,7 +97,7 @@ pub struct StartOptions {
     pub wal: WalOptions,
     /// Where the start reports what it waits for.
     pub note: StartNote,
-    /// The newest feature level that the node understands. Tests lower it to play an older build.
+    /// The newest feature level that the node understands. Tests lower it to play an older build, or to make old data.
     pub feature_level: u32,
     /// `[storage.s3]` as reloads change it; none where there are no reloads.
     pub bucket: Option<watch::Receiver<S3Config>>,
@@ -227,8 +227,7 @@ async fn attempt(
     }
     start.agree_on_settings(&storage.state, &joined.consensus).await?;
     let node = start.assemble(lock, storage, joined, archiver).await?;
-    let NodeInfo { consensus, state, network, .. } = &node.info;
-    raise_if_alone(consensus, state, &**network, options.feature_level).await;
+    await_raise_if_alone(&node.info.consensus, &node.info.state, options.feature_level).await;
     Ok(Some(node))
 }
 
@@ -541,9 +540,13 @@ impl Start<'_> {
         Ok(())
     }
 
+    /// The settings with which this node would found a ledger.
+    fn own_settings(&self) -> Settings {
+        Settings { feature_level: self.options.feature_level, ..wanted_settings(self.config) }
+    }
+
     async fn agree_on_settings(&self, state: &State, consensus: &Consensus) -> Result<()> {
-        let feature_level = self.options.feature_level;
-        let settings = Settings { feature_level, ..wanted_settings(self.config) };
+        let settings = self.own_settings();
         match state.settings() {
             None => tokio::select! {
                 biased;

@@ -21,7 +21,8 @@ use super::NodeInfo;
 /// Why a node takes no writes. [`Reason::slug`] is what clients see and match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// The node does not serve yet: it recovers, others have to come first, or a new ledger's archive has not answered.
+    /// The node does not serve yet: it recovers, others have to come first, a new ledger's archive has not answered, or an old
+    /// ledger is below the floor of feature levels.
     Starting,
     /// The node is about to end.
     Stopping,
@@ -113,9 +114,7 @@ impl NodeInfo {
                 Code::NoQuorum => Reason::NoQuorum,
                 Code::DiskFull => Reason::DiskFull,
                 _ if self.consensus.stall().is_some() => Reason::Stalled,
-                _ if self.check_archive_answered().and_then(|()| self.check_keys()).is_err() => {
-                    Reason::Starting
-                }
+                _ if self.check_started().is_err() => Reason::Starting,
                 _ => Reason::LogFailed,
             };
             return Err(NoWrites::new(reason, error.message()));

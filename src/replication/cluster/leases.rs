@@ -101,6 +101,12 @@ fn left_secs(times: Vec<Option<TimeToLive>>) -> Vec<u64> {
     times.into_iter().map(|time| time.map_or(0, |time| time.left_secs)).collect()
 }
 
+/// This member's term, if it leads with a quorum and has applied all entries of earlier terms.
+pub(super) fn leading_term(consensus: &Consensus, state: &State) -> Option<u64> {
+    let positions = consensus.can_commit().then(|| consensus.positions())?;
+    (positions.leader_id == Some(consensus.id()) && positions.term == state.term()).then_some(positions.term)
+}
+
 fn no_leader() -> Error {
     Error::new(Code::NoQuorum, "no leader answered the lease request")
 }
@@ -190,7 +196,7 @@ impl LeaseKeeper {
     }
 
     async fn times(&self, ids: &[i64], renews: bool) -> Result<Vec<Option<TimeToLive>>> {
-        let term = self.leading_term().ok_or_else(no_leader)?;
+        let term = leading_term(&self.consensus, &self.state).ok_or_else(no_leader)?;
         self.consensus.read_barrier(Consistency::Linearizable).await?;
         // The lock is taken first, so that no timer is begun for a lease that has been revoked meanwhile.
         let mut deadlines = self.deadlines.lock();
@@ -202,18 +208,11 @@ impl LeaseKeeper {
         Ok(leases.into_iter().map(|lease| Some(deadlines.time_to_live(lease?, renews, now))).collect())
     }
 
-    /// This member's term, if it leads with a quorum and has applied all entries of earlier terms.
-    fn leading_term(&self) -> Option<u64> {
-        let positions = self.consensus.can_commit().then(|| self.consensus.positions())?;
-        (positions.leader_id == Some(self.consensus.id()) && positions.term == self.state.term())
-            .then_some(positions.term)
-    }
-
     /// Up to `count_max` transactions that end expired leases; none unless this member leads.
     #[must_use]
     pub fn expiries(&self, count_max: usize) -> Vec<Txn> {
         let mut deadlines = self.deadlines.lock();
-        let Some(term) = self.leading_term() else {
+        let Some(term) = leading_term(&self.consensus, &self.state) else {
             deadlines.restart_timers();
             return Vec::new();
         };

@@ -158,6 +158,8 @@ pub struct PipelineDeps {
     pub archives: Archives,
     /// Tells this life of the member's process from all others.
     pub life: u64,
+    /// The feature level below which no write is taken.
+    pub floor: u32,
     /// When entries are packed.
     pub compression: WalCompression,
     /// The processors that the node counts on.
@@ -204,6 +206,7 @@ impl Pipeline {
             unsealed.clone(),
             limits.write_timeout,
         );
+        let floor = ingest::floor::Floor { state: state.clone(), level: deps.floor };
         let replicate = Replicate::new(ReplicateDeps {
             consensus: consensus.clone(),
             state,
@@ -232,6 +235,7 @@ impl Pipeline {
         let ingest = Ingest::new(
             config,
             IngestDeps {
+                floor,
                 wal,
                 consensus,
                 batch: inbox,

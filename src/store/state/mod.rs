@@ -92,7 +92,7 @@ use self::{
     outcome::{Outcome, Skipped, Why},
     run::Run,
     segment::{Filling, RECORD_OVERHEAD_BYTES},
-    settings::{LEVEL_SPACERS, Settings},
+    settings::{FEATURE_LEVEL_FLOOR, LEVEL_SPACERS, Settings},
     signers::{Enrolment, encode_rows, enrol},
     view::View,
 };
@@ -263,8 +263,15 @@ impl State {
 
     /// Whether the ledger has reached this feature level.
     #[must_use]
+    #[inline]
     pub fn has_level(&self, level: u32) -> bool {
         self.feature_level.load(Ordering::Acquire) >= level
+    }
+
+    /// Whether the ledger has reached [`FEATURE_LEVEL_FLOOR`]. Jobs that write today's formats wait for that.
+    #[must_use]
+    pub fn has_reached_floor(&self) -> bool {
+        self.has_level(FEATURE_LEVEL_FLOOR)
     }
 
     /// Applies what a quorum has sealed. This member's own segments are compared with it, here those that are sealed

@@ -1,7 +1,7 @@
 //! What every replica must agree on to cut the same ledger: the first entry of the log, before any
 //! client's, and later entries that change it. A node's own configuration only seeds it.
 
-pub use base::feature_level::FEATURE_LEVEL;
+pub use base::feature_level::{FEATURE_LEVEL, FEATURE_LEVEL_FLOOR};
 use bytes::Bytes;
 use proof::error::{Code, Error, Result};
 use rkyv::{Archive, Deserialize, Serialize, rancor};

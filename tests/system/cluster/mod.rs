@@ -32,6 +32,7 @@ mod segment_size;
 mod strangers;
 mod taken_back;
 mod told;
+mod too_old;
 mod traces;
 mod transport;
 mod witnesses;

@@ -12,7 +12,6 @@ use support::{
     process::{Node, Spec},
     programs::{exits_with, scribe},
     trio::Trio,
-    unpacked::unpack,
     wait::wait_until,
 };
 use tokio::{task::JoinHandle, time::Instant};
@@ -21,7 +20,7 @@ use tonic::{Code, Status};
 use crate::grpc::{
     ADMIN_KEY, APP_KEY, WITH_KEYS,
     channel::{Channel, Proto, next},
-    etcd::{PUT, RANGE, TXN, WATCH, assert_error, put, range, unchanged, watch},
+    etcd::{PUT, RANGE, TXN, WATCH, assert_error, put, range, watch},
     start,
     txns::{DELETE, delete, fill, puts},
 };
@@ -229,31 +228,6 @@ async fn no_lease_or_transaction_touches_keys_beyond_the_callers_grants() {
         };
         wait_until("both records are audited", || node.said().lines().any(is_it));
     }
-}
-
-/// The ledger of an older release keeps its level while one of its members is away.
-#[tokio::test]
-async fn transactions_and_leases_wait_for_the_feature_level() {
-    let home = tempfile::tempdir().unwrap();
-    let specs = support::trio::specs(&unpack("three", home.path()), &[("CLUSTER_SECRET", "released")]);
-    let nodes = [specs[0].start(), specs[1].start()];
-    nodes.iter().for_each(Node::wait_ready);
-    let channel = Channel::to(specs[0].http);
-    channel
-        .call::<()>(TXN, TxnRequest { compare: vec![unchanged("a", 0)], ..puts([put("a", "")]) })
-        .await
-        .unwrap();
-    for refusal in [
-        channel.refusal(TXN, puts([put("a", ""), put("b", "")])).await,
-        channel.refusal(DELETE, delete("a", "b")).await,
-        channel.refusal(GRANT, ()).await,
-        channel.refusal(KEEP_ALIVE, ()).await,
-        channel.refusal(LOCK, lock(1)).await,
-    ] {
-        assert_error(&refusal, Code::FailedPrecondition, "not capable");
-    }
-    let _third = specs[2].start();
-    wait_until("the level rises", || nodes[0].post("/v3/lease/grant", &json!({})).status == 200);
 }
 
 /// Puts `a`, `b` and `c` under one lease as revision 4, and takes `c` from the lease by HTTP.

@@ -15,7 +15,7 @@ use scribe_ledger::{
     node::{Ended, Node},
     proof::{checkpoint::Checkpoint, note::Note},
     sim,
-    state::settings::FEATURE_LEVEL,
+    state::settings::{FEATURE_LEVEL, FEATURE_LEVEL_FLOOR},
     types::{NodeId, SegmentId},
 };
 use support::{
@@ -218,10 +218,11 @@ fn whole_copies_are_attested_whatever_happens_to_members() {
 }
 
 #[test]
-fn nothing_new_is_in_the_log_until_all_members_are_upgraded() {
+fn the_level_stays_at_the_floor_until_all_members_are_upgraded() {
     for_each_seed(SEEDS, |seed| {
         sim::runtime(seed).block_on(async {
-            let mut cluster = three(seed, [1; 3]).losing_one_in([0, 200][seed as usize % 2]).start().await;
+            let cluster = three(seed, [FEATURE_LEVEL_FLOOR; 3]);
+            let mut cluster = cluster.losing_one_in([0, 200][seed as usize % 2]).start().await;
             let levels = |cluster: &Cluster| -> BTreeSet<u32> {
                 let settings = cluster.running().map(|node| node.info().settings().unwrap());
                 settings.map(|settings| settings.feature_level).collect()
@@ -229,21 +230,17 @@ fn nothing_new_is_in_the_log_until_all_members_are_upgraded() {
             write_segments(&mut cluster, "old", 2).await;
             let first = cluster.rng.below(3);
             for turn in 0..3 {
-                assert_eq!(levels(&cluster), BTreeSet::from([1]), "a member is not upgraded yet");
-                let attested = cluster.running().map(|node| node.proofs().attested_end());
-                assert_eq!(attested.max(), Some(SegmentId(0)));
-                for node in cluster.running() {
-                    let signed = node.proofs().checkpoint();
-                    let is_alone = signed.is_none_or(|signed| signed.cosigners.is_empty());
-                    assert!(is_alone, "an old build would not understand the question");
-                    assert_eq!(node.proofs().keys().len(), 1);
-                }
+                assert_eq!(
+                    levels(&cluster),
+                    BTreeSet::from([FEATURE_LEVEL_FLOOR]),
+                    "a member is not upgraded yet"
+                );
                 let at = ((first + turn) % 3) as usize;
                 cluster.stop(at).await.unwrap();
                 write_segments(&mut cluster, &format!("one away {turn}"), 1).await;
                 // One that is away may come back as it was.
                 sleep(Duration::from_secs(3)).await;
-                assert_eq!(levels(&cluster), BTreeSet::from([1]), "a member is away");
+                assert_eq!(levels(&cluster), BTreeSet::from([FEATURE_LEVEL_FLOOR]), "a member is away");
                 cluster.machines[at].feature_level = FEATURE_LEVEL;
                 cluster.start_missing().await;
                 write_segments(&mut cluster, &format!("one new {turn}"), 1).await;
@@ -261,7 +258,7 @@ fn nothing_new_is_in_the_log_until_all_members_are_upgraded() {
             // There is no way back.
             let at = cluster.rng.below(3) as usize;
             cluster.stop(at).await.unwrap();
-            cluster.machines[at].feature_level = 1;
+            cluster.machines[at].feature_level = FEATURE_LEVEL_FLOOR;
             let why = match try_start(&cluster, at).await {
                 Err(error) => error,
                 Ok(_) => panic!("an old build runs a ledger of level {FEATURE_LEVEL}"),
@@ -274,7 +271,7 @@ fn nothing_new_is_in_the_log_until_all_members_are_upgraded() {
 #[test]
 fn an_old_build_does_not_take_part_in_a_newer_ledger() {
     sim::runtime(1).block_on(async {
-        let mut cluster = three(1, [FEATURE_LEVEL, FEATURE_LEVEL, 1]);
+        let mut cluster = three(1, [FEATURE_LEVEL, FEATURE_LEVEL, FEATURE_LEVEL_FLOOR]);
         let (one, two, old) =
             tokio::join!(try_start(&cluster, 0), try_start(&cluster, 1), try_start(&cluster, 2));
         let why = match old {

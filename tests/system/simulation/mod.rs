@@ -4,6 +4,7 @@ mod attest;
 mod availability;
 mod catch_up;
 mod digests;
+mod floor;
 mod full_disk;
 mod history_checker;
 mod key_proofs;

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use base::{data_dir::Lock, env::Env};
+use base::{data_dir::Lock, env::Env, feature_level::floor_of, planted::is_planted};
 use proof::{error::Result, proof::key::Signer};
 use replication::{
     cluster::{
@@ -165,6 +165,10 @@ impl Start<'_> {
             tasks: tasks.clone(),
             disk_is_full: storage.background.disk_is_full.clone(),
             life: rng.next_u64(),
+            floor: match is_planted(self.options.sabotage.write_below_floor) {
+                true => 0,
+                false => floor_of(self.options.feature_level),
+            },
             compression: self.options.extra.wal_compression,
             processors: self.options.processors,
             set_limits: self.options.extra.set_limits,
@@ -192,7 +196,8 @@ impl Start<'_> {
         let state = || info.state.clone();
         let network = || info.network.clone();
         let level = self.options.feature_level;
-        tasks.push(watch.spawn("feature-level", raise_feature_level(consensus(), state(), network(), level)));
+        let raise = raise_feature_level(consensus(), state(), network(), self.own_settings());
+        tasks.push(watch.spawn("feature-level", raise));
         if !info.offers.is_empty() {
             tasks.push(
                 watch.spawn(

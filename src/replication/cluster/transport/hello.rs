@@ -12,7 +12,10 @@
 //! The header and the refusal are the same in every version to come, so that members of different versions can tell
 //! each other why they do not talk.
 
-use base::env::{ANYBODY, Lane};
+use base::{
+    env::{ANYBODY, Lane},
+    feature_level::{FEATURE_LEVEL_FLOOR, FLOOR_RELEASE},
+};
 use bytes::{Buf, BufMut};
 use proof::types::NodeId;
 
@@ -192,6 +195,17 @@ pub(super) fn object(dialer: &Hello, answerer: &Hello, address: &str) -> Result<
         let why = format!("node {from} belongs to cluster {theirs}, node {to} to cluster {ours}");
         return refused(Objection::Cluster, why);
     }
+    // The old node logs these words as they are. Its admission is not asked yet, so it keeps running.
+    let (old, new) =
+        if dialer.feature_level < answerer.feature_level { (dialer, to) } else { (answerer, from) };
+    if old.feature_level < FEATURE_LEVEL_FLOOR {
+        let old = old.node_id;
+        let why = format!(
+            "node {old} runs a release before {FLOOR_RELEASE}, which is too old for node {new}: upgrade node {old}. A rolling \
+             upgrade has to go through {FLOOR_RELEASE}; or stop all members, and start them with the newest release"
+        );
+        return refused(Objection::Version, why);
+    }
     Ok(())
 }
 
@@ -276,7 +290,7 @@ mod tests {
             wanted: 2,
             incarnation: 7,
             life: 9,
-            feature_level: 1,
+            feature_level: FEATURE_LEVEL_FLOOR,
             lane: Lane::Control,
             line: 4,
             has_secret: true,
@@ -303,6 +317,13 @@ mod tests {
             why(|_, answerer| answerer.node_id = 5),
             "node 2 was expected at db2:9001, but node 5 answers there"
         );
+        assert_eq!(why(|dialer, _| dialer.feature_level += 1), "");
+        let too_old = why(|dialer, _| dialer.feature_level -= 1);
+        assert!(
+            too_old.starts_with("node 1 runs a release before") && too_old.contains("for node 2"),
+            "{too_old}"
+        );
+        assert!(why(|_, answerer| answerer.feature_level -= 1).contains("for node 1: upgrade node 2."));
         assert_eq!(why(|dialer, _| dialer.node_id = 2), "both nodes have id 2");
         for (life, objection) in [(9, Objection::Itself), (8, Objection::SameId)] {
             let same = object(&Hello { life, ..hello(2) }, &hello(2), "db2:9001").unwrap_err();

@@ -9,6 +9,7 @@ pub mod backpressure;
 pub mod budget;
 pub mod disk_space;
 pub mod end_segment;
+pub(super) mod floor;
 pub mod founding;
 pub(super) mod reserve;
 pub mod waiting_room;
@@ -41,6 +42,7 @@ use self::{
     budget::{Budget, Reservation},
     disk_space::check_log,
     end_segment::EndSegment,
+    floor::Floor,
     founding::Founding,
     reserve::{Bypass, lacks_room},
     waiting_room::{WAIT_MAX, WaitingRoom},
@@ -81,6 +83,7 @@ pub(super) struct IngestDeps {
     pub unsealed: Backpressure,
     pub end_segment: EndSegment,
     pub bypass: Bypass,
+    pub floor: Floor,
 }
 
 #[derive(Debug)]
@@ -96,6 +99,7 @@ struct Admission {
     unsealed: Backpressure,
     end_segment: EndSegment,
     bypass: Bypass,
+    floor: Floor,
     founding: OnceLock<Founding>,
     /// How long a request waits for an entry, unless its permit says otherwise.
     wait_max: Duration,
@@ -122,7 +126,8 @@ impl Ingest {
     /// An entrance with a budget of `pipeline.ingest_bytes_max`.
     #[must_use]
     pub(super) fn new(config: &Config, deps: IngestDeps) -> Self {
-        let IngestDeps { wal, consensus, batch, is_shedding, gauge, unsealed, end_segment, bypass } = deps;
+        let IngestDeps { wal, consensus, batch, is_shedding, gauge, unsealed, end_segment, bypass, floor } =
+            deps;
         let bytes_max = config.pipeline.ingest_bytes_max;
         let (budget, stopping) = (Budget::new(bytes_max), AtomicBool::new(false));
         let admission = Admission {
@@ -137,6 +142,7 @@ impl Ingest {
             unsealed,
             end_segment,
             bypass,
+            floor,
             founding: OnceLock::new(),
             // Requests also queue while a leader is elected.
             wait_max: WAIT_MAX.max(config.consensus.leader_patience),
@@ -189,6 +195,22 @@ impl Ingest {
     /// have not been heard; nothing was written.
     pub async fn check_first_record(&self) -> Result<()> {
         self.0.check_first_record().await
+    }
+
+    /// Fails while the ledger is below the floor of feature levels.
+    ///
+    /// # Errors
+    /// [`Code::Unavailable`], with the remedy.
+    pub fn check_floor(&self) -> Result<()> {
+        self.0.floor.check()
+    }
+
+    /// Waits for the floor as long as a write does.
+    ///
+    /// # Errors
+    /// As [`Ingest::check_floor`] and [`Ingest::permit`].
+    pub async fn wait_for_floor(&self) -> Result<()> {
+        self.0.wait_for_floor(self.0.wait_max).await
     }
 
     /// `pipeline.ingest_bytes_max`: a larger request never gets a permit.
@@ -246,6 +268,7 @@ impl Ingest {
         let written = async { Ok(self.permit(draft.bytes())?.submit(draft).await?.first_seq) }.await;
         let Some(draft) = copy.filter(|_| lacks_room(&written)) else { return written };
         self.0.check_reserve(draft.bytes())?;
+        self.0.floor.check()?;
         self.0.check_first_record().await?;
         // Boxed, so that the futures of all callers stay small.
         Box::pin(self.0.bypass.write(draft)).await
@@ -338,6 +361,18 @@ impl Admission {
         }
     }
 
+    async fn wait_for_floor(&self, patience: Duration) -> Result<()> {
+        let may_wait = || {
+            self.check_open()?;
+            // An embedded ledger's write would wait for ever.
+            match self.consensus.has_stopped() {
+                true => Err(Error::new(Code::Unavailable, "consensus has stopped; nothing was written")),
+                false => Ok(()),
+            }
+        };
+        self.floor.wait(patience, may_wait).await
+    }
+
     /// A follower leaves the decision to the leader.
     fn check_reserve(&self, bytes: usize) -> Result<()> {
         if self.consensus.is_leader() { self.wal.check_reserve(bytes as u64) } else { Ok(()) }
@@ -393,6 +428,12 @@ impl Permit {
     pub async fn submit(mut self, mut draft: Draft) -> Result<Written> {
         if draft.is_empty() {
             return Err(Error::new(Code::Malformed, "the request holds no operations"));
+        }
+        if !self.admission.floor.is_reached() {
+            let began = Instant::now();
+            // Boxed, so that the future of an ordinary write stays small.
+            Box::pin(self.admission.wait_for_floor(self.wait_max)).await?;
+            self.wait_max = self.wait_max.saturating_sub(began.elapsed());
         }
         self.admission.check_first_record().await?;
         self.cover(draft.bytes())?;

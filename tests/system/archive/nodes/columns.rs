@@ -51,19 +51,17 @@ async fn archive_events(world: &mut World) {
 }
 
 #[test]
-fn no_dictionary_is_archived_while_a_member_of_0_1_2_could_lead() {
+fn no_dictionary_is_archived_below_the_floor() {
     sim::runtime(0).block_on(async {
         let group = Group::at_level(9, 0, 3, true, |config| config.storage.tiering.local_bytes_max = 1);
         let mut world = World::of(group.await, Sabotage::default()).await;
         let archive = world.group.disks[0].archive.clone();
         archive_events(&mut world).await;
+        assert_eq!(dictionaries(&archive), [] as [PathBuf; 0], "a leader of 0.1.2 would not delete it");
+        assert!(world.group.machines.iter().all(|machine| !dictionaries(&machine.disk).is_empty()));
         for at in 0..3 {
-            assert_eq!(dictionaries(&archive), [] as [PathBuf; 0], "with {at} upgraded members");
-            assert!(world.group.machines.iter().all(|machine| !dictionaries(&machine.disk).is_empty()));
             world.group.stop(at).await.unwrap();
             world.group.machines[at].feature_level = FEATURE_LEVEL;
-            world.group.tend_until_settled().await;
-            sleep(Duration::from_secs(10)).await;
         }
         let has_moved =
             |cluster: &Cluster| cluster.machines.iter().all(|machine| dictionaries(&machine.disk).is_empty());

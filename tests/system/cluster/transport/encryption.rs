@@ -1,4 +1,4 @@
-//! TLS between members: what the wire shows, nodes of older releases, relays, and changing secrets.
+//! TLS between members: what the wire shows, relays, and changing secrets.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,7 +14,7 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-use super::{Plan, node, old_node, plan, proxy::Proxy, within};
+use super::{Plan, node, plan, proxy::Proxy, within};
 
 /// The address of a relay that hands each connection, and one to `target`, to `carry`.
 async fn relay<F: Future<Output = ()> + Send + 'static>(
@@ -66,19 +66,6 @@ async fn a_stripped_tls_hello_does_not_lead_to_clear_text() {
     let error = one.call_at(2, &address.await, Lane::Propose, "pay").await.unwrap_err();
     assert!(error.to_string().contains("refuse clear text"), "{error}");
     assert_eq!(two.traffic().connects, 0);
-}
-
-#[tokio::test]
-async fn an_older_release_is_talked_to_until_tls_is_required() {
-    let (new, old) = (node(1).await, old_node(2).await);
-    new.call(&old, Lane::Append, "down").await.unwrap();
-    old.call(&new, Lane::Append, "up").await.unwrap();
-    new.transport.require_tls();
-    for (from, to) in [(&new, &old), (&old, &new)] {
-        let error = from.call(to, Lane::Control, "").await.unwrap_err();
-        assert!(error.to_string().contains("the release on node 2 does not support"), "{error}");
-    }
-    old.call(&new, Lane::Append, "on the open connection").await.unwrap_err();
 }
 
 #[tokio::test]

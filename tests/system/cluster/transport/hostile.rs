@@ -20,38 +20,13 @@ use tokio::{
     net::TcpStream,
 };
 
-use super::{Plan, node, old_node, plan, proxy::Proxy, within};
+use super::{Plan, node, open_node, plan, proxy::Proxy, within};
 
 /// Everything that comes until the other end closes or resets.
 async fn read_to_end(stream: &mut TcpStream) -> Vec<u8> {
     let mut bytes = Vec::new();
     let _ = within(stream.read_to_end(&mut bytes)).await;
     bytes
-}
-
-#[tokio::test]
-async fn a_handshake_that_was_overheard_opens_nothing() {
-    let (one, two) = (old_node(1).await, node(2).await);
-    let seen = Arc::<AtomicUsize>::default();
-    let handler: PeerHandler = {
-        let seen = Arc::clone(&seen);
-        Arc::new(move |_, request| {
-            seen.fetch_add(1, SeqCst);
-            async move { Ok(request) }.boxed()
-        })
-    };
-    two.transport.serve(Lane::Propose, handler);
-    let proxy = Proxy::to(&two.address).await;
-    one.call_at(2, &proxy.address, Lane::Propose, "pay").await.unwrap();
-    let heard = proxy.heard.lock().unwrap().clone();
-    assert!(heard.ends_with(b"pay"));
-
-    let mut stream = TcpStream::connect(&two.address).await.unwrap();
-    stream.write_all(&heard).await.unwrap();
-    wait_until_async("it was refused", || two.traffic().refused == 1).await;
-    read_to_end(&mut stream).await;
-    assert_eq!((seen.load(SeqCst), two.traffic().connects), (1, 1));
-    assert_eq!(one.call_at(2, &proxy.address, Lane::Propose, "again").await.unwrap(), "again");
 }
 
 #[tokio::test]
@@ -80,7 +55,7 @@ async fn garbage_gets_no_answer() {
 
 #[tokio::test]
 async fn garbage_in_a_proven_connection_ends_it_and_nothing_else() {
-    let (one, two) = (old_node(1).await, node(2).await);
+    let (one, two) = (open_node(1).await, open_node(2).await);
     // A length of 4 GiB; a kind that is none; a reply to nobody.
     for garbage in [[0xff; 13], [0; 13], [0, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 2]] {
         let proxy = Proxy::to(&two.address).await;

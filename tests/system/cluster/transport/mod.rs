@@ -15,7 +15,7 @@ use scribe_ledger::{
     cluster::transport::{Bounds, Identity, PeerStatus, Setup, Transport},
     env::{Lane, Network, PeerHandler, Traffic, real::OsRng},
     runtime::Tasks,
-    state::settings::LEVEL_MEMBER_TLS,
+    state::settings::FEATURE_LEVEL,
     tls::ClusterSecrets,
     types::NodeId,
 };
@@ -49,7 +49,7 @@ fn plan(node_id: NodeId) -> Plan {
     Plan {
         node_id,
         incarnation: 100 + node_id,
-        feature_level: LEVEL_MEMBER_TLS,
+        feature_level: FEATURE_LEVEL,
         cluster_id: "c1",
         tells: false,
         secret: Some(b"a secret of the tests"),
@@ -96,9 +96,9 @@ async fn node(node_id: NodeId) -> Node {
     plan(node_id).start().await
 }
 
-/// A node of a release without TLS, which talks in clear text.
-async fn old_node(node_id: NodeId) -> Node {
-    Plan { feature_level: LEVEL_MEMBER_TLS - 1, ..plan(node_id) }.start().await
+/// A node without a secret, which talks in clear text.
+async fn open_node(node_id: NodeId) -> Node {
+    Plan { secret: None, ..plan(node_id) }.start().await
 }
 
 impl Node {

@@ -66,22 +66,6 @@ fn a_small_single_node_packs_bulk() {
     });
 }
 
-#[test]
-fn nothing_is_packed_before_the_last_member_is_upgraded() {
-    sim::runtime(1).block_on(async {
-        let mut cluster = members(&[On; 3]).with(|machine| machine.feature_level = 9).start().await;
-        for at in 0..3 {
-            assert!(!packs(&cluster, 0, at as u64).await);
-            cluster.stop(at).await.unwrap();
-            cluster.machines[at].feature_level = 10;
-            cluster.start_missing().await;
-            sleep(Duration::from_secs(3)).await;
-        }
-        assert!(packs(&cluster, 0, 3).await);
-        cluster.check();
-    });
-}
-
 /// Replayed requests fill the log without adding records, so the entries' bytes end these segments. The leader applies its
 /// own plain bytes, the followers unpack, and a restart replays from files.
 #[test]

@@ -1,6 +1,6 @@
 //! Two ends that meet, one of them not what it says.
 
-use base::sim::SimRng;
+use base::{feature_level::FEATURE_LEVEL, sim::SimRng};
 use tokio::io::DuplexStream;
 
 use super::*;
@@ -22,11 +22,11 @@ fn end(node_id: NodeId) -> End {
 impl End {
     fn local(&self) -> Local<'_> {
         Local {
-            identity: Identity { node_id: self.node_id, incarnation: 10, feature_level: 3 },
+            identity: Identity { node_id: self.node_id, incarnation: 10, feature_level: FEATURE_LEVEL },
             life: 7,
             cluster_id: self.cluster_id.into(),
             secrets: vec![self.secret.to_vec()],
-            binding: None,
+            binding: Some([1; 32]),
             requires_tls: false,
             rng: &self.rng,
             admission: &self.admission,
@@ -75,7 +75,7 @@ async fn members_get_to_know_each_other() {
         node_id,
         incarnation: 10,
         life: 7,
-        feature_level: 3,
+        feature_level: FEATURE_LEVEL,
         cluster_id: "c".into(),
         address: ADDRESS,
     };
@@ -145,6 +145,25 @@ async fn a_member_s_refusal_is_told_from_a_stranger_s() {
 
 async fn say(stream: &mut DuplexStream, bytes: &[u8]) {
     stream.write_all(bytes).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_proof_that_was_overheard_opens_no_other_connection() {
+    let (dialer, answerer) = (end(1), end(2));
+    let (dialer, answerer) = (dialer.local(), answerer.local());
+    let (hello, mut overheard) = (dialer.hello(2, Lane::Fetch, 4).encode().unwrap(), None);
+    for is_replay in [false, true] {
+        let (mut near, mut far) = tokio::io::duplex(1_024);
+        let call = async {
+            say(&mut near, &hello).await;
+            let theirs = message(Kind::Hello, &receive(&mut near, Kind::Hello, None).await.unwrap());
+            let prove = || dialer.key(b"secret").prove(Side::Dialer, &hello, &theirs);
+            let proof = message(Kind::Proof, &overheard.get_or_insert_with(prove)[..]);
+            say(&mut near, &[proof, dialer.go()].concat()).await;
+        };
+        let (answered, ()) = tokio::join!(answer(&mut far, &answerer, ADDRESS), call);
+        assert_eq!(answered.is_err(), is_replay, "{answered:?}");
+    }
 }
 
 #[tokio::test]
