@@ -276,12 +276,6 @@ impl Grants {
         self.list.iter().any(|grant| grant.fulfils(Need::Evidence) && grant.is_for(prefix))
     }
 
-    /// Whether one of them is `evidence`, which members before 0.1.2 do not know.
-    #[must_use]
-    pub fn has_evidence(&self) -> bool {
-        self.list.iter().any(|grant| grant.right == Evidence)
-    }
-
     /// The prefix of the `append` grant, if there is exactly one such grant and it has a prefix.
     pub fn only_append_prefix(&self) -> Option<&[u8]> {
         let mut appends = self.list.iter().filter(|grant| grant.right == Append);

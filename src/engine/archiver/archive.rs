@@ -52,7 +52,7 @@ use store::{
         progress::{Condition, Extent, Failure, Owner},
     },
     segment::{Packing, Segment, remove},
-    state::{State, archived::Archived, attestation::ATTESTATION_LEVEL, boundary::Boundary, link::Link},
+    state::{State, archived::Archived, boundary::Boundary, link::Link},
 };
 use tokio::{
     sync::watch,
@@ -236,8 +236,8 @@ impl Archive {
 
     fn next(&mut self) -> Step {
         let ArchiveDeps { consensus, state, progress, .. } = &self.deps;
-        let has_level = state.has_level(ATTESTATION_LEVEL);
-        let leads = has_level && consensus.is_leader();
+        // The settings are a ledger's first entry.
+        let leads = state.feature_level().is_some() && consensus.is_leader();
         if leads
             && !self.audit.is_reading()
             && self

@@ -21,23 +21,6 @@ use store::{
 
 use super::room::Room;
 
-/// From this feature level on, every leader deletes filters of version 3 when retention asks. One of 0.1.2 would pass over them.
-const LEVEL_COLUMNS: u32 = 10;
-
-/// From these levels on, every member reads filters of these versions.
-const LEVEL_VERSION_4: u32 = 11;
-const LEVEL_VERSION_5: u32 = 12;
-
-/// Whether the archive may have filters of this version yet.
-pub(super) fn may_archive(state: &State, version: u32) -> bool {
-    match version {
-        ..3 => true,
-        3 => state.has_level(LEVEL_COLUMNS),
-        4 => state.has_level(LEVEL_VERSION_4),
-        _ => state.has_level(LEVEL_VERSION_5),
-    }
-}
-
 pub(super) fn name_of(segment: &ListedSegment, version: u32) -> Name {
     layout::search_filter(segment.summary().id(), &segment.filter_digest(), version)
 }
@@ -67,7 +50,7 @@ pub(super) async fn fetch(
 pub(super) enum Upload {
     /// The archive has this filter. If this one lacks times, the archive may have another.
     Done,
-    /// The archive may not have it: the segment has been rewritten, or the cluster is being upgraded.
+    /// The archive may not have it: the segment has been rewritten, or the ledger is below the floor of feature levels.
     NotAllowed,
     /// The archive keeps another filter of the segment: it writes each object only once.
     Refused(Error),
@@ -86,7 +69,7 @@ pub(super) async fn put(
     let _alone = state.sealed().lock_file(id).await;
     let is_current = state.sealed().segment(id).is_some_and(|now| now.edition() == segment.edition());
     let head = Head::decode(&file, &segment.filter_digest());
-    let Some(head) = head.filter(|head| is_current && may_archive(&state, head.version())) else {
+    let Some(head) = head.filter(|_| is_current && state.has_reached_floor()) else {
         return Ok(Upload::NotAllowed);
     };
     let (name, body) = (name_of(&segment, head.version()), Body::from(file));

@@ -84,8 +84,7 @@ impl Reread {
     /// Whether the archive should have the filter that starts with `own`, and has none or one with another head.
     pub(crate) async fn has_other_filter(&self, listed: &ListedSegment, own: &Bytes) -> Result<bool> {
         let head = Head::decode(own, &listed.filter_digest());
-        let Some(head) = head.filter(|head| filter_objects::may_archive(&self.ledger.state, head.version()))
-        else {
+        let Some(head) = head.filter(|_| self.ledger.state.has_reached_floor()) else {
             return Ok(false);
         };
         let (store, name, own) =

@@ -32,7 +32,7 @@ use tokio::time::Instant;
 
 use super::{
     executor::ArchiveExecutor,
-    filter_objects::{self, Upload, may_archive, name_of},
+    filter_objects::{self, Upload, name_of},
     ledger::Ledger,
     room::Room,
     stale_filters::StaleFilters,
@@ -299,11 +299,9 @@ async fn upload(
     segment: Arc<ListedSegment>,
 ) -> Result<bool> {
     let filters = state.sealed().search_filters();
-    // An upgrade may take days, in which each round would read all files in vain.
-    if filters.head(&segment).is_some_and(|head| !may_archive(&state, head.version())) {
+    let Some(file) = state.has_reached_floor().then(|| filters.read_whole(&segment)).flatten() else {
         return Ok(false);
-    }
-    let Some(file) = filters.read_whole(&segment) else { return Ok(false) };
+    };
     let id = segment.summary().id();
     Ok(match filter_objects::put(state, manifest, room, segment, file).await? {
         Upload::Done => true,
@@ -370,9 +368,11 @@ pub(super) async fn evict_pages(
     bytes_max: u64,
     failed: &mut Failed,
 ) -> Result<bool> {
+    if !state.has_reached_floor() {
+        return Ok(false);
+    }
     let (sealed, began) = (state.sealed(), Instant::now());
-    let (filters, mut next, mut has_cut, mut awaits_upgrade) =
-        (sealed.search_filters(), SegmentId(0), false, false);
+    let (filters, mut next, mut has_cut) = (sealed.search_filters(), SegmentId(0), false);
     let cold = |id| sealed.segment(id).filter(|segment| segment.stub().is_some());
     while (!has_cut || filters.bytes() > bytes_max) && began.elapsed() < PAUSE {
         let (mut ids, mut cuts, mut bytes) = (Vec::new(), Vec::new(), filters.bytes());
@@ -389,38 +389,26 @@ pub(super) async fn evict_pages(
             break;
         }
         for (cut, id) in join_all(cuts).await.into_iter().zip(ids) {
-            let cut = failed.note_of_filter(id, cut, manifest, executor).await?;
-            has_cut |= cut == Some(true);
-            awaits_upgrade |= cut == Some(false);
+            has_cut |= failed.note_of_filter(id, cut, manifest, executor).await?.is_some();
         }
-    }
-    if awaits_upgrade && !has_cut {
-        return Err(Error::new(
-            Code::Unavailable,
-            "search filters cannot be archived until the rolling upgrade is finished",
-        ));
     }
     Ok(has_cut)
 }
 
-/// False if the filter has to wait for the end of a rolling upgrade.
 async fn cut_to_head(
     state: Arc<State>,
     manifest: Manifest,
     room: Room,
     segment: Arc<ListedSegment>,
-) -> Result<bool> {
+) -> Result<()> {
     let (sealed, id) = (state.sealed(), segment.summary().id());
     let is_there = upload(state.clone(), manifest, room, segment.clone()).await?;
     let _alone = sealed.lock_file(id).await;
     if sealed.segment(id).is_none_or(|now| now.stub().is_none() || now.edition() != segment.edition()) {
-        return Ok(true);
+        return Ok(());
     }
     if is_there {
-        return sealed.search_filters().keep_only_head(&segment).map(|()| true);
-    }
-    if !may_archive(&state, VERSION) {
-        return Ok(false);
+        return sealed.search_filters().keep_only_head(&segment);
     }
     let why = "the filter cannot be archived now: it is damaged, or the segment's object is missing or being rewritten";
     Err(Error::new(Code::Unavailable, why))

@@ -24,7 +24,7 @@ use proof::{
     types::{NodeId, SegmentId, Seq},
 };
 use replication::raft::Consensus;
-use search::piece_filter::{Head, VERSION};
+use search::piece_filter::Head;
 use store::{
     archive::{Manifest, ObjectRef, Store, fetched, store::is_frozen},
     sealed::{
@@ -39,7 +39,7 @@ use super::{
     editions::check_copy,
     executor::ArchiveExecutor,
     failed::check_mounted,
-    filter_objects::{self, Upload, may_archive},
+    filter_objects::{self, Upload},
     ledger::Ledger,
     room::Room,
 };
@@ -151,7 +151,7 @@ impl StaleFilters {
     }
 
     fn rebuilds(&self) -> bool {
-        self.may_replace && self.consensus.is_leader() && may_archive(&self.ledger.state, VERSION)
+        self.may_replace && self.consensus.is_leader() && self.ledger.state.has_reached_floor()
     }
 
     /// The next cold segments with stale filters, newest first.

@@ -28,7 +28,7 @@ use replication::raft::Consensus;
 use store::{
     sealed::Backlog,
     segment::{EventBytes, Packing},
-    state::{State, settings::LEVEL_WIDE_TABLES},
+    state::State,
 };
 use tokio::{sync::OwnedMutexGuard, time::sleep};
 
@@ -185,7 +185,7 @@ impl Conversion {
     }
 
     fn is_on(&self) -> bool {
-        self.options.packing != Packing::None && self.state.has_level(LEVEL_WIDE_TABLES)
+        self.options.packing != Packing::None && self.state.has_reached_floor()
     }
 
     /// The segments before this one are about to be evicted.

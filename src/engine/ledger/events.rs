@@ -11,10 +11,9 @@ use proof::{
     stream_name::StreamName,
     types::{Seq, TimestampMs},
 };
-use replication::pipeline::ingest::waiting_room::Patience;
 use store::state::batch::EventDraft;
 
-use super::{Appended, Batch, Ledger, wait::wait};
+use super::{Appended, Batch, Ledger};
 use crate::read::{Reader, Record, StreamSummary};
 
 impl Ledger {
@@ -44,9 +43,6 @@ impl Ledger {
         let events = EventDraft::measured(&stream, events, self.ingest.bytes_max())?;
         let mut draft = EventDraft::new(&stream);
         events.into_iter().try_for_each(|event| draft.push(event.as_ref()))?;
-        // A ledger of an earlier release may still be raising its feature level, if its disk is slow.
-        let _timers = self.running.as_ref().map(|running| running.runtime.enter());
-        wait(Patience::default().retry(|| self.reader.check_takes_events()))?;
         self.apply_batch(Batch { draft: draft.finish() })
     }
 

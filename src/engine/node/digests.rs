@@ -73,7 +73,7 @@ async fn record(searcher: &Searcher, seq: Seq) -> Result<Record> {
 
 /// Seals the segment in which an upgrade ended. Its file will have no pieces, so links begin behind it.
 async fn seal_old_segment(ingest: &Ingest, reader: &Reader) -> Result<()> {
-    reader.check_has_pieces()?;
+    ingest.wait_for_floor().await?;
     if reader.has_unsealed_version_1() {
         ingest.end_segment().await?;
     }
@@ -236,7 +236,7 @@ impl Rounds {
 
     async fn step(&mut self, ingest: &Ingest) -> Result<()> {
         let reader = self.searcher.reader().clone();
-        if !self.node.consensus.can_commit() || reader.check_has_pieces().is_err() {
+        if !self.node.consensus.can_commit() || !self.node.state.has_reached_floor() {
             return Ok(());
         }
         let mark = self.newest(ROUND_KEY)?;

@@ -13,7 +13,7 @@ use std::{
 
 use base::{
     access::{
-        Grants, KeyRecord, LedgerKey, LedgerKeys, Need,
+        KeyRecord, LedgerKey, LedgerKeys, Need,
         expiry::next_expiry_ms,
         key::{self, KeyId},
     },
@@ -29,7 +29,6 @@ use replication::cluster::vitals;
 use store::state::{
     State,
     batch::{Condition, Draft},
-    settings::LEVEL_EVIDENCE_GRANT,
 };
 use tokio::{
     sync::Mutex,
@@ -176,14 +175,6 @@ impl KeyStore {
         if self.current().await?.list().len() >= KEYS_MAX {
             let why = format!("the ledger has {KEYS_MAX} keys, expired ones included: revoke some first");
             return Err(Error::new(Code::Conflict, why));
-        }
-        if Grants::parse(&key.record.grants).is_ok_and(|grants| grants.has_evidence())
-            && !self.node.state.has_level(LEVEL_EVIDENCE_GRANT)
-        {
-            let why = format!(
-                "the grant evidence needs feature level {LEVEL_EVIDENCE_GRANT}: finish the rolling upgrade of all members"
-            );
-            return Err(Error::new(Code::Unavailable, why));
         }
         self.check_all_members_authenticate().await?;
         self.put(key.id, &key.record, Condition::Absent).await

@@ -12,14 +12,11 @@ use base::{
 };
 use bytes::Bytes;
 use proof::{
-    error::{Code, Error, Result},
+    error::{Error, Result},
     stream_name::{StreamName, is_event, seq_in_key},
     types::{Op, Record, Seq},
 };
-use store::{
-    segment::{Caching, KeptBlocks, KeyEntry, RecordWalk, Segment, StoredKeys, lost},
-    state::settings::LEVEL_EVENTS,
-};
+use store::segment::{Caching, KeptBlocks, KeyEntry, RecordWalk, Segment, StoredKeys, lost};
 
 use super::{
     Reader, Stretch,
@@ -30,20 +27,6 @@ use super::{
 const SEGMENTS_MAX: usize = 64;
 
 impl Reader {
-    /// Checks that every member understands events.
-    ///
-    /// # Errors
-    /// [`Code::Unavailable`] below [`LEVEL_EVENTS`].
-    pub fn check_takes_events(&self) -> Result<()> {
-        if self.state.has_level(LEVEL_EVENTS) {
-            return Ok(());
-        }
-        let why = format!(
-            "event streams need feature level {LEVEL_EVENTS}: finish the rolling upgrade of all members; nothing was written"
-        );
-        Err(Error::new(Code::Unavailable, why))
-    }
-
     /// The first events of a stream within `range`, which is applied: some, or none while other records are passed.
     ///
     /// # Errors

@@ -10,12 +10,6 @@ use store::{
 use super::Reader;
 
 impl Reader {
-    /// Whether the ledger has reached this feature level.
-    #[must_use]
-    pub fn has_level(&self, level: u32) -> bool {
-        self.state.has_level(level)
-    }
-
     /// See [`State::admits_optional_key`](store::state::State::admits_optional_key).
     pub fn admits_optional_key(&self, key_and_owner: impl FnOnce() -> (String, Option<Owner>)) -> bool {
         self.state.admits_optional_key(key_and_owner)

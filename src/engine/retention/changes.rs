@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use base::{memory::Meter, options::Consistency};
 use proof::{
     error::{Code, Error, Result},
-    retention::{Change, LEVEL_RETENTION, Origin, POSITIONS_MAX, Policy, Request, Retention},
+    retention::{Change, Origin, POSITIONS_MAX, Policy, Request, Retention},
     stream_name::StreamName,
     time::Iso,
     types::{Op, RESERVED_KEY_PREFIX, Seq},
@@ -144,12 +144,6 @@ impl Retainer {
         let state = self.state().await?;
         if !self.shared().settings.retention && !protects(&state) {
             return Err(retention_is_off(&state));
-        }
-        if !self.node.state.has_level(LEVEL_RETENTION) {
-            let why = format!(
-                "retention needs feature level {LEVEL_RETENTION}: finish the rolling upgrade of all members"
-            );
-            return Err(Error::new(Code::Unavailable, why));
         }
         Ok(state)
     }

@@ -25,6 +25,3 @@ pub use self::{
     version::{Binding, Change, DAY_MS, Done, OpenRequest, POSITIONS_MAX, Request, Retention, Version},
 };
 pub use crate::types::RETENTION_KEY;
-
-/// From this feature level on, every member reads and writes editions of segments.
-pub const LEVEL_RETENTION: u32 = 9;

@@ -31,7 +31,7 @@ use store::{
     sealed::Sealed,
     state::{
         State,
-        attestation::{ATTESTATION_LEVEL, ATTESTED_AT_ONCE_MAX, Attestation, Fingerprint},
+        attestation::{ATTESTED_AT_ONCE_MAX, Attestation, Fingerprint},
     },
 };
 use tokio::time::sleep;
@@ -57,8 +57,7 @@ pub async fn attest_what_is_sealed(
     loop {
         sleep(PAUSE).await;
         let unattested = state.unattested();
-        let has_level = state.has_level(ATTESTATION_LEVEL);
-        if unattested.is_empty() || !has_level || !consensus.is_leader() {
+        if unattested.is_empty() || !consensus.is_leader() {
             continue;
         }
         let positions = consensus.positions();

@@ -31,7 +31,7 @@ use proof::{
     types::NodeId,
 };
 use store::{
-    state::{State, attestation::ATTESTATION_LEVEL},
+    state::State,
     tree::{ShowCheckpoint, Signed},
 };
 use tokio::time::{Instant, sleep_until};
@@ -117,8 +117,7 @@ pub async fn collect_signatures(
     loop {
         let newest = checkpoints.borrow_and_update().clone();
         let mut look_at = Instant::now() + LOOK_EVERY;
-        let has_level = state.has_level(ATTESTATION_LEVEL);
-        if let Some(newest) = newest.filter(|_| has_level) {
+        if let Some(newest) = newest {
             let positions = consensus.positions();
             members.retain(|id, _| positions.members.contains_key(id));
             for (id, member) in &positions.members {

@@ -27,7 +27,6 @@ use proof::{
 use store::{
     state::{
         State,
-        attestation::ATTESTATION_LEVEL,
         signers::{Enrolment, is_enrolled},
     },
     tree::{Checkpoints, Tree},
@@ -113,9 +112,8 @@ impl Cosigner {
         key: VerifierKey,
     ) -> Result<bool> {
         let Some(here) = cosigner.upgrade() else { return Ok(false) };
-        let has_level = here.state.has_level(ATTESTATION_LEVEL);
         let consensus = here.consensus.clone();
-        if !has_level || !consensus.is_leader() || consensus.member(from).is_none() {
+        if !consensus.is_leader() || consensus.member(from).is_none() {
             return Ok(false);
         }
         if is_enrolled(&here.state.signers(), from, &key) {

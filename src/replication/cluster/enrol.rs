@@ -12,7 +12,6 @@ use base::env::Network;
 use proof::{error::Result, proof::key::VerifierKey, types::NodeId};
 use store::state::{
     State,
-    attestation::ATTESTATION_LEVEL,
     signers::{Enrolment, SIGNERS_MAX, is_enrolled},
 };
 use tokio::time::sleep;
@@ -36,7 +35,6 @@ pub async fn enrol_own_key(
     key: VerifierKey,
 ) {
     loop {
-        let has_level = state.has_level(ATTESTATION_LEVEL);
         let signers = state.signers();
         if is_enrolled(&signers, me, &key) {
             return;
@@ -46,7 +44,7 @@ pub async fn enrol_own_key(
             return;
         }
         drop(signers);
-        if has_level {
+        if state.has_reached_floor() {
             let asked = match consensus.leader() {
                 Some((leader, _)) if leader == me => {
                     propose(&consensus, &Enrolment { member: me, incarnation, key: key.clone() }).await

@@ -10,13 +10,11 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use base::env::{Env, Network, Rng};
 use bytes::Bytes;
-use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 use proof::error::{Code, Error, Result};
 use store::state::{
     State,
     leases::KeyLease,
-    settings::LEVEL_CONTENTION,
     txn::{Action, Guard, Txn},
 };
 use tokio::time::{Instant, sleep, timeout};
@@ -146,9 +144,6 @@ impl LeaseKeeper {
     /// # Errors
     /// [`Code::NoQuorum`].
     pub async fn renew(&self, ids: &[i64]) -> Result<Vec<u64>> {
-        if !self.state.has_level(LEVEL_CONTENTION) {
-            return try_join_all(ids.iter().map(|id| self.time_to_live(*id, true))).await.map(left_secs);
-        }
         self.until_answered(|| async move {
             match self.ask_leader(Question::Renew(ids.to_vec())).await? {
                 Some(answer) => decode_renewed(&answer, ids.len()),

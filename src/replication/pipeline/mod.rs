@@ -194,7 +194,7 @@ impl Pipeline {
             leader_patience: config.consensus.leader_patience,
             outcome_patience: limits.write_timeout,
         };
-        let numbers = Numbers::new(consensus.id(), life, state.clone());
+        let numbers = Numbers::new(consensus.id(), life);
         let forward = Forward::new(network, proposer, numbers, bounds);
         let hand_over =
             hand_over::hand_over_to_better(consensus.clone(), room, slowness, deps.archives, forward.clone());

@@ -59,20 +59,6 @@ impl StreamSettings {
             .transpose()
     }
 
-    /// Whether they have something that members of 0.1.4 cannot read.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn are_newer_than_0_1_4(&self) -> bool {
-        self.date_order.is_some() || self.infer_year || self.paths().any(|path| Path::has_loose_key(path))
-    }
-
-    /// Whether the time is searched in the text of a field, which members of 0.1.5 take for a path.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn are_newer_than_0_1_5(&self) -> bool {
-        self.time_field.as_deref().and_then(TimeField::path_of_text).is_some()
-    }
-
     fn paths(&self) -> impl Iterator<Item = &String> {
         self.columns.iter().chain(&self.time_field).chain(&self.line_field)
     }

@@ -11,45 +11,8 @@ use crate::state::entry::{self, KIND_SETTINGS};
 /// From this level on no plain put becomes an event, because apply appends [spacers](super::spacers) before it.
 pub const LEVEL_SPACERS: u32 = 15;
 
-/// From this level on a table may have the wide form. This release converts segments only from this level on.
-pub const LEVEL_WIDE_TABLES: u32 = 14;
-
-/// From this feature level on, a stream's time field may be `FIELD.__line__`.
-pub const LEVEL_TIME_IN_FIELD_TEXT: u32 = 14;
-
-/// From this level on members store blocks of events as tables. An older member could not read a file that it fetches from them.
-pub const LEVEL_TABLES: u32 = 13;
-
-/// From this level on a stream may have a date order, an inferred year, and paths such as `Date and Time`. An older member would
-/// ignore them, and drop the first two with the next change of settings.
-pub const LEVEL_DATES: u32 = 12;
-
-/// From this level on a stream may have the time field `__line__`. An older member would find no time by it.
-pub const LEVEL_TIME_IN_LINE: u32 = 11;
-
-/// From this level on a stream may have a line field. An older member would ignore it, and drop it with the next change of settings.
-pub const LEVEL_LINE_FIELD: u32 = 10;
-
-/// From this level on streams may have settings, which every member's searches follow.
-pub const LEVEL_STREAM_SETTINGS: u32 = 8;
-
-/// From this level on an API key of the ledger may have the grant `evidence`.
-pub const LEVEL_EVIDENCE_GRANT: u32 = 8;
-
-/// From this level on a ledger takes events.
+/// Segments below this level have no events.
 pub const LEVEL_EVENTS: u32 = 6;
-
-/// From this level on leases and idempotency keys may have an [owner](super::shares).
-pub const LEVEL_SHARES: u32 = 6;
-
-/// From this level on apply checks a transaction's compares against later puts, and members renew leases in batches.
-pub const LEVEL_CONTENTION: u32 = 6;
-
-/// From this level on a ledger takes transactions of several keys, and leases.
-pub const LEVEL_TXN: u32 = 5;
-
-/// Nodes of this level that have a secret talk to each other by TLS. A ledger of this level refuses clear text from anybody.
-pub const LEVEL_MEMBER_TLS: u32 = 4;
 
 /// Replicated settings. Two nodes that differ in any of them would build different ledgers.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! Keeps one identity from filling a bounded table that all clients use. From [`LEVEL_SHARES`](super::settings::LEVEL_SHARES) on.
+//! Keeps one identity from filling a bounded table that all clients use. From feature level 6 on.
 //!
 //! An owner may take another row while it holds fewer than are free. Alone it gets half of the table, and each further greedy
 //! owner half of the rest, so the rule needs no setting and no list of identities. Rows without an owner count for nobody.

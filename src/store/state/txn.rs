@@ -1,4 +1,4 @@
-//! Transactions in the log: guards, and what happens if all of them hold. From [`LEVEL_TXN`](super::settings::LEVEL_TXN) on.
+//! Transactions in the log: guards, and what happens if all of them hold. From feature level 5 on.
 //!
 //! A transaction travels as one operation of an ordinary batch: a put of [`TXN_KEY`], whose value is a version byte and an
 //! rkyv archive of [`Txn`]. So it is batched, forwarded and recognised as a copy like any write. That put never becomes a

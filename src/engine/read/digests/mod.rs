@@ -20,7 +20,7 @@ mod versions;
 use std::sync::{Arc, OnceLock};
 
 use ::proof::{
-    error::{Code, Error, Result},
+    error::Result,
     proof::{link::Link, stream::Digest},
     types::{Record, Seq, TimestampMs},
 };
@@ -28,7 +28,7 @@ use base::memory::Meter;
 use replication::pipeline::ingest::Ingest;
 use store::{
     sealed::{cold::fetch::RemoteBlocks, may_have_keyed_events},
-    segment::{SegmentSummary, format::LEVEL_STREAMS},
+    segment::SegmentSummary,
     tree::Tree,
 };
 
@@ -64,19 +64,6 @@ impl Start {
 pub(super) struct FirstSegment(OnceLock<bool>);
 
 impl Reader {
-    /// Checks that every member stores senders and pieces.
-    ///
-    /// # Errors
-    /// [`Code::Unavailable`] during a rolling upgrade.
-    pub fn check_has_pieces(&self) -> Result<()> {
-        if self.state.has_level(LEVEL_STREAMS) {
-            return Ok(());
-        }
-        let why =
-            format!("digests need feature level {LEVEL_STREAMS}: finish the rolling upgrade of all members");
-        Err(Error::new(Code::Unavailable, why))
-    }
-
     /// Whether records in memory will be sealed in a segment of version 1.
     #[must_use]
     pub fn has_unsealed_version_1(&self) -> bool {

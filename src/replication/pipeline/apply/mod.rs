@@ -21,16 +21,16 @@ use proof::{
 use store::state::{
     State,
     archived::Archived,
-    attestation::{ATTESTATION_LEVEL, Attestation},
+    attestation::Attestation,
     batch::{
         BatchView,
-        packed::{LEVEL_PACKED, plain_form, plain_len},
+        packed::{plain_form, plain_len},
     },
     entry::{
         KIND_ARCHIVED, KIND_BATCH, KIND_FORWARDED, KIND_PACKED, KIND_SEAL, KIND_SEALED, KIND_SETTINGS,
         KIND_SIGNER,
     },
-    forwarded::{FORWARDED_LEVEL, Mark},
+    forwarded::Mark,
     outcome::Outcome,
     settings::Settings,
     signers::Enrolment,
@@ -102,11 +102,11 @@ impl Apply {
     fn apply_by_kind(&self, entry: Bytes) -> Result<Outcome> {
         match entry.first() {
             Some(&KIND_BATCH) => entry_work(entry.len(), || self.state.apply(&BatchView::open(entry)?)),
-            Some(&KIND_PACKED) if self.feature_level >= LEVEL_PACKED => {
+            Some(&KIND_PACKED) => {
                 let entry = self.own_entries.take(&entry).unwrap_or(entry);
                 entry_work(plain_len(&entry), || self.state.apply(&BatchView::open(entry)?))
             }
-            Some(&KIND_FORWARDED) if self.feature_level >= FORWARDED_LEVEL => {
+            Some(&KIND_FORWARDED) => {
                 let (mark, batch) = Mark::split(&entry)?;
                 entry_work(plain_len(&entry), || self.state.apply_forwarded(&mark, &BatchView::open(batch)?))
             }
@@ -116,15 +116,15 @@ impl Apply {
                 self.state.apply_settings(settings);
                 Ok(Outcome::default())
             }
-            Some(&KIND_SEALED) if self.feature_level >= ATTESTATION_LEVEL => {
+            Some(&KIND_SEALED) => {
                 self.state.apply_attestation(&Attestation::decode(&entry)?)?;
                 Ok(Outcome::default())
             }
-            Some(&KIND_SIGNER) if self.feature_level >= ATTESTATION_LEVEL => {
+            Some(&KIND_SIGNER) => {
                 self.state.apply_enrolment(Enrolment::decode(&entry)?);
                 Ok(Outcome::default())
             }
-            Some(&KIND_ARCHIVED) if self.feature_level >= ATTESTATION_LEVEL => {
+            Some(&KIND_ARCHIVED) => {
                 self.state.apply_archived(Archived::decode(&entry)?);
                 Ok(Outcome::default())
             }
@@ -153,7 +153,7 @@ impl Replica for Apply {
     }
 
     fn unpacks_ahead(&self) -> bool {
-        self.has_many_processors && self.feature_level >= LEVEL_PACKED
+        self.has_many_processors
     }
 
     fn unpack(&self, mut proposals: Vec<&mut Bytes>) {

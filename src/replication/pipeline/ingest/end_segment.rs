@@ -62,10 +62,6 @@ impl EndSegment {
             match self.forward.deliver(seal_entry()).await {
                 // The entry may be in the log; a second one ends the next segment, which does no harm.
                 Err(error) if error.code() == Code::OutcomeUnknown => {}
-                Err(error) if error.code() == Code::Corrupt => {
-                    let what = "the leader runs an older version that cannot seal a segment on request: upgrade it first";
-                    return Err(Error::new(Code::Unavailable, what));
-                }
                 delivered => drop(delivered?),
             }
             // The entry may be applied at the leader, and not here yet.

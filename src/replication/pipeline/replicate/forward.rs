@@ -6,8 +6,8 @@
 //! ```
 //!
 //! Each entry has a number of this member's, by which the ledger knows it (`numbers`): when a leader dies or falls silent,
-//! the next one gets it again, it is written once, and whoever waits has waited longer. In a ledger below feature level
-//! 3 there are no numbers: there a batch is sent again only while it provably is in nobody's log, and whatever else
+//! the next one gets it again, it is written once, and whoever waits has waited longer. A batch that gets no
+//! number is sent again only while it provably is in nobody's log, and whatever else
 //! goes wrong is an outcome unknown. The entry that ends the open segment goes the same way, without a number, and so
 //! does a leader's [`Offer`] to hand over.
 
@@ -67,7 +67,7 @@ const ROOM_PATIENCE: Duration = Duration::from_secs(1);
 pub enum Offer {
     /// Whether the member's disk has room.
     Plain,
-    /// Also whether the member keeps up with the load, as the leader does not. Releases up to 0.1.3 refuse this as a damaged entry.
+    /// Also whether the member keeps up with the load, as the leader does not.
     FromSlowLeader,
 }
 
@@ -207,7 +207,7 @@ impl Forward {
         }
     }
 
-    /// Whether another member says that it would take batches if it led. One of an older version says no.
+    /// Whether another member says that it would take batches if it led.
     pub async fn is_accepted_by(&self, id: NodeId, offer: Offer) -> bool {
         let Some(member) = self.consensus.member(id) else { return false };
         let call = self.network.call(id, &member.raft_addr, Lane::Propose, Bytes::from_static(offer.bytes()));

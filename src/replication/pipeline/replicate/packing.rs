@@ -6,10 +6,7 @@ use base::{backoff::Backoff, config::WalCompression, threads::MANY_PROCESSORS};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use store::{
-    state::{
-        State,
-        batch::packed::{LEVEL_PACKED, PLAIN_BYTES},
-    },
+    state::{State, batch::packed::PLAIN_BYTES},
     wal::Wal,
 };
 use tokio::time::Instant;
@@ -62,7 +59,6 @@ impl Packing {
             self.switch.lock().is_plain(Instant::now(), is_cpu_bound, || self.writing_time())
         };
         PLAIN_BYTES.contains(&bytes)
-            && state.has_level(LEVEL_PACKED)
             && match self.setting {
                 WalCompression::On => true,
                 WalCompression::Auto => {

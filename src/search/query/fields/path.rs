@@ -45,15 +45,9 @@ impl Path {
     /// None for an invalid path.
     pub fn parse(text: &str) -> Option<Self> {
         // `$.a` is JSONPath.
-        Self::parse_with(text, ends_loose_key).filter(|_| !text.starts_with("$."))
-    }
-
-    /// Whether a path spells a key as the header of a CSV file may, such as `Date and Time` or `cs(Referer)`, without brackets.
-    pub(in crate::query) fn has_loose_key(text: &str) -> bool {
-        Self::parse_with(text, ends_key).is_none()
-    }
-
-    fn parse_with(text: &str, ends_key: fn(char) -> bool) -> Option<Self> {
+        if text.starts_with("$.") {
+            return None;
+        }
         let (mut rest, mut steps) = (text.trim(), Vec::new());
         while !rest.is_empty() {
             let (step, after) = if let Some(quoted) = rest.strip_prefix("[\"") {
@@ -64,7 +58,7 @@ impl Path {
                 (if index == "*" { Step::Each } else { Step::Index(index.parse().ok()?) }, after)
             } else {
                 let name = if steps.is_empty() { rest } else { rest.strip_prefix('.')? };
-                let (key, after) = name.split_at(name.find(ends_key).unwrap_or(name.len()));
+                let (key, after) = name.split_at(name.find(ends_loose_key).unwrap_or(name.len()));
                 ((!key.is_empty()).then(|| Step::Key(key.into()))?, after)
             };
             steps.push(step);

@@ -34,7 +34,7 @@ use replication::{
     },
     transfer::repair::Repairs,
 };
-use store::state::{batch::Draft, leases::Leases, settings::LEVEL_SHARES, shares::Owner};
+use store::state::{batch::Draft, leases::Leases, shares::Owner};
 use tokio::time::Instant;
 
 use crate::api::guard::limit::digests::AskedDigests;
@@ -187,14 +187,6 @@ impl Live {
         self.reader.subscriber()
     }
 
-    pub(crate) fn has_level(&self, level: u32) -> bool {
-        self.reader.has_level(level)
-    }
-
-    pub(crate) fn check_takes_events(&self) -> Result<()> {
-        self.reader.check_takes_events()
-    }
-
     pub(crate) fn with_leases<T>(&self, look: impl FnOnce(&Leases) -> T) -> T {
         self.reader.with_leases(look)
     }
@@ -206,7 +198,7 @@ impl Live {
 
     /// Whose share a caller's leases and idempotency keys take.
     pub(crate) fn owner(&self, scope: &Scope) -> Option<Owner> {
-        scope.tenant().filter(|_| self.has_level(LEVEL_SHARES)).map(Owner::named)
+        scope.tenant().map(Owner::named)
     }
 }
 

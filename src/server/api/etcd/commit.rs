@@ -12,7 +12,6 @@ use proof::{
 use replication::pipeline::message::Written;
 use store::state::{
     batch::{Condition, Draft},
-    settings::LEVEL_TXN,
     txn::{Action, Guard, Txn, Write},
 };
 use tokio::time::timeout;
@@ -52,20 +51,6 @@ impl Attempts {
     }
 }
 
-/// Refuses while a member may be of a release without transactions and leases.
-pub async fn require_level(call: &Call) -> Result<()> {
-    let backend = &call.app.backend;
-    if backend.live()?.has_level(LEVEL_TXN) {
-        return Ok(());
-    }
-    backend.barrier(Consistency::Linearizable).await?;
-    if backend.live()?.has_level(LEVEL_TXN) {
-        Ok(())
-    } else {
-        Err(Problem::new(Code::Conflict, "not capable"))
-    }
-}
-
 /// The positions of the records that were appended, once this member has them; none if the request is to be evaluated again.
 pub async fn commit(call: &Call, room: &mut Room, txn: Txn, is_fresh: bool) -> Result<Option<Range<Seq>>> {
     let result = match Plain::of(call, &txn)? {
@@ -89,7 +74,7 @@ pub async fn commit(call: &Call, room: &mut Room, txn: Txn, is_fresh: bool) -> R
     Ok(Some(first_seq..end))
 }
 
-/// One record with a condition on its own key, which a ledger of any feature level takes.
+/// One record with a condition on its own key.
 struct Plain {
     draft: Draft,
     condition: Option<Condition>,
@@ -150,7 +135,6 @@ async fn submit(call: &Call, room: &mut Room, txn: Txn) -> Result<Written> {
             }
         }
     }
-    require_level(call).await?;
     let mut draft = txn.to_draft()?;
     draft.set_sender(may_have_events.then(|| call.scope.sender()).flatten());
     drop(txn);

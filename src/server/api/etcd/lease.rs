@@ -11,7 +11,7 @@ use store::state::{
 use tokio::task::unconstrained;
 
 use super::{
-    commit::{Attempts, commit, require_level},
+    commit::{Attempts, commit},
     current_header,
     errors::ttl_too_large,
     header, pb, read,
@@ -62,7 +62,6 @@ pub(in crate::api) async fn revoke(
     pb::LeaseRevokeRequest { id }: pb::LeaseRevokeRequest,
     mut room: Room,
 ) -> Result<pb::LeaseRevokeResponse> {
-    require_level(call).await?;
     let mut attempts = Attempts::default();
     loop {
         let is_fresh = attempts.next(call).await?;
@@ -110,7 +109,6 @@ async fn allowed_keys(call: &Call, act: Act, id: i64) -> Result<Vec<bytes::Bytes
 
 /// Renews all leases whose requests have arrived behind one barrier, and answers in their order.
 pub(in crate::api) async fn keep_alive(call: Call, messages: Messages) -> Result<Answer> {
-    require_level(&call).await?;
     Ok(Answer::stream(|client| async move {
         let mut requests = KeepAlives { call, messages, is_first: true };
         loop {
@@ -165,7 +163,6 @@ pub(in crate::api) async fn time_to_live(
     call: &Call,
     request: pb::LeaseTimeToLiveRequest,
 ) -> Result<pb::LeaseTimeToLiveResponse> {
-    require_level(call).await?;
     let (backend, id) = (&call.app.backend, request.id);
     let mut keys = Vec::new();
     if request.keys {
@@ -187,7 +184,6 @@ pub(in crate::api) async fn time_to_live(
 }
 
 pub(in crate::api) async fn list(call: &Call, _: pb::LeaseLeasesRequest) -> Result<pb::LeaseLeasesResponse> {
-    require_level(call).await?;
     call.app.backend.barrier(Consistency::Linearizable).await?;
     let leases = call.app.backend.live()?.with_leases(|leases| leases.all());
     let leases = leases.iter().map(|lease| pb::LeaseStatus { id: lease.id }).collect();

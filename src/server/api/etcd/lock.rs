@@ -16,9 +16,7 @@ use proof::types::{Op, Seq};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
 
 use super::{
-    boundaries,
-    commit::require_level,
-    header,
+    boundaries, header,
     keys::Keys,
     lease,
     pb::{
@@ -138,7 +136,6 @@ impl Queue {
     pub async fn acquire(mut self, mut lease: i64, value: Bytes) -> Result<Acquired> {
         self.call.scope.allow(Act::Write, &self.prefix)?;
         self.call.scope.allow(Act::Delete, &self.prefix)?;
-        require_level(&self.call).await?;
         if lease == 0 {
             let request = pb::LeaseGrantRequest { ttl: DEFAULT_TTL_SECS, id: 0 };
             lease = lease::grant(&self.call, request, Room::new(&self.call, Duration::ZERO)).await?.id;

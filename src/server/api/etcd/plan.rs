@@ -8,7 +8,6 @@ use engine::read::{RangeAt, Record, Values};
 use store::state::{
     batch::{Condition, check_client_key},
     leases::LeaseRefusal,
-    settings::LEVEL_CONTENTION,
     txn::{Action, Bounds, Guard, Orders, Recheck, Rule, TXN_DELETES_MAX, Txn, Write},
 };
 
@@ -42,7 +41,6 @@ impl Plan {
             snapshot: snapshot.clone(),
             conditions: BTreeMap::new(),
             guards: Vec::new(),
-            can_recheck: snapshot.call.app.backend.live()?.has_level(LEVEL_CONTENTION),
             deletes: 0,
             bytes_read: 0,
         };
@@ -142,7 +140,6 @@ struct Planner<'a> {
     conditions: BTreeMap<Bytes, Condition>,
     /// All guards but `conditions`.
     guards: Vec<Guard>,
-    can_recheck: bool,
     /// Live keys that the deletes have found.
     deletes: usize,
     /// Of the keys and values that the transaction takes from the ledger.
@@ -192,10 +189,6 @@ impl Planner<'_> {
             }
             if put.ignore_lease {
                 lease = read(self.snapshot.call, move |reader, _| reader.note(seq)).await?.lease;
-            }
-            if !self.can_recheck {
-                self.conditions.insert(put.key.clone(), Condition::At(seq.0));
-            } else if put.ignore_lease {
                 self.recheck(&Keys::new(&put.key, b""), Rule::Lease(Orders::of(Ordering::is_eq), lease));
             }
         }
@@ -206,7 +199,7 @@ impl Planner<'_> {
             allow_use(self.snapshot.call, put.lease).await?;
         }
         let (key, value) = (put.key.to_vec(), value.to_vec());
-        Ok(if put.ignore_value && self.can_recheck {
+        Ok(if put.ignore_value {
             Write::Rewrite { key, value, lease }
         } else {
             Write::Put { key, value, lease }
@@ -239,13 +232,11 @@ impl Planner<'_> {
     async fn guards(mut self, compares: Vec<Compared>) -> Result<Vec<Guard>> {
         for Compared { keys, tolerance, .. } in compares {
             match tolerance {
-                Tolerance::Puts(rule) if self.can_recheck => self.recheck(&keys, rule),
+                Tolerance::Puts(rule) => self.recheck(&keys, rule),
                 Tolerance::AnyPut if keys.is_single() => {
                     self.conditions.entry(keys.start).or_insert(Condition::Present);
                 }
-                Tolerance::AnyPut if self.can_recheck => {
-                    self.recheck(&keys, Rule::TxnEnd(Orders::of(|_| true), 0))
-                }
+                Tolerance::AnyPut => self.recheck(&keys, Rule::TxnEnd(Orders::of(|_| true), 0)),
                 _ if !keys.is_single() => self.guards.push(Guard::Quiet(keys.bounds())),
                 _ if check_client_key(&keys.start).is_err() => {}
                 _ => {

@@ -30,7 +30,7 @@ impl From<Progress> for ConversionStatus {
         };
         let wait = wait.map(|wait| match wait {
             Wait::Upgrade => {
-                ("upgrade", "the feature level rises a moment after the last member is upgraded".to_owned())
+                ("upgrade", "the feature level rises as soon as an upgraded member leads".to_owned())
             }
             Wait::Archive => ("archive", "the segments are not archived yet".to_owned()),
             Wait::Members => {

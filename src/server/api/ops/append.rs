@@ -296,7 +296,7 @@ impl<'a> Append<'a> {
 async fn wait_until_writable(app: &App, seat: &mut Seat) -> Result<()> {
     let live = app.backend.live()?;
     live.ingest.check_first_record().await?;
-    let check = || app.node.in_service().and_then(|()| live.check_takes_events());
+    let check = || app.node.in_service();
     // A node that stops does not wait.
     seat.patience.retry(|| if live.ingest.is_closed() { Ok(check()) } else { check().map(Ok) }).await?
 }

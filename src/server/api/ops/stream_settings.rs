@@ -11,13 +11,8 @@ use proof::{
     error::{Code, Error, Result},
     types::Seq,
 };
-use search::query::{LINE, SETTINGS_KEY, SettingsTable, StreamSettings};
-use store::state::{
-    batch::{Condition, Draft},
-    settings::{
-        LEVEL_DATES, LEVEL_LINE_FIELD, LEVEL_STREAM_SETTINGS, LEVEL_TIME_IN_FIELD_TEXT, LEVEL_TIME_IN_LINE,
-    },
-};
+use search::query::{SETTINGS_KEY, SettingsTable, StreamSettings};
+use store::state::batch::{Condition, Draft};
 use tokio::time::timeout;
 
 use crate::api::app::App;
@@ -89,19 +84,6 @@ async fn try_change(
     // Only an admin of the whole ledger comes here, and so gets the whole table.
     let (table, before) = with_position(app, scope, Consistency::Linearizable).await?;
     let (mut table, live) = (Arc::unwrap_or_clone(table), app.backend.live()?);
-    let (what, level) = match &settings {
-        Some(own) if own.are_newer_than_0_1_5() => ("times from FIELD.__line__", LEVEL_TIME_IN_FIELD_TEXT),
-        Some(own) if own.are_newer_than_0_1_4() => {
-            ("date orders, inferred years and names with spaces or signs", LEVEL_DATES)
-        }
-        Some(own) if own.time_field.as_deref() == Some(LINE) => ("times from __line__", LEVEL_TIME_IN_LINE),
-        Some(own) if own.line_field.is_some() => ("line fields", LEVEL_LINE_FIELD),
-        _ => ("stream settings", LEVEL_STREAM_SETTINGS),
-    };
-    if !live.has_level(level) {
-        let why = format!("{what} need feature level {level}: finish the rolling upgrade of all members");
-        return Err(Error::new(Code::Unavailable, why));
-    }
     match settings {
         Some(settings) => table = table.with(pattern, settings)?,
         None => drop(table.0.remove(pattern).ok_or_else(|| not_found(pattern))?),

@@ -19,9 +19,6 @@ use crate::{
     },
 };
 
-/// The feature level from which on a log may have packed entries.
-pub const LEVEL_PACKED: u32 = 10;
-
 /// The sizes of entries that are packed. Smaller ones save less than a block of the log, and no larger one is ever unpacked.
 pub const PLAIN_BYTES: std::ops::RangeInclusive<usize> = 2 << 10..=256 << 20;
 

@@ -15,7 +15,7 @@ use scribe_ledger::{
     raft::Sabotage,
     segment::{BlockCache, Segment, file_name},
     sim::{self, Failure, Fault, Op, SimIo},
-    state::{batch::EventDraft, settings::LEVEL_WIDE_TABLES},
+    state::{batch::EventDraft, settings::FEATURE_LEVEL_FLOOR},
     types::{SegmentId, Seq},
     verify::{Plan, Progress},
 };
@@ -66,7 +66,7 @@ async fn send(group: &Group, count: u64, event: fn(u64) -> String) {
 
 /// A member of the level before wide tables, with a segment for each kind of events. It is stopped, and starts with the new level.
 async fn upgraded(kinds: &[fn(u64) -> String], compression: Compression) -> Group {
-    let mut group = lone(LEVEL_WIDE_TABLES - 1, |_| ()).await;
+    let mut group = lone(FEATURE_LEVEL_FLOOR - 1, |_| ()).await;
     group.stop(0).await.unwrap();
     group.machines[0].extra.compression = compression;
     group.tend_until_settled().await;
@@ -80,7 +80,7 @@ async fn upgraded(kinds: &[fn(u64) -> String], compression: Compression) -> Grou
     assert_eq!(waiting(&group), due, "a script that waits for 0 must not end before the level rises");
     assert_eq!(wait(&group), (due > 0).then_some(Wait::Upgrade));
     group.stop(0).await.unwrap();
-    group.machines[0].feature_level = LEVEL_WIDE_TABLES;
+    group.machines[0].feature_level = FEATURE_LEVEL_FLOOR;
     group
 }
 
@@ -105,7 +105,7 @@ fn wait(group: &Group) -> Option<Wait> {
 
 async fn await_conversion(group: &mut Group) {
     let is_done = |node: &scribe_ledger::node::Node| {
-        node.info().settings().is_some_and(|it| it.feature_level == LEVEL_WIDE_TABLES)
+        node.info().settings().is_some_and(|it| it.feature_level == FEATURE_LEVEL_FLOOR)
             && node.info().conversion.progress().backlog.segments == 0
     };
     group.tend_until("all is converted", |cluster| cluster.running().any(is_done)).await;
@@ -164,7 +164,8 @@ fn whatever_operation_fails_the_segment_stays_whole_and_is_converted_later() {
     for failure in [Failure::NotDone, Failure::Done, Failure::NoSpace, Failure::Crash] {
         let is_reached = |nth: &u64| {
             sim::runtime(0).block_on(async {
-                let mut group = lone(LEVEL_WIDE_TABLES, |config| config.wal.idle_close = 100 * A_WHILE).await;
+                let mut group =
+                    lone(FEATURE_LEVEL_FLOOR, |config| config.wal.idle_close = 100 * A_WHILE).await;
                 // The fault may also meet the log.
                 group.excuses = &["/wal/"];
                 send(&group, 600, json).await;
@@ -227,7 +228,7 @@ fn a_damaged_segment_and_a_full_disk_delay_nothing_for_good() {
 #[test]
 fn a_steady_load_does_not_hold_the_conversion_off() {
     sim::runtime(0).block_on(async {
-        let group = lone(LEVEL_WIDE_TABLES, |config| config.storage.segment_size = 40 << 10).await;
+        let group = lone(FEATURE_LEVEL_FLOOR, |config| config.storage.segment_size = 40 << 10).await;
         group.disks[0].route.is_cut.store(true, std::sync::atomic::Ordering::Relaxed);
         send(&group, 600, json).await;
         for step in 0..16 {
@@ -242,7 +243,7 @@ fn a_steady_load_does_not_hold_the_conversion_off() {
 #[test]
 fn a_segment_that_is_about_to_be_evicted_is_not_converted() {
     sim::runtime(0).block_on(async {
-        let mut group = lone(LEVEL_WIDE_TABLES, |config| config.storage.tiering.local_bytes_max = 1).await;
+        let mut group = lone(FEATURE_LEVEL_FLOOR, |config| config.storage.tiering.local_bytes_max = 1).await;
         for _ in 0..2 {
             send(&group, 600, json).await;
             group.settle().await;

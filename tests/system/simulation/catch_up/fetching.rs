@@ -26,7 +26,7 @@ use scribe_ledger::{
     sim::{self, Failure, Fault, Op, SimIo, SimNetwork, SimRng, sim_env},
     state::{
         batch::{Draft, EventDraft},
-        settings::LEVEL_TABLES,
+        settings::FEATURE_LEVEL_FLOOR,
     },
     transfer::{
         fetch::{FetchOptions, Fetcher},
@@ -57,7 +57,7 @@ async fn start(disk: &SimIo) -> Result<Node> {
     let founding = Bootstrap::alone(1, Member::default());
     let options = WalOptions::new(config.wal.clone(), Driver::Task);
     // A test converts its segments itself.
-    let options = StartOptions { feature_level: LEVEL_TABLES - 1, ..options.into() };
+    let options = StartOptions { feature_level: FEATURE_LEVEL_FLOOR - 2, ..options.into() };
     Node::start(sim_env(disk, disk.ops()), &config, founding, options).await
 }
 

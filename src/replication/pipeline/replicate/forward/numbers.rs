@@ -1,28 +1,16 @@
 //! The numbers of the entries that this process forwards, by which the ledger knows one that comes to it twice.
 
-use std::{
-    collections::BTreeSet,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use parking_lot::Mutex;
 use proof::types::NodeId;
-use store::state::{
-    State,
-    forwarded::{FORWARDED_LEVEL, Mark, OUTCOMES_MAX},
-};
+use store::state::forwarded::{Mark, OUTCOMES_MAX};
 
 /// The numbers of one life of a member.
 #[derive(Debug)]
 pub struct Numbers {
     member: NodeId,
     life: u64,
-    state: Arc<State>,
-    /// Whether the ledger's level was seen to be high enough; it never falls.
-    are_known: AtomicBool,
     given: Mutex<Given>,
 }
 
@@ -43,22 +31,13 @@ pub struct Numbered {
 impl Numbers {
     /// For `member`, in a life of its process that no other has the number of.
     #[must_use]
-    pub fn new(member: NodeId, life: u64, state: Arc<State>) -> Arc<Self> {
-        let (are_known, given) = (AtomicBool::new(false), Mutex::default());
-        Arc::new(Self { member, life, state, are_known, given })
+    pub fn new(member: NodeId, life: u64) -> Arc<Self> {
+        Arc::new(Self { member, life, given: Mutex::default() })
     }
 
-    /// Numbers an entry; none while some member would not know what a mark is, or if one is waited for that is so old
-    /// that the ledger could forget it.
+    /// Numbers an entry; none if one is waited for that is so old that the ledger could forget it.
     #[must_use]
     pub fn give(self: &Arc<Self>) -> Option<Numbered> {
-        if !self.are_known.load(Relaxed) {
-            let level = self.state.settings()?.feature_level;
-            self.are_known.store(level >= FORWARDED_LEVEL, Relaxed);
-            if level < FORWARDED_LEVEL {
-                return None;
-            }
-        }
         let mut given = self.given.lock();
         let number = given.next;
         let settled = given.unsettled.first().copied().unwrap_or(number);

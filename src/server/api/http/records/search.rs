@@ -53,9 +53,6 @@ pub const PAGE_TIME_MAX: Duration = Duration::from_secs(5);
 /// then lies too early, which misleads a released client that goes on without `since`; their pages are larger.
 const FEW_EVENTS: u64 = 100;
 
-/// From this feature level on, a cursor ends in the fingerprint of its time fields. Older members refuse such a cursor.
-const LEVEL_FINGERPRINTS: u32 = 10;
-
 /// A search whose range was fixed when it began.
 pub struct Search {
     pub hits: Hits,
@@ -309,7 +306,7 @@ impl Search {
             };
             let current = searcher.fingerprint(&clock, filter.selector()).await?;
             let after = cursor.map(|cursor| cursor.check(current)).transpose()?;
-            fingerprint = app.backend.live()?.has_level(LEVEL_FINGERPRINTS).then_some(current);
+            fingerprint = Some(current);
             let ns = |ns: i128| ns.clamp(0, i64::MAX.into()) as i64;
             let times = query.time_ns("since")?.map_or(0, ns)..query.time_ns("until")?.map_or(i64::MAX, ns);
             searcher.hits_by_time(filter.with_exact_times(), positions, order, (clock, times), after)
