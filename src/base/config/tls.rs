@@ -75,7 +75,7 @@ pub(super) fn check(settings: &Settings) -> Result<()> {
 }
 
 impl super::ClusterConfig {
-    /// Whether members never talk in clear text, whatever their versions.
+    /// Whether a node refuses to start without the secret that TLS between members needs.
     #[must_use]
     pub fn requires_tls(&self) -> bool {
         self.encryption == "required"

@@ -16,7 +16,7 @@ use proof::{
     types::NodeId,
 };
 use replication::{
-    cluster::{transport::Objection, vitals},
+    cluster::transport::Objection,
     raft::{Consensus, Consistency, Member},
 };
 use tokio::time::{Instant, sleep, timeout};
@@ -96,8 +96,7 @@ impl Admin {
         self.check_role(expected, stays_learner)?;
         if stays_learner && !self.stays_learner(expected) {
             return Err(conflict(format!(
-                "node {expected} has not become a read replica: it was removed, or it is joining as a voter under a leader of \
-                 an older version. Check with scribe member list"
+                "node {expected} has not become a read replica: it was removed meanwhile. Check with scribe member list"
             )));
         }
         Ok(changed)
@@ -338,7 +337,6 @@ impl Admin {
                 None => ControlReply::NotLed(None),
                 Some((leader, _)) if *leader == self.me => self.answer(change_request.clone()).await,
                 Some((leader, member)) => {
-                    self.check_understood(&change_request, *leader, member).await?;
                     let question = ControlRequest::Change(change_request.clone());
                     let reply =
                         ask(&*self.network, *leader, &member.raft_addr, &question, self.patience).await;
@@ -371,25 +369,6 @@ impl Admin {
                 give_up = Instant::now() + self.patience;
             }
             sleep(PAUSE).await;
-        }
-    }
-
-    /// Refuses a request that the leader's version cannot read.
-    async fn check_understood(
-        &self,
-        change_request: &ChangeRequest,
-        leader: NodeId,
-        at: &Member,
-    ) -> Result<()> {
-        if !matches!(change_request, ChangeRequest::Promote(_)) {
-            return Ok(());
-        }
-        match vitals::ask(&*self.network, leader, at).await {
-            Some(vitals) if !vitals.promotes_by_id => Err(conflict(format!(
-                "the leader, member {leader}, runs an older version, which cannot promote a single member safely. Finish the \
-                 rolling upgrade, or run scribe member transfer with the id of an upgraded voter"
-            ))),
-            _ => Ok(()),
         }
     }
 

@@ -49,11 +49,11 @@ pub enum ChangeRequest {
         /// Whether an operator has chosen that role. A node that asks for itself inherits the role of a member that it replaces.
         #[serde(default)]
         by_operator: bool,
-        /// The member whose data directory the node has. Leaders of 0.1.5 and earlier ignore it.
+        /// The member whose data directory the node has.
         #[serde(default)]
         replaces: Option<Predecessor>,
     },
-    /// This member is to vote, beside those that do. Leaders of 0.1.5 and earlier cannot read it.
+    /// This member is to vote, beside those that do.
     Promote(NodeId),
     /// Members are to leave.
     Remove(Vec<NodeId>),

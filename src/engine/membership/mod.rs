@@ -44,7 +44,7 @@ use replication::{
     cluster::transport::{Bounds, Identity as TransportIdentity, PeerStatus, Setup, Transport},
     raft::Member,
 };
-use store::state::settings::{FEATURE_LEVEL, LEVEL_MEMBER_TLS};
+use store::state::settings::FEATURE_LEVEL;
 use tokio::{
     net::TcpListener,
     sync::watch,
@@ -130,7 +130,6 @@ impl Membership {
                 cluster_id: cluster,
                 reached_at: report.addresses.raft_addr.clone(),
                 secrets: secrets.clone(),
-                requires_tls: config.cluster.requires_tls(),
                 bounds: Bounds::default(),
                 rng: env.rng.clone(),
                 tasks: env.tasks.clone(),
@@ -407,7 +406,7 @@ impl Membership {
         self.attached.spawn(
             tasks.named("remember-role", remember_role(env.clone(), data_dir.clone(), consensus.clone())),
         );
-        // A leader of an earlier version has only added this node.
+        // The leader replaces nobody if an operator has added this node first.
         if let Some(old) = self.replaced.take().filter(|old| admin.is_member(*old)) {
             let admin = admin.clone();
             self.attached.spawn(tasks.named("remove-predecessor", async move {
@@ -428,14 +427,6 @@ impl Membership {
             let info = info.clone();
             move || may_make_way && info.is_unused()
         };
-        if let Some(transport) = self.transport.clone() {
-            self.attached.spawn(
-                tasks.named(
-                    "require-tls",
-                    require_tls_by_level(transport, info.clone(), is_droppable.clone()),
-                ),
-            );
-        }
         self.control.attach(admin.clone(), Arc::new(is_droppable.clone()));
         match is_droppable() {
             false => self.belongs(&cluster_id, true),
@@ -522,15 +513,6 @@ fn log_standalone(Report { id, addresses, .. }: &Report) {
                 /api/v1/cluster/nodes {{\"node_id\":{id},\"address\":\"{address}\"}}; to bootstrap a new one, \
                 start all nodes with the same --peers and cluster.bootstrap_expect"
     );
-}
-
-/// Refuses clear text once the ledger has reached [`LEVEL_MEMBER_TLS`]. A ledger that may still make way does not count: a
-/// cluster of an older release may adopt its node.
-async fn require_tls_by_level(transport: Transport, info: NodeInfo, is_droppable: impl Fn() -> bool) {
-    while is_droppable() || info.settings().is_none_or(|settings| settings.feature_level < LEVEL_MEMBER_TLS) {
-        sleep(PAUSE).await;
-    }
-    transport.require_tls();
 }
 
 fn presence_of(report: &Report) -> Presence {

@@ -94,7 +94,6 @@ pub async fn call_roll(env: &Env, config: &Config, me: &Identity, survey: &Surve
             // No member should call this process back.
             reached_at: String::new(),
             secrets: ClusterSecrets::of(&config.cluster),
-            requires_tls: config.cluster.requires_tls(),
             bounds: Bounds::default(),
             rng: env.rng.clone(),
             tasks: env.tasks.clone(),

@@ -10,8 +10,8 @@
 //! timings 7 | one each: seq u64                         when did you work on these records? answered in JSON, see `timings`
 //! lease   8 | id i64 | renew: 1 or 0                    how long does this lease last? From feature level 5 on
 //! renew   9 | one each: id i64                          renew these leases. From feature level 6 on
-//! stub   10 | number u64 | offset u64                   this segment's stub from here on? Older members refuse
-//! access 11 | number u64                                your copies of this segment's API keys? Older members refuse
+//! stub   10 | number u64 | offset u64                   this segment's stub from here on?
+//! access 11 | number u64                                your copies of this segment's API keys?
 //!
 //! listed  1 | one each: file bytes u64 | digest 32 B    numbers follow each other from the first
 //! bytes   2 | the bytes

@@ -35,9 +35,6 @@ const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// The most bytes of an answer that are read.
 const ANSWER_BYTES_MAX: usize = 64 << 10;
 
-/// The version of every release that does not report its own.
-const UNREPORTED_VERSION: &str = "0.1.0";
-
 /// How far a member has come that is so far behind that it fetches segments.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CatchingUp {
@@ -87,13 +84,11 @@ pub struct Vitals {
     /// Where it archives, and what it has seen there; nothing from a version that does not tell.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub archive: Option<ArchiveReport>,
-    /// How long ago its archive last answered; nothing while that fails. Only leaders of 0.1.5 go by it.
-    pub archive_reached_ms_ago: Option<u64>,
     /// How long ago it last proved that it can write to its archive; nothing after a failure, and from a version that does not tell.
     pub archive_written_ms_ago: Option<u64>,
     /// Whether it leads and cannot archive, so that the other voters should try a write.
     pub seeks_archive_writer: bool,
-    /// Whether it understands a request to promote one member.
+    /// Always true. A member of 0.1.6 sends no promotion to a leader that does not say so.
     pub promotes_by_id: bool,
     /// What is free on the disk of its log; nothing from a version or a system that does not tell.
     pub disk_free_bytes: Option<u64>,
@@ -107,7 +102,7 @@ pub struct Vitals {
     pub grpc_port: Option<u16>,
     /// While it leads: how far ledger time is ahead of its clock; nothing from a version that does not tell.
     pub ledger_offset_ms: Option<i64>,
-    /// The version of its program; nothing from 0.1.0.
+    /// The version of its program.
     pub version: Option<String>,
     /// Its profile and settings; nothing while it starts, and from a version that does not tell.
     pub tuning: Option<Tuning>,
@@ -245,7 +240,7 @@ impl PeerVitals {
     /// The version that a member runs; `None` while it does not answer, since it may come back as another.
     #[must_use]
     pub fn version(&self, id: NodeId) -> Option<String> {
-        Some(self.newest(id)?.version.unwrap_or_else(|| UNREPORTED_VERSION.into()))
+        self.newest(id)?.version
     }
 
     /// How long ago a member last answered; `None` when it has not since this node started.
@@ -376,7 +371,7 @@ mod tests {
             let cosigned = trouble.clone().into_iter().collect();
             let vitals = Vitals {
                 trouble, applied, lag_ms: clock_ms, catching_up, clock_ms, no_writes, no_archive, disk_free_bytes, cosigned,
-                archive_reached_ms_ago: clock_ms, archive_written_ms_ago: clock_ms, seeks_archive_writer: true, promotes_by_id: true,
+                archive_written_ms_ago: clock_ms, seeks_archive_writer: true, promotes_by_id: true,
                 authentication: Some(true), records: applied, grpc_port: Some(2379), ledger_offset_ms: Some(-1),
                 version: Some("0.1.1".into()), tuning: Some(Tuning::default()), segment_bytes_offer: disk_free_bytes, idempotency_keys_offer: clock_ms,
                 archive: Some(ArchiveReport { records: applied, ..ArchiveReport::default() }),
@@ -398,12 +393,11 @@ mod tests {
     async fn a_version_is_known_while_the_member_answers() {
         let others = PeerVitals::default();
         others.note(2, 0, Vitals::decode(br#"{"version":"0.1.7"}"#));
-        others.note(3, 0, Vitals::decode(br#"{"applied":7}"#));
         others.note(4, 0, None);
-        let versions = || [2, 3, 4].map(|id| others.version(id));
-        assert_eq!(versions(), [Some("0.1.7".into()), Some("0.1.0".into()), None]);
+        let versions = || [2, 4].map(|id| others.version(id));
+        assert_eq!(versions(), [Some("0.1.7".into()), None]);
         sleep(SILENCE_MAX).await;
-        assert_eq!(versions(), [None, None, None]);
+        assert_eq!(versions(), [None, None]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -14,18 +14,16 @@ use openraft::{
     async_runtime::watch::WatchReceiver,
     raft::{AppendEntriesRequest, AppendError},
 };
-use proof::types::NodeId;
 use tokio::sync::watch;
 
 use super::{
     Stall, TypeConfig, Vote,
     catch_up::Behind,
     follower_acks::FollowerAcks,
-    gone::SHORT_LEASE_LEVEL,
     lease::Lease,
     read_index::ReadIndex,
     room::{Room, check_log},
-    rpc::{Appended, HINT_LEVEL, Reply, Request},
+    rpc::{Appended, Reply, Request},
     state_machine::{Replica, StateMachine},
     successor::Succession,
     tie_break::TieBreak,
@@ -40,7 +38,6 @@ struct Deps {
     acks: Arc<FollowerAcks>,
     room: Room,
     gates: Gates,
-    network: Arc<dyn Network>,
 }
 
 /// What keeps a request from reaching openraft.
@@ -64,7 +61,7 @@ pub fn serve(
     gates: Gates,
 ) {
     let (raft, reads, room) = (raft.clone(), reads.clone(), Room::default());
-    let deps = Deps { raft, reads, behind, replica, acks, room, gates, network: network.clone() };
+    let deps = Deps { raft, reads, behind, replica, acks, room, gates };
     let deps = Arc::new(deps);
     network.serve(Lane::Urgent, handler(deps.clone(), Lane::Urgent));
     network.serve(Lane::Append, handler(deps, Lane::Append));
@@ -126,7 +123,7 @@ fn handler(deps: Arc<Deps>, lane: Lane) -> PeerHandler {
                     if lane == Lane::Append {
                         deps.room.wait_for(&append, raft, &*deps.replica, stall).await?;
                     }
-                    Reply::Append { appended: deps.append(from, append).await?, lease: lease.grant() }
+                    Reply::Append { appended: deps.append(append).await?, lease: lease.grant() }
                 }
                 Request::TransferLeader(ask) if *needs_segments && ask.to_node_id() == raft.node_id() => {
                     Reply::TransferLeader(Err("this member is fetching segments".into()))
@@ -154,7 +151,7 @@ impl Deps {
         (known.committed && known.leader_id.term + 1 == candidate.leader_id.term).then_some(known)
     }
 
-    async fn append(&self, leader: NodeId, append: AppendEntriesRequest<TypeConfig>) -> io::Result<Appended> {
+    async fn append(&self, append: AppendEntriesRequest<TypeConfig>) -> io::Result<Appended> {
         let last = append.entries.last().map(|entry| entry.log_id).or(append.prev_log_id);
         let answer =
             self.raft.append_entries(append).await.map_err(|error| io::Error::other(error.to_string()))?;
@@ -162,15 +159,11 @@ impl Deps {
             Ok(kept) if kept == last => Appended::All,
             Ok(kept) => Appended::UpTo(kept),
             Err(AppendError::Conflict { hint, .. }) => {
-                let hint = hint.filter(|_| self.network.feature_level(leader) >= Some(HINT_LEVEL));
                 Appended::Conflict(hint.map(|hint| hint.log_ids).unwrap_or_default())
             }
             Err(AppendError::HigherVote(vote)) => return Ok(Appended::HigherVote(vote)),
         };
         self.acks.note_leader();
-        if self.network.feature_level(leader).is_some_and(|level| level < SHORT_LEASE_LEVEL) {
-            self.gates.lease.grant_legacy();
-        }
         Ok(appended)
     }
 }

@@ -18,9 +18,6 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::Consensus;
 
-/// From this feature level on members read under the lease that openraft keeps for them; older ones under a longer one.
-pub(super) const SHORT_LEASE_LEVEL: u32 = 3;
-
 /// Between two voters who stand for election, so that they do not take each other's votes: longer than it takes to be
 /// elected.
 const TURN: Duration = Duration::from_millis(60);
@@ -37,16 +34,15 @@ pub async fn replace_who_is_gone(consensus: Consensus, network: Arc<dyn Network>
             sleep(consensus.lease.length).await;
             continue;
         };
-        let level = network.feature_level(leader);
-        connected = level.map(|level| (leader, level)).or(connected);
+        let is_connected = network.feature_level(leader).is_some();
+        connected = is_connected.then_some(leader).or(connected);
         let heard = consensus.acks.leader_at();
         let its_turn = heard.map(|heard| heard + consensus.lease.length + TURN * turns_before);
         if let Some(its_turn) = its_turn.filter(|its_turn| *its_turn > Instant::now()) {
             sleep_until(its_turn).await;
             continue;
         }
-        let was_connected = connected.is_some_and(|(id, level)| id == leader && level >= SHORT_LEASE_LEVEL);
-        if its_turn.is_some() && level.is_none() && was_connected && consensus.lease.may_vote() {
+        if its_turn.is_some() && !is_connected && connected == Some(leader) && consensus.lease.may_vote() {
             if tried.0 != heard {
                 base::info!(leader, "lost connection to the leader; starting an election");
                 tried = (heard, 0);

@@ -26,7 +26,6 @@ use base::{
     planted::is_planted,
     threads::behind_others,
 };
-use parking_lot::Mutex;
 use proof::error::Result;
 use tokio::{
     sync::Notify,
@@ -42,7 +41,7 @@ const HEADER: &str = "scribe lease 1\n";
 pub struct Lease {
     /// The lease that openraft keeps on this member.
     pub length: Duration,
-    /// The lease that leaders below [`SHORT_LEASE_LEVEL`](super::gone::SHORT_LEASE_LEVEL) assume.
+    /// The lease that the first releases granted without storing it. A start waits at least so long before it votes.
     pub legacy_length: Duration,
     io: Arc<dyn Io>,
     data_dir: PathBuf,
@@ -51,7 +50,7 @@ pub struct Lease {
     is_stored: AtomicBool,
     first_append: Notify,
     /// When all leases that openraft does not know of are over.
-    end: Mutex<Option<Instant>>,
+    end: Option<Instant>,
 }
 
 impl Lease {
@@ -75,24 +74,18 @@ impl Lease {
             stored: stored.unwrap_or_default(),
             is_stored: AtomicBool::new(false),
             first_append: Notify::new(),
-            end: Mutex::new(end),
+            end,
         })
     }
 
     /// When this member may vote again, for itself too.
     pub fn end(&self) -> Option<Instant> {
-        *self.end.lock()
+        self.end
     }
 
     /// Whether every lease that openraft does not know of is over.
     pub fn may_vote(&self) -> bool {
         self.end().is_none_or(|end| Instant::now() >= end)
-    }
-
-    /// A leader that assumes [`Lease::legacy_length`] has been answered.
-    pub fn grant_legacy(&self) {
-        let mut end = self.end.lock();
-        *end = end.max(Some(Instant::now() + self.legacy_length));
     }
 
     /// The lease to report with the answer to an append; none until it is on disk.

@@ -7,7 +7,7 @@
 //! answer that accepts an append = [lease in milliseconds, u32] | archive
 //! ```
 //!
-//! An archive is read from its end, so earlier versions pass over the lease, and it needs no feature level.
+//! An archive is read from its end, so it is the same with and without the lease.
 
 use std::time::Duration;
 
@@ -61,8 +61,8 @@ pub enum Reply {
     /// To an append.
     Append {
         appended: Appended,
-        /// For how long the member now votes for nobody else. Only sent with [`Appended::All`] and [`Appended::UpTo`], and not
-        /// by 0.1.5 or earlier.
+        /// For how long the member now votes for nobody else. Only sent with [`Appended::All`] and [`Appended::UpTo`], once the
+        /// lease is on disk.
         lease: Option<Duration>,
     },
     /// Whether leadership is taken, or why not.
@@ -72,9 +72,6 @@ pub enum Reply {
     /// To the word that the log begins behind it.
     CatchUp(CatchUpAnswer),
 }
-
-/// From this feature level on, a leader understands a conflict with a hint.
-pub const HINT_LEVEL: u32 = 10;
 
 /// The answer to an append.
 #[derive(Clone, Debug, PartialEq, Eq)]

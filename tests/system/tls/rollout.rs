@@ -129,7 +129,6 @@ fn the_cluster_secret_changes_under_load_without_a_failed_request() {
     let Some(site) = Site::new() else { return };
     let mut nodes = start_three(&site, "[cluster]\nsecret = 'old'");
     let load = Load::start(&site, &nodes);
-    nodes.iter().for_each(|node| node.wait_says("peer connections now require TLS"));
     for step in
         ["secret = 'old'\nold_secrets = ['new']", "secret = 'new'\nold_secrets = ['old']", "secret = 'new'"]
     {

@@ -411,8 +411,8 @@ pub static KEYS: &[Key] = &[
         Restart,
         cluster.encryption,
         Kind::OneOf { names: &["auto", "required"], planned: &[] },
-        "TLS between members, which needs cluster.secret: auto or required. auto also allows unencrypted connections \
-         with older releases that lack TLS, until all members are upgraded. required always uses TLS."
+        "TLS between members: auto or required. auto uses TLS whenever cluster.secret is set. required \
+         refuses to start without that secret."
     ),
     key!(
         Restart,

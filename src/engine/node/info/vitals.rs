@@ -46,8 +46,6 @@ pub(in crate::node) fn vitals(
             no_writes.map(|refused| Trouble { what: refused.reason.slug().into(), why: refused.why });
         let archive = serving.get().map(NodeInfo::own_archive_condition);
         let no_archive = archive.and_then(|(what, why)| Some(Trouble { what: what.into(), why: why? }));
-        let reached_at =
-            serving.get().and_then(|node| node.archive.ok_at().filter(|_| node.archive.failure().is_none()));
         let written_at = serving.get().and_then(|node| node.archive.written_at());
         let disk_free_bytes = wal.disk().map(|disk| disk.free);
         let cosigned =
@@ -64,7 +62,6 @@ pub(in crate::node) fn vitals(
             no_writes,
             no_archive,
             archive: (!is_stalled).then(|| archives.report()),
-            archive_reached_ms_ago: reached_at.and_then(|at| at.elapsed().as_millis().try_into().ok()),
             archive_written_ms_ago: written_at.and_then(|at| at.elapsed().as_millis().try_into().ok()),
             seeks_archive_writer: serving.get().is_some_and(|node| node.archive.seeks_writer()),
             promotes_by_id: true,

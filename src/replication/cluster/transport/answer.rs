@@ -15,7 +15,6 @@ use base::{
 use bytes::Bytes;
 use futures_util::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use proof::types::NodeId;
-use store::state::settings::LEVEL_MEMBER_TLS;
 use tokio::{
     io::AsyncRead,
     net::{TcpListener, TcpStream},
@@ -95,7 +94,7 @@ async fn introduce(
     let mut first = [0];
     socket.peek(&mut first).await?;
     // A node without a secret answers TLS, too, so that it can say why it refuses.
-    let mut stream = match first == [HANDSHAKE_RECORD] && shared.identity.feature_level >= LEVEL_MEMBER_TLS {
+    let mut stream = match first == [HANDSHAKE_RECORD] {
         true => members::accept(socket).await?,
         false => Stream::Plain(socket),
     };

@@ -15,12 +15,10 @@
 //! that was refused knows that nothing it had to say was seen; and one that was refused in place of that go knows that a
 //! member has refused it.
 //!
-//! The conversation runs inside TLS unless one end is of a release without it or there is no secret. Hellos name feature
-//! levels and proofs cover the hellos, so two nodes that both speak TLS cannot be talked into clear text. The dialer proves
-//! its own secret; the answerer accepts any of its secrets and answers with the same one.
+//! The conversation runs inside TLS unless there is no secret. The dialer proves its own secret; the answerer
+//! accepts any of its secrets and answers with the same one.
 //!
 //! Each go carries where its sender is reached: a member that has moved is found again by those whom it can still find.
-//! Earlier versions send nothing there, and read nothing.
 
 use std::{
     io,
@@ -33,7 +31,6 @@ use base::{
     tls::ClusterSecrets,
 };
 use proof::types::NodeId;
-use store::state::settings::LEVEL_MEMBER_TLS;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::{
@@ -74,8 +71,6 @@ pub(super) struct Local<'a> {
     pub secrets: Vec<Vec<u8>>,
     /// The TLS session's channel binding; none in clear text.
     pub binding: Option<[u8; 32]>,
-    /// Whether older releases are refused, too, in clear text.
-    pub requires_tls: bool,
     pub rng: &'a dyn Rng,
     pub admission: &'a Admission,
     /// Where others reach this node, `HOST:PORT`.
@@ -147,7 +142,6 @@ where
     let theirs = decode(&body)?;
     let them = Some(theirs.node_id);
     local.check(stream, them, object(&mine, &theirs, wish.address)).await?;
-    local.check(stream, them, local.allows_channel(&theirs)).await?;
     let secret = local.key(local.own_secret());
     let their_message = message(Kind::Hello, &body);
     let proof = secret.prove(Side::Dialer, &my_message, &their_message);
@@ -209,23 +203,14 @@ impl Local<'_> {
         Secret::new(Some(secret)).bound_to(self.binding)
     }
 
-    /// Refuses clear text where TLS is possible or required.
+    /// Refuses a dialer that has come in clear text although there is a secret.
     fn allows_channel(&self, theirs: &Hello) -> Result<(), Refusal> {
+        if self.binding.is_some() || !self.has_secret() {
+            return Ok(());
+        }
         let (me, them) = (self.identity.node_id, theirs.node_id);
-        let why = if self.binding.is_some() || !self.has_secret() {
-            return Ok(());
-        } else if self.identity.feature_level.min(theirs.feature_level) >= LEVEL_MEMBER_TLS {
-            format!(
-                "nodes {me} and {them} both require TLS and refuse clear text, but something between them breaks TLS"
-            )
-        } else if self.requires_tls {
-            format!(
-                "node {me} requires TLS between members, which the release on node {them} does not support: upgrade that node"
-            )
-        } else {
-            return Ok(());
-        };
-        Err(Refusal::new(Objection::Version, why))
+        let why = format!("nodes {me} and {them} refuse clear text, but something between them breaks TLS");
+        Err(Refusal::new(Objection::Secret, why))
     }
 
     fn hello(&self, wanted: NodeId, lane: Lane, line: u32) -> Hello {

@@ -189,23 +189,20 @@ impl Line {
         link
     }
 
-    /// A stream to the peer's address: by TLS, or in clear text if the peer hangs up on that, as older releases do. The
-    /// handshake decides whether clear text is acceptable, and tells the peer if not.
+    /// A stream to the peer's address, by TLS if there is a secret.
     async fn open(&self, shared: &Shared) -> Result<(Stream, SocketAddr), Unreached> {
         let bounds = &shared.bounds;
-        let reach = || async {
-            let reached = timeout(bounds.connect_max, self.reach(shared)).await;
-            reached.unwrap_or_else(|_| Err(format!("no answer within {:?}", bounds.connect_max).into()))
-        };
-        if shared.speaks_tls() {
-            let (socket, remote) = reach().await?;
-            match timeout(bounds.handshake_max, members::connect(socket)).await {
-                Ok(Ok(stream)) => return Ok((stream, remote)),
-                Ok(Err(error)) => base::debug!(%error, "{} did not answer the TLS handshake", self.name()),
-                Err(_) => return Err(format!("handshake timed out after {:?}", bounds.handshake_max).into()),
-            }
+        let reached = timeout(bounds.connect_max, self.reach(shared)).await;
+        let (socket, remote) =
+            reached.unwrap_or_else(|_| Err(format!("no answer within {:?}", bounds.connect_max).into()))?;
+        if shared.secrets.is_empty() {
+            return Ok((Stream::Plain(socket), remote));
         }
-        reach().await.map(|(socket, remote)| (Stream::Plain(socket), remote))
+        match timeout(bounds.handshake_max, members::connect(socket)).await {
+            Ok(Ok(stream)) => Ok((stream, remote)),
+            Ok(Err(error)) => Err(format!("the TLS handshake failed: {error}").into()),
+            Err(_) => Err(format!("handshake timed out after {:?}", bounds.handshake_max).into()),
+        }
     }
 
     /// A session with the peer, or why there is none.

@@ -30,7 +30,7 @@ use std::{
     net::SocketAddr,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
+        atomic::{AtomicU32, Ordering::Relaxed},
     },
     task::{Context, Poll},
 };
@@ -44,7 +44,6 @@ use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture, task::noop_waker_ref};
 use parking_lot::{Mutex, RwLock};
 use proof::types::NodeId;
-use store::state::settings::LEVEL_MEMBER_TLS;
 use tokio::{
     net::TcpListener,
     sync::{oneshot, watch},
@@ -101,8 +100,6 @@ pub struct Setup {
     pub reached_at: String,
     /// What all members know and nobody else. Without one, only this machine is talked to.
     pub secrets: ClusterSecrets,
-    /// Whether nodes of releases without TLS are refused from the start.
-    pub requires_tls: bool,
     /// What its connections are allowed.
     pub bounds: Bounds,
     /// For nonces and pauses.
@@ -123,7 +120,6 @@ struct Shared {
     cluster_id: watch::Receiver<String>,
     reached_at: String,
     secrets: ClusterSecrets,
-    requires_tls: AtomicBool,
     bounds: Bounds,
     rng: Arc<dyn Rng>,
     /// By lane.
@@ -145,14 +141,13 @@ impl Transport {
     /// Answers at `listener` from now on. Call it inside a runtime.
     #[must_use]
     pub fn start(listener: TcpListener, setup: Setup) -> Self {
-        let Setup { identity, cluster_id, reached_at, secrets, requires_tls, bounds, rng, tasks } = setup;
+        let Setup { identity, cluster_id, reached_at, secrets, bounds, rng, tasks } = setup;
         let shared = Arc::new(Shared {
             identity,
             life: rng.next_u64(),
             cluster_id,
             reached_at,
             secrets,
-            requires_tls: requires_tls.into(),
             bounds,
             rng,
             handlers: RwLock::default(),
@@ -174,15 +169,6 @@ impl Transport {
     pub fn set_admission(&self, admission: Admission) {
         *self.0.admission.write() = admission;
         self.ask_admission_again();
-    }
-
-    /// From now on nodes of releases without TLS are refused, and lose the connections that they have made. Does nothing
-    /// without a secret.
-    pub fn require_tls(&self) {
-        if self.0.speaks_tls() && !self.0.requires_tls.swap(true, Relaxed) {
-            self.0.inbound.keep(|peer| peer.feature_level >= LEVEL_MEMBER_TLS);
-            base::info!("peer connections now require TLS");
-        }
     }
 
     /// Ends what connections peers have made that the hook refuses by now.
@@ -334,10 +320,6 @@ impl Shared {
         }
     }
 
-    fn speaks_tls(&self) -> bool {
-        self.identity.feature_level >= LEVEL_MEMBER_TLS && !self.secrets.is_empty()
-    }
-
     fn admission(&self) -> Admission {
         Arc::clone(&self.admission.read())
     }
@@ -364,7 +346,6 @@ impl Shared {
             cluster_id: self.cluster_id.borrow().clone(),
             secrets: self.secrets.accepted(),
             binding,
-            requires_tls: self.requires_tls.load(Relaxed),
             rng: &*self.rng,
             admission,
             reached_at: &self.reached_at,

@@ -4,7 +4,7 @@
 //!  words, UTF-8 │ u8 kind
 //! ```
 //!
-//! The kind is a control character: versions before it show a blank. They send words alone, from which their kind is read.
+//! The kind is a control character, so a release that does not know it shows a blank.
 
 use std::{error, fmt, io};
 
@@ -43,16 +43,6 @@ const OBJECTIONS: [Objection; 8] = [
     Objection::Version,
 ];
 
-/// What earlier versions say, and what it means; whatever else they say comes from their hook.
-const WORDS: [(&str, Objection); 6] = [
-    ("cluster secret", Objection::Secret),
-    ("both nodes have id", Objection::SameId),
-    ("was expected at", Objection::Unexpected),
-    ("another process of node", Objection::Twice),
-    ("belongs to cluster", Objection::Cluster),
-    ("protocol version", Objection::Version),
-];
-
 /// One end's no.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
@@ -84,11 +74,7 @@ impl Refusal {
         });
         match kind {
             Some((objection, words)) => Self::new(objection, super::hello::text(words)),
-            None => {
-                let why = super::hello::text(body);
-                let known = WORDS.into_iter().find(|(words, _)| why.contains(words));
-                Self::new(known.map_or(Objection::NotAdmitted, |(_, objection)| objection), why)
-            }
+            None => Self::new(Objection::NotAdmitted, super::hello::text(body)),
         }
     }
 }
@@ -148,31 +134,5 @@ mod tests {
         assert!(long.len() <= BODY_BYTES_MAX);
         assert!(Refusal::decode(&long).why.chars().all(|c| c == 'ä'));
         assert_eq!(Refusal::decode(b"no\nnode 7 is \xff fine").why, "no node 7 is \u{fffd} fine");
-    }
-
-    /// What 0.1.0 says in each case.
-    #[test]
-    fn the_words_of_earlier_versions_are_understood() {
-        for (words, objection) in [
-            ("node 1 has a cluster secret, node 2 has none", Objection::Secret),
-            ("node 1 has another cluster secret, or is none of its members", Objection::Secret),
-            ("both nodes have id 2", Objection::SameId),
-            ("node 2 was expected at db2:9001, node 5 answers there", Objection::Unexpected),
-            ("node 1 belongs to cluster c9, node 2 to cluster c1", Objection::Cluster),
-            (
-                "another process of node 2 is connected from 10.0.0.1:5: two run on one data directory and a copy of it; \
-                 stop one of them",
-                Objection::Twice,
-            ),
-            ("protocol version 1 is spoken here, version 9 there", Objection::Version),
-            (
-                "node id 2 belongs to another member, at db2:9001: a data directory that",
-                Objection::NotAdmitted,
-            ),
-            ("node 2 was removed from this cluster, and its id is never used again", Objection::NotAdmitted),
-            ("", Objection::NotAdmitted),
-        ] {
-            assert_eq!(Refusal::decode(words.as_bytes()), Refusal::new(objection, words));
-        }
     }
 }

@@ -64,7 +64,7 @@ async fn a_stripped_tls_hello_does_not_lead_to_clear_text() {
         }
     });
     let error = one.call_at(2, &address.await, Lane::Propose, "pay").await.unwrap_err();
-    assert!(error.to_string().contains("refuse clear text"), "{error}");
+    assert!(error.to_string().contains("the TLS handshake failed"), "{error}");
     assert_eq!(two.traffic().connects, 0);
 }
 

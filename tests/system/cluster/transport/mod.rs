@@ -79,7 +79,6 @@ impl Plan {
             cluster_id,
             reached_at,
             secrets: secrets.clone(),
-            requires_tls: false,
             bounds: self.bounds,
             rng,
             tasks,

@@ -27,7 +27,6 @@ impl End {
             cluster_id: self.cluster_id.into(),
             secrets: vec![self.secret.to_vec()],
             binding: Some([1; 32]),
-            requires_tls: false,
             rng: &self.rng,
             admission: &self.admission,
             reached_at: "here:9001",
@@ -164,6 +163,18 @@ async fn a_proof_that_was_overheard_opens_no_other_connection() {
         let (answered, ()) = tokio::join!(answer(&mut far, &answerer, ADDRESS), call);
         assert_eq!(answered.is_err(), is_replay, "{answered:?}");
     }
+}
+
+#[tokio::test]
+async fn a_node_with_a_secret_refuses_clear_text() {
+    let (mut near, mut far) = tokio::io::duplex(1_024);
+    let (dialer, answerer) = (end(1), end(2));
+    let [dialer, answerer] = [&dialer, &answerer].map(|end| Local { binding: None, ..end.local() });
+    let (dialed, _) = tokio::join!(dial(&mut near, &dialer, WISH), answer(&mut far, &answerer, ADDRESS));
+    assert!(
+        matches!(&dialed, Err(Failure::There(_, why)) if why.why.contains("refuse clear text")),
+        "{dialed:?}"
+    );
 }
 
 #[tokio::test]
