@@ -2,9 +2,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    net::IpAddr,
 };
 
+use ipnet::IpNet;
 use proof::types::{NodeId, TimestampMs};
 use serde_json::{Value, json};
 
@@ -171,9 +172,8 @@ impl Event {
 
     /// The ledger never forgets, so it gets a client's network and not its address.
     pub(super) fn for_ledger(&self, time_ms: TimestampMs, node_id: NodeId) -> String {
-        let network = self.address.map(|address| match address.to_canonical() {
-            IpAddr::V4(v4) => format!("{}/24", Ipv4Addr::from(v4.to_bits() >> 8 << 8)),
-            IpAddr::V6(v6) => format!("{}/48", Ipv6Addr::from(v6.to_bits() >> 80 << 80)),
+        let network = self.address.map(|address| address.to_canonical()).map(|address| {
+            IpNet::new_assert(address, if address.is_ipv4() { 24 } else { 48 }).trunc().to_string()
         });
         let mut event = json!({
             "time_ms": time_ms, "node_id": node_id, "event": self.event.name(), "user": self.user, "address": network,

@@ -2,43 +2,27 @@
 
 use std::net::IpAddr;
 
+use ipnet::IpNet;
+
 /// All addresses that begin with the same bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Network {
-    /// IPv4 addresses stand where IPv6 maps them.
-    bits: u128,
-    prefix: u32,
-}
+pub struct Network(IpNet);
 
 impl Network {
     /// Reads one; none for anything else.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
-        let (address, prefix) = match text.split_once('/') {
-            Some((address, prefix)) => {
-                (address, Some(super::value::digits(prefix).filter(|_| !prefix.is_empty())?))
-            }
-            None => (text, None),
-        };
-        let address: IpAddr = address.parse().ok()?;
-        let bits_max = if address.is_ipv4() { 32 } else { 128 };
-        let prefix =
-            u32::try_from(prefix.unwrap_or(bits_max.into())).ok().filter(|bits| *bits <= bits_max)?;
-        Some(Self { bits: bits_of(address), prefix: 128 - bits_max + prefix })
+        text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from)).ok().map(Self)
     }
 
     /// Whether an address is in it, written as IPv4 or as IPv6.
     #[must_use]
     pub fn contains(&self, address: IpAddr) -> bool {
-        let different = bits_of(address) ^ self.bits;
-        different.leading_zeros() >= self.prefix
-    }
-}
-
-fn bits_of(address: IpAddr) -> u128 {
-    match address {
-        IpAddr::V4(v4) => v4.to_ipv6_mapped().to_bits(),
-        IpAddr::V6(v6) => v6.to_bits(),
+        match (self.0, address) {
+            (IpNet::V6(network), IpAddr::V4(address)) => network.contains(&address.to_ipv6_mapped()),
+            (IpNet::V4(_), _) => self.0.contains(&address.to_canonical()),
+            _ => self.0.contains(&address),
+        }
     }
 }
 
@@ -58,6 +42,8 @@ mod tests {
             ("127.0.0.1", "127.0.0.2", false),
             ("0.0.0.0/0", "192.0.2.1", true),
             ("0.0.0.0/0", "2001:db8::1", false),
+            ("::ffff:10.0.0.0/104", "10.0.0.1", true),
+            ("10.1.2.3/8", "10.0.0.1", true),
             ("::/0", "192.0.2.1", true),
             ("2001:db8::/32", "2001:db8:1::", true),
             ("2001:db8::/32", "2001:db9::", false),

@@ -1,9 +1,8 @@
 //! `ip("…")`: finds the IP addresses of a range in text.
 
-use core::{
-    net::{IpAddr, Ipv4Addr, Ipv6Addr},
-    ops::RangeInclusive,
-};
+use core::{net::IpAddr, ops::RangeInclusive};
+
+use ipnet::IpNet;
 
 /// The work for each byte of the text.
 pub(super) const BYTE_WORK: usize = 6;
@@ -14,22 +13,12 @@ pub(super) struct Addresses(RangeInclusive<IpAddr>);
 impl Addresses {
     /// An address, `FIRST-LAST`, or a network in CIDR notation.
     pub fn parse(text: &str) -> Option<Self> {
-        let Some((address, bits)) = text.split_once('/') else {
-            let (first, last) = text.split_once('-').unwrap_or((text, text));
-            let (first, last): (IpAddr, IpAddr) = (first.parse().ok()?, last.parse().ok()?);
-            return (first.is_ipv4() == last.is_ipv4() && first <= last).then_some(Self(first..=last));
-        };
-        Some(Self(match (address.parse().ok()?, bits.parse().ok()?) {
-            (IpAddr::V4(address), bits @ ..=32) => {
-                let hosts = Ipv4Addr::from(u32::MAX.unbounded_shr(bits));
-                (address & !hosts).into()..=(address | hosts).into()
-            }
-            (IpAddr::V6(address), bits @ ..=128) => {
-                let hosts = Ipv6Addr::from(u128::MAX.unbounded_shr(bits));
-                (address & !hosts).into()..=(address | hosts).into()
-            }
-            _ => return None,
-        }))
+        if let Ok(network) = text.parse::<IpNet>() {
+            return Some(Self(network.network()..=network.broadcast()));
+        }
+        let (first, last) = text.split_once('-').unwrap_or((text, text));
+        let (first, last): (IpAddr, IpAddr) = (first.parse().ok()?, last.parse().ok()?);
+        (first.is_ipv4() == last.is_ipv4() && first <= last).then_some(Self(first..=last))
     }
 
     pub fn is_in(&self, text: &[u8]) -> bool {
