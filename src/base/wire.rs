@@ -12,6 +12,7 @@
 pub mod escape;
 pub mod grpc;
 pub mod json;
+pub mod percent;
 pub mod text;
 pub mod unescape;
 

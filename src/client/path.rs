@@ -3,9 +3,12 @@
 //! Pure. Owns the one decision of which of the two doors a key goes through: `/{key}` for raw bytes, or
 //! `/api/v1/kv/{key}` for keys whose first segment the server uses itself.
 
-use std::fmt::Write;
-
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use proof::types::is_reserved_segment;
+
+/// All but the unreserved characters of RFC 3986.
+const IN_SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'~').remove(b'.');
+const IN_PATH: &AsciiSet = &IN_SEGMENT.remove(b'/');
 
 /// Where a key is reached.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,17 +62,13 @@ pub fn kv_path(key: &[u8]) -> String {
 
 /// Appends bytes as they may stand in a path or in a query's value.
 pub(super) fn encode_into(out: &mut String, bytes: &[u8], keep_slashes: bool) {
-    // A key that is only dots would be a dot segment in itself.
-    let dots = matches!(bytes, b"." | b"..");
-    for &byte in bytes {
-        let unreserved =
-            byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'~') || (byte == b'.' && !dots);
-        if unreserved || (keep_slashes && byte == b'/') {
-            out.push(char::from(byte));
-        } else {
-            let _ = write!(out, "%{byte:02X}");
-        }
-    }
+    let encoded = match bytes {
+        // A key that is only dots would be a dot segment in itself.
+        b"." | b".." => NON_ALPHANUMERIC,
+        _ if keep_slashes => IN_PATH,
+        _ => IN_SEGMENT,
+    };
+    out.extend(percent_encode(bytes, encoded));
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@
 use std::path::{Path, PathBuf};
 
 use base::env::{Io, Rng};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use proof::{
     error::Result,
     proof::{Hash, checkpoint::Checkpoint, key::VerifierKey, note::Note},
@@ -96,11 +97,10 @@ impl Remembered {
 /// What the files of a log begin with, whatever characters its origin has.
 #[must_use]
 pub fn file_stem(origin: &str) -> String {
-    let mut name = String::new();
-    for byte in origin.bytes() {
-        let is_plain =
-            byte.is_ascii_alphanumeric() || b"-_".contains(&byte) || (byte == b'.' && !name.is_empty());
-        if is_plain { name.push(char::from(byte)) } else { name.push_str(&format!("%{byte:02X}")) }
+    const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+    let mut name = utf8_percent_encode(origin, ENCODED).to_string();
+    if name.starts_with('.') {
+        name.replace_range(..1, "%2E");
     }
     if name.len() > NAME_BYTES_MAX {
         name = format!("%{}", Hash::of(origin.as_bytes()));

@@ -6,7 +6,7 @@
 
 use std::fmt;
 
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use proof::stream_name::StreamName;
 
 /// What one word allows. Every right beside [`Right::Monitor`] and [`Right::Proofs`] may be bounded by a prefix.
@@ -205,10 +205,8 @@ impl Grant {
 
 /// The bytes of a prefix; none for what is not one.
 fn decode(text: &str) -> Option<Vec<u8>> {
-    let is_encoded = |after: &[u8]| after.get(..2).is_some_and(|two| two.iter().all(u8::is_ascii_hexdigit));
-    let is_well_formed = text.as_bytes().split(|byte| *byte == b'%').skip(1).all(is_encoded);
     let has_others = text.chars().any(|c| c.is_whitespace() || c.is_control() || ":+,".contains(c));
-    (is_well_formed && !has_others && !text.is_empty()).then(|| percent_decode_str(text).collect())
+    crate::wire::percent::decode(text.as_bytes()).filter(|_| !has_others && !text.is_empty()).map(Vec::from)
 }
 
 /// What may stand in a prefix as it is.

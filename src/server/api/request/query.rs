@@ -22,32 +22,8 @@ use crate::api::response::json;
 /// # Errors
 /// `Malformed` when a `%` is not followed by two hex digits.
 pub fn percent_decode(text: &[u8]) -> Result<Cow<'_, [u8]>> {
-    let Some(first) = memchr::memchr(b'%', text) else { return Ok(Cow::Borrowed(text)) };
-    let mut out = Vec::with_capacity(text.len());
-    out.extend_from_slice(&text[..first]);
-    let mut rest = &text[first..];
-    while let Some((&byte, tail)) = rest.split_first() {
-        if byte != b'%' {
-            out.push(byte);
-            rest = tail;
-            continue;
-        }
-        match (tail.first().copied().and_then(hex_digit), tail.get(1).copied().and_then(hex_digit)) {
-            (Some(high), Some(low)) => out.push(high << 4 | low),
-            _ => return Err(malformed("a percent sign in the URI is not followed by two hex digits")),
-        }
-        rest = &tail[2..];
-    }
-    Ok(Cow::Owned(out))
-}
-
-const fn hex_digit(byte: u8) -> Option<u8> {
-    match byte {
-        b'0'..=b'9' => Some(byte - b'0'),
-        b'a'..=b'f' => Some(byte - b'a' + 10),
-        b'A'..=b'F' => Some(byte - b'A' + 10),
-        _ => None,
-    }
+    base::wire::percent::decode(text)
+        .ok_or_else(|| malformed("a percent sign in the URI is not followed by two hex digits"))
 }
 
 /// The key that a part of a path stands for, checked.
