@@ -102,7 +102,7 @@ impl Decoder {
     pub fn new(coding: Coding) -> Result<Self> {
         let machine = match coding {
             Coding::Identity => Machine::Identity,
-            Coding::Gzip => Machine::Gzip(Box::new(Gzip::new())),
+            Coding::Gzip => Machine::Gzip(Box::default()),
             Coding::Lz4 => Machine::Lz4(Box::new(Lz4::new())),
             Coding::Deflate => Machine::Deflate(Box::default()),
             Coding::Zstd => {
