@@ -5,7 +5,7 @@ use std::io::Write;
 use clap::{Args, Subcommand};
 use client::Client;
 use proof::{
-    duration::{parse_span, spelled},
+    duration::{parse_duration, spelled},
     plural::counted,
     retention::{Hold, Rule, check_pattern, covers},
 };
@@ -77,7 +77,7 @@ pub(super) struct Age(Option<u64>);
 
 fn age(text: &str) -> Result<Age, &'static str> {
     // A bare 30 could mean days, so it is refused.
-    let secs = parse_span(text).map(|age| age.as_secs()).filter(|secs| *secs > 0);
+    let secs = parse_duration(text).map(|age| age.as_secs()).filter(|secs| *secs > 0);
     (secs.is_some() || text == "forever")
         .then_some(Age(secs))
         .ok_or("expected a duration of at least 1s, such as 30d, or \"forever\"")

@@ -10,7 +10,7 @@ use std::{io::Write, time::Duration};
 use base::{access::Purpose, wire::SCRIBE_PURPOSE};
 use clap::Args;
 use client::{Client, RecordFilter};
-use proof::duration::parse_span;
+use proof::duration::parse_duration;
 use search::query::Query;
 
 pub(super) use self::counts::number_json;
@@ -52,7 +52,7 @@ pub(super) struct SearchArgs {
 }
 
 fn step(text: &str) -> Result<Duration, &'static str> {
-    parse_span(text)
+    parse_duration(text)
         .filter(|step| step.as_secs() > 0)
         .ok_or("expected a duration of 1s or more, such as 5m or 1d")
 }

@@ -9,31 +9,24 @@ const DURATION_UNITS: [(&str, u64); 5] =
 /// The units of an age, in seconds.
 const AGE_UNITS: [(&str, u64); 4] = [("day", 86_400), ("hour", 3_600), ("minute", 60), ("second", 1)];
 
-/// A duration: `200us`, `3ms`, `1.5s`, `5m`, `1h`, `30d`. Only zero may stand without a unit.
+/// A duration: `200us`, `1.5s`, `1h30m`, `30d`. The units are `ns`, `us`, `µs`, `ms`, `s`, `m`, `h`, `d`, `w` and `y`. Only zero
+/// may stand without one.
 #[must_use]
 pub fn parse_duration(text: &str) -> Option<Duration> {
-    let has_unit = text.trim_end().ends_with(char::is_alphabetic);
-    parse_duration_or_seconds(text).filter(|duration| has_unit || duration.is_zero())
+    let text = text.trim();
+    // A single number may also be spelled as in `1e3 ms`.
+    let (number, unit) = text.split_at(text.trim_end_matches(char::is_alphabetic).len());
+    let number = number.trim_end();
+    let ns = sum_ns(&format!("{number}{unit}"))
+        .or_else(|| sum_ns(&format!("{}{unit}", number.parse::<f64>().ok()?)))?;
+    (ns / 1_000 <= u64::MAX.into()).then(|| Duration::from_nanos_u128(ns))
 }
 
-/// Like [`parse_duration`], but a number without a unit is seconds. Whole numbers are exact.
+/// Like [`parse_duration`], but a number without a unit is seconds.
 #[must_use]
 pub fn parse_duration_or_seconds(text: &str) -> Option<Duration> {
-    let text = text.trim();
-    let (number, unit) = text.split_at(text.trim_end_matches(char::is_alphabetic).len());
-    // Durations are never printed with the first three.
-    let micros: u64 = match unit {
-        "" => 1_000_000,
-        "µs" => 1,
-        "d" => 86_400_000_000,
-        _ => DURATION_UNITS.iter().find(|(name, _)| *name == unit)?.1,
-    };
-    let number = number.trim_end();
-    if let Ok(whole) = number.parse::<u64>() {
-        return whole.checked_mul(micros).map(Duration::from_micros);
-    }
-    let seconds = number.parse::<f64>().ok()? * micros as f64 / 1e6;
-    Duration::try_from_secs_f64(seconds).ok().filter(|duration| *duration <= Duration::from_micros(u64::MAX))
+    let unit = if text.trim().parse::<f64>().is_ok() { "s" } else { "" };
+    parse_duration(&format!("{text}{unit}"))
 }
 
 /// The shortest exact way to write a duration that [`parse_duration`] reads back; what is finer than a
@@ -49,16 +42,20 @@ pub fn format_duration(duration: Duration) -> String {
     format!("{}{name}", micros / unit)
 }
 
-/// A duration of LogQL, in nanoseconds: `5m`, `1h30m`, `1.5s`. The units are `ns`, `us`, `µs`, `ms`, `s`, `m`, `h`, `d`, `w` and `y`.
+/// A duration in a query or an event, in nanoseconds. Unlike in [`parse_duration`], it has no spaces and no exponent.
 #[must_use]
 pub fn parse_logql_ns(text: &str) -> Option<u64> {
+    sum_ns(text)?.try_into().ok()
+}
+
+fn sum_ns(text: &str) -> Option<u128> {
     const SECOND: i128 = 1_000_000_000;
     const DAY: i128 = 86_400 * SECOND;
     if text == "0" {
         return Some(0);
     }
     let is_numeric = |character: char| character.is_ascii_digit() || character == '.';
-    let (mut rest, mut total) = (text, 0_u64);
+    let (mut rest, mut total) = (text, 0_u128);
     loop {
         let (number, after) = rest.split_at(rest.find(|character| !is_numeric(character))?);
         let (unit, after) = after.split_at(after.find(is_numeric).unwrap_or(after.len()));
@@ -91,12 +88,6 @@ pub fn scaled(number: &str, unit: i128) -> Option<i128> {
         whole.chars().try_fold(0_i128, |sum, next| sum.checked_mul(10)?.checked_add(digit(next)?))?;
     let part = fraction.chars().try_rfold(0, |sum, next| Some((sum + digit(next)? * unit) / 10))?;
     whole_units.checked_mul(unit)?.checked_add(part).filter(|_| whole.len() + fraction.len() > 0)
-}
-
-/// A duration as settings or LogQL write it: `1.5h`, `1h30m`, `2w`.
-#[must_use]
-pub fn parse_span(text: &str) -> Option<Duration> {
-    parse_duration(text).or_else(|| parse_logql_ns(text).map(Duration::from_nanos))
 }
 
 /// An age in words, exactly: `12m` is easily taken for months.

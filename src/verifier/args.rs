@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use clap::Args;
 use proof::{
-    duration::parse_span,
+    duration::parse_duration_or_seconds,
     evidence::{Bound, Expected},
     proof::Hash,
     stream_name::StreamName,
@@ -44,8 +44,7 @@ pub struct ExpectedArgs {
 }
 
 fn span(text: &str) -> Result<Duration, &'static str> {
-    let seconds = || text.parse().ok().map(Duration::from_secs);
-    seconds().or_else(|| parse_span(text)).ok_or("expected a duration, such as 8h or 2d")
+    parse_duration_or_seconds(text).ok_or("expected a duration, such as 8h or 2d")
 }
 
 impl ExpectedArgs {

@@ -9,7 +9,7 @@ use std::{
 
 use chrono::{DateTime, NaiveDateTime};
 
-use proof::{duration::parse_span, evidence::Bound, types::TimestampMs};
+use proof::{duration::parse_duration, evidence::Bound, types::TimestampMs};
 
 /// Parses a position, a time, or a duration for so long ago.
 ///
@@ -21,7 +21,7 @@ pub fn parse_bound(text: &str) -> Result<Bound, String> {
         return text.parse().map(Bound::Seq).map_err(|_| "the position is too large".to_owned());
     }
     let span = text.strip_prefix('-').or_else(|| text.strip_suffix(" ago")).unwrap_or(text);
-    if let Some(span) = if text == "now" { Some(Duration::ZERO) } else { parse_span(span) } {
+    if let Some(span) = if text == "now" { Some(Duration::ZERO) } else { parse_duration(span) } {
         let span_ms = u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
         return Ok(Bound::TimeMs(started_ms().saturating_sub(span_ms)));
     }

@@ -226,12 +226,19 @@ mod tests {
 
     #[test]
     fn durations_take_days_fractions_and_bare_seconds() {
-        for (text, ms) in [("1d", 86_400_000), ("1.5s", 1_500), ("1.1 h", 3_960_000)] {
+        for (text, ms) in [
+            ("1d", 86_400_000),
+            ("1.5s", 1_500),
+            ("1.1 h", 3_960_000),
+            ("1h30m", 5_400_000),
+            ("+1e3ms", 1_000),
+        ] {
             assert_eq!(parse_duration(text), Some(Duration::from_millis(ms)), "{text}");
         }
-        for (text, ms) in [("5", 5_000), ("5s", 5_000), ("0.3", 300), ("1e-3", 1)] {
+        for (text, ms) in [("5", 5_000), ("5s", 5_000), ("0.3", 300), ("1e-3", 1), ("1m1s", 61_000)] {
             assert_eq!(parse_duration_or_seconds(text), Some(Duration::from_millis(ms)), "{text}");
         }
+        assert_eq!(["1h30", "5u", "inf"].map(parse_duration_or_seconds), [None; 3]);
         assert_eq!(parse_duration("1d").map(format_duration).as_deref(), Some("24h"));
     }
 

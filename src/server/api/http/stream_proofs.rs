@@ -6,6 +6,7 @@ use axum::{Extension, extract::State, response::IntoResponse};
 use engine::read::OnErased;
 use hyper::{StatusCode, http::request::Parts};
 use proof::{
+    duration::parse_duration_or_seconds,
     error::{Code, Result},
     stream_name::StreamName,
     types::Seq,
@@ -61,14 +62,16 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
             until: query.time("until")?,
             from: query.number("from")?.map(Seq),
             to: query.number("to")?.map(Seq),
-            every_secs: query.number("every")?.unwrap_or(EVERY_SECS_DEFAULT),
+            every_secs: query.bytes("every").map_or(EVERY_SECS_DEFAULT, |text| {
+                parse_duration_or_seconds(&String::from_utf8_lossy(text)).map_or(0, |every| every.as_secs())
+            }),
             under: query.number("under")?.map(Seq),
             accepts_erased: query.on_erased()? == OnErased::Mark,
         };
         if asked.every_secs == 0 {
             return Err(Problem::new(
                 Code::Malformed,
-                "query parameter \"every\" must be a number of seconds, at least 1",
+                "query parameter \"every\" must be a number of seconds or a duration, at least 1s",
             ));
         }
         Ok(json::reply(

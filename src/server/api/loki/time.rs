@@ -1,7 +1,7 @@
 //! Loki's times and durations, in nanoseconds. Times beyond 64 bits (the years 1677 to 2262) are clamped.
 
 use chrono::DateTime;
-use search::query::parse_duration;
+use proof::duration::{parse_duration_or_seconds, scaled};
 
 pub const SECOND_NS: i64 = 1_000_000_000;
 /// A longer whole number is nanoseconds.
@@ -27,17 +27,13 @@ pub fn parse_time(text: &str) -> Option<i64> {
 
 /// Seconds, or a duration such as `5m`.
 pub fn parse_span(text: &str) -> Option<i64> {
-    parse_seconds(text).or_else(|| parse_duration(text).map(i128::from))?.try_into().ok()
+    parse_duration_or_seconds(text)?.as_nanos().try_into().ok()
 }
 
 /// Decimal seconds, exactly: a float has too few digits for nanoseconds.
 fn parse_seconds(text: &str) -> Option<i128> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
-    if !is_digits(whole) || !is_digits(fraction) {
-        return None;
-    }
-    let fraction_ns: i128 = format!("{fraction:0<9.9}").parse().ok()?;
-    Some(i128::from(whole.parse::<u64>().ok()?) * i128::from(SECOND_NS) + fraction_ns)
+    scaled(text, SECOND_NS.into()).filter(|_| is_digits(whole) && is_digits(fraction))
 }
 
 fn is_digits(text: &str) -> bool {
