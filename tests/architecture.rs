@@ -41,7 +41,7 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
             &["access"],
             &["memory", "sender"],
             &["backoff", "quota", "runtime", "threads", "steps", "planted", "progress", "spelling", "wire"],
-            &["options", "feature_level", "log_target"],
+            &["columns", "options", "feature_level", "log_target"],
         ],
     ),
     (

@@ -6,6 +6,7 @@
 pub mod access;
 pub mod audit;
 pub mod backoff;
+pub mod columns;
 pub mod config;
 pub mod data_dir;
 pub mod env;

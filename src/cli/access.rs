@@ -12,6 +12,7 @@ use base::{
         Grants, Table,
         key::{self, KeyId},
     },
+    columns::Column::Left,
     config::value::parse_duration,
     env::real::real_env,
 };
@@ -162,7 +163,7 @@ fn issue<W: Write>(
     if printer.format() == Format::Json {
         return Ok(printer.document(&answer)?);
     }
-    printer.text(&table(std::slice::from_ref(&answer)))?;
+    table(printer, std::slice::from_ref(&answer))?;
     if let Some(key) = answer.get("key") {
         printer.text(&format!("\n{}\n  save this API key now: it is not shown again\n", text_of(key)))?;
     }
@@ -181,18 +182,19 @@ fn list<W: Write>(asking: &Asking, printer: &mut Printer<W>) -> Result<(), Failu
     let keys = fetch_keys(asking)?;
     match printer.format() {
         Format::Json => Ok(printer.document(&json!({ "keys": keys }))?),
-        Format::Table => Ok(printer.text(&table(&keys))?),
+        Format::Table => Ok(table(printer, &keys)?),
     }
 }
 
-fn table(keys: &[Value]) -> String {
-    let mut table = format!("{:<8}  {:<16}  {:<20}  {:<12}  GRANTS\n", "ID", "NAME", "EXPIRES", "BY");
-    for key in keys {
-        let [id, name, by, grants] = ["id", "name", "by", "grants"].map(|field| text_of(&key[field]));
-        let expires = if has_expired(key) { "expired".to_owned() } else { time_of(&key["expires_ms"]) };
-        table += &format!("{id:<8}  {name:<16}  {expires:<20}  {by:<12}  {grants}\n");
-    }
-    table
+fn table<W: Write>(printer: &mut Printer<W>, keys: &[Value]) -> std::io::Result<()> {
+    let columns = [Left(8), Left(16), Left(20), Left(12), Left(0)];
+    printer.table(&columns, &["ID", "NAME", "EXPIRES", "BY", "GRANTS"], keys.iter().map(row))
+}
+
+fn row(key: &Value) -> Vec<String> {
+    let [id, name, by, grants] = ["id", "name", "by", "grants"].map(|field| text_of(&key[field]));
+    let expires = if has_expired(key) { "expired".to_owned() } else { time_of(&key["expires_ms"]) };
+    vec![id, name, expires, by, grants]
 }
 
 fn has_expired(key: &Value) -> bool {

@@ -8,6 +8,7 @@ use std::io::{self, Write};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clap::ValueEnum;
 use serde_json::{Map, Value as Json, json};
+use unicode_width::UnicodeWidthStr;
 
 mod heads;
 mod looks;
@@ -17,7 +18,10 @@ mod removed;
 mod status;
 mod verdict;
 
-use base::sender::Sender;
+use base::{
+    columns::{Column, aligned},
+    sender::Sender,
+};
 use client::{BatchWritten, Item, Version, Written};
 pub(super) use proof::terminal::printable;
 use proof::{
@@ -155,7 +159,7 @@ impl<W: Write> Printer<W> {
             Format::Table if self.keys_only => writeln!(self.out, "{}", printable(&item.key, usize::MAX)),
             Format::Table => {
                 let value = printable(item.value.as_deref().unwrap_or_default(), self.value_chars_max());
-                writeln!(self.out, "{:>12}  {:<32}  {value}", item.seq.0, printable(&item.key, usize::MAX))
+                writeln!(self.out, "{:>12}  {}  {value}", item.seq.0, key_cell(&item.key))
             }
             Format::Json => {
                 let comma = if self.items > 1 { "," } else { "" };
@@ -204,11 +208,20 @@ impl<W: Write> Printer<W> {
         }
         let mut rows = Vec::new();
         flatten(String::new(), document, &mut rows);
-        let width = rows.iter().map(|(name, _)| name.chars().count()).max().unwrap_or(0);
-        for (name, value) in rows {
-            writeln!(self.out, "{name:<width$}  {value}")?;
-        }
-        Ok(())
+        aligned(&[Column::Left(0)], &rows).iter().try_for_each(|line| writeln!(self.out, "{line}"))
+    }
+
+    /// Rows of escaped cells under a heading.
+    pub(super) fn table(
+        &mut self,
+        columns: &[Column],
+        heading: &[&str],
+        rows: impl Iterator<Item = Vec<String>>,
+    ) -> io::Result<()> {
+        let heading = Vec::from_iter(heading.iter().map(|&name| name.to_owned()));
+        let mut lines = aligned(columns, &Vec::from_iter([heading].into_iter().chain(rows)));
+        lines[0] = self.looks.paint(Paint::Heading, &lines[0]);
+        lines.iter().try_for_each(|line| writeln!(self.out, "{line}"))
     }
 
     /// How far a ledger is sealed.
@@ -233,9 +246,9 @@ impl<W: Write> Printer<W> {
             return self.record_json(record, Sender::None);
         }
         let chars_max = if is_whole { usize::MAX } else { self.value_chars_max() };
-        let (key, value) = (printable(&record.key, usize::MAX), printable(&record.value, chars_max));
+        let (key, value) = (key_cell(&record.key), printable(&record.value, chars_max));
         let op = if self.is_for_people() && stream_of(record).is_some() { "event" } else { record.op.name() };
-        writeln!(self.out, "{:>12}  {op:<6}  {key:<32}  {value}", record.seq.0)
+        writeln!(self.out, "{:>12}  {op:<6}  {key}  {value}", record.seq.0)
     }
 
     /// One match of a search: time of arrival, position, stream and the whole event.
@@ -296,6 +309,13 @@ impl<W: Write> Printer<W> {
     fn line(&mut self, document: &Json) -> io::Result<()> {
         writeln!(self.out, "{document}")
     }
+}
+
+/// A key in a table that is printed row by row.
+fn key_cell(key: &[u8]) -> String {
+    let key = printable(key, usize::MAX);
+    let width = if key.is_ascii() { 32 } else { (32 + key.chars().count()).saturating_sub(key.width()) };
+    format!("{key:<width$}")
 }
 
 /// The stream of a record that is an event: a put whose key names its own position.
@@ -362,7 +382,7 @@ pub(super) fn printable_lines(bytes: &[u8]) -> String {
     out
 }
 
-fn flatten(name: String, value: &Json, rows: &mut Vec<(String, String)>) {
+fn flatten(name: String, value: &Json, rows: &mut Vec<Vec<String>>) {
     let join = |part: &str| if name.is_empty() { part.to_owned() } else { format!("{name}.{part}") };
     match value {
         Json::Object(fields) if !fields.is_empty() => {
@@ -375,9 +395,9 @@ fn flatten(name: String, value: &Json, rows: &mut Vec<(String, String)>) {
                 flatten(join(&number.to_string()), value, rows);
             }
         }
-        Json::String(text) => rows.push((name, printable(text.as_bytes(), usize::MAX))),
-        Json::Null => rows.push((name, "-".to_owned())),
-        other => rows.push((name, other.to_string())),
+        Json::String(text) => rows.push(vec![name, printable(text.as_bytes(), usize::MAX)]),
+        Json::Null => rows.push(vec![name, "-".to_owned()]),
+        other => rows.push(vec![name, other.to_string()]),
     }
 }
 

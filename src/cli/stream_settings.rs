@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::{
     Failure, bar, empty,
-    print::{Format, Paint, Printer, printable, stream_of},
+    print::{Format, Printer, printable, stream_of},
 };
 
 /// New settings are tried on this many of the newest events, and are not worth a longer wait.
@@ -192,8 +192,7 @@ fn print<W: Write>(printer: &mut Printer<W>, SettingsTable(all): &SettingsTable)
         });
         return printer.document(&json!({ "settings": rows.collect::<Vec<_>>() }));
     }
-    let mut rows = vec![["STREAMS", "TIME_FIELD", "TIME_ZONE", "LINE_FIELD", "COLUMNS"].map(String::from)];
-    for (pattern, own) in all.clone() {
+    let rows = all.clone().into_iter().map(|(pattern, own)| {
         let dates = Vec::from_iter(
             own.date_order.map(DateOrder::name).into_iter().chain(own.infer_year.then_some("infer-year")),
         );
@@ -205,13 +204,11 @@ fn print<W: Write>(printer: &mut Printer<W>, SettingsTable(all): &SettingsTable)
             own.line_field,
             Some(own.columns.join(",")).filter(|text| !text.is_empty()),
         ];
-        rows.push(cells.map(|cell| printable(cell.as_deref().unwrap_or("-").as_bytes(), usize::MAX)));
-    }
-    let [a, b, c, d] =
-        [0, 1, 2, 3].map(|at| rows.iter().map(|row| row[at].chars().count()).max().unwrap_or(0));
-    for (at, [pattern, field, zone, line, columns]) in rows.iter().enumerate() {
-        let line = format!("{pattern:a$}  {field:b$}  {zone:c$}  {line:d$}  {columns}");
-        printer.text(&(if at == 0 { printer.looks().paint(Paint::Heading, &line) } else { line } + "\n"))?;
-    }
-    Ok(())
+        Vec::from(cells.map(|cell| printable(cell.as_deref().unwrap_or("-").as_bytes(), usize::MAX)))
+    });
+    printer.table(
+        &[base::columns::Column::Left(0)],
+        &["STREAMS", "TIME_FIELD", "TIME_ZONE", "LINE_FIELD", "COLUMNS"],
+        rows,
+    )
 }

@@ -2,14 +2,17 @@
 
 use std::{io::Write, time::Duration};
 
-use base::config::layers::nearest;
+use base::{
+    columns::Column::{Left, Right},
+    config::layers::nearest,
+};
 use client::{Client, RecordFilter, StreamInfo};
 use serde_json::json;
 
 use super::{
     Failure, bar,
     moment::{Iso, Moment},
-    print::{Format, Paint, Printer},
+    print::{Format, Printer},
     selection::Selection,
 };
 
@@ -38,13 +41,7 @@ pub(super) async fn run<W: Write>(client: &Client, printer: &mut Printer<W>) -> 
         bar::say("no readable streams found");
         return Ok(());
     }
-    let width = streams.iter().map(|info| info.stream.as_str().len()).fold("STREAM".len(), usize::max);
-    let heading = format!(
-        "{:<width$}  {:>12}  {:>12}  {:<24}  LAST_ARRIVAL",
-        "STREAM", "FIRST_SEQ", "LAST_SEQ", "FIRST_ARRIVAL"
-    );
-    printer.text(&(printer.looks().paint(Paint::Heading, &heading) + "\n"))?;
-    for info in &streams {
+    let rows = streams.iter().map(|info| {
         let (first, last) = (Iso(info.first_timestamp_ms), Iso(info.last_timestamp_ms));
         let (name, first_seq, last_seq) = (&info.stream, info.first_seq.0, info.last_seq.0);
         let expiry = match info.expired_before.0 {
@@ -52,10 +49,16 @@ pub(super) async fn run<W: Write>(client: &Client, printer: &mut Printer<W>) -> 
             end if last_seq < end => "  all expired".to_owned(),
             end => format!("  expired before {end}"),
         };
-        printer
-            .text(&format!("{name:<width$}  {first_seq:>12}  {last_seq:>12}  {first}  {last}{expiry}\n"))?;
-    }
-    Ok(())
+        vec![
+            name.to_string(),
+            first_seq.to_string(),
+            last_seq.to_string(),
+            first.to_string(),
+            format!("{last}{expiry}"),
+        ]
+    });
+    let heading = ["STREAM", "FIRST_SEQ", "LAST_SEQ", "FIRST_ARRIVAL", "LAST_ARRIVAL"];
+    Ok(printer.table(&[Left(0), Right(12), Right(12), Left(24)], &heading, rows)?)
 }
 
 /// The readable streams, if the server lists them soon.

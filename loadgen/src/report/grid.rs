@@ -2,6 +2,8 @@
 
 use std::fmt::Write;
 
+use base::columns::{Column, aligned};
+
 use super::escape::escape;
 
 pub struct Grid {
@@ -15,29 +17,17 @@ pub struct Grid {
 impl Grid {
     /// Aligned lines, each behind this indent.
     pub fn text(&self, indent: &str) -> String {
-        let lines = || std::iter::once(&self.head).chain(&self.rows);
-        let width = |column: usize| {
-            lines().filter_map(|line| line.get(column)).map(|cell| cell.chars().count()).max().unwrap_or(0)
-        };
-        let widths: Vec<usize> = (0..self.head.len()).map(width).collect();
-        let mut out = String::new();
-        if !self.title.is_empty() {
-            out = format!("{indent}{}\n", self.title);
-        }
-        for line in lines() {
-            let mut text = indent.to_owned();
-            for (column, (cell, width)) in line.iter().zip(&widths).enumerate() {
-                // Writing into a String cannot fail; so below.
-                let _ = if column == 0 {
-                    write!(text, "  {cell:<width$}")
-                } else {
-                    write!(text, "   {cell:>width$}")
-                };
-            }
-            out.push_str(text.trim_end());
-            out.push('\n');
-        }
-        out
+        // A space more before each number sets the columns further apart.
+        let spaced =
+            |row: &Vec<String>| {
+                Vec::from_iter(row.iter().enumerate().map(|(at, cell)| {
+                    if at == 0 || cell.is_empty() { cell.clone() } else { format!(" {cell}") }
+                }))
+            };
+        let rows = Vec::from_iter(std::iter::once(&self.head).chain(&self.rows).map(spaced));
+        let title = (!self.title.is_empty()).then(|| format!("{indent}{}\n", self.title));
+        let lines = aligned(&[Column::Left(0), Column::Right(0)], &rows);
+        title.into_iter().chain(lines.iter().map(|line| format!("{indent}  {line}\n"))).collect()
     }
 
     /// A table with its title.

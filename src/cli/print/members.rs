@@ -5,6 +5,10 @@ use std::{
     io::{self, Write},
 };
 
+use base::columns::{
+    Column::{Left, Right},
+    aligned,
+};
 use serde_json::Value as Json;
 
 use super::{Format, Printer, looks::Paint, text_of};
@@ -26,26 +30,24 @@ impl<W: Write> Printer<W> {
 
     /// The `members` of a document, a row each, and its `feature_level` if it has one.
     pub(in crate::cli) fn members(&mut self, document: &Json) -> io::Result<()> {
-        let heading = format!(
-            "{:>6}  {:<9}  {:<7}  {:>9}  {:<24}  {:<24}  {:<7}  MAX_LEVEL",
-            "NODE", "ROLE", "HEALTHY", "LAG", "HTTP", "RAFT", "VERSION"
-        );
-        writeln!(self.out, "{}", self.looks.paint(Paint::Heading, &heading))?;
         let members = document["members"].as_array().map_or(&[][..], Vec::as_slice);
-        for member in members {
-            let [id, role, lag] = ["node_id", "role", "lag"].map(|name| text_of(&member[name]));
-            let [http, raft, version, level] =
-                ["http_addr", "raft_addr", "version", "feature_level_max"].map(|name| text_of(&member[name]));
-            let (healthy, paint) = match member["healthy"].as_bool() {
-                Some(true) => ("yes", Paint::Good),
-                Some(false) => ("no", Paint::Bad),
-                None => ("-", Paint::Doubtful),
-            };
-            let healthy = self.looks.paint(paint, &format!("{healthy:<7}"));
-            writeln!(
-                self.out,
-                "{id:>6}  {role:<9}  {healthy}  {lag:>9}  {http:<24}  {raft:<24}  {version:<7}  {level:>9}"
-            )?;
+        let fields =
+            ["node_id", "role", "healthy", "lag", "http_addr", "raft_addr", "version", "feature_level_max"];
+        let rows = members.iter().map(|member| {
+            Vec::from(fields.map(|name| match member[name].as_bool() {
+                Some(is_healthy) => if is_healthy { "yes" } else { "no" }.to_owned(),
+                None => text_of(&member[name]),
+            }))
+        });
+        let heading =
+            ["NODE", "ROLE", "HEALTHY", "LAG", "HTTP", "RAFT", "VERSION", "MAX_LEVEL"].map(String::from);
+        let columns = [Right(6), Left(9), Left(7), Right(9), Left(24), Left(24), Left(7), Right(9)];
+        let lines = aligned(&columns, &Vec::from_iter([Vec::from(heading)].into_iter().chain(rows)));
+        writeln!(self.out, "{}", self.looks.paint(Paint::Heading, &lines[0]))?;
+        for line in &lines[1..] {
+            let paint = |paint, word| self.looks.paint(paint, word);
+            let line = line.replacen(" yes ", &paint(Paint::Good, " yes "), 1);
+            writeln!(self.out, "{}", line.replacen(" no ", &paint(Paint::Bad, " no "), 1))?;
         }
         if document["members"].as_array().is_some_and(Vec::is_empty) {
             return writeln!(

@@ -5,6 +5,7 @@ use std::{
     io::{self, Write},
 };
 
+use base::columns::Column::{Left, Right};
 use proof::plural::counted;
 use serde_json::Value as Json;
 
@@ -21,6 +22,23 @@ impl<W: Write> Printer<W> {
         }
         let text = self.status_text(status);
         self.out.write_all(text.as_bytes())?;
+        let heading = ["", "PROPOSED", "COMMITTED", "APPLIED", "PROVEN", "SEALED", "ARCHIVED"];
+        let positions = ["log", "records"].into_iter().map(|name| {
+            let cell =
+                |position: &&str| status[name].get(position.to_lowercase()).map_or_else(String::new, text_of);
+            Vec::from_iter([name.to_owned()].into_iter().chain(heading[1..].iter().map(cell)))
+        });
+        self.table(&[Left(10), Right(11)], &heading, positions)?;
+        let mut stages: Vec<_> = status["stages"].as_object().into_iter().flatten().collect();
+        stages.sort_by_key(|(name, _)| STAGES.iter().position(|stage| stage == name).unwrap_or(STAGES.len()));
+        let stages = stages.into_iter().map(|(name, stage)| {
+            Vec::from(
+                [&name.as_str().into(), &stage["depth"], &stage["bytes"], &stage["oldest_ms"]].map(text_of),
+            )
+        });
+        writeln!(self.out)?;
+        self.table(&[Left(10), Right(11)], &["STAGE", "WAITING", "BYTES", "OLDEST_MS"], stages)?;
+        writeln!(self.out)?;
         self.members(status)
     }
 
@@ -57,30 +75,6 @@ impl<W: Write> Printer<W> {
             let _ = writeln!(out, "{name:<9} {}", self.looks.paint(paint, &says));
         }
         let _ = writeln!(out, "tree      size {}, root {}\n", field("/tree/size"), field("/tree/root"));
-
-        let heading = format!(
-            "{:<10}{:>13}{:>13}{:>13}{:>13}{:>13}{:>13}",
-            "", "PROPOSED", "COMMITTED", "APPLIED", "PROVEN", "SEALED", "ARCHIVED"
-        );
-        let _ = writeln!(out, "{}", self.looks.paint(Paint::Heading, &heading));
-        for (name, from) in [("log", "/log"), ("records", "/records")] {
-            let _ = write!(out, "{name:<10}");
-            for position in ["proposed", "committed", "applied", "proven", "sealed", "archived"] {
-                let position =
-                    status.pointer(&format!("{from}/{position}")).map_or_else(String::new, text_of);
-                let _ = write!(out, "{position:>13}");
-            }
-            out.push('\n');
-        }
-        let heading = format!("\n{:<10}{:>13}{:>13}{:>13}", "STAGE", "WAITING", "BYTES", "OLDEST_MS");
-        let _ = writeln!(out, "{}", self.looks.paint(Paint::Heading, &heading));
-        let mut stages: Vec<_> = status["stages"].as_object().into_iter().flatten().collect();
-        stages.sort_by_key(|(name, _)| STAGES.iter().position(|stage| stage == name).unwrap_or(STAGES.len()));
-        for (name, stage) in stages {
-            let [depth, bytes, oldest] = ["depth", "bytes", "oldest_ms"].map(|field| text_of(&stage[field]));
-            let _ = writeln!(out, "{name:<10}{depth:>13}{bytes:>13}{oldest:>13}");
-        }
-        out.push('\n');
         out
     }
 

@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use base::columns::{Column, aligned};
 use client::{Client, CountQuery, Series};
 use proof::types::TimestampMs;
 use search::query::{MetricQuery, with_shorter_ranges};
@@ -20,9 +21,6 @@ use crate::cli::{
     print::{Format, Paint, Printer, printable},
     selection::{Question, Selection, Warnings},
 };
-
-/// A longer label is printed whole, and widens only its own row.
-const COLUMN_CHARS_MAX: usize = 60;
 
 pub(super) async fn run<W: Write>(
     client: &Client,
@@ -172,35 +170,28 @@ fn table<W: Write>(
     let cells_of = |series: &Series| -> Vec<String> {
         names.iter().map(|name| cell(series.labels.get(*name).map_or("", String::as_str))).collect()
     };
+    // The labels are laid out once for each series, since the samples may be millions.
     let heading: Vec<String> = names.iter().map(|name| cell(name)).collect();
-    let mut widths: Vec<usize> = heading.iter().map(|name| name.chars().count()).collect();
+    let mut labels = aligned(
+        &[Column::Left(0)],
+        &Vec::from_iter([heading].into_iter().chain(series.iter().map(cells_of))),
+    );
+    labels.resize(1 + series.len(), String::new());
     let mut rows = Vec::new();
-    for series in series {
-        for (width, cell) in widths.iter_mut().zip(cells_of(series)) {
-            *width = cell.chars().count().clamp(*width, COLUMN_CHARS_MAX.max(*width));
-        }
-        rows.extend(series.samples.iter().map(|&(time, value)| (time, value, series)));
+    for (series, labels) in series.iter().zip(&labels[1..]) {
+        rows.extend(series.samples.iter().map(|&(time, value)| (time, value, labels.as_str())));
     }
     if has_times || !is_sorted {
         rows.sort_by(|a, b| a.0.cmp(&b.0).then(b.1.total_cmp(&a.1)));
     }
-    let line = |time: &str, value: &str, cells: &[String]| {
-        let mut line = if has_times { format!("{time:<24}  {value:>12}") } else { format!("{value:>12}") };
-        for (at, (cell, width)) in cells.iter().zip(&widths).enumerate() {
-            let width = if at + 1 < cells.len() { *width } else { 0 };
-            line += &format!("  {cell:<width$}");
-        }
-        line
+    let line = |time: &str, value: &str, labels: &str| {
+        let line = if has_times { format!("{time:<24}  {value:>12}") } else { format!("{value:>12}") };
+        if labels.is_empty() { line } else { format!("{line}  {labels}") }
     };
-    printer.text(&(printer.looks().paint(Paint::Heading, &line("START", "VALUE", &heading)) + "\n"))?;
-    for (time, value, series) in rows {
-        printer.text(
-            &(line(
-                &Iso(time.saturating_sub(window_ms.unwrap_or(0))).to_string(),
-                &value.to_string(),
-                &cells_of(series),
-            ) + "\n"),
-        )?;
+    printer.text(&(printer.looks().paint(Paint::Heading, &line("START", "VALUE", &labels[0])) + "\n"))?;
+    for (time, value, labels) in rows {
+        let start = Iso(time.saturating_sub(window_ms.unwrap_or(0))).to_string();
+        printer.text(&(line(&start, &value.to_string(), labels) + "\n"))?;
     }
     Ok(())
 }
