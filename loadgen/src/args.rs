@@ -30,6 +30,10 @@ pub struct Cli {
     /// File containing the API key [default: the key in SCRIBE_API_KEY].
     #[arg(long, global = true, value_name = "FILE", help_heading = "Connection options", display_order = 99)]
     pub api_key_file: Option<PathBuf>,
+    /// Encoding of a file of records or events that has no byte-order mark, such as windows-1252.
+    #[arg(long, global = true, value_name = "NAME", value_parser = base::wire::text::parse_encoding)]
+    #[arg(help_heading = "Data options", display_order = 99)]
+    pub encoding: Option<&'static base::wire::text::Encoding>,
     #[command(flatten)]
     pub tls: client::TlsFiles,
     #[command(subcommand)]

@@ -7,14 +7,25 @@ use std::{
     io::{self, BufRead, Cursor, Read},
     mem,
     path::Path,
-    sync::mpsc::{Receiver, sync_channel},
+    sync::{
+        OnceLock,
+        mpsc::{Receiver, sync_channel},
+    },
     thread,
 };
 
+use base::wire::text::Declared;
 use input::events::split::{Emit, Splitter};
 use proof::error::{Code, Error};
 
 const PIECE_BYTES: usize = 256 << 10;
+
+/// `--encoding`, which holds for the whole process.
+pub static ENCODING: OnceLock<Declared> = OnceLock::new();
+
+pub fn encoding() -> Declared {
+    ENCODING.get().copied().flatten()
+}
 
 /// Gives `take` each event until it returns false. Returns the splitter's warnings.
 pub fn for_each(path: &Path, take: &mut dyn FnMut(&[u8]) -> bool) -> io::Result<BTreeSet<String>> {
@@ -25,7 +36,8 @@ pub fn for_each(path: &Path, take: &mut dyn FnMut(&[u8]) -> bool) -> io::Result<
         if is_stopped { Err(Error::new(Code::TooLarge, "enough events")) } else { Ok(()) }
     };
     let outcome = input::files::for_each_member(File::open(path)?, &mut |member, text| {
-        let mut splitter = Splitter::new(input::files::layout(member.map_or(path, Path::new)));
+        let mut splitter =
+            Splitter::new(input::files::layout(member.map_or(path, Path::new))).in_encoding(encoding());
         let outcome = split(text, &mut splitter, &mut emit);
         warnings.extend(splitter.take_warnings());
         outcome

@@ -4,11 +4,11 @@
 //! bytes under the same idempotency key.
 
 use std::{
-    io::{self, BufRead, BufReader, Read},
+    io::{self, BufRead, BufReader, Cursor, Read},
     path::Path,
 };
 
-use base::wire::text::{MARK, ToUtf8};
+use base::wire::text::{MARK, ToUtf8, UTF_8};
 use proof::plural::counted;
 
 use crate::event_file;
@@ -75,7 +75,8 @@ impl Chunks {
     pub fn open(path: &Path, chunk_records: u64) -> Result<Self, String> {
         let name = path.display().to_string();
         let plain = input::files::open(path).map_err(|error| format!("failed to open {name}: {error}"))?;
-        let text = Utf8 { source: plain, text: Some(ToUtf8::default()), converted: Vec::new() };
+        let text =
+            Utf8 { source: plain, text: ToUtf8::new(event_file::encoding()), converted: Cursor::default() };
         let source = Box::new(BufReader::with_capacity(READ_BYTES, text));
         Ok(Self { source, name, chunk_records, number: 0, line: 0 })
     }
@@ -147,35 +148,31 @@ impl Chunks {
     }
 }
 
-/// Text in UTF-8, whatever it was saved as. It is read through a buffer, and so never a few bytes at a time.
+/// Text in UTF-8, whatever it was saved as.
 struct Utf8 {
     source: Box<dyn BufRead + Send>,
-    /// Gone at the end.
-    text: Option<ToUtf8>,
-    converted: Vec<u8>,
+    text: ToUtf8,
+    converted: Cursor<Vec<u8>>,
 }
 
 impl Read for Utf8 {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        while let Some(text) = &mut self.text {
+        let refused = |why| io::Error::other(proof::error::Error::from(why).message().to_owned());
+        while self.converted.fill_buf()?.is_empty() {
+            if self.text.encoding() == Some(UTF_8) {
+                return self.source.read(out);
+            }
             let bytes = self.source.fill_buf()?;
-            if bytes.is_empty() {
-                // At most a byte that had no other half.
-                let rest = self.text.take().and_then(ToUtf8::finish);
-                rest.iter().zip(&mut *out).for_each(|(rest, out)| *out = *rest);
-                return Ok(usize::from(rest.is_some()));
+            let count = bytes.len();
+            if count == 0 {
+                let (held, cut) = self.text.finish().map_err(refused)?;
+                self.converted = Cursor::new(held.into_iter().chain(cut).collect());
+                break;
             }
-            // Two bytes become three at most, and a character may be left from before.
-            let count = bytes.len().min(out.len().saturating_sub(4) / 2);
-            let piece = text.push(&bytes[..count], &mut self.converted);
-            out[..piece.len()].copy_from_slice(piece);
-            let given = piece.len();
+            self.converted = Cursor::new(self.text.push(bytes, &mut Vec::new()).map_err(refused)?.to_vec());
             self.source.consume(count);
-            if given > 0 {
-                return Ok(given);
-            }
         }
-        Ok(0)
+        self.converted.read(out)
     }
 }
 

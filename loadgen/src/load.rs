@@ -170,7 +170,8 @@ fn check(plan: &LoadPlan) -> Result<(), String> {
 fn bad_lines(chunk: &Chunk) -> Vec<(u64, String)> {
     let (mut rest, mut passed, mut bad) = (&chunk.bytes[..], 0, Vec::new());
     while bad.len() < BAD_LINES_MAX
-        && let Err(LineError { line: nth, error, .. }) = Ndjson::default().push(rest, &mut Draft::new())
+        && let Err(LineError { line: nth, error, .. }) =
+            Ndjson::default().in_encoding(Some(base::wire::text::UTF_8)).push(rest, &mut Draft::new())
     {
         passed += nth;
         bad.push((chunk.line_of(passed), error.message().to_owned()));

@@ -130,6 +130,7 @@ fn print(text: &str) -> Result<(), Failure> {
 
 fn main() -> ExitCode {
     let cli = Cli::parse();
+    event_file::ENCODING.get_or_init(|| cli.encoding);
     if let Err(why) = credentials::find(cli.api_key_file.as_deref(), &cli.tls) {
         note(&why);
         return ExitCode::from(Failure::Usage(why).exit_code());

@@ -17,8 +17,8 @@ pub const WORKLOAD: &str = "command workload shape file form keyed format batch 
 pub fn read(path: &Path) -> Result<Vec<Json>, String> {
     let name = path.display();
     let bytes = std::fs::read(path).map_err(|error| format!("failed to read {name}: {error}"))?;
-    let runs: Result<Vec<Json>, _> =
-        Deserializer::from_slice(without_mark(&as_utf8(&bytes))).into_iter().collect();
+    let text = as_utf8(&bytes, None).map_err(|why| format!("{name}: {why}"))?;
+    let runs: Result<Vec<Json>, _> = Deserializer::from_slice(without_mark(&text)).into_iter().collect();
     let runs =
         runs.map_err(|error| format!("{name} is not JSON ({error}): save a run with --json > FILE"))?;
     if runs.is_empty() || !runs.iter().all(|run| run["command"].is_string()) {

@@ -56,7 +56,8 @@ impl ConfigArgs {
         let path = resolve(&asked).map_err(|error| Failure::Usage(error.to_string()))?;
         let wrong = |what: String| Failure::Usage(format!("{}: {what}", path.display()));
         let bytes = fs::read(&path).map_err(|error| wrong(error.to_string()))?;
-        toml::from_slice(&as_utf8(&bytes)).map_err(|error| wrong(error.message().to_owned()))
+        let text = as_utf8(&bytes, None).map_err(|why| wrong(why.to_string()))?;
+        toml::from_slice(&text).map_err(|error| wrong(error.message().to_owned()))
     }
 }
 

@@ -20,9 +20,11 @@ pub fn find_api_key(file: Option<&Path>) -> Result<Option<String>, ClientError> 
     let (key, origin) = match file {
         Some(file) => {
             let origin = file.display().to_string();
-            let text =
-                std::fs::read(file).map(|bytes| String::from_utf8_lossy(&as_utf8(&bytes)).into_owned());
-            (text.map_err(|error| bad(format!("cannot read the API key from {origin}: {error}")))?, origin)
+            let unreadable =
+                |why: &dyn std::fmt::Display| bad(format!("cannot read the API key from {origin}: {why}"));
+            let bytes = std::fs::read(file).map_err(|error| unreadable(&error))?;
+            let text = as_utf8(&bytes, None).map_err(|why| unreadable(&why))?;
+            (String::from_utf8_lossy(&text).into_owned(), origin)
         }
         None => match std::env::var(API_KEY_VARIABLE) {
             Ok(text) if !text.is_empty() => (text, API_KEY_VARIABLE.to_owned()),

@@ -64,7 +64,8 @@ impl AuthConfig {
 
 fn read_text(path: &str) -> Result<String, String> {
     let bytes = fs::read(path).map_err(|error| format!("the file cannot be read: {error}"))?;
-    String::from_utf8(as_utf8(&bytes).into_owned()).map_err(|_| "the file is not UTF-8 text".into())
+    let text = as_utf8(&bytes, None).map_err(|why| why.to_string())?;
+    String::from_utf8(text.into_owned()).map_err(|_| "the file is not UTF-8 text".into())
 }
 
 impl Config {

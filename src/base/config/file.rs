@@ -56,7 +56,7 @@ pub fn bytes_layer(bytes: &[u8], origin: impl Fn(usize) -> Origin) -> Result<Lay
 }
 
 fn part_layer(bytes: &[u8], prefix: &str, origin: impl Fn(usize) -> Origin) -> Result<Layer> {
-    let bytes = &*as_utf8(bytes);
+    let bytes = &*as_utf8(bytes, None).map_err(|why| invalid(format!("{}: {why}", origin(1))))?;
     let line_at = |offset: usize| 1 + bytes.iter().take(offset).filter(|byte| **byte == b'\n').count();
     let text = std::str::from_utf8(bytes).map_err(|error| {
         let origin = origin(line_at(error.valid_up_to()));

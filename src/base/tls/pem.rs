@@ -62,7 +62,7 @@ impl PemFile {
     /// # Errors
     /// There is none, or it is encrypted.
     pub fn key(&self) -> Result<PrivateKeyDer<'static>> {
-        let text = self.text();
+        let text = self.text()?;
         let has = |marker: &str| memchr::memmem::find(&text, marker.as_bytes()).is_some();
         if has("BEGIN ENCRYPTED") || has("4,ENCRYPTED") {
             return Err(self.error("the key is encrypted: decrypt it with openssl pkey -in FILE -out NEW"));
@@ -96,15 +96,15 @@ impl PemFile {
     }
 
     /// UTF-8 without indentation and byte order marks, which `cat` also leaves in the middle of a chain.
-    fn text(&self) -> Vec<u8> {
-        let text = as_utf8(&self.bytes);
+    fn text(&self) -> Result<Vec<u8>> {
+        let text = as_utf8(&self.bytes, None).map_err(|why| self.error(why))?;
         let lines = text.split(|byte| *byte == b'\n').map(|line| without_mark(line).trim_ascii());
-        lines.collect::<Vec<_>>().join(&b'\n')
+        Ok(lines.collect::<Vec<_>>().join(&b'\n'))
     }
 
     fn sections<T: PemObject>(&self, label: &str, openssl_command: &str) -> Result<Vec<T>> {
         // The parser's own message may quote a key.
-        let sections = T::pem_slice_iter(&self.text()).collect::<Result<Vec<T>, _>>();
+        let sections = T::pem_slice_iter(&self.text()?).collect::<Result<Vec<T>, _>>();
         let sections = sections.map_err(|_| self.error("the PEM text is damaged or cut short"))?;
         match self.bytes.first() {
             _ if !sections.is_empty() => Ok(sections),

@@ -58,7 +58,7 @@ impl Headers {
 }
 
 fn parse(bytes: &[u8]) -> Result<HeaderMap, String> {
-    let (text, mut headers) = (as_utf8(bytes), HeaderMap::new());
+    let (text, mut headers) = (as_utf8(bytes, None).map_err(|why| why.to_string())?, HeaderMap::new());
     let text =
         str::from_utf8(&text).map_err(|_| "the file is not UTF-8 or UTF-16 text")?.replace("\r\n", "\n");
     for (number, line) in (1..).zip(text.split(['\n', '\r']).map(str::trim)) {

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use base::wire::text::{Encoding, parse_encoding};
 use clap::Args;
 use input::{events::split::Options, files::Pattern};
 use proof::stream_name::StreamName;
@@ -27,6 +28,9 @@ pub(in crate::cli) struct ImportArgs {
     /// The input is CSV or TSV with a header row; implied by the extensions .csv and .tsv.
     #[arg(long)]
     csv: bool,
+    /// The encoding of files without a byte-order mark, such as windows-1252 for Excel's CSV.
+    #[arg(long, value_name = "NAME", value_parser = parse_encoding)]
+    pub(super) encoding: Option<&'static Encoding>,
     /// The CSV column or JSON field that holds the key, if not "key".
     #[arg(long, value_name = "NAME", help_heading = "Key-value records")]
     key_column: Option<String>,

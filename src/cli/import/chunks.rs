@@ -214,8 +214,10 @@ impl Chunks {
             Ok(Err(error)) => return Err(malformed(error.to_string())),
             Ok(Ok(Piece::EndOfFile)) => return Ok(true),
             Ok(Ok(Piece::Start(member))) => {
-                source.decoder =
-                    Some(Decoder::new(self.args.form(&self.path, member.as_deref(), self.args.rules)));
+                source.decoder = Some(Decoder::new(
+                    self.args.form(&self.path, member.as_deref(), self.args.rules),
+                    self.args.encoding,
+                ));
                 self.member = member;
             }
             Ok(Ok(Piece::Text(piece))) => {

@@ -11,7 +11,7 @@ mod title;
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
-use base::wire::text::{Encoding, ToUtf8, without_mark};
+use base::wire::text::{Declared, ToUtf8, without_mark};
 use input::decode::lines::LineError;
 use proof::{
     error::{Code, Error, Result},
@@ -57,8 +57,6 @@ pub(super) struct Csv {
     warnings: Vec<String>,
     /// The warnings about rows so far; each is given once.
     warned: BTreeSet<&'static str>,
-    /// The start of a file of events, until its encoding is known.
-    start: Option<Vec<u8>>,
     text: ToUtf8,
     converted: Vec<u8>,
     header: Option<Header>,
@@ -96,7 +94,6 @@ struct Header {
 impl Csv {
     pub(super) fn new(mapping: Mapping, dialect: Dialect) -> Self {
         Self {
-            start: matches!(mapping, Mapping::Events).then(Vec::new),
             mapping,
             dialect,
             doubt: None,
@@ -125,6 +122,10 @@ impl Csv {
 
     pub(super) fn with_rules(self, rules: Rules) -> Self {
         Self { rules, ..self }
+    }
+
+    pub(super) fn in_encoding(self, encoding: Declared) -> Self {
+        Self { text: ToUtf8::new(encoding), ..self }
     }
 
     fn has_header(&self) -> bool {
@@ -158,12 +159,14 @@ impl Csv {
     /// # Errors
     /// `Malformed`, `InvalidKey` or `TooLarge`, naming the line by its number from 1.
     pub(super) fn push(&mut self, piece: &[u8], draft: &mut Draft) -> Result<()> {
-        if let Some(start) = &mut self.start {
-            start.extend_from_slice(piece);
-            return self.detect_encoding(false, draft);
-        }
         let mut converted = std::mem::take(&mut self.converted);
-        let mut rest = self.text.push(piece, &mut converted);
+        let text = self.text.push(piece, &mut converted)?;
+        self.read(text, draft)?;
+        self.converted = converted;
+        Ok(())
+    }
+
+    fn read(&mut self, mut rest: &[u8], draft: &mut Draft) -> Result<()> {
         let mut outcome = Ok(());
         while let (Ok(()), Some(end)) = (&outcome, memchr::memchr2(b'\n', b'\r', rest)) {
             let (line, later) = rest.split_at(end + 1);
@@ -176,7 +179,6 @@ impl Csv {
             }
         }
         self.take(rest);
-        self.converted = converted;
         outcome
     }
 
@@ -185,8 +187,7 @@ impl Csv {
     /// # Errors
     /// As [`Csv::push`].
     pub(super) fn pause(mut self, draft: &mut Draft) -> Result<Findings> {
-        self.detect_encoding(true, draft)?;
-        self.row.extend(std::mem::take(&mut self.text).finish());
+        self.end_text(draft)?;
         let is_waiting = !self.row.is_empty();
         let Some(header) = &self.header else {
             return Ok(Findings { is_waiting, ..Findings::new(self.form(), Vec::new()) });
@@ -205,8 +206,7 @@ impl Csv {
     /// # Errors
     /// As [`Csv::push`].
     pub(super) fn finish(mut self, draft: &mut Draft) -> Result<Findings> {
-        self.detect_encoding(true, draft)?;
-        self.row.extend(std::mem::take(&mut self.text).finish());
+        self.end_text(draft)?;
         if self.is_quoted {
             let advice = self.header.as_ref().map_or("", |header| header.advice_on_quotes(&self.row));
             return Err(at(
@@ -247,14 +247,14 @@ impl Csv {
         self.header.as_ref().is_some_and(|header| header.is_padded)
     }
 
-    /// Reads the start of the file once its encoding is known.
-    fn detect_encoding(&mut self, is_whole: bool, draft: &mut Draft) -> Result<()> {
-        let Some(encoding) = self.start.as_ref().and_then(|start| Encoding::detect(start, is_whole)) else {
-            return Ok(());
-        };
-        self.text = ToUtf8::new(encoding);
-        let start = self.start.take().unwrap_or_default();
-        self.push(&start, draft)
+    /// Reads what the decoder still holds.
+    fn end_text(&mut self, draft: &mut Draft) -> Result<()> {
+        let (held, cut) = self.text.finish()?;
+        if !held.is_empty() {
+            self.read(&held, draft)?;
+        }
+        self.row.extend(cut);
+        Ok(())
     }
 
     fn take(&mut self, part: &[u8]) {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use base::wire::text::Declared;
 use input::{
     decode::{
         lines::Lines,
@@ -124,21 +125,23 @@ pub(super) enum Decoder {
     Csv(Box<Csv>),
     Objects(Lines, Columns),
     /// Holds the blank start of a [`Form::ObjectsOrCsv`].
-    Undecided(Vec<u8>, Columns),
+    Undecided(Vec<u8>, Columns, Declared),
     Events(Box<Events>),
     Xml(Box<Elements>),
 }
 
 impl Decoder {
-    pub(super) fn new(form: Form) -> Self {
+    pub(super) fn new(form: Form, encoding: Declared) -> Self {
         match form {
-            Form::Ndjson => Self::Ndjson(Ndjson::advising_on_events(". To import events, use --stream NAME")),
-            Form::Csv { mapping, dialect, first_row, rules } => {
-                Self::Csv(Box::new(Csv::new(mapping, dialect).with_first_row(first_row).with_rules(rules)))
-            }
-            Form::ObjectsOrCsv(columns) => Self::Undecided(Vec::new(), columns),
-            Form::Events(options, rules) => Self::Events(Box::new(Events::new(options, rules))),
-            Form::Xml(name) => Self::Xml(Box::new(Elements::new(name))),
+            Form::Ndjson => Self::Ndjson(
+                Ndjson::advising_on_events(". To import events, use --stream NAME").in_encoding(encoding),
+            ),
+            Form::Csv { mapping, dialect, first_row, rules } => Self::Csv(Box::new(
+                Csv::new(mapping, dialect).with_first_row(first_row).with_rules(rules).in_encoding(encoding),
+            )),
+            Form::ObjectsOrCsv(columns) => Self::Undecided(Vec::new(), columns, encoding),
+            Form::Events(options, rules) => Self::Events(Box::new(Events::new(options, rules, encoding))),
+            Form::Xml(name) => Self::Xml(Box::new(Elements::new(name, encoding))),
         }
     }
 
@@ -149,19 +152,22 @@ impl Decoder {
             Self::Objects(lines, columns) => lines.push(piece, |line| put_object(line, columns, draft))?,
             Self::Events(events) => events.push(piece, draft)?,
             Self::Xml(elements) => elements.push(piece, draft)?,
-            Self::Undecided(start, columns) => {
+            Self::Undecided(start, columns, encoding) => {
                 start.extend_from_slice(piece);
                 // This skips byte-order marks and the zeros of UTF-16, too.
                 if let Some(first) = piece.iter().find(|byte| byte.is_ascii_graphic()) {
-                    let (start, columns) = (std::mem::take(start), columns.clone());
+                    let (start, columns, encoding) = (std::mem::take(start), columns.clone(), *encoding);
                     *self = match first {
-                        b'{' => Self::Objects(Lines::default(), columns),
-                        _ => Self::new(Form::Csv {
-                            mapping: Mapping::Records(columns),
-                            dialect: Dialect::default(),
-                            first_row: FirstRow::PresumedHeader,
-                            rules: Rules::Current,
-                        }),
+                        b'{' => Self::Objects(Lines::new(encoding), columns),
+                        _ => Self::new(
+                            Form::Csv {
+                                mapping: Mapping::Records(columns),
+                                dialect: Dialect::default(),
+                                first_row: FirstRow::PresumedHeader,
+                                rules: Rules::Current,
+                            },
+                            encoding,
+                        ),
                     };
                     self.push(&start, draft)?;
                 }
@@ -179,7 +185,7 @@ impl Decoder {
             Self::Ndjson(ndjson) => ndjson.held_bytes(),
             Self::Csv(csv) => csv.held_bytes(),
             Self::Objects(lines, _) => lines.held_bytes(),
-            Self::Undecided(start, _) => start.len(),
+            Self::Undecided(start, ..) => start.len(),
             Self::Events(events) => events.held_bytes(),
             Self::Xml(elements) => elements.held_bytes(),
         }
@@ -286,7 +292,7 @@ mod tests {
             (Form::Xml("E".to_owned()), "<?xml version='1.0'?>\n<Log>\n<E>\n<n>1</n>\n</E>\n<E/></Log>\n"),
         ] {
             let read = |bytes: &[u8], end: fn(Decoder, &mut Draft) -> Result<Findings>| {
-                let (mut decoder, mut draft) = (Decoder::new(form.clone()), Draft::new());
+                let (mut decoder, mut draft) = (Decoder::new(form.clone(), None), Draft::new());
                 decoder.push(bytes, &mut draft).and_then(|()| end(decoder, &mut draft)).unwrap();
                 Vec::from_iter(draft.operations().map(|(_, _, event)| event.to_vec()))
             };
@@ -306,7 +312,7 @@ mod tests {
     #[test]
     fn events_without_a_stream_get_advice() {
         let advises = |text: &str| {
-            let (mut decoder, mut draft) = (Decoder::new(Form::Ndjson), Draft::new());
+            let (mut decoder, mut draft) = (Decoder::new(Form::Ndjson, None), Draft::new());
             let ended = decoder.push(text.as_bytes(), &mut draft).and_then(|()| decoder.finish(&mut draft));
             ended.unwrap_err().message().ends_with("use --stream NAME")
         };

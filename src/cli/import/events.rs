@@ -3,6 +3,7 @@
 
 use std::sync::LazyLock;
 
+use base::wire::text::Declared;
 use input::events::{
     otlp,
     split::{Options, Splitter},
@@ -64,7 +65,7 @@ struct Taken {
 }
 
 impl Events {
-    pub(super) fn new(mut options: Options, rules: Rules) -> Self {
+    pub(super) fn new(mut options: Options, rules: Rules, encoding: Declared) -> Self {
         let is_told = rules == Rules::KeepWhole || options.envelope.is_some() || options.multiline.is_some();
         let (tests_left, continued) =
             if is_told { (0, None) } else { (TESTED_EVENTS, Some(Continued::default())) };
@@ -74,7 +75,7 @@ impl Events {
         if parts.is_some() {
             options.goes_on = Some(inseparable::goes_on);
         }
-        Self { splitter: Splitter::with_options(options), parts, taken }
+        Self { splitter: Splitter::with_options(options).in_encoding(encoding), parts, taken }
     }
 
     pub(super) fn push(&mut self, piece: &[u8], draft: &mut Draft) -> Result<()> {

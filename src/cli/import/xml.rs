@@ -2,7 +2,7 @@
 
 pub(super) mod outline;
 
-use base::wire::text::{ToUtf8, without_mark};
+use base::wire::text::{Declared, ToUtf8, without_mark};
 use memchr::{memchr, memmem};
 use proof::error::Result;
 use store::state::batch::Draft;
@@ -36,8 +36,8 @@ pub(super) struct Elements {
 }
 
 impl Elements {
-    pub(super) fn new(name: String) -> Self {
-        Self { name, ..Self::default() }
+    pub(super) fn new(name: String, encoding: Declared) -> Self {
+        Self { name, text: ToUtf8::new(encoding), ..Self::default() }
     }
 
     pub(super) fn held_bytes(&self) -> usize {
@@ -45,7 +45,7 @@ impl Elements {
     }
 
     pub(super) fn push(&mut self, piece: &[u8], draft: &mut Draft) -> Result<()> {
-        self.held.extend_from_slice(self.text.push(piece, &mut Vec::new()));
+        self.held.extend_from_slice(self.text.push(piece, &mut Vec::new())?);
         if self.held.len() < self.retry_bytes { Ok(()) } else { self.flush(draft) }
     }
 
@@ -85,8 +85,11 @@ impl Elements {
     }
 
     pub(super) fn pause(mut self, draft: &mut Draft) -> Result<Findings> {
+        self.held.extend(self.text.finish()?.0);
         self.flush(draft)?;
-        let is_waiting = self.depth > 0 || self.held.contains(&b'<');
+        // The mark itself may be cut.
+        let is_waiting =
+            self.depth > 0 || self.held.contains(&b'<') || self.count == 0 && self.held.len() < 4;
         if is_waiting {
             (self.held, self.read, self.depth) = (Vec::new(), 0, 0);
         }
@@ -96,6 +99,7 @@ impl Elements {
     }
 
     pub(super) fn finish(mut self, draft: &mut Draft) -> Result<Findings> {
+        self.held.extend(self.text.finish()?.0);
         self.flush(draft)?;
         let Self { name, count, held, .. } = &self;
         let has_other_content = self.has_other_content || !is_blank(held);
@@ -145,7 +149,7 @@ mod tests {
     use super::*;
 
     fn read(text: &[u8], piece_bytes: usize) -> Result<(Vec<String>, Vec<String>)> {
-        let (mut elements, mut draft) = (Elements::new("Event".into()), Draft::new());
+        let (mut elements, mut draft) = (Elements::new("Event".into(), None), Draft::new());
         text.chunks(piece_bytes).try_for_each(|piece| elements.push(piece, &mut draft))?;
         let warnings = elements.finish(&mut draft)?.warnings;
         Ok((

@@ -1,8 +1,8 @@
 //! Numbered lines of a text that arrives in pieces, and the error that names one.
 //!
-//! A line that lies whole in its piece is not copied. Blank lines and byte-order marks are dropped; UTF-16 is converted.
+//! A line that lies whole in its piece is not copied. Blank lines and byte-order marks are dropped; a declared encoding is converted.
 
-use base::wire::text::{ToUtf8, without_mark};
+use base::wire::text::{Declared, Refusal, ToUtf8, without_mark};
 use proof::error::{Error, Result};
 
 use super::at;
@@ -25,6 +25,12 @@ impl LineError {
     }
 }
 
+impl From<Refusal> for LineError {
+    fn from(refusal: Refusal) -> Self {
+        Self { line: 1, error: refusal.into() }
+    }
+}
+
 impl From<LineError> for Error {
     fn from(LineError { line, error }: LineError) -> Self {
         at(format_args!("line {line}"), &error)
@@ -43,14 +49,26 @@ pub struct Lines {
 }
 
 impl Lines {
+    /// A reader at the start of its text.
+    pub fn new(encoding: Declared) -> Self {
+        Self { text: ToUtf8::new(encoding), ..Self::default() }
+    }
+
     /// Bytes of a line whose end has not come.
     pub fn held_bytes(&self) -> usize {
         self.carry.len()
     }
 
     /// Calls `read` with each line that ends in this piece.
-    pub fn push(&mut self, piece: &[u8], mut read: impl FnMut(&[u8]) -> Result<()>) -> Result<(), LineError> {
-        let mut rest = self.text.push(piece, &mut self.converted);
+    pub fn push(&mut self, piece: &[u8], read: impl FnMut(&[u8]) -> Result<()>) -> Result<(), LineError> {
+        let mut converted = std::mem::take(&mut self.converted);
+        let text = self.text.push(piece, &mut converted)?;
+        self.split(text, read)?;
+        self.converted = converted;
+        Ok(())
+    }
+
+    fn split(&mut self, mut rest: &[u8], mut read: impl FnMut(&[u8]) -> Result<()>) -> Result<(), LineError> {
         while let Some(end) = memchr::memchr(b'\n', rest) {
             self.line += 1;
             if self.carry.is_empty() {
@@ -66,8 +84,10 @@ impl Lines {
     }
 
     /// Ends the text; the last line needs no newline.
-    pub fn finish(mut self, read: impl FnOnce(&[u8]) -> Result<()>) -> Result<(), LineError> {
-        self.carry.extend(self.text.finish());
+    pub fn finish(mut self, mut read: impl FnMut(&[u8]) -> Result<()>) -> Result<(), LineError> {
+        let (held, cut) = self.text.finish()?;
+        self.split(&held, &mut read)?;
+        self.carry.extend(cut);
         read_line(self.line + 1, &self.carry, read)
     }
 }

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use base::wire::text::Declared;
 use proof::error::{Error, Result};
 use serde::de::IgnoredAny;
 use store::state::batch::Draft;
@@ -30,6 +31,12 @@ impl Ndjson {
     /// A reader that adds `advice` to the error of a line that is no object, or has fields of its own.
     pub fn advising_on_events(advice: &'static str) -> Self {
         Self { advice_on_events: advice, ..Self::default() }
+    }
+
+    /// The same reader, before its first piece, for a text in this encoding.
+    #[must_use]
+    pub fn in_encoding(self, encoding: Declared) -> Self {
+        Self { lines: Lines::new(encoding), ..self }
     }
 
     /// Bytes of a line whose end has not come.

@@ -12,7 +12,7 @@ mod state;
 mod text;
 mod values;
 
-use base::wire::text::without_mark;
+use base::wire::text::{Declared, without_mark};
 use memchr::{memchr, memchr2};
 use proof::{
     error::{Code, Error, Result},
@@ -96,6 +96,13 @@ impl Splitter {
         splitter
     }
 
+    /// The same splitter, before its first piece, for a text in this encoding.
+    #[must_use]
+    pub fn in_encoding(mut self, encoding: Declared) -> Self {
+        self.input.declare(encoding);
+        self
+    }
+
     /// Bytes that were taken and are in no event yet.
     #[must_use]
     pub fn held_bytes(&self) -> usize {
@@ -117,21 +124,22 @@ impl Splitter {
     /// Takes the next piece. Complete events may be held back until [`Splitter::flush`].
     ///
     /// # Errors
-    /// Those of `emit`; [`Code::TooLarge`] when an event does not end within 128 MiB.
+    /// Those of `emit`; [`Code::TooLarge`] when an event does not end within 128 MiB; [`Code::Malformed`] for UTF-32, and
+    /// for UTF-16 that nothing declares.
     pub fn push(&mut self, piece: &[u8], emit: &mut Emit<'_>) -> Result<()> {
         let (first_line, rest) = piece.split_at(memchr(b'\n', piece).map_or(piece.len(), |end| end + 1));
-        self.hold(first_line);
+        self.hold(first_line)?;
         // The first line ends the event that was held, as a rule. The others are then split where they lie.
         if !rest.is_empty() && self.held_bytes() <= piece.len() && self.input.takes_pieces_as_they_are() {
             self.flush(emit)?;
             if self.held_bytes() == 0 {
                 let text = Text { bytes: rest, is_whole: false, has_cr_ends: false };
                 let used = self.state.split(text, &self.options, emit)?;
-                self.hold(&rest[used..]);
+                self.hold(&rest[used..])?;
                 return self.wait_for_more();
             }
         }
-        self.hold(rest);
+        self.hold(rest)?;
         if self.is_due() { self.flush(emit) } else { Ok(()) }
     }
 
@@ -165,7 +173,7 @@ impl Splitter {
     /// # Errors
     /// As [`Splitter::push`].
     pub fn pause(&mut self, emit: &mut Emit<'_>) -> Result<bool> {
-        let is_within_character = self.input.pause().is_some();
+        let is_within_character = self.input.pause()?.is_some();
         self.flush(emit)?;
         let rest = self.input.text(false).bytes;
         let is_whole = match without_mark(rest).trim_ascii() {
@@ -207,7 +215,7 @@ impl Splitter {
         self.state.report.has(report::Form::Elements)
     }
 
-    /// The form of the input so far, such as `one JSON object a line` or `the elements of "Records", UTF-16`.
+    /// The form of the input so far, such as `one JSON object a line` or `the elements of "Records", UTF-16LE`.
     #[must_use]
     pub fn form(&self) -> String {
         let mut parts = vec![self.state.report.form()];
@@ -216,8 +224,8 @@ impl Splitter {
     }
 
     /// Takes the next piece without splitting it.
-    pub fn hold(&mut self, piece: &[u8]) {
-        self.input.push(piece);
+    pub fn hold(&mut self, piece: &[u8]) -> Result<()> {
+        self.input.push(piece)
     }
 
     /// Whether enough has come to try again.
@@ -244,7 +252,7 @@ impl Splitter {
     /// Gives out the complete events; at the end of the input, all that is held.
     pub fn split(&mut self, is_end: bool, emit: &mut Emit<'_>) -> Result<()> {
         if is_end {
-            self.input.end();
+            self.input.end()?;
         }
         if let Some(count) = self.input.take_dropped_nuls(is_end) {
             self.state.report.dropped_nuls(count);

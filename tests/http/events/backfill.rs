@@ -1,5 +1,6 @@
 //! `scribe import --stream` of files and folders, run again and again.
 
+mod encodings;
 mod entries;
 mod growing;
 

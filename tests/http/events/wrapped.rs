@@ -119,16 +119,14 @@ fn text(objects: &[String], form: u8, encoding: u8) -> Vec<u8> {
         0 => text.into_bytes(),
         1 => marked.into_bytes(),
         2 => utf16(&marked, u16::to_le_bytes),
-        3 => utf16(&marked, u16::to_be_bytes),
-        4 => utf16(&text, u16::to_le_bytes),
-        _ => utf16(&text, u16::to_be_bytes),
+        _ => utf16(&marked, u16::to_be_bytes),
     }
 }
 
 /// Events, and a file that has them.
 fn any_file() -> impl Strategy<Value = (Vec<String>, Vec<u8>)> {
     let objects = prop::collection::vec("\\{\"a\":\"[a-z é登😀]{0,20}\"\\}", 1..20);
-    let plain = (objects, 0..5_u8, 0..6_u8)
+    let plain = (objects, 0..5_u8, 0..4_u8)
         .prop_map(|(objects, form, encoding)| (objects.clone(), text(&objects, form, encoding)));
     plain.prop_recursive(4, 8, 3, |inner| {
         let compressed =

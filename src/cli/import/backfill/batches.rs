@@ -19,10 +19,7 @@ use super::{
 };
 use crate::cli::{
     Failure,
-    import::{
-        ImportArgs,
-        decoder::{Decoder, EVENT_KEY},
-    },
+    import::{ImportArgs, decoder::EVENT_KEY},
 };
 
 /// A request ends with the event that makes it this large.
@@ -117,8 +114,8 @@ fn each_in_file(args: &ImportArgs, members: &[(Input, Step)], visit: &mut Visit<
 
 /// Finds the ids of removed events in an input.
 fn recall(args: &ImportArgs, ids: &mut Ids, input: &Input, text: &mut dyn BufRead) -> io::Result<()> {
-    let (form, mut expired) = (input.form_by(args), ids.expired_events(input));
-    decode(Decoder::new(form), input.may_grow, text, |_, events| {
+    let mut expired = ids.expired_events(input);
+    decode(input.decoder(args), input.may_grow, text, |_, events| {
         for (_, _, event) in events.operations() {
             ids.recall(event, expired > 0);
             expired = expired.saturating_sub(1);
@@ -130,9 +127,8 @@ fn recall(args: &ImportArgs, ids: &mut Ids, input: &Input, text: &mut dyn BufRea
 
 impl Reader<'_> {
     fn input(&mut self, input: &Input, file: u64, stored: Prefix, text: &mut dyn BufRead) -> io::Result<()> {
-        let form = input.form_by(self.args);
         let mut read = Prefix::default();
-        decode(Decoder::new(form), input.may_grow, text, |_, events| {
+        decode(input.decoder(self.args), input.may_grow, text, |_, events| {
             if self.requests.is_closed() {
                 return Err(io::Error::other("the import has ended"));
             }

@@ -36,7 +36,7 @@ pub(super) fn by_ids(inputs: &[Input]) -> Vec<Step> {
     inputs
         .iter()
         .map(|input| {
-            if input.source.all.events == 0 {
+            if input.source.all.events == 0 || input.refusal.is_some() {
                 Step::Known
             } else {
                 Step::Send { file: None, stored: Prefix::default() }
@@ -197,11 +197,15 @@ fn before_completed(input: &Input, mark: &Mark) -> Option<Prefix> {
     complete.find(|prefix| has_grown && prefix.events <= mark.stored.events && begins_with(input, *prefix))
 }
 
+/// The mark of the longest known text that the input begins with, if that text has given other events than now.
+pub(super) fn misfit<'a>(input: &'a Input, known: &'a Known) -> Option<&'a Mark> {
+    let fits = |mark: &Mark| begins_with(input, mark.stored) || before_completed(input, mark).is_some();
+    same_text(input, known).max_by_key(|mark| (mark.source.text.bytes, fits(mark))).filter(|mark| !fits(mark))
+}
+
 /// Why sending the events after `stored` would store something twice.
 fn conflict(input: &Input, stored: Prefix, known: &Known) -> Option<String> {
-    let fits = |mark: &Mark| begins_with(input, mark.stored) || before_completed(input, mark).is_some();
-    let longest = same_text(input, known).max_by_key(|mark| (mark.source.text.bytes, fits(mark)));
-    if let Some(Mark { source, .. }) = longest.filter(|mark| !fits(mark)) {
+    if let Some(Mark { source, .. }) = misfit(input, known) {
         return Some(format!(
             "the same text was imported before from {} with {}, and would now be split into different events with {}",
             name(source),

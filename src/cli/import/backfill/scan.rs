@@ -9,6 +9,7 @@ use std::{
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
+use base::wire::text::{Declared, SAMPLE_BYTES, UTF_16BE, UTF_16LE, as_utf8};
 use input::files::Pattern;
 use store::state::batch::Draft;
 
@@ -20,7 +21,8 @@ use super::{
     ids::Ids,
     known::Known,
     overlap::{KnownRuns, Runs},
-    state::Source,
+    plan::{is_stored_as_finished, misfit},
+    state::{Mark, Source},
     warnings::Warnings,
 };
 use crate::cli::{
@@ -46,6 +48,8 @@ pub(super) struct Input {
     pub(super) may_grow: bool,
     pub(super) source: Source,
     pub(super) findings: Findings,
+    /// Why its text cannot be decoded. The scan passes such an input only if it was imported before.
+    pub(super) refusal: Option<String>,
     /// The known prefixes that it begins with, ascending.
     pub(super) prefixes: Vec<Prefix>,
     /// Digests of starts of its text, among them all that are known.
@@ -55,8 +59,18 @@ pub(super) struct Input {
 }
 
 impl Input {
-    pub(super) fn form_by(&self, args: &ImportArgs) -> Form {
+    fn form_by(&self, args: &ImportArgs) -> Form {
         args.form(&self.path, self.source.member.as_deref(), self.source.rules())
+    }
+
+    pub(super) fn decoder(&self, args: &ImportArgs) -> Decoder {
+        Decoder::new(self.form_by(args), self.source.encoding())
+    }
+
+    /// The mark of an import that has found other events in the same text, with the same flags.
+    fn decoded_otherwise<'a>(&'a self, known: &'a Known) -> Option<&'a Mark> {
+        let is_settled = self.source.is_waiting && is_stored_as_finished(self, known);
+        misfit(self, known).filter(|mark| mark.source.flags == self.source.flags && !is_settled)
     }
 
     pub(super) fn name(&self) -> String {
@@ -102,6 +116,7 @@ struct Listed<'a> {
     path: &'a Path,
     /// None for a file that the user has named, which counts as finished.
     open: Option<&'a OpenFiles>,
+    encoding: Declared,
 }
 
 pub(super) struct Scan<'a> {
@@ -132,7 +147,11 @@ impl Scan<'_> {
         bar::watched(total, unit, &done, || {
             for (index, path) in paths.iter().enumerate() {
                 let open = open.as_ref().filter(|_| !named.contains(path));
-                let scanned = self.file_as_before(Listed { index, path, open }, ids.as_ref(), events);
+                let scanned = self.file_in_its_encoding(
+                    Listed { index, path, open, encoding: self.args.encoding },
+                    ids.as_ref(),
+                    events,
+                );
                 if self.stop.load(Ordering::Relaxed) {
                     return Err(interrupted());
                 }
@@ -155,6 +174,52 @@ impl Scan<'_> {
         }
         if inputs.iter().all(|input| input.source.all.events == 0 && !input.source.is_waiting) {
             return Err(self.args.unreadable(&"no records found"));
+        }
+        Ok(inputs)
+    }
+
+    /// Reads a file in the encoding that its import has begun with. Another would store its known events a second time.
+    fn file_in_its_encoding(
+        &mut self,
+        file: Listed<'_>,
+        ids: Option<&Ids>,
+        events: &AtomicU64,
+    ) -> io::Result<Vec<Input>> {
+        let (mut inputs, known) = (self.file_as_before(file, ids, events)?, self.known);
+        let marks = inputs.iter().filter_map(|input| input.decoded_otherwise(known));
+        let mut encodings = Vec::from_iter(marks.map(|mark| mark.source.encoding()));
+        // 0.1.6 and earlier releases have read UTF-16 that nothing declared.
+        encodings.extend([Some(UTF_16LE), Some(UTF_16BE)]);
+        let mut tried = vec![file.encoding];
+        for encoding in encodings {
+            if tried.contains(&encoding)
+                || inputs.iter().all(|input| input.decoded_otherwise(known).is_none())
+            {
+                continue;
+            }
+            tried.push(encoding);
+            let others = self.file_as_before(Listed { encoding, ..file }, ids, &AtomicU64::new(0));
+            for (input, mut other) in inputs.iter_mut().zip(others.unwrap_or_default()) {
+                if input.decoded_otherwise(known).is_some() && other.decoded_otherwise(known).is_none() {
+                    let is_overruled =
+                        file.encoding.is_some() && !known.marks.contains_key(&other.source.all);
+                    let warning =
+                        "an earlier import began this file in another encoding, so it is read as before";
+                    other.findings.warnings.extend(is_overruled.then(|| warning.to_owned()));
+                    *input = other;
+                }
+            }
+        }
+        for input in &mut inputs {
+            let Some(why) = &input.refusal else { continue };
+            let Some(Mark { source: old, stored, .. }) = misfit(input, known).cloned() else {
+                let member = input.source.member.iter().map(|member| format!("{member}: "));
+                return Err(io::Error::other(String::from_iter(member) + why));
+            };
+            if old.text != input.source.text || stored != old.all {
+                input.findings.warnings.push(format!("its new events are not imported, because {why}"));
+            }
+            input.source.all = stored;
         }
         Ok(inputs)
     }
@@ -243,10 +308,13 @@ impl Scan<'_> {
     }
 
     /// Reads the file of an input that other arguments have found.
-    pub(super) fn once_more(&mut self, Input { file, path, may_grow, .. }: &Input) -> io::Result<Vec<Input>> {
+    pub(super) fn once_more(
+        &mut self,
+        Input { file, path, may_grow, source, .. }: &Input,
+    ) -> io::Result<Vec<Input>> {
         let open = (*may_grow && !self.args.file.contains(path)).then(OpenFiles::list);
         self.file(
-            Listed { index: *file, path, open: open.as_ref() },
+            Listed { index: *file, path, open: open.as_ref(), encoding: source.encoding() },
             Rules::Current,
             None,
             &AtomicU64::new(0),
@@ -255,12 +323,13 @@ impl Scan<'_> {
 
     fn file(
         &mut self,
-        Listed { index: file, path, open }: Listed<'_>,
+        Listed { index: file, path, open, encoding }: Listed<'_>,
         rules: Rules,
         ids: Option<&Ids>,
         events: &AtomicU64,
     ) -> io::Result<Vec<Input>> {
         let (mut source, mut inputs) = (Source::read_by(rules), Vec::new());
+        source.encoding = encoding.map(|encoding| encoding.name().to_owned());
         let mut may_grow = false;
         let bytes: Box<dyn Read + Send> = if path == Path::new("-") {
             Box::new(io::stdin())
@@ -304,11 +373,26 @@ impl Scan<'_> {
         ids: Option<&Ids>,
         count: &AtomicU64,
     ) -> io::Result<()> {
-        let form = input.form_by(self.args);
-        input.source.flags = form.flags();
+        input.source.flags = input.form_by(self.args).flags();
         let (mut hasher, mut runs, mut has_directives) = (TextHasher::default(), Runs::default(), false);
         let (mut all, mut before_last, mut before_end) = <(Prefix, Prefix, Prefix)>::default();
-        let mut findings = decode(Decoder::new(form), input.may_grow, text, |piece, events| {
+        let mut start = Vec::new();
+        (&mut *text).take(SAMPLE_BYTES as u64).read_to_end(&mut start)?;
+        let text = &mut start.as_slice().chain(text);
+        if let Err(why) = as_utf8(&start, input.source.encoding()) {
+            // The bytes alone tell whether the file was imported before.
+            while !self.known.texts.is_empty()
+                && let piece @ [_, ..] = text.fill_buf()?
+            {
+                hasher.push(piece, |start| self.known.lengths(start));
+                let bytes = piece.len();
+                text.consume(bytes);
+            }
+            (input.source.text, input.texts) = (hasher.text(), hasher.candidates);
+            input.refusal = Some(proof::error::Error::from(why).message().to_owned());
+            return Ok(());
+        }
+        let mut findings = decode(input.decoder(self.args), input.may_grow, text, |piece, events| {
             if self.stop.load(Ordering::Relaxed) {
                 return Err(io::Error::other("interrupted"));
             }

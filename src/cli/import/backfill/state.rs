@@ -18,6 +18,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use base::wire::text::{Declared, parse_encoding};
 use serde::{Deserialize, Serialize};
 
 use super::fingerprint::{Digest, Prefix, Text};
@@ -37,6 +38,9 @@ pub(super) struct Source {
     pub(super) file_bytes: u64,
     /// The flags that decide what an event is.
     pub(super) flags: String,
+    /// The name of the encoding that was declared.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) encoding: Option<String>,
     /// False for a file that is read as 0.1.4 read it.
     #[serde(default)]
     pub(super) has_current_rules: bool,
@@ -65,6 +69,10 @@ impl Source {
             joins_parts: rules == Rules::Current,
             ..Self::default()
         }
+    }
+
+    pub(super) fn encoding(&self) -> Declared {
+        parse_encoding(self.encoding.as_ref()?).ok()
     }
 
     pub(super) fn rules(&self) -> Rules {

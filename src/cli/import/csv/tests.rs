@@ -36,7 +36,8 @@ fn files_are_read_as_people_save_them() {
         "\"key\",\"value\"\n\"a\",\"1\"\n\"b\",\"2\"",
     ] {
         assert_eq!(read(&[text.as_bytes()]).unwrap(), plain, "{text:?}");
-        let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let marked = format!("\u{feff}{}", text.trim_start_matches('\u{feff}'));
+        let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
         assert_eq!(read(&[&utf16]).unwrap(), plain, "{text:?} in UTF-16");
     }
     let quoted = "key,value\na,\"x,\"\"y\"\"\r\nz\"\nb,\"\"\nc, d \n";
@@ -65,9 +66,9 @@ fn what_could_be_misread_is_refused_with_its_line() {
 }
 
 /// The events and the warnings.
-fn events(mut csv: Csv, text: &str) -> Result<(Vec<String>, String)> {
+fn events(mut csv: Csv, text: impl AsRef<[u8]>) -> Result<(Vec<String>, String)> {
     let mut draft = Draft::new();
-    csv.push(text.as_bytes(), &mut draft)?;
+    csv.push(text.as_ref(), &mut draft)?;
     let warnings = csv.finish(&mut draft)?.warnings.concat();
     Ok((draft.operations().map(|(_, _, value)| String::from_utf8_lossy(value).into()).collect(), warnings))
 }
@@ -147,13 +148,10 @@ fn an_ordinary_header_is_no_title() {
 }
 
 #[test]
-fn events_in_utf_16_need_no_mark_and_no_latin_header() {
+fn a_short_file_is_decoded_as_declared() {
+    let csv = Csv::new(Mapping::Events, Dialect::default()).in_encoding(Some(base::wire::text::UTF_16LE));
     let text: Vec<u8> = "Время,Кто\r\n12:00,Анна\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let (mut csv, mut draft) = (Csv::new(Mapping::Events, Dialect::default()), Draft::new());
-    text.chunks(3).for_each(|piece| csv.push(piece, &mut draft).unwrap());
-    csv.finish(&mut draft).unwrap();
-    let events: Vec<_> = draft.operations().map(|(_, _, value)| value).collect();
-    assert_eq!(events, [r#"{"Время":"12:00","Кто":"Анна"}"#.as_bytes()]);
+    assert_eq!(events(csv, text).unwrap().0, [r#"{"Время":"12:00","Кто":"Анна"}"#]);
 }
 
 #[test]

@@ -17,13 +17,7 @@ pub fn is_binary(start: &[u8], is_whole: bool) -> Option<bool> {
     // `copytruncate` leaves NULs before the first line.
     let text = &start[start.iter().take_while(|byte| **byte == 0).count()..];
     let sample = &text[..text.len().min(SAMPLE_BYTES)];
-    // The last of those NULs may be half of a character.
-    let is_wide_text = |order: fn([u8; 2]) -> u16| is_utf16(sample, order) || is_utf16(&sample[1..], order);
-    let is_utf32 = matches!(start, [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..]);
-    let is_binary = !is_utf32
-        && has_binary_bytes(sample)
-        && !is_wide_text(u16::from_le_bytes)
-        && !is_wide_text(u16::from_be_bytes);
+    let is_binary = has_binary_bytes(sample) && !base::wire::text::is_wide(start);
     let has_event =
         !is_binary && (sample.contains(&b'\n') || sample.starts_with(b"{\"") || sample.starts_with(b"[{"));
     (is_whole || has_event || sample.len() == SAMPLE_BYTES).then_some(is_binary)
@@ -42,13 +36,4 @@ fn has_binary_bytes(sample: &[u8]) -> bool {
     // A tenth of random bytes are control characters.
     (kinds >= CONTROL_KINDS_MIN && 32 * controls().count() > sample.len())
         || (nul_runs >= NUL_RUNS_MIN && 3 * nuls > sample.len())
-}
-
-/// Without a mark, UTF-16 shows by the ASCII characters that logs in any language have.
-fn is_utf16(sample: &[u8], order: fn([u8; 2]) -> u16) -> bool {
-    let pairs = sample.as_chunks::<2>().0;
-    let ascii = || pairs.iter().filter_map(|pair| u8::try_from(order(*pair)).ok().filter(u8::is_ascii));
-    let has_mark = pairs.first().is_some_and(|pair| order(*pair) == 0xfeff);
-    let controls = ascii().filter(|byte| is_control(*byte)).count();
-    16 * controls <= pairs.len() && (has_mark || 16 * (ascii().count() - controls) >= pairs.len())
 }

@@ -1,7 +1,8 @@
 //! Holds the input that is in no event yet, as UTF-8 and without the NULs that `copytruncate` leaves at the start of a log.
 
-use base::wire::text::{Encoding, ToUtf8};
+use base::wire::text::{Declared, Encoding, ToUtf8, UTF_8};
 use memchr::memchr;
+use proof::error::Result;
 
 use super::text::Text;
 
@@ -10,9 +11,6 @@ const LINE_END_SAMPLE_BYTES: usize = 64 << 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Input {
-    /// The first bytes, until they tell the encoding.
-    start: Vec<u8>,
-    encoding: Option<Encoding>,
     converter: ToUtf8,
     held: Vec<u8>,
     has_text: bool,
@@ -32,45 +30,48 @@ struct LineEnds {
 }
 
 impl Input {
-    pub fn push(&mut self, piece: &[u8]) {
-        if self.encoding.is_none()
-            && self.start.is_empty()
-            && leading_nuls(piece) == 0
-            && let Some(encoding) = Encoding::detect(piece, false)
-        {
-            (self.encoding, self.converter) = (Some(encoding), ToUtf8::new(encoding));
-        }
-        if self.encoding.is_some() {
-            return self.append(piece);
-        }
-        self.start.extend_from_slice(piece);
-        // Four at a time, so that the units of UTF-16 and UTF-32 stay aligned.
-        let nuls = leading_nuls(&self.start) / 4 * 4;
-        self.start.drain(..nuls);
-        self.dropped_nuls += nuls;
-        self.detect_encoding(false);
+    pub fn declare(&mut self, encoding: Declared) {
+        self.converter = ToUtf8::new(encoding);
     }
 
-    pub fn end(&mut self) {
-        let cut = self.pause();
+    pub fn push(&mut self, mut piece: &[u8]) -> Result<()> {
+        if self.last_byte.is_none() {
+            let nuls = leading_nuls(piece);
+            (self.dropped_nuls, piece) = (self.dropped_nuls + nuls, &piece[nuls..]);
+            if piece.is_empty() {
+                return Ok(());
+            }
+            // NULs are dropped four at a time, so that the units of UTF-16 and UTF-32 stay aligned.
+            let kept = self.dropped_nuls % 4;
+            self.dropped_nuls -= kept;
+            if kept > 0 {
+                self.convert(&[0; 3][..kept])?;
+            }
+        }
+        self.last_byte = piece.last().copied().or(self.last_byte);
+        self.convert(piece)
+    }
+
+    pub fn end(&mut self) -> Result<()> {
+        let cut = self.pause()?;
         self.held.extend(cut);
+        Ok(())
     }
 
     /// Ends the input before a character that is cut off, and returns the byte that stands for such a character.
-    pub fn pause(&mut self) -> Option<u8> {
-        if self.encoding.is_none() {
-            self.detect_encoding(true);
-        }
-        std::mem::take(&mut self.converter).finish()
+    pub fn pause(&mut self) -> Result<Option<u8>> {
+        let (text, cut) = self.converter.finish()?;
+        self.append(&text);
+        Ok(cut)
     }
 
     /// Whether the rest of the input is its own text: UTF-8 with LF, past any leading NULs.
     pub fn takes_pieces_as_they_are(&self) -> bool {
-        self.encoding == Some(Encoding::Utf8) && self.has_text && self.line_ends.has_lf
+        self.converter.encoding() == Some(UTF_8) && self.has_text && self.line_ends.has_lf
     }
 
     pub fn held_bytes(&self) -> usize {
-        self.start.len() + self.held.len()
+        self.converter.held_bytes() + self.held.len()
     }
 
     pub fn text(&self, is_whole: bool) -> Text<'_> {
@@ -93,23 +94,18 @@ impl Input {
 
     /// How the input differs from UTF-8 with LF.
     pub fn peculiarities(&self) -> impl Iterator<Item = &'static str> {
-        let encoding = self.encoding.filter(|encoding| *encoding != Encoding::Utf8).map(Encoding::name);
+        let encoding = self.converter.encoding().filter(|encoding| *encoding != UTF_8).map(Encoding::name);
         encoding.into_iter().chain(self.line_ends.are_cr(true).then_some("CR line ends"))
     }
 
-    fn detect_encoding(&mut self, is_whole: bool) {
-        self.encoding = Encoding::detect(&self.start, is_whole);
-        if let Some(encoding) = self.encoding {
-            self.converter = ToUtf8::new(encoding);
-            let start = std::mem::take(&mut self.start);
-            self.append(&start);
-        }
+    fn convert(&mut self, piece: &[u8]) -> Result<()> {
+        let mut converted = Vec::new();
+        let text = self.converter.push(piece, &mut converted)?;
+        self.append(text);
+        Ok(())
     }
 
-    fn append(&mut self, piece: &[u8]) {
-        let mut converted = Vec::new();
-        let mut text = self.converter.push(piece, &mut converted);
-        self.last_byte = piece.last().copied().or(self.last_byte);
+    fn append(&mut self, mut text: &[u8]) {
         self.last_text_byte = text.last().copied().or(self.last_text_byte);
         if !self.has_text {
             let nuls = leading_nuls(text);

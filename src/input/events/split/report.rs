@@ -141,7 +141,7 @@ impl Report {
 
     pub fn mixed_encodings(&mut self) {
         self.warn(Warning::MixedEncodings, || {
-            "the text begins as UTF-16 or UTF-32 but seems to end as UTF-8, which is then stored garbled; \
+            "the text begins as UTF-16 but seems to end as UTF-8, which is then stored garbled; \
              put the parts into separate files"
                 .to_owned()
         });
@@ -258,8 +258,8 @@ impl Report {
             let number = self.event_count;
             self.warn(Warning::NotText, || {
                 format!(
-                    "event {number} has NUL bytes or is not UTF-8, and is stored unchanged; convert other encodings to \
-                     UTF-8 (for example with iconv), and remove binary data"
+                    "event {number} has NUL bytes or is not UTF-8, and is stored unchanged; declare another encoding with \
+                     --encoding, such as windows-1252, and remove binary data"
                 )
             });
         }

@@ -3,7 +3,7 @@
 mod large;
 mod properties;
 
-use base::wire::text::Encoding;
+use base::wire::text::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
 
 use super::*;
 use crate::events::json::DEPTH_MAX;
@@ -27,8 +27,8 @@ fn run(options: &Options, body: &[u8], piece_bytes: usize) -> Outcome {
     splitter.end(emit).unwrap();
     if body.len() < 100_000 {
         let mut whole = Splitter::new(options.layout);
-        whole.hold(body);
-        whole.input.end();
+        whole.hold(body).unwrap();
+        whole.input.end().unwrap();
         assert!(events.len() <= whole.held_events_max(), "{}", body.escape_ascii());
     }
     (events, splitter.take_warnings(), splitter.form())
@@ -50,15 +50,9 @@ fn multiline(pattern: &str) -> Options {
     Options { multiline: Some(regex::bytes::Regex::new(pattern).unwrap()), ..Options::default() }
 }
 
-fn encoded(text: &str, encoding: Encoding) -> Vec<u8> {
-    match encoding {
-        Encoding::Utf8 => text.into(),
-        Encoding::Utf16Le => text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-        Encoding::Utf16Be => text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-        Encoding::Utf32Le => text.chars().map(u32::from).flat_map(u32::to_le_bytes).collect(),
-        Encoding::Utf32Be => text.chars().map(u32::from).flat_map(u32::to_be_bytes).collect(),
-        other => panic!("{other:?} has no encoder here"),
-    }
+fn encoded(text: &str, encoding: &'static Encoding) -> Vec<u8> {
+    let order = if encoding == UTF_16LE { u16::to_le_bytes } else { u16::to_be_bytes };
+    if encoding == UTF_8 { text.into() } else { text.encode_utf16().flat_map(order).collect() }
 }
 
 /// Checks the events, joined by `|` and with `!` before those that are not JSON, and a part of each warning.
@@ -157,18 +151,14 @@ fn a_declared_line_stays_one_event() {
 }
 
 #[test]
-fn text_is_read_in_every_encoding_with_or_without_a_mark() {
-    use Encoding::{Utf16Be, Utf16Le, Utf32Be, Utf32Le};
-    for encoding in [Utf16Le, Utf16Be, Utf32Le, Utf32Be] {
-        for (first, second) in [("Вход", "Выход"), ("a b", "c é"), ("登录", "上海 😀"), ("あ", "い")]
-        {
-            for mark in ["\u{feff}", ""] {
-                // Without a mark, these are the bytes of ASCII lines that end with a NUL.
-                if (first, encoding, mark) != ("あ", Utf16Be, "") {
-                    let body = encoded(&format!("{mark}{first}\n{second}\n"), encoding);
-                    check(&Options::default(), body, format!("!{first}|!{second}"), Some(&[]));
-                }
-            }
+fn utf16_is_read_behind_a_mark_and_refused_without() {
+    for encoding in [UTF_16LE, UTF_16BE] {
+        for (first, second) in [("Вход", "Выход"), ("a b", "c é"), ("登录", "上海 😀")] {
+            let body = encoded(&format!("\u{feff}{first}\n{second}\n"), encoding);
+            check(&Options::default(), &body, format!("!{first}|!{second}"), Some(&[]));
+            let (mut splitter, emit) = (Splitter::new(Layout::Detect), &mut |_: &[u8], _| Ok(()));
+            let refusal = splitter.push(&body[2..], emit).and_then(|()| splitter.end(emit)).unwrap_err();
+            assert!(refusal.message().contains(encoding.name()), "{first}: {refusal}");
         }
     }
 }
@@ -179,7 +169,7 @@ fn leading_nuls_are_dropped_with_a_warning() {
         let body = [vec![0; count], b"first\nb\0c\n".to_vec()].concat();
         check(&Options::default(), body, "!first|!b\0c", Some(&[&format!("({count})"), "event 2 has NUL"]));
     }
-    let wide = [vec![0; 6], encoded("ab\ncd\n", Encoding::Utf16Le)].concat();
+    let wide = [vec![0; 8], encoded("\u{feff}ab\ncd\n", UTF_16LE)].concat();
     check(&Options::default(), wide, "!ab|!cd", Some(&["NUL"]));
 }
 
@@ -274,7 +264,7 @@ fn a_run_of_nuls_before_a_line_is_dropped_with_a_warning() {
 
 #[test]
 fn utf8_after_utf16_gets_a_warning() {
-    for encoding in [Encoding::Utf16Le, Encoding::Utf16Be] {
+    for encoding in [UTF_16LE, UTF_16BE] {
         for tail in ["three\n", "four\n"] {
             let body = [encoded("\u{feff}one\ntwo\n", encoding), tail.into()].concat();
             let warnings = run(&Options::default(), &body, 3).1;
@@ -311,8 +301,8 @@ fn the_form_is_named() {
     let form = |body: &[u8]| run(&Options::default(), body, 5).2;
     assert_eq!(form(b"{}\n{}"), "one JSON object per line");
     assert_eq!(form(b"{}{}\rx\r"), "JSON objects and lines of text, CR line ends");
-    let wide = encoded(r#"{"Records":[]}"#, Encoding::Utf16Be);
-    assert_eq!(form(&wide), "the elements of \"Records\", UTF-16");
+    let wide = encoded("\u{feff}{\"Records\":[]}", UTF_16BE);
+    assert_eq!(form(&wide), "the elements of \"Records\", UTF-16BE");
 }
 
 #[test]

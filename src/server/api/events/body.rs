@@ -14,6 +14,7 @@ use input::{
         bulk::{Bulk, Item},
         cloud_event,
         json::is_json,
+        loki::Encoding,
         otlp,
         split::{Emit, Layout, Splitter},
     },
@@ -28,7 +29,7 @@ use crate::api::{
     ops::append::Append,
     request::{
         body::{RequestBody, too_large},
-        headers::media_type,
+        headers::{body_text, charset, media_type},
     },
     response::problem::Problem,
 };
@@ -188,11 +189,10 @@ impl Format {
         let media_type = media_type(headers);
         let is_lines =
             ["text/plain", "ndjson", "jsonl", "jsonlines"].iter().any(|name| media_type.ends_with(name));
+        let splitter = |layout| Splitter::without_warnings(layout).in_encoding(charset(headers));
         match protocol {
             Protocol::OtlpJson | Protocol::OtlpProtobuf | Protocol::Loki(_) => Self::Whole(Vec::new()),
-            Protocol::Elasticsearch => {
-                Self::Text(Splitter::without_warnings(Layout::Lines), Some(Box::default()))
-            }
+            Protocol::Elasticsearch => Self::Text(splitter(Layout::Lines), Some(Box::default())),
             Protocol::Plain if media_type == FRAMES => Self::Frames(Vec::new()),
             Protocol::Plain if headers.contains_key("ce-id") && !is_cloud_event(headers) => {
                 Self::Whole(Vec::new())
@@ -200,9 +200,9 @@ impl Format {
             Protocol::Plain | Protocol::SplunkRaw if is_lines => {
                 let layout =
                     if media_type.ends_with("text/plain") { Layout::Lines } else { Layout::JsonLines };
-                Self::Text(Splitter::without_warnings(layout), None)
+                Self::Text(splitter(layout), None)
             }
-            _ => Self::Text(Splitter::without_warnings(Layout::Detect), None),
+            _ => Self::Text(splitter(Layout::Detect), None),
         }
     }
 
@@ -212,7 +212,7 @@ impl Format {
                 if splitter.held_bytes() + piece.len() <= UNCOVERED_BYTES_MAX {
                     splitter.push(piece, &mut documents(bulk, append))?;
                 } else {
-                    splitter.hold(piece);
+                    splitter.hold(piece)?;
                     if splitter.is_due() {
                         split_held(splitter, bulk, false, append).await?;
                     }
@@ -238,13 +238,21 @@ impl Format {
     }
 
     async fn finish(
-        self,
+        mut self,
         protocol: Protocol,
         headers: &HeaderMap,
         append: &mut Append<'_>,
         read: &mut Read,
     ) -> Result<()> {
         append.identity.has_unique_ids |= is_cloud_event(headers);
+        if let Self::Whole(body) = &mut self
+            && matches!(protocol, Protocol::OtlpJson | Protocol::Loki(Encoding::Json))
+            && charset(headers).is_some()
+        {
+            // A byte may become three.
+            append.cover(4 * body.len()).await?;
+            *body = without_blocking_others(body.len(), || body_text(headers, body).map(Vec::from))?;
+        }
         match self {
             Self::Text(mut splitter, mut bulk) => {
                 split_held(&mut splitter, &mut bulk, true, append).await?;

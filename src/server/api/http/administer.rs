@@ -207,7 +207,7 @@ pub(super) async fn read_up_to<T>(
     let read = async {
         identity_only(&parts.headers)?;
         let bytes = body.collect(bytes_max, |_| Ok(())).await?;
-        parse(&bytes)
+        parse(&crate::api::request::headers::body_text(&parts.headers, &bytes)?)
     };
     match read.await {
         Ok(read) => Ok(read),

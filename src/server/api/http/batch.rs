@@ -71,7 +71,7 @@ impl Records {
         if essence.eq_ignore_ascii_case(FRAMES.as_bytes()) {
             Ok(Self::Frames(Frames::default()))
         } else if JSON_TYPES.iter().any(|name| essence.eq_ignore_ascii_case(name.as_bytes())) {
-            Ok(Self::Ndjson(Ndjson::default()))
+            Ok(Self::Ndjson(Ndjson::default().in_encoding(crate::api::request::headers::charset(headers))))
         } else {
             let detail = format!("Content-Type must be {NDJSON} or {FRAMES}");
             Err(Problem::unsupported_media(detail, "application/x-ndjson, application/vnd.scribe.batch"))

@@ -7,7 +7,6 @@ use axum::body::Body;
 use base::{
     access::Scope,
     runtime::{HEAVY_BYTES, without_blocking_others},
-    wire::text::as_utf8,
 };
 use hyper::HeaderMap;
 use input::decode::fields::is_object;
@@ -42,10 +41,13 @@ pub(crate) async fn read_json<T>(
         identity_only(headers)?;
         let mut permit = app.backend.permit(scope.holder(), 0)?;
         let bytes = body.collect(BYTES_MAX, |held| Ok(permit.cover(held)?)).await?;
-        let mut room = |more: usize| Ok(permit.cover(bytes.len() + more)?);
         let turns = &app.memory().heavy_body_turns;
         let _turn = if bytes.len() >= HEAVY_BYTES { Some(turns.take(scope.holder(), 1).await) } else { None };
-        let parsed = without_blocking_others(bytes.len(), || parse(&as_utf8(&bytes), &mut room))?;
+        let parsed = without_blocking_others(bytes.len(), || {
+            let text = crate::api::request::headers::body_text(headers, &bytes)?;
+            let held = bytes.len() + if let std::borrow::Cow::Owned(text) = &text { text.len() } else { 0 };
+            parse(&text, &mut |more| Ok(permit.cover(held + more)?))
+        })?;
         Ok((permit, parsed))
     };
     match read.await {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::{body::Body, extract::State};
-use base::{options::Consistency, wire::text::as_utf8};
+use base::options::Consistency;
 use engine::retention::{Coverage, Covered, ErasureStatus, Next, Retainer, Status};
 use hyper::{StatusCode, header::IF_MATCH, http::request::Parts};
 use proof::{
@@ -11,7 +11,7 @@ use proof::{
     retention::{Binding, Hold, POSITIONS_MAX, Policy, Rule},
     time::Iso,
 };
-use serde::{Deserialize, de::DeserializeOwned};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{administer::read_up_to, json_body::parse_json};
@@ -20,7 +20,7 @@ use crate::api::{
     extensions::Scoped,
     ops::retention::{change, to_read},
     request::query::{Query, no_query},
-    response::{json::ok, problem::Problem},
+    response::json::ok,
 };
 
 /// Room for the most rules, holds or positions, with white space.
@@ -41,10 +41,6 @@ struct ErasureBody {
     reason: String,
 }
 
-fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
-    parse_json(&as_utf8(body))
-}
-
 fn consistency(parts: &Parts) -> Result<Consistency> {
     Query::parse(parts.uri.query(), &["consistency"])?.consistency()
 }
@@ -56,7 +52,8 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
 
 /// `PUT /api/v1/retention`
 pub async fn put(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts, body: Body) -> Reply {
-    let PolicyBody { rules, holds, reason } = read_up_to(&app, &parts, body, BODY_BYTES_MAX, parse).await?;
+    let PolicyBody { rules, holds, reason } =
+        read_up_to(&app, &parts, body, BODY_BYTES_MAX, |text| parse_json(text)).await?;
     let retainer = &app.backend.live()?.retainer;
     let policy = Policy { rules, holds, origin: retainer.origin(scope.name(), reason.clone()) };
     if Query::parse(parts.uri.query(), &["dry_run"])?.flag("dry_run")? {
@@ -108,7 +105,8 @@ pub async fn request_erasure(
     parts: Parts,
     body: Body,
 ) -> Reply {
-    let ErasureBody { seqs, reason } = read_up_to(&app, &parts, body, BODY_BYTES_MAX, parse).await?;
+    let ErasureBody { seqs, reason } =
+        read_up_to(&app, &parts, body, BODY_BYTES_MAX, |text| parse_json(text)).await?;
     no_query(&parts)?;
     if seqs.len() > POSITIONS_MAX {
         return Err(Error::new(

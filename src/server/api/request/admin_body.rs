@@ -3,10 +3,7 @@
 //! Whatever is wrong is told in the body's own words: which field it is, what it holds, and what it should hold. This
 //! module does not know what is done with it.
 
-use base::{
-    config::{kind::NODE_ID_FORM as ID_FORM, value::parse_node_id},
-    wire::text::as_utf8,
-};
+use base::config::{kind::NODE_ID_FORM as ID_FORM, value::parse_node_id};
 use proof::{error::Code, types::NodeId};
 use serde_json::{Map, Value};
 
@@ -36,8 +33,7 @@ fn id_of(value: &Value) -> Option<NodeId> {
 /// # Errors
 /// 400 with line and column.
 pub(crate) fn parse(body: &[u8]) -> Result<Value, Problem> {
-    serde_json::from_slice(&as_utf8(body))
-        .map_err(|error| malformed(format!("the body is not JSON: {error}")))
+    serde_json::from_slice(body).map_err(|error| malformed(format!("the body is not JSON: {error}")))
 }
 
 /// A list of ids.

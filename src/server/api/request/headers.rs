@@ -98,6 +98,29 @@ impl WriteOptions {
     }
 }
 
+/// The encoding that the content type declares. Libraries name UTF-8 or ASCII whatever they send, so those declare nothing, and
+/// neither does an unknown name.
+pub fn charset(headers: &HeaderMap) -> base::wire::text::Declared {
+    let label =
+        headers.get(CONTENT_TYPE)?.as_bytes().split(|byte| *byte == b';').skip(1).find_map(|parameter| {
+            let (name, value) = str::from_utf8(parameter).ok()?.split_once('=')?;
+            name.trim().eq_ignore_ascii_case("charset").then(|| value.trim().trim_matches('"'))
+        })?;
+    let is_ascii =
+        ["ascii", "us-ascii", "ansi_x3.4-1968"].iter().any(|name| label.eq_ignore_ascii_case(name));
+    base::wire::text::parse_encoding(label)
+        .ok()
+        .filter(|encoding| !is_ascii && *encoding != base::wire::text::UTF_8)
+}
+
+/// A whole body as UTF-8.
+///
+/// # Errors
+/// `Malformed` for UTF-32, and for UTF-16 that nothing declares.
+pub fn body_text<'a>(headers: &HeaderMap, body: &'a [u8]) -> proof::error::Result<Cow<'a, [u8]>> {
+    Ok(base::wire::text::as_utf8(body, charset(headers))?)
+}
+
 /// The content type in lower case, without parameters; empty if there is none.
 pub fn media_type(headers: &HeaderMap) -> Cow<'_, str> {
     // A parameter, such as the name of a file, may hold any bytes.

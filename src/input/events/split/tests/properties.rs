@@ -6,9 +6,6 @@ use serde_json::{Value, json};
 use super::*;
 use crate::events::bulk::Bulk;
 
-const ENCODINGS: &[Encoding] =
-    &[Encoding::Utf8, Encoding::Utf16Le, Encoding::Utf16Be, Encoding::Utf32Le, Encoding::Utf32Be];
-
 fn object() -> impl Strategy<Value = Value> {
     let leaf = prop_oneof![
         any::<Option<bool>>().prop_map(Value::from),
@@ -72,7 +69,7 @@ proptest! {
     #[test]
     fn events_keep_their_bytes_in_every_wrapping_and_encoding(
         objects in prop::collection::vec((object(), any::<bool>()), 0..5),
-        encoding in prop::sample::select(ENCODINGS),
+        encoding in prop::sample::select(vec![UTF_8, UTF_16LE, UTF_16BE]),
         has_mark: bool,
         piece in 1..99usize,
     ) {
@@ -80,7 +77,7 @@ proptest! {
         let events: Vec<_> = objects.iter().map(print).collect();
         let expected: Vec<_> = events.iter().map(|event| (event.clone().into_bytes(), true)).collect();
         for (options, text) in wrappings(&events) {
-            let mark = if has_mark && !text.starts_with('\u{feff}') { "\u{feff}" } else { "" };
+            let mark = if (has_mark || encoding != UTF_8) && !text.starts_with('\u{feff}') { "\u{feff}" } else { "" };
             let body = encoded(&format!("{mark}{text}"), encoding);
             prop_assert_eq!(&run(&options, &body, piece).0, &expected, "{:?} {:?}", options, text);
         }
