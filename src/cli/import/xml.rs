@@ -3,17 +3,15 @@
 pub(super) mod outline;
 
 use base::wire::text::{Declared, ToUtf8, without_mark};
-use memchr::{memchr, memmem};
+use memchr::memchr;
 use proof::error::Result;
+use quick_xml::{Reader, events::Event};
 use store::state::batch::Draft;
 
 use super::{
     csv::malformed,
     decoder::{EVENT_KEY, Findings},
 };
-
-/// Markup whose content is no markup, by its start and its end.
-const OPAQUE: [(&[u8], &[u8]); 3] = [(b"<!--", b"-->"), (b"<![CDATA[", b"]]>"), (b"<?", b"?>")];
 
 #[derive(Default)]
 pub(super) struct Elements {
@@ -52,13 +50,10 @@ impl Elements {
     pub(super) fn flush(&mut self, draft: &mut Draft) -> Result<()> {
         let mut start = 0;
         while let Some(at) = memchr(b'<', &self.held[self.read..]).map(|offset| self.read + offset)
-            && let Some(markup) = markup(&self.held[at..])
+            && let Some((markup, tag)) = markup(&self.held[at..])
         {
-            let (is_closing, is_empty) = (markup[1] == b'/', markup.ends_with(b"/>"));
-            let tag = &markup[1 + usize::from(is_closing)..];
-            let has =
-                |name: &str| matches!(tag.strip_prefix(name.as_bytes()), Some([..=b' ' | b'/' | b'>', ..]));
-            let named = self.name.split(',').position(|name| !name.is_empty() && has(name));
+            let (is_closing, is_empty) = (matches!(tag, Event::End(_)), matches!(tag, Event::Empty(_)));
+            let named = self.name.split(',').position(|name| name_of(&tag) == Some(name.as_bytes()));
             let is_named =
                 named.is_some_and(|name| if self.depth > 0 { name == self.open } else { !is_closing });
             if self.depth == 0 {
@@ -122,20 +117,24 @@ impl Elements {
 }
 
 /// The tag, comment or section that a text begins with; none if its end has not come.
-fn markup(text: &[u8]) -> Option<&[u8]> {
-    if let Some((_, end)) = OPAQUE.iter().find(|(start, _)| text.starts_with(start)) {
-        return memmem::find(text, end).map(|at| &text[..at + end.len()]);
+fn markup(text: &[u8]) -> Option<(&[u8], Event<'_>)> {
+    let mut reader = Reader::from_reader(text);
+    reader.config_mut().allow_unmatched_ends = true;
+    // Programs log text such as `<!>` without escaping it.
+    let may_begin = |start: &[u8]| start.iter().zip(text).all(|(a, b)| a == b);
+    if text.starts_with(b"<!") && !may_begin(b"<!--") && !may_begin(b"<![CDATA[") {
+        return memchr(b'>', text).map(|last| (&text[..=last], Event::Eof));
     }
-    let mut quote = None;
-    let last = text.iter().position(|byte| {
-        match quote {
-            None if matches!(byte, b'"' | b'\'') => quote = Some(*byte),
-            Some(open) if open == *byte => quote = None,
-            _ => {}
-        }
-        quote.is_none() && *byte == b'>'
-    });
-    last.map(|last| &text[..=last])
+    let event = reader.read_event().ok().filter(|_| !text.is_empty())?;
+    Some((&text[..reader.buffer_position() as usize], event))
+}
+
+fn name_of<'a>(tag: &'a Event<'_>) -> Option<&'a [u8]> {
+    match tag {
+        Event::Start(tag) | Event::Empty(tag) => Some(tag.name().into_inner()),
+        Event::End(tag) => Some(tag.name().into_inner()),
+        _ => None,
+    }
 }
 
 fn is_blank(text: &[u8]) -> bool {
@@ -172,6 +171,7 @@ mod tests {
         "<Event a='>'></Event >",
         "<!-- </Event> -->",
         "<![CDATA[<Event>]]>",
+        "a & b <![if]> <!>",
     ];
 
     proptest! {

@@ -2,8 +2,9 @@
 
 use memchr::{memchr, memchr_iter};
 use proof::types::VALUE_BYTES_MAX;
+use quick_xml::events::Event;
 
-use super::{is_blank, markup};
+use super::{is_blank, markup, name_of};
 use crate::cli::import::doubt::Doubt;
 
 /// The entries of MySQL and Percona, Oracle, Windows, log4j and java.util.logging. Other entries show by their repetition.
@@ -77,11 +78,12 @@ impl Outline {
 
     /// Whether a line is a whole element of a kind that repeats.
     fn is_one_more(&self, line: &[u8]) -> bool {
-        let Some(tag) = line.strip_prefix(b"<").filter(|_| self.open.len() <= 1) else { return false };
-        let name = name_of(tag);
+        let first = (line.starts_with(b"<") && self.open.len() <= 1).then(|| markup(line)).flatten();
+        let Some((tag, event)) = first else { return false };
+        let Some(name) = name_of(&event) else { return false };
         let before_name = line.strip_suffix(b">").and_then(|rest| rest.strip_suffix(name));
-        (before_name.is_some_and(|rest| rest.ends_with(b"</"))
-            || line.ends_with(b"/>") && memchr(b'<', tag).is_none())
+        (before_name.is_some_and(|rest| rest.len() > 2 && rest.ends_with(b"</"))
+            || tag == line && matches!(event, Event::Empty(_)))
             && self.find(name).is_some_and(|kind| self.kinds[kind].count > 1)
     }
 
@@ -101,10 +103,10 @@ impl Outline {
             (text, rest) = rest.split_at(memchr(b'<', rest).unwrap_or(rest.len()));
             self.is_over = self.open.is_empty() && !is_blank(text);
             self.line += memchr_iter(b'\n', text).count() as u64;
-            let Some(tag) = markup(rest).filter(|_| !self.is_over) else { break };
+            let Some((tag, event)) = markup(rest).filter(|_| !self.is_over) else { break };
             let first_line = self.line;
             self.line += memchr_iter(b'\n', tag).count() as u64;
-            self.is_over = self.take(tag, first_line).is_none();
+            self.is_over = self.take(&event, first_line).is_none();
             rest = &rest[tag.len()..];
         }
         let left = rest.len();
@@ -114,21 +116,16 @@ impl Outline {
     }
 
     /// None if the markup has no place in XML.
-    fn take(&mut self, tag: &[u8], first_line: u64) -> Option<()> {
-        match tag[1] {
+    fn take(&mut self, tag: &Event<'_>, first_line: u64) -> Option<()> {
+        match tag {
             // A program that has crashed begins its next document without closing the last.
-            b'?' if tag.starts_with(b"<?xml ") => self.open.clear(),
-            b'?' | b'!' => {}
-            b'/' => self.close(name_of(&tag[2..]))?,
-            _ => {
-                let name = name_of(&tag[1..]);
-                self.begin(name, tag.contains(&b'='), first_line)?;
-                if tag.ends_with(b"/>") {
-                    self.close(name)?;
-                }
+            Event::Decl(_) => self.open.clear(),
+            Event::Start(start) | Event::Empty(start) => {
+                self.begin(name_of(tag)?, start.contains(&b'='), first_line)?
             }
+            _ => {}
         }
-        Some(())
+        if matches!(tag, Event::End(_) | Event::Empty(_)) { self.close(name_of(tag)?) } else { Some(()) }
     }
 
     fn begin(&mut self, name: &[u8], has_attributes: bool, line: u64) -> Option<()> {
@@ -194,11 +191,6 @@ impl Outline {
         let doubt = Doubt::new(what, "To store each element as one event", &["--xml-element", &names]);
         Some(Doubt { is_of_file: true, ..doubt })
     }
-}
-
-/// Takes a tag without its `<` or `</`.
-fn name_of(tag: &[u8]) -> &[u8] {
-    tag.split(|byte| matches!(byte, 0..=b' ' | b'/' | b'>')).next().unwrap_or_default()
 }
 
 #[cfg(test)]
