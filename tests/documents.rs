@@ -135,7 +135,7 @@ fn every_alert_has_a_row_a_case_and_a_scenario() {
     for (file, before) in [
         ("docs/troubleshooting.md", "\n| `"),
         ("packaging/monitoring/alerts.test.yml", "labels: 'ALERTS{alertname=\""),
-        ("scripts/lib/alert_scenarios.py", "\""),
+        ("tests/e2e/alerting/scenarios.py", "\""),
     ] {
         let named = alerts(file, before);
         let differ: Vec<_> = shipped.symmetric_difference(&named).collect();

@@ -25,7 +25,7 @@ from typing import Any, ClassVar
 from cluster import ROOT, Client, wait_for
 
 # isort: split
-from alert_nodes import ADMIN_KEY, CLOSED, Node, Site, faketime
+from alerting.nodes import ADMIN_KEY, CLOSED, Node, Site, faketime
 from local_nodes import BIN, background, free_port
 
 PATIENCE_SECS = 60

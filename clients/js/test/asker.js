@@ -1,4 +1,4 @@
-// Asks the questions of scripts/lib/logql_ways.py: a list of them in, a list of replies out.
+// Asks the questions of tests/e2e/logql/ways.py: a list of them in, a list of replies out.
 // Usage: node asker.js URL client|steps|defaults|stored|dashboard
 
 import { execFileSync } from 'node:child_process';

@@ -13,9 +13,10 @@ from pathlib import Path
 from urllib.request import urlopen
 
 import local_nodes
-from alert_replay import Scrape, parse
 from journeys.machine import FAKETIME
 from local_nodes import BIN, background, call_once, free_port, leader_first, shared_library, spawn, wait_until
+
+from alerting.replay import Scrape, parse
 
 ADMIN_KEY = "a-key-for-nodes-on-loopback-only"
 CLOSED = {"security.auth.enabled": True, "security.auth.api_keys": [f"root:admin:{ADMIN_KEY}"]}

@@ -7,7 +7,7 @@ import json
 from collections.abc import Iterator
 from typing import Any
 
-from logql_store import LONG_AGO, SECOND_NS
+from logql.store import LONG_AGO, SECOND_NS
 
 # A `detected_level` that a shipper sends, and that no rule gives.
 SENT_LEVEL = "chosen"

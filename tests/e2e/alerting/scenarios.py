@@ -12,12 +12,13 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from alert_nodes import CLOSED, Node, Site, faketime, flip_bit
-from alert_replay import Watch
 from journeys.machine import fill_disk, mount_disk
 from journeys.promises import with_notice
 from local_nodes import BIN, free_port, scribe, spawn, wait_until
 from local_servers import Handler, Server
+
+from alerting.nodes import CLOSED, Node, Site, faketime, flip_bit
+from alerting.replay import Watch
 
 Scenario = Callable[[Site, Watch], None]
 SCENARIOS: dict[str, tuple[tuple[str, ...], Scenario]] = {}

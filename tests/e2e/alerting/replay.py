@@ -19,7 +19,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-RULE_FILE = Path(__file__).resolve().parents[2] / "packaging/monitoring/alerts.yml"
+RULE_FILE = Path(__file__).resolve().parents[3] / "packaging/monitoring/alerts.yml"
 SCRAPES_PER_PHASE = 5
 PATIENCE_SECS = 90
 # Beyond a rule's own times: a rate needs two samples, and an alert one more evaluation.

@@ -12,7 +12,8 @@ from urllib.parse import urlencode
 
 from cold_ledger import TIERED, Ledger, wait_long
 from journeys.removals import RETENTION
-from logql_differences import Entry
+
+from logql.differences import Entry
 
 # Few, so that a search filter which lacks a word hides a line.
 LINES_IN_A_SEGMENT = 5

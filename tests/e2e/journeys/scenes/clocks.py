@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from alert_nodes import Node, Site
+from alerting.nodes import Node, Site
 
 from journeys.cluster import Run
 

@@ -6,7 +6,7 @@ import re
 import subprocess
 import time
 
-from alert_nodes import Node, Site
+from alerting.nodes import Node, Site
 from local_nodes import BIN, background, leader_first, new_nodes
 
 from journeys.cluster import Run

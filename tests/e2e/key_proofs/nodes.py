@@ -10,8 +10,9 @@ from hashlib import sha256
 from pathlib import Path
 from tempfile import mkdtemp
 
-from key_map_oracle import listed_heads
 from local_nodes import ROOT, Connection, Node, wait_until
+
+from key_proofs.oracle import listed_heads
 
 sys.path.insert(0, str(ROOT / "clients/python/src"))
 

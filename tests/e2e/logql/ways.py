@@ -25,8 +25,9 @@ from typing import Any, NamedTuple, Optional, Union
 from urllib.parse import urlencode
 
 from local_nodes import BIN, ROOT
-from logql_questions import ORDERS, Question, order, questions
-from logql_store import SECOND_NS, STREAM_SETTINGS, Store
+
+from logql.questions import ORDERS, Question, order, questions
+from logql.store import SECOND_NS, STREAM_SETTINGS, Store
 
 ASKER = ROOT / "clients/js/test/asker.js"
 AS_THE_SEARCH = {"by": "time", "view": "line"}

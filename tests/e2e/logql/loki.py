@@ -15,10 +15,11 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
-from logql_shipped import ODD_SECOND, SENT_LEVEL, requests
-from logql_store import EXPIRING_KIND, LONG_AGO, SECOND_NS, Store, timed
 from peer_log_stores import LOG_STORES, LOKI, Loki, loki
 from peer_systems import started
+
+from logql.shipped import ODD_SECOND, SENT_LEVEL, requests
+from logql.store import EXPIRING_KIND, LONG_AGO, SECOND_NS, Store, timed
 
 ALL = '{service_name=~".+"}'
 LEVEL = "detected_level"

@@ -7,8 +7,8 @@ import random
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from logql_cases import VALUES
-from logql_store import LONG_AGO, selectors
+from logql.cases import VALUES
+from logql.store import LONG_AGO, selectors
 
 ORDERS = "orders"
 AMOUNTS = ["900.00", "12.50", "7", "1,200.00", "1 200", "1.200,00"]
