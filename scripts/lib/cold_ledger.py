@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from local_nodes import BIN, Node, call_once, wait_until
+from local_nodes import BIN, Cluster, Node, call_once, wait_until
 
 TIERED: dict[str, object] = {"storage.tiering.local_bytes_max": 1, "storage.tiering.age_threshold_secs": 0}
 
@@ -34,16 +34,16 @@ class Ledger:
 
     def __init__(self, stack: ExitStack, env: dict[str, str] | None = None, launcher: list[str] | None = None) -> None:
         """Make the directory. The launcher is a command that runs the node's."""
-        self.stack, self.env, self.launcher = stack, env, launcher or []
         self.node = Node(Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="cold-ledger-"))), 1)
+        self.stack, self.node.env, self.node.launcher = stack, env or {}, launcher or []
         self.json, self.archive = self.node.json, self.node.archive_all
 
     def start(self, settings: dict[str, object], programs: Path = BIN) -> None:
         """Start the node, or start it again with empty caches."""
         if hasattr(self.node, "process"):
             self.node.kill()
-        self.node.start(self.stack, [], settings, self.env, programs=programs, launcher=self.launcher)
-        self.node.wait_ready()
+        self.node.programs = programs
+        Cluster(self.stack, [self.node], settings).start()
 
     def call(self, path: str, body: bytes | None = None, content_type: str = "text/plain") -> tuple[int, bytes]:
         return call_once(self.node.url, path, body, 300, Content_Type=content_type)

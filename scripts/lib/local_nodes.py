@@ -14,16 +14,16 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, Generic, TypeVar
 from urllib.parse import urlsplit
 
 ROOT = Path(__file__).resolve().parents[2]
 BIN = Path(os.environ.get("BIN", ROOT / "target/release")).resolve()
 SAMPLE = ROOT / "tests/data/kubernetes-audit.ndjson.gz"
-AnyNode = TypeVar("AnyNode", bound="Node")
+AnyNode = TypeVar("AnyNode", bound="NodeProcess")
 _reserved_ports: list[socket.socket] = []
 
 
@@ -111,12 +111,14 @@ def relay_to(port: int, round_trip: float) -> str:
     return f"127.0.0.1:{listener.getsockname()[1]}"
 
 
-def wait_until(what: str, holds: Callable[[], bool], secs: float = 30, pause_secs: float = 0.02) -> None:
-    deadline = time.monotonic() + secs
+def wait_until(what: str, holds: Callable[[], bool], secs: float = 30, pause_secs: float = 0.02) -> float:
+    """Return the seconds until it holds."""
+    began = time.monotonic()
     while not holds():
-        if time.monotonic() > deadline:
+        if time.monotonic() > began + secs:
             raise TimeoutError(what)
         time.sleep(pause_secs)
+    return time.monotonic() - began
 
 
 def allow_all_files() -> int:
@@ -167,60 +169,73 @@ def node_program(path: Path, launcher: Sequence[str]) -> Path:
     return path
 
 
-class Node:
-    """One process with default settings. With a round trip, the other members reach it through a relay."""
+class NodeProcess:
+    """One node, which may be started many times. With a round trip, the other members reach it through a relay."""
+
+    # Its processes end with this stack, which its cluster gives it.
+    stack: ExitStack
+    process: subprocess.Popen[bytes]
+    patience_secs: float = 30
 
     def __init__(self, place: Path, node_id: int, round_trip: float | None = None) -> None:
         """Choose the ports."""
         self.id, self.dir = node_id, place / str(node_id)
         self.dir.mkdir(parents=True)
-        self.data, self.api_key = self.dir / "data", ""
+        self.data, self.config, self.log = self.dir / "data", self.dir / "node.toml", self.dir / "log"
         self.port, self.raft_port = free_port(), free_port()
-        self.host, self.url = "127.0.0.1", f"http://127.0.0.1:{self.port}"
-        self.address = f"127.0.0.1:{self.raft_port}" if round_trip is None else relay_to(self.raft_port, round_trip)
+        self.move_to("127.0.0.1", "127.0.0.1")
+        if round_trip is not None:
+            self.raft_address = relay_to(self.raft_port, round_trip)
+        # Each start reads these anew.
+        self.programs = BIN
+        self.settings: dict[str, object] = {}
+        self.peers: Sequence[NodeProcess] = ()
+        self.env: dict[str, str] = {}
+        self.launcher: Sequence[str] = ()
 
     def move_to(self, for_clients: str, for_members: str) -> None:
-        """Use other addresses than loopback's, in a network namespace. The settings have to bind them."""
+        """The settings have to bind any addresses but loopback's."""
         self.host, self.url = for_clients, f"http://{for_clients}:{self.port}"
-        self.address = f"{for_members}:{self.raft_port}"
+        self.raft_address = f"{for_members}:{self.raft_port}"
 
-    def configure(self, peers: list[str], more: dict[str, object] | None = None, programs: Path = BIN) -> list[str]:
+    def configure(self) -> list[str]:
         """Write the configuration file, without the settings that are None, and return the command that runs it."""
         settings: dict[str, object] = {
             "node.id": self.id,
             "node.data_dir": str(self.data),
             "network.client_port": self.port,
             "network.raft_tcp_port": self.raft_port,
-            "network.advertise_raft_addr": self.address,
+            "network.advertise_raft_addr": self.raft_address,
             "cluster.secret": "a secret for nodes on loopback only",
-        } | (more or {})
-        if len(peers) > 1:
+        } | self.settings
+        if len(peers := [peer.raft_address for peer in self.peers]) > 1:
             settings |= {"cluster.peers": peers, "cluster.bootstrap_expect": len(peers)}
-        config = self.dir / "node.toml"
         lines = [f"{key} = {json.dumps(value)}\n" for key, value in settings.items() if value is not None]
-        config.write_text("".join(lines))
-        return [str(programs / "scribe-node"), "--config", str(config)]
+        self.config.write_text("".join(lines))
+        return [str(self.programs / "scribe-node"), "--config", str(self.config)]
 
-    def start(
-        self,
-        stack: ExitStack,
-        peers: list[str],
-        more: dict[str, object] | None = None,
-        env: dict[str, str] | None = None,
-        flags: Sequence[str] = (),
-        programs: Path = BIN,
-        launcher: Sequence[str] = (),
-    ) -> None:
-        command = [*launcher, *self.configure(peers, more, programs), *flags]
-        with (self.dir / "log").open("w") as log:
-            self.process = spawn(stack, command, env=env or {}, stderr=log)
+    def spawn(self, *flags: str) -> None:
+        """Start it, and do not wait."""
+        self.process = self.execute([*self.launcher, *self.configure(), *flags])
 
-    def wait_ready(self, secs: float = 30) -> None:
+    def execute(self, command: list[str]) -> subprocess.Popen[bytes]:
+        with self.log.open("w") as log:
+            return spawn(self.stack, command, env=self.env, stderr=log)
+
+    def is_ready(self) -> bool:
+        return self.ask("/readyz")[0] == 200
+
+    def wait_ready(self) -> None:
         def is_ready() -> bool:
-            assert self.process.poll() is None, f"node {self.id} has ended: {(self.dir / 'log').read_text()[-2000:]}"
-            return self.ask("/readyz")[0] == 200
+            assert self.process.poll() is None, f"node {self.id} has ended: {self.log.read_text()[-2000:]}"
+            return self.is_ready()
 
-        wait_until(f"node {self.id} is ready", is_ready, secs)
+        wait_until(f"node {self.id} is ready", is_ready, self.patience_secs)
+
+    def restart(self) -> None:
+        assert self.stop() == 0, f"node {self.id} exits with {self.process.returncode}"
+        self.spawn()
+        self.wait_ready()
 
     def stop(self) -> int:
         """Return the exit code."""
@@ -234,10 +249,6 @@ class Node:
     def peak_mib(self) -> float:
         return kernel_figure(self.process.pid, "status", "VmHWM") / 1024
 
-    def scribe(self, *arguments: object, programs: Path = BIN) -> str:
-        env = {"SCRIBE_API_KEY": self.api_key} if self.api_key else {}
-        return scribe("--server", self.url, *arguments, programs=programs, env=env)
-
     def ask(self, path: str, body: bytes | None = None, timeout: float = 3) -> tuple[int, str]:
         """Send a GET, or a PUT of the body. Status 0 is no answer."""
         with suppress(OSError):
@@ -247,6 +258,16 @@ class Node:
 
     def status(self) -> dict[str, Any]:
         return dict(json.loads(self.ask("/api/v1/status")[1]))
+
+
+class Node(NodeProcess):
+    """A node that is asked over plain HTTP."""
+
+    api_key = ""
+
+    def scribe(self, *arguments: object, programs: Path = BIN) -> str:
+        env = {"SCRIBE_API_KEY": self.api_key} if self.api_key else {}
+        return scribe("--server", self.url, *arguments, programs=programs, env=env)
 
     def metrics(self) -> Any:
         return json.loads(self.ask("/metrics", timeout=30)[1])
@@ -268,6 +289,48 @@ class Node:
 
     def serves(self) -> bool:
         return [self.ask("/key", b"value")[0], self.ask("/key")[0], self.ask("/readyz")[0]] == [201, 200, 200]
+
+
+class Cluster(Generic[AnyNode]):
+    """Nodes that found a ledger together, or one alone. Their processes end with the stack."""
+
+    def __init__(
+        self, stack: ExitStack, members: Sequence[AnyNode], settings: Mapping[str, object] | None = None
+    ) -> None:
+        """Start none yet. Without `settings`, each member keeps its own."""
+        self.stack, self.members = stack, list(members)
+        for member in members:
+            member.stack, member.peers = stack, members
+            if settings is not None:
+                member.settings = dict(settings)
+
+    def launch(self) -> None:
+        """Start all members, and do not wait."""
+        for member in self.members:
+            member.spawn()
+
+    def start(self) -> None:
+        self.launch()
+        for member in self.members:
+            member.wait_ready()
+
+    def kill(self) -> None:
+        for member in self.members:
+            member.kill()
+
+    def wait(self, expected: str, holds: Callable[[], bool]) -> float:
+        return wait_until(expected, holds)
+
+    def leader(self) -> AnyNode:
+        """Wait until a member leads."""
+        found: list[AnyNode] = []
+
+        def look() -> bool:
+            found.extend(member for member in self.members if member.status().get("role") == "leader")
+            return bool(found)
+
+        self.wait("a member leads", look)
+        return found[0]
 
 
 class Connection(http.client.HTTPConnection):
@@ -298,13 +361,18 @@ def call_once(
 def running(node: Node, settings: dict[str, object] | None = None) -> Iterator[Connection]:
     """Run a node alone, on the data that it has."""
     with ExitStack() as stack:
-        node.start(stack, [], settings)
-        node.wait_ready()
+        Cluster(stack, [node], settings or {}).start()
         yield stack.enter_context(closing(Connection(node.host, node.port, 120)))
 
 
 def leader_first(nodes: Sequence[AnyNode]) -> list[AnyNode]:
     return sorted(nodes, key=lambda node: node.status().get("role") != "leader")
+
+
+def start_serving(stack: ExitStack, nodes: Sequence[Node], settings: Mapping[str, object] | None = None) -> None:
+    """Start a cluster, and write and read a key at each member."""
+    Cluster(stack, nodes, settings).start()
+    wait_until("all nodes serve", lambda: all(node.serves() for node in nodes))
 
 
 @contextmanager
@@ -313,12 +381,12 @@ def new_nodes(count: int, round_trip: float | None = None, programs: Path = BIN)
     with tempfile.TemporaryDirectory() as place, ExitStack() as stack:
         nodes = [Node(Path(place), number + 1, round_trip) for number in range(count)]
         for node in nodes:
-            node.start(stack, [peer.address for peer in nodes], programs=programs)
-        wait_until("all nodes serve", lambda: all(node.serves() for node in nodes))
+            node.programs = programs
+        start_serving(stack, nodes)
         yield nodes
 
 
-def cpu_seconds(*nodes: Node) -> float:
+def cpu_seconds(*nodes: NodeProcess) -> float:
     """Return the user and system time so far, with that of threads which have ended."""
     stats = [Path(f"/proc/{node.process.pid}/stat").read_text().rpartition(")")[2].split() for node in nodes]
     return sum(int(stat[11]) + int(stat[12]) for stat in stats) / os.sysconf("SC_CLK_TCK")

@@ -65,10 +65,11 @@ class System:
 def scribe(program: str, places: list[Path]) -> list[Member]:
     # The node runs in its place, so its paths must not be relative.
     nodes = [Node(place.absolute(), number) for number, place in enumerate(places, 1)]
-    peers = [node.address for node in nodes]
     # Members with a secret encrypt their traffic, and etcd's do not.
     settings: dict[str, object] = {"cluster.secret": None, "logging.format": "json", "node.data_dir": "data"}
-    return [Member(node.url, node.configure(peers, settings)) for node in nodes]
+    for node in nodes:
+        node.peers, node.settings = nodes, settings
+    return [Member(node.url, node.configure()) for node in nodes]
 
 
 def etcd(program: str, places: list[Path]) -> list[Member]:

@@ -1,32 +1,29 @@
-"""The cluster that the end-to-end tests talk to: one that runs already, or one of their own.
+"""What the end-to-end tests share: three nodes, a client, and free ports.
 
-SCRIBE_NODES    addresses of nodes that run, with commas between them; without it three are started on free ports
 SCRIBE_API_KEY  a key with the grant "admin", for nodes that ask for one
 BIN             directory of the programs to start (default target/debug)
 """
 
 import json
 import os
-import shutil
-import signal
 import socket
-import subprocess
 import sys
 import tempfile
 import time
+from contextlib import ExitStack
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
-from typing import Any, Callable, Dict, List, NamedTuple, Optional, TypeVar
+from typing import Any, Callable, Dict, NamedTuple, Optional, TypeVar
 from urllib.parse import quote, urlsplit
 
 ROOT = Path(__file__).resolve().parents[2]
 # Tests share the scripts' harness, which reads BIN when it is imported.
 os.environ.setdefault("BIN", str(ROOT / "target/debug"))
 sys.path.append(str(ROOT / "scripts/lib"))
+from local_nodes import Cluster, Node, free_port  # noqa: E402
 
 T = TypeVar("T")
 PATIENCE_SECONDS = 30
-GRPC_OFFSET = 5
 
 
 class Answer(NamedTuple):
@@ -96,72 +93,21 @@ class Client:
         return answer
 
 
-class Cluster:
-    """Nodes by their addresses, the first one being node 1 where they are the tests' own."""
+def three_nodes(stack: ExitStack) -> Cluster[Node]:
+    """Starts a cluster in a temporary directory. Each node has a second port for clients."""
+    home = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="scribe-e2e-")))
+    cluster = Cluster(stack, [Node(home, number) for number in (1, 2, 3)])
+    for node in cluster.members:
+        node.settings["network.grpc_port"] = free_port()
+    cluster.start()
+    return cluster
 
-    def __init__(self) -> None:
-        given = os.environ.get("SCRIBE_NODES", "")
-        self.urls: List[str] = [url.strip() for url in given.split(",") if url.strip()]
-        self.is_own = not self.urls
-        if self.is_own:
-            base = free_ports()
-            self._home = Path(tempfile.mkdtemp(prefix="scribe-e2e-"))
-            self._environment = {
-                **{name: value for name, value in os.environ.items() if not name.startswith("SCRIBE_")},
-                "BIN": os.path.abspath(os.environ["BIN"]),
-                "CLUSTER_DIR": str(self._home),
-                "PORT_BASE": str(base),
-                "GRPC_BASE": str(base + GRPC_OFFSET),
-                "WAIT_SECS": str(PATIENCE_SECONDS),
-            }
-            self.urls = [f"http://127.0.0.1:{base + node}" for node in (1, 2, 3)]
-            try:
-                self.start()
-            except BaseException:
-                self.close()
-                raise
 
-    def start(self) -> None:
-        """Starts whichever of its own nodes does not run, and waits for a leader."""
-        self._script("start")
-
-    def etcd_endpoints(self) -> str:
-        """The second ports of its own nodes, as HOST:PORT with commas between them; the leader's is the last."""
-        leader = self.leader()
-        urls = sorted(self.urls, key=lambda url: url == leader)
-        return ",".join(f"127.0.0.1:{int(url.rsplit(':', 1)[1]) + GRPC_OFFSET}" for url in urls)
-
-    def kill(self, url: str) -> None:
-        """Ends one of its own nodes as a power cut would."""
-        pid = int((self._home / "pids" / f"node{self.urls.index(url) + 1}.pid").read_text())
-        os.kill(pid, signal.SIGKILL)
-
-    def leader(self) -> str:
-        """The address of the node that leads."""
-
-        def found() -> Optional[str]:
-            for url in self.urls:
-                try:
-                    with Client(url) as node:
-                        if node.json("/is-leader")["is_leader"]:
-                            return url
-                except (OSError, HTTPException):
-                    continue
-            return None
-
-        return wait_for(found)
-
-    def close(self) -> None:
-        """Ends its own nodes, and removes what they wrote."""
-        if self.is_own:
-            self._script("stop")
-            shutil.rmtree(self._home, ignore_errors=True)
-
-    def _script(self, what: str) -> None:
-        script = ROOT / "scripts" / f"{what}-cluster.sh"
-        done = subprocess.run([script], env=self._environment, capture_output=True, text=True, check=False)
-        if done.returncode != 0:
-            raise AssertionError(f"{script.name}: {done.stdout}{done.stderr}")
+def etcd_endpoints(cluster: Cluster[Node]) -> str:
+    """The second ports, as HOST:PORT with commas between them; the leader's is the last."""
+    leader = cluster.leader()
+    nodes = sorted(cluster.members, key=lambda node: node is leader)
+    return ",".join(f"{node.host}:{node.settings['network.grpc_port']}" for node in nodes)
 
 
 def wait_for(answer: Callable[[], Optional[T]], seconds: int = PATIENCE_SECONDS) -> T:
@@ -178,7 +124,7 @@ def wait_for(answer: Callable[[], Optional[T]], seconds: int = PATIENCE_SECONDS)
 def free_ports() -> int:
     """A base above which the ports of three nodes are free, below those that systems give out by themselves."""
     for base in range(12_000 + os.getpid() % 900 * 20, 31_000, 10):
-        ports = [base + offset + node for offset in (0, GRPC_OFFSET, 1000) for node in (1, 2, 3)]
+        ports = [base + offset + node for offset in (0, 1000) for node in (1, 2, 3)]
         sockets = []
         try:
             for port in ports:

@@ -14,11 +14,13 @@ import sys
 import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from functools import partial
 from http.client import HTTPException
 from typing import Callable, List, Optional, Set
 
-from cluster import Client, Cluster, wait_for
+from cluster import Client, three_nodes, wait_for
+from local_nodes import Cluster, Node
 
 OPERATIONS = int(os.environ.get("OPERATIONS", "300"))
 CLIENTS = 50
@@ -27,19 +29,21 @@ CLIENTS = 50
 class ClusterTest(unittest.TestCase):
     """All tests share one cluster, and leave it as they found it."""
 
-    cluster: Cluster
+    # None with SCRIBE_NODES.
+    cluster: Optional[Cluster[Node]] = None
+    urls: List[str]
 
     @classmethod
     def setUpClass(cls) -> None:
-        cls.cluster = Cluster()
-
-    @classmethod
-    def tearDownClass(cls) -> None:
-        cls.cluster.close()
+        cls.urls = [url.strip() for url in os.environ.get("SCRIBE_NODES", "").split(",") if url.strip()]
+        if not cls.urls:
+            cls.addClassCleanup((stack := ExitStack()).close)
+            cls.cluster = three_nodes(stack)
+            cls.urls = [node.url for node in cls.cluster.members]
 
     def setUp(self) -> None:
         self.prefix = f"e2e/{self._testMethodName}/{time.time_ns()}"
-        self.nodes = [self.connect(url) for url in self.cluster.urls]
+        self.nodes = [self.connect(url) for url in self.urls]
         self.addCleanup(self.delete_what_was_written)
 
     def connect(self, url: str) -> Client:
@@ -49,7 +53,7 @@ class ClusterTest(unittest.TestCase):
         return node
 
     def delete_what_was_written(self) -> None:
-        with Client(self.cluster.urls[0]) as node:
+        with Client(self.urls[0]) as node:
             while True:
                 page = node.json(f"/api/v1/kv?prefix={self.prefix}&keys_only=true")["items"]
                 for item in page:
@@ -101,11 +105,11 @@ class ClusterTest(unittest.TestCase):
         """Fifty clients write at the same time and read each other's records."""
 
         def write(number: int) -> None:
-            with Client(self.cluster.urls[number % len(self.nodes)]) as node:
+            with Client(self.urls[number % len(self.nodes)]) as node:
                 node.put(f"{self.prefix}/{number}", f"value {number}")
 
         def read(number: int) -> Optional[str]:
-            with Client(self.cluster.urls[(number + 1) % len(self.nodes)]) as node:
+            with Client(self.urls[(number + 1) % len(self.nodes)]) as node:
                 return node.get(f"{self.prefix}/{number}")
 
         with ThreadPoolExecutor(CLIENTS) as pool:
@@ -118,7 +122,7 @@ class ClusterTest(unittest.TestCase):
 
         def work(worker: int) -> None:
             chance, held = random.Random(worker), {}
-            nodes = [self.connect(url) for url in self.cluster.urls]
+            nodes = [self.connect(url) for url in self.urls]
             for _ in range(OPERATIONS // 10):
                 key, node = f"{self.prefix}/{worker}/{chance.randrange(20)}", chance.choice(nodes)
                 what = chance.random()
@@ -146,13 +150,13 @@ class ClusterTest(unittest.TestCase):
 
     def test_failover(self) -> None:
         """Kills the leader: the others go on, and it catches up when it is there again."""
-        if not self.cluster.is_own:
+        if not self.cluster:
             self.skipTest("nodes that it was given are not killed")
         dead = self.cluster.leader()
         self.nodes[0].put(f"{self.prefix}/before", "kept")
-        self.cluster.kill(dead)
+        dead.kill()
         killed = time.monotonic()
-        others = [self.connect(url) for url in self.cluster.urls if url != dead]
+        others = [self.connect(url) for url in self.urls if url != dead.url]
 
         def write() -> bool:
             try:
@@ -166,9 +170,10 @@ class ClusterTest(unittest.TestCase):
         for node in others:
             self.assertEqual(node.get(f"{self.prefix}/before"), "kept")
             self.assertEqual(node.get(f"{self.prefix}/without"), "written")
-        self.cluster.start()
-        self.nodes = [self.connect(url) for url in self.cluster.urls]
-        self.assertEqual(self.connect(dead).get(f"{self.prefix}/without"), "written")
+        dead.spawn()
+        dead.wait_ready()
+        self.nodes = [self.connect(url) for url in self.urls]
+        self.assertEqual(self.connect(dead.url).get(f"{self.prefix}/without"), "written")
         self.assert_same_trees()
 
     def test_benchmark(self) -> None:

@@ -20,9 +20,8 @@ from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
 from cluster import ROOT, wait_for
-from local_nodes import BIN, Connection, Node, free_port
+from local_nodes import BIN, Cluster, Connection, Node, free_port
 
-PROGRAMS = (ROOT / BIN).resolve()
 PAGE = (ROOT / "docs/forwarding.md").read_text(encoding="utf-8")
 BLOCKS: dict[str, str] = dict(re.findall(r"^```\w+ (\w+)\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL))
 UNIT = (ROOT / "packaging/systemd/scribe-forward@.service").read_text(encoding="utf-8")
@@ -56,7 +55,7 @@ class Site:
         self.ledger, self.siem = Node(self.home, 1), Node(self.home, 2)
         self.hook_port, self.monitor_port = free_port(), free_port()
         self.ca = str(self.home / "certs/ca.pem")
-        self.env = {"PATH": f"{PROGRAMS}{os.pathsep}{os.environ['PATH']}", "HOME": str(self.home)}
+        self.env = {"PATH": f"{BIN}{os.pathsep}{os.environ['PATH']}", "HOME": str(self.home)}
         self.sh("scribe certs init certs; scribe access generate ops admin --key-file ops.key > api-keys")
         self.env |= {"SCRIBE_API_KEY": Path("ops.key").read_text().strip(), "SSL_CERT_FILE": self.ca}
         self.env |= {"SCRIBE_SERVER": f"https://localhost:{self.ledger.port}", "SCRIBE_CACERT": self.ca}
@@ -73,7 +72,7 @@ class Site:
             "security.auth.api_keys_path": str(self.home / "api-keys"),
         }
         for node in (self.ledger, self.siem):
-            node.start(self.running, [], settings, programs=PROGRAMS)
+            Cluster(self.running, [node], settings).launch()
         self.sh(f"until scribe health && {self.at_siem} health; do sleep 0.1; done")
 
     def sh(self, script: str, exits: int = 0, **env: str) -> str:

@@ -20,7 +20,8 @@ from itertools import groupby
 from pathlib import Path
 from typing import Any, Dict, List, Optional
 
-from cluster import Client, Cluster, free_ports, wait_for
+from cluster import Client, etcd_endpoints, free_ports, three_nodes, wait_for
+from local_nodes import Cluster, Node
 
 # The least that Patroni takes.
 TTL_SECONDS = 20
@@ -115,16 +116,19 @@ class Database:
         self._writer.join()
 
 
-def kill_leaders(cluster: Cluster, times: int) -> None:
+def kill_leaders(cluster: Cluster[Node], times: int) -> None:
     """Kills the ledger's leader every five seconds. The mutex has to change hands while that node is down."""
     for _ in range(times):
         dead, began = cluster.leader(), time.monotonic()
-        cluster.kill(dead)
-        with Client(cluster.leader()) as node:
+        dead.kill()
+        with Client(cluster.leader().url) as node:
             wait_counted(node)
-        print(f"killed the leader {dead}: the mutex changes hands after {time.monotonic() - began:.1f} s", flush=True)
+        print(
+            f"killed the leader {dead.url}: the mutex changes hands after {time.monotonic() - began:.1f} s", flush=True
+        )
         time.sleep(max(0, began + 3 - time.monotonic()))
-        cluster.start()
+        dead.spawn()
+        dead.wait_ready()
         time.sleep(2)
 
 
@@ -133,7 +137,7 @@ def wait_counted(node: Client) -> None:
     wait_for(lambda: int(node.get("contend/counter") or 0) >= before + 2)
 
 
-def fail_over(cluster: Cluster, databases: List[Database]) -> List[str]:
+def fail_over(cluster: Cluster[Node], databases: List[Database]) -> List[str]:
     """Plays the faults, and gives the names of the two primaries."""
     old = wait_for(lambda: next((each for each in databases if each.writes), None), 60)
     for database in databases:
@@ -198,8 +202,8 @@ def compare(records: List[List[str]], lines: List[Dict[str, Any]], primaries: Li
 
 def run(home: Path, postgres: Path, contend: str) -> None:
     with ExitStack() as stack:
-        cluster = stack.enter_context(closing(Cluster()))
-        endpoints, base = cluster.etcd_endpoints(), free_ports()
+        cluster = three_nodes(stack)
+        endpoints, base = etcd_endpoints(cluster), free_ports()
         with (home / "contend.json").open("w") as output, (home / "contend.log").open("w") as log:
             environment = {"ETCD_ENDPOINTS": endpoints}
             contenders = subprocess.Popen([contend], env=environment, stdin=subprocess.PIPE, stdout=output, stderr=log)
@@ -214,12 +218,11 @@ def run(home: Path, postgres: Path, contend: str) -> None:
         contenders.communicate(timeout=60)
         assert contenders.returncode == 0, (home / "contend.log").read_text()[-1000:]
         lines = [json.loads(line) for line in (home / "contend.json").read_text().splitlines()]
-        with Client(cluster.leader()) as node:
+        with Client(cluster.leader().url) as node:
             compare(history(node), lines, primaries)
 
 
 def main() -> None:
-    os.environ.pop("SCRIBE_NODES", None)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     home = Path(tempfile.mkdtemp(prefix="scribe-patroni-"))
     home.chmod(0o711)

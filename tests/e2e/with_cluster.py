@@ -3,11 +3,12 @@
 import os
 import subprocess
 import sys
-from contextlib import closing
+from contextlib import ExitStack
 
-from cluster import Cluster
+from cluster import etcd_endpoints, three_nodes
 
 if __name__ == "__main__":
-    os.environ.pop("SCRIBE_NODES", None)
-    with closing(Cluster()) as cluster:
-        sys.exit(subprocess.call(sys.argv[1:], env={**os.environ, "ETCD_ENDPOINTS": cluster.etcd_endpoints()}))
+    with ExitStack() as stack:
+        sys.exit(
+            subprocess.call(sys.argv[1:], env={**os.environ, "ETCD_ENDPOINTS": etcd_endpoints(three_nodes(stack))})
+        )

@@ -66,7 +66,7 @@ def check(home: Path, rounds: int, cleanup: ExitStack) -> None:
         SCRIBE_SECURITY_AUTH_CERTIFICATES="CN=kubernetes:read-write+delete+monitor",
     )
     cluster.scribe("certs", "client", "certs", "kubernetes")
-    nodes = [*cluster.followers, cluster.leader]
+    nodes = [*cluster.followers, cluster.first_leader]
     server = ApiServer(cluster, free_ports() + 1, *documented_flags(nodes))
     wait_for(lambda: server.request("GET", "/api/v1/namespaces/default")[0] == 200)
     load = Load(server)
@@ -74,7 +74,7 @@ def check(home: Path, rounds: int, cleanup: ExitStack) -> None:
         writers = pool.map(load.run, range(WRITERS))
         try:
             for address in nodes * rounds:
-                cluster.restart(address)
+                cluster.at[address].restart()
                 time.sleep(PAUSE_SECONDS)
         finally:
             load.done.set()

@@ -18,8 +18,7 @@ class Node(local_nodes.Node):
 
     def run(self, cleanup: ExitStack, settings: dict[str, object]) -> None:
         """The node ends with `cleanup`."""
-        self.start(cleanup, [], CLOSED | settings)
-        self.wait_ready()
+        local_nodes.Cluster(cleanup, [self], CLOSED | settings).start()
         channel = grpc.insecure_channel(f"{self.host}:{self.port}", [("grpc.enable_http_proxy", 0)])
         self._channel = cleanup.enter_context(channel)
 

@@ -65,7 +65,7 @@ def deliver(cluster: SecureCluster, senders: list[Sender]) -> None:
         try:
             wait_for(lambda: all(len(sender.sent) > EVENTS_PER_PHASE + 25 for sender in senders))
             cluster.kill_leader()
-            wait_for(cluster.has_leader)
+            cluster.leader()
             print("killed the leader; another node leads", flush=True)
         finally:
             elected.set()

@@ -87,7 +87,7 @@ def follow_file(cluster: SecureCluster) -> None:
     *earlier, answer = log.state.read_text().splitlines(keepends=True)
     assert "stored" in json.loads(answer), f"the state file ends with {answer}"
     log.state.write_text("".join(earlier))
-    cluster.kill(node)
+    cluster.at[node].kill()
     log.write()
     waiting = log.start_import()
     wait_for(lambda: "retrying" in (cluster.home / "follow-file.log").read_text())
@@ -96,7 +96,7 @@ def follow_file(cluster: SecureCluster) -> None:
     for copytruncate in (False, True):
         log.rotate(copytruncate)
         log.write()
-    cluster.start(node)
+    cluster.at[node].spawn()
     log.check("a lost answer, kills of the node and the import, and two rotations meanwhile")
 
     # An unfinished last line waits for its rest.

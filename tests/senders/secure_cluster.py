@@ -5,14 +5,14 @@ import os
 import secrets
 import ssl
 import subprocess
-from collections.abc import Container, Mapping
+from collections.abc import Mapping
 from contextlib import ExitStack, closing, suppress
 from http.client import HTTPException, HTTPSConnection
 from pathlib import Path
 from typing import Any, Optional, Union
 
 from cluster import PATIENCE_SECONDS, wait_for
-from local_nodes import Node
+from local_nodes import Cluster, NodeProcess
 
 BIN = Path(os.environ["BIN"]).resolve()
 # No proxy, exporter or cloud setting of the caller reaches a child process.
@@ -21,27 +21,50 @@ ENVIRONMENT = {"PATH": os.environ["PATH"], "LC_ALL": "C.UTF-8"}
 Argument = Union[str, Path]
 
 
-class SecureCluster:
-    """The nodes. Everything started here ends with `cleanup`."""
+class SecureNode(NodeProcess):
+    """A node that is asked over TLS, as the admin."""
 
-    def __init__(self, home: Path, cleanup: ExitStack, **settings: str) -> None:
-        self._settings = settings
+    def __init__(self, cluster: "SecureCluster", node_id: int) -> None:
+        super().__init__(cluster.home, node_id)
+        self._cluster, self.address = cluster, f"{self.host}:{self.port}"
+        self.log = cluster.home / f"node{node_id}.log"
+
+    def execute(self, command: list[str]) -> "subprocess.Popen[bytes]":
+        return self._cluster.spawn(self.log.stem, *command, **self._cluster.environment)
+
+    def ask(self, path: str, body: Optional[bytes] = None, timeout: float = 3) -> tuple[int, str]:
+        method = "GET" if body is None else "PUT"
+        status, answer = self._cluster.request(self.address, path, self._cluster.admin_key, method, body)
+        return status, answer.decode() or "{}"
+
+
+class SecureCluster(Cluster[SecureNode]):
+    """Everything started here ends with `cleanup`. `environment` has more settings for each start of a node."""
+
+    def __init__(self, home: Path, cleanup: ExitStack, **environment: str) -> None:
+        self.environment = environment
         self.home = home
         self.cleanup = cleanup
         self.ca = home / "certs" / "ca.pem"
         self._client_environment = {**ENVIRONMENT, "HOME": str(home)}
         self.scribe("certs", "init", "certs")
         (home / "api-keys").write_text(self.scribe("access", "generate", "ops", "admin", "--key-file", "ops.key"))
-        self._admin_key = (home / "ops.key").read_text().strip()
+        self.admin_key = (home / "ops.key").read_text().strip()
         self._tls = ssl.create_default_context(cafile=self.ca)
-        self._nodes = {f"{node.host}:{node.port}": node for node in (Node(home, number) for number in (1, 2, 3))}
-        for address in self._nodes:
-            self.start(address)
-        wait_for(lambda: all(self._get(address, "/readyz") is not None for address in self._nodes))
-        self.leader = wait_for(self._find_leader)
-        self.followers = [address for address in self._nodes if address != self.leader]
+        secured = {
+            "security.tls.enabled": True,
+            "security.tls.cert_path": f"{home}/certs/node.pem",
+            "security.tls.key_path": f"{home}/certs/node.key",
+            "security.auth.enabled": True,
+            "security.auth.api_keys_path": f"{home}/api-keys",
+        }
+        super().__init__(cleanup, [SecureNode(self, number) for number in (1, 2, 3)], secured)
+        self.at = {node.address: node for node in self.members}
+        self.start()
+        self.first_leader = self.leader().address
+        self.followers = [address for address in self.at if address != self.first_leader]
         self._client_environment.update(
-            SCRIBE_SERVER=f"https://{self.followers[0]}", SCRIBE_CACERT=str(self.ca), SCRIBE_API_KEY=self._admin_key
+            SCRIBE_SERVER=f"https://{self.followers[0]}", SCRIBE_CACERT=str(self.ca), SCRIBE_API_KEY=self.admin_key
         )
 
     def spawn(self, name: str, *command: Argument, **environment: str) -> "subprocess.Popen[bytes]":
@@ -94,49 +117,19 @@ class SecureCluster:
 
     def read(self, path: str) -> Any:
         """A JSON document from a node that is not killed."""
-        return json.loads(wait_for(lambda: self._get(self.followers[0], path)))
 
-    def has_leader(self) -> bool:
-        return self._find_leader() is not None
+        def get() -> Optional[str]:
+            status, body = self.at[self.followers[0]].ask(path)
+            return body if status == 200 else None
+
+        return json.loads(wait_for(get))
 
     def kill_leader(self) -> None:
         """Kills the first leader, which gets leadership back if a busy machine has caused an election."""
-        if wait_for(self._find_leader) != self.leader:
-            self.scribe("member", "transfer", str(self._nodes[self.leader].id))
-        self.kill(self.leader)
-
-    def restart(self, address: str) -> None:
-        """Stops a node gracefully, starts it again, and waits until it is ready."""
-        assert self._nodes[address].stop() == 0, f"{address} did not stop cleanly"
-        self.start(address)
-        wait_for(lambda: self._get(address, "/readyz") is not None)
-
-    def kill(self, address: str) -> None:
-        self._nodes[address].kill()
-
-    def start(self, address: str, without: Container[str] = ()) -> None:
-        """Starts a node that does not run. From now on, no node starts with the settings in `without`."""
-        self._settings = {name: value for name, value in self._settings.items() if name not in without}
-        secured: dict[str, object] = {
-            "security.tls.enabled": True,
-            "security.tls.cert_path": f"{self.home}/certs/node.pem",
-            "security.tls.key_path": f"{self.home}/certs/node.key",
-            "security.auth.enabled": True,
-            "security.auth.api_keys_path": f"{self.home}/api-keys",
-        }
-        node = self._nodes[address]
-        command = node.configure([peer.address for peer in self._nodes.values()], secured, BIN)
-        node.process = self.spawn(f"node{node.id}", *command, **self._settings)
-
-    def _get(self, address: str, path: str) -> Optional[bytes]:
-        status, body = self.request(address, path, self._admin_key)
-        return body if status == 200 else None
-
-    def _find_leader(self) -> Optional[str]:
-        for address in self._nodes:
-            if json.loads(self._get(address, "/is-leader") or "{}").get("is_leader"):
-                return address
-        return None
+        first = self.at[self.first_leader]
+        if self.leader() is not first:
+            self.scribe("member", "transfer", str(first.id))
+        first.kill()
 
 
 class ApiServer:

@@ -99,7 +99,9 @@ class Sender(ABC):
         """A recipe with addresses, stream, key and paths filled in, and no other change."""
         text = RECIPES[file]
         # A sender that can fail over begins with the node that will be killed.
-        nodes = [self.cluster.leader, *self.cluster.followers] if "db2.example" in text else self.cluster.followers
+        nodes = (
+            [self.cluster.first_leader, *self.cluster.followers] if "db2.example" in text else self.cluster.followers
+        )
         values = {f"db{number}.example:8001": address for number, address in enumerate(nodes, 1)}
         # Fluent Bit names host and port apart.
         values["db1.example"], values["8001"] = nodes[0].split(":")

@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 
 from cold_ledger import wait_long
-from local_nodes import Node, cpu_seconds, kernel_figure, leader_first, wait_until
+from local_nodes import Node, cpu_seconds, kernel_figure, leader_first, start_serving, wait_until
 
 from measurements.comparing import Figures, Plan, Rounds, load
 
@@ -66,9 +66,7 @@ def cluster_cost(plan: Plan) -> Rounds:
         batch, count = SHAPES[sample]
         with tempfile.TemporaryDirectory() as place, ExitStack() as stack:
             nodes = [Node(Path(place), number + 1) for number in range(3)]
-            for node in nodes:
-                node.start(stack, [peer.address for peer in nodes], {"storage.archive_dir": f"{place}/archive"})
-            wait_until("the nodes serve", lambda: all(node.serves() for node in nodes))
+            start_serving(stack, nodes, {"storage.archive_dir": f"{place}/archive"})
             leader = (nodes := leader_first(nodes))[0]
             wait_until("the feature level", lambda: len(set(leader.metrics()["feature_level"].values())) == 1)
             send = partial(load, "events", "--batch", batch, "--file", plan.events(sample), "--url", leader.url)

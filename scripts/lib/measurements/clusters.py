@@ -5,7 +5,6 @@ from __future__ import annotations
 import random
 import signal
 import time
-from contextlib import ExitStack
 
 from local_nodes import Node, leader_first, new_nodes, wait_until
 
@@ -34,8 +33,8 @@ def failover(plan: Plan) -> Rounds:
             leader.process.send_signal(signal.SIGCONT)
         else:
             leader.process.wait()
-            leader.start(stack, [node.address for node in nodes])
+            leader.spawn()
         return {"ms": ms}
 
-    with new_nodes(3) as nodes, ExitStack() as stack:
+    with new_nodes(3) as nodes:
         return plan.compare({"killed": signal.SIGKILL, "stopped": signal.SIGSTOP}, measure)

@@ -12,7 +12,19 @@ from functools import partial
 from pathlib import Path
 
 from cold_ledger import new_ledger, wait_long
-from local_nodes import BIN, Node, bytes_in, cpu_seconds, leader_first, new_nodes, running, scribe, spawn, wait_until
+from local_nodes import (
+    BIN,
+    Cluster,
+    Node,
+    bytes_in,
+    cpu_seconds,
+    leader_first,
+    new_nodes,
+    running,
+    scribe,
+    spawn,
+    wait_until,
+)
 
 from measurements.comparing import Figures, Plan, Rounds, Settings, load, store_events
 
@@ -94,7 +106,7 @@ def security_cost(plan: Plan) -> Rounds:
                 tls = {"enabled": True, "cert_path": f"{certs}/node.pem", "key_path": f"{certs}/node.key"}
                 settings |= {f"security.tls.{name}": value for name, value in tls.items()}
                 flags += ["--cacert", certs / "ca.pem"]
-            node.start(stack, [], settings)
+            Cluster(stack, [node], settings).launch()
             # A probe speaks no TLS, and the load generator waits for a leader.
             wait_until("the node listens", lambda: bool(re.search('[" ]ready[" ]', (node.dir / "log").read_text())))
             url = node.url.replace("http", "https") if mode == "tls" else node.url

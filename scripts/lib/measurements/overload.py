@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from journeys.wires import GRPC, Call, Caller, Http1, Http2, Tally, grpc
-from local_nodes import Node, leader_first, wait_until
+from local_nodes import Node, leader_first, start_serving
 from simulated_host import SlowDisk
 
 from measurements.comparing import chosen, judge
@@ -169,8 +169,8 @@ def start(stack: ExitStack, count: int, budget: str | None, bytes_per_sec: int) 
     settings: dict[str, object] = {"wal.compression": "off"}
     settings |= {"pipeline.ingest_bytes_max": budget, "limits.max_batch_request_bytes": budget}
     for node, disk in zip(nodes, disks):
-        node.start(stack, [peer.address for peer in nodes], settings, launcher=disk.launcher)
-    wait_until("all nodes serve", lambda: all(node.serves() for node in nodes))
+        node.launcher = disk.launcher
+    start_serving(stack, nodes, settings)
     for disk in disks:
         disk.limit(bytes_per_sec)
     return leader_first(nodes)[-1]

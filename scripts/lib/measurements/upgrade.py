@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from cold_ledger import TIERED
-from local_nodes import BIN, Node, old_programs, output_of, spawn, wait_until
+from local_nodes import BIN, Node, old_programs, output_of, spawn, start_serving, wait_until
 
 from measurements.comparing import judge
 
@@ -36,12 +36,11 @@ def upgrade(*, rate: int = 40) -> None:
     with tempfile.TemporaryDirectory() as folder, ExitStack() as stack:
         place = Path(folder)
         nodes, journal = [Node(place, number) for number in (1, 2, 3)], place / "journal"
-        peers = [node.address for node in nodes]
         settings = TIERED | {"profile": "high-throughput", "storage.archive_dir": str(place / "archive")}
         settings["storage.tiering.archival_check_interval_secs"] = 1
         for node in nodes:
-            node.start(stack, peers, settings, programs=old_programs())
-        wait_until("all nodes serve", lambda: all(node.serves() for node in nodes))
+            node.programs = old_programs()
+        start_serving(stack, nodes, settings)
         command = [BIN / "scribe-loadgen", "bulk", "--rate", rate, "--connections", 6, "--duration", "1h", "--json"]
         # Few large records, since each is read back singly.
         command += ["--batch", 128, "--value-bytes", 4096, "--prefix", "load-"]
@@ -52,8 +51,9 @@ def upgrade(*, rate: int = 40) -> None:
         for node in nodes:
             wait_until("a segment is cold", lambda: segments(nodes[0])[0]["state"] == "archived", WAIT_SECS, 0.2)
             judge(node.stop() == 0, f"node {node.id} stops cleanly")
-            node.start(stack, peers, settings)
-            node.wait_ready(WAIT_SECS)
+            node.programs, node.patience_secs = BIN, WAIT_SECS
+            node.spawn()
+            node.wait_ready()
             wait_for_segments(node, 1)
         # As many records as would fill one segment of a new ledger.
         wait_for_segments(nodes[0], 5)

@@ -12,7 +12,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from statistics import median
 
-from local_nodes import BIN, Node, leader_first, spawn, wait_until
+from local_nodes import BIN, Node, leader_first, spawn, start_serving, wait_until
 from simulated_host import SlowDisk, SlowMotion
 
 from measurements.comparing import Figures, Plan, Rounds, Settings, judge
@@ -90,8 +90,8 @@ def simulate(members: int, cores: int, sync_secs: float, settings: Settings) -> 
         motion, nodes = SlowMotion(place, cores, slowdown), [Node(place, number + 1) for number in range(members)]
         for node in nodes:
             disk = SlowDisk(place, str(node.id), DISK_BYTES_PER_SEC, sync_secs)
-            node.start(stack, [peer.address for peer in nodes], settings, launcher=[*disk.launcher, *motion.launcher])
-        wait_until("all nodes serve", lambda: all(node.serves() for node in nodes))
+            node.launcher = [*disk.launcher, *motion.launcher]
+        start_serving(stack, nodes, settings)
         leader = (nodes := leader_first(nodes))[0]
         wait_until("the feature level", lambda: len(set(leader.metrics()["feature_level"].values())) == 1)
         leader.archive_all()

@@ -14,7 +14,7 @@ from urllib.request import urlopen
 
 import local_nodes
 from journeys.machine import FAKETIME
-from local_nodes import BIN, background, call_once, free_port, leader_first, shared_library, spawn, wait_until
+from local_nodes import BIN, Cluster, background, call_once, free_port, leader_first, shared_library, spawn, wait_until
 
 from alerting.replay import Scrape, parse
 
@@ -70,23 +70,25 @@ def flip_bit(path: Path) -> None:
 class Node(local_nodes.Node):
     """One process with small files, a disk that can hang and a clock that can be wrong."""
 
-    def __init__(self, site: Site, node_id: int, settings: dict[str, object]) -> None:
+    def __init__(self, place: Path, node_id: int) -> None:
         """Choose the ports; nothing runs yet."""
-        super().__init__(site.dir, node_id)
-        self.site, self.api_key = site, ADMIN_KEY
-        self.settings = SMALL | settings
-        self.peers: list[str] = []
+        super().__init__(place, node_id)
+        self.api_key, self._clock = ADMIN_KEY, ""
         self.hang, self.slow = self.dir / "hang", self.dir / "slow"
 
     def launch(self, clock: str = "") -> None:
         """Start it with the disk's switches, or else with a clock that is off, as by "+3d"."""
-        if clock:
-            self.set_clock(clock)
-            env = faketime() | {"FAKETIME_TIMESTAMP_FILE": str(self.dir / "clock"), "FAKETIME_NO_CACHE": "1"}
+        self._clock = clock
+        self.spawn()
+
+    def spawn(self, *flags: str) -> None:
+        if self._clock:
+            self.set_clock(self._clock)
+            self.env = faketime() | {"FAKETIME_TIMESTAMP_FILE": str(self.dir / "clock"), "FAKETIME_NO_CACHE": "1"}
         else:
-            shim = shared_library(self.site.dir / "shim.so", SHIM)
-            env = {"LD_PRELOAD": str(shim), "HANG": str(self.hang), "SLOW": str(self.slow)}
-        self.start(self.site.stack, self.peers, self.settings, env)
+            shim = shared_library(self.dir.parent / "shim.so", SHIM)
+            self.env = {"LD_PRELOAD": str(shim), "HANG": str(self.hang), "SLOW": str(self.slow)}
+        super().spawn(*flags)
 
     def set_clock(self, clock: str) -> None:
         (self.dir / "clock.new").write_text(clock)
@@ -131,25 +133,20 @@ class Site:
     def __init__(self, stack: ExitStack, place: Path) -> None:
         """Make its directory."""
         self.stack, self.dir, self.archive = stack, place, place / "archive"
-        self.nodes: list[Node] = []
+        self._cluster = Cluster[Node](stack, [])
         self.monitor_addr = ""
         place.mkdir()
 
     def plan(self, count: int = 1, settings: dict[str, object] | None = None) -> list[Node]:
         """Make the members of a cluster, and start none."""
-        settings = {"storage.archive_dir": str(self.archive)} | (settings or {})
-        self.nodes = [Node(self, number + 1, settings) for number in range(count)]
-        for node in self.nodes:
-            node.peers = [peer.address for peer in self.nodes]
-        return self.nodes
+        settings = SMALL | {"storage.archive_dir": str(self.archive)} | (settings or {})
+        self._cluster = Cluster(self.stack, [Node(self.dir, number + 1) for number in range(count)], settings)
+        return self._cluster.members
 
     def start(self) -> list[Node]:
         """Start all members. The leader comes first."""
-        for node in self.nodes:
-            node.launch()
-        for node in self.nodes:
-            node.wait_ready()
-        return leader_first(self.nodes)
+        self._cluster.start()
+        return leader_first(self._cluster.members)
 
     def cluster(self, count: int = 3, settings: dict[str, object] | None = None) -> list[Node]:
         self.plan(count, settings)
@@ -161,7 +158,15 @@ class Site:
     def forward(self, to: str) -> subprocess.Popen[bytes]:
         """Start the forwarder of the stream `logs`, which is scraped from now on."""
         self.monitor_addr = self.monitor_addr or f"127.0.0.1:{free_port()}"
-        command = [str(BIN / "scribe"), "--server", self.nodes[0].url, "forward", '{stream="logs"}', "--to", to]
+        command = [
+            str(BIN / "scribe"),
+            "--server",
+            self._cluster.members[0].url,
+            "forward",
+            '{stream="logs"}',
+            "--to",
+            to,
+        ]
         command += ["--state", str(self.dir / "state"), "--monitor-addr", self.monitor_addr]
         return spawn(self.stack, command)
 
@@ -179,7 +184,7 @@ class Site:
 
     def scrape(self) -> Scrape:
         scrape: Scrape = {}
-        for node in self.nodes:
+        for node in self._cluster.members:
             status, body = node.call("GET", "/metrics/prometheus")
             scrape |= parse(f"node-{node.id}", body.decode() if status == 200 else None)
         if self.monitor_addr:

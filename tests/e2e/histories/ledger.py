@@ -18,7 +18,7 @@ from journeys.machine import Clock
 from journeys.processes import Processes
 from journeys.removals import RETENTION
 from journeys.report import Report, expect, wait_for
-from local_nodes import BIN, Node, call_once
+from local_nodes import BIN, NodeProcess, call_once
 
 PATIENCE_SECS = 90
 # An age that no run reaches with a true clock.
@@ -95,41 +95,38 @@ class Workshop:
         return done.printed
 
 
-class Ledger:
+class Ledger(NodeProcess):
     """It may be started many times, each time on the same ports."""
 
-    def __init__(self, shop: Workshop, name: str, settings: dict[str, object], programs: Path = BIN) -> None:
-        self.shop, self.name, self.programs, self.node = shop, name, programs, Node(shop.path(name), 1)
-        self.url, self.data, self.archive = self.node.url, self.node.dir / "data", self.node.dir / "archive"
-        self.settings = SETTINGS | {"security.auth.api_keys": [shop.admin_setting]} | settings
-        self._launcher: tuple[str, ...] = ()
+    patience_secs = PATIENCE_SECS
 
-    def _configure(self) -> list[str]:
-        return self.node.configure([], self.settings | {"storage.archive_dir": str(self.archive)}, self.programs)
+    def __init__(self, shop: Workshop, name: str, settings: dict[str, object], programs: Path = BIN) -> None:
+        super().__init__(shop.path(name), 1)
+        self.shop, self.name, self.programs, self.archive = shop, name, programs, self.dir / "archive"
+        self.settings = SETTINGS | {"security.auth.api_keys": [shop.admin_setting]} | settings
+
+    def configure(self) -> list[str]:
+        self.settings["storage.archive_dir"] = str(self.archive)
+        return super().configure()
+
+    def execute(self, command: list[str]) -> subprocess.Popen[bytes]:
+        return self.shop.spawn(self.log, *command)
 
     def set_clock_ahead(self) -> None:
         """From its next start on, by a day."""
-        clock = Clock(self.node.dir / "clock")
+        clock = Clock(self.dir / "clock")
         clock.set(1)
-        self._launcher = clock.launcher
+        self.launcher = clock.launcher
 
     def start(self, *flags: str) -> None:
         self.spawn(*flags)
-        self.await_ready()
+        self.wait_ready()
 
-    def spawn(self, *flags: str) -> None:
-        self._process = self.shop.spawn(self.node.dir / "log", *self._launcher, *self._configure(), *flags)
+    def is_ready(self) -> bool:
+        return super().is_ready() and self.status()["writes"]["accepted"]
 
-    def await_ready(self) -> None:
-        def is_ready() -> bool:
-            expect(self._process.poll() is None, f"that {self.name} runs", (self.node.dir / "log").read_text()[-500:])
-            return self.node.ask("/readyz")[0] == 200 and self.call("GET", "/api/v1/status")["writes"]["accepted"]
-
-        wait_for(PATIENCE_SECS, f"{self.name} takes writes", is_ready)
-
-    def kill(self) -> None:
-        self._process.kill()
-        self._process.wait()
+    def status(self) -> dict[str, Any]:
+        return dict(self.call("GET", "/api/v1/status"))
 
     def call(self, method: str, path: str, body: object = None) -> Any:
         return json.loads(self.fetch(method, path, body) or "null")
@@ -180,7 +177,7 @@ class Ledger:
 
         def is_soon(text: str) -> bool:
             secs = datetime.fromisoformat(text.replace("Z", "+00:00")).timestamp() - time.time()
-            return secs < (86_400 if self._launcher else 0) + LONG_SECS / 2
+            return secs < (86_400 if self.launcher else 0) + LONG_SECS / 2
 
         def is_settled() -> bool:
             now, erasures = status(), self.call("GET", "/api/v1/erasures")["erasures"]
@@ -196,7 +193,7 @@ class Ledger:
         sealed = self.seal()
 
         def archived() -> int:
-            return int(self.call("GET", "/api/v1/status")["records"]["archived"])
+            return int(self.status()["records"]["archived"])
 
         wait_for(PATIENCE_SECS, f"{self.name} has archived all", lambda: archived() >= sealed, archived)
 
@@ -209,7 +206,7 @@ class Ledger:
     def restore(self, source: Path, cluster_id: str) -> int:
         """Replace the data of a node that does not run. Return the position of the new epoch's first record."""
         shutil.rmtree(self.data, ignore_errors=True)
-        flags = ["--config", self._configure()[-1], "--data-dir", self.data, "--node-id", self.node.id]
+        flags = ["--config", self.configure()[-1], "--data-dir", self.data, "--node-id", self.id]
         flags += ["--cluster-id", cluster_id] if "ledger.origin" in self.settings and source != self.archive else []
         done = self.scribe("restore", "--from", source, *flags)
         expect(done.code == 0, f"that {source} is restored", done)
@@ -222,7 +219,7 @@ class Ledger:
     def copy_files(self, name: str) -> Ledger:
         """Copy a node that does not run, with its signing key and its archive."""
         twin = self.twin(name)
-        subprocess.run(["cp", "-a", "--sparse=always", self.data, self.archive, twin.node.dir], check=True)
+        subprocess.run(["cp", "-a", "--sparse=always", self.data, self.archive, twin.dir], check=True)
         # Or the copy would take the original's archive for a former one of its own.
         for advisory in ("archive.known", "archive.places"):
             (twin.data / advisory).unlink(missing_ok=True)

@@ -10,7 +10,7 @@ from pathlib import Path
 from journeys.report import expect
 
 from histories.ledger import Ledger, trusting
-from histories.members import STREAM, Members, status
+from histories.members import STREAM, Members
 from histories.verdicts import SHORT_TIMEOUT, Copy, Verdicts, copies_of, key_names, signers, size
 
 NO_PASS = (1, 3)
@@ -53,7 +53,7 @@ class Outsider:
         copies = list(self._shop.pool.map(self._forge, nodes))
         self._offer_servers(nodes)
         for node, forged in zip(nodes, copies):
-            own_keys, cluster_id = node.signing_keys(), status(node)["cluster_id"]
+            own_keys, cluster_id = node.signing_keys(), node.status()["cluster_id"]
             node.kill()
             for copy in forged:
                 self._offer_unaltered(node.name, copy, own_keys)

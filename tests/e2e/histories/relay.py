@@ -77,7 +77,7 @@ class RelayHandler(Handler):
             }
             self.answer(403, {"content-type": "application/problem+json"}, json.dumps(problem).encode())
             return
-        node = relay.ledger.node
+        node = relay.ledger
         asked = {name: value for name, value in self.headers.items() if name.lower() != "accept-encoding"}
         with closing(http.client.HTTPConnection(node.host, node.port, PATIENCE_SECS)) as connection:
             connection.request(

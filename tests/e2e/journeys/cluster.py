@@ -16,7 +16,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from local_nodes import BIN, Node, cpu_seconds, free_port
+import local_nodes
+from local_nodes import BIN, NodeProcess, cpu_seconds, free_port
 from simulated_host import SlowDisk, with_processors
 
 from journeys.bucket import Bucket
@@ -64,15 +65,15 @@ class Key:
     sender: str
 
 
-class Member:
-    """One node, which may be started many times."""
+class Member(NodeProcess):
+    """A node with a network, a disk, a clock and a control group of its own."""
 
     def __init__(self, cluster: Cluster, number: int, disk_mib: int | None) -> None:
-        self.cluster, self.id, stack = cluster, number, cluster.run.stack
-        self._node, self._host = Node(cluster.run.home, number), cluster.network.add_host(number)
-        self.address = f"{self._host.for_clients}:{self._node.port}"
-        self.raft_address = self._node.address = f"{self._host.for_members}:{self._node.raft_port}"
-        self.disk, self.config = self._node.dir / "disk", self._node.dir / "node.toml"
+        super().__init__(cluster.run.home, number)
+        self.cluster, self._host, stack = cluster, cluster.network.add_host(number), cluster.run.stack
+        self.move_to(self._host.for_clients, self._host.for_members)
+        self.address = f"{self.host}:{self.port}"
+        self.disk, self.data = self.dir / "disk", self.dir / "disk/data"
         self.disk.mkdir()
         if disk_mib and IS_ISOLATED:
             mount_disk(stack, self.disk, disk_mib)
@@ -87,21 +88,20 @@ class Member:
         return f"member {self.id}"
 
     def start(self, peers: Sequence[Member], *flags: str) -> None:
-        own: dict[str, object] = {
-            "node.data_dir": str(self.disk / "data"),
-            "network.listen_addr": self._host.for_clients,
-            "network.raft_listen_addr": self._host.for_members,
-        }
-        command = self._node.configure([peer.raft_address for peer in peers], self.cluster.settings | own, BIN)
+        self.peers = peers
+        self.spawn(*flags)
+
+    def configure(self) -> list[str]:
+        own = {"network.listen_addr": self._host.for_clients, "network.raft_listen_addr": self._host.for_members}
+        self.settings = {**self.cluster.settings, **own}
+        return super().configure()
+
+    def execute(self, command: list[str]) -> subprocess.Popen[bytes]:
         launcher = [*self.group, *self._host.launcher, *(self.slow_disk.launcher if self.slow_disk else ())]
         launcher += self.clock.launcher if self.clock else ()
         run = self.cluster.run
         launcher += with_processors(run.home, run.processors) if run.processors else ()
-        self._node.process = self.cluster.spawn(f"member{self.id}", [*launcher, *command, *flags])
-
-    @property
-    def process(self) -> subprocess.Popen[bytes]:
-        return self._node.process
+        return self.cluster.spawn(f"member{self.id}", [*launcher, *command])
 
     def run(self, peers: Sequence[Member] = ()) -> None:
         self.start(peers)
@@ -114,7 +114,7 @@ class Member:
     def kill(self) -> None:
         expect(self.process.poll() is None, f"that {self} runs", f"the exit code {self.process.returncode}")
         self.peak_mib()
-        self._node.kill()
+        super().kill()
 
     def pause(self) -> None:
         self.process.send_signal(signal.SIGSTOP)
@@ -139,7 +139,7 @@ class Member:
     def peak_mib(self) -> int:
         """Return the most resident memory of all its processes so far."""
         if self.process.poll() is None:
-            self._peak_mib = max(self._peak_mib, int(self._node.peak_mib()))
+            self._peak_mib = max(self._peak_mib, int(super().peak_mib()))
         return self._peak_mib
 
     def reset_peak(self) -> None:
@@ -149,9 +149,9 @@ class Member:
 
     def cores_used(self, secs: float) -> float:
         """Measure its CPU time over the next seconds."""
-        before = cpu_seconds(self._node)
+        before = cpu_seconds(self)
         time.sleep(secs)
-        return (cpu_seconds(self._node) - before) / secs
+        return (cpu_seconds(self) - before) / secs
 
     def door(self, key: Key | None = None) -> Door:
         """The admin's, unless a key is given."""
@@ -178,8 +178,11 @@ class Member:
     def await_ready(self) -> float:
         return self.cluster.wait(f"{self} is ready and takes writes", self.is_ready, self.readiness)
 
+    def wait_ready(self) -> None:
+        self.await_ready()
 
-class Cluster:
+
+class Cluster(local_nodes.Cluster[Member]):
     """Ready for calls once it is made. With `disk_mib`, each member has a volume that can be filled."""
 
     def __init__(
@@ -216,7 +219,7 @@ class Cluster:
             "ledger.witnesses": [f"{self.witness} http://{witness_address}"],
         }
         self.settings = SETTINGS | ({} if ARCHIVE_DIR in settings else self.bucket.settings) | secured | settings
-        self.members = [Member(self, number + 1, disk_mib) for number in range(size)]
+        super().__init__(run.stack, [Member(self, number + 1, disk_mib) for number in range(size)])
         self.start(self.members)
         self._start_witness(witness_address)
 
@@ -277,16 +280,6 @@ class Cluster:
         self.wait("all know the key", lambda: all(d.call("/api/v1/access/me").is_ok for d in doors))
         return key
 
-    def leader(self) -> Member:
-        found: list[Member] = []
-
-        def look() -> list[Member]:
-            found.extend(member for member in self.members if member.status().get("role") == "leader")
-            return found
-
-        self.wait("a member leads", look)
-        return found[0]
-
     def by_role(self) -> list[Member]:
         """The leader comes first."""
         leader = self.leader()
@@ -327,17 +320,13 @@ class Cluster:
         """As `scribe` names it."""
         return str(self.settings.get(ARCHIVE_DIR, "s3://ledger"))
 
-    def start(self, peers: Sequence[Member]) -> None:
+    def start(self, peers: Sequence[Member] = ()) -> None:
         for member in self.members:
-            member.start(peers)
-        self.await_ready()
+            member.peers = peers
+        super().start()
 
     def await_ready(self) -> float:
         return sum(member.await_ready() for member in self.members)
-
-    def kill(self) -> None:
-        for member in self.members:
-            member.kill()
 
     def restart(self, peers: Sequence[Member] = ()) -> None:
         """Kill all members, and start them with the present settings."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping
 from contextlib import ExitStack, closing
 from hashlib import sha256
 from pathlib import Path
@@ -27,20 +27,19 @@ def proof_path(key: bytes, query: str = "limit=1") -> str:
 
 
 class Member(Node):
-    """A node that keeps its settings over restarts, with one connection for the thread that made it."""
+    """A node that has to stop cleanly, with one connection for the thread that made it."""
 
     def __init__(self, stack: ExitStack, place: Path, node_id: int = 1, settings: dict[str, object] | None = None):
         super().__init__(place, node_id)
         self.stack, self.settings = stack, dict(settings or {})
-        self.peers: list[str] = []
         self._connection = stack.enter_context(closing(Connection("127.0.0.1", self.port, 60)))
 
-    def launch(self, flags: Sequence[str] = ()) -> None:
+    def spawn(self, *flags: str) -> None:
         self._connection.close()
-        self.start(self.stack, self.peers, self.settings, flags=flags)
+        super().spawn(*flags)
 
-    def run(self) -> Member:
-        self.launch()
+    def run(self, *flags: str) -> Member:
+        self.spawn(*flags)
         self.wait_ready()
         return self
 
@@ -48,10 +47,9 @@ class Member(Node):
         assert super().stop() == 0, f"node {self.id} exits with {self.process.returncode}"
         return 0
 
-    def restart(self, settings: dict[str, object]) -> None:
-        self.stop()
+    def restart(self, settings: Mapping[str, object] = {}) -> None:
         self.settings |= settings
-        self.run()
+        super().restart()
 
     def call(self, path: str) -> tuple[int, bytes]:
         headers = {"X-API-Key": self.api_key} if self.api_key else {}
@@ -96,23 +94,3 @@ class Member(Node):
         with self.client(verify=False) as client:
             for at in range(0, len(pairs), 4096):
                 client.batch(pairs[at : at + 4096])
-
-
-def run_together(members: list[Member]) -> list[Member]:
-    for member in members:
-        member.peers = [peer.address for peer in members]
-        member.launch()
-    for member in members:
-        member.wait_ready()
-    return members
-
-
-def leader_of(members: list[Member]) -> Member:
-    leaders: list[Member] = []
-
-    def has_one() -> bool:
-        leaders[:] = [member for member in members if member.status().get("role") == "leader"]
-        return len(leaders) == 1
-
-    wait_until("one member leads", has_one)
-    return leaders[0]

@@ -7,6 +7,7 @@ import random
 import subprocess
 from functools import partial
 
+import local_nodes
 from cold_ledger import key_lines
 from local_nodes import BIN, Node, spawn
 
@@ -63,13 +64,12 @@ def killed_load(run: Run) -> None:
     node, file = Node(run.home, 1), run.home / "records.ndjson"
     file.write_bytes(b"\n".join(lines := key_lines(None, [sample.encode() for sample in run.samples])))
     program, flags = str(BIN / "scribe-loadgen"), [str(file), "--url", node.url, "--in-order"]
-    node.start(run.stack, [])
-    node.wait_ready()
+    local_nodes.Cluster(run.stack, [node]).start()
     load = spawn(run.stack, [program, "load", *flags])
     wait_for(run.bounds.heal, "the load has begun", lambda: node.status()["records"]["applied"])
     node.kill()
     expect(load.poll() is None, "that the load still runs at the kill", "its end")
-    node.start(run.stack, [])
+    node.spawn()
     expect(load.wait() == 0, "that the load resumes and succeeds", load.returncode)
     code, stored = subprocess.call([program, "verify", *flags]), node.status()["records"]["applied"]
     run.report.check((code, stored) == (0, len(lines)), "each record is there once, unchanged and in order", stored)
