@@ -35,7 +35,10 @@ const GROUPS: [(&str, usize); 5] = [
 const PURGE_EVERY_BYTES: usize = 64 << 20;
 
 fn open(dir: &Path, io: WalIo) -> Wal {
-    let config = WalConfig { io, tail_bytes_max: 0, disk_free_bytes_min: 0, ..WalConfig::default() };
+    let mut config = WalConfig::default();
+    config.io = io;
+    config.tail_bytes_max = 0;
+    config.disk_free_bytes_min = 0;
     Wal::open(&real_env(), dir, WalOptions::new(config, Driver::Thread)).expect("the disk works")
 }
 

@@ -9,7 +9,7 @@ use std::{
 
 use scribe_ledger::{
     Ledger,
-    config::{Config, NodeArgs, Settings},
+    config::{Config, NodeArgs},
 };
 
 /// A configuration file. What it does not name keeps the value of the profile.
@@ -43,8 +43,7 @@ pub fn run(out: &mut impl Write) -> Result<(), Box<dyn std::error::Error>> {
     writeln!(out, "in code: WAL files of {} MiB", config.wal.file_bytes >> 20)?;
     ledger.close()?;
 
-    // From a file, with the environment and flags above it, as scribe-node reads them. `Settings` has all settings;
-    // `Config::load` would ignore those in `extra`, such as the compression.
+    // From a file, with the environment and flags above it, as scribe-node reads them.
     let file = home.path().join("ledger.toml");
     fs::write(&file, FILE)?;
     let args = NodeArgs {
@@ -53,7 +52,7 @@ pub fn run(out: &mut impl Write) -> Result<(), Box<dyn std::error::Error>> {
         ..NodeArgs::default()
     };
     let environment = [("SCRIBE_WAL_FILE_BYTES".to_owned(), "32MiB".to_owned())];
-    let Settings { config, extra, .. } = Settings::load(&args, environment.into_iter())?;
+    let config = Config::load(&args, environment.into_iter())?;
     writeln!(
         out,
         "from a file: profile {}, {} MiB of writes under way at most, and WAL files of {} MiB by the environment",
@@ -61,12 +60,12 @@ pub fn run(out: &mut impl Write) -> Result<(), Box<dyn std::error::Error>> {
         config.pipeline.ingest_bytes_max >> 20,
         config.wal.file_bytes >> 20
     )?;
-    writeln!(out, "compression: {:?}", extra.compression)?;
-    Ledger::open_with_extra(&config, &extra)?.put("from", "a file")?;
+    writeln!(out, "compression: {:?}", config.storage.compression)?;
+    Ledger::open_with(&config)?.put("from", "a file")?;
 
     // A mistake is refused before anything is touched, with the name that was meant.
     fs::write(&file, "[wal]\nfile_byte = 1\n")?;
-    if let Err(error) = Settings::load(&args, std::iter::empty()) {
+    if let Err(error) = Config::load(&args, std::iter::empty()) {
         writeln!(out, "a mistake: {}", error.message().replace(&*home.path().to_string_lossy(), "…"))?;
     }
 

@@ -7,7 +7,7 @@ use std::{cell::Cell, collections::BTreeSet, fs, path::Path, process::Command, t
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use scribe_ledger::{
     Ledger, Member, Result,
-    config::Config,
+    config::{Config, NodeArgs},
     error::{Advice, Code},
     member::{Batch, Consistency, Keys, Options, Role},
     types::{Op, Seq},
@@ -204,26 +204,46 @@ async fn wrong_settings_are_refused_before_the_disk_is_touched() {
     assert!(
         refusal(|config| config.consensus.heartbeat_interval_ms = 900).await.contains("(set by the program)")
     );
+    assert!(refusal(|config| config.profile = "absent.toml".into()).await.contains("absent.toml not found"));
     assert!(!home.path().join("data").exists());
 }
 
 #[tokio::test]
-async fn settings_that_came_from_a_profile_file_are_taken() {
+async fn a_member_and_a_ledger_run_with_what_a_node_prints() {
     let home = tempfile::tempdir().unwrap();
     let mut config = Config::default();
-    (config.profile, config.node.data_dir) = ("tuned.toml".into(), home.path().join("data"));
-    // Checked after the profile's name.
-    config.consensus.heartbeat_interval_ms = 900;
-    let error = Member::start(config).await.unwrap_err();
-    assert!(error.message().contains("heartbeat_interval_ms"), "{error}");
+    (config.profile, config.ledger.key_proofs) = ("low-disk".into(), true);
+    (config.node.data_dir, config.node.memory_limit) = (home.path().join("data"), 512 << 20);
+    (config.network.raft_tcp_port, config.wal.file_bytes) = (0, 1 << 20);
+    let same = [
+        ("PROFILE", "low-disk"),
+        ("LEDGER_KEY_PROOFS", "true"),
+        ("NODE_MEMORY_LIMIT", "512MiB"),
+        ("NETWORK_RAFT_TCP_PORT", "0"),
+        ("WAL_FILE_BYTES", "1MiB"),
+    ];
+    let mut node = Command::new(env!("CARGO_BIN_EXE_scribe-node"));
+    node.args(["--print-config", "--data-dir"]).arg(&config.node.data_dir).env_clear();
+    let printed = node.envs(same.map(|(name, value)| (format!("SCRIBE_{name}"), value))).output().unwrap();
+    let file = home.path().join("printed.toml");
+    fs::write(&file, printed.stdout).unwrap();
+    let args = NodeArgs { config: Some(file), ..NodeArgs::default() };
+    let printed = Config::load(&args, std::iter::empty()).unwrap();
+    assert_eq!(printed.storage.segment_size, 16 << 20);
+
+    let member = start_ready(config.clone()).await;
+    assert_eq!(member.config(), &printed);
+    member.shutdown().await.unwrap();
+    fs::remove_dir_all(&config.node.data_dir).unwrap();
+    assert_eq!(Ledger::open_with(&config).unwrap().config(), &printed);
 }
 
 #[tokio::test]
 async fn a_history_passes_erased_versions_and_names_them() {
     let home = tempfile::tempdir().unwrap();
     let mut options = Spec::new(home.path(), 1).member_options();
-    let extra = &mut options.extra;
-    (extra.retention, extra.retention_notice_secs, extra.retention_check_secs) = (true, 0, 1);
+    let ledger = &mut options.config.ledger;
+    (ledger.retention, ledger.retention_notice_secs, ledger.retention_check_secs) = (true, 0, 1);
     options.serves_http = true;
     let member = start_ready(options).await;
     for n in 0..6 {
@@ -316,10 +336,12 @@ fn run_alone(test: &str, home: &Path) {
     command.env("MEMBER_TEST_HOME", home).env("NOTIFY_SOCKET", home.join("notify"));
     let output = command.output().unwrap();
     let said = String::from_utf8_lossy(&output.stdout);
+    // The members have a port for clients in their settings and serve none, and the process has no subscriber.
+    let warned = String::from_utf8_lossy(&output.stderr);
+    let is_of_port = |line: &str| line.starts_with("scribe-ledger: a member ignores network.client_port: ");
     assert!(
-        said.contains("1 passed") && output.stderr.is_empty(),
-        "{said}{}",
-        String::from_utf8_lossy(&output.stderr)
+        said.contains("1 passed") && !warned.is_empty() && warned.lines().all(is_of_port),
+        "{said}{warned}"
     );
 }
 

@@ -14,7 +14,7 @@ use scribe_ledger::{
     },
     error::{Code, Error, Result},
     logging::{self, LogWriter},
-    memory::{Limit, forgo_huge_pages, release_under_pressure},
+    memory::{forgo_huge_pages, release_under_pressure},
     runtime::Tasks,
     server,
     tls::NodeTls,
@@ -114,7 +114,7 @@ fn main() -> ExitCode {
         for note in &settings.notes {
             tracing::event!(tracing::Level::WARN, "configuration: {note}");
         }
-        if Limit(settings.extra.memory_limit).is_small() {
+        if settings.config.memory_limit().is_small() {
             allocator::keep_no_reserves();
             forgo_huge_pages();
         } else {

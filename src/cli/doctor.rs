@@ -14,7 +14,7 @@ mod tls;
 use std::{fmt::Write as _, io::Write, path::PathBuf, time::Duration};
 
 use base::{
-    config::{Config, ExtraConfig, NodeArgs, Settings, process_environment},
+    config::{Config, NodeArgs, Settings, process_environment},
     env::real::{memory_limit, real_env},
 };
 use clap::Args;
@@ -107,12 +107,12 @@ pub(super) fn run<W: Write>(
     let settings = Settings::load_within(&node_args, environment.into_iter(), memory_limit());
     let settings = settings.map_err(|error| Failure::Usage(error.to_string()))?;
     let fitted = settings.fitted_defaults();
-    let Settings { config, extra, notes, .. } = settings;
+    let Settings { config, notes, .. } = settings;
 
     let mut findings = vec![Finding::good("settings", format!("valid, with the profile {}", config.profile))];
     findings.extend(fitted.map(|fitted| Finding::good("settings", fitted)));
     findings.extend(notes.into_iter().map(|note| Finding::doubtful("settings", note, "update the setting")));
-    findings.extend(examine(&config, &extra, timeout)?);
+    findings.extend(examine(&config, timeout)?);
     show(&findings, printer)?;
     let worst = findings.iter().map(|finding| finding.verdict).max();
     let count = |verdict| findings.iter().filter(|finding| finding.verdict == verdict).count();
@@ -129,16 +129,16 @@ pub(super) fn run<W: Write>(
     }
 }
 
-fn examine(config: &Config, extra: &ExtraConfig, timeout: Duration) -> Result<Vec<Finding>, Failure> {
+fn examine(config: &Config, timeout: Duration) -> Result<Vec<Finding>, Failure> {
     let runs = disk::is_in_use(&config.node.data_dir);
     let mut findings = disk::examine(config, runs);
     findings.extend(machine::examine(config, &*real_env().clock));
-    findings.push(memory::examine(config, extra.limit()));
+    findings.push(memory::examine(config, config.memory_limit()));
     findings.extend(tls::examine(config));
     let runtime = runtime()?;
     findings.extend(runtime.block_on(network::examine(config, runs)));
-    findings.extend(runtime.block_on(archive::examine(config, extra, timeout)));
-    findings.extend(runtime.block_on(sign_in::examine(extra)));
+    findings.extend(runtime.block_on(archive::examine(config, timeout)));
+    findings.extend(runtime.block_on(sign_in::examine(&config.security.oidc)));
     Ok(findings)
 }
 

@@ -119,9 +119,9 @@ fn options(
     variable: impl Fn(&str) -> Option<String>,
 ) -> proof::error::Result<S3Options> {
     let (bucket, prefix) = place.split_once('/').unwrap_or((place, ""));
-    let settings = S3Config::load_settings(file, environment.into_iter())?;
-    let (bucket, prefix) = (bucket.to_owned(), prefix.trim_end_matches('/').to_owned());
-    Ok(S3Options::of(S3Config { bucket, prefix, ..settings.config.storage.s3 }, &settings.extra, variable)?)
+    let mut config = S3Config::load(file, environment.into_iter())?;
+    (config.bucket, config.prefix) = (bucket.to_owned(), prefix.trim_end_matches('/').to_owned());
+    Ok(S3Options::of(config, variable)?)
 }
 
 #[cfg(all(test, feature = "s3"))]

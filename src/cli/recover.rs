@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, io::Write, path::PathBuf};
 
 use base::{
-    config::{NodeArgs, Settings, WalConfig, process_environment},
+    config::{NodeArgs, Settings, process_environment},
     env::real::real_env,
 };
 use clap::Args;
@@ -49,13 +49,14 @@ pub(super) fn run<W: Write>(args: &RecoverArgs, printer: &mut Printer<W>) -> Res
     if !args.data_dir.is_dir() {
         return Err(Failure::Usage(format!("{dir} is not a directory")));
     }
-    let (Settings { config, extra, .. }, env, runtime) = (settings(args)?, real_env(), runtime_beside()?);
+    let (Settings { config, .. }, env, runtime) = (settings(args)?, real_env(), runtime_beside()?);
     let options = || {
         // No client's write is refused for it: what is here has to get through.
-        let wal = WalConfig { disk_free_bytes_min: 0, ..config.wal.clone() };
+        let mut wal = config.wal.clone();
+        wal.disk_free_bytes_min = 0;
         WalOptions::new(wal, Driver::Thread)
     };
-    let recovery = Recovery::open(&env, &config).map_err(failed)?.with_extra(extra);
+    let recovery = Recovery::open(&env, &config).map_err(failed)?;
     let survey = match recovery.is_under_way() {
         true if args.dry_run => {
             let what = format!(

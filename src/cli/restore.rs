@@ -576,7 +576,9 @@ fn ledger(args: &RestoreArgs) -> Result<LedgerConfig, Failure> {
     if !origin.is_empty() {
         check_key_name(&origin).map_err(|error| Failure::Usage(format!("ledger.origin: {error}")))?;
     }
-    Ok(LedgerConfig { origin, ..LedgerConfig::default() })
+    let mut ledger = LedgerConfig::default();
+    ledger.origin = origin;
+    Ok(ledger)
 }
 
 fn failed(error: Error) -> Failure {

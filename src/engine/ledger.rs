@@ -18,7 +18,6 @@
 mod batch;
 mod events;
 mod finite;
-mod ignored;
 mod key_proof;
 mod proof;
 mod scan;
@@ -26,10 +25,7 @@ mod search;
 mod typed;
 mod wait;
 
-use std::{
-    fmt,
-    path::{Path, PathBuf},
-};
+use std::{fmt, path::Path};
 
 pub use ::proof::proof::merkle_map::MerkleProof;
 use ::proof::{
@@ -37,8 +33,8 @@ use ::proof::{
     types::{Op, Seq},
 };
 use base::{
-    config::{Config, ExtraConfig},
-    env::real::{raise_descriptors_max, real_env},
+    config::{Config, Embedded, Settings},
+    env::real::{memory_limit, raise_descriptors_max, real_env},
 };
 use bytes::Bytes;
 use replication::pipeline::{ingest::Ingest, message::Written};
@@ -94,7 +90,7 @@ pub struct Ledger {
     info: NodeInfo,
     /// `None` only while the ledger closes.
     running: Option<Running>,
-    path: PathBuf,
+    config: Box<Config>,
     /// Removed when everything above is gone.
     _temp: Option<TempDir>,
 }
@@ -122,35 +118,29 @@ impl Ledger {
         Self::open_with(&config)
     }
 
-    /// As [`Ledger::open`], in the directory `node.data_dir` and with the settings of the sections `pipeline`,
-    /// `wal`, `storage` and `limits`. Those of [`ExtraConfig`] keep their defaults: see [`Ledger::open_with_extra`].
+    /// As [`Ledger::open`], in the directory `node.data_dir` and with these settings. The profile and the memory limit apply
+    /// as in `scribe-node`: see [`Config`].
     ///
     /// Settings for what only a server does are ignored: networks, other nodes, logging, the archive, the scrub,
     /// witnesses and retention. A warning names them, by `tracing`, or on standard error without a subscriber.
     ///
     /// # Errors
-    /// As [`Ledger::open`].
+    /// As [`Ledger::open`]; [`Code::InvalidConfig`] for a value that its setting does not accept.
     pub fn open_with(config: &Config) -> Result<Self> {
-        Self::open_with_extra(config, &ExtraConfig::default())
-    }
-
-    /// As [`Ledger::open_with`], with the settings that are not in [`Config`]: compression, and
-    /// [key proofs](Ledger::prove_key). [`Settings::load`](base::config::Settings::load) returns both arguments.
-    ///
-    /// # Errors
-    /// As [`Ledger::open`].
-    pub fn open_with_extra(config: &Config, extra: &ExtraConfig) -> Result<Self> {
-        ignored::warn(config, extra);
-        let mut config = config.clone();
-        config.make_paths_absolute();
-        base::threads::fit_processors_into(extra.memory_limit);
+        let settings = Settings::of_program(config, Embedded::Ledger, memory_limit())?;
+        settings.warn_of_notes();
+        if let Some(fitted) = settings.fitted_defaults() {
+            base::info!("{fitted}");
+        }
+        let config = settings.config;
+        base::threads::fit_processors_into(config.node.memory_limit);
         raise_descriptors_max();
         let worker_threads = match config.node.worker_threads {
             0 => RUNTIME_THREADS,
             threads => threads,
         };
         let wal = WalOptions::new(config.wal.clone(), Driver::Thread);
-        let options = StartOptions { extra: extra.clone(), ..wal.into() };
+        let options = StartOptions::from(wal);
         let running = apart(|| {
             let runtime = tokio::runtime::Builder::new_multi_thread()
                 .worker_threads(worker_threads)
@@ -163,8 +153,7 @@ impl Ledger {
         })?;
         let Running { node, .. } = &running;
         let (ingest, reader, info) = (node.ingest(), node.reader(), node.info());
-        let path = config.node.data_dir;
-        Ok(Self { ingest, reader, info, running: Some(running), path, _temp: None })
+        Ok(Self { ingest, reader, info, running: Some(running), config: Box::new(config), _temp: None })
     }
 
     /// A new ledger in a directory that is removed when the ledger is dropped. It is as durable as any other
@@ -185,7 +174,13 @@ impl Ledger {
     /// The directory that holds the ledger, as an absolute path.
     #[must_use]
     pub fn path(&self) -> &Path {
-        &self.path
+        &self.config.node.data_dir
+    }
+
+    /// The settings in force, with those that the profile and the memory limit have given.
+    #[must_use]
+    pub fn config(&self) -> &Config {
+        &self.config
     }
 
     /// Gives a key a value; returns the position of the new record once it is on disk.
@@ -316,7 +311,7 @@ impl Ledger {
                 format!(
                     "the write-ahead log in {} has failed: {why}. Acknowledged writes are on disk. Check the disk, then \
                      open the ledger again",
-                    self.path.display()
+                    self.path().display()
                 ),
             )),
         }
@@ -370,13 +365,13 @@ const CLEAR_OPS_MAX: usize = 4_096;
 impl Drop for Ledger {
     fn drop(&mut self) {
         if let Err(error) = self.stop() {
-            base::warn!(%error, path = %self.path.display(), "the ledger did not shut down cleanly");
+            base::warn!(%error, path = %self.path().display(), "the ledger did not shut down cleanly");
         }
     }
 }
 
 impl fmt::Debug for Ledger {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Ledger").field("path", &self.path).finish_non_exhaustive()
+        f.debug_struct("Ledger").field("path", &self.path()).finish_non_exhaustive()
     }
 }

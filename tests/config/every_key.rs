@@ -15,7 +15,7 @@ const WITNESS: &str =
     "witness.example/a+3cc0854b+BIqI4910CfGV/VLbLTy6XXLKZwm/HZQSG/N0iAG0D29c http://127.0.0.1:1";
 
 /// A value other than the default, as a variable and as TOML, for every key that holds one.
-fn other_value(key: &Key) -> (String, String) {
+pub(super) fn other_value(key: &Key) -> (String, String) {
     let plain = |text: &str| (text.to_owned(), text.to_owned());
     let quoted = |text: &str| (text.to_owned(), format!("\"{text}\""));
     match (key.name, key.kind) {
@@ -63,7 +63,7 @@ fn other_value(key: &Key) -> (String, String) {
 }
 
 /// A start with what the rules between keys want beside another value of this one.
-fn start_beside(key: &Key) -> Start {
+pub(super) fn start_beside(key: &Key) -> Start {
     match key.name {
         "cluster.bootstrap_expect" => start().env("SCRIBE_CLUSTER_PEERS", "127.0.0.1:9001"),
         "storage.s3.endpoint" => start().env("SCRIBE_STORAGE_S3_BUCKET", "ledger"),
@@ -83,7 +83,7 @@ fn start_beside(key: &Key) -> Start {
     }
 }
 
-fn toml_line(key: &Key, value: &str) -> String {
+pub(super) fn toml_line(key: &Key, value: &str) -> String {
     if key.section().is_empty() {
         format!("{} = {value}\n", key.leaf())
     } else {
@@ -102,7 +102,7 @@ fn every_key_is_read_from_its_variable_and_from_a_file_alike() {
             continue;
         }
         let (environment, file) = (by_environment.load().unwrap(), by_file.load().unwrap());
-        assert_eq!((&environment.config, &environment.extra), (&file.config, &file.extra), "{}", key.name);
+        assert_eq!(environment.config, file.config, "{}", key.name);
         assert_ne!(file.value_of(key), key.value_in(&Config::default()), "{}", key.name);
         // The value as it is written goes back in through the environment too.
         let again = match file.value_of(key) {
@@ -111,7 +111,7 @@ fn every_key_is_read_from_its_variable_and_from_a_file_alike() {
             value => key.kind.write(&value).trim_matches('"').to_owned(),
         };
         let again = start().env(&environment_name(key.name), &again).load().unwrap();
-        assert_eq!((again.config, again.extra), (file.config, file.extra), "{}", key.name);
+        assert_eq!(again.config, file.config, "{}", key.name);
     }
 }
 
@@ -176,7 +176,6 @@ fn a_generated_file_changes_nothing_and_a_printed_one_repeats_everything() {
         let printed = render::in_force(&first);
         assert!(printed.contains("client_port = 81  # flag --http-addr"), "{printed}");
         assert_eq!(start().file(&printed).config(), first.config, "{printed}");
-        assert!(start().file(&printed).load().unwrap().extra.s3_instance_metadata);
     }
 }
 

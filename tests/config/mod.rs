@@ -7,6 +7,7 @@ mod files;
 mod layers;
 mod names;
 mod profiles;
+mod programs;
 mod rules;
 
 use std::fs;
@@ -45,9 +46,13 @@ impl Start {
     }
 
     fn load(&self) -> Result<Settings, String> {
+        self.load_within(None)
+    }
+
+    fn load_within(&self, memory_limit: Option<u64>) -> Result<Settings, String> {
         let args = NodeArgs::try_parse_from(["scribe-node".into()].iter().chain(&self.args))
             .map_err(|error| error.to_string())?;
-        Settings::load(&args, self.environment.iter().cloned()).map_err(|error| {
+        Settings::load_within(&args, self.environment.iter().cloned(), memory_limit).map_err(|error| {
             assert_eq!(error.code(), Code::InvalidConfig);
             assert!(!error.message().contains('\n'), "one line: {error}");
             error.message().to_owned()

@@ -27,7 +27,7 @@ fn a_file_lies_between_its_base_and_the_configuration() {
         start().file(format!("profile = '{path}'\n{config}")),
     ] {
         let mut settings = start.load().unwrap();
-        let Tuning { profile, settings: changed, .. } = Tuning::of(&settings.config, &settings.extra);
+        let Tuning { profile, settings: changed, .. } = Tuning::of(&settings.config);
         let values = ["pipeline.batch_ops_max", "pipeline.batch_bytes_max", "consensus.election_timeout_ms"];
         assert_eq!((&profile, values.map(|name| &changed[name][..])), (&path, ["2048", "1MiB", "700"]));
         assert_eq!(settings.origin("pipeline.batch_bytes_max").to_string(), format!("{path} line 3"));
@@ -79,7 +79,7 @@ fn every_built_in_profile_can_be_copied_and_no_tuning_key_is_a_path_or_a_secret(
             all_keys().all(|key| key.name == "profile" || copied.value_of(key) == built_in.value_of(key)),
             "{name}"
         );
-        assert_eq!(copied.extra, built_in.extra, "a segment size is no offer in either");
+        assert!(!copied.config.is_set_by_user("storage.segment_size"), "a profile's size is no offer");
     }
     assert!(!all_keys().any(|key| is_tuning_key(key.name) && (key.is_path() || key.secret)));
 }

@@ -68,7 +68,7 @@ fn other_than_balanced(asked: &str) -> Result<String, String> {
 /// The workloads for a user's file: those of throughput and latency, and those for which it changes a setting.
 fn workloads_of(file: &str) -> Result<Vec<(&str, Goal, u16, u32)>, String> {
     let loaded = settings::loaded(file, &[])?;
-    let changed = Tuning::of(&loaded.config, &loaded.extra).settings;
+    let changed = Tuning::of(&loaded.config).settings;
     if changed.is_empty() {
         return Err(format!("{file} changes no setting, so there is nothing to compare"));
     }

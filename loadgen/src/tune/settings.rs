@@ -6,7 +6,7 @@ use base::config::{
     NodeArgs, Settings,
     file::bytes_layer,
     layers::Origin,
-    profile::{self, Profile},
+    profile::{self, Profile, Tuning},
     schema::environment_name,
 };
 use serde_json::Value as Json;
@@ -108,7 +108,7 @@ pub fn why_no_effect(profile: &str, settings: &[Setting], members: u16) -> Resul
     let written: Vec<Setting> =
         layer.written().map(|(key, value)| Setting::new(key, value.trim_matches('"'))).collect();
     let (baseline, own) = (loaded(profile, &[])?, loaded(profile, &written)?);
-    let is_same = (&own.config, &own.extra) == (&baseline.config, &baseline.extra);
+    let is_same = own.config == baseline.config && Tuning::of(&own.config) == Tuning::of(&baseline.config);
     let notes = Settings::merge(&[layer])
         .notes
         .into_iter()

@@ -6,7 +6,7 @@ use proof::error::Result;
 
 use super::{AuthConfig, Config, layers::invalid, url_secrets::hide, value::is_loopback};
 use crate::{
-    access::{Table, TokenRules, TokenVerifier},
+    access::{Subjects, Table, TokenRules, TokenVerifier},
     wire::text::as_utf8,
 };
 
@@ -32,6 +32,16 @@ impl AuthConfig {
         let named = |why: String| invalid(format!("security.auth.api_keys_path = {:?}: {why}", hide(path)));
         read_text(path).and_then(|text| keys.add_file(&text)).map_err(named)?;
         Ok(keys)
+    }
+
+    /// The grants of `subjects`.
+    #[doc(hidden)]
+    pub fn subjects(&self) -> Result<Subjects> {
+        let mut subjects = Subjects::default();
+        for item in &self.subjects {
+            subjects.add(item).map_err(|why| invalid(format!("security.auth.subjects, {item:?}: {why}")))?;
+        }
+        Ok(subjects)
     }
 
     /// The verifier of bearer tokens, if `jwks_path` names a file; reads that file.

@@ -12,7 +12,7 @@ use proof::error::Result;
 
 use super::{
     Config, FREE_BYTES_BESIDE_LOG, RateLimitConfig,
-    layers::{Origin, Settings, invalid},
+    layers::{Origin, PROGRAM, Settings, invalid},
     oidc,
     schema::find,
     url_secrets::without_user,
@@ -69,12 +69,12 @@ fn note_keys(settings: &mut Settings) {
         let warnings = identity.grants.warnings();
         settings.notes.extend(warnings.map(|warning| format!("the key of {}: {warning}", identity.name)));
     }
-    if auth.jwks_path.is_empty() && !settings.extra.auth_subjects.is_empty() {
+    if auth.jwks_path.is_empty() && !auth.subjects.is_empty() {
         let note =
             "security.auth.subjects has no effect: no token is accepted without security.auth.jwks_path";
         settings.notes.push(note.into());
     }
-    settings.notes.extend(oidc::notes(&settings.extra));
+    settings.notes.extend(oidc::notes(&settings.config.security.oidc));
     if auth.enabled {
         return;
     }
@@ -83,7 +83,7 @@ fn note_keys(settings: &mut Settings) {
         ("security.auth.api_keys_path", !auth.api_keys_path.is_empty()),
         ("security.auth.jwks_path", !auth.jwks_path.is_empty()),
         ("security.auth.public", !auth.public.is_empty()),
-        ("security.oidc.issuer", !settings.extra.oidc_issuer.is_empty()),
+        ("security.oidc.issuer", !settings.config.security.oidc.issuer.is_empty()),
     ] {
         if is_set {
             let origin = settings.origin(name);
@@ -197,7 +197,7 @@ fn check_audit_and_clients(settings: &Settings) -> Result<()> {
             said(settings, "security.cors_origins")
         )));
     }
-    if !settings.extra.allowed_hosts.iter().all(|host| parse_host(host).is_some()) {
+    if !security.allowed_hosts.iter().all(|host| parse_host(host).is_some()) {
         return Err(invalid(format!(
             "{} lists an invalid host: expected names without a scheme, a path or *, as in \"ledger.example\"",
             said(settings, "security.allowed_hosts")
@@ -220,7 +220,7 @@ fn check_auth(settings: &Settings) -> Result<()> {
     }
     security.auth.keys()?;
     security.auth.tokens()?;
-    settings.extra.subjects()?;
+    security.auth.subjects()?;
     oidc::check(settings)?;
     if !security.auth.enabled {
         return Ok(());
@@ -320,7 +320,7 @@ fn check_archive(settings: &Settings) -> Result<()> {
             "and storage.s3.secret_access_key must be set together: set both, or neither to use credentials from the environment",
         );
     }
-    if !settings.extra.s3_kms_key_id.is_empty() && settings.extra.s3_sse != super::ServerSideEncryption::Kms {
+    if !s3.kms_key_id.is_empty() && s3.sse != super::ServerSideEncryption::Kms {
         return refuse("storage.s3.kms_key_id", "needs storage.s3.sse = \"aws:kms\": set that too");
     }
     if s3.bucket.is_empty() {
@@ -437,7 +437,9 @@ fn check_founding(settings: &Settings) -> Result<()> {
     }
     // The id in an older layer is the one that the lost data had.
     let (rejoin, id) = (settings.origin("node.rejoin"), settings.origin("node.id"));
-    if rank(id) < rank(rejoin) {
+    // A program chooses its own file, so any id that is set will do.
+    let is_new = if *rejoin == PROGRAM { *id != Origin::Default } else { rank(id) >= rank(rejoin) };
+    if !is_new {
         return Err(invalid(format!(
             "{} conflicts with {}: a member that lost its data must rejoin with a new node.id that was never used, as \
              in --rejoin --node-id N",

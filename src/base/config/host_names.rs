@@ -8,7 +8,7 @@ use std::net::Ipv4Addr;
 
 use hyper::{HeaderMap, Uri, header::HOST, http::uri::Authority};
 
-use super::{Config, ExtraConfig};
+use super::Config;
 
 /// Host names, without ports: a tunnel or a container's mapping changes the port.
 #[derive(Clone, Debug, Default)]
@@ -22,7 +22,7 @@ impl HostNames {
 
     /// Every name that a node's configuration gives to the node, to its peers, or to a page that may use it.
     #[must_use]
-    pub fn of_node(config: &Config, extra: &ExtraConfig) -> Self {
+    pub fn of_node(config: &Config) -> Self {
         let network = &config.network;
         let own = [
             &network.listen_addr,
@@ -31,7 +31,7 @@ impl HostNames {
             &network.raft_listen_addr,
             &network.advertise_raft_addr,
         ];
-        let addresses = own.into_iter().chain(&extra.allowed_hosts).chain(&config.cluster.peers);
+        let addresses = own.into_iter().chain(&config.security.allowed_hosts).chain(&config.cluster.peers);
         let pages = config.security.cors_origins.iter().filter_map(|origin| origin.split('/').nth(2));
         Self::new(addresses.map(String::as_str).chain(pages))
     }
@@ -78,13 +78,13 @@ mod tests {
 
     #[test]
     fn a_node_knows_addresses_localhost_and_the_names_in_its_configuration() {
-        let (mut config, mut extra) = (Config::default(), ExtraConfig::default());
+        let mut config = Config::default();
         config.network.advertise_http_addr = "db.example:80".into();
         config.network.advertise_raft_addr = "node1:9001".into();
         config.cluster.peers = vec!["node2:9001".into()];
         config.security.cors_origins = vec!["https://app.example:8443/".into()];
-        extra.allowed_hosts = vec!["Ledger".into()];
-        let names = HostNames::of_node(&config, &extra);
+        config.security.allowed_hosts = vec!["Ledger".into()];
+        let names = HostNames::of_node(&config);
         let without_dns = ["localhost", "LOCALHOST.:1", "a.localhost", "10.0.0.1:8001", "[::1]", "[::1]:1"];
         let configured = ["db.example", "DB.example.:8001", "node1", "node2:8001", "app.example", "ledger:1"];
         for host in without_dns.into_iter().chain(configured) {

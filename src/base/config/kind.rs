@@ -133,20 +133,6 @@ impl Kind {
         }
     }
 
-    /// Whether a value is one that [`Kind::read`] could have returned.
-    pub(super) fn admits(&self, value: &Value) -> bool {
-        let raw = match value.clone() {
-            Value::Int(number) => Raw::Int(number.into()),
-            Value::Duration(duration) => {
-                return matches!(*self, Self::Duration { min, max } if (min..=max).contains(&duration));
-            }
-            Value::Bool(value) => Raw::Bool(value),
-            Value::Text(text) => Raw::Text(text),
-            Value::List(items) => Raw::List(items),
-        };
-        self.read(&raw).is_some()
-    }
-
     /// What is accepted, as the end of a sentence that begins with "accepted is".
     #[must_use]
     pub fn accepts(&self) -> Cow<'static, str> {

@@ -12,12 +12,12 @@ use std::{
 use proof::error::{Code, Error, Result};
 
 use super::{
-    Config, ExtraConfig, Given,
+    Config, Given,
     foreign::foreign,
     kind::{Kind, Raw, Value, quote},
     manuals::{self, Meaning, Unit},
     profile,
-    schema::{Held, Key, SECTIONS, all_keys, environment_name, find, find_extra, is_section, value_in},
+    schema::{Held, Key, SECTIONS, all_keys, environment_name, find, is_section},
     value::{digits, parse_host, two_readings, within_quotes},
 };
 use crate::spelling::LIKENESS_MIN;
@@ -39,8 +39,8 @@ pub enum Origin {
     Flag(&'static str),
 }
 
-/// Stands for the name of a flag where a program has set the value. [`Origin`] is released, and cannot get a variant for that.
-const BY_PROGRAM: &str = "";
+/// The origin of a value that a program has set: a flag without a name.
+pub(super) const PROGRAM: Origin = Origin::Flag("");
 
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -53,7 +53,7 @@ impl fmt::Display for Origin {
                 write!(f, "{path} line {line}")
             }
             Self::Environment(name) => write!(f, "environment {name}"),
-            Self::Flag(BY_PROGRAM) => f.write_str("set by the program"),
+            Self::Flag("") => f.write_str("set by the program"),
             Self::Flag(name) => write!(f, "flag {name}"),
         }
     }
@@ -116,6 +116,22 @@ impl Layer {
             }
             raw => self.set(key, scale, name, raw, origin, false),
         }
+    }
+
+    /// Adds the value of a field that a program has changed, by the rules for a file.
+    pub(super) fn add_field(&mut self, key: &'static Key, value: Value) -> Result<()> {
+        let raw = match (value, key.kind) {
+            // A text would round it.
+            (Value::Duration(time), Kind::Duration { min, max }) if (min..=max).contains(&time) => {
+                return self.insert(key.name, key.name, Value::Duration(time), PROGRAM, false);
+            }
+            (Value::Duration(time), _) => Raw::Other(format!("{time:?}")),
+            (Value::Int(number), _) => Raw::Int(number.into()),
+            (Value::Bool(is_on), _) => Raw::Bool(is_on),
+            (Value::Text(text), _) => Raw::Text(text),
+            (Value::List(items), _) => Raw::List(items),
+        };
+        self.set(key, 1, key.name, &raw, PROGRAM, false)
     }
 
     /// Takes off quotes that are not meant.
@@ -406,8 +422,6 @@ pub(super) fn nearest_variable(variable: &str) -> Option<String> {
 pub struct Settings {
     /// The values.
     pub config: Config,
-    /// The values that [`Config`] has no field for.
-    pub extra: ExtraConfig,
     /// What was accepted and may not mean what its author thought: a line each, to be logged.
     pub notes: Vec<String>,
     /// The origin of each key's value, in the order of [`all_keys`].
@@ -431,7 +445,6 @@ impl Settings {
     pub fn merge(layers: &[Layer]) -> Self {
         let mut settings = Self {
             config: Config::default(),
-            extra: ExtraConfig::default(),
             notes: layers.iter().flat_map(|layer| layer.notes.clone()).collect(),
             origins: vec![Origin::Default; all_keys().count()],
             spellings: vec![String::new(); all_keys().count()],
@@ -453,18 +466,6 @@ impl Settings {
         settings
     }
 
-    /// Values that a program has put together, unchecked. Those that differ from their defaults count as set.
-    pub(super) fn of_values(config: Config, extra: ExtraConfig) -> Self {
-        let defaults = Self::merge(&[]);
-        let mut settings = Self { config, extra, ..defaults.clone() };
-        let origin = |key| match settings.value_of(key) == defaults.value_of(key) {
-            true => Origin::Default,
-            false => Origin::Flag(BY_PROGRAM),
-        };
-        settings.origins = all_keys().map(origin).collect();
-        settings
-    }
-
     /// Where a key's value came from.
     #[must_use]
     pub fn origin(&self, name: &str) -> &Origin {
@@ -480,13 +481,11 @@ impl Settings {
     /// The value of a setting.
     #[must_use]
     pub fn value_of(&self, key: &Key) -> Value {
-        value_in(key, &self.config, &self.extra)
+        key.value_in(&self.config)
     }
 
     fn set(&mut self, key: &Key, value: &Value) {
-        if let Some(extra) = find_extra(key) {
-            (extra.set)(&mut self.extra, value);
-        } else if let Held::Config { set, .. } = key.held {
+        if let Held::Config { set, .. } = key.held {
             set(&mut self.config, value);
         }
     }

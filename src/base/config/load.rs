@@ -10,40 +10,29 @@ use std::{
 use proof::error::{Error, Result};
 
 use super::{
-    Config, ExtraConfig, Given, S3Config, SetLimits, StorageConfig, TieringConfig,
+    Config, S3Config, StorageConfig, TieringConfig,
     args::NodeArgs,
-    check::{check, reconcile},
+    check::check,
     environment::{environment_layer, is_of_bucket, is_of_storage, is_of_tiering},
     file::{file_layer, file_part_layer},
-    layers::{Layer, Origin, Settings, invalid},
+    layers::{Layer, Settings, invalid},
     paths, profile, render,
-    schema::all_keys,
+    sources::Sources,
 };
 
 impl Config {
-    /// As [`Settings::load`], but **without the settings of [`ExtraConfig`]**, such as
-    /// `ledger.key_proofs` and `storage.compression`. Those are accepted and have no effect; each one that differs from its
-    /// default is logged as a warning. To apply them, call [`Settings::load`] and
-    /// `Ledger::open_with_extra`.
+    /// The values of [`Settings::load`].
     ///
     /// # Errors
     /// As [`Settings::load`].
     pub fn load(args: &NodeArgs, environment: impl Iterator<Item = (String, String)>) -> Result<Self> {
-        Ok(without_extra(Settings::load(args, environment)?, "Config::load"))
+        Ok(Settings::load(args, environment)?.config)
     }
-}
-
-/// Drops the settings that [`Config`] has no field for, with a warning for each that would have had an effect.
-fn without_extra(settings: Settings, caller: &str) -> Config {
-    for key in all_keys().filter(|key| settings.value_of(key) != key.value_in(&settings.config)) {
-        let (name, origin) = (key.name, settings.origin(key.name));
-        crate::warn!("{name} ({origin}) is ignored: {caller} cannot return it; use Settings::load");
-    }
-    settings.config
 }
 
 impl Settings {
     /// All settings of this command line and environment, and where each came from; reads the configuration and the profile, and writes nothing.
+    /// It does not look for the container's memory limit: a `Member` or `Ledger` applies that when it starts.
     ///
     /// # Errors
     /// `InvalidConfig`, with one message that names the key, the bad value, where it came from and what
@@ -66,81 +55,27 @@ impl Settings {
         let asked = args.config.clone().or_else(|| environment.config_file.map(PathBuf::from));
         let path = asked.as_deref().map(paths::resolve).transpose()?;
         let file = path.as_deref().map(file_layer).transpose()?.unwrap_or_default();
-        let [base, own] = profile::asked_by([&flags, &environment.layer, &file], path.as_deref())?.layers;
-        let mut settings = Self::merge(&[base, own, environment.usual, file, environment.layer, flags]);
-        settings.fit_into(memory_limit);
-        reconcile(&mut settings);
-        settings.config.network.raft_port_given_by = match settings.origin("network.raft_tcp_port") {
-            Origin::Default | Origin::Profile(_) => Given::default(),
-            given => Given(given.to_string()),
-        };
-        let is_set = |name| *settings.origin(name) != Origin::Default;
-        settings.extra.set_limits = SetLimits {
-            batch_bytes: is_set("pipeline.batch_bytes_max"),
-            batch_ops: is_set("pipeline.batch_ops_max"),
-            inflight_entries: is_set("pipeline.inflight_entries_max"),
-            segment_size: is_set("storage.segment_size")
-                && !settings.of_profile.contains(&"storage.segment_size"),
-            idempotency_keys: is_set("limits.idempotency_keys_max"),
-        };
+        let profile = profile::asked_by(&[&flags, &environment.layer, &file], path.as_deref())?.layers;
+        let given = vec![environment.usual, file, environment.layer, flags];
+        let settings = Sources { profile, given, memory_limit, values: Vec::new() }.resolve();
         check(&settings)?;
-        Ok(settings)
-    }
-
-    /// Checks the values that a program has put together, by the rules for a file, and resolves their paths.
-    ///
-    /// # Errors
-    /// As [`Settings::load`].
-    #[doc(hidden)]
-    pub fn of_program(config: Config, extra: ExtraConfig) -> Result<Self> {
-        let mut settings = Self::of_values(config, extra);
-        let is_set = |name| *settings.origin(name) != Origin::Default;
-        let has_profile_file = profile::is_file(&settings.config.profile);
-        let mut set =
-            all_keys().filter(|key| is_set(key.name) && !(has_profile_file && key.name == "profile"));
-        if let Some(key) = set.find(|key| !key.kind.admits(&settings.value_of(key))) {
-            return Err(invalid(format!("invalid value for {}: expected {}", key.name, key.kind.accepts())));
-        }
-        drop(set);
-        // A size that a profile or a memory limit may have chosen is not known to be the program's own.
-        let is_own = |name| is_set(name) && !is_set("profile") && settings.extra.memory_limit == 0;
-        let (segment_size, idempotency_keys) =
-            (is_own("storage.segment_size"), is_own("limits.idempotency_keys_max"));
-        if is_set("network.raft_tcp_port") {
-            settings.config.network.raft_port_given_by = Given("network.raft_tcp_port".into());
-        }
-        settings.extra.set_limits.segment_size |= segment_size;
-        settings.extra.set_limits.idempotency_keys |= idempotency_keys;
-        reconcile(&mut settings);
-        check(&settings)?;
-        settings.config.make_paths_absolute();
         Ok(settings)
     }
 }
 
 impl S3Config {
     /// `[storage.s3]` as a node with this file and environment has it, for programs that reach its bucket and are none:
-    /// all other settings are the node's to check. **It cannot return `storage.s3.instance_metadata`, `sse` and
-    /// `kms_key_id`**, and logs a warning if one is set: use [`Settings::load`] for them.
+    /// all other settings are the node's to check.
     ///
     /// # Errors
     /// `InvalidConfig`, as [`Settings::load`].
     pub fn load(file: Option<&Path>, environment: impl Iterator<Item = (String, String)>) -> Result<Self> {
-        Ok(without_extra(Self::load_settings(file, environment)?, "S3Config::load").storage.s3)
-    }
-
-    /// As [`S3Config::load`]; settings of other sections have their defaults.
-    #[doc(hidden)]
-    pub fn load_settings(
-        file: Option<&Path>,
-        environment: impl Iterator<Item = (String, String)>,
-    ) -> Result<Settings> {
         let environment = environment_layer(environment.filter(|(name, _)| is_of_bucket(name)))?;
         let file = match file {
             Some(file) => file_part_layer(&paths::resolve(file)?, "storage.s3")?,
             None => Layer::default(),
         };
-        Ok(Settings::merge(&[environment.usual, file, environment.layer]))
+        Ok(Settings::merge(&[environment.usual, file, environment.layer]).config.storage.s3)
     }
 }
 
@@ -242,72 +177,4 @@ fn list_paths(asked: Option<&Path>) -> String {
         };
     }
     list
-}
-
-#[cfg(test)]
-mod tests {
-    use std::fs;
-
-    use tempfile::NamedTempFile;
-
-    use super::*;
-
-    fn logged<T>(load: impl FnOnce() -> Result<T>) -> Vec<String> {
-        let log = NamedTempFile::new().unwrap();
-        let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(log.reopen().unwrap());
-        tracing::subscriber::with_default(subscriber.finish(), load).unwrap();
-        fs::read_to_string(log.path()).unwrap().lines().map(String::from).collect()
-    }
-
-    #[test]
-    fn each_setting_that_cannot_be_returned_is_accepted_with_a_warning() {
-        let file = NamedTempFile::new().unwrap();
-        fs::write(file.path(), "profile = 'low-disk'\n[ledger]\nkey_proofs = true\n").unwrap();
-        let args = NodeArgs { config: Some(file.path().into()), ..NodeArgs::default() };
-        let metadata =
-            |is_on: bool| std::iter::once(("SCRIBE_STORAGE_S3_INSTANCE_METADATA".into(), is_on.to_string()));
-
-        let lines = logged(|| Config::load(&args, metadata(true)));
-        let ignored = [
-            format!("ledger.key_proofs ({} line 3)", file.path().display()),
-            "storage.compression (profile low-disk)".into(),
-            "storage.s3.instance_metadata (environment SCRIBE_STORAGE_S3_INSTANCE_METADATA)".into(),
-        ];
-        assert_eq!(lines.len(), ignored.len(), "{lines:?}");
-        for (line, setting) in lines.iter().zip(&ignored) {
-            assert!(["WARN", setting, "Settings::load"].iter().all(|part| line.contains(part)), "{line}");
-        }
-        let lines = logged(|| S3Config::load(Some(file.path()), metadata(true)));
-        assert!(matches!(&lines[..], [line] if line.contains(&ignored[2])), "{lines:?}");
-
-        assert!(logged(|| Settings::load(&args, metadata(true))).is_empty(), "the node loads this way");
-        assert!(logged(|| Config::load(&NodeArgs::default(), metadata(false))).is_empty(), "a default");
-    }
-
-    #[test]
-    fn sizes_that_a_program_has_set_count_as_set_and_those_of_a_profile_do_not() {
-        let set = |config| {
-            let limits = Settings::of_program(config, ExtraConfig::default()).unwrap().extra.set_limits;
-            (limits.segment_size, limits.idempotency_keys)
-        };
-        let mut config = Config::default();
-        assert_eq!(set(config.clone()), (false, false));
-        config.storage.segment_size /= 2;
-        config.limits.idempotency_keys_max *= 2;
-        assert_eq!(set(config.clone()), (true, true));
-        config.profile = "low-latency".into();
-        assert_eq!(set(config), (false, false));
-    }
-
-    #[test]
-    fn a_limit_of_entries_counts_as_set_even_at_its_default() {
-        let set = |variables: &[(&str, &str)]| {
-            let variables = variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-            let limits = Settings::load(&NodeArgs::default(), variables).unwrap().extra.set_limits;
-            (limits.batch_bytes, limits.batch_ops)
-        };
-        assert_eq!(set(&[]), (false, false));
-        assert_eq!(set(&[("SCRIBE_PIPELINE_BATCH_BYTES_MAX", "512KiB")]), (true, false));
-        assert_eq!(set(&[("SCRIBE_PROFILE", "low-latency")]), (true, true));
-    }
 }

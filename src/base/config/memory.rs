@@ -1,6 +1,7 @@
 //! How much memory a configuration takes, and the smaller defaults of a node under a memory limit.
 
 use super::{Config, Settings, layers::Origin, value::format_size};
+use crate::memory::Limit;
 
 const MIB: u64 = 1 << 20;
 
@@ -34,6 +35,13 @@ const DEFAULTS_BELOW: [(u64, [u64; KEYS.len()]); 5] = [
 ];
 
 impl Config {
+    /// `node.memory_limit`, for the budgets that follow it.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn memory_limit(&self) -> Limit {
+        Limit(self.node.memory_limit)
+    }
+
     /// The most memory that a node takes under writes, with full caches, in a ledger with segments of this size.
     #[doc(hidden)]
     pub fn memory_needed(&self, segment_bytes: u64) -> u64 {
@@ -62,8 +70,8 @@ impl Settings {
     /// stays, but for a profile's segment size.
     pub(super) fn fit_into(&mut self, found: Option<u64>) {
         self.memory_limit = found;
-        match self.extra.memory_limit {
-            0 => self.extra.memory_limit = found.unwrap_or(0),
+        match self.config.node.memory_limit {
+            0 => self.config.node.memory_limit = found.unwrap_or(0),
             set @ ..NEEDED_MIN => self.notes.push(format!(
                 "{LIMIT_KEY} is {}, and a node under load needs {} or more",
                 format_size(set),
@@ -113,7 +121,7 @@ impl Settings {
     }
 
     fn limit(&self) -> Option<u64> {
-        Some(self.extra.memory_limit).filter(|&bytes| bytes > 0)
+        Some(self.config.node.memory_limit).filter(|&bytes| bytes > 0)
     }
 
     /// Where a key's value came from, for people.
@@ -179,21 +187,21 @@ mod tests {
     fn a_profiles_segments_shrink_to_fit_and_are_no_offer_to_an_existing_ledger() {
         let profile = ("PROFILE", "high-throughput");
         for (mib, segment_mib) in [(512, 16), (3_072, 64), (4_096, 128), (5_120, 256)] {
-            let Settings { config, extra, .. } = within(mib, &[profile]);
+            let Settings { config, .. } = within(mib, &[profile]);
             assert_eq!(
-                (config.storage.segment_size, extra.set_limits.segment_size),
+                (config.storage.segment_size, config.is_set_by_user(SEGMENT_KEY)),
                 (segment_mib * MIB, false)
             );
         }
-        let Settings { config, extra, .. } = within(3_072, &[profile, ("STORAGE_SEGMENT_SIZE", "256MiB")]);
-        assert_eq!((config.storage.segment_size, extra.set_limits.segment_size), (256 * MIB, true));
+        let Settings { config, .. } = within(3_072, &[profile, ("STORAGE_SEGMENT_SIZE", "256MiB")]);
+        assert_eq!((config.storage.segment_size, config.is_set_by_user(SEGMENT_KEY)), (256 * MIB, true));
     }
 
     #[test]
     fn a_limit_that_is_set_replaces_the_one_that_was_found() {
         let (found, set) = (within(512, &[]), within(8_192, &[("NODE_MEMORY_LIMIT", "512MiB")]));
-        assert_eq!((&set.config, &set.extra), (&found.config, &found.extra));
-        assert_eq!(set.extra.memory_limit, 512 * MIB);
+        assert_eq!(set.config, found.config);
+        assert_eq!(set.config.node.memory_limit, 512 * MIB);
         assert!(
             render::in_force(&found)
                 .contains("memory_limit = \"512MiB\"  # the limit of the control group or machine")

@@ -1,9 +1,10 @@
 //! Everything an operator can set, as plain typed values with their defaults.
 //!
-//! Layers, each over the one before: built-in defaults < profile < file < `SCRIBE_*` environment < flags.
+//! Layers, each over the one before: built-in defaults < profile < file < `SCRIBE_*` environment < flags < a program's
+//! own changes.
 //!
 //! ```text
-//! args, environment, file, profile ──► layers ──► check ──► Config
+//! args, environment, file, profile ──► layers ──► sources ──► check ──► Config
 //!                                        │
 //!         schema (the one table of keys) ┴ kind ┴ value     manuals, foreign (names from elsewhere)
 //!                        └──► render: the same table, written out
@@ -12,8 +13,8 @@
 pub mod args;
 mod auth;
 mod check;
+mod embedded;
 pub mod environment;
-mod extra;
 pub mod file;
 pub mod foreign;
 #[doc(hidden)]
@@ -30,6 +31,7 @@ pub mod profile;
 mod reload;
 pub mod render;
 pub mod schema;
+mod sources;
 mod tls;
 mod traces;
 #[doc(hidden)]
@@ -37,12 +39,14 @@ pub mod url_secrets;
 pub mod value;
 mod witnesses;
 
+#[doc(hidden)]
+pub use self::embedded::Embedded;
 pub use self::{
     args::NodeArgs,
     environment::process_environment,
-    extra::{Compression, ExtraConfig, ServerSideEncryption, SetLimits, WalCompression},
     layers::Settings,
     load::{run_config_command, run_config_command_within},
+    oidc::OidcConfig,
     reload::Reloaded,
     traces::TracingConfig,
     witnesses::WitnessAddress,
@@ -54,11 +58,18 @@ use std::{
     fmt,
     net::{IpAddr, SocketAddr},
     path::PathBuf,
+    sync::Arc,
     time::Duration,
 };
 
-/// The whole configuration of one node, checked.
+/// Every setting of a node, a `Member` or a `Ledger`. A field's path is the setting's name in a file.
+///
+/// Start from [`Config::default`] or [`Config::load`], and change the fields. A `Member` or `Ledger` then applies the profile
+/// and the memory limit as `scribe-node` does. Every field that the program has changed wins over both, and over what was loaded.
+///
+/// Assigning the value that a field has already is no change. To hold such a value, use [`Config::set`].
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub struct Config {
     /// Name of the profile the values start from; `balanced` when none was asked for.
     pub profile: String,
@@ -74,10 +85,12 @@ pub struct Config {
     pub limits: LimitsConfig,
     pub logging: LoggingConfig,
     pub tracing: TracingConfig,
+    sources: Arc<sources::Sources>,
 }
 
 /// `[node]`
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub struct NodeConfig {
     /// This member's id, positive. Default 1.
     pub id: NodeId,
@@ -93,10 +106,13 @@ pub struct NodeConfig {
     pub bootstrap: bool,
     /// Whether this is a member that lost its data and comes back under a new id. Default false.
     pub rejoin: bool,
+    /// Bytes of memory that the node may take. Default 0: the limit of its control group or machine.
+    pub memory_limit: u64,
 }
 
 /// `[network]`
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub struct NetworkConfig {
     /// Address the HTTP server binds, without the port. Default 127.0.0.1.
     pub listen_addr: String,
@@ -123,6 +139,7 @@ pub struct NetworkConfig {
 
 /// `[pipeline]`
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub struct PipelineConfig {
     /// Operations after which an entry closes. Default 16,384, which grows as the next one does.
     pub batch_ops_max: usize,
@@ -151,8 +168,22 @@ pub enum WalIo {
     Uring,
 }
 
+/// The values of `wal.compression`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum WalCompression {
+    /// As `On`, except that a single node with up to three processors compresses only entries of 64 KiB or more.
+    #[default]
+    Auto,
+    /// Every entry that is large enough to shrink.
+    On,
+    /// Never. The node still reads compressed entries.
+    Off,
+}
+
 /// `[wal]`
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub struct WalConfig {
     /// Which writer. Default auto.
     pub io: WalIo,
@@ -170,6 +201,8 @@ pub struct WalConfig {
     pub keep_bytes_for_followers: u64,
     /// Free disk space below which writes stop; 0 = none. Default 512 MiB.
     pub disk_free_bytes_min: u64,
+    /// When this node compresses the log entries that it makes of its clients' writes. Default auto.
+    pub compression: WalCompression,
 }
 
 /// What a restart writes beside the log's next file: a first file of 4 MiB, and the like for the index and what is small.
@@ -183,11 +216,25 @@ impl WalConfig {
     }
 }
 
+/// The values of `storage.compression`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Compression {
+    /// zstd at the speed of a bulk load.
+    #[default]
+    Fast,
+    /// zstd for the least disk.
+    Best,
+    /// No compression.
+    Off,
+}
+
 /// `[storage]`
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub struct StorageConfig {
     /// Record bytes of a segment; seeds the cluster setting of a new ledger. An existing ledger adopts a larger size that
-    /// [`Settings::load`] has found set on every member. Default 64 MiB.
+    /// is set on every member. Default 64 MiB.
     pub segment_size: u64,
     /// Time after which a segment ends although it is not full. Default 1 h.
     pub segment_age_max: Duration,
@@ -197,6 +244,12 @@ pub struct StorageConfig {
     pub unsealed_bytes_max: u64,
     /// The archive's directory; empty = `archive` in the data directory. Not with a bucket. Default empty.
     pub archive_dir: PathBuf,
+    /// How this node compresses the segments that it seals. Default fast.
+    pub compression: Compression,
+    /// Seconds between two scrubs of this node's segments, and of an archive in a directory; 0 = none. Default a week.
+    pub scrub_secs: u64,
+    /// The same for an archive in a bucket. Default 0, because downloads can cost money.
+    pub scrub_bucket_secs: u64,
     pub s3: S3Config,
     pub tiering: TieringConfig,
 }
@@ -210,8 +263,22 @@ impl StorageConfig {
     }
 }
 
+/// The values of `storage.s3.sse`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ServerSideEncryption {
+    /// Uploads ask for nothing, so the bucket's default applies.
+    #[default]
+    Off,
+    /// `AES256`: with a key that the store manages.
+    Aes256,
+    /// `aws:kms`: with a key in KMS.
+    Kms,
+}
+
 /// `[storage.s3]`
 #[derive(Clone, PartialEq)]
+#[non_exhaustive]
 pub struct S3Config {
     /// The bucket, which exists; empty = the archive is a directory. Default empty.
     pub bucket: String,
@@ -227,11 +294,28 @@ pub struct S3Config {
     pub secret_access_key: Secret,
     /// Whether the bucket stands in the path instead of the host. Default false.
     pub path_style: bool,
+    /// Whether EC2's metadata service may be asked for credentials. Default false.
+    pub instance_metadata: bool,
+    /// The server-side encryption that each upload asks for. Default off.
+    pub sse: ServerSideEncryption,
+    /// The key for [`ServerSideEncryption::Kms`]. Default empty: the store chooses one.
+    pub kms_key_id: String,
 }
 
 impl fmt::Debug for S3Config {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { bucket, prefix, region, endpoint, access_key_id, secret_access_key, path_style } = self;
+        let Self {
+            bucket,
+            prefix,
+            region,
+            endpoint,
+            access_key_id,
+            secret_access_key,
+            path_style,
+            instance_metadata,
+            sse,
+            kms_key_id,
+        } = self;
         f.debug_struct("S3Config")
             .field("bucket", bucket)
             .field("prefix", prefix)
@@ -240,12 +324,16 @@ impl fmt::Debug for S3Config {
             .field("access_key_id", access_key_id)
             .field("secret_access_key", secret_access_key)
             .field("path_style", path_style)
+            .field("instance_metadata", instance_metadata)
+            .field("sse", sse)
+            .field("kms_key_id", kms_key_id)
             .finish()
     }
 }
 
 /// `[storage.tiering]`
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub struct TieringConfig {
     /// Whether a leader archives sealed segments. What has left is read without that, too. Default true.
     pub enable_auto_archival: bool,
@@ -268,16 +356,29 @@ pub struct TieringConfig {
 }
 
 /// `[ledger]`
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct LedgerConfig {
     /// Name of the log in its checkpoints; empty = `scribe/<cluster id>/<epoch>`.
     pub origin: String,
     /// Who cosigns its checkpoints: `KEY URL` each. Default none.
     pub witnesses: Vec<String>,
+    /// Whether the node keeps a key map and serves key proofs. Default false.
+    pub key_proofs: bool,
+    /// Seconds between two rounds of stream digests; 0 = none. Default `None`: every hour, once a client has asked for a
+    /// digest or set retention.
+    pub digest_secs: Option<u64>,
+    /// Whether policies may expire events, and requests erase values. Default false.
+    pub retention: bool,
+    /// How long a change that removes more waits. Default a week.
+    pub retention_notice_secs: u64,
+    /// Seconds between two looks for records that are due. Default an hour.
+    pub retention_check_secs: u64,
 }
 
 /// `[consensus]`
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub struct ConsensusConfig {
     /// Shortest election timeout; the longest is twice this. Default 500.
     pub election_timeout_ms: u64,
@@ -291,6 +392,7 @@ pub struct ConsensusConfig {
 
 /// `[cluster]`
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub struct ClusterConfig {
     /// What nodes prove to know to each other; empty = none, and then they talk on loopback only. Default empty.
     pub secret: Secret,
@@ -309,6 +411,7 @@ pub struct ClusterConfig {
 
 /// `[cluster.discovery]`
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub struct DiscoveryConfig {
     /// Whether this node announces itself and listens for others. Default false.
     pub enabled: bool,
@@ -323,17 +426,22 @@ pub struct DiscoveryConfig {
 
 /// `[security]`
 #[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
 pub struct SecurityConfig {
     pub tls: TlsConfig,
     pub auth: AuthConfig,
+    pub oidc: OidcConfig,
     pub rate_limit: RateLimitConfig,
     pub audit: AuditConfig,
     /// Origins whose web pages may call. Default none.
     pub cors_origins: Vec<String>,
+    /// Further host names under which a node without authentication serves reads and web pages. Default none.
+    pub allowed_hosts: Vec<String>,
 }
 
 /// `[security.audit]`
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct AuditConfig {
     /// Whether audit events are logged. Default true.
     pub enabled: bool,
@@ -343,6 +451,7 @@ pub struct AuditConfig {
 
 /// `[security.rate_limit]`
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct RateLimitConfig {
     /// Requests of one client in a window; 0 = no limit. Default 0.
     pub max_requests: u32,
@@ -358,6 +467,7 @@ pub struct RateLimitConfig {
 
 /// `[security.tls]`
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub struct TlsConfig {
     /// Whether the client port speaks TLS. Default false.
     pub enabled: bool,
@@ -377,6 +487,7 @@ pub struct TlsConfig {
 
 /// `[security.auth]`
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub struct AuthConfig {
     /// Whether clients are asked who they are. Default false.
     pub enabled: bool,
@@ -396,6 +507,8 @@ pub struct AuthConfig {
     pub audience: String,
     /// The claim that lists a token's grants. Default `roles`.
     pub roles_claim: String,
+    /// Grants of bearer tokens, each `SUBJECT:GRANTS`. Default none.
+    pub subjects: Vec<String>,
 }
 
 /// Texts that nobody may read in a log.
@@ -454,6 +567,7 @@ impl fmt::Debug for Secret {
 
 /// `[limits]`
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub struct LimitsConfig {
     /// Largest bulk request, decoded. Default 128 MiB.
     pub max_batch_request_bytes: usize,
@@ -496,6 +610,7 @@ pub enum LogFormat {
 
 /// `[logging]`
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub struct LoggingConfig {
     /// A level or a filter directive, as `RUST_LOG` takes them. Default `info`.
     pub level: String,
@@ -602,6 +717,7 @@ impl Default for Config {
             limits: LimitsConfig::default(),
             logging: LoggingConfig::default(),
             tracing: TracingConfig::default(),
+            sources: Arc::default(),
         }
     }
 }
@@ -616,6 +732,7 @@ impl Default for NodeConfig {
             adopt_embedded: false,
             bootstrap: false,
             rejoin: false,
+            memory_limit: 0,
         }
     }
 }
@@ -660,6 +777,7 @@ impl Default for WalConfig {
             keep_bytes: 64 << 20,
             keep_bytes_for_followers: 512 << 20,
             disk_free_bytes_min: 512 << 20,
+            compression: WalCompression::default(),
         }
     }
 }
@@ -672,6 +790,9 @@ impl Default for StorageConfig {
             max_cache_size: 384 << 20,
             unsealed_bytes_max: 256 << 20,
             archive_dir: PathBuf::new(),
+            compression: Compression::default(),
+            scrub_secs: 7 * 86_400,
+            scrub_bucket_secs: 0,
             s3: S3Config::default(),
             tiering: TieringConfig::default(),
         }
@@ -688,6 +809,9 @@ impl Default for S3Config {
             access_key_id: String::new(),
             secret_access_key: Secret::default(),
             path_style: false,
+            instance_metadata: false,
+            sse: ServerSideEncryption::default(),
+            kms_key_id: String::new(),
         }
     }
 }
@@ -704,6 +828,20 @@ impl Default for TieringConfig {
             local_bytes_max: 0,
             age_threshold_secs: 3_600,
             cache_disk_size: 1 << 30,
+        }
+    }
+}
+
+impl Default for LedgerConfig {
+    fn default() -> Self {
+        Self {
+            origin: String::new(),
+            witnesses: Vec::new(),
+            key_proofs: false,
+            digest_secs: None,
+            retention: false,
+            retention_notice_secs: 7 * 86_400,
+            retention_check_secs: 3_600,
         }
     }
 }
@@ -771,6 +909,7 @@ impl Default for AuthConfig {
             issuer: String::new(),
             audience: String::new(),
             roles_claim: "roles".into(),
+            subjects: Vec::new(),
         }
     }
 }

@@ -3,20 +3,48 @@
 use hyper::Uri;
 use proof::error::Result;
 
-use super::{ExtraConfig, Settings, layers::invalid, value::is_loopback};
+use super::{Settings, layers::invalid, value::is_loopback};
 use crate::access::{Grants, OidcRules, Subjects, TokenRules};
 
-impl ExtraConfig {
+/// `[security.oidc]`
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct OidcConfig {
+    /// The URL of an OpenID Connect provider whose tokens are accepted. Default empty: none.
+    pub issuer: String,
+    /// What the `aud` of those tokens has to be or to list. Default empty.
+    pub audience: String,
+    /// Grants of groups, each `GROUP:GRANTS`. Default none.
+    pub groups: Vec<String>,
+    /// The claim that lists a person's groups. Default `groups`.
+    pub groups_claim: String,
+    /// The claim that names a person. Default `sub`.
+    pub name_claim: String,
+}
+
+impl Default for OidcConfig {
+    fn default() -> Self {
+        Self {
+            issuer: String::new(),
+            audience: String::new(),
+            groups: Vec::new(),
+            groups_claim: "groups".into(),
+            name_claim: "sub".into(),
+        }
+    }
+}
+
+impl OidcConfig {
     /// The rules of sign-in, if an issuer is set.
     #[doc(hidden)]
-    pub fn oidc(&self) -> Result<Option<OidcRules>> {
+    pub fn rules(&self) -> Result<Option<OidcRules>> {
         let mut groups = Subjects::default();
-        for item in &self.oidc_groups {
+        for item in &self.groups {
             groups
                 .add_named("group", item)
                 .map_err(|why| invalid(format!("security.oidc.groups, {item:?}: {why}")))?;
         }
-        let issuer = self.oidc_issuer.clone();
+        let issuer = self.issuer.clone();
         if issuer.is_empty() {
             return Ok(None);
         }
@@ -30,22 +58,19 @@ impl ExtraConfig {
         for (name, value, advice) in [
             (
                 "audience",
-                &self.oidc_audience,
+                &self.audience,
                 "set it to the client ID, so that tokens for other services are rejected",
             ),
-            ("groups_claim", &self.oidc_groups_claim, "name a claim, such as groups"),
-            ("name_claim", &self.oidc_name_claim, "name a claim, such as email or sub"),
+            ("groups_claim", &self.groups_claim, "name a claim, such as groups"),
+            ("name_claim", &self.name_claim, "name a claim, such as email or sub"),
         ] {
             if value.is_empty() {
                 return Err(invalid(format!("security.oidc.{name} is empty: {advice}")));
             }
         }
-        let token = TokenRules {
-            issuer,
-            audience: self.oidc_audience.clone(),
-            roles_claim: self.oidc_groups_claim.clone(),
-        };
-        Ok(Some(OidcRules { token, groups, name_claim: self.oidc_name_claim.clone() }))
+        let token =
+            TokenRules { issuer, audience: self.audience.clone(), roles_claim: self.groups_claim.clone() };
+        Ok(Some(OidcRules { token, groups, name_claim: self.name_claim.clone() }))
     }
 }
 
@@ -63,7 +88,9 @@ fn is_issuer(url: &str) -> bool {
 }
 
 pub(super) fn check(settings: &Settings) -> Result<()> {
-    let (auth, Some(rules)) = (&settings.config.security.auth, settings.extra.oidc()?) else { return Ok(()) };
+    let (auth, Some(rules)) = (&settings.config.security.auth, settings.config.security.oidc.rules()?) else {
+        return Ok(());
+    };
     if !auth.jwks_path.is_empty()
         && auth.issuer == rules.token.issuer
         && auth.audience == rules.token.audience
@@ -76,9 +103,9 @@ pub(super) fn check(settings: &Settings) -> Result<()> {
 }
 
 /// Warnings about settings that are valid, and probably not meant.
-pub(super) fn notes(extra: &ExtraConfig) -> Vec<String> {
+pub(super) fn notes(oidc: &OidcConfig) -> Vec<String> {
     let mut notes = Vec::new();
-    match (extra.oidc_issuer.is_empty(), extra.oidc_groups.is_empty()) {
+    match (oidc.issuer.is_empty(), oidc.groups.is_empty()) {
         (true, false) => {
             notes.push("security.oidc.groups has no effect without security.oidc.issuer".to_owned())
         }
@@ -87,7 +114,7 @@ pub(super) fn notes(extra: &ExtraConfig) -> Vec<String> {
         }
         _ => {}
     }
-    for (group, grants) in extra.oidc_groups.iter().filter_map(|item| item.trim().rsplit_once(':')) {
+    for (group, grants) in oidc.groups.iter().filter_map(|item| item.trim().rsplit_once(':')) {
         let grants = Grants::parse(grants);
         notes.extend(
             grants.iter().flat_map(Grants::warnings).map(|warning| format!("the group {group}: {warning}")),
@@ -124,13 +151,13 @@ mod tests {
     #[test]
     fn an_empty_audience_or_a_bad_grant_is_invalid() {
         let refusal = |audience: &str, group: &str| {
-            let extra = ExtraConfig {
-                oidc_issuer: "https://idp.example".into(),
-                oidc_audience: audience.into(),
-                oidc_groups: vec![group.into()],
-                ..ExtraConfig::default()
+            let oidc = OidcConfig {
+                issuer: "https://idp.example".into(),
+                audience: audience.into(),
+                groups: vec![group.into()],
+                ..OidcConfig::default()
             };
-            extra.oidc().err().map(|error| error.message().to_owned())
+            oidc.rules().err().map(|error| error.message().to_owned())
         };
         assert_eq!(refusal("scribe", "Security Team:read-only+monitor"), None);
         assert!(refusal("", "a:admin").unwrap().contains("audience is empty"));

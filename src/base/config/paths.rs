@@ -36,8 +36,7 @@ pub fn resolve(asked: &Path) -> Result<PathBuf> {
 
 impl Config {
     /// Resolves every relative path from the present working directory, which the program around a ledger may change later.
-    #[doc(hidden)]
-    pub fn make_paths_absolute(&mut self) {
+    pub(super) fn make_paths_absolute(&mut self) {
         // An empty path, which means that the setting is off, has no absolute form.
         for path in [&mut self.node.data_dir, &mut self.storage.archive_dir] {
             if let Ok(absolute) = std::path::absolute(&*path) {

@@ -13,11 +13,11 @@ use proof::error::Result;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Config, ExtraConfig,
+    Config,
     file::{file_layer, profile_layer},
     layers::{Layer, Origin, invalid},
     paths,
-    schema::{Effect, all_keys, changed_names, value_in},
+    schema::{Effect, all_keys},
 };
 
 /// The profile in force when none is asked for; its values are the defaults.
@@ -181,25 +181,24 @@ impl Tuning {
     /// Leaves out the one tuning setting that a reload changes. A limit that is set to its default counts, since it no longer
     /// adapts.
     #[must_use]
-    pub fn of(config: &Config, extra: &ExtraConfig) -> Self {
-        let (mut changed, set) = (changed_names(config, extra), extra.set_limits);
-        changed.extend(set.batch_bytes.then_some("pipeline.batch_bytes_max"));
-        changed.extend(set.batch_ops.then_some("pipeline.batch_ops_max"));
-        changed.extend(set.inflight_entries.then_some("pipeline.inflight_entries_max"));
+    pub fn of(config: &Config) -> Self {
+        const ADAPTING: [&str; 3] =
+            ["pipeline.batch_bytes_max", "pipeline.batch_ops_max", "pipeline.inflight_entries_max"];
+        let defaults = Config::default();
         let settings = all_keys()
+            .filter(|key| is_tuning_key(key.name) && key.effect != Effect::Live)
             .filter(|key| {
-                changed.contains(&key.name) && is_tuning_key(key.name) && key.effect != Effect::Live
+                key.value_in(config) != key.value_in(&defaults)
+                    || ADAPTING.contains(&key.name) && config.is_set(key.name)
             })
-            .map(|key| {
-                (key.name.into(), key.kind.write(&value_in(key, config, extra)).trim_matches('"').into())
-            });
+            .map(|key| (key.name.into(), key.kind.write(&key.value_in(config)).trim_matches('"').into()));
         Self { profile: config.profile.clone(), settings: settings.collect() }
     }
 }
 
 /// The profile that the uppermost layer asks for, and a note if its built-in file was edited.
-pub(super) fn asked_by(layers: [&Layer; 3], config_file: Option<&Path>) -> Result<Profile> {
-    let Some((layer, asked)) = layers.into_iter().find_map(|layer| Some((layer, layer.profile()?))) else {
+pub(super) fn asked_by(layers: &[&Layer], config_file: Option<&Path>) -> Result<Profile> {
+    let Some((layer, asked)) = layers.iter().find_map(|layer| Some((layer, layer.profile()?))) else {
         return Profile::load(BALANCED, None);
     };
     let is_in_file = matches!(layer.first_name(|key| key == "profile"), Some((_, Origin::File { .. })));

@@ -1,16 +1,15 @@
 //! The one table of every setting.
 //!
 //! Parsing, unknown names, the environment, `--generate-config` and `--print-config` are all derived
-//! from [`all_keys`]; a setting is added in `extra.rs` and in the struct that holds it, nowhere else. Defaults stand
+//! from [`all_keys`]; a setting is added in `table.rs` and in the struct that holds it, nowhere else. Defaults stand
 //! in the structs' `Default`, so that the embedded ledger and the server cannot disagree.
 
-mod extra;
 mod field;
 mod table;
 
 pub use self::table::{KEYS, SECTIONS};
 use super::{
-    Config, ExtraConfig,
+    Config,
     kind::{Kind, Raw, Value},
 };
 
@@ -118,8 +117,7 @@ impl Key {
         default.filter(|default| matches!(default, Value::Text(_)))
     }
 
-    /// The value that a configuration has here; today's one where the feature is not built, and the default of a
-    /// setting that is not in [`KEYS`]. [`Settings::value_of`](super::Settings::value_of) knows all values.
+    /// The value that a configuration has here.
     #[must_use]
     pub fn value_in(&self, config: &Config) -> Value {
         match self.held {
@@ -148,28 +146,9 @@ impl Key {
     }
 }
 
-/// Every setting: [`KEYS`], then those of [`ExtraConfig`].
+/// Every setting.
 pub fn all_keys() -> impl Iterator<Item = &'static Key> {
-    KEYS.iter().chain(extra::EXTRA_KEYS.iter().map(|extra| &extra.key))
-}
-
-/// The row of a setting that is not in [`Config`].
-pub(super) fn find_extra(key: &Key) -> Option<&'static extra::ExtraKey> {
-    extra::EXTRA_KEYS.iter().find(|extra| extra.key.name == key.name)
-}
-
-/// The value of any setting.
-pub(super) fn value_in(key: &Key, config: &Config, extra: &ExtraConfig) -> Value {
-    find_extra(key).map_or_else(|| key.value_in(config), |row| (row.get)(extra))
-}
-
-/// The names of the settings that differ from their defaults.
-#[doc(hidden)]
-#[must_use]
-pub fn changed_names(config: &Config, extra: &ExtraConfig) -> Vec<&'static str> {
-    let (usual, usual_extra) = (Config::default(), ExtraConfig::default());
-    let is_changed = |key: &&Key| value_in(key, config, extra) != value_in(key, &usual, &usual_extra);
-    all_keys().filter(is_changed).map(|key| key.name).collect()
+    KEYS.iter()
 }
 
 /// The environment variable that stands for a name.

@@ -11,6 +11,7 @@ use super::{Secrets, layers::invalid};
 
 /// `[tracing]`
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub struct TracingConfig {
     /// URL of a collector for OTLP over HTTP; empty = no traces. Default empty.
     pub endpoint: String,

@@ -2,10 +2,7 @@
 
 use std::{path::Path, sync::Arc, time::Duration};
 
-use base::{
-    config::{Config, ExtraConfig},
-    env::real::real_env,
-};
+use base::{config::Config, env::real::real_env};
 #[cfg(feature = "s3")]
 use store::archive::s3::{S3Options, S3Store};
 use store::archive::{DirectoryStore, Marker, Store, StoreError, Trouble, layout};
@@ -14,7 +11,7 @@ use super::Finding;
 
 const WHAT: &str = "archive";
 
-pub(super) async fn examine(config: &Config, extra: &ExtraConfig, timeout: Duration) -> Vec<Finding> {
+pub(super) async fn examine(config: &Config, timeout: Duration) -> Vec<Finding> {
     let storage = &config.storage;
     if !storage.tiering.enable_auto_archival {
         let found = "nothing is archived: the members' disks have the only copies";
@@ -26,7 +23,7 @@ pub(super) async fn examine(config: &Config, extra: &ExtraConfig, timeout: Durat
     }
     if !storage.s3.bucket.is_empty() {
         let place = format!("s3://{}/{}", storage.s3.bucket, storage.s3.prefix);
-        return vec![match bucket(config, extra, timeout) {
+        return vec![match bucket(config, timeout) {
             Ok(store) => asked(&*store).await,
             Err(error) => Finding::bad(WHAT, format!("{place} cannot be used: {error}"), "see [storage.s3]"),
         }];
@@ -60,13 +57,13 @@ async fn directory(dir: &Path, node: u64) -> Finding {
 }
 
 #[cfg(feature = "s3")]
-fn bucket(config: &Config, extra: &ExtraConfig, timeout: Duration) -> Result<Arc<dyn Store>, StoreError> {
-    let options = S3Options::of(config.storage.s3.clone(), extra, |name| std::env::var(name).ok())?;
+fn bucket(config: &Config, timeout: Duration) -> Result<Arc<dyn Store>, StoreError> {
+    let options = S3Options::of(config.storage.s3.clone(), |name| std::env::var(name).ok())?;
     Ok(Arc::new(S3Store::new(options.within(timeout))?))
 }
 
 #[cfg(not(feature = "s3"))]
-fn bucket(_: &Config, _: &ExtraConfig, _: Duration) -> Result<Arc<dyn Store>, StoreError> {
+fn bucket(_: &Config, _: Duration) -> Result<Arc<dyn Store>, StoreError> {
     Err(StoreError::new(
         Trouble::Denied,
         "this build does not support object stores: it was built without the feature s3",

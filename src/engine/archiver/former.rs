@@ -10,7 +10,7 @@ use std::{
 };
 
 use base::{
-    config::{Config, ExtraConfig},
+    config::Config,
     data_dir::{files::STAGING_FILE, identity::Identity},
     env::Env,
     runtime::{HEAVY_BYTES, without_blocking_others},
@@ -53,7 +53,6 @@ const NAMED_MAX: usize = 4;
 pub struct FormerPlaces {
     env: Env,
     config: Config,
-    extra: ExtraConfig,
     identity: Identity,
     state: Arc<State>,
     places: Places,
@@ -84,18 +83,11 @@ pub(crate) struct Former {
 impl FormerPlaces {
     /// Of the node with this configuration. Touches no disk.
     #[must_use]
-    pub fn new(
-        env: &Env,
-        config: &Config,
-        extra: &ExtraConfig,
-        identity: &Identity,
-        state: Arc<State>,
-    ) -> Self {
+    pub fn new(env: &Env, config: &Config, identity: &Identity, state: Arc<State>) -> Self {
         Self {
             places: Places(LastStore { io: env.io.clone(), data_dir: config.node.data_dir.clone() }),
             env: env.clone(),
             config: config.clone(),
-            extra: extra.clone(),
             identity: identity.clone(),
             state,
             seen: Mutex::default(),
@@ -214,7 +206,7 @@ impl FormerPlaces {
             return Err(conflict("storage.s3 is no longer set"));
         }
         (config.storage.s3.bucket, config.storage.s3.prefix) = (bucket.to_owned(), prefix.to_owned());
-        Ok(open::bucket(&config, &self.extra)?)
+        Ok(open::bucket(&config)?)
     }
 
     /// A copy of an archive has the same marker as a link to it. Only the link shows what is written now.
@@ -271,7 +263,7 @@ impl FormerPlaces {
                 self.then_forget(&former.place)
             )));
         }
-        let notice = Duration::from_secs(self.extra.retention_notice_secs);
+        let notice = Duration::from_secs(self.config.ledger.retention_notice_secs);
         running::check_none_runs(store, former.claim, notice, self.env.clock.now_ms()).await?;
         let segments = self.state.sealed().segments();
         if !has_archive && segments.iter().any(|segment| segment.stub().is_some()) {

@@ -9,7 +9,7 @@ use std::{
 };
 
 use base::{
-    config::{Config, ExtraConfig},
+    config::Config,
     data_dir::{
         files::{ARCHIVE_DIR, SEGMENTS_DIR},
         identity::Identity,
@@ -324,12 +324,7 @@ impl Archiver {
 }
 
 /// The store of the archive; none for a node that neither archives nor has anything there alone.
-pub fn open_store(
-    env: &Env,
-    config: &Config,
-    extra: &ExtraConfig,
-    identity: &Identity,
-) -> Option<OpenedStore> {
+pub fn open_store(env: &Env, config: &Config, identity: &Identity) -> Option<OpenedStore> {
     // What has left is read also where nothing more is copied.
     let has_left = || {
         let names = env.io.list(&config.node.data_dir.join(SEGMENTS_DIR)).unwrap_or_default();
@@ -342,7 +337,7 @@ pub fn open_store(
     }
     Some(match config.storage.s3.bucket.is_empty() {
         true => Ok(Arc::new(DirectoryStore::new(env.io.clone(), &directory(config), identity.node_id))),
-        false => bucket(config, extra),
+        false => bucket(config),
     })
 }
 
@@ -406,10 +401,10 @@ pub(super) fn place(config: &Config) -> String {
 }
 
 #[cfg(feature = "s3")]
-pub(super) fn bucket(config: &Config, extra: &ExtraConfig) -> Result<Arc<dyn Store>, StoreError> {
+pub(super) fn bucket(config: &Config) -> Result<Arc<dyn Store>, StoreError> {
     use store::archive::s3::{S3Options, S3Store};
     let variable = |name: &str| std::env::var(name).ok();
-    let options = S3Options::of(config.storage.s3.clone(), extra, variable)?;
+    let options = S3Options::of(config.storage.s3.clone(), variable)?;
     if let Some(name) = options.proxy(variable) {
         let archive = place(config);
         base::info!(
@@ -417,11 +412,11 @@ pub(super) fn bucket(config: &Config, extra: &ExtraConfig) -> Result<Arc<dyn Sto
             "connecting to the archive through the proxy in {name}, unless NO_PROXY lists its host"
         );
     }
-    Ok(Arc::new(S3Store::new(S3Options { tells_silence: true, ..options })?.encrypting(extra)))
+    Ok(Arc::new(S3Store::new(S3Options { tells_silence: true, ..options })?.encrypting(&config.storage.s3)))
 }
 
 #[cfg(not(feature = "s3"))]
-pub(super) fn bucket(_: &Config, _: &ExtraConfig) -> Result<Arc<dyn Store>, StoreError> {
+pub(super) fn bucket(_: &Config) -> Result<Arc<dyn Store>, StoreError> {
     let what = "this scribe-node was built without the feature s3: archive to a directory, or use a build with S3 support";
     Err(StoreError::new(Trouble::Denied, what))
 }

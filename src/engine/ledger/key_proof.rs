@@ -63,23 +63,23 @@ impl KeyEvidence {
 impl Ledger {
     /// Proves which records a key has: the newest `limit` of those that the query asks for, at most 1,000.
     ///
-    /// It needs [`ExtraConfig::key_proofs`](base::config::ExtraConfig::key_proofs). The ledger then appends a head of its key
+    /// It needs [`ledger.key_proofs`](base::config::LedgerConfig::key_proofs). The ledger then appends a head of its key
     /// map after every 256 records or more. Heads take positions; scans and counts leave them out.
     ///
     /// ```
     /// # mod scribe_ledger { pub use {::proof::{Result, proof}, base::config, scribe_ledger_engine::*}; }
     /// use scribe_ledger::{
     ///     Ledger,
-    ///     config::{Config, ExtraConfig},
+    ///     config::Config,
     ///     proof::{Hash, key_map::KeyQuery},
     /// };
     ///
     /// # fn main() -> scribe_ledger::Result<()> {
     /// # let dir = tempfile::tempdir().unwrap();
-    /// let (mut config, mut extra) = (Config::default(), ExtraConfig::default());
+    /// let mut config = Config::default();
     /// config.node.data_dir = dir.path().into();
-    /// extra.key_proofs = true;
-    /// let ledger = Ledger::open_with_extra(&config, &extra)?;
+    /// config.ledger.key_proofs = true;
+    /// let ledger = Ledger::open_with(&config)?;
     /// ledger.put("certificate/7", "valid")?;
     /// ledger.put("certificate/7", "revoked")?;
     ///
@@ -98,8 +98,7 @@ impl Ledger {
     pub fn prove_key(&self, query: &KeyQuery, limit: usize) -> Result<KeyEvidence> {
         let Running { node, runtime } = self.running()?;
         if node.key_proofs().mapping().is_err() {
-            let why = "key proofs are off: set ledger.key_proofs = true, load it with Settings::load (Config::load ignores \
-                       it), and open the ledger with Ledger::open_with_extra";
+            let why = "key proofs are off: set ledger.key_proofs = true, and open the ledger with Ledger::open_with";
             return Err(Error::new(Code::Conflict, why));
         }
         let _timers = runtime.enter();

@@ -26,7 +26,7 @@ use std::{
 };
 
 use base::{
-    config::{Config, ExtraConfig},
+    config::Config,
     data_dir::{
         SmallFile,
         files::{IDENTITY_FILE, RECOVERING_FILE, SEGMENTS_DIR},
@@ -84,7 +84,6 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub struct Recovery {
     env: Env,
     config: Config,
-    extra: ExtraConfig,
     identity: Identity,
     plan: Option<Plan>,
     _lock: Box<dyn Send + Sync>,
@@ -205,12 +204,7 @@ impl Recovery {
         };
         let mut config = config.clone();
         config.node.id = identity.node_id;
-        Ok(Self { env: env.clone(), config, extra: ExtraConfig::default(), identity, plan, _lock: lock })
-    }
-
-    /// With the node's settings that are not in [`Config`].
-    pub fn with_extra(self, extra: ExtraConfig) -> Self {
-        Self { extra, ..self }
+        Ok(Self { env: env.clone(), config, identity, plan, _lock: lock })
     }
 
     /// Whose the directory is, or was before a recovery began.
@@ -287,7 +281,7 @@ impl Recovery {
     /// How far the archive goes; nothing where there is none, or none that answers.
     async fn ask_archive(&self, ledger: &str) -> Option<InArchive> {
         let own = Epoch(self.identity.epoch());
-        let store = open_store(&self.env, &self.config, &self.extra, &self.identity)?.ok()?;
+        let store = open_store(&self.env, &self.config, &self.identity)?.ok()?;
         let holder = fence::holder(&*store).await.ok()??;
         // As a cluster of the next epoch looks at what was archived before it.
         let next = Manifest::new(store.clone(), LedgerId::parse(ledger)?, Epoch(own.0 + 1));
@@ -365,7 +359,7 @@ impl Recovery {
     async fn find(&self, options: WalOptions) -> Result<Opened> {
         let (env, config) = (&self.env, &self.config);
         let data_dir = self.data_dir();
-        let store = open_store(env, config, &self.extra, &self.identity).and_then(|store| store.ok());
+        let store = open_store(env, config, &self.identity).and_then(|store| store.ok());
         let archive = store.map(|store| FromArchive::new(store, Epoch(self.identity.epoch())));
         // The configured peers are lost, and no running log needs free space.
         let mut config = config.clone();
@@ -421,7 +415,7 @@ impl Recovery {
             mark,
             high_water,
             wal: wal.clone(),
-            compression: self.extra.compression,
+            compression: self.config.storage.compression,
             key_proofs: false,
             processors: 1,
             driver,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use base::{
-    config::{Config, ExtraConfig},
+    config::Config,
     data_dir::files::{SCRUB_ARCHIVE_FILE, SCRUB_LOCAL_FILE},
     env::Env,
 };
@@ -23,12 +23,15 @@ pub(super) struct Scrubs {
 }
 
 impl Scrubs {
-    pub(super) fn open(env: &Env, config: &Config, extra: &ExtraConfig, has_archive: bool) -> Self {
+    pub(super) fn open(env: &Env, config: &Config, has_archive: bool) -> Self {
         let open = |name, secs| Scrub::open(env, (config.node.data_dir.clone(), name), secs);
-        let archive_secs =
-            if config.storage.s3.bucket.is_empty() { extra.scrub_secs } else { extra.scrub_bucket_secs };
+        let archive_secs = if config.storage.s3.bucket.is_empty() {
+            config.storage.scrub_secs
+        } else {
+            config.storage.scrub_bucket_secs
+        };
         Self {
-            local: open(SCRUB_LOCAL_FILE, extra.scrub_secs),
+            local: open(SCRUB_LOCAL_FILE, config.storage.scrub_secs),
             archive: open(SCRUB_ARCHIVE_FILE, archive_secs).filter(|_| has_archive),
         }
     }

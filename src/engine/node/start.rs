@@ -21,7 +21,7 @@ use std::{
 };
 
 use base::{
-    config::{Config, ExtraConfig, S3Config},
+    config::{Config, S3Config},
     data_dir::{identity::finish_adoption, signing_key},
     env::Env,
     planted::{Sabotage, is_planted},
@@ -101,8 +101,6 @@ pub struct StartOptions {
     pub feature_level: u32,
     /// `[storage.s3]` as reloads change it; none where there are no reloads.
     pub bucket: Option<watch::Receiver<S3Config>>,
-    /// The settings that are not in [`Config`].
-    pub extra: ExtraConfig,
     /// The processors that the write path counts on. A simulation does not ask the host, so that a seed replays anywhere.
     pub processors: usize,
     /// False for a member that only its own program can reach.
@@ -121,7 +119,6 @@ impl From<WalOptions> for StartOptions {
             processors: if wal.driver == Driver::Thread { base::threads::processors() } else { 2 },
             wal,
             bucket: None,
-            extra: ExtraConfig::default(),
             note: StartNote::default(),
             feature_level: FEATURE_LEVEL,
             serves_clients: true,
@@ -193,7 +190,7 @@ async fn attempt(
     let witnesses = Arc::new(Witnesses::new(config.ledger.witnesses()?)?);
     options.note.set("recovering the write-ahead log");
     let (lock, identity) = lock_and_identify(env, config, bootstrap)?;
-    let store = options.store.clone().map(Ok).or_else(|| open_store(env, config, &options.extra, &identity));
+    let store = options.store.clone().map(Ok).or_else(|| open_store(env, config, &identity));
     if let (Some(Ok(store)), Some(bucket)) = (&store, &options.bucket) {
         store.follow_credentials(bucket.clone());
     }
@@ -341,8 +338,8 @@ impl Start<'_> {
             mark: mark.clone(),
             high_water,
             wal: wal.clone(),
-            compression: options.extra.compression,
-            key_proofs: options.extra.key_proofs,
+            compression: config.storage.compression,
+            key_proofs: config.ledger.key_proofs,
             processors: options.processors,
             driver: options.wal.driver,
             tasks: &env.tasks,
@@ -418,7 +415,7 @@ impl Start<'_> {
 
         let sources = members_and_archive(consensus.clone(), network.clone(), self.archive());
         let remote_blocks =
-            RemoteBlocks::within(self.options.extra.limit(), sealed.clone(), cold_store(self.store.as_ref()))
+            RemoteBlocks::within(self.config.memory_limit(), sealed.clone(), cold_store(self.store.as_ref()))
                 .watched_by(tasks);
         let damaged = DamagedObjects::open(self.env.io.clone(), &self.config.node.data_dir);
         let repairs = Repairs::new(sealed.clone(), sources, free_bytes_min)
@@ -427,7 +424,7 @@ impl Start<'_> {
             .with_remote_blocks(remote_blocks.clone())
             .watched_by(tasks);
         // A member that has fallen behind on a full disk has to catch up before it learns of the removals that free it.
-        let may_use_reserve = self.options.extra.retention && !sealed.segments().is_empty();
+        let may_use_reserve = self.config.ledger.retention && !sealed.segments().is_empty();
         let left_bytes =
             if may_use_reserve { Reserve::new(&self.config.wal).kept_bytes() } else { free_bytes_min };
         let options = FetchOptions {
@@ -554,7 +551,7 @@ impl Start<'_> {
                 agreed = self.propose_settings(settings, state, consensus) => agreed?,
             },
             Some(in_force) => {
-                sizes::warn_of_differences(self.config, &self.options.extra, &in_force);
+                sizes::warn_of_differences(self.config, &in_force);
                 // The feature level and the sizes follow the members.
                 if in_force.idempotency_window_ms != settings.idempotency_window_ms {
                     base::warn!(
@@ -599,7 +596,7 @@ impl Start<'_> {
             state: &storage.state,
             signer: storage.signer.clone(),
             gauge: storage.gauges.archive.clone(),
-            notice_secs: self.options.extra.retention_notice_secs,
+            notice_secs: self.config.ledger.retention_notice_secs,
         };
         Archiver::open(self.env, self.config, &self.identity, deps)
     }

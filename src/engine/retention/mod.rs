@@ -34,7 +34,7 @@ use std::{
 };
 
 use base::{
-    config::ExtraConfig,
+    config::LedgerConfig,
     data_dir::identity::Identity,
     env::Clock,
     runtime::{HEAVY_BYTES, without_blocking_others},
@@ -67,7 +67,7 @@ use crate::{
 /// What a node's tasks and requests share.
 #[derive(Debug)]
 pub(crate) struct Shared {
-    settings: ExtraConfig,
+    settings: LedgerConfig,
     /// The newest that has been read.
     state: Mutex<Arc<Retention>>,
     erasures: Mutex<Arc<erasures::Erasures>>,
@@ -84,7 +84,7 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(settings: &ExtraConfig) -> Arc<Self> {
+    pub(crate) fn new(settings: &LedgerConfig) -> Arc<Self> {
         let (state, erasures, searched, first_start_ms, due_ms, report) = Default::default();
         Arc::new(Self {
             settings: settings.clone(),

@@ -41,7 +41,7 @@ pub mod worker;
 use std::sync::{Arc, atomic::AtomicBool};
 
 use base::{
-    config::{Config, SetLimits, WalCompression},
+    config::Config,
     env::Network,
     runtime::{Task, Tasks},
     trace::Timeline,
@@ -160,12 +160,8 @@ pub struct PipelineDeps {
     pub life: u64,
     /// The feature level below which no write is taken.
     pub floor: u32,
-    /// When entries are packed.
-    pub compression: WalCompression,
     /// The processors that the node counts on.
     pub processors: usize,
-    /// Which sizes of an entry may not grow.
-    pub set_limits: SetLimits,
     /// Shared with [`apply::Apply`].
     pub own_entries: OwnEntries,
 }
@@ -213,13 +209,13 @@ impl Pipeline {
             clock: clock.clone(),
             forward: forward.clone(),
             settled: inbox.clone(),
-            packing: Packing::new(deps.compression, deps.processors, wal.clone()),
+            packing: Packing::new(config.wal.compression, deps.processors, wal.clone()),
             own_entries: deps.own_entries,
             gauge: gauges.replicate.clone(),
             tasks: tasks.clone(),
         });
         let batch = BatchStage::new(
-            gathering::Bounds::new(pipeline, deps.set_limits, deps.processors),
+            gathering::Bounds::new(config, deps.processors),
             consensus.round_trips().clone(),
             wal.clone(),
             replicate,

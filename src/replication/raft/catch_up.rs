@@ -196,7 +196,9 @@ mod tests {
 
     /// A log of these entries of term 1, which `Wal::step` writes.
     fn log(count: u64) -> Wal {
-        let config = WalConfig { file_bytes: 64 << 10, disk_free_bytes_min: 0, ..WalConfig::default() };
+        let mut config = WalConfig::default();
+        config.file_bytes = 64 << 10;
+        config.disk_free_bytes_min = 0;
         let options = WalOptions::new(config, Driver::Step);
         let wal = Wal::open(&sim_env(&SimIo::new(1), 1), Path::new("/wal"), options).unwrap();
         let entries = (0..count).map(|index| LogEntry { id: id(1, index), payload: "entry".into() });

@@ -133,7 +133,9 @@ mod tests {
 
     #[test]
     fn others_are_waited_for_within_the_bound() {
-        let config = WalConfig { file_bytes: 64 << 10, disk_free_bytes_min: 0, ..WalConfig::default() };
+        let mut config = WalConfig::default();
+        config.file_bytes = 64 << 10;
+        config.disk_free_bytes_min = 0;
         let options = WalOptions::new(config, Driver::Step);
         let wal = Wal::open(&sim_env(&SimIo::new(1), 1), Path::new("/wal"), options).unwrap();
         let id = |index| LogId { term: 1, index: LogIndex(index) };

@@ -137,7 +137,9 @@ mod tests {
     }
 
     fn open(io: &SimIo) -> Result<Wal> {
-        let config = WalConfig { file_bytes: 64 << 10, disk_free_bytes_min: 0, ..WalConfig::default() };
+        let mut config = WalConfig::default();
+        config.file_bytes = 64 << 10;
+        config.disk_free_bytes_min = 0;
         // Names of files are drawn anew by each process.
         Wal::open(&sim_env(io, io.ops()), Path::new("/data/wal"), WalOptions::new(config, Driver::Task))
     }

@@ -7,11 +7,14 @@ use std::{
 };
 
 use base::{
-    config::Settings,
-    env::{Env, real::real_env},
+    config::{Config, Embedded, Settings},
+    env::{
+        Env,
+        real::{memory_limit, real_env},
+    },
 };
 use proof::error::{Code, Error, Result};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 use super::{Options, locked_dir::LockedDir};
 use crate::server::{
@@ -31,7 +34,9 @@ pub(super) struct Guest {
 }
 
 impl Guest {
-    pub fn spawn(options: Options) -> Result<Self> {
+    /// Starts the thread, which sends the settings in force unless it refuses them.
+    pub fn spawn(options: Options) -> Result<(Self, oneshot::Receiver<Box<Config>>)> {
+        let (in_force, resolved) = oneshot::channel();
         let (is_shut_down, mut requested) = watch::channel(false);
         let (end, ended) = watch::channel(None);
         let shutdown = async move { drop(requested.wait_for(|is_shut_down| *is_shut_down).await.map(drop)) };
@@ -39,7 +44,7 @@ impl Guest {
         let state = host.state.subscribe();
         let work = move || {
             let env = real_env();
-            let outcome = env.tasks.clone().guard("member", || run(env, options, &mut host));
+            let outcome = env.tasks.clone().guard("member", || run(env, &options, in_force, &mut host));
             let outcome = outcome.unwrap_or_else(|panic| Err(Error::new(Code::Internal, panic.to_string())));
             host.close(outcome.as_ref().err());
             end.send_replace(Some(outcome));
@@ -48,7 +53,7 @@ impl Guest {
             .name("member".into())
             .spawn(work)
             .map_err(|e| Error::io("starting a thread", &e))?;
-        Ok(Self { state, ended, is_shut_down })
+        Ok((Self { state, ended, is_shut_down }, resolved))
     }
 
     pub fn request_shutdown(&self) {
@@ -63,11 +68,12 @@ impl Guest {
     }
 }
 
-fn run(env: Env, Options { config, extra, .. }: Options, host: &mut Host) -> Result<()> {
-    let settings = Settings::of_program(config, extra)?;
-    for note in &settings.notes {
-        base::warn!("configuration: {note}");
-    }
+fn run(env: Env, options: &Options, in_force: oneshot::Sender<Box<Config>>, host: &mut Host) -> Result<()> {
+    let embedded = Embedded::Member { serves_http: options.serves_http };
+    let settings = Settings::of_program(&options.config, embedded, memory_limit())?;
+    settings.warn_of_notes();
+    // The program may have stopped waiting.
+    drop(in_force.send(Box::new(settings.config.clone())));
     let data_dir = &settings.config.node.data_dir;
     let (disk, unlocked) = LockedDir::take(env.io.clone(), data_dir)?;
     let served = serve(&Env { io: Arc::new(disk), ..env }, &settings, host);

@@ -8,7 +8,7 @@ mod records;
 
 use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
 
-use base::config::{Config, ExtraConfig, Settings};
+use base::config::{Config, Settings};
 use bytes::Bytes;
 pub use engine::{
     ledger::{Appended, Batch, Keys},
@@ -39,22 +39,21 @@ const READY_POLL: Duration = Duration::from_millis(20);
 #[non_exhaustive]
 pub struct Options {
     /// The settings of `scribe-node`. The level and format of the log are ignored: the program's `tracing` subscriber decides.
+    /// A warning names each ignored setting, by `tracing`, or on standard error without a subscriber.
     pub config: Config,
-    /// The settings that [`Config`] has no field for.
-    pub extra: ExtraConfig,
     /// Whether the member binds the ports for HTTP, gRPC and monitoring that `config.network` names. Default false.
     pub serves_http: bool,
 }
 
 impl From<Config> for Options {
     fn from(config: Config) -> Self {
-        Self { config, extra: ExtraConfig::default(), serves_http: false }
+        Self { config, serves_http: false }
     }
 }
 
 impl From<Settings> for Options {
     fn from(settings: Settings) -> Self {
-        Self { extra: settings.extra, ..settings.config.into() }
+        settings.config.into()
     }
 }
 
@@ -102,7 +101,7 @@ pub enum Role {
 /// # }
 /// ```
 pub struct Member {
-    id: NodeId,
+    config: Box<Config>,
     raft_addr: String,
     http_addr: Option<SocketAddr>,
     guest: Guest,
@@ -110,20 +109,21 @@ pub struct Member {
 
 impl Member {
     /// Locks the data directory and binds the ports. The member then bootstraps, joins or recovers in the background, since it
-    /// may have to wait for members that start later: see [`Member::ready`]. Relative paths are resolved during this call.
+    /// may have to wait for members that start later: see [`Member::ready`]. The profile, the memory limit and relative paths
+    /// are resolved during this call, as in `scribe-node`: see [`Config`].
     ///
     /// # Errors
     /// [`Code::InvalidConfig`] for a wrong setting; [`Code::Io`] when the directory or a port is in use.
     pub async fn start(options: impl Into<Options>) -> Result<Self> {
-        let options = options.into();
-        let id = options.config.node.id;
-        let guest = Guest::spawn(options)?;
+        let (guest, resolved) = Guest::spawn(options.into())?;
+        let config = resolved.await;
         let mut state = guest.state.clone();
-        let bound = state.wait_for(|state| !state.raft_addr.is_empty()).await;
-        let Ok((raft_addr, http_addr)) = bound.map(|state| (state.raft_addr.clone(), state.http_addr)) else {
+        let addresses = (state.wait_for(|state| !state.raft_addr.is_empty()).await)
+            .map(|state| (state.raft_addr.clone(), state.http_addr));
+        let (Ok(config), Ok((raft_addr, http_addr))) = (config, addresses) else {
             return Err(guest.ended().await.err().unwrap_or_else(shut_down));
         };
-        Ok(Self { id, raft_addr, http_addr, guest })
+        Ok(Self { config, raft_addr, http_addr, guest })
     }
 
     /// Waits until the member is healthy and has caught up with a leader. That takes a quorum, so set a timeout.
@@ -221,7 +221,13 @@ impl Member {
     /// The member's node id.
     #[must_use]
     pub const fn id(&self) -> NodeId {
-        self.id
+        self.config.node.id
+    }
+
+    /// The settings in force, with those that the profile and the memory limit have given.
+    #[must_use]
+    pub fn config(&self) -> &Config {
+        &self.config
     }
 
     /// Where other members reach this one: an entry for their `cluster.peers`.
@@ -240,11 +246,11 @@ impl Member {
     #[must_use]
     pub fn role(&self) -> Role {
         let Phase::Open(app, _) = &self.guest.state.borrow().phase else { return Role::Stopped };
-        let own = app.node.members().into_iter().find(|member| member.node_id == self.id);
+        let own = app.node.members().into_iter().find(|member| member.node_id == self.id());
         match own.map(|member| member.role) {
             None => Role::Starting,
             Some("learner") => Role::Learner,
-            _ if app.node.leader().is_some_and(|leader| leader.node_id == self.id) => Role::Leader,
+            _ if app.node.leader().is_some_and(|leader| leader.node_id == self.id()) => Role::Leader,
             _ => Role::Follower,
         }
     }
@@ -329,7 +335,7 @@ fn shut_down() -> Error {
 impl fmt::Debug for Member {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Member")
-            .field("id", &self.id)
+            .field("id", &self.id())
             .field("raft_addr", &self.raft_addr)
             .finish_non_exhaustive()
     }

@@ -66,7 +66,7 @@ pub fn run(
 
 /// The runtime of one node.
 pub(crate) fn start_runtime(env: &Env, settings: &Settings) -> Result<(Runtime, Watchdog)> {
-    let limit = settings.extra.memory_limit;
+    let limit = settings.config.node.memory_limit;
     fit_processors_into(limit);
     standby::start(worker_threads(&settings.config), Limit(limit).is_small(), &env.tasks)
         .map_err(|e| Error::io("starting the async runtime", &e))
@@ -98,7 +98,7 @@ pub(crate) async fn serve(
     }
     let tls = NodeTls::new(config)?;
     env.tasks.let_run("tls-files", tls.clone().follow_files());
-    let guard = Guard::with_extra(config, &settings.extra, env.clock.clone())?;
+    let guard = Guard::new(config, env.clock.clone())?;
     if let Some(warning) = guard.warning().filter(|_| host.serves_http) {
         base::warn!("{warning}");
     }
@@ -108,7 +108,7 @@ pub(crate) async fn serve(
     let tracer = exporter.as_ref().map(|exporter| exporter.tracer.clone());
     let metrics = Arc::new(
         Metrics::new()
-            .with_memory(Budget::within(settings.extra.limit()))
+            .with_memory(Budget::within(config.memory_limit()))
             .with_tracer(tracer)
             .with_lost_log_lines(
                 process.as_ref().map(|process| process.lost_log_lines.clone()).unwrap_or_default(),
@@ -130,7 +130,7 @@ pub(crate) async fn serve(
         env.tasks.let_run("reload", reloader.run(requests));
         http.bind().await?;
     }
-    Supervisor { env, config, extra: &settings.extra, http, host, owns_process, bucket, exporter }.run().await
+    Supervisor { env, config, http, host, owns_process, bucket, exporter }.run().await
 }
 
 /// Every connection is a descriptor, and some are kept from clients.

@@ -15,7 +15,7 @@ use std::{
 
 use base::{
     audit::{AuditEvent, Event},
-    config::{AuditConfig, Reloaded, S3Config, Settings, process_environment, schema::all_keys},
+    config::{Reloaded, S3Config, Settings, process_environment, schema::all_keys},
     logging::LogFilter,
     tls::NodeTls,
 };
@@ -108,7 +108,7 @@ impl Reloader {
         let fresh = Settings::load_within(&process.args, environment, self.settings.memory_limit)?;
         let mut next = self.settings.clone();
         let mut report = next.reload_from(&fresh)?;
-        let policy = self.guard.prepare_with_extra(&next)?;
+        let policy = self.guard.prepare(&next.config)?;
         let tls = self.tls.prepare(&next.config)?;
         let log_filter = LogFilter::parse(&next.config.logging)?;
         #[cfg(feature = "s3")]
@@ -136,7 +136,7 @@ impl Reloader {
     }
 
     fn poll_files(&self, last: &Polled) -> Polled {
-        let policy = match self.guard.prepare_with_extra(&self.settings) {
+        let policy = match self.guard.prepare(&self.settings.config) {
             Ok(policy) => policy,
             Err(error) => {
                 if !matches!(last, Polled::Unreadable(why) if why == error.message()) {
@@ -167,10 +167,10 @@ impl Reloader {
         if was != will_be {
             audit.flush();
         }
-        audit.configure(AuditConfig {
-            enabled: was.enabled || will_be.enabled,
-            ledger: was.ledger || will_be.ledger,
-        });
+        let mut either = was;
+        either.enabled |= will_be.enabled;
+        either.ledger |= will_be.ledger;
+        audit.configure(either);
         for key in all_keys().filter(|key| changed.contains(&key.name)) {
             let [old, new] = [before, next].map(|settings| key.shown(&settings.value_of(key)));
             let message = match key.secret {
@@ -195,8 +195,7 @@ impl Reloader {
 fn check_bucket_key(old: &Settings, new: &Settings) -> Result<()> {
     use store::archive::s3::S3Options;
     let has_key = |settings: &Settings| {
-        S3Options::of(settings.config.storage.s3.clone(), &settings.extra, |name| std::env::var(name).ok())
-            .is_ok()
+        S3Options::of(settings.config.storage.s3.clone(), |name| std::env::var(name).ok()).is_ok()
     };
     if old.config.storage.s3.bucket.is_empty() || has_key(old) == has_key(new) {
         return Ok(());

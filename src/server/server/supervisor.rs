@@ -3,7 +3,7 @@
 use std::{sync::Arc, thread::JoinHandle, time::Duration};
 
 use base::{
-    config::{Config, ExtraConfig, S3Config},
+    config::{Config, S3Config},
     env::{Env, real::is_in_memory},
     logging,
 };
@@ -37,7 +37,6 @@ const RELEASE_PAUSE: Duration = Duration::from_millis(2);
 pub(super) struct Supervisor<'a> {
     pub env: &'a Env,
     pub config: &'a Config,
-    pub extra: &'a ExtraConfig,
     pub http: HttpPort<'a>,
     pub host: &'a mut Host,
     /// False for a member in somebody's program, which alone may talk to the service manager.
@@ -96,7 +95,7 @@ impl Supervisor<'_> {
         &mut self,
         membership: &'m mut Option<Membership>,
     ) -> Result<Option<(Running, Node, &'m mut Membership)>> {
-        let Self { env, config, extra, .. } = *self;
+        let Self { env, config, .. } = *self;
         let note = StartNote::default();
         let server = self.http.serve(self.stand_in(&note))?;
         let http_bound = self.http.bound;
@@ -105,7 +104,6 @@ impl Supervisor<'_> {
         let options = StartOptions {
             note: note.clone(),
             bucket: Some(self.bucket.clone()),
-            extra: extra.clone(),
             serves_clients: self.host.serves_http,
             ..WalOptions::new(config.wal.clone(), Driver::Thread).into()
         };

@@ -62,7 +62,8 @@ mod tests {
             (0, 1, 1, true),
             (0, 1, 2, false),
         ] {
-            let config = WalConfig { disk_free_bytes_min: watermark << 20, ..WalConfig::default() };
+            let mut config = WalConfig::default();
+            config.disk_free_bytes_min = watermark << 20;
             let disk = SimIo::new(1);
             disk.set_capacity(Some(free << 20));
             let checked = Reserve::new(&config).check(&disk, Path::new("/"), bytes << 20);

@@ -15,7 +15,7 @@ use std::{
 use proptest::prelude::*;
 use scribe_ledger::{
     Ledger, MerkleTree,
-    config::{Config, ExtraConfig},
+    config::Config,
     error::{Advice, Code},
     ledger::{Appended, Batch, KeyEvidence, Keys, Record},
     proof::{Hash, key_map::KeyQuery},
@@ -535,9 +535,9 @@ fn a_directory_is_locked_again_while_another_thread_starts_programs() {
 #[test]
 fn key_proofs_leave_the_process_and_their_heads_stay_out_of_sight() {
     let (dir, plain) = (tempfile::tempdir().unwrap(), Ledger::temp().unwrap());
-    let (mut config, mut extra) = (Config::default(), ExtraConfig::default());
-    (config.node.data_dir, extra.key_proofs) = (dir.path().into(), true);
-    let ledger = Ledger::open_with_extra(&config, &extra).unwrap();
+    let mut config = Config::default();
+    (config.node.data_dir, config.ledger.key_proofs) = (dir.path().into(), true);
+    let ledger = Ledger::open_with(&config).unwrap();
     for each in [&ledger, &plain] {
         let mut batch = each.batch();
         for n in 0..300 {
@@ -548,7 +548,7 @@ fn key_proofs_leave_the_process_and_their_heads_stay_out_of_sight() {
     let [present, absent] = ["key-7", "other"].map(|key| KeyQuery::newest(Hash::of(key.as_bytes()), 300));
     let off = plain.prove_key(&present, 1).unwrap_err();
     assert_eq!(off.code(), Code::Conflict);
-    assert!(off.message().contains("Settings::load"), "{off}");
+    assert!(off.message().contains("ledger.key_proofs"), "{off}");
 
     let sent = serde_json::to_string(&ledger.prove_key(&present, 10).unwrap()).unwrap();
     let evidence: KeyEvidence = serde_json::from_str(&sent).unwrap();

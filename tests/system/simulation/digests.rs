@@ -174,7 +174,7 @@ fn play(seed: u64, rounds: u64) -> (usize, Vec<u64>) {
         let cluster = Cluster::new(seed, 3).losing_one_in(200).with(|machine| {
             // Pieces of several pages and several marks in a segment, or rounds over many segments.
             machine.config.storage.segment_size = if seed.is_multiple_of(2) { 64 << 10 } else { 4 << 10 };
-            machine.extra.digest_secs = Some(2);
+            machine.config.ledger.digest_secs = Some(2);
         });
         let (mut cluster, mut answered) = (cluster.start().await, Vec::new());
         for round in 0..rounds {

@@ -156,7 +156,7 @@ fn heads_stay_true_through_crashes_and_changes_of_leader() {
         sim::runtime(seed).block_on(async {
             let cluster = Cluster::new(seed, 3).losing_one_in(200).with(|machine| {
                 machine.config.storage.segment_size = 32 << 10;
-                machine.extra.key_proofs = true;
+                machine.config.ledger.key_proofs = true;
             });
             let (mut cluster, mut model) = (cluster.start().await, Model::default());
             for _ in 0..40 {
@@ -207,7 +207,7 @@ fn an_old_ledger_is_mapped_and_its_files_may_be_lost_or_damaged() {
             assert!(model.heads.is_empty() && disk.list(Path::new(DIR)).unwrap().is_empty(), "it is off");
 
             // The first merge is under way from 270,336 records to 322,765.
-            cluster.machines[0].extra.key_proofs = true;
+            cluster.machines[0].config.ledger.key_proofs = true;
             cluster.stop(0).await.unwrap();
             cluster.tend_until_settled().await;
             while cluster[0].info().applied().0 < 330_000 {

@@ -12,7 +12,7 @@ use std::{
 };
 
 use scribe_ledger::{
-    config::{Config, WalConfig, WalIo},
+    config::{Config, WalIo},
     env::Io,
     env::{Clock, Env, Rng, real::NoPeers},
     error::Code,
@@ -162,15 +162,12 @@ fn config(rng: &SimRng) -> Config {
     let mut config = Config::default();
     config.node.data_dir = "/ledger".into();
     config.storage.tiering.enable_auto_archival = false;
-    config.wal = WalConfig {
-        io: if rng.one_in(3) { WalIo::Buffered } else { WalIo::Auto },
-        file_bytes: 64 << 10,
-        group_bytes_max: 16 << 10,
-        tail_bytes_max: 8 << 10,
-        disk_free_bytes_min: 0,
-        keep_bytes: if rng.one_in(2) { 0 } else { rng.below(32 << 10) },
-        ..WalConfig::default()
-    };
+    config.wal.io = if rng.one_in(3) { WalIo::Buffered } else { WalIo::Auto };
+    config.wal.file_bytes = 64 << 10;
+    config.wal.group_bytes_max = 16 << 10;
+    config.wal.tail_bytes_max = 8 << 10;
+    config.wal.disk_free_bytes_min = 0;
+    config.wal.keep_bytes = if rng.one_in(2) { 0 } else { rng.below(32 << 10) };
     // A segment now and then, and blocks that have to be read again.
     config.storage.segment_size = 4 << 10;
     config.storage.max_cache_size = rng.below(64 << 10);

@@ -95,7 +95,9 @@ fn open(dir: &TempDir) -> (Wal, LogStore) {
 
 fn open_with(dir: &TempDir, io: WalIo) -> (Wal, LogStore) {
     let env = real_env();
-    let config = WalConfig { io, file_bytes: 64 << 10, ..WalConfig::default() };
+    let mut config = WalConfig::default();
+    config.io = io;
+    config.file_bytes = 64 << 10;
     let wal = Wal::open(&env, dir.path(), WalOptions::new(config, Driver::Thread)).unwrap();
     (wal.clone(), LogStore::new(wal, 1, Sabotage::default()))
 }

@@ -112,14 +112,12 @@ impl World {
     fn new(seed: u64, sabotage: Sabotage) -> Self {
         let rng = SimRng::new(seed);
         let io = SimIo::new(rng.next_u64());
-        let config = WalConfig {
-            io: if rng.one_in(2) { WalIo::Auto } else { WalIo::Buffered },
-            file_bytes: [8, 32, 64][rng.below(3) as usize] << 10,
-            group_bytes_max: [600, 5_000, 20_000][rng.below(3) as usize],
-            tail_bytes_max: [0, 2_000, 1 << 20][rng.below(3) as usize],
-            disk_free_bytes_min: 0,
-            ..WalConfig::default()
-        };
+        let mut config = WalConfig::default();
+        config.io = if rng.one_in(2) { WalIo::Auto } else { WalIo::Buffered };
+        config.file_bytes = [8, 32, 64][rng.below(3) as usize] << 10;
+        config.group_bytes_max = [600, 5_000, 20_000][rng.below(3) as usize];
+        config.tail_bytes_max = [0, 2_000, 1 << 20][rng.below(3) as usize];
+        config.disk_free_bytes_min = 0;
         // Small pieces, so that a crash leaves any of a group's and not the others: of a group on its way
         // through the page cache every sector for itself, in no order.
         let piece_bytes = [BLOCK, 2 * BLOCK, 4 << 20][rng.below(3) as usize];

@@ -55,12 +55,10 @@ impl Way for Trap {
 }
 
 fn open(env: &Env, driver: Driver) -> Wal {
-    let config = WalConfig {
-        file_bytes: 64 << 10,
-        idle_close: Duration::from_secs(600),
-        disk_free_bytes_min: 0,
-        ..WalConfig::default()
-    };
+    let mut config = WalConfig::default();
+    config.file_bytes = 64 << 10;
+    config.idle_close = Duration::from_secs(600);
+    config.disk_free_bytes_min = 0;
     Wal::open(env, Path::new(DIR), WalOptions::new(config, driver)).unwrap()
 }
 

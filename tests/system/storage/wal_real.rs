@@ -26,14 +26,10 @@ const KIB: usize = 1 << 10;
 const WRITERS: [WalIo; 3] = [WalIo::Auto, WalIo::Buffered, WalIo::Uring];
 
 fn config(io: WalIo) -> WalConfig {
-    WalConfig {
-        io,
-        file_bytes: 256 << 10,
-        tail_bytes_max: 64 << 10,
-        idle_close: Duration::from_millis(20),
-        disk_free_bytes_min: 0,
-        ..WalConfig::default()
-    }
+    let mut config = WalConfig::default();
+    (config.io, config.idle_close) = (io, Duration::from_millis(20));
+    (config.file_bytes, config.tail_bytes_max, config.disk_free_bytes_min) = (256 << 10, 64 << 10, 0);
+    config
 }
 
 fn open(env: &Env, dir: &Path, io: WalIo) -> Wal {
@@ -82,7 +78,8 @@ fn files_are_allocated_for_large_groups_and_filled_for_small_ones() {
     let (io, (sender, calls)) = (SimIo::new(1), mpsc::channel());
     let env = Env { io: Arc::new(Behind::new(SpareCalls(io.clone(), sender))), ..sim_env(&io, 1) };
     // Closing groups would lower the average size.
-    let config = WalConfig { idle_close: Duration::from_secs(3_600), ..config(WalIo::Auto) };
+    let mut config = config(WalIo::Auto);
+    config.idle_close = Duration::from_secs(3_600);
     let wal = Wal::open(&env, Path::new("/wal"), WalOptions::new(config, Driver::Thread)).unwrap();
     (0..10).for_each(|index| append(&wal, vec![entry(index, 100 * KIB)]));
     assert_eq!(calls.try_iter().last(), Some(Call::SetLen));
@@ -314,7 +311,9 @@ fn writes_stop_at_the_watermark_and_go_on_by_themselves() {
     let env = sim_env(&io, 1);
     let (file_bytes, min, capacity) = (64u64 << 10, 512u64 << 10, 2u64 << 20);
     io.set_capacity(Some(capacity));
-    let config = WalConfig { file_bytes, disk_free_bytes_min: min, ..WalConfig::default() };
+    let mut config = WalConfig::default();
+    config.file_bytes = file_bytes;
+    config.disk_free_bytes_min = min;
     let wal = Wal::open(&env, Path::new("/wal"), WalOptions::new(config, Driver::Thread)).unwrap();
     let mut index = 0;
     let full = loop {

@@ -1,4 +1,4 @@
-//! Every section, and every setting of `Config`, a row each.
+//! Every section, and every setting, a row each.
 
 use std::time::Duration;
 
@@ -52,6 +52,7 @@ const GIB: u64 = 1 << 30;
 const TIB: u64 = 1 << 40;
 const HOUR: Duration = Duration::from_secs(3_600);
 const MONTH_SECS: u64 = 31 * 24 * 3_600;
+const YEAR_SECS: u64 = 366 * 24 * 3_600;
 
 /// The sections, in the order they are written, with a line on each.
 pub const SECTIONS: &[(&str, &str)] = &[
@@ -138,6 +139,14 @@ pub static KEYS: &[Key] = &[
         Kind::Bool,
         "Never create a new ledger; wait to join the existing cluster. Use this with a new node.id after a member has \
          lost its data."
+    ),
+    key!(
+        Restart,
+        node.memory_limit,
+        size(0, 1_024 * TIB),
+        "Memory limit of the node. Memory budgets, thread counts and default buffer and cache sizes are derived from \
+         it. 0 = use the cgroup limit or the machine's memory, whichever is less. Set this if the node cannot detect \
+         its limit."
     ),
     key!(
         Restart,
@@ -254,6 +263,13 @@ pub static KEYS: &[Key] = &[
     ),
     key!(
         Restart,
+        wal.compression,
+        Kind::OneOf { names: &["auto", "on", "off"], planned: &[] },
+        "Compress WAL entries with zstd, on disk and between members: auto, on or off. With auto, a single node with up \
+         to three processors compresses only entries of 64 KiB or more."
+    ),
+    key!(
+        Restart,
         storage.segment_size,
         size(4 * KIB, GIB),
         "Target size of a segment, in bytes of records. Applies to the whole cluster. An existing ledger adopts a larger \
@@ -285,6 +301,26 @@ pub static KEYS: &[Key] = &[
         "Archive directory, either shared by all nodes or separate for each; empty = \"archive\" inside node.data_dir. \
          Cannot be combined with storage.s3.bucket."
     ),
+    key!(
+        Restart,
+        storage.compression,
+        Kind::OneOf { names: &["fast", "best", "off"], planned: &[] },
+        "zstd compression of the segments that this node writes: fast, best (least disk space, more CPU) or off."
+    ),
+    key!(
+        Restart,
+        storage.scrub_secs,
+        int(0, YEAR_SECS),
+        "Interval in seconds between background integrity checks of this node's segments, and of the archive if it is a \
+         directory; 0 = disabled."
+    ),
+    key!(
+        Restart,
+        storage.scrub_bucket_secs,
+        int(0, YEAR_SECS),
+        "Interval in seconds between integrity checks of an S3 archive. For each check, the leader downloads the entire \
+         archive. 0 = disabled."
+    ),
     key!(Restart, storage.s3.bucket, Kind::Text, "S3 bucket for the archive; empty = archive to a directory (storage.archive_dir).")
         .older(&[renamed("storage.s3_bucket")]),
     key!(
@@ -310,6 +346,25 @@ pub static KEYS: &[Key] = &[
         storage.s3.path_style,
         Kind::Bool,
         "Use path-style S3 URLs, with the bucket in the path instead of the host name. Most stores other than AWS require this."
+    ),
+    key!(
+        Restart,
+        storage.s3.instance_metadata,
+        Kind::Bool,
+        "Allow fetching S3 credentials for the instance's IAM role from the EC2 instance metadata service."
+    ),
+    key!(
+        Restart,
+        storage.s3.sse,
+        Kind::OneOf { names: &["off", "AES256", "aws:kms"], planned: &[] },
+        "Server-side encryption that each upload requests, for buckets whose policy demands it: AES256 or aws:kms. off = send no \
+         encryption header, so the bucket's default applies."
+    ),
+    key!(
+        Restart,
+        storage.s3.kms_key_id,
+        Kind::Text,
+        "ID, ARN or alias of the KMS key for storage.s3.sse = aws:kms; empty = the store's default key."
     ),
     key!(
         Restart,
@@ -379,6 +434,41 @@ pub static KEYS: &[Key] = &[
         Kind::Texts,
         "Witnesses that cosign the ledger's checkpoints, each as \"KEY URL\". Writes never wait for a witness. Must be \
          the same on all members."
+    ),
+    key!(
+        Restart,
+        ledger.key_proofs,
+        Kind::Bool,
+        "Enable proofs of a key's latest value, absence and full history. The ledger then appends records with the root \
+         hash of its key map, which use up sequence numbers. Must be the same on all members."
+    ),
+    key!(
+        Restart,
+        ledger.digest_secs,
+        int(0, YEAR_SECS),
+        "Interval in seconds between stream digests, the records that let a reader verify that a stream is complete. \
+         Digests use up sequence numbers. 0 = no periodic digests; empty = 3600, once a digest is requested or retention is used. \
+         Must be the same on all members."
+    ),
+    key!(
+        Restart,
+        ledger.retention,
+        Kind::Bool,
+        "Allow retention policies to expire events, and erasure requests to erase values. This destroys data: read \
+         docs/retention.md first. Must be the same on all members."
+    ),
+    key!(
+        Restart,
+        ledger.retention_notice_secs,
+        int(0, YEAR_SECS),
+        "Delay in seconds before an erasure, a shorter retention period or the release of a hold is applied. The change \
+         can be undone during this time."
+    ),
+    key!(
+        Restart,
+        ledger.retention_check_secs,
+        int(1, 86_400),
+        "Interval in seconds between checks for records that are due to expire or be erased."
     ),
     key!(
         Restart,
@@ -526,6 +616,45 @@ pub static KEYS: &[Key] = &[
     ),
     key!(
         Live,
+        security.auth.subjects,
+        Kind::Texts,
+        "Grants for bearer tokens by subject (the sub claim), each as SUBJECT:GRANTS. They are added to the grants from \
+         security.auth.roles_claim."
+    ),
+    key!(
+        Live,
+        security.oidc.issuer,
+        Kind::Text,
+        "URL of the OpenID Connect provider, exactly as in the iss claim of its tokens. The node fetches the provider's keys \
+         from there. Empty = disabled."
+    ),
+    key!(
+        Live,
+        security.oidc.audience,
+        Kind::Text,
+        "Required value of the aud claim, usually the client ID of the sign-in proxy."
+    ),
+    key!(
+        Live,
+        security.oidc.groups,
+        Kind::Texts,
+        "Grants by group, each as GROUP:GRANTS. Names must match exactly. A person gets the grants of all matching groups, and \
+         no others."
+    ),
+    key!(
+        Live,
+        security.oidc.groups_claim,
+        Kind::Text,
+        "Claim that lists a person's groups; dots select nested claims. Use sub for a provider without groups."
+    ),
+    key!(
+        Live,
+        security.oidc.name_claim,
+        Kind::Text,
+        "Claim that names a person in the audit log and as a sender, such as email. Users must be unable to edit this claim."
+    ),
+    key!(
+        Live,
         security.rate_limit.max_requests,
         int(0, u32::MAX as u64),
         "Maximum requests per client in each rate limit window; 0 = unlimited. Health probes are exempt. A request with \
@@ -557,6 +686,13 @@ pub static KEYS: &[Key] = &[
         security.cors_origins,
         Kind::Texts,
         "Origins allowed to read and write from a browser (CORS), such as https://app.example."
+    ),
+    key!(
+        Live,
+        security.allowed_hosts,
+        Kind::Texts,
+        "Further host names under which a node without authentication serves reads and web pages. If set, reads are \
+         checked beyond loopback, too."
     ),
     key!(Live, security.audit.enabled, Kind::Bool, "Write the node's audit events to its log, under the log target \"audit\"."),
     key!(

@@ -77,18 +77,18 @@ impl Start<'_> {
         let info = NodeInfo {
             conversion: self.conversion(state.clone(), joined.consensus.clone()),
             digests_fail: Arc::default(),
-            retention: crate::retention::Shared::new(&self.options.extra),
-            scrubs: Scrubs::open(env, config, &self.options.extra, archiver.reread.is_some()),
-            witnessed: Witnessed::new(self.options.extra.digest_secs),
+            retention: crate::retention::Shared::new(&config.ledger),
+            scrubs: Scrubs::open(env, config, archiver.reread.is_some()),
+            witnessed: Witnessed::new(self.config.ledger.digest_secs),
             identity: self.identity.clone(),
-            tuning: Arc::new(base::config::profile::Tuning::of(config, &self.options.extra)),
+            tuning: Arc::new(base::config::profile::Tuning::of(config)),
             consensus: joined.consensus.clone(),
             state: state.clone(),
             wal,
             gauges,
             live_keys: LiveKeys::of(state.clone(), env.tasks.clone()),
             tree,
-            key_proofs: KeyProofs::new(state.clone(), self.options.extra.key_proofs.then(Arc::default)),
+            key_proofs: KeyProofs::new(state.clone(), self.config.ledger.key_proofs.then(Arc::default)),
             others: joined.archives.peers.clone(),
             fetching: joined.fetching,
             network: env.network.clone(),
@@ -111,7 +111,7 @@ impl Start<'_> {
             lacks_keys: Arc::default(),
             grpc_port: config.network.grpc_port_advertised(),
             feature_level_max: self.options.feature_level,
-            offers: Arc::new(sizes::offers(config, &self.options.extra)),
+            offers: Arc::new(sizes::offers(config)),
         };
         joined.serving.get_or_init(|| info.clone());
         let free_bytes_min = Room::new(env.io.clone(), config).short_below_bytes();
@@ -143,7 +143,7 @@ impl Start<'_> {
 
     fn conversion(&self, state: Arc<State>, consensus: Consensus) -> Arc<Conversion> {
         let options = conversion::Options {
-            packing: packing_of(self.options.extra.compression),
+            packing: packing_of(self.config.storage.compression),
             archives: self.config.storage.tiering.enable_auto_archival,
             tiering: self.tiering().map(|tiering| (tiering.local_bytes_max, tiering.age_min)),
             free_bytes_min: Room::new(self.env.io.clone(), self.config).short_below_bytes(),
@@ -169,9 +169,7 @@ impl Start<'_> {
                 true => 0,
                 false => floor_of(self.options.feature_level),
             },
-            compression: self.options.extra.wal_compression,
             processors: self.options.processors,
-            set_limits: self.options.extra.set_limits,
             own_entries: storage.own_entries.clone(),
         };
         joined.tasks.extend([
@@ -216,7 +214,7 @@ impl Start<'_> {
             tasks.push(watch.spawn("enrol-key", enrol));
             let shown = background.checkpoint.clone();
             if !self.witnesses.is_empty() {
-                let (witnesses, renews) = (self.witnesses.clone(), self.options.extra.key_proofs);
+                let (witnesses, renews) = (self.witnesses.clone(), self.config.ledger.key_proofs);
                 let ask = have_cosigned(
                     witnesses,
                     consensus(),
@@ -233,7 +231,7 @@ impl Start<'_> {
                 reader.clone(),
                 proofs.clone(),
                 retainer,
-                self.options.extra.digest_secs,
+                self.config.ledger.digest_secs,
             );
             tasks.push(watch.spawn("digests", rounds.run()));
             let collect = collect_signatures(consensus(), state(), network(), shown, info.disputes.clone());
@@ -247,7 +245,7 @@ impl Start<'_> {
         if !self.identity.embedded {
             tasks.push(watch.spawn("conversion", info.conversion.clone().run()));
         }
-        let former = FormerPlaces::new(self.env, self.config, &self.options.extra, &self.identity, state());
+        let former = FormerPlaces::new(self.env, self.config, &self.identity, state());
         node.start_scrubs(archiver.reread);
         let room = Room::new(self.env.io.clone(), self.config);
         node.start_retention(archiver.editions, former, room, signer);

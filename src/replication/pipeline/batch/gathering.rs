@@ -22,7 +22,7 @@
 use std::{sync::Arc, time::Duration};
 
 use base::{
-    config::{Config, PipelineConfig, SetLimits},
+    config::Config,
     planted::{Sabotage, is_planted},
     threads::MANY_PROCESSORS,
 };
@@ -84,11 +84,15 @@ pub struct Bounds {
 impl Bounds {
     /// For a node with so many processors. A limit that is set, or is not the default, never grows.
     #[must_use]
-    pub fn new(config: &PipelineConfig, set: SetLimits, processors: usize) -> Self {
+    pub fn new(config: &Config, processors: usize) -> Self {
+        let is_set = |name| config.is_set(name);
+        let config = &config.pipeline;
         let (default, inflight_max) = (Config::default().pipeline, config.inflight_entries_max);
         let has_many = processors >= MANY_PROCESSORS;
         let large = if has_many { inflight_max.saturating_sub(1).max(1) } else { 1 };
-        let is_wide = has_many && !set.inflight_entries && inflight_max == default.inflight_entries_max;
+        let is_wide = has_many
+            && !is_set("pipeline.inflight_entries_max")
+            && inflight_max == default.inflight_entries_max;
         Self {
             wide_bytes: if is_wide { wide_bytes(config.ingest_bytes_max) } else { 0 },
             ops_max: config.batch_ops_max,
@@ -97,8 +101,9 @@ impl Bounds {
             inflight_max,
             shares: (inflight_max.saturating_sub(large), large),
             keeps_distance: !has_many,
-            grows_ops: !set.batch_ops && config.batch_ops_max == default.batch_ops_max,
-            grows_bytes: !set.batch_bytes && config.batch_bytes_max == default.batch_bytes_max,
+            grows_ops: !is_set("pipeline.batch_ops_max") && config.batch_ops_max == default.batch_ops_max,
+            grows_bytes: !is_set("pipeline.batch_bytes_max")
+                && config.batch_bytes_max == default.batch_bytes_max,
             pace: None,
         }
     }

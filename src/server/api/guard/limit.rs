@@ -219,11 +219,9 @@ mod tests {
     use super::*;
 
     fn per_sec(max_requests: u32) -> Arc<Limiter> {
-        Arc::new(Limiter::new(&RateLimitConfig {
-            max_requests,
-            window_secs: 1,
-            ..RateLimitConfig::default()
-        }))
+        let mut limit = RateLimitConfig::default();
+        (limit.max_requests, limit.window_secs) = (max_requests, 1);
+        Arc::new(Limiter::new(&limit))
     }
 
     fn slot(limiter: &Limiter, client: Client<'_>) -> usize {
@@ -279,8 +277,9 @@ mod tests {
     /// The manuals' example: 100 in 60 s, ten of them at once.
     #[tokio::test(start_paused = true)]
     async fn a_burst_may_be_smaller_than_what_a_window_allows() {
-        let allowance =
-            allowance(&RateLimitConfig { max_requests: 100, burst_size: 10, ..RateLimitConfig::default() });
+        let mut limit = RateLimitConfig::default();
+        (limit.max_requests, limit.burst_size) = (100, 10);
+        let allowance = allowance(&limit);
         let take = || allowance.take(&Scope::Open);
         for left in (0..10).rev() {
             take().unwrap();
@@ -295,7 +294,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_debt_of_bytes_is_paid_before_the_next_request() {
-        let allowance = allowance(&RateLimitConfig { max_bytes: 60_000, ..RateLimitConfig::default() });
+        let mut limit = RateLimitConfig::default();
+        limit.max_bytes = 60_000;
+        let allowance = allowance(&limit);
         allowance.take(&Scope::Open).unwrap();
         allowance.meter().unwrap().slots.charge(allowance.slot, 70_000);
         assert_eq!(headers(&allowance)[RATELIMIT], "\"bytes\";r=0;t=70");

@@ -38,7 +38,7 @@ pub(in crate::api) use self::caller::Caller;
 use base::{
     access::{Act, Identity, Need, Scope, key::KeyId},
     audit::{Audit, AuditEvent, Event},
-    config::{Config, ExtraConfig, Settings},
+    config::Config,
     env::{Clock, real::real_env},
 };
 use engine::node::KeyStore;
@@ -92,12 +92,7 @@ impl Guard {
     /// # Errors
     /// As [`Guard::prepare`].
     pub fn new(config: &Config, clock: Arc<dyn Clock>) -> Result<Self> {
-        Self::with_extra(config, &ExtraConfig::default(), clock)
-    }
-
-    /// As [`Guard::new`], with the settings that are not in [`Config`].
-    pub(crate) fn with_extra(config: &Config, extra: &ExtraConfig, clock: Arc<dyn Clock>) -> Result<Self> {
-        Ok(Self::with_policy(Policy::new(config, extra, clock.clone(), &Policy::default())?, config, clock))
+        Ok(Self::with_policy(Policy::new(config, clock.clone(), &Policy::default())?, config, clock))
     }
 
     fn with_policy(policy: Policy, config: &Config, clock: Arc<dyn Clock>) -> Self {
@@ -118,12 +113,7 @@ impl Guard {
     /// # Errors
     /// `InvalidConfig`: a key is none, or a file cannot be read.
     pub fn prepare(&self, config: &Config) -> Result<Policy> {
-        Policy::new(config, &ExtraConfig::default(), self.0.clock.clone(), &self.policy())
-    }
-
-    /// As [`Guard::prepare`], with the settings that are not in [`Config`].
-    pub(crate) fn prepare_with_extra(&self, settings: &Settings) -> Result<Policy> {
-        Policy::new(&settings.config, &settings.extra, self.0.clock.clone(), &self.policy())
+        Policy::new(config, self.0.clock.clone(), &self.policy())
     }
 
     /// Where requests ask for the identity provider's newest keys.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base::{
     access::{Provider, Public, Table, TokenVerifier},
-    config::{Config, ExtraConfig, host_names::HostNames, networks::Network},
+    config::{Config, host_names::HostNames, networks::Network},
     env::Clock,
     tls::ClusterSecrets,
 };
@@ -37,18 +37,15 @@ pub struct Policy {
 
 impl Policy {
     /// Reads the files that the configuration names. Clients keep what they have used of limits that are as `before`.
-    pub(super) fn new(
-        config: &Config,
-        extra: &ExtraConfig,
-        clock: Arc<dyn Clock>,
-        before: &Self,
-    ) -> Result<Self> {
+    pub(super) fn new(config: &Config, clock: Arc<dyn Clock>, before: &Self) -> Result<Self> {
         let (auth, limit) = (&config.security.auth, config.rate_limit());
         let is_public = |what: &str| auth.public.iter().any(|public| public == what);
-        let (keys, subjects) = (auth.keys()?, extra.subjects()?);
+        let (keys, subjects) = (auth.keys()?, auth.subjects()?);
         let tokens = auth.tokens()?.map(|tokens| Arc::new(tokens.with_subjects(subjects)));
-        let provider = extra
-            .oidc()?
+        let provider = config
+            .security
+            .oidc
+            .rules()?
             .filter(|_| auth.enabled)
             .map(|rules| Provider::new(rules, before.provider.as_ref()));
         // An emptied file would lock every client out, and have a new first admin made.
@@ -72,8 +69,8 @@ impl Policy {
             members: MemberPass::new(ClusterSecrets::of(&config.cluster), clock),
             proxies: config.network.trusted_proxies.iter().filter_map(|text| Network::parse(text)).collect(),
             cors: Cors::new(&config.security.cors_origins),
-            host_names: HostNames::of_node(config, extra),
-            lists_hosts: !extra.allowed_hosts.is_empty(),
+            host_names: HostNames::of_node(config),
+            lists_hosts: !config.security.allowed_hosts.is_empty(),
             limiter: match before.limiter.config == limit {
                 true => Arc::clone(&before.limiter),
                 false => Arc::new(Limiter::new(&limit)),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use base::config::{ExtraConfig, S3Config, Secret, url_secrets};
+use base::config::{S3Config, Secret, url_secrets};
 
 use super::Provider;
 use crate::archive::store::{Result, StoreError, Trouble};
@@ -117,16 +117,21 @@ impl S3Options {
     ///
     /// # Errors
     /// [`Trouble::Denied`] for half a key, or neither a key nor a provider.
-    pub fn of(
-        config: S3Config,
-        extra: &ExtraConfig,
-        environment: impl Fn(&str) -> Option<String>,
-    ) -> Result<Self> {
-        let S3Config { bucket, prefix, region, endpoint, access_key_id, secret_access_key, path_style } =
-            config;
+    pub fn of(config: S3Config, environment: impl Fn(&str) -> Option<String>) -> Result<Self> {
+        let S3Config {
+            bucket,
+            prefix,
+            region,
+            endpoint,
+            access_key_id,
+            secret_access_key,
+            path_style,
+            instance_metadata,
+            ..
+        } = config;
         let credentials = Credentials { access_key_id, secret_access_key, session_token: Secret::default() };
         let credentials = credentials.or_environment(&environment)?;
-        let providers = Provider::configured(extra.s3_instance_metadata, environment);
+        let providers = Provider::configured(instance_metadata, environment);
         if credentials.access_key_id.is_empty() && providers.is_empty() {
             return Err(StoreError::new(Trouble::Denied, NO_CREDENTIALS));
         }

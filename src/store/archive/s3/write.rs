@@ -18,7 +18,7 @@ use aws_sdk_s3::{
     operation::put_object::{PutObjectError, PutObjectOutput},
     types::ServerSideEncryption as Algorithm,
 };
-use base::config::{ExtraConfig, ServerSideEncryption};
+use base::config::{S3Config, ServerSideEncryption};
 use bytes::Bytes;
 
 use super::{
@@ -81,13 +81,13 @@ type Sent = Result<PutObjectOutput, SdkError<PutObjectError, HttpResponse>>;
 impl S3Store {
     /// The same store, whose writes ask for the encryption of `storage.s3.sse` and `storage.s3.kms_key_id`.
     #[must_use]
-    pub fn encrypting(self, extra: &ExtraConfig) -> Self {
-        let algorithm = match extra.s3_sse {
+    pub fn encrypting(self, config: &S3Config) -> Self {
+        let algorithm = match config.sse {
             ServerSideEncryption::Aes256 => Some(Algorithm::Aes256),
             ServerSideEncryption::Kms => Some(Algorithm::AwsKms),
             _ => None,
         };
-        let kms_key_id = Some(extra.s3_kms_key_id.clone()).filter(|id| !id.is_empty());
+        let kms_key_id = Some(config.kms_key_id.clone()).filter(|id| !id.is_empty());
         Self { encryption: Encryption { algorithm, kms_key_id }, ..self }
     }
 

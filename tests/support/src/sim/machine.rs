@@ -13,7 +13,7 @@ use std::{
 use parking_lot::Mutex;
 use scribe_ledger::{
     archive::Store,
-    config::{Config, ExtraConfig, WalConfig},
+    config::Config,
     env::{Clock, Io},
     node::{Bootstrap, StartOptions},
     raft::{Member, Sabotage},
@@ -78,7 +78,6 @@ pub struct Machine {
     pub clock: Arc<MemberClock>,
     pub config: Config,
     pub tuning: Mutex<Tuning>,
-    pub extra: ExtraConfig,
     pub bootstrap: Bootstrap,
     pub feature_level: u32,
     /// The processors that the node counts on; see [`processors_of`].
@@ -113,7 +112,6 @@ impl Machine {
             clock: Arc::default(),
             config: config(id),
             tuning: Mutex::default(),
-            extra: ExtraConfig::default(),
             bootstrap,
             feature_level: FEATURE_LEVEL,
             processors: 2,
@@ -182,9 +180,9 @@ impl Machine {
         wal.hangs = self.log_hangs.clone();
         wal.bytes_per_sec = self.log_bytes_per_sec.clone();
         wal.sync_ms = self.log_sync_ms.clone();
-        let (extra, store) = (self.extra.clone(), self.bucket.clone());
+        let store = self.bucket.clone();
         let Self { feature_level, processors, sabotage, .. } = *self;
-        StartOptions { feature_level, processors, sabotage, extra, store, ..wal.into() }
+        StartOptions { feature_level, processors, sabotage, store, ..wal.into() }
     }
 }
 
@@ -268,13 +266,10 @@ pub fn config(id: NodeId) -> Config {
     config.node.id = id;
     config.node.data_dir = "/ledger".into();
     config.storage.tiering.enable_auto_archival = false;
-    config.wal = WalConfig {
-        file_bytes: 64 << 10,
-        group_bytes_max: 16 << 10,
-        tail_bytes_max: 16 << 10,
-        disk_free_bytes_min: 0,
-        ..WalConfig::default()
-    };
+    config.wal.file_bytes = 64 << 10;
+    config.wal.group_bytes_max = 16 << 10;
+    config.wal.tail_bytes_max = 16 << 10;
+    config.wal.disk_free_bytes_min = 0;
     config.storage.segment_size = 4 << 10;
     config.consensus.election_timeout_ms = 300;
     config.consensus.heartbeat_interval_ms = 50;

@@ -49,7 +49,7 @@ impl Aged {
         .await;
         group.network.lose_one_in(0);
         // The scrub reads all history on purpose.
-        (group.machines[0].sabotage, group.machines[0].extra.scrub_secs) = (sabotage, 0);
+        (group.machines[0].sabotage, group.machines[0].config.storage.scrub_secs) = (sabotage, 0);
         group.power_cut(0).await;
         group.tend_until_settled().await;
         let mut aged = Self { group, segments };

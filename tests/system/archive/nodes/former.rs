@@ -44,8 +44,11 @@ async fn restart(group: &mut Group, change: impl Fn(&mut Config)) {
     for at in 0..group.machines.len() {
         group.stop(at).await.unwrap();
         let machine = &mut group.machines[at];
-        (machine.extra.retention, machine.extra.retention_notice_secs, machine.extra.retention_check_secs) =
-            (true, 0, 2);
+        (
+            machine.config.ledger.retention,
+            machine.config.ledger.retention_notice_secs,
+            machine.config.ledger.retention_check_secs,
+        ) = (true, 0, 2);
         change(&mut machine.config);
     }
     group.tend_until_settled().await;

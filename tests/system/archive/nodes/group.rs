@@ -141,7 +141,7 @@ impl Group {
         let (first, disks) = (&self.machines[0], Disks::new(disk.clone(), archive));
         let mut machine = Machine::new(id, 1, disk);
         (machine.io, machine.clock) = (Arc::new(Behind::new(disks.clone())), first.clock.clone());
-        (machine.config, machine.extra) = (first.config.clone(), first.extra.clone());
+        machine.config = first.config.clone();
         (machine.config.node.id, machine.sabotage) = (id, first.sabotage);
         (machine, disks)
     }

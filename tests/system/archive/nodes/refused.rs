@@ -43,8 +43,8 @@ impl Scene {
         });
         let mut scene =
             Self { world: World::of(group.await, Sabotage::default()).await, warnings: Warnings::collect() };
-        let extra = &mut scene.world.group.machines[0].extra;
-        (extra.retention_check_secs, extra.scrub_secs) = (3_600, 0);
+        let config = &mut scene.world.group.machines[0].config;
+        (config.ledger.retention_check_secs, config.storage.scrub_secs) = (3_600, 0);
         scene.add_segments("audit", 8).await;
         scene
     }
@@ -138,7 +138,7 @@ fn eviction_audit_and_scrub_go_on_beside_a_refused_object_or_entry() {
             scene.delete("segments", lost);
             scene.restart(0).await;
             assert_eq!(scene.objects("segments", lost).len(), 1, "the audit has found the lost object");
-            scene.world.group.machines[0].extra.scrub_secs = 1_200;
+            scene.world.group.machines[0].config.storage.scrub_secs = 1_200;
             scene.restart(1).await;
             assert_eq!([refused, lost, other].map(|id| scene.is_cold(id)), [false, true, true]);
             sleep(22 * MINUTE).await;
@@ -269,7 +269,7 @@ fn other_streams_get_digests_beside_one_whose_last_digest_is_refused() {
         scene.add_segments("log-kept", 1).await;
         assert!(newest(&scene, "audit") == before[0] && newest(&scene, "log-kept") > before[1]);
         assert!(scene.node().info().digests_fail());
-        scene.world.group.machines[0].extra.digest_secs = Some(300);
+        scene.world.group.machines[0].config.ledger.digest_secs = Some(300);
         scene.warnings.take();
         scene.restart(1).await;
         let warning =

@@ -69,9 +69,13 @@ impl World {
         for at in 0..group.machines.len() {
             group.stop(at).await.unwrap();
             let machine = &mut group.machines[at];
-            (machine.extra.retention, machine.extra.digest_secs, machine.extra.scrub_secs) =
-                (true, Some(1), 20);
-            (machine.extra.retention_notice_secs, machine.extra.retention_check_secs) = (NOTICE.as_secs(), 2);
+            (
+                machine.config.ledger.retention,
+                machine.config.ledger.digest_secs,
+                machine.config.storage.scrub_secs,
+            ) = (true, Some(1), 20);
+            (machine.config.ledger.retention_notice_secs, machine.config.ledger.retention_check_secs) =
+                (NOTICE.as_secs(), 2);
             machine.sabotage = Sabotage { eager_tables: true, ..sabotage };
         }
         group.tend_until_settled().await;

@@ -84,8 +84,9 @@ impl World {
         for at in 0..group.machines.len() {
             group.stop(at).await.unwrap();
             let machine = &mut group.machines[at];
-            (machine.extra.retention, machine.extra.digest_secs) = (true, Some(digest_secs));
-            (machine.extra.retention_notice_secs, machine.extra.retention_check_secs) = (3, 2);
+            (machine.config.ledger.retention, machine.config.ledger.digest_secs) = (true, Some(digest_secs));
+            (machine.config.ledger.retention_notice_secs, machine.config.ledger.retention_check_secs) =
+                (3, 2);
             machine.sabotage.no_reserve_for_retention = is_buggy;
         }
         group.tend_until_settled().await;

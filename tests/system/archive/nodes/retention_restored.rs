@@ -149,7 +149,8 @@ fn the_first_erasure_reads_at_most_one_header_of_each_expired_segment_and_finds_
             let watched = Watched { disks: world.group.disks[0].clone(), requests: Arc::default() };
             let machine = &mut world.group.machines[0];
             machine.io = Arc::new(Behind::new(watched.clone()));
-            (machine.extra.scrub_secs, machine.config.storage.tiering.audit_interval_secs) = (0, 86_400);
+            (machine.config.storage.scrub_secs, machine.config.storage.tiering.audit_interval_secs) =
+                (0, 86_400);
             world.group.tend_until_settled().await;
             let id = request_erasure(&world, secret).await;
             // By now the archive is taken over and audited, and files are evicted.

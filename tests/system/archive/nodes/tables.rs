@@ -68,7 +68,7 @@ async fn send(group: &Group, count: u64, event: fn(u64) -> String) {
 async fn upgraded(kinds: &[fn(u64) -> String], compression: Compression) -> Group {
     let mut group = lone(FEATURE_LEVEL_FLOOR - 1, |_| ()).await;
     group.stop(0).await.unwrap();
-    group.machines[0].extra.compression = compression;
+    group.machines[0].config.storage.compression = compression;
     group.tend_until_settled().await;
     for kind in kinds {
         send(&group, 600, *kind).await;
@@ -205,7 +205,7 @@ fn a_damaged_segment_and_a_full_disk_delay_nothing_for_good() {
     sim::runtime(0).block_on(async {
         let mut group = upgraded(&[json, json, json], Compression::Fast).await;
         let machine = &mut group.machines[0];
-        (machine.config.storage.tiering.enable_auto_archival, machine.extra.scrub_secs) = (false, 0);
+        (machine.config.storage.tiering.enable_auto_archival, machine.config.storage.scrub_secs) = (false, 0);
         let disk = machine.disk.clone();
         disk.flip_bit(&path_of(1), 1_000, 0).unwrap();
         disk.set_capacity(Some(1 << 40));

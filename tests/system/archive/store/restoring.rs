@@ -49,7 +49,9 @@ fn restore_within(store: Arc<dyn Store>, disk: &SimIo, ledger: &Ledger, bound: u
         .within(archived.entries(), Default::default(), bound)
         .check(restore.available_bytes()?, "keep stubs")?;
     let report = archived.verify(runtime.handle(), &notes, 2, &Progress::default(), &restore)?;
-    let config = WalConfig { file_bytes: 64 << 10, disk_free_bytes_min: 0, ..WalConfig::default() };
+    let mut config = WalConfig::default();
+    config.file_bytes = 64 << 10;
+    config.disk_free_bytes_min = 0;
     let options = WalOptions::new(config, Driver::Task);
     runtime.block_on(restore.finish(&report, options, &LedgerConfig::default()))
 }

@@ -15,7 +15,7 @@ use scribe_ledger::{
         answer::{self, VitalsSource},
         vitals::Vitals,
     },
-    config::{Config, WalConfig},
+    config::Config,
     env::{Io, OpenMode},
     error::{Code, Result},
     index::IndexOptions,
@@ -52,7 +52,8 @@ async fn start(disk: &SimIo) -> Result<Node> {
     let mut config = Config::default();
     config.node.data_dir = DATA.into();
     config.storage.tiering.enable_auto_archival = false;
-    config.wal = WalConfig { file_bytes: 64 << 10, disk_free_bytes_min: 0, ..WalConfig::default() };
+    config.wal.file_bytes = 64 << 10;
+    config.wal.disk_free_bytes_min = 0;
     config.storage.segment_size = 4 << 10;
     let founding = Bootstrap::alone(1, Member::default());
     let options = WalOptions::new(config.wal.clone(), Driver::Task);

@@ -68,12 +68,11 @@ fn settings(scene: &Scene) -> Settings {
 
 impl Site {
     pub async fn start(scene: &Scene, seed: u64, sabotage: Sabotage) -> Self {
-        let (Settings { config, extra, .. }, is_tiered) =
-            (settings(scene), scene.trouble == Trouble::FullDisk);
+        let (Settings { config, .. }, is_tiered) = (settings(scene), scene.trouble == Trouble::FullDisk);
         let near = Distant::new(simulated_directory(&SimIo::new(seed)), u64::MAX);
         let bucket = Arc::new(Distant { round_trip: scene.bucket_round_trip, ..near });
         let cluster = Cluster::new(seed, scene.members).with(|machine| {
-            (machine.config, machine.extra, machine.sabotage) = (config.clone(), extra.clone(), sabotage);
+            (machine.config, machine.sabotage) = (config.clone(), sabotage);
             machine.config.node.id = machine.id;
             if is_tiered {
                 machine.io = Arc::new(Behind::new(Disks::new(machine.disk.clone(), SimIo::new(seed))));

@@ -34,7 +34,7 @@ async fn packs_bytes(cluster: &Cluster, at: usize, number: u64, bytes: usize) ->
 
 fn members(settings: &[WalCompression]) -> Cluster {
     let cluster = Cluster::new(1, settings.len() as u64);
-    cluster.with(|machine| machine.extra.wal_compression = settings[machine.id as usize - 1])
+    cluster.with(|machine| machine.config.wal.compression = settings[machine.id as usize - 1])
 }
 
 #[test]

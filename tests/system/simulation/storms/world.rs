@@ -72,7 +72,7 @@ impl World {
         let machine = |id| {
             let mut machine = Machine::new(id, founders, SimIo::new(rng.next_u64()));
             machine.clock.set_ahead_ms(rng.below(500) as i64);
-            machine.extra.wal_compression = [WalCompression::On, WalCompression::Off][rng.below(2) as usize];
+            machine.config.wal.compression = [WalCompression::On, WalCompression::Off][rng.below(2) as usize];
             machine
         };
         let machines = (1..=founders + 1).map(machine).collect();

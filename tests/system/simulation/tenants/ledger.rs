@@ -73,12 +73,8 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    pub async fn start(env: Env, Settings { config, extra, .. }: &Settings, sabotage: Sabotage) -> Self {
-        let options = StartOptions {
-            extra: extra.clone(),
-            sabotage,
-            ..WalOptions::new(config.wal.clone(), Driver::Task).into()
-        };
+    pub async fn start(env: Env, Settings { config, .. }: &Settings, sabotage: Sabotage) -> Self {
+        let options = StartOptions { sabotage, ..WalOptions::new(config.wal.clone(), Driver::Task).into() };
         let node = Box::pin(Node::start(env.clone(), config, Bootstrap::alone(1, address(1)), options))
             .await
             .unwrap();

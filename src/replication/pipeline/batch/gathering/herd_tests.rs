@@ -39,8 +39,7 @@ struct Counts {
 
 /// Plays 120 s, and counts from `from_sec` on. Senders retry a second after a timeout or a refusal.
 fn play(load: Load, from_sec: usize) -> Counts {
-    let (mut gathering, gauge) =
-        (Gathering::new(defaults(SetLimits::default(), load.processors)), Gauge::new("batch"));
+    let (mut gathering, gauge) = (Gathering::new(defaults(load.processors)), Gauge::new("batch"));
     let (start, value, mut counts) = (Instant::now(), vec![0; REQUEST_BYTES], Counts::default());
     let (mut due, mut in_flight) = (VecDeque::from(vec![start; load.herd]), VecDeque::<Closed>::new());
     let (mut waiting, mut unread, mut written) = (Vec::<(Instant, Answer)>::new(), Vec::new(), 0);

@@ -260,17 +260,21 @@ fn a_slow_disk_gets_few_entries_and_a_long_queue_refuses_at_once() {
     }
 }
 
-pub(super) fn defaults(set: SetLimits, processors: usize) -> Bounds {
-    Bounds::new(&Config::default().pipeline, set, processors)
+pub(super) fn defaults(processors: usize) -> Bounds {
+    Bounds::new(&Config::default(), processors)
+}
+
+fn with_setting(name: &str, value: impl std::fmt::Display, processors: usize) -> Bounds {
+    let mut config = Config::default();
+    config.set(&format!("pipeline.{name}"), &value.to_string()).unwrap();
+    Bounds::new(&config, processors)
 }
 
 /// Sixteen quiet senders left the busy ones one entry in flight, on any machine.
 #[test]
 fn with_many_processors_large_entries_take_all_places_but_one_and_keep_no_distance() {
     for (processors, large, next) in [(2, 1, 0), (3, 1, 0), (4, 3, 1), (128, 3, 1)] {
-        let mut set = SetLimits::default();
-        set.inflight_entries = true;
-        let mut gathering = Gathering::new(defaults(set, processors));
+        let mut gathering = Gathering::new(with_setting("inflight_entries_max", 4, processors));
         let (gauge, now) = (Gauge::new("batch"), Instant::now());
         (0..16 * CROWD).for_each(|_| gathering.add(write(1), &gauge, now));
         (0..9).for_each(|_| gathering.add(write_of(1, &vec![0; 500 << 10]), &gauge, now));
@@ -308,17 +312,16 @@ fn saturated(bounds: Bounds, each: Duration) -> (Gathering, Instant) {
 
 #[test]
 fn many_processors_bound_large_entries_by_bytes_unless_their_number_is_set_or_the_disk_is_slow() {
-    let (unset, mut set, fast) = (SetLimits::default(), SetLimits::default(), Duration::from_micros(200));
-    set.inflight_entries = true;
-    let budget = |mib: usize| PipelineConfig { ingest_bytes_max: mib << 20, ..Config::default().pipeline };
+    let fast = Duration::from_micros(200);
+    let budget = |mib: usize| with_setting("ingest_bytes_max", mib << 20, 16);
     for (bounds, each, expected) in [
-        (defaults(unset, 4), fast, 32),
-        (defaults(unset, 3), fast, 4),
-        (defaults(set, 16), fast, 4),
-        (Bounds::new(&budget(32), unset, 16), fast, 16),
-        (Bounds::new(&budget(384), unset, 16), fast, 49),
-        (Bounds::new(&budget(1024), unset, 16), fast, FAR_INFLIGHT_MAX - 1),
-        (defaults(unset, 16), Duration::from_millis(200), 4),
+        (defaults(4), fast, 32),
+        (defaults(3), fast, 4),
+        (with_setting("inflight_entries_max", 4, 16), fast, 4),
+        (budget(32), fast, 16),
+        (budget(384), fast, 49),
+        (budget(1024), fast, FAR_INFLIGHT_MAX - 1),
+        (defaults(16), Duration::from_millis(200), 4),
     ] {
         assert_eq!(saturated(bounds, each).0.inflight(), expected, "{bounds:?}");
     }
@@ -326,7 +329,7 @@ fn many_processors_bound_large_entries_by_bytes_unless_their_number_is_set_or_th
 
 #[test]
 fn a_small_request_has_a_place_beside_a_wide_window() {
-    let (mut gathering, now) = saturated(defaults(SetLimits::default(), 16), Duration::from_micros(200));
+    let (mut gathering, now) = saturated(defaults(16), Duration::from_micros(200));
     gathering.add(write(1), &Gauge::new("batch"), now);
     assert_eq!(gathering.close(now).unwrap().ticket.size, Size::Small);
 }
@@ -334,8 +337,8 @@ fn a_small_request_has_a_place_beside_a_wide_window() {
 #[test]
 fn distance_lowers_no_share_and_more_processors_take_nothing_from_small_requests() {
     for (inflight_entries_max, ms) in (2..=80).flat_map(|max| [4, 9, 30, 300].map(|ms| (max, ms))) {
-        let config = PipelineConfig { inflight_entries_max, ..Config::default().pipeline };
-        let [few, many] = [2, 8].map(|processors| Bounds::new(&config, SetLimits::default(), processors));
+        let [few, many] =
+            [2, 8].map(|processors| with_setting("inflight_entries_max", inflight_entries_max, processors));
         let [far_few, far_many] = [few, many].map(|near| near.at(Duration::from_millis(ms)));
         assert!(far_many.shares.1 >= many.shares.1.max(far_few.shares.1));
         assert!(far_many.shares.0 == far_few.shares.0 && far_many.shares.1 < far_many.inflight_max);
@@ -351,12 +354,10 @@ fn large_entries_grow_with_the_latency_of_syncs_unless_their_size_is_set() {
         (0..200).for_each(|_| gathering.add(write_of(1, value), &gauge, now));
         gathering.close(now).unwrap().waiting.len()
     };
-    let (mut set, large) = (SetLimits::default(), vec![0; 127 << 10]);
-    assert_eq!([0, 3, 4, 8].map(|ms| requests_in_entry(defaults(set, 2), ms, &large)), [4, 4, 8, 12]);
-    assert_eq!(defaults(set, 2).grown(Duration::from_secs(9)).bytes_max, 4 << 20);
-    assert_eq!(requests_in_entry(defaults(set, 2), 100, &[0; 8_000]), 65, "small requests");
-    let other = PipelineConfig { batch_bytes_max: 256 << 10, ..Config::default().pipeline };
-    assert_eq!(requests_in_entry(Bounds::new(&other, set, 2), 100, &large), 2);
-    set.batch_bytes = true;
-    assert_eq!(requests_in_entry(defaults(set, 2), 100, &large), 4);
+    let large = vec![0; 127 << 10];
+    assert_eq!([0, 3, 4, 8].map(|ms| requests_in_entry(defaults(2), ms, &large)), [4, 4, 8, 12]);
+    assert_eq!(defaults(2).grown(Duration::from_secs(9)).bytes_max, 4 << 20);
+    assert_eq!(requests_in_entry(defaults(2), 100, &[0; 8_000]), 65, "small requests");
+    assert_eq!(requests_in_entry(with_setting("batch_bytes_max", "256KiB", 2), 100, &large), 2);
+    assert_eq!(requests_in_entry(with_setting("batch_bytes_max", "512KiB", 2), 100, &large), 4);
 }

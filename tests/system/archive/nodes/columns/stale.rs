@@ -154,7 +154,7 @@ async fn cold_group(members: u64) -> (Group, Arc<Traffic>) {
     for at in 0..group.machines.len() {
         let way = Watched(group.disks[at].clone(), traffic.clone());
         group.machines[at].io = Arc::new(Behind::new(way));
-        group.machines[at].extra.scrub_secs = 0;
+        group.machines[at].config.storage.scrub_secs = 0;
     }
     restart_all(&mut group).await;
     sleep(Duration::from_secs(10)).await;
