@@ -15,7 +15,6 @@ mod stubs;
 mod surface;
 mod tables;
 mod times;
-mod types;
 
 /// The commits whose programs wrote the data of these releases.
 const V0_1_1: &str = "30fef74";
