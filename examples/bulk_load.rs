@@ -40,7 +40,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
             for request in (first..requests).step_by(WRITERS as usize) {
                 write(&member, request).await?;
             }
-            scribe_ledger::Result::Ok(())
+            Ok::<_, scribe_ledger::Error>(())
         });
     }
     while let Some(written) = writers.join_next().await {

@@ -171,7 +171,7 @@ impl Pipeline {
     #[must_use]
     pub fn start(config: &Config, deps: PipelineDeps, gauges: &Gauges) -> Self {
         let PipelineDeps { wal, consensus, state, boundaries, network, tasks, disk_is_full, life, .. } = deps;
-        let Config { pipeline, limits, storage, .. } = config;
+        let Config { limits, storage, .. } = config;
         let (inbox, queue) = mpsc::unbounded_channel();
         let clock = Arc::new(EntryClock::new(consensus.clocks().clone(), limits.clock_skew_max_ms));
         let age =
