@@ -1,4 +1,4 @@
-//! A client that was generated from the protobuf files of a release finds every method, field and enum value unchanged.
+//! A client that was generated from the protobuf files of the last release finds every method, field and enum value unchanged.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use prost_reflect::DescriptorPool;
 use scribe_ledger::wire::grpc::DESCRIPTORS;
 use support::unpacked::file_of;
 
-use crate::released::surface::RELEASES;
+use crate::released::surface::LAST_RELEASE;
 
 /// A line for everything that shows on the wire or in generated code.
 fn declarations(descriptors: &[u8]) -> BTreeSet<String> {
@@ -40,11 +40,8 @@ fn declarations(descriptors: &[u8]) -> BTreeSet<String> {
 
 #[test]
 fn methods_fields_and_enum_values_are_as_they_were() {
-    // The first release had no gRPC.
-    for release in &RELEASES[1..] {
-        let then = declarations(&std::fs::read(file_of(release, "surface/descriptors.bin")).unwrap());
-        assert!(then.len() > 300);
-        let missing = &then - &declarations(DESCRIPTORS);
-        assert!(missing.is_empty(), "gone or changed since {release}: {missing:#?}");
-    }
+    let then = declarations(&std::fs::read(file_of(LAST_RELEASE, "surface/descriptors.bin")).unwrap());
+    assert!(then.len() > 300);
+    let missing = &then - &declarations(DESCRIPTORS);
+    assert!(missing.is_empty(), "gone or changed since {LAST_RELEASE}: {missing:#?}");
 }

@@ -1,5 +1,5 @@
-//! A program as somebody wrote it against the library of `0e96a9c`: it compiles, and does what it did. Structures are made
-//! field by field and results are given their types, because that is what a change would break.
+//! A program as the last release documents it, with the changes that the changelog lists. Results are given their types,
+//! because that is what a change would break.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,4 +1,4 @@
-//! What a release has promised: what its programs stored opens whole, and what was written against it still works.
+//! What is promised: the data and settings of every release open whole, and what was written against the last one still works.
 //! The `make*` scripts say how the data was written.
 
 mod access;

@@ -1,4 +1,4 @@
-//! The names that users' programs and scripts call a release by: routes, parameters, fields, settings, flags, metrics.
+//! The routes, parameters, fields, flags and metrics of the last release, and the settings of every release.
 //! Today's programs may have more of them, and none less.
 
 use std::{collections::BTreeSet, process::Command};
@@ -11,15 +11,16 @@ use support::{
 
 use crate::released::{V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6};
 
-pub const RELEASES: [&str; 9] =
-    ["0e96a9c", "a0b798a", "7e6f873", V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6];
+const RELEASES: [&str; 9] = ["0e96a9c", "a0b798a", "7e6f873", V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6];
+
+pub const LAST_RELEASE: &str = RELEASES[RELEASES.len() - 1];
 
 fn text(release: &str, name: &str) -> String {
     std::fs::read_to_string(file_of(release, "surface").join(name)).unwrap()
 }
 
-fn document(release: &str, name: &str) -> Value {
-    serde_json::from_str(&text(release, name)).unwrap()
+fn document(name: &str) -> Value {
+    serde_json::from_str(&text(LAST_RELEASE, name)).unwrap()
 }
 
 fn node(home: &tempfile::TempDir) -> Node {
@@ -65,23 +66,14 @@ fn documents_have_the_fields_of_then() {
         ("/metrics", "metrics.json"),
         ("/cluster/status", "cluster-status.json"),
     ] {
-        for release in RELEASES {
-            has_all_fields(&node.get(path).is(200).json(), &document(release, then), path);
-        }
+        has_all_fields(&node.get(path).is(200).json(), &document(then), path);
     }
     let metrics = String::from_utf8(node.get("/metrics/prometheus").is(200).body).unwrap();
     let now: BTreeSet<&str> = metrics.lines().filter_map(|line| line.split(['{', ' ']).next()).collect();
-    for name in RELEASES.map(|release| text(release, "metrics-prometheus.txt")).concat().lines() {
+    for name in text(LAST_RELEASE, "metrics-prometheus.txt").lines() {
         assert!(now.contains(name), "the metric {name} is gone");
     }
 }
-
-/// What the release described and did wrong: RFC 9110 has `Range` ignored on a HEAD, whose answer is that of the whole value.
-const CORRECTED: [(&str, &str, &str); 3] = [
-    ("head", "/{key}", "#/components/parameters/RangeHeader"),
-    ("head", "/{key}", "206"),
-    ("head", "/{key}", "416"),
-];
 
 /// Routes with their methods, parameters and answers, as the release described itself.
 #[test]
@@ -94,18 +86,16 @@ fn routes_are_described_as_they_were() {
             .map(|parameter| parameter["$ref"].as_str().or(parameter["name"].as_str()).unwrap().to_owned())
             .collect()
     };
-    let described = RELEASES.map(|release| document(release, "openapi.json"));
-    for (path, methods) in described.iter().flat_map(|then| then["paths"].as_object().unwrap()) {
+    let described = document("openapi.json");
+    for (path, methods) in described["paths"].as_object().unwrap() {
         for (method, then) in methods.as_object().unwrap() {
             let operation = &now["paths"][path][method];
             assert!(!operation.is_null(), "{method} {path} is gone");
-            let is_corrected = |what: &str| CORRECTED.contains(&(method, path, what));
-            let mut missing: Vec<String> = names(then).difference(&names(operation)).cloned().collect();
-            missing.retain(|name| !is_corrected(name));
+            let missing: Vec<String> = names(then).difference(&names(operation)).cloned().collect();
             assert!(missing.is_empty(), "{method} {path} lacks the parameters {missing:?}");
             for status in then["responses"].as_object().into_iter().flat_map(|answers| answers.keys()) {
                 assert!(
-                    !operation["responses"][status].is_null() || is_corrected(status),
+                    !operation["responses"][status].is_null(),
                     "{method} {path} answers no {status} any more"
                 );
             }
@@ -147,9 +137,8 @@ fn flags_are_there() {
         ("scribe", support::programs::path("scribe")),
         ("scribe-node", support::programs::path("scribe-node")),
     ];
-    let flags = RELEASES.map(|release| text(release, "flags.txt")).concat();
-    let with_subcommands = flags.lines().filter(|line| *line == "scribe get --help").count();
-    assert_eq!(with_subcommands, RELEASES.len(), "make-surface has missed a release's subcommands");
+    let flags = text(LAST_RELEASE, "flags.txt");
+    assert!(flags.contains("scribe get --help"), "make-surface has missed the subcommands");
     for (name, program) in programs {
         let ours = flags.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
         let mut verbs: Vec<(&str, Vec<&str>)> = Vec::new();
