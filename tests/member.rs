@@ -7,6 +7,7 @@ use std::{cell::Cell, collections::BTreeSet, fs, path::Path, process::Command, t
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use scribe_ledger::{
     Ledger, Member, Result,
+    client::{Client, ReadOptions},
     config::{Config, NodeArgs},
     error::{Advice, Code},
     member::{Batch, Consistency, Keys, Options, Role},
@@ -259,7 +260,25 @@ async fn a_history_passes_erased_versions_and_names_them() {
     }
     assert_eq!(values, ["5", "4", "1"]);
     assert_eq!(history.removed(), [3, 2, 0].map(Seq));
+
+    let seq = member.append_events("audit", ["secret"], None).await.unwrap().first_seq;
+    client
+        .post(
+            "/api/v1/erasures",
+            "application/json",
+            format!(r#"{{"seqs":[{seq}],"reason":"test"}}"#).as_str(),
+        )
+        .is(202);
+    wait_until("the event is erased", || client.get(&format!("/api/v1/records/{seq}")).status == 403);
+    let key = format!("audit/{:016x}", seq.0);
+    assert_eq!(member.get(&key, FRESH).await.unwrap_err().code(), Code::Erased);
+    let http = Client::new(&format!("http://{}", member.http_addr().unwrap())).unwrap();
+    for client in [http.clone(), http.with_grpc().unwrap()] {
+        let error = client.get(key.as_bytes(), &ReadOptions::default()).await.unwrap_err();
+        assert_eq!((error.status(), error.code()), (Some(410), Some(Code::Erased)));
+    }
     member.shutdown().await.unwrap();
+    assert_eq!(member.get(&key, FRESH).await.unwrap_err().code(), Code::Conflict);
 }
 
 #[tokio::test]

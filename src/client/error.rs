@@ -5,6 +5,7 @@
 
 use std::{fmt, time::Duration};
 
+use proof::error::Code;
 use serde_json::Value;
 
 /// Slug: no connection could be made. The request was not sent.
@@ -63,6 +64,13 @@ impl ClientError {
     #[must_use]
     pub fn slug(&self) -> &str {
         &self.slug
+    }
+
+    /// The [`Code`] that a call in the server's own process would give, such as [`Code::Erased`]. `None` without an answer, and
+    /// for a problem of HTTP alone.
+    #[must_use]
+    pub fn code(&self) -> Option<Code> {
+        Code::ALL.iter().copied().find(|code| self.status.is_some() && code.slug() == self.slug)
     }
 
     /// The sentence for a person.
@@ -186,7 +194,7 @@ mod tests {
         let body = br#"{"type":"overloaded","title":"Overloaded","status":503,"detail":"the seal stage is behind","retry_after_ms":250}"#;
         let error = ClientError::from_answer(503, Some("1"), body);
         assert_eq!(error.status(), Some(503));
-        assert_eq!(error.slug(), "overloaded");
+        assert_eq!((error.slug(), error.code()), ("overloaded", Some(Code::Overloaded)));
         assert_eq!(error.retry_after(), Some(Duration::from_millis(250)), "the precise one wins");
         assert_eq!(error.to_string(), "the seal stage is behind (503 overloaded)");
         assert!(error.is_retryable() && !error.is_outcome_unknown());
@@ -195,7 +203,7 @@ mod tests {
     #[test]
     fn an_answer_that_is_no_problem_document_is_still_shown() {
         let error = ClientError::from_answer(502, Some("3"), b"<h1>Bad gateway</h1>\r\n");
-        assert_eq!(error.slug(), "http-502");
+        assert_eq!((error.slug(), error.code()), ("http-502", None));
         assert_eq!(error.detail(), "<h1>Bad gateway</h1>");
         assert_eq!(error.retry_after(), Some(Duration::from_secs(3)));
         assert!(error.is_outcome_unknown());

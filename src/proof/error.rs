@@ -10,6 +10,7 @@ use crate::types::{ColdBlock, SegmentId};
 
 /// What happened, as a stable name. [`Code::slug`] is what clients see and match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
 pub enum Code {
     /// The request cannot be understood: bad syntax, a bad length, a bad number.
     Malformed,
@@ -55,6 +56,10 @@ pub enum Code {
     Io,
     /// A promise the code makes to itself was broken.
     Internal,
+    /// The call needs an event that has expired under the retention policy.
+    Expired,
+    /// The call needs a value that was erased on request.
+    Erased,
 }
 
 /// What the caller can do about an [`Error`].
@@ -70,7 +75,7 @@ pub enum Advice {
 
 impl Code {
     /// All codes.
-    pub const ALL: [Self; 22] = [
+    pub const ALL: &[Self] = &[
         Self::Malformed,
         Self::InvalidKey,
         Self::TooLarge,
@@ -93,6 +98,8 @@ impl Code {
         Self::Corrupt,
         Self::Io,
         Self::Internal,
+        Self::Expired,
+        Self::Erased,
     ];
 
     /// The name in `type` of a problem document; never changes once published.
@@ -121,6 +128,8 @@ impl Code {
             Self::Corrupt => "corrupt",
             Self::Io => "io",
             Self::Internal => "internal",
+            Self::Expired => "expired",
+            Self::Erased => "erased",
         }
     }
 
@@ -146,7 +155,9 @@ impl Code {
             | Self::IdempotencyMismatch
             | Self::Unauthorized
             | Self::Forbidden
-            | Self::InvalidConfig => Advice::FixRequest,
+            | Self::InvalidConfig
+            | Self::Expired
+            | Self::Erased => Advice::FixRequest,
             Self::Corrupt | Self::Io | Self::Internal => Advice::CallOperator,
         }
     }
@@ -162,7 +173,7 @@ pub struct Error {
     damaged: Option<SegmentId>,
     cold: Vec<ColdBlock>,
     lost: Option<Lost>,
-    gone: Option<Gone>,
+    is_for_verifiers: bool,
     store_cause: Option<StoreCause>,
 }
 
@@ -179,16 +190,6 @@ pub enum StoreCause {
     Denied,
     /// The store asks for fewer requests.
     Throttled,
-}
-
-/// How retention has removed a record that a read has needed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
-pub enum Gone {
-    /// By a policy.
-    Expired,
-    /// By a request.
-    Erased,
 }
 
 /// What a read has needed, and of which no good copy was found.
@@ -216,7 +217,7 @@ impl Error {
             damaged: None,
             cold: Vec::new(),
             lost: None,
-            gone: None,
+            is_for_verifiers: false,
             store_cause: None,
         }
     }
@@ -236,29 +237,25 @@ impl Error {
         self.store_cause
     }
 
-    /// Marks the error as one of a removed record.
+    /// Whether the code is [`Code::Expired`] or [`Code::Erased`].
     #[must_use]
-    #[doc(hidden)]
-    pub const fn of_removal(mut self, gone: Gone) -> Self {
-        self.gone = Some(gone);
-        self
+    pub const fn is_removed(&self) -> bool {
+        matches!(self.code, Code::Expired | Code::Erased)
     }
 
-    /// How the record was removed, if the error is of a removal.
-    #[must_use]
-    #[doc(hidden)]
-    pub const fn removal(&self) -> Option<Gone> {
-        self.gone
-    }
-
-    /// Makes a removal [`Code::Forbidden`]: released verifiers take any other refusal of a record or a proof for tampering.
+    /// Has a server answer a removal with 403 in place of 410. Verifiers of logs take a missing record or proof for tampering.
     #[must_use]
     #[doc(hidden)]
     pub const fn for_verifiers(mut self) -> Self {
-        if self.gone.is_some() {
-            self.code = Code::Forbidden;
-        }
+        self.is_for_verifiers = self.is_removed();
         self
+    }
+
+    /// Whether the error is a removal that has passed [`Error::for_verifiers`].
+    #[must_use]
+    #[doc(hidden)]
+    pub const fn is_for_verifiers(&self) -> bool {
+        self.is_for_verifiers
     }
 
     /// Marks the error as one of a loss, which a retry does not help.

@@ -45,7 +45,7 @@ impl Roots {
             return Ok(self.found);
         }
         let root = |(size, _)| match verified.root_at(size) {
-            Err(error) if error.removal().is_some() => {
+            Err(error) if error.is_removed() => {
                 let what = format!(
                     "a checkpoint of {size} records cannot be checked: it ends among expired events; use a later one"
                 );

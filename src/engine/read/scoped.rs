@@ -58,7 +58,7 @@ impl Reader {
                 let Some(segment) = self.state.sealed().open_at(seq)? else { return read };
                 if let Some(key) = segment.key_of_keyless(seq)? {
                     scope.allow(Act::Read, &key)?;
-                } else if error.removal().is_some() {
+                } else if error.is_removed() {
                     scope.allow(Act::Read, &segment.key_of_removed(seq)?)?;
                 }
             }

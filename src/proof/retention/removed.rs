@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Origin;
 use crate::{
-    error::{Code, Error, Gone},
+    error::{Code, Error},
     proof::Hash,
     terminal::printable,
     time::Iso,
@@ -29,7 +29,7 @@ impl Erased {
     #[doc(hidden)]
     pub fn error(seq: Seq, request: u64) -> Error {
         let what = format!("the value at position {seq} was erased by request {request}");
-        Error::new(Code::Conflict, what).of_removal(Gone::Erased)
+        Error::new(Code::Erased, what)
     }
 
     /// Appends the mark as a field of a JSON object, with the comma before it.
@@ -66,7 +66,7 @@ impl Removed {
         match self {
             Self::Expired => {
                 let what = format!("the event at position {seq} has expired under the retention policy");
-                Error::new(Code::Conflict, what).of_removal(Gone::Expired)
+                Error::new(Code::Expired, what)
             }
             Self::Erased(mark) => Erased::error(seq, mark.request),
         }

@@ -128,7 +128,7 @@ pub(crate) async fn history(
         match page.await.map_err(Problem::into_error) {
             Ok((versions, next)) => Ok(HistoryPage { versions: copies(&versions), removed: None, next }),
             // A page fails only if it begins with the removed version.
-            Err(error) if error.removal().is_some() => {
+            Err(error) if error.is_removed() => {
                 let removed = ops::keys::version_before(&app, &scope, &key, before).await?;
                 Ok(HistoryPage { versions: Vec::new(), removed, next: removed })
             }
@@ -169,7 +169,7 @@ fn options(idempotency_key: Option<String>) -> Result<WriteOptions> {
 /// `None` for a key that has no value. A value that was removed stays an error.
 fn unless_absent<T>(found: Result<T>) -> Result<Option<T>> {
     match found {
-        Err(error) if error.code() == Code::NotFound && error.removal().is_none() => Ok(None),
+        Err(error) if error.code() == Code::NotFound => Ok(None),
         found => found.map(Some),
     }
 }

@@ -201,7 +201,7 @@ impl Member {
     ///
     /// # Errors
     /// [`Code::NoQuorum`] when no leader vouches for this consistency; [`Code::Unavailable`] while the member starts;
-    /// [`Code::NotFound`] for a value that was erased or has expired.
+    /// [`Code::Erased`] or [`Code::Expired`] for a value that retention has removed.
     pub async fn get(&self, key: impl AsRef<[u8]>, consistency: Consistency) -> Result<Option<Bytes>> {
         let key = Bytes::copy_from_slice(key.as_ref());
         self.read(|app| direct::get(app, key, consistency)).await

@@ -105,7 +105,7 @@ impl Metrics {
         }
         text.head("scribe_errors_total", "counter", "Number of error responses, by type.");
         // Each has its series from the start: an alert on their rate would miss the first error otherwise.
-        let mut errors: BTreeMap<&str, u64> = Code::ALL.into_iter().map(|code| (code.slug(), 0)).collect();
+        let mut errors: BTreeMap<&str, u64> = Code::ALL.iter().map(|code| (code.slug(), 0)).collect();
         errors.extend(self.errors_by_slug().0);
         for (slug, count) in errors {
             text.sample("scribe_errors_total", &[("type", slug)], count as f64);

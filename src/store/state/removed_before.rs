@@ -35,7 +35,7 @@ impl<'a> RemovedBefore<'a> {
         meter: Meter<'_>,
     ) -> Result<()> {
         // Only an event can be removed while it is its key's newest version.
-        let event = newest.filter(|newest| error.removal().is_some() && newest.seq < self.position);
+        let event = newest.filter(|newest| error.is_removed() && newest.seq < self.position);
         match event.zip(StreamName::of_key(key)) {
             Some((Newest { seq, .. }, stream))
                 if stream.has_event(key, seq) && self.was_gone(&stream, seq, meter)? =>

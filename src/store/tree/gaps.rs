@@ -62,7 +62,7 @@ impl HashSource for TreeAt<'_> {
 
     fn subtree(&self, level: u8, index: u64) -> Result<Hash> {
         match (self.tiled.subtree(level, index), &self.tree.gaps.0) {
-            (Err(error), _) if error.removal().is_some() => self.among_expired(level, index),
+            (Err(error), _) if error.is_removed() => self.among_expired(level, index),
             (Err(error), Some(known)) if is_loss(&error) => self.around_gaps(known, level, index),
             (hash, _) => hash,
         }
@@ -84,7 +84,7 @@ impl TreeAt<'_> {
                 let half = |index| self.around_gaps(known, level - 1, index);
                 Ok(node_hash(&half(2 * index)?, &half(2 * index + 1)?))
             }
-            Err(error) if error.removal().is_some() => self.among_expired(level, index),
+            Err(error) if error.is_removed() => self.among_expired(level, index),
             hashes => Ok(complete_root(&hashes?)),
         }
     }

@@ -464,7 +464,7 @@ impl Digests {
             let receipt = checkpoint.as_ref().map(|checkpoint| proofs.receipt(at.seq, checkpoint, meter));
             // A checkpoint that ends behind a kept record can always be proven.
             let receipt = receipt
-                .filter(|receipt| !receipt.as_ref().is_err_and(|error| error.removal().is_some()))
+                .filter(|receipt| !receipt.as_ref().is_err_and(|error| error.is_removed()))
                 .unwrap_or_else(|| proofs.receipt(at.seq, &proofs.checkpoint_at(at.seq.plus(1))?, meter))?;
             let value = reader.record_with(at.seq, meter)?.map(|record| record.value).unwrap_or_default();
             Ok(ProvenDigest::new(String::from_utf8_lossy(&value).into_owned(), receipt.to_string()))

@@ -30,7 +30,7 @@ fn signed_in(proven: &ProvenDigest) -> Result<(Seq, Signed)> {
 
 /// None if the hashes that it needs have expired, or are lost.
 fn if_possible<T>(made: Result<T>) -> Result<Option<T>> {
-    let is_gone = |error: &Error| error.removal().is_some() || error.loss().is_some();
+    let is_gone = |error: &Error| error.is_removed() || error.loss().is_some();
     made.map(Some).or_else(|error| if is_gone(&error) { Ok(None) } else { Err(error) })
 }
 

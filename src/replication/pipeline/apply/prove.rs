@@ -134,7 +134,7 @@ impl Prove {
             // The segment was fetched as a stub, and verified then. Signing must not wait for the archive.
             Err(error) if !error.cold_blocks().is_empty() => true,
             // The events around the mark expired while this member was away.
-            Err(error) if error.removal().is_some() => true,
+            Err(error) if error.is_removed() => true,
             here => here? == root,
         };
         if is_same {

@@ -37,7 +37,7 @@ pub fn events_of(
         let previous =
             match replaced.filter(|_| with_prev_kv).map_or(Ok(None), |seq| reader.record(seq, meter)) {
                 // As etcd does where the previous value is compacted.
-                Err(error) if error.removal().is_some() => None,
+                Err(error) if error.is_removed() => None,
                 previous => previous?,
             };
         let prev_kv = previous.map(|put| key_value(reader, put)).transpose()?;

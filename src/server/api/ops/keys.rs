@@ -6,7 +6,7 @@ use base::{access::Scope, memory::Meter, quota::Holder, sender::SenderRuns};
 use bytes::Bytes;
 use engine::read::{Consistency, OnErased, Record, ScopedReader, Values};
 use proof::{
-    error::{Code, Error, Gone},
+    error::{Code, Error},
     types::{Op, Seq},
 };
 
@@ -110,7 +110,7 @@ pub async fn history(
     let (reading, holder) = (Arc::clone(app), scope.holder());
     let read = move |meter: Meter<'_>| {
         let mut versions = match reading.backend.history(&scope, &key, before, limit, bytes_max, meter) {
-            Err(error) if error.removal().is_some() => {
+            Err(error) if error.is_removed() => {
                 let reader = reading.backend.live()?.reader(&scope);
                 return history_with_removed(
                     &reader,
@@ -154,10 +154,10 @@ fn history_with_removed(
             return Ok((versions, true));
         }
         let version = match reader.record(seq, meter) {
-            Err(error) if error.removal() == Some(Gone::Erased) && on_erased == OnErased::Mark => {
+            Err(error) if error.code() == Code::Erased && on_erased == OnErased::Mark => {
                 reader.remains_of(seq, meter)?
             }
-            Err(error) if error.removal().is_some() && !versions.is_empty() => return Ok((versions, true)),
+            Err(error) if error.is_removed() && !versions.is_empty() => return Ok((versions, true)),
             version => version?,
         };
         (before, bytes) = (seq, bytes + version.as_ref().map_or(0, |version| version.value.len()));

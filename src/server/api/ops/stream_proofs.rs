@@ -16,7 +16,7 @@ use engine::{
     },
 };
 use proof::{
-    error::{Code, Error, Gone, Result},
+    error::{Code, Error, Result},
     proof::stream::{Digest, ExpiryClaim},
     retention::Horizon,
     stream_name::StreamName,
@@ -91,7 +91,7 @@ pub async fn prove(
     if !sees_versions && !versions.is_empty() {
         let why = "the range contains an erased event, and these credentials may not read its erasure record. For a proof \
              without that record, add erased=mark, or export with a newer scribe";
-        return Err(Error::new(Code::Forbidden, why).of_removal(Gone::Erased));
+        return Err(Error::new(Code::Erased, why).for_verifiers());
     }
     let state = if is_in_use { retainer.state().await? } else { Arc::default() };
     let Horizon { before, time_ms } = state.expired.of(stream.as_str());

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use axum::{body::Body, response::IntoResponse};
-use base::wire::{ERASED, EXPIRED, IDEMPOTENCY_REPLAYED};
+use base::wire::IDEMPOTENCY_REPLAYED;
 use hyper::{
     Response, StatusCode,
     header::{
@@ -14,7 +14,7 @@ use hyper::{
         RETRY_AFTER,
     },
 };
-use proof::error::{Code, Error, Gone};
+use proof::error::{Code, Error};
 
 /// A response that is not a success.
 ///
@@ -269,20 +269,17 @@ const fn describe(code: Code) -> (StatusCode, &'static str) {
         Code::Timeout => (StatusCode::REQUEST_TIMEOUT, "The request timed out"),
         Code::Corrupt => (StatusCode::INTERNAL_SERVER_ERROR, "Stored data is corrupt"),
         Code::Io => (StatusCode::INTERNAL_SERVER_ERROR, "The disk or network failed"),
-        Code::Internal => (StatusCode::INTERNAL_SERVER_ERROR, "Internal error"),
+        Code::Expired => (StatusCode::GONE, "The event has expired"),
+        Code::Erased => (StatusCode::GONE, "The value was erased"),
+        _ => (StatusCode::INTERNAL_SERVER_ERROR, "Internal error"),
     }
 }
 
 impl From<Error> for Problem {
     fn from(error: Error) -> Self {
         let (status, title) = describe(error.code());
-        let gone = if status == StatusCode::FORBIDDEN { status } else { StatusCode::GONE };
-        let (slug, title, status) = match error.removal() {
-            None => (error.code().slug(), title, status),
-            Some(Gone::Expired) => (EXPIRED, "The event has expired", gone),
-            Some(Gone::Erased) => (ERASED, "The value was erased", gone),
-        };
-        let mut problem = Self::http(slug, title, status, error.message().to_owned());
+        let status = if error.is_for_verifiers() { StatusCode::FORBIDDEN } else { status };
+        let mut problem = Self::http(error.code().slug(), title, status, error.message().to_owned());
         problem.0.retry_after = error.retry_delay();
         if error.is_replayed() {
             problem.0.headers.push((IDEMPOTENCY_REPLAYED, HeaderValue::from_static("true")));
@@ -331,6 +328,26 @@ mod tests {
         let response = problem.into_response();
         assert_eq!(response.headers()[RETRY_AFTER], "2");
         assert_eq!(response.headers()[CONTENT_TYPE], "application/problem+json");
+    }
+
+    #[test]
+    fn every_code_has_a_title_of_its_own() {
+        let titles = std::collections::BTreeSet::from_iter(Code::ALL.iter().map(|code| describe(*code).1));
+        assert_eq!(titles.len(), Code::ALL.len());
+    }
+
+    #[test]
+    fn a_removal_is_410_or_for_verifiers_403_and_keeps_its_code() {
+        for (code, slug) in [(Code::Expired, "expired"), (Code::Erased, "erased")] {
+            for (error, status) in
+                [(Error::new(code, "x"), 410), (Error::new(code, "x").for_verifiers(), 403)]
+            {
+                let problem = Problem::from(error);
+                assert_eq!((problem.status().as_u16(), problem.slug()), (status, slug));
+                assert_eq!(problem.into_error().code(), code);
+            }
+        }
+        assert_eq!(Problem::from(Error::new(Code::NotFound, "x").for_verifiers()).status(), 404);
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use base::sim::SimRng;
 use proof::{
-    error::Gone,
+    error::Code,
     proof::{Hash, frontier::Frontier},
     types::{Op, Record},
 };
@@ -32,9 +32,9 @@ fn expiry(streams: &[&str]) -> ToRemove {
     ToRemove { expired: streams.iter().map(|name| name.parse().unwrap()).collect(), ..ToRemove::default() }
 }
 
-fn fate(record: &Record, removed: &ToRemove) -> Option<Gone> {
+fn fate(record: &Record, removed: &ToRemove) -> Option<Code> {
     let has_expired = stream_of(record).is_some_and(|stream| removed.expired.contains(&stream));
-    has_expired.then_some(Gone::Expired).or(removed.erased.get(&record.seq).map(|_| Gone::Erased))
+    has_expired.then_some(Code::Expired).or(removed.erased.get(&record.seq).map(|_| Code::Erased))
 }
 
 /// Mixed records, with a run of `s0` that has whole tiles.
@@ -85,22 +85,23 @@ fn an_edition_keeps_all_other_records_and_their_roots_whatever_the_order_of_remo
         for record in &records {
             let (seq, fate) = (record.seq, fate(record, &all));
             for segment in [&object, &salvaged] {
-                let read = segment.record(seq).map(|stored| stored.record).map_err(|error| error.removal());
+                let read =
+                    segment.record(seq).map(|stored| stored.record).map_err(|error| Some(error.code()));
                 assert_eq!(read, fate.map_or(Ok(record.clone()), |gone| Err(Some(gone))));
             }
-            if fate == Some(Gone::Erased) {
+            if fate == Some(Code::Erased) {
                 assert_eq!(
                     stub.removed(seq).unwrap().unwrap().mark().unwrap().value_sha256,
                     Hash::of(&record.value)
                 );
             }
-            if fate != Some(Gone::Expired) && stream_of(record).is_some() {
+            if fate != Some(Code::Expired) && stream_of(record).is_some() {
                 assert_eq!(object.sender(seq).unwrap(), sender_of(seq));
             }
             match object.root_at(seq.0) {
                 Ok(root) => assert_eq!(root, tree.root()),
                 Err(error) => assert!(
-                    error.removal() == fate && fate == Some(Gone::Expired) && !pins.contains(&seq.0),
+                    Some(error.code()) == fate && fate == Some(Code::Expired) && !pins.contains(&seq.0),
                     "{error}"
                 ),
             }
@@ -113,7 +114,7 @@ fn an_edition_keeps_all_other_records_and_their_roots_whatever_the_order_of_remo
 fn a_pin_within_an_earlier_gap_blocks_no_rewrite() {
     let first = rewritten(&write(&ledger(1), Packing::Fast), &expiry(&["s0"]), &BTreeSet::new());
     let second = open(&rewritten(&first, &expiry(&["s1"]), &[FIRST + 331, FIRST + 701].into())).unwrap();
-    assert_eq!(second.root_at(FIRST + 701).unwrap_err().removal(), Some(Gone::Expired));
+    assert_eq!(second.root_at(FIRST + 701).unwrap_err().code(), Code::Expired);
 }
 
 #[test]
@@ -148,7 +149,7 @@ fn the_golden_edition_is_readable_and_is_what_this_build_writes() {
     golden.verify(|_| ()).unwrap();
     assert_eq!(golden.checksum, open(&file).unwrap().checksum, "the format of editions has changed");
     for record in &records {
-        let read = golden.record(record.seq).map(|stored| stored.record).map_err(|error| error.removal());
+        let read = golden.record(record.seq).map(|stored| stored.record).map_err(|error| Some(error.code()));
         assert_eq!(read, fate(record, &removed).map_or(Ok(record.clone()), |gone| Err(Some(gone))));
     }
 }

@@ -242,7 +242,7 @@ fn an_erasure_goes_on_beside_a_refused_entry_and_no_read_returns_its_value() {
         scene.world.group.power_cut(0).await;
         scene.warnings.take();
         scene.world.group.start_missing().await;
-        assert!(scene.node().reader().record(stuck).is_err_and(|error| error.removal().is_some()));
+        assert!(scene.node().reader().record(stuck).is_err_and(|error| error.is_removed()));
         scene.check_is_cheap_and_named("cannot confirm an entry").await;
         assert!(!scene.node().retainer().status().await.unwrap().is_pending);
     });

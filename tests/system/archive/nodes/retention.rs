@@ -190,11 +190,11 @@ impl World {
             };
             match retry_after_repair(Some(&repairs), read).await {
                 Ok(record) => assert_eq!(record.unwrap().value, value_with(&event.mark)),
-                Err(error) if self.has_faults && error.removal().is_none() => {}
+                Err(error) if self.has_faults && !error.is_removed() => {}
                 Err(error) => {
                     let is_free = event.free_from.is_some_and(|from| from <= Instant::now());
                     assert!(
-                        is_free && error.removal().is_some(),
+                        is_free && error.is_removed(),
                         "a kept event of {} is gone: {error}",
                         event.stream
                     );

@@ -219,7 +219,7 @@ impl World {
                     scribe_ledger::read::retry_after_repair(Some(&repairs), read).await
                 }
             });
-            assert!(expired.await.unwrap_err().removal().is_some());
+            assert!(expired.await.unwrap_err().is_removed());
             assert!(kept.await.unwrap().is_some());
         }
     }
