@@ -3,6 +3,7 @@
 use scribe_ledger::{
     Ledger,
     client::{Client, CountQuery, SearchQuery, StreamSettings, View},
+    ledger::EventQuery,
 };
 use serde_json::{Value, json};
 use support::process::{Node, Spec};
@@ -44,7 +45,7 @@ fn an_embedded_ledger_gives_the_answers_and_warnings_of_a_server() {
     let compare_counts = |query: &str| {
         let (series, warnings) = ask(&node, "query", query);
         let values = series.iter().map(|series| series["value"][1].as_str().unwrap().parse::<f64>().unwrap());
-        let counts = ledger.count_events_with_warnings(View::Line, query, now).unwrap();
+        let counts = ledger.count_events(EventQuery::in_view(View::Line, query), now).unwrap();
         assert!(values.eq(counts.samples.iter().map(|sample| sample.value)), "{query}: {counts:?}");
         assert_eq!(json!(counts.warnings), warnings, "{query}");
         counts
@@ -53,7 +54,7 @@ fn an_embedded_ledger_gives_the_answers_and_warnings_of_a_server() {
         let query = format!(r#"{{stream="s"}} {pipeline}"#);
         let (streams, warnings) = ask(&node, "query_range", &query);
         let found: usize = streams.iter().map(|stream| stream["values"].as_array().unwrap().len()).sum();
-        let mut matches = ledger.search_in(View::Line, &query, ..).unwrap();
+        let mut matches = ledger.search(EventQuery::in_view(View::Line, &query), ..).unwrap();
         assert_eq!((matches.by_ref().count(), json!(matches.warnings())), (found, warnings), "{query}");
         assert_eq!(!matches.warnings().is_empty(), is_mistaken, "{query}");
         compare_counts(&format!(r#"sum(count_over_time({query} | __error__="" [1h]))"#));
@@ -80,7 +81,7 @@ async fn the_client_gives_the_answers_and_warnings_of_its_server() {
         let query = format!(r#"sum(count_over_time({query} | __error__="" [1h]))"#);
         let (series, warnings) = ask(&node, "query", &query);
         let values = series.iter().map(|series| series["value"][1].as_str().unwrap().parse::<f64>().unwrap());
-        let counts = client.count_with(&CountQuery::new(&query), None).await.unwrap();
+        let counts = client.count(&CountQuery::new(&query), None).await.unwrap();
         assert!(values.eq(counts.series.iter().map(|series| series.samples[0].1)), "{query}: {counts:?}");
         assert_eq!(json!(counts.warnings), warnings, "{query}");
     }
@@ -105,7 +106,7 @@ async fn the_client_warns_of_defaults_that_a_stream_contradicts() {
         let expected = [is_checked && !by_time, is_checked && view == View::Stored];
         let mut count = CountQuery::new(r#"sum(count_over_time({stream="s"} |= "hello" [30y]))"#);
         (count.by_time, count.view, count.check_defaults) = (by_time, view, is_checked);
-        assert_eq!(causes(&client.count_with(&count, None).await.unwrap().warnings), expected, "{count:?}");
+        assert_eq!(causes(&client.count(&count, None).await.unwrap().warnings), expected, "{count:?}");
 
         let mut query = SearchQuery::new(r#"{stream="s"} |= "hello""#);
         (query.since_ms, query.by_time, query.view, query.check_defaults) =

@@ -84,7 +84,7 @@ pub(super) async fn list<W: Write>(
     args: ListArgs,
 ) -> Result<(), Failure> {
     let client = args.consistency.of(client);
-    let mut at = match args.at {
+    let at = match args.at {
         None => None,
         Some(moment) => Some(
             moment.last_by(&client, args.prefix.as_deref().unwrap_or_default().as_encoded_bytes()).await?,
@@ -98,6 +98,7 @@ pub(super) async fn list<W: Write>(
         limit: None,
         cursor: args.cursor,
         keys_only: args.keys_only,
+        at,
     };
     printer.begin_items(args.keys_only)?;
     let is_event = |item: &Item| is_event(Op::Put, &item.key, item.seq);
@@ -105,7 +106,7 @@ pub(super) async fn list<W: Write>(
     loop {
         let limit = shorter.take().unwrap_or(if args.no_events { PAGE_MAX } else { left.min(PAGE_MAX) });
         query.limit = Some(limit);
-        let page = client.scan_at(&query, at).await?;
+        let page = client.scan(&query).await?;
         let wanted =
             page.items.iter().take(limit).enumerate().filter(|(_, item)| !(args.no_events && is_event(item)));
         // The cursor has to point at the first key that is not shown.
@@ -118,7 +119,6 @@ pub(super) async fn list<W: Write>(
             has_events |= is_event(item);
             left -= 1;
         }
-        at = None;
         query.cursor = page.next_cursor;
         if query.cursor.is_none() || left == 0 {
             break;

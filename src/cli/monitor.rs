@@ -42,7 +42,7 @@ use proof::proof::{
 use proof::{evidence::Trust, retention::Excused};
 use scribe_verify::{quorum_of, trust_of};
 use serde_json::json;
-use verify::{Distrust, Evidence, Followed, Tiles, Visit, Wanting, keep_evidence_of};
+use verify::{Distrust, Evidence, Followed, Tiles, Visit, Wanting, keep_evidence};
 
 use self::{expired::is_removed, heads::Heads, source::Source, state::StateFile};
 use super::{
@@ -252,7 +252,7 @@ impl Monitor<'_> {
                 let why = name_new_origin(why, seen.note.as_bytes(), remembered, &seen.servers);
                 let evidence =
                     Evidence { server: url, found: &why.0, remembered, served: &seen.note, answers };
-                let kept = keep_evidence_of(&*self.env.io, &*self.env.rng, path, &evidence);
+                let kept = keep_evidence(&*self.env.io, &*self.env.rng, path, &evidence);
                 let kept = kept.map_or_else(
                     |error| error.to_string(),
                     |kept| format!("the evidence is kept in {}", kept.display()),

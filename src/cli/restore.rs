@@ -496,7 +496,7 @@ fn from_copy(
     let signers = signatures.pinned_signers(copy.boundary());
     let mut origin = Origin::of_copy(&copy, args.cluster_id, &signers).map_err(failed)?;
     let left_out = signed::select(args, &mut signatures, &copy.ends(), |Signatures { notes, .. }| {
-        let check = |threads, progress: &Progress| copy.verify_remains(notes, threads, progress);
+        let check = |threads, progress: &Progress| copy.verify_remains(notes, threads, progress, None);
         bar::beside(copy.records(), check).map(drop).map_err(failure)
     })?;
     let digests = signatures.is_pinned().then(DigestCheck::default);
@@ -515,7 +515,7 @@ fn from_copy(
     restore.copy(&copy).map_err(|error| damaged(args, error))?;
     let there = Plan::open(env.io.clone(), &restore.segments()).map_err(failed)?;
     let check =
-        |threads, progress: &Progress| there.verify_remains_with(&notes, threads, progress, digests.as_ref());
+        |threads, progress: &Progress| there.verify_remains(&notes, threads, progress, digests.as_ref());
     let (report, losses) = bar::beside(there.records(), check).map_err(failed)?;
     accept_verified(args, &report, &losses)?;
     let is_whole = left_out.is_none() && losses.is_empty();

@@ -23,9 +23,7 @@ use proof::{
 };
 use serde_json::Value as Json;
 use tokio::time::{Instant, sleep};
-use verify::{
-    ConsistencyAnswer, CosignedCheckpoint, Distrust, Evidence, Remembered, Visit, keep_evidence_of,
-};
+use verify::{ConsistencyAnswer, CosignedCheckpoint, Distrust, Evidence, Remembered, Visit, keep_evidence};
 
 use self::{
     keyring::{Keyring, SIGNER_ASK_EVERY, SIGNER_PATIENCE, name_new_origin},
@@ -254,7 +252,7 @@ impl<'a> Visitor<'a> {
         let served = String::from_utf8_lossy(&self.note);
         let remembered = self.remembered.as_ref();
         let evidence = Evidence { server: self.url, found: &why.0, remembered, served: &served, answers };
-        let kept = keep_evidence_of(&*self.env.io, &*self.env.rng, &self.path, &evidence).map_or_else(
+        let kept = keep_evidence(&*self.env.io, &*self.env.rng, &self.path, &evidence).map_or_else(
             |error| error.to_string(),
             |kept| format!("the evidence is kept in {}", kept.display()),
         );
@@ -334,7 +332,7 @@ pub(super) async fn look_for_cosigned(
         let mut why = Distrust("the server has no checkpoint that witnesses have cosigned".to_owned());
         let cosigned = notes.into_iter().find_map(|note| {
             let note = Note::parse(note.as_bytes()).map_err(Distrust::from);
-            let cosigned = note.and_then(|note| visit.open_witnessed(&note, quorum));
+            let cosigned = note.and_then(|note| visit.open_cosigned(&note, quorum));
             let fresh = cosigned
                 .and_then(|cosigned| check_age(cosigned, quorum.count_min(), age_max, clock.now_ms()));
             fresh.map_err(|distrust| why = distrust).ok()

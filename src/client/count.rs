@@ -54,13 +54,6 @@ pub struct Counts {
     pub warnings: Vec<String>,
 }
 
-impl Counts {
-    fn log_warnings(self) -> Vec<Series> {
-        self.warnings.iter().for_each(|warning| base::warn!("{}", warning.escape_debug()));
-        self.series
-    }
-}
-
 /// The samples of one set of labels.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
@@ -96,25 +89,11 @@ impl Client {
     /// without `at_ms`, now.
     ///
     /// The window of a time includes its start and excludes the time itself, like every range of this client. A count
-    /// may take longer than the client's timeout, as long as its server is alive. Warnings are logged with `tracing`, and
-    /// [`Client::count_with`] returns them.
+    /// may take longer than the client's timeout, as long as its server is alive.
     ///
     /// # Errors
-    /// 400 for a query that the server does not support, or a result that is too large; [`BAD_CALL`] at a release without
-    /// search; otherwise as [`ClientError`] says.
-    pub async fn count(&self, query: &str, at_ms: Option<TimestampMs>) -> Result<Vec<Series>, ClientError> {
-        Ok(self.count_with(&CountQuery::new(query), at_ms).await?.log_warnings())
-    }
-
-    /// As [`Client::count`], with options and warnings.
-    ///
-    /// # Errors
-    /// As [`Client::count`].
-    pub async fn count_with(
-        &self,
-        query: &CountQuery,
-        at_ms: Option<TimestampMs>,
-    ) -> Result<Counts, ClientError> {
+    /// 400 for a query that the server does not support, or a result that is too large; otherwise as [`ClientError`] says.
+    pub async fn count(&self, query: &CountQuery, at_ms: Option<TimestampMs>) -> Result<Counts, ClientError> {
         let mut path = PathWithQuery::new("/api/loki/api/v1/query");
         if let Some(time) = at_ms {
             path.add("time", just_before(time).as_bytes());
@@ -127,19 +106,6 @@ impl Client {
     /// # Errors
     /// As [`Client::count`]; [`BAD_CALL`] for a step below a second.
     pub async fn count_range(
-        &self,
-        query: &str,
-        times_ms: RangeInclusive<TimestampMs>,
-        step: Duration,
-    ) -> Result<Vec<Series>, ClientError> {
-        Ok(self.count_range_with(&CountQuery::new(query), times_ms, step).await?.log_warnings())
-    }
-
-    /// As [`Client::count_range`], with options and warnings.
-    ///
-    /// # Errors
-    /// As [`Client::count_range`].
-    pub async fn count_range_with(
         &self,
         query: &CountQuery,
         times_ms: RangeInclusive<TimestampMs>,
@@ -176,12 +142,7 @@ impl Client {
                 path.add(name, value.as_bytes());
             }
         }
-        let answer = self.get_slow(&path.text).await;
-        let answer = answer.map_err(|error| match error.slug() {
-            // A release without these routes takes their paths for keys.
-            "invalid-key" => ClientError::too_old_to_search(self),
-            _ => error,
-        })?;
+        let answer = self.get_slow(&path.text).await?;
         let sample = |(seconds, value): (f64, String)| match value.parse() {
             Ok(value) => Ok((time_of((seconds * 1e3).round()), value)),
             Err(_) => Err(ClientError::local(

@@ -51,6 +51,8 @@ pub struct ScanQuery {
     pub cursor: Option<String>,
     /// Leave the values out.
     pub keys_only: bool,
+    /// The ledger as it was at this position, inclusive. A cursor keeps the position of its first page.
+    pub at: Option<Seq>,
 }
 
 /// The body of a batch.
@@ -155,17 +157,9 @@ impl Client {
     /// # Errors
     /// As [`ClientError`] says.
     pub async fn scan(&self, query: &ScanQuery) -> Result<Page, ClientError> {
-        self.scan_at(query, None).await
-    }
-
-    /// As [`Client::scan`], of the ledger as it was at a position, inclusive. Further pages are asked for without it: their
-    /// cursor has it.
-    ///
-    /// # Errors
-    /// As [`ClientError`] says.
-    pub async fn scan_at(&self, query: &ScanQuery, at: Option<Seq>) -> Result<Page, ClientError> {
+        let at = query.at.filter(|_| query.cursor.is_none());
         if self.is_grpc {
-            return matching::page(grpc::scan(self, query, at).await?, query, at);
+            return matching::page(grpc::scan(self, query).await?, query);
         }
         let mut path = self.read_of("/api/v1/kv");
         if let Some(at) = at {
@@ -189,7 +183,7 @@ impl Client {
         if query.keys_only {
             path.add("keys_only", b"true");
         }
-        matching::page(answers::read_page(&self.get_bytes(&path.text).await?)?, query, at)
+        matching::page(answers::read_page(&self.get_bytes(&path.text).await?)?, query)
     }
 
     /// Versions of a key, newest first: at most `limit`, only those before `before`.

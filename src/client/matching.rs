@@ -53,7 +53,7 @@ pub(super) fn item(item: Item, key: &[u8], at: Option<Seq>) -> Result<Item, Clie
     Ok(item)
 }
 
-pub(super) fn page(page: Page, query: &ScanQuery, at: Option<Seq>) -> Result<Page, ClientError> {
+pub(super) fn page(page: Page, query: &ScanQuery) -> Result<Page, ClientError> {
     require(page.items.is_sorted_by(|a, b| a.key < b.key), "keys are out of order")?;
     for item in &page.items {
         let key = &item.key[..];
@@ -61,7 +61,7 @@ pub(super) fn page(page: Page, query: &ScanQuery, at: Option<Seq>) -> Result<Pag
             && query.start.as_deref().is_none_or(|start| key >= start)
             && query.end.as_deref().is_none_or(|end| end.is_empty() || key < end);
         require(is_in_range, "a key is outside the range")?;
-        seq(item.seq, at)?;
+        seq(item.seq, query.at)?;
     }
     Ok(page)
 }

@@ -51,7 +51,7 @@ pub use self::{
     events::Events,
     key_proof::KeyEvidence,
     scan::{History, Keys, Scan},
-    search::{Counts, Matches, Sample},
+    search::{Counts, EventQuery, Matches, Sample},
 };
 pub use crate::read::{Record, StreamSummary};
 use crate::{

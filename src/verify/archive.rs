@@ -138,25 +138,17 @@ enum Purpose {
 }
 
 impl Archived {
-    /// Reads the marker, every entry of the newest epoch, the newest checkpoints and the end of the last object, and
+    /// Reads the marker, every entry of `epoch` or else of the newest one, the newest checkpoints and the end of the last object, and
     /// checks that each entry continues the one before it.
     ///
     /// # Errors
-    /// [`Code::Malformed`] when there is no archive; [`Code::Corrupt`] with the first object that is missing, damaged
-    /// or out of place; others as the store's.
-    pub async fn open(store: Arc<dyn Store>) -> Result<Self> {
-        Self::open_epoch(store, None).await
-    }
-
-    /// As [`Archived::open`], of an epoch that need not be the newest.
-    ///
-    /// # Errors
-    /// As [`Archived::open`]; [`Code::Malformed`] for an epoch that has not archived here.
-    pub async fn open_epoch(store: Arc<dyn Store>, epoch: Option<Epoch>) -> Result<Self> {
+    /// [`Code::Malformed`] when there is no archive, or the epoch has not archived here; [`Code::Corrupt`] with the first
+    /// object that is missing, damaged or out of place; others as the store's.
+    pub async fn open(store: Arc<dyn Store>, epoch: Option<Epoch>) -> Result<Self> {
         Self::open_for(store, epoch, Purpose::Verify).await
     }
 
-    /// As [`Archived::open_epoch`], for a restore: lost entries are derived from their objects. With `skips_damage`, so are
+    /// As [`Archived::open`], for a restore: lost entries are derived from their objects. With `skips_damage`, so are
     /// those at the manifest's end, and what is left of a damaged object takes its place.
     #[doc(hidden)]
     pub async fn open_with(store: Arc<dyn Store>, epoch: Option<Epoch>, skips_damage: bool) -> Result<Self> {

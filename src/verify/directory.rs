@@ -315,22 +315,23 @@ impl Plan {
     /// [`Code::Unavailable`] where nothing is wrong but that a backup or a restore has left damaged records out; [`Code::Io`].
     pub fn verify(&self, notes: &[Note], threads: usize, progress: &Progress) -> Result<Report> {
         if !self.has_editions() {
-            return whole(self.verify_remains(notes, threads, progress)?);
+            return whole(self.verify_remains(notes, threads, progress, None)?);
         }
         let check = DigestCheck::default();
         let verified = self.verify_with(notes, threads, progress, &check);
         check.finish(verified).map(|(report, _)| report)
     }
 
-    /// As [`Plan::verify`], and gives what salvaged segments lack. The report does not vouch for their records.
+    /// As [`Plan::verify_with`], and gives what salvaged segments lack. The report does not vouch for their records.
     #[doc(hidden)]
     pub fn verify_remains(
         &self,
         notes: &[Note],
         threads: usize,
         progress: &Progress,
+        digests: Option<&DigestCheck>,
     ) -> Result<(Report, Vec<Loss>)> {
-        self.verify_behind(Passed::default(), notes, threads, progress, None)
+        self.verify_behind(Passed::default(), notes, threads, progress, digests)
     }
 
     /// As [`Plan::verify`], and gives each verified segment to `digests`. If retention rewrites a segment meanwhile, the report
@@ -344,18 +345,6 @@ impl Plan {
         digests: &DigestCheck,
     ) -> Result<Report> {
         whole(self.verify_behind(Passed::default(), notes, threads, progress, Some(digests))?)
-    }
-
-    /// As [`Plan::verify_remains`], and gives each verified segment to `digests`.
-    #[doc(hidden)]
-    pub fn verify_remains_with(
-        &self,
-        notes: &[Note],
-        threads: usize,
-        progress: &Progress,
-        digests: Option<&DigestCheck>,
-    ) -> Result<(Report, Vec<Loss>)> {
-        self.verify_behind(Passed::default(), notes, threads, progress, digests)
     }
 
     fn verify_behind(

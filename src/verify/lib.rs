@@ -61,5 +61,5 @@ pub use listing::{COPY_LOCK_FILE, Listing, WalFiles};
 pub use monitor::{Followed, Tiles, Wanting};
 pub use note::{CheckedNote, Note};
 pub use proof::evidence::{self, CHECKPOINT_FILE, keys};
-pub use remembered::{Evidence, Remembered, file_stem, keep_evidence, keep_evidence_of};
+pub use remembered::{Evidence, Remembered, file_stem, keep_evidence};
 pub use visit::{CosignedCheckpoint, Distrust, Visit};

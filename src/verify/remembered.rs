@@ -108,24 +108,6 @@ pub fn file_stem(origin: &str) -> String {
     name
 }
 
-/// Keeps what a server has signed and what contradicts it, beside the state file; the same evidence is kept
-/// once. Gives its file.
-///
-/// # Errors
-/// [`Io`](proof::error::Code::Io).
-pub fn keep_evidence(
-    io: &dyn Io,
-    rng: &dyn Rng,
-    state: &Path,
-    server: &str,
-    found: &str,
-    remembered: Option<&Remembered>,
-    served: &str,
-) -> Result<PathBuf> {
-    let evidence = Evidence { server, found, remembered, served, answers: serde_json::Value::Null };
-    keep_evidence_of(io, rng, state, &evidence)
-}
-
 /// What a server has signed and what contradicts it.
 #[derive(Clone, Debug)]
 pub struct Evidence<'a> {
@@ -141,16 +123,11 @@ pub struct Evidence<'a> {
     pub answers: serde_json::Value,
 }
 
-/// As [`keep_evidence`], with what else the server has answered.
+/// Keeps the evidence beside the state file, and gives its file. The same evidence is kept once.
 ///
 /// # Errors
 /// [`Io`](proof::error::Code::Io).
-pub fn keep_evidence_of(
-    io: &dyn Io,
-    rng: &dyn Rng,
-    state: &Path,
-    evidence: &Evidence<'_>,
-) -> Result<PathBuf> {
+pub fn keep_evidence(io: &dyn Io, rng: &dyn Rng, state: &Path, evidence: &Evidence<'_>) -> Result<PathBuf> {
     let Evidence { server, found, remembered, served, answers } = evidence;
     let remembered = remembered.map(Remembered::note);
     let notes = json!({ "remembered": remembered, "served": served });
@@ -206,7 +183,15 @@ mod tests {
     fn evidence_holds_both_notes_and_is_kept_once() {
         let (io, state) = (SimIo::new(1), Path::new("/home/state.json"));
         let keep = |found| {
-            keep_evidence(&io, &OsRng, state, "http://h:1", found, Some(&remembered(8)), "served\n").unwrap()
+            let (kept, answers) = (remembered(8), serde_json::Value::Null);
+            let evidence = Evidence {
+                server: "http://h:1",
+                found,
+                remembered: Some(&kept),
+                served: "served\n",
+                answers,
+            };
+            keep_evidence(&io, &OsRng, state, &evidence).unwrap()
         };
         let path = keep("it shrank");
         assert_eq!(keep("it shrank again"), path);

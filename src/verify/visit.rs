@@ -140,21 +140,12 @@ impl Visit {
         self.earlier.as_ref().map_or(Ok(()), |earlier| check_line(earlier, &self.checkpoint, answer))
     }
 
-    /// Reads a checkpoint that enough witnesses have cosigned, and who and when. It has to be of this log, by its
-    /// signature.
+    /// Reads a checkpoint that enough witnesses have cosigned, and who and when. The log's signer may be unknown, as a new
+    /// leader is. So the result vouches only for this visit's records, and only after [`Visit::check_cosigned`].
     ///
     /// # Errors
-    /// [`Distrust`] when it is not, and when the witnesses are too few.
-    pub fn open_cosigned(&self, note: &[u8], quorum: &Quorum) -> Result<CosignedCheckpoint, Distrust> {
-        let note = Note::parse(note)?;
-        Checkpoint::open(&note, &self.keys)?;
-        self.open_witnessed(&note, quorum)
-    }
-
-    /// As [`Visit::open_cosigned`], but the log's signer may be unknown, as a new leader is. The result then vouches only
-    /// for this visit's records, and only after [`Visit::check_cosigned`].
-    #[doc(hidden)]
-    pub fn open_witnessed(&self, note: &Note, quorum: &Quorum) -> Result<CosignedCheckpoint, Distrust> {
+    /// [`Distrust`] for a checkpoint of another log, an invalid signature of a known key, or too few witnesses.
+    pub fn open_cosigned(&self, note: &Note, quorum: &Quorum) -> Result<CosignedCheckpoint, Distrust> {
         let (checkpoint, _) = SignedBy::check(note, &self.keys)?;
         if checkpoint.origin() != self.checkpoint.origin() {
             return Err(Distrust(format!(

@@ -109,16 +109,14 @@ async fn a_client_that_checks_what_it_is_told() -> std::result::Result<(), Box<d
     assert_eq!(value_bytes, Some(1));
     let Item { value, .. } = client.get_item(b"b", &ReadOptions::default()).await?;
     assert_eq!(value.as_deref(), Some(&b"2"[..]));
-    let query = ScanQuery {
-        prefix: Vec::new(),
-        start: Some(b"a".to_vec()),
-        end: None,
-        limit: Some(1),
-        cursor: None,
-        keys_only: true,
-    };
+    let query =
+        ScanQuery { start: Some(b"a".to_vec()), limit: Some(1), keys_only: true, ..ScanQuery::default() };
     let Page { items, next_cursor } = client.scan(&query).await?;
     assert_eq!((&*items[0].key, next_cursor.is_some()), (&b"b"[..], true));
+    let mut then = ScanQuery { at: Some(Seq(2)), ..query };
+    let first = client.scan(&then).await?;
+    then.cursor = first.next_cursor;
+    assert_eq!([&*first.items[0].key, &*client.scan(&then).await?.items[0].key], [b"a", b"b"]);
     let versions: Vec<Version> = client.history(b"a", Some(10), None).await?;
     assert_eq!(versions.len(), 2);
     let mut watch: Watch = client.watch(Some(Seq(0)), b"b").await?;

@@ -71,15 +71,14 @@ async fn fetch_keys(
         end: args.end.clone().map(OsString::into_vec),
         limit: Some(PAGE_KEYS_MAX),
         cursor,
-        keys_only: false,
+        ..ScanQuery::default()
     };
-    let mut at = match &args.at {
+    query.at = match &args.at {
         Some(typed) if query.cursor.is_none() => Some(typed.moment.last_by(client, &query.prefix).await?),
         _ => None,
     };
     loop {
-        let page = until_answered(async || client.scan_at(&query, at).await).await?;
-        at = None;
+        let page = until_answered(async || client.scan(&query).await).await?;
         query.cursor.clone_from(&page.next_cursor);
         let items = page.items.into_iter().filter(|item| !item.key.starts_with(RESERVED_KEY_PREFIX));
         let records = items.map(|item| Record {

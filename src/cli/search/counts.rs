@@ -36,7 +36,7 @@ pub(super) async fn run<W: Write>(
     let window_ms = window.as_millis() as u64;
     let (series, counted_since) = match since {
         None => {
-            let counts = within_rate_limit(|| client.count_with(&query, until)).await?;
+            let counts = within_rate_limit(|| client.count(&query, until)).await?;
             Warnings::default().say(&counts.warnings);
             (counts.series, until.unwrap_or_else(started_ms).saturating_sub(window_ms))
         }
@@ -86,7 +86,7 @@ async fn in_steps(
     let last_whole = if cut_ms == 0 { last } else { last.saturating_sub(step.as_millis() as u64) };
     let (mut all, mut warnings) = (BTreeMap::new(), Warnings::default());
     if first <= last_whole {
-        let counts = within_rate_limit(|| client.count_range_with(query, first..=last_whole, step)).await?;
+        let counts = within_rate_limit(|| client.count_range(query, first..=last_whole, step)).await?;
         warnings.say(&counts.warnings);
         all.extend(counts.series.into_iter().map(|series| (series.labels.clone(), series)));
     }
@@ -95,7 +95,7 @@ async fn in_steps(
     {
         let mut query = query.clone();
         query.query = shorter;
-        let counts = within_rate_limit(|| client.count_with(&query, until)).await?;
+        let counts = within_rate_limit(|| client.count(&query, until)).await?;
         warnings.say(&counts.warnings);
         for mut series in counts.series {
             let samples = Vec::from_iter(series.samples.drain(..).map(|(_, value)| (last, value)));

@@ -56,7 +56,7 @@ async fn in_period(
     }
     // The query may end in a comment.
     let query = selection.count(&format!("sum(count_over_time({}\n[{}ms]))", question.logql, until - since));
-    let counts = within_rate_limit(|| client.count_with(&query, Some(until))).await?;
+    let counts = within_rate_limit(|| client.count(&query, Some(until))).await?;
     Warnings::default().say(&counts.warnings);
     Ok(counts.series.iter().flat_map(|series| &series.samples).map(|(_, events)| *events as u64).sum())
 }

@@ -28,7 +28,7 @@ pub(super) fn verify<W: Write>(
     let store = place::open(place, &args.config, timeout)?;
     let runtime = runtime_beside()?;
     let epoch = args.epoch.map(Epoch);
-    let mut archived = runtime.block_on(Archived::open_epoch(store, epoch)).map_err(failure)?;
+    let mut archived = runtime.block_on(Archived::open(store, epoch)).map_err(failure)?;
     let mut signatures = Signatures::new(trust, archived.boundary());
     if signatures.keys().is_empty() && !args.checkpoint.is_empty() {
         return Err(Failure::Usage(match archived.entries() {

@@ -179,7 +179,7 @@ fn open(dir: &Path, trust: &Trust) -> Result<(Plan, Option<Note>), Failure> {
 /// The newest checkpoints of the archive in a data directory. A node of 0.1.3 or earlier may have left no others.
 fn notes_archived_in(dir: &Path, args: &VerifyArgs, signatures: &Signatures<'_>) -> Option<Vec<Note>> {
     let store = place::open(dir.join(ARCHIVE_DIR).to_str()?, &args.config, Duration::ZERO).ok()?;
-    let archived = runtime_beside().ok()?.block_on(Archived::open(store)).ok()?;
+    let archived = runtime_beside().ok()?.block_on(Archived::open(store, None)).ok()?;
     Some(archived.notes().iter().filter_map(|(name, bytes)| signatures.read(name, bytes).ok()).collect())
 }
 

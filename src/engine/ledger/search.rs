@@ -27,6 +27,30 @@ fn ns(time: TimestampMs) -> i64 {
     i64::try_from(time.saturating_mul(1_000_000)).unwrap_or(i64::MAX)
 }
 
+/// A LogQL query with its options. A reference to a string converts into one.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct EventQuery {
+    /// The query's text.
+    pub query: String,
+    /// What the query sees of entries that came by Loki's push, and of streams with a line field.
+    pub view: View,
+}
+
+impl EventQuery {
+    /// A query that sees events in this view.
+    #[must_use]
+    pub fn in_view(view: View, query: impl Into<String>) -> Self {
+        Self { query: query.into(), view }
+    }
+}
+
+impl<T: AsRef<str> + ?Sized> From<&T> for EventQuery {
+    fn from(query: &T) -> Self {
+        Self::in_view(View::Stored, query.as_ref())
+    }
+}
+
 impl Ledger {
     /// The events that a LogQL query matches, of those that arrived within a range of times, in milliseconds since 1970.
     /// Oldest first, as of now. [`Matches::warnings`] explains an empty or partial answer.
@@ -46,22 +70,13 @@ impl Ledger {
     ///
     /// # Errors
     /// [`Code::Malformed`] names what the query cannot have; else, and of each item, as [`Ledger::get`].
-    pub fn search(&self, query: &str, times: impl RangeBounds<TimestampMs>) -> Result<Matches<'_>> {
-        self.search_in(View::Stored, query, times)
-    }
-
-    /// As [`Ledger::search`], with a choice of what the query sees of entries that came by Loki's push, and of streams
-    /// with a line field.
-    ///
-    /// # Errors
-    /// As [`Ledger::search`].
-    pub fn search_in(
+    pub fn search(
         &self,
-        view: View,
-        query: &str,
+        query: impl Into<EventQuery>,
         times: impl RangeBounds<TimestampMs>,
     ) -> Result<Matches<'_>> {
-        let (query, searcher) = (LogQuery::parse(query)?.with_view(view), self.searcher()?);
+        let EventQuery { query, view } = query.into();
+        let (query, searcher) = (LogQuery::parse(&query)?.with_view(view), self.searcher()?);
         let query = query.with_settings(&self.wait_for_search(searcher.settings_in(view))?);
         let filter = Filter::query(query.clone());
         let start = match times.start_bound() {
@@ -89,7 +104,6 @@ impl Ledger {
     }
 
     /// The result of a LogQL metric query at a time, in milliseconds since 1970; events of that millisecond are included.
-    /// Warnings, such as of a number that a sum has left out, go to `tracing`: [`Ledger::count_events_with_warnings`] returns them.
     ///
     /// ```
     /// # mod scribe_ledger { pub use {::proof::{Result, proof}, base::config, scribe_ledger_engine::*}; }
@@ -98,35 +112,16 @@ impl Ledger {
     /// ledger.append_events("audit", [r#"{"verb":"get"}"#, r#"{"verb":"get"}"#, r#"{"verb":"list"}"#])?;
     /// let time = ledger.streams()?[0].last_timestamp_ms;
     /// let counts = ledger.count_events(r#"sum by (verb) (count_over_time({stream="audit"} | json [1h]))"#, time)?;
-    /// assert_eq!((counts[0].labels["verb"].as_str(), counts[0].value), ("get", 2.0));
+    /// assert_eq!((counts.samples[0].labels["verb"].as_str(), counts.samples[0].value), ("get", 2.0));
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
     /// As [`Ledger::search`].
-    pub fn count_events(&self, query: &str, time: TimestampMs) -> Result<Vec<Sample>> {
-        self.count_events_in(View::Stored, query, time)
-    }
-
-    /// As [`Ledger::count_events`], in the view of [`Ledger::search_in`].
-    ///
-    /// # Errors
-    /// As [`Ledger::search`].
-    pub fn count_events_in(&self, view: View, query: &str, time: TimestampMs) -> Result<Vec<Sample>> {
-        let Counts { samples, warnings } = self.count_events_with_warnings(view, query, time)?;
-        for warning in warnings {
-            base::warn!(query, "{warning}");
-        }
-        Ok(samples)
-    }
-
-    /// As [`Ledger::count_events_in`], with the warnings that a server would give.
-    ///
-    /// # Errors
-    /// As [`Ledger::search`].
-    pub fn count_events_with_warnings(&self, view: View, query: &str, time: TimestampMs) -> Result<Counts> {
-        let Query::Metric(query) = Query::parse(query)?.with_view(view) else {
+    pub fn count_events(&self, query: impl Into<EventQuery>, time: TimestampMs) -> Result<Counts> {
+        let EventQuery { query, view } = query.into();
+        let Query::Metric(query) = Query::parse(&query)?.with_view(view) else {
             let why = "this is a log query: wrap it in count_over_time(… [1h]), or call Ledger::search";
             return Err(Error::new(Code::Malformed, why));
         };
@@ -155,7 +150,7 @@ impl Ledger {
     }
 }
 
-/// The result of a metric query: see [`Ledger::count_events_with_warnings`].
+/// The result of a metric query: see [`Ledger::count_events`].
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Counts {

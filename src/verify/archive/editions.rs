@@ -48,7 +48,7 @@ impl Archived {
     /// The same epoch as it is now. It has to begin with the same entries, which keep their objects here.
     #[doc(hidden)]
     pub async fn reopen(&self) -> Result<Self> {
-        let mut now = Self::open_epoch(self.store.clone(), Some(self.epoch)).await?;
+        let mut now = Self::open(self.store.clone(), Some(self.epoch)).await?;
         for (number, old) in self.entries.iter().enumerate() {
             let Some(new) = now.entries.get_mut(number).filter(|new| is_of_same_segment(old, new)) else {
                 let place = self.store.place();

@@ -130,7 +130,7 @@ impl Read {
             Self::CountLastHour => {
                 let mut query = CountQuery::new(format!("sum(count_over_time({{stream=`{STREAM}`}} [1h]))"));
                 query.by_time = true;
-                let counts = client.count_with(&query, Some(history.end_ms())).await?;
+                let counts = client.count(&query, Some(history.end_ms())).await?;
                 let count = counts.series.first().and_then(|series| series.samples.first());
                 count.is_some_and(|(_, count)| *count as u64 == history.events_per_round())
             }

@@ -34,7 +34,7 @@ pub fn restore(env: &Env, config: &Config, saved: &SimIo, source: Source, cluste
         (Plan::open(env.io.clone(), &restore.segments())?.verify(&[], 1, &progress)?, restore)
     } else {
         let store = Arc::new(DirectoryStore::new(Arc::new(saved.clone()), dir, 99));
-        let archived = runtime.block_on(Archived::open(store))?;
+        let archived = runtime.block_on(Archived::open(store, None))?;
         let restore = begin(Origin::of_archive(&archived)?)?;
         restore.within(archived.entries(), Default::default(), source.local_bytes_max);
         (archived.verify(runtime.handle(), &[], 1, &progress, &restore)?, restore)

@@ -80,7 +80,7 @@ fn wherever_it_breaks_off_the_archive_tells_the_whole_ledger() {
             disk.disarm();
             disk.crash();
             disk.restart();
-            let open = || runtime(nth).block_on(Archived::open(simulated_directory(&disk))).unwrap();
+            let open = || runtime(nth).block_on(Archived::open(simulated_directory(&disk), None)).unwrap();
             let seen = open();
             assert_eq!((seen.records(), seen.notes().len()), (50, 1), "{nth} {failure:?}");
             *if seen.epoch() == SECOND { &mut of_new } else { &mut of_old } += 1;
@@ -107,7 +107,7 @@ fn what_the_old_cluster_added_later_is_left_out_and_a_lost_object_is_archived_ag
         let second = entries(store.clone(), SECOND).await;
         assert_eq!(second.len(), 3);
         // Its newest checkpoint is of what both have.
-        let archived = Archived::open(store.clone()).await.unwrap();
+        let archived = Archived::open(store.clone(), None).await.unwrap();
         assert!(archived.notes()[0].1 == ours.checkpoints[2], "{:?}", archived.notes());
 
         // Third life, of the second: by then its last object is gone.
@@ -121,7 +121,7 @@ fn what_the_old_cluster_added_later_is_left_out_and_a_lost_object_is_archived_ag
         let error = begin(store.clone(), SECOND, &ours).await.unwrap_err();
         assert_eq!(error.code(), Code::Io, "{error}");
         add_all(&manifest, &ours, &mut tip).await.unwrap();
-        let archived = Archived::open(store).await.unwrap();
+        let archived = Archived::open(store, None).await.unwrap();
         assert_eq!((archived.epoch(), archived.records()), (third, 50));
     });
 }

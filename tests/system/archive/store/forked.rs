@@ -66,7 +66,7 @@ fn what_a_later_epoch_does_not_go_on_from_is_counted() {
         let mut tip = manifest.follow(Tip::default(), |_| Ok(())).await.unwrap();
         add_all(&manifest, &longer, &mut tip).await.unwrap();
         assert_eq!(begin(store.clone(), Epoch(3), &old).await.unwrap(), 5);
-        let archived = Archived::open(store.clone()).await.unwrap();
+        let archived = Archived::open(store.clone(), None).await.unwrap();
         assert_eq!((archived.epoch(), archived.records()), (Epoch(3), 69));
     });
     let left = LeftBehind { epoch: 2, from: Seq(50), end: Seq(51) };

@@ -40,7 +40,7 @@ fn restore(store: Arc<dyn Store>, disk: &SimIo, ledger: &Ledger) -> Result<Resto
 fn restore_within(store: Arc<dyn Store>, disk: &SimIo, ledger: &Ledger, bound: u64) -> Result<Restored> {
     // Names of log files are drawn anew by each process.
     let (env, runtime) = (sim_env(disk, disk.ops()), runtime(7));
-    let archived = runtime.block_on(Archived::open(store))?;
+    let archived = runtime.block_on(Archived::open(store, None))?;
     let (name, note) = &archived.notes()[0];
     let key = ledger.signer.verifier_key().clone();
     let notes = [Note::read(name, note, &[key]).unwrap()];
@@ -132,7 +132,7 @@ fn has_stubs(disk: &SimIo, store: &Arc<dyn Store>, ledger: &Ledger, stubs: u64) 
     assert_eq!(disk.list(&dir).unwrap(), names);
     let plan = Plan::open(Arc::new(disk.clone()), Path::new(DATA)).unwrap();
     assert_eq!(plan.verify(&[], 1, &Progress::default()).unwrap().segments, count + 1);
-    let archived = runtime.block_on(Archived::open(store.clone())).unwrap();
+    let archived = runtime.block_on(Archived::open(store.clone(), None)).unwrap();
     for (id, entry) in (0..stubs).zip(archived.entries()) {
         let stub = Segment::open_in(disk, &dir, SegmentId(id), BlockCache::scratch()).unwrap();
         assert_eq!(stub.summary(), ledger.segments[id as usize].summary());

@@ -62,7 +62,7 @@ fn named(boundary: &[u8]) -> Vec<VerifierKey> {
 /// Verifies with the keys that the archive names.
 pub fn verify(store: Arc<dyn Store>) -> Result<Report> {
     let runtime = runtime();
-    let archived = runtime.block_on(Archived::open(store))?;
+    let archived = runtime.block_on(Archived::open(store, None))?;
     let keys = named(archived.boundary());
     let refused = |error| Error::new(Code::Corrupt, format!("checkpoint: {error}"));
     let notes = archived.notes().iter().map(|(name, note)| Note::read(name, note, &keys).map_err(refused));
@@ -316,7 +316,7 @@ fn a_slow_store_is_asked_for_two_segments_at_once() {
     let runtime = runtime();
     // The end of the last object is read alone.
     slow.asked.lock().unwrap().extend([layout::marker(), layout::probe("once.txt")]);
-    let archived = runtime.block_on(Archived::open(slow.clone() as Arc<dyn Store>)).unwrap();
+    let archived = runtime.block_on(Archived::open(slow.clone() as Arc<dyn Store>, None)).unwrap();
     slow.asked.lock().unwrap().clear();
     archived.verify(runtime.handle(), &[], 1, &Progress::default(), &LookOnly).unwrap();
     assert_eq!(slow.alone.load(SeqCst), 0, "one waited for the other");
