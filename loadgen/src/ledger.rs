@@ -102,8 +102,8 @@ async fn ask_with_links(target: &Target, wanted: Option<&str>, timeout: Duration
     for epoch in 2..=epoch_of(id) {
         let record = match client.get(&Link::key(epoch), &ReadOptions::default()).await {
             Ok(record) => record,
-            // It was restored from an epoch before that one; and older builds give no links.
-            Err(error) if matches!(error.status(), Some(400 | 404)) => continue,
+            // It was restored from an epoch before that one.
+            Err(error) if error.is_not_found() => continue,
             Err(error) => {
                 return Err(format!(
                     "failed to read the restore record of epoch {epoch} at {}: {error}",

@@ -33,7 +33,7 @@ pub struct StorageWatch {
     conversion: Converted,
 }
 
-/// What a node has spent on converting segments to tables. Zero for a release that has none.
+/// What a node has spent on converting segments to tables.
 #[derive(Clone, Copy, Default)]
 struct Converted {
     cpu_secs: f64,

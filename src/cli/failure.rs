@@ -9,7 +9,7 @@ use client::{
     ClientError,
     error::{BAD_ANSWER, BAD_CALL, OUTCOME_UNKNOWN},
 };
-use proof::evidence::Rejection;
+use proof::{error::Code, evidence::Rejection};
 use serde_json::{Value as Json, json};
 
 /// What scripts go by.
@@ -96,6 +96,9 @@ impl Failure {
             Self::Call(error) if error.status() == Some(401) => {
                 Some(format!("{error}; pass a valid API key with --api-key-file FILE or SCRIBE_API_KEY"))
             }
+            Self::Call(error) if error.code() == Some(Code::NoSuchRoute) => {
+                Some(format!("{error}; if the server is older than this scribe, upgrade it"))
+            }
             Self::Call(error) => Some(error.to_string()),
         }
     }
@@ -179,6 +182,8 @@ fn code_of(error: &ClientError) -> u8 {
         None if error.slug() == BAD_ANSWER => 3,
         None => 4,
         Some(_) if error.slug() == OUTCOME_UNKNOWN => 3,
+        // A missing route says nothing about the ledger.
+        Some(_) if error.code() == Some(Code::NoSuchRoute) => 2,
         Some(400 | 405 | 406 | 411 | 414 | 415 | 416) => 2,
         Some(401 | 403 | 407 | 413 | 429) => 5,
         Some(408 | 502..=504) => 4,

@@ -217,16 +217,7 @@ async fn carry_leases(etcd: &Etcd, mut keys: Vec<KeyValue>, ledger: &Etcd) -> Re
             let ttl = etcd.granted_ttl(id).await.map_err(unread)?;
             let count = entry.insert(None);
             let Some(ttl) = ttl else { continue };
-            match until_answered(async || ledger.grant_or_renew(id, ttl).await).await {
-                Err(error) if error.status() == Some(501) || error.detail().ends_with("not capable") => {
-                    let left = keys.len();
-                    bar::say(&format!(
-                        "{left} keys with a lease are left out: upgrade all members of the ledger"
-                    ));
-                    break;
-                }
-                granted => granted?,
-            }
+            until_answered(async || ledger.grant_or_renew(id, ttl).await).await?;
             *count = Some(0);
         }
         if let (Some(kv), Some(Some(count))) = (kv, counts.get_mut(&id)) {

@@ -108,16 +108,7 @@ async fn ask(client: &Client, command: &MemberCommand) -> Result<(Json, String),
             (answer, done)
         }
         MemberCommand::Promote { id } => {
-            // `/change-membership` is no fallback: it removes every voter that a stale list lacks.
-            let answer = match client.post_json(&format!("{NODES}/{id}/promote"), &json!({})).await {
-                Err(error) if error.is_not_found() => {
-                    return Err(Failure::Failed(format!(
-                        "node {id} was not promoted: this server runs an older version, which cannot promote a single member \
-                         safely. Finish the rolling upgrade first"
-                    )));
-                }
-                answer => answer?,
-            };
+            let answer = client.post_json(&format!("{NODES}/{id}/promote"), &json!({})).await?;
             (answer, format!("node {id} is a voter"))
         }
         MemberCommand::Transfer { id } => {

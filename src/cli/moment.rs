@@ -6,7 +6,7 @@
 use std::{fmt, str::FromStr};
 
 use base::env::real::real_env;
-use client::{Client, ClientError, RecordFilter, error::BAD_ANSWER};
+use client::{Client, ClientError, RecordFilter};
 pub(super) use proof::time::Iso;
 use proof::{
     evidence::Bound,
@@ -151,37 +151,7 @@ async fn first_from(client: &Client, prefix: &[u8], time: TimestampMs) -> Result
     let filter = under(prefix);
     // An empty range, so that the server reads no records.
     let bound = Some(Bound::TimeMs(time));
-    match within_rate_limit(|| client.record_range(&filter, bound, bound)).await {
-        Err(error) if error.lacks_record_ranges() => bisect(client, time).await,
-        range => Ok(Seq(range?.start)),
-    }
-}
-
-/// Finds a time at a server of an older release.
-async fn bisect(client: &Client, time: TimestampMs) -> Result<Seq, ClientError> {
-    let newest = within_rate_limit(|| client.get_json("/api/v1/records?limit=1&keys_only=true")).await;
-    let newest = newest.map_err(|error| match error.status() {
-        Some(403) => error.with_advice(
-            "looking up a time on this server requires read access to all records: use a position instead",
-        ),
-        _ => error,
-    })?;
-    let lacks = |what: &str| {
-        ClientError::local(
-            BAD_ANSWER,
-            format!("invalid response from {}: missing {what}", client.authority()),
-        )
-    };
-    let end = newest["next"].as_u64().ok_or_else(|| lacks("record count"))?;
-    let (mut from, mut to) = (0, end);
-    while from < to {
-        let middle = from + (to - from) / 2;
-        let path = format!("/api/v1/records/{middle}");
-        let record = within_rate_limit(|| client.get_json(&path)).await?;
-        let written = record["timestamp_ms"].as_u64().ok_or_else(|| lacks("record timestamp"))?;
-        if written < time { from = middle + 1 } else { to = middle }
-    }
-    Ok(Seq(from))
+    Ok(Seq(within_rate_limit(|| client.record_range(&filter, bound, bound)).await?.start))
 }
 
 #[cfg(test)]

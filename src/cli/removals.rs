@@ -75,9 +75,6 @@ impl fmt::Display for Unexcused {
                     Some(401 | 403) => {
                         f.write_str(". Fetching the proof requires an API key with the grant read-only")
                     }
-                    Some(404) => {
-                        f.write_str(". Fetching the proof requires a Scribe ledger newer than 0.1.2")
-                    }
                     _ => Ok(()),
                 }
             }

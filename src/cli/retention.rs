@@ -175,8 +175,7 @@ pub(super) async fn run<W: Write>(
         Format::Json => printer.document(&answer),
         Format::Table if is_dry_run => {
             let [events, bytes, time] = ["events", "bytes", "time"].map(|field| text(&answer[field]));
-            // A server of 0.1.2 counts no others.
-            let events = counted(events, if answer["coverage"].is_null() { "sealed event" } else { "event" });
+            let events = counted(events, "event");
             let lines = policy
                 .describe(&answer["coverage"])
                 .into_iter()
@@ -200,7 +199,7 @@ pub(super) fn warn(answer: &Json) {
     }
 }
 
-/// What the server says that a rule or a hold covers; nothing for a server of 0.1.2.
+/// What the server says that a rule or a hold covers.
 fn covered(of: &Json, is_complete: bool) -> String {
     let (Some(events), Some(count), Some(names)) =
         (of["events"].as_u64(), of["stream_count"].as_u64(), of["names"].as_array())

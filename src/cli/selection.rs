@@ -188,7 +188,7 @@ impl Criteria {
         selection.check().map(|()| selection)
     }
 
-    /// Adapts a selection to the server's version, and to the time fields of its streams unless the command `goes_by_arrival`.
+    /// Adapts a selection to the time fields of its streams unless the command `goes_by_arrival`.
     pub(super) async fn adapt(
         &self,
         client: &Client,
@@ -196,25 +196,12 @@ impl Criteria {
         selection: &mut Selection,
         goes_by_arrival: bool,
     ) -> Result<(), Failure> {
-        match within_rate_limit(|| client.stream_settings()).await.map(SettingsTable) {
-            // A server before 0.1.2 has neither settings nor views.
-            Err(error) if matches!(error.status(), Some(400 | 404)) && selection.by_time => {
-                return Err(Failure::Usage(
-                    "the server is too old to count by --time-field: upgrade it".to_owned(),
-                ));
-            }
-            Err(error) if matches!(error.status(), Some(400 | 404)) => {
-                selection.view = self.view.unwrap_or_default()
-            }
-            Err(error) => return Err(error.into()),
-            Ok(settings) => {
-                if !self.arrival && !goes_by_arrival && self.time_field.is_none() {
-                    selection.by_time =
-                        question.query.logs().iter().any(|log| settings.has_times_for(log.selector()));
-                }
-                selection.settings = Arc::new(settings);
-            }
+        let settings = SettingsTable(within_rate_limit(|| client.stream_settings()).await?);
+        if !self.arrival && !goes_by_arrival && self.time_field.is_none() {
+            selection.by_time =
+                question.query.logs().iter().any(|log| settings.has_times_for(log.selector()));
         }
+        selection.settings = Arc::new(settings);
         Ok(())
     }
 }

@@ -241,7 +241,7 @@ impl Client {
     /// Ends the open segment and waits until it is a file; one past the last record that is sealed then.
     ///
     /// # Errors
-    /// 404 from a server of an older version; otherwise as [`ClientError`] says.
+    /// As [`ClientError`] says.
     pub async fn seal(&self) -> Result<Seq, ClientError> {
         if self.is_grpc {
             return grpc::seal(self).await;
@@ -291,12 +291,8 @@ impl Client {
     pub async fn readiness(&self) -> Result<Json, ClientError> {
         let mut ready = self.get_json("/readyz?verbose").await?;
         let mut readiness = serde_json::json!({ "status": ready["status"].take() });
-        // An older server has the sentence only.
-        readiness["writes"] = match ready["writes"].take() {
-            Json::Null => ready["checks"]["writes"].take(),
-            writes => writes,
-        };
-        // "ok", or what is wrong and refuses nothing; null from an older server.
+        readiness["writes"] = ready["writes"].take();
+        // "ok", or what is wrong and refuses nothing.
         readiness["clock"] = ready["checks"]["clock"].take();
         readiness["integrity"] = ready["checks"]["integrity"].take();
         readiness["archive"] = ready["checks"]["archive"].take();

@@ -56,10 +56,8 @@ pub struct RecordLines<'a> {
     partial_line: BytesMut,
     /// What has come and was not looked at yet.
     unread: Bytes,
-    /// Whether the caller takes marks, and goes on behind expired events.
+    /// Whether the caller goes on behind expired events.
     accepts_removed: bool,
-    /// Older servers refuse the parameter, so marks are asked for only once an erased value was met.
-    asks_for_marks: bool,
     /// Expired events before this position were left out.
     expired_before: Option<u64>,
 }
@@ -104,29 +102,21 @@ impl Client {
     #[doc(hidden)]
     pub async fn ledger_end(&self, filter: &RecordFilter) -> Result<Seq, ClientError> {
         // An empty range, so that the server reads no records.
-        match self.record_range(filter, Some(Bound::TimeMs(NEVER_MS)), None).await {
-            Err(error) if filter.is_search && error.lacks_record_ranges() => {
-                Err(ClientError::too_old_to_search(self))
-            }
-            range => Ok(Seq(range?.end)),
-        }
+        Ok(Seq(self.record_range(filter, Some(Bound::TimeMs(NEVER_MS)), None).await?.end))
     }
 
-    /// The time that a record would get now; `None` from an older server. `filter` only has to be within the caller's grants.
+    /// The time that a record would get now, if the server knows it. `filter` only has to be within the caller's grants.
     #[doc(hidden)]
     pub async fn ledger_time(&self, filter: &RecordFilter) -> Result<Option<LedgerTime>, ClientError> {
         // An empty range, so that the server reads no records.
         let path = self.records_path(filter, Some(Bound::Seq(0)), Some(Bound::Seq(0)));
-        let response = match self.open_at_any(&path.text).await {
-            Err(error) if error.lacks_record_ranges() => return Ok(None),
-            response => response?,
-        };
+        let response = self.open_at_any(&path.text).await?;
         let header = |name| response.headers().get(name)?.to_str().ok();
         let offset_ms = header(SCRIBE_TIME_OFFSET_MS).and_then(|offset| offset.parse().ok());
         Ok(header(SCRIBE_TIME_MS).and_then(|now| Some(LedgerTime { now_ms: now.parse().ok()?, offset_ms })))
     }
 
-    /// The records at the positions of `range` that pass `filter`.
+    /// The records at the positions of `range` that pass `filter`. Erased ones come with their marks.
     #[doc(hidden)]
     pub fn record_lines<'a>(&'a self, filter: &'a RecordFilter, range: Range<u64>) -> RecordLines<'a> {
         RecordLines {
@@ -138,7 +128,6 @@ impl Client {
             partial_line: BytesMut::new(),
             unread: Bytes::new(),
             accepts_removed: false,
-            asks_for_marks: false,
             expired_before: None,
         }
     }
@@ -213,37 +202,19 @@ impl ClientError {
     pub fn is_removed(&self) -> bool {
         [EXPIRED, ERASED].contains(&self.slug())
     }
-
-    /// Whether the server is of a release that cannot read records by time or as NDJSON.
-    #[doc(hidden)]
-    pub fn lacks_record_ranges(&self) -> bool {
-        self.status() == Some(400) && self.detail().starts_with("unknown query parameter")
-    }
 }
 
 impl RecordLines<'_> {
-    /// Gives erased records with their marks. Without that, the server breaks the transfer off before each.
-    #[must_use]
-    #[doc(hidden)]
-    pub const fn with_marks(mut self) -> Self {
-        self.asks_for_marks = true;
-        self
-    }
-
-    /// Gives erased records with their marks, and goes on behind a stream's expired events.
+    /// Goes on behind a stream's expired events.
     #[must_use]
     #[doc(hidden)]
     pub const fn accepting_removed(mut self) -> Self {
         self.accepts_removed = true;
-        self.with_marks()
+        self
     }
 
     /// Changes the next request so that it is not refused again, if the caller accepts that.
     async fn pass_removed(&mut self, refusal: ClientError) -> Result<(), ClientError> {
-        // A server before 0.1.2 knows no marks, and erases nothing.
-        if refusal.lacks_record_ranges() && std::mem::take(&mut self.asks_for_marks) {
-            return Ok(());
-        }
         if !self.accepts_removed || refusal.slug() != EXPIRED {
             return Err(refusal);
         }
@@ -296,9 +267,7 @@ impl RecordLines<'_> {
         let from = self.remaining.start;
         let to = self.remaining.end.min(from.saturating_add(self.window));
         let mut path = self.client.records_path(self.filter, Some(Bound::Seq(from)), Some(Bound::Seq(to)));
-        if self.asks_for_marks {
-            path.add("erased", b"mark");
-        }
+        path.add("erased", b"mark");
         if !self.filter.contains.is_empty() {
             path.add("contains", &self.filter.contains);
         }

@@ -1,6 +1,6 @@
 //! The calls of retention that are no plain JSON calls, and reads that go on behind removed records.
 
-use base::wire::{ERASED, EXPIRED};
+use base::wire::EXPIRED;
 use hyper::{HeaderMap, Method, header::IF_MATCH};
 use proof::{
     evidence::Bound,
@@ -48,12 +48,9 @@ impl Client {
         mut from: Seq,
         limit: usize,
     ) -> Result<Remains, ClientError> {
-        // Older servers refuse the parameter, so marks are asked for only once an erased value was met.
-        let mut asks_for_marks = false;
         loop {
             let selection = ("stream", stream.as_str().as_bytes());
-            match self.marked_page(selection, stream.prefix(), from, limit, asks_for_marks).await {
-                Err(error) if error.slug() == ERASED && !asks_for_marks => asks_for_marks = true,
+            match self.marked_page(selection, stream.prefix(), from, limit).await {
                 Err(error) if error.slug() == EXPIRED => {
                     let filter = RecordFilter { stream: Some(stream.clone()), ..RecordFilter::default() };
                     from =
@@ -67,7 +64,7 @@ impl Client {
     /// The position of the first record from `from` on whose key has the prefix, if its value is erased.
     pub(super) async fn next_erased(&self, prefix: &[u8], mut from: Seq) -> Result<Option<Seq>, ClientError> {
         loop {
-            let page = self.marked_page(("prefix", prefix), prefix, from, 1, true).await?;
+            let page = self.marked_page(("prefix", prefix), prefix, from, 1).await?;
             match page.events.first() {
                 None if from < page.next && page.next < page.end => from = page.next,
                 first => return Ok(first.and_then(|(record, mark)| mark.map(|_| record.seq))),
@@ -82,7 +79,6 @@ impl Client {
         prefix: &[u8],
         from: Seq,
         limit: usize,
-        asks_for_marks: bool,
     ) -> Result<Remains, ClientError> {
         let mut path = self.read_of("/api/v1/records");
         if !prefix.is_empty() {
@@ -92,19 +88,13 @@ impl Client {
         // Only the page of a range says where the ledger ends.
         path.add("to", u64::MAX.to_string().as_bytes());
         path.add("limit", limit.to_string().as_bytes());
-        if asks_for_marks {
-            path.add("erased", b"mark");
-        }
+        path.add("erased", b"mark");
         let answer = self.send(Method::GET, &path.text, HeaderMap::new(), Default::default()).await?;
         let page: RawPage<&RawValue> = serde_json::from_slice(&answer.body)
             .map_err(|error| ClientError::local(BAD_ANSWER, format!("invalid page of records: {error}")))?;
         let (mut events, mut next) = (Vec::new(), Some(from));
         for raw in page.records.iter().map(|record| record.get().as_bytes()) {
-            let mark = if asks_for_marks {
-                answers::parse::<RawMark>("a request for records", raw)?.erased
-            } else {
-                None
-            };
+            let mark = answers::parse::<RawMark>("a request for records", raw)?.erased;
             events.push((matching::record(answers::read_record(raw)?, prefix, &mut next)?, mark));
         }
         Ok(Remains { events, next: Seq(page.next), end: Seq(page.end) })

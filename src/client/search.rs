@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 use super::{
     Answer, Client, ClientError, PathWithQuery, View,
     answers::{self, RawItem},
-    error::{BAD_ANSWER, BAD_CALL, BROKEN},
+    error::{BAD_ANSWER, BROKEN},
     stream::RawPage,
 };
 
@@ -107,7 +107,6 @@ pub struct Search {
     without_time: u64,
     times: Vec<TimestampMs>,
     warnings: Vec<String>,
-    server_lacks_columns: bool,
     cluster_id: Option<String>,
     may_lack_expired: bool,
     reads_ahead: bool,
@@ -132,7 +131,6 @@ impl Client {
             without_time: 0,
             times: Vec::new(),
             warnings: Vec::new(),
-            server_lacks_columns: false,
             cluster_id: None,
             may_lack_expired: false,
             reads_ahead: false,
@@ -159,17 +157,14 @@ impl Search {
     /// one is asked. After an error, or a dropped call, the next call goes on without a gap or a repeat.
     ///
     /// # Errors
-    /// 400 for a query that the server does not support; [`BAD_CALL`] at a release without search; otherwise as
-    /// [`ClientError`] says.
+    /// 400 for a query that the server does not support; otherwise as [`ClientError`] says.
     pub async fn next(&mut self, limit: usize) -> Result<Option<Vec<Record>>, ClientError> {
         if self.is_done() {
             return Ok(None);
         }
         let limit = limit.clamp(1, PAGE_EVENTS_MAX);
         let path = self.path(self.positions(), limit, None);
-        let answer = self.fetch(&path).await.map_err(|error| {
-            if error.lacks_record_ranges() { ClientError::too_old_to_search(&self.client) } else { error }
-        })?;
+        let answer = self.fetch(&path).await?;
         self.check_end(&answer)?;
         let own_warnings = self.check_defaults().await;
         let positions = |events: &[Record]| Vec::from_iter(events.iter().map(|event| event.seq));
@@ -275,7 +270,7 @@ impl Search {
         &self.senders
     }
 
-    /// The id of the cluster that gave the last page; `None` from a server before 0.1.4.
+    /// The id of the cluster that gave the last page.
     #[doc(hidden)]
     pub fn cluster_id(&self) -> Option<&str> {
         self.cluster_id.as_deref()
@@ -374,11 +369,5 @@ impl Search {
         let asked = from.unwrap_or(Seq(0))..to.unwrap_or(Seq(u64::MAX));
         positions.iter().all(|seq| asked.contains(seq) && !remaining.contains(seq))
             && positions.is_sorted_by(|a, b| if self.query.newest_first { a > b } else { a < b })
-    }
-}
-
-impl ClientError {
-    pub(super) fn too_old_to_search(client: &Client) -> Self {
-        Self::local(BAD_CALL, format!("{} is too old to search: upgrade it", client.authority()))
     }
 }

@@ -119,7 +119,7 @@ impl Client {
         answers::read_batch(&answer.body, answer.replayed())
     }
 
-    /// The cluster's id, which an API key that may only append can learn, too; `None` from an older server.
+    /// The cluster's id, which an API key that may only append can learn, too.
     #[doc(hidden)]
     pub async fn cluster_id(&self, stream: &StreamName) -> Result<Option<String>, ClientError> {
         let path = format!("/api/v1/events/{stream}");

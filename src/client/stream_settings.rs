@@ -24,7 +24,7 @@ impl Client {
     /// The settings of the streams that may be read, by pattern: a stream's name, or a prefix and `*`.
     ///
     /// # Errors
-    /// 404 at a release before 0.1.2; otherwise as [`ClientError`] says.
+    /// As [`ClientError`] says.
     pub async fn stream_settings(&self) -> Result<BTreeMap<String, StreamSettings>, ClientError> {
         let answer = self.get_slow(&self.read_of("/api/v1/streams").text).await?;
         let list: RawList = answers::parse("a stream settings request", &answer.body)?;

@@ -22,7 +22,7 @@
  * @property {number | null} [lag_ms]
  * @property {{ segments: number, of: number, bytes: number } | null} catching_up
  * @property {number | null} clock_ahead_ms
- * @property {number | null} [disk_free_bytes] Not said by a member of an older version.
+ * @property {number | null} [disk_free_bytes]
  * @property {string | null} [version]
  * @property {number | null} [feature_level_max]
  *

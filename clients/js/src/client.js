@@ -14,7 +14,7 @@ import { ProvenKeys } from './key-proofs.js';
 import { inBrowser, UnreadableState } from './memory.js';
 import { Quorum, WitnessKey } from './proof/cosignature.js';
 import { toBase64, toHex } from './proof/hash.js';
-import { asBytes, Events, frames, isUnsigned, keyPath, namesKey, readJson, readRecord, withMarks, withQuery } from './records.js';
+import { asBytes, Events, frames, isUnsigned, keyPath, marked, namesKey, readJson, readRecord, withQuery } from './records.js';
 import { Search } from './search.js';
 import { listStreams, readEvents, readVerifiedEvents } from './stream-reads.js';
 import { appendPath, containing, eventKey, eventValues, Selection } from './streams.js';
@@ -259,7 +259,7 @@ export class Client {
   /** @param {Uint8Array} bytes */
   async *#history(bytes) {
     for (let before; ; ) {
-      const answer = await withMarks((path) => this.#find(path), withQuery(`${keyPath(bytes)}/history`, { before }));
+      const answer = await this.#find(marked(withQuery(`${keyPath(bytes)}/history`, { before })));
       if (!answer) return;
       const document = await this.#documentAbout(answer, bytes);
       /** @type {Record[]} */

@@ -8,12 +8,12 @@
  */
 
 import { proveVersions } from './erasures.js';
-import { Erased, Expired, ServerError, Undecided, VerificationError } from './errors.js';
+import { Expired, ServerError, Undecided, VerificationError } from './errors.js';
 import { toUtf8 } from './proof/hash.js';
 import { Receipt } from './proof/receipt.js';
 import { RangeCheck } from './proof/stream-range.js';
 import { digestKey, parseDigest } from './proof/stream.js';
-import { leafOf, readJson, Record, RETENTION_KEY, withQuery, withSender } from './records.js';
+import { leafOf, marked, readJson, Record, RETENTION_KEY, withQuery, withSender } from './records.js';
 import { firstPage, readPages } from './stream-reads.js';
 import { containing, digestsPath, Selection } from './streams.js';
 import { DigestNotSigned } from './verifying.js';
@@ -59,8 +59,7 @@ export async function* readByDigest(requests, verifier, reading) {
  */
 export async function checkEvent(requests, verifier, stream, event) {
   const wanted = new Selection(stream, { start: event.seq, end: event.seq + 1 });
-  const get = (/** @type {string} */ path) => requests.get(event.erased ? marked(path) : path);
-  const { proof, versions, check, checkpoint } = await proveRange({ ...requests, get }, verifier, wanted);
+  const { proof, versions, check, checkpoint } = await proveRange(requests, verifier, wanted);
   const entry = await entryOf(event);
   await withEvidence(verifier, { proof, events: [event] }, () => {
     check.push(entry);
@@ -195,7 +194,8 @@ async function awaitDigest(get, verifier, wanted, size) {
  * @returns {Promise<Offer | undefined>}
  */
 async function fetchOffer(get, verifier, wanted) {
-  const answer = await fetchProof(get, withQuery(digestsPath(wanted.stream), wanted.query)).catch((error) => {
+  // Without the grant `proofs`, a range with an erased event is proven only on request.
+  const answer = await get(marked(withQuery(digestsPath(wanted.stream), wanted.query))).catch((error) => {
     return error instanceof ServerError && error.type === 'not-found' ? undefined : refuse(error);
   });
   if (!answer) return undefined;
@@ -211,20 +211,6 @@ async function fetchOffer(get, verifier, wanted) {
     return { proof, digest, record: new Record(leaf.seq, digestKey(digest), toUtf8(value), leaf.timestampMs), receipt: parsed, versions };
   });
 }
-
-/**
- * Without the grant `proofs`, a range with an erased event is proven only on request. Release 0.1.2 refuses that request as malformed.
- *
- * @param {Get} get
- * @param {string} path
- */
-const fetchProof = (get, path) => get(path).catch((refusal) => {
-  if (!(refusal instanceof Erased)) throw refusal;
-  return get(marked(path)).catch((error) => Promise.reject(error instanceof ServerError && error.status === 400 ? refusal : error));
-});
-
-/** @param {string} path */
-const marked = (path) => `${path}${path.includes('?') ? '&' : '?'}erased=mark`;
 
 /** @param {unknown} item */
 function readVersion(item) {

@@ -9,7 +9,7 @@
 
 import { Erased, ServerError } from './errors.js';
 import { commit, toHex } from './proof/hash.js';
-import { isLeafOf, isUnsigned, keyPath, readJson, readRecord, withMarks, withQuery } from './records.js';
+import { isLeafOf, isUnsigned, keyPath, marked, readJson, readRecord, withQuery } from './records.js';
 
 /** @import { Leaf } from './proof/leaf.js' */
 /** @import { Record } from './records.js' */
@@ -20,7 +20,7 @@ import { isLeafOf, isUnsigned, keyPath, readJson, readRecord, withMarks, withQue
 /** Versions that are proven at a time: few at first, because a caller may want no more. */
 const [FIRST_PAGE, PAGE] = [100, 1_000];
 
-/** The server gives no key proofs: the setting is off, or its release has none. */
+/** The server gives no key proofs, because the setting is off. */
 export class NoKeyProofs extends ServerError {
   /** @param {ServerError} refusal */
   constructor({ status, type, detail }) {
@@ -93,7 +93,7 @@ export class ProvenKeys {
       // A page of large values ends early.
       while (leaves.length > 0) {
         const page = withQuery(path, { before: leaves[0].seq + 1, limit: Math.min(leaves.length, PAGE) });
-        const document = await withMarks((marked) => this.#verifier.fetch(marked), page);
+        const document = await this.#verifier.fetch(marked(page));
         /** @type {unknown[]} */
         const items = Array.isArray(document.versions) ? document.versions : [];
         const versions = items.map((item) => readRecord(item, { key }));

@@ -7,7 +7,7 @@
  * @module
  */
 
-import { Erased, REMOVALS, ScribeError } from './errors.js';
+import { REMOVALS, ScribeError } from './errors.js';
 import { fromBase64, isSame, quote, toBase64, toUtf8 } from './proof/hash.js';
 import { Leaf } from './proof/leaf.js';
 
@@ -114,21 +114,11 @@ export async function leafOf({ seq, timestampMs, key, value, erased }) {
 export const isLeafOf = async (leaf, record) => leaf !== undefined && isSame(leaf.encode(), (await leafOf(record)).encode());
 
 /**
- * Older servers refuse the parameter `erased`, so marks are asked for only where an erased value was met.
+ * The same request, with marks in place of erased values.
  *
- * @template T
- * @param {(path: string) => Promise<T>} get
  * @param {string} path
- * @returns {Promise<T>}
  */
-export async function withMarks(get, path) {
-  try {
-    return await get(path);
-  } catch (error) {
-    if (!(error instanceof Erased)) throw error;
-    return get(`${path}${path.includes('?') ? '&' : '?'}erased=mark`);
-  }
-}
+export const marked = (path) => `${path}${path.includes('?') ? '&' : '?'}erased=mark`;
 
 /**
  * An accepted write.

@@ -86,7 +86,6 @@ export class Search {
     this.#query = query;
     this.#order = order;
     this.#timeField = timeField || undefined;
-    // A server of version 0.1.1 refuses these parameters, so their defaults are not sent.
     this.#reading = { view: view === 'stored' ? undefined : view, by: by === 'time' ? by : undefined, time_zone: timeZone || undefined };
     this.#isByTime = by === 'time';
     this.#hasOwnTimes = hasOwnTimes(reading);

@@ -7,7 +7,7 @@
 import { checkBounds, checkEvents } from './completeness.js';
 import { ScribeError } from './errors.js';
 import { toBase64 } from './proof/hash.js';
-import { isUnsigned, readJson, readRecord, withMarks, withQuery, withSender } from './records.js';
+import { isUnsigned, marked, readJson, readRecord, withQuery, withSender } from './records.js';
 import { containing, Selection } from './streams.js';
 
 /** @import { Record } from './records.js' */
@@ -127,7 +127,7 @@ export async function* readPages(get, wanted, query, first) {
 }
 
 /** @type {(get: Get, wanted: Selection, query: { [name: string]: string | number | undefined }) => Promise<Page>} */
-export const firstPage = async (get, wanted, query) => readPage(await withMarks(get, wanted.path({ ...query, consistency: 'linearizable' })));
+export const firstPage = async (get, wanted, query) => readPage(await get(marked(wanted.path({ ...query, consistency: 'linearizable' }))));
 
 /**
  * @param {Answer} answer

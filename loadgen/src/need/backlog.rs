@@ -38,12 +38,8 @@ impl Backlogs {
             value(scrape, "scribe_archive_lag_segments")
                 + (value(scrape, EVICTIONS) - EVICTED_AT_ONCE).max(0.0)
         });
-        // Before 0.1.5, only its cold segments show that a node is tiered.
-        let is_tiered = |scrape: &Scrape| {
-            scrape.value(EVICTIONS, None).is_some() || value(scrape, "scribe_storage_cold_segments") > 0.0
-        };
         Self {
-            is_tiered: readings.iter().any(is_tiered),
+            is_tiered: readings.iter().any(|scrape| scrape.value(EVICTIONS, None).is_some()),
             sealing: growth(&Vec::from_iter(unsealed)),
             archive: growth(&Vec::from_iter(unarchived)),
         }

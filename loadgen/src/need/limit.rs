@@ -198,9 +198,8 @@ fn by_busy_part(offer: &Offer, nodes: &[NodeLoad]) -> Option<Limit> {
     if let Some(node) = slow_disk.filter(|node| waits_for_disk(node, nodes)) {
         return disk(node, nodes);
     }
-    let cpu_busy = |node: &NodeLoad| node.cpu_busy.unwrap_or(0.0);
-    if let Some(node) = worst(nodes, cpu_busy).filter(|node| cpu_busy(node) >= CPU_FULL) {
-        let (url, percent, cores) = (&node.url, cpu_busy(node) * 100.0, node.cpu_cores);
+    if let Some(node) = worst(nodes, |node| node.cpu_busy).filter(|node| node.cpu_busy >= CPU_FULL) {
+        let (url, percent, cores) = (&node.url, node.cpu_busy * 100.0, node.cpu_cores);
         let evidence = format!("{url} had its CPU {percent:.0}% busy, and used {cores:.1} cores itself");
         return limit(Part::Cpu, evidence, MORE_CORES);
     }
@@ -223,16 +222,7 @@ fn by_busy_part(offer: &Offer, nodes: &[NodeLoad]) -> Option<Limit> {
     if is_queued && node.sync_secs < QUICK_SYNC_SECS && node.bytes_per_sync < SMALL_SYNC_BYTES {
         return None;
     }
-    if node.has_backpressure || waits_for_disk(node, nodes) {
-        return disk(node, nodes);
-    }
-    let old =
-        nodes.iter().find(|node| node.cpu_busy.is_none() && node.takes_load && node.cpu_cores >= CPU_FULL)?;
-    let evidence = format!(
-        "probably: {} used {:.1} cores, which may be all of them (this server version does not report its core count)",
-        old.url, old.cpu_cores
-    );
-    limit(Part::Cpu, evidence, MORE_CORES)
+    if node.has_backpressure || waits_for_disk(node, nodes) { disk(node, nodes) } else { None }
 }
 
 /// With group commit, slow syncs keep the log busy at any rate. They are the limit only if commits wait for them.
@@ -372,7 +362,7 @@ mod tests {
 
     /// The limit of an idle cluster of three, whose first node leads and takes the load, after a change.
     fn part(change: impl FnOnce(&mut Offer, &mut [NodeLoad])) -> Part {
-        let idle = NodeLoad { cpu_busy: Some(0.2), disk_busy: 0.1, sync_secs: 0.001, ..NodeLoad::default() };
+        let idle = NodeLoad { cpu_busy: 0.2, disk_busy: 0.1, sync_secs: 0.001, ..NodeLoad::default() };
         let leader = NodeLoad {
             is_leader: true,
             takes_load: true,
@@ -397,7 +387,7 @@ mod tests {
     #[test]
     fn each_cause_is_named() {
         assert_eq!(part(|_, nodes| (nodes[0].disk_busy, nodes[0].sync_secs) = (0.99, 0.1)), Part::Disk);
-        assert_eq!(part(|_, nodes| (nodes[0].disk_busy, nodes[0].cpu_busy) = (0.9, Some(0.95))), Part::Cpu);
+        assert_eq!(part(|_, nodes| (nodes[0].disk_busy, nodes[0].cpu_busy) = (0.9, 0.95)), Part::Cpu);
         assert_eq!(part(|offer, _| offer.cpu_busy = 0.97), Part::Generator);
         assert_eq!(part(|offer, _| offer.latency = 3.0), Part::Generator);
         assert_eq!(part(|offer, _| (offer.latency, offer.service) = (0.2, 0.2)), Part::Link);

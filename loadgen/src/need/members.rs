@@ -70,8 +70,7 @@ pub struct NodeLoad {
     /// Whether the generator sent to it.
     pub takes_load: bool,
     /// The highest of: its share of the cores that it may use, the busy share of its busiest worker, and that of its machine.
-    /// Unknown before version 0.1.3.
-    pub cpu_busy: Option<f64>,
+    pub cpu_busy: f64,
     pub cpu_cores: f64,
     /// How busy its machine was, whoever used it.
     pub machine_busy: f64,
@@ -268,7 +267,7 @@ impl NodeLoad {
             was_leader: leads(before),
             is_learner: member.is_learner,
             takes_load: member.takes_load,
-            cpu_busy: shares.into_iter().flatten().reduce(f64::max).map(|share| share.min(1.0)),
+            cpu_busy: shares.into_iter().flatten().reduce(f64::max)?.min(1.0),
             cpu_cores,
             machine_busy: per_sec("scribe_cpu_machine_idle_seconds_total")
                 .map_or(0.0, |idle| (1.0 - idle).max(0.0)),
@@ -327,7 +326,7 @@ impl NodeLoad {
         let id = self.node_id.map_or_else(String::new, |id| format!("{id} "));
         vec![
             format!("{id}{}{}", self.url, if self.is_leader { " (leader)" } else { "" }),
-            self.cpu_busy.map_or_else(|| format!("{:.1} cores", self.cpu_cores), percent),
+            percent(self.cpu_busy),
             percent(self.disk_busy),
             units::seconds(self.sync_secs),
             units::bytes(self.log_bytes_per_sec as u64),

@@ -82,14 +82,14 @@ impl Verdict {
     /// How many times the rate the cluster takes at least, by its busiest part. CPU and syncs cost less for each event as batches grow.
     fn room(&self) -> Result<f64, &'static str> {
         let busiest = |share: fn(&NodeLoad) -> f64| self.loads.iter().map(share).fold(0.0, f64::max);
-        let cpu = busiest(|load| load.cpu_busy.unwrap_or(1.0).max(load.machine_busy));
+        let cpu = busiest(|load| load.cpu_busy.max(load.machine_busy));
         match cpu.max(busiest(|load| load.disk_busy)) {
             _ if self.loads.is_empty() => Err("no metrics could be read"),
             ..TELLING_MIN => Err("the load is too light"),
             busy @ FULL.. if busy > cpu => {
                 Err("the log's disk is always syncing, and may take more in each sync")
             }
-            FULL.. if busiest(|load| load.cpu_busy.unwrap_or(1.0)) < FULL => {
+            FULL.. if busiest(|load| load.cpu_busy) < FULL => {
                 Err("other processes keep a member's machine busy")
             }
             busy => Ok((FULL / busy).max(1.0)),
@@ -290,7 +290,7 @@ mod tests {
     #[test]
     fn the_room_goes_by_the_busiest_part_or_is_unknown() {
         let room = |cpu, machine_busy, disk_busy| {
-            let load = NodeLoad { cpu_busy: Some(cpu), machine_busy, disk_busy, ..NodeLoad::default() };
+            let load = NodeLoad { cpu_busy: cpu, machine_busy, disk_busy, ..NodeLoad::default() };
             verdict(load, None).room().ok().map(|times| (times * 10.0).round() / 10.0)
         };
         assert_eq!(

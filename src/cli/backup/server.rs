@@ -83,10 +83,7 @@ async fn seal(client: &Client, args: &BackupArgs) -> Result<Result<Seq, String>,
             sealed => sealed.map(Ok),
         }
     };
-    Ok(patiently(ask).await?.map_err(|error| match error.is_not_found() {
-        true => format!("{} runs an older version that cannot seal a segment on request", client.authority()),
-        false => error.to_string(),
-    }))
+    Ok(patiently(ask).await?.map_err(|error| error.to_string()))
 }
 
 /// The server's segments. The pages are of different moments, but a segment is rewritten only after the record of its removal is
@@ -94,17 +91,7 @@ async fn seal(client: &Client, args: &BackupArgs) -> Result<Result<Seq, String>,
 async fn list(client: &Client) -> Result<Vec<Row>, Failure> {
     let (mut rows, mut page_rows) = (Vec::new(), 1);
     loop {
-        let page = match rows_of(client, &format!("?from={}&limit={PAGE_ROWS}", rows.len())).await {
-            // The first releases refuse every parameter.
-            Err(Failure::Call(error)) if error.status() == Some(400) && rows.is_empty() => {
-                return in_order(client, rows_of(client, "").await?);
-            }
-            page => page?,
-        };
-        // Whatever ignores the parameters sends the whole list again.
-        if !rows.is_empty() && page.first().is_some_and(|row| row.id == 0) {
-            return in_order(client, page);
-        }
+        let page = rows_of(client, rows.len()).await?;
         // Waiting for an empty page could take for ever where segments are sealed quickly.
         let is_last = page.len() < page_rows;
         page_rows = page.len();
@@ -115,8 +102,8 @@ async fn list(client: &Client) -> Result<Vec<Row>, Failure> {
     }
 }
 
-async fn rows_of(client: &Client, query: &str) -> Result<Vec<Row>, Failure> {
-    let path = format!("/api/v1/segments{query}");
+async fn rows_of(client: &Client, from: usize) -> Result<Vec<Row>, Failure> {
+    let path = format!("/api/v1/segments?from={from}&limit={PAGE_ROWS}");
     serde_json::from_value(patiently(|| client.get_json(&path)).await?).map_err(|error| {
         Failure::Failed(format!("invalid segment list from {}: {error}", client.authority()))
     })
@@ -178,7 +165,7 @@ pub(super) async fn copy(client: &Client, args: &BackupArgs) -> Result<Copied, F
              --key",
         );
     }
-    // What an older version cannot note, or this key may not tell, does not make the copy worse.
+    // The copy is no worse if this key may not tell of it.
     let _ = client.note_backup(done.end_seq).await;
     let lacks = match sealed {
         Ok(sealed) if sealed <= done.end_seq => None,

@@ -83,9 +83,8 @@ pub(super) async fn run<W: Write>(
         find(client, &question, &args.criteria).await.map_err(|failure| failure.and(NOTHING_FILED))?;
     let status = within_rate_limit(|| client.get_json(retention::PATH)).await?;
     if status["coverage"].is_null() {
-        bar::say(
-            "this server does not decode JSON within a string, so escaped matches may be missed: upgrade the server and retry",
-        );
+        let why = "this server does not search JSON within a string, so it would miss matches: upgrade it";
+        return Err(Failure::Usage(why.into()).and(NOTHING_FILED));
     }
     let seqs = not_yet_requested(client, &status, &found.seqs).await?;
     let mut report = found.document();

@@ -28,9 +28,9 @@ struct Cursor {
     after: Option<String>,
 }
 
-async fn next_batch(search: &mut Search, table: Option<&mut Table>) -> Result<Option<Batch>, ClientError> {
+async fn next_batch(search: &mut Search, table: Option<&Table>) -> Result<Option<Batch>, ClientError> {
     Ok(match table {
-        Some(table) => search.next_rows(usize::MAX, &mut table.columns).await?.map(Batch::Rows),
+        Some(table) => search.next_rows(usize::MAX, &table.columns).await?.map(Batch::Rows),
         None => search.next(usize::MAX).await?.map(|events| Batch::Records(events, search.senders().clone())),
     })
 }
@@ -50,8 +50,8 @@ pub(super) async fn fetch_matches(
     }
     let (since_ms, until_ms) = (query.since_ms, query.until_ms);
     let (mut search, mut warnings) = (client.search(query), Warnings::default());
-    let mut table = args.table()?;
-    while let Some(batch) = until_answered(async || next_batch(&mut search, table.as_mut()).await).await? {
+    let table = args.table()?;
+    while let Some(batch) = until_answered(async || next_batch(&mut search, table.as_ref()).await).await? {
         warnings.say(search.warnings());
         let without_time = without_time_before + search.without_time();
         let cursor = search.remaining().and_then(|Range { start, end }| {

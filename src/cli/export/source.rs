@@ -180,10 +180,5 @@ pub(super) async fn positions_and_expiry(
 ) -> Result<(Range<u64>, Option<u64>), Failure> {
     let (filter, since, until) =
         (args.filter(), args.since().map(Bound::from), args.until().map(Bound::from));
-    match until_answered(async || client.record_range_and_expiry(&filter, since, until).await).await {
-        Err(error) if error.lacks_record_ranges() => {
-            Err(Failure::Usage(format!("{} is too old to export records: upgrade it", client.authority())))
-        }
-        range => Ok(range?),
-    }
+    Ok(until_answered(async || client.record_range_and_expiry(&filter, since, until).await).await?)
 }

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use client::{Client, ClientError, Search, SearchQuery, error::BAD_CALL};
+use client::{Client, ClientError, Search, SearchQuery};
 use proof::types::Seq;
 use search::query::Selector;
 use tokio::{
@@ -43,7 +43,6 @@ async fn answered<T>(mut call: impl AsyncFnMut() -> Result<T, ClientError>) -> R
     let mut retry = Retry::new("the ledger");
     loop {
         match call().await {
-            Err(error) if error.slug() == BAD_CALL => return Err(too_old()),
             Err(error) if matches!(error.status(), Some(400 | 401 | 403 | 414)) => return Err(error.into()),
             Err(error) => sleep(retry.failed(error.to_string(), error.retry_after())).await,
             Ok(answer) => {
@@ -54,8 +53,11 @@ async fn answered<T>(mut call: impl AsyncFnMut() -> Result<T, ClientError>) -> R
     }
 }
 
-fn too_old() -> Failure {
-    Failure::Usage("the server is too old for scribe forward: upgrade all members".to_owned())
+fn without_cluster_id() -> Failure {
+    Failure::Usage(
+        "the response lacks Scribe-Cluster-Id: upgrade the server, or let your proxy pass that header"
+            .to_owned(),
+    )
 }
 
 impl Source<'_> {
@@ -77,7 +79,7 @@ impl Source<'_> {
                     Err(failure) => return Err(self.explain(failure, &cluster_id).await),
                 };
                 let read_at = std::mem::replace(&mut requested_at, Instant::now());
-                self.check_cluster(search.cluster_id().ok_or_else(too_old)?, &cluster_id)?;
+                self.check_cluster(search.cluster_id().ok_or_else(without_cluster_id)?, &cluster_id)?;
                 warnings.say(search.warnings());
                 let rest = search.remaining().unwrap_or(Seq(next)..Seq(next));
                 let range = next..rest.start.0;
@@ -137,7 +139,7 @@ impl Source<'_> {
         (query.from, query.to) = (Some(Seq(0)), Some(Seq(0)));
         let mut search = self.client.search(query);
         answered(async || search.next(1).await).await?;
-        search.cluster_id().map(str::to_owned).ok_or_else(too_old)
+        search.cluster_id().map(str::to_owned).ok_or_else(without_cluster_id)
     }
 
     fn check_cluster(&self, found: &str, expected: &str) -> Result<(), Failure> {

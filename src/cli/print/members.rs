@@ -55,12 +55,6 @@ impl<W: Write> Printer<W> {
                 "this node knows no members yet: it is starting, or waiting to join a cluster"
             );
         }
-        if !members.is_empty() && members.iter().all(|member| member.get("version").is_none()) {
-            return writeln!(
-                self.out,
-                "this node is too old to report versions: ask one that runs 0.1.1 or newer"
-            );
-        }
         for line in differing_settings(members) {
             writeln!(self.out, "{}", self.looks.paint(Paint::Doubtful, &line))?;
         }
@@ -143,11 +137,10 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_table_and_empty_versions_have_a_reason() {
+    fn an_empty_table_has_a_reason() {
         let says =
             |members: Json| printed(Format::Table, |p| p.members(&json!({ "members": members })).unwrap());
         assert!(says(json!([])).contains("it is starting"));
-        assert!(says(json!([{"node_id": 1}])).contains("too old to report versions"));
         assert_eq!(says(json!([{"node_id": 1, "version": null}])).lines().count(), 2);
     }
 

@@ -166,7 +166,7 @@ fn archive_details(archive: &Json) -> Vec<(&'static str, bool, String)> {
     lines.into_iter().map(|(is_well, says)| ("", is_well, says)).collect()
 }
 
-/// The line about tables; none without sealed events, or from an earlier release.
+/// The line about tables; none without sealed events.
 fn conversion(status: &Json) -> Option<(&'static str, bool, String)> {
     let mut says =
         format!("{:.0}% of sealed event bytes", (status["table_share"].as_f64()? * 100.0 + 1e-6).floor());
@@ -203,7 +203,7 @@ mod tests {
     #[test]
     fn the_archive_shows_its_recovery_point_and_its_damage() {
         let says = |archive| archive_details(&archive).into_iter().map(|line| line.2).collect::<Vec<_>>();
-        assert!(says(serde_json::json!({ "state": "ok" })).is_empty(), "an older node");
+        assert!(says(serde_json::json!({ "state": "ok" })).is_empty());
         let archive = serde_json::json!({ "unarchived_records": 1000, "unarchived_ms": 61_000, "damaged_segments": [3, 7] });
         assert_eq!(
             says(archive),

@@ -291,10 +291,6 @@ fn refusal(error: ClientError, is_beyond: bool) -> Trouble {
     match error.status() {
         _ if is_foreign(&error) => no_verdict(error).into(),
         Some(400) if is_beyond => Failure::Call(error).into(),
-        // A release without the route answers 404.
-        Some(404) => {
-            no_verdict(error.with_advice("--prove needs ledger.key_proofs = true on all members")).into()
-        }
         _ => no_verdict(error).into(),
     }
 }

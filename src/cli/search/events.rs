@@ -156,8 +156,8 @@ impl<W: Write> Run<'_, W> {
     }
 
     async fn ask(&mut self, search: &mut Search, limit: usize) -> Result<Option<Page>, ClientError> {
-        Ok(match &mut self.table {
-            Some(table) => search.next_rows(limit, &mut table.columns).await?.map(Page::Rows),
+        Ok(match &self.table {
+            Some(table) => search.next_rows(limit, &table.columns).await?.map(Page::Rows),
             None => search.next(limit).await?.map(Page::Events),
         })
     }

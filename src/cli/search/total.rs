@@ -64,11 +64,10 @@ async fn in_period(
 /// A metric query has no range of positions.
 async fn by_listing(client: &Client, question: &Question, selection: &Selection) -> Result<u64, Failure> {
     let Some(log) = question.query.log() else { return Ok(0) };
-    let mut columns =
-        Columns::new(&["seq"], log).map_err(|error| Failure::Usage(error.message().to_owned()))?;
+    let columns = Columns::new(&["seq"], log).map_err(|error| Failure::Usage(error.message().to_owned()))?;
     let (mut search, mut warnings, mut count) =
         (client.search(selection.search(&question.logql)), Warnings::default(), 0);
-    while let Some(rows) = until_answered(async || search.next_rows(usize::MAX, &mut columns).await).await? {
+    while let Some(rows) = until_answered(async || search.next_rows(usize::MAX, &columns).await).await? {
         warnings.say(search.warnings());
         count += rows.len() as u64;
     }

@@ -1,21 +1,16 @@
-//! The matches of a search as rows of a table. The server cuts the columns, or else this client does.
+//! The matches of a search as rows of a table. The server cuts the columns.
 
 use std::mem::take;
 
 use proof::{
-    stream_name::own_prefix,
     time::parse_time,
-    types::{Record, Seq, TimestampMs},
+    types::{Seq, TimestampMs},
 };
-use search::query::{Cells, Columns, Event};
+use search::query::{Cells, Columns};
 use serde::Deserialize;
 
 use super::{PAGE_EVENTS_MAX, Search};
-use crate::{
-    Answer, ClientError, answers,
-    error::{BAD_ANSWER, BAD_CALL},
-    stream::RawPage,
-};
+use crate::{Answer, ClientError, answers, error::BAD_ANSWER, stream::RawPage};
 
 /// The columns of one match.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,18 +38,14 @@ impl Search {
     pub async fn next_rows(
         &mut self,
         limit: usize,
-        columns: &mut Columns,
+        columns: &Columns,
     ) -> Result<Option<Vec<Row>>, ClientError> {
-        if !self.is_done() && !self.server_lacks_columns {
-            let limit = limit.clamp(1, PAGE_EVENTS_MAX);
-            match self.client.get_slow(&self.path(self.positions(), limit, Some(columns))).await {
-                // Release 0.1.2 refuses the parameter.
-                Err(error) if error.lacks_record_ranges() => self.server_lacks_columns = true,
-                answer => return self.read_rows(&answer?, limit, columns.names().len()).map(Some),
-            }
+        if self.is_done() {
+            return Ok(None);
         }
-        let Some(events) = self.next(limit).await? else { return Ok(None) };
-        events.iter().map(|event| self.cut(event, columns)).collect::<Result<_, _>>().map(Some)
+        let limit = limit.clamp(1, PAGE_EVENTS_MAX);
+        let answer = self.client.get_slow(&self.path(self.positions(), limit, Some(columns))).await?;
+        self.read_rows(&answer, limit, columns.names().len()).map(Some)
     }
 
     fn read_rows(&mut self, answer: &Answer, limit: usize, width: usize) -> Result<Vec<Row>, ClientError> {
@@ -78,17 +69,5 @@ impl Search {
             &Vec::from_iter(rows.iter().map(|row| row.seq)),
         )?;
         Ok(rows)
-    }
-
-    fn cut(&self, record: &Record, columns: &mut Columns) -> Result<Row, ClientError> {
-        let Record { seq, timestamp_ms, ref key, ref value, .. } = *record;
-        let stream = own_prefix(key, seq).and_then(|prefix| str::from_utf8(prefix).ok()?.strip_suffix('/'));
-        let sender = self.senders.of(seq).text().unwrap_or_default();
-        let event =
-            Event { stream: stream.unwrap_or_default(), seq: seq.0, sender: sender.as_bytes(), line: value };
-        let cells = columns
-            .cells(&event, timestamp_ms)
-            .map_err(|error| ClientError::local(BAD_CALL, error.message()))?;
-        Ok(Row { seq, timestamp_ms, cells })
     }
 }

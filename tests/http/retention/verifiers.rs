@@ -247,12 +247,12 @@ fn expired_samples_are_counted_by_digests_or_named_as_taken_on_trust() {
     );
     ask(home, &hiding(&node, door).url(), &verify(policy), 3);
 
-    let of_0_1_2 = Relay::start(&node, |path, answer| {
+    let without_proofs = Relay::start(&node, |path, answer| {
         if path.starts_with("/api/v1/proofs/expired") || path.starts_with("/api/v1/proofs/leaves") {
             refuse(answer, 404, "no-such-route");
         }
     });
-    let said = ask(home, &of_0_1_2.url(), &verify(policy).replace(" --format json", ""), 0);
+    let said = ask(home, &without_proofs.url(), &verify(policy).replace(" --format json", ""), 0);
     assert!(said.lines().next().unwrap().ends_with("70 of them taken on trust"), "{said}");
     // The key has only the grant `proofs`.
     let closed = Relay::start(&node, |path, answer| {
@@ -261,7 +261,7 @@ fn expired_samples_are_counted_by_digests_or_named_as_taken_on_trust() {
         }
     });
     let monitor = format!("monitor --state m.json --accept-removals {policy}");
-    assert!(ask(home, &of_0_1_2.url(), &monitor, 3).contains("newer than 0.1.2"));
+    assert!(ask(home, &without_proofs.url(), &monitor, 3).contains("the proof is unavailable"));
     assert!(ask(home, &closed.url(), &monitor, 3).contains("the grant read-only"));
     ask(home, &closed.url(), "monitor --state now.json --from-now", 0);
     let later = node.put("door", "shut");

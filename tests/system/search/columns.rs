@@ -1,132 +1,15 @@
-//! `--columns`, cut by the server or by `scribe`; files for spreadsheets; and where an export differs from a search.
+//! `--columns`; files for spreadsheets; and where an export differs from a search.
 
-use std::{
-    io::{self, Read, Write},
-    net::{Shutdown, TcpListener, TcpStream},
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
-    thread,
-};
-
-use proptest::{
-    collection::{btree_map, vec},
-    prelude::*,
-    sample::select,
-    test_runner::{Config, TestRunner},
-};
 use serde_json::{Value as Json, json};
 use support::programs;
 
 use super::command_line::{Running, Site, append, take};
-
-/// The URL of a relay that makes the node refuse the parameter `columns`, as release 0.1.2 does, and how often it has.
-fn without_columns(site: &Site) -> (String, Arc<AtomicUsize>) {
-    let (listener, refused) = (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::new(AtomicUsize::new(0)));
-    let (url, node) =
-        (format!("http://{}", listener.local_addr().unwrap()), site.node.url().replace("http://", ""));
-    let count = Arc::clone(&refused);
-    thread::spawn(move || {
-        for mut near in listener.incoming().map_while(Result::ok) {
-            let (mut far, count) = (TcpStream::connect(&node).unwrap(), Arc::clone(&count));
-            let (mut answers, mut back) = (far.try_clone().unwrap(), near.try_clone().unwrap());
-            thread::spawn(move || io::copy(&mut answers, &mut back));
-            thread::spawn(move || {
-                let (mut buffer, mut request) = ([0; 4096], String::new());
-                while let Ok(len @ 1..) = near.read(&mut buffer) {
-                    request += str::from_utf8(&buffer[..len]).unwrap();
-                    if request.ends_with("\r\n\r\n") {
-                        count.fetch_add(request.matches("&columns=").count(), Ordering::Relaxed);
-                        far.write_all(request.replace("&columns=", "&unknown=").as_bytes())?;
-                        request.clear();
-                    }
-                }
-                far.shutdown(Shutdown::Both)
-            });
-        }
-    });
-    (url, refused)
-}
 
 fn push(site: &Site, stream: &str, labels: &Json, line: &str) {
     let body = json!({"streams": [{"stream": labels, "values": [["1700000000000000001", line]]}]});
     let (path, headers) =
         (format!("/api/v1/events/{stream}/loki/api/v1/push"), [("Content-Type", "application/json")]);
     site.node.call("POST", &path, &headers, body.to_string().as_bytes()).is(204);
-}
-
-fn any_line() -> impl Strategy<Value = String> {
-    let texts = ["", "ann", "=1+1", "a;=1", "007", "é\"\\\n\u{1}", "2020-01-01T00:00:00Z", r#"{"a":1}"#];
-    let leaf = prop_oneof![
-        8 => select(texts.to_vec()).prop_map(Json::from),
-        2 => any::<i64>().prop_map(Json::from),
-        1 => Just(Json::Null),
-        1 => Just(Json::from("é\"".repeat(20_000))),
-    ];
-    let object =
-        |value| btree_map(select(&["a", "b", "t"][..]), value, 0..4).prop_map(|members| json!(members));
-    let value = leaf.prop_recursive(2, 6, 3, move |inner| {
-        prop_oneof![vec(inner.clone(), 0..3).prop_map(Json::from), object(inner)]
-    });
-    prop_oneof![
-        6 => object(value.boxed()).prop_map(|event| event.to_string()),
-        1 => select(&["a=1 b=ann", r#"{"a":1,"b":"#][..]).prop_map(str::to_owned),
-    ]
-}
-
-#[test]
-fn the_server_and_the_client_cut_the_same_columns() {
-    let site = Site::start();
-    let (old, refused) = without_columns(&site);
-    site.scribe(&["streams", "set", "*", "--time-field", "t"], 0);
-    let names = [
-        "a",
-        "b",
-        "a.b",
-        "a_b",
-        "b[*]",
-        "t",
-        "app",
-        "labels.app",
-        "line",
-        "seq",
-        "stream",
-        "sender",
-        "arrived",
-    ];
-    let commands: [&[&str]; 6] = [
-        &["export", "--csv", "--query"],
-        &["export", "--csv", "--spreadsheet", "--by", "time", "--query"],
-        &["export", "--view", "line", "--query"],
-        &["export", "--csv", "--time-field", "t", "--since", "2019-01-01", "--query"],
-        &["search", "--newest-first", "--limit", "7"],
-        &["search", "--arrival", "--format", "json"],
-    ];
-    let queries =
-        [r#"{stream=~".+"}"#, r#"{stream="s"} | logfmt"#, r#"| json | label_format a=b | t!="ann""#];
-    append(&site.node, "s", "{}");
-    let cases = (
-        vec(any_line(), 1..5),
-        vec(select(names.to_vec()), 1..6),
-        select(commands.to_vec()),
-        select(queries.to_vec()),
-    );
-    let config = Config { cases: 24, max_shrink_iters: 0, failure_persistence: None, ..Config::default() };
-    let outcome = TestRunner::new(config).run(&cases, |(lines, names, command, query)| {
-        append(&site.node, "s", &lines.join("\n"));
-        push(&site, "pushed", &json!({"app": "api"}), &lines[0]);
-        if lines.len() == 4 {
-            site.scribe(&["seal"], 0);
-        }
-        let (names, refused_before) = (names.join(","), refused.load(Ordering::Relaxed));
-        let arguments = [command, &[query, "--columns", &names]].concat();
-        let by_client = site.scribe(&[&arguments[..], &["--server", &old]].concat(), 0);
-        prop_assert_eq!(site.scribe(&arguments, 0).0, by_client.0);
-        prop_assert_eq!(refused.load(Ordering::Relaxed), refused_before + 1);
-        Ok(())
-    });
-    outcome.unwrap();
 }
 
 #[test]
@@ -163,14 +46,12 @@ fn a_page_ends_by_the_size_of_its_cells() {
 #[test]
 fn columns_are_followed() {
     let site = Site::start();
-    for server in [site.node.url(), without_columns(&site).0] {
-        let arguments = ["search", "--stream", "s", "--follow", "--columns", "a", "--server", &server];
-        let running = Running::start(programs::scribe().args(arguments));
-        assert!(take(&running.errors, 1).contains("following"));
-        for text in ["first", "second"] {
-            append(&site.node, "s", &json!({"a": text}).to_string());
-            assert!(take(&running.out, 1).ends_with(&format!("\t{text}\n")));
-        }
+    let arguments = ["search", "--stream", "s", "--follow", "--columns", "a", "--server", &site.node.url()];
+    let running = Running::start(programs::scribe().args(arguments));
+    assert!(take(&running.errors, 1).contains("following"));
+    for text in ["first", "second"] {
+        append(&site.node, "s", &json!({"a": text}).to_string());
+        assert!(take(&running.out, 1).ends_with(&format!("\t{text}\n")));
     }
 }
 

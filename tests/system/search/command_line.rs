@@ -414,23 +414,20 @@ fn a_scan_outlasts_the_timeout_while_its_server_is_alive() {
 }
 
 #[test]
-fn a_server_without_search_is_named_as_too_old() {
-    let old = mock(|request| match request.contains("/api/v1/records") {
-        true => {
-            (400, r#"{"type":"malformed","detail":"unknown query parameter \"query\"; accepted here: from"}"#)
-        }
-        false => (400, r#"{"type":"invalid-key","detail":"the first segment of this path is reserved"}"#),
-    });
+fn a_server_that_lacks_a_route_gives_an_error_and_no_answer() {
+    let old = mock(|_| (404, r#"{"type":"no-such-route","detail":"path not found"}"#));
     for arguments in [
         &["search", "a"][..],
         &["search", "a", "--follow"],
         &["search", "rate({stream=\"a\"} [1m])"],
         &["export", "--query", "a"],
         &["export", "--since", "1h", "--time-field", "t"],
+        &["get", "a", "--at", "1h"],
+        &["member", "promote", "4"],
     ] {
         let said =
             exits_with(&programs::scribe().args(arguments).args(["--server", &old]).output().unwrap(), 2);
-        assert!(said.contains("too old to search"), "{arguments:?}: {said}");
+        assert!(said.contains("older than this scribe, upgrade it"), "{arguments:?}: {said}");
     }
 }
 

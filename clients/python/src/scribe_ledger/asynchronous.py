@@ -50,7 +50,7 @@ from .records import (
     vouch_for_sender,
     with_query,
 )
-from .removals import with_marks
+from .removals import marked
 from .search import AsyncSearch, Order, Question
 from .stream_reads import Options, list_streams, read_events
 from .streaming import AsyncTransport
@@ -267,7 +267,7 @@ class AsyncClient:
         while True:
             try:
                 path = with_query(f"{key_path(key)}/history", before=before)
-                answer = await with_marks(lambda path: self._call(Request("GET", path)), path)
+                answer = await self._call(Request("GET", marked(path)))
             except ServerError as error:
                 if error.type == "not-found":
                     return

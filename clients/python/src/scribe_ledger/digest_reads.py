@@ -13,7 +13,7 @@ from typing import Any, AsyncGenerator, Deque, Dict, Optional, Tuple
 
 from .completeness import report_open
 from .erasures import prove_versions
-from .errors import Erased, Expired, ServerError, Undecided, VerificationError
+from .errors import Expired, ServerError, Undecided, VerificationError
 from .proof.stream import StreamProof
 from .proof.stream_range import Bounds, StreamRange
 from .records import Record, leaf_of, may_contain, read_json, vouch_for_sender, with_query
@@ -140,7 +140,8 @@ async def _prove(
         wait = verifier.patience()
     while True:
         try:
-            document = await _fetch_proof(call, path)
+            # Without the grant `proofs`, a range with an erased event is proven only on request.
+            document = await _ask(call, Request("GET", marked(path)))
         except ServerError as error:
             if error.type != "not-found" or (wait and not await wait()):
                 raise
@@ -167,18 +168,6 @@ async def _prove(
         if not wait:
             await _ask(call, Request("POST", route))
             wait = verifier.patience()
-
-
-async def _fetch_proof(call: Call, path: str) -> Dict[str, Any]:
-    """Without the grant ``proofs``, a range with an erased event is proven only on request."""
-    try:
-        return await _ask(call, Request("GET", path))
-    except Erased as refusal:
-        try:
-            return await _ask(call, Request("GET", marked(path)))
-        except ServerError as error:
-            # Release 0.1.2 refuses that request as malformed.
-            raise (refusal if error.status == 400 else error) from None
 
 
 async def _ask(call: Call, request: Request) -> Dict[str, Any]:

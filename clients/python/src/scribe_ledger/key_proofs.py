@@ -13,7 +13,7 @@ from typing import Any, AsyncGenerator, Awaitable, Callable, Dict, List, Optiona
 from .errors import Erased, ServerError
 from .proof import KeyQuery, Leaf
 from .records import Record, key_path, leaf_of, read_json, read_record, with_query
-from .removals import with_marks
+from .removals import marked
 from .verifying import Verifier
 
 #: Versions that are proven at a time: few at first, because a caller may want no more.
@@ -59,7 +59,7 @@ class ProvenKeys:
                 while leaves:
                     limit = min(len(leaves), _PAGE)
                     page = with_query(path, before=leaves[0].seq + 1, limit=limit)
-                    document = await with_marks(self.verifier.fetch, page)
+                    document = await self.verifier.fetch(marked(page))
                     items = document.get("versions")
                     versions = [read_record(item, key) for item in items] if isinstance(items, list) else []
                     await self._compare(versions, leaves, document)

@@ -140,7 +140,6 @@ class AsyncSearch:
         # The server takes a request with both `from` and `to` for a later page, which gets no advice.
         start = None if self._is_first_page and self._start == 0 and self._end is not None else self._start
         query: Dict[str, Union[str, int, None]] = {"query": question.query, "from": start, "to": self._end}
-        # A server of version 0.1.1 refuses these parameters, so their defaults are not sent.
         query.update(view=None if question.view == "stored" else question.view, time_zone=question.time_zone or None)
         query.update(by="time" if question.by == "time" else None, cursor=self._cursor)
         if question.has_own_times:

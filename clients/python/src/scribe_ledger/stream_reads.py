@@ -8,7 +8,7 @@ from typing import AsyncGenerator, Awaitable, Callable, List, NamedTuple, Option
 from .completeness import check_bounds, check_events, report_open
 from .errors import ScribeError
 from .records import Record, may_contain, read_json, read_record, vouch_for_sender, with_query
-from .removals import with_marks
+from .removals import marked
 from .streams import Selection, StreamInfo, read_stream_info
 from .transport import Answer, Request
 from .verifying import Verifier
@@ -77,7 +77,7 @@ async def read_events(
 async def fetch_page(call: Call, selection: Selection, limit: int, contains: bytes = b"") -> _Page:
     """The first page of a selection, unverified."""
     path = selection.path(limit=limit, contains_b64=b64encode(contains).decode() or None, consistency="linearizable")
-    return _read_page(await with_marks(lambda path: call(Request("GET", path)), path))
+    return _read_page(await call(Request("GET", marked(path))))
 
 
 async def read_pages(

@@ -7,7 +7,7 @@ use base::{
     wire::{ERASED, EXPIRED},
 };
 use bytes::Bytes;
-use client::{Client, ClientError, ProofQuery};
+use client::{Client, ProofQuery};
 use proof::{
     error::Code,
     evidence::{
@@ -141,7 +141,7 @@ async fn attempt(
     let existing = ask(client, stream, query).await?.filter(is_closed);
     if existing.is_none() {
         let written = until_answered(async || within_rate_limit(|| client.write_digest(stream)).await).await;
-        let digest = written.map_err(|error| refusal(client, error))?;
+        let digest = written.map_err(|error| error.into())?;
         // An open range ends with this digest, whatever is written while witnesses cosign it.
         query.until = query.until.filter(|until| closes(&digest, *until)).or(Some(Bound::Seq(digest.size)));
         *until = query.until;
@@ -183,27 +183,12 @@ async fn ask(client: &Client, stream: &StreamName, query: ProofQuery) -> Result<
     let hides_erasures = answer.as_ref().is_err_and(|error| error.slug() == ERASED);
     if hides_erasures {
         let query = ProofQuery { marks_erased: true, ..query };
-        match until_answered(async || client.stream_proof(stream, query).await).await {
-            // Release 0.1.2 does not know the parameter, so its refusal stands.
-            Err(error) if error.lacks_record_ranges() => {}
-            marked => answer = marked,
-        }
+        answer = until_answered(async || client.stream_proof(stream, query).await).await;
     }
     match answer {
         Ok(json) => Proof::read(json, stream, hides_erasures).map(Some),
         Err(error) if error.slug() == Code::NotFound.slug() => Ok(None),
-        Err(error) => Err(refusal(client, error)),
-    }
-}
-
-fn refusal(client: &Client, error: ClientError) -> Failure {
-    match error.status() {
-        Some(404) => Failure::Usage(format!(
-            "{} is too old for stream digests: upgrade it, or leave out --digests",
-            client.authority()
-        )),
-        // The server's 409, for a range from before digests, itself says to leave out the flag.
-        _ => error.into(),
+        Err(error) => Err(error.into()),
     }
 }
 

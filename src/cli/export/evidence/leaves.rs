@@ -143,7 +143,7 @@ async fn write_records(
     let (client, filter) = (export.client, export.args.filter());
     let mut file = bundle.open(RECORDS_FILE)?;
     let mut internal = filter.stream.is_none().then(|| bundle.open(INTERNAL_FILE)).transpose()?;
-    let mut transfer = client.record_lines(&filter, range.clone()).with_marks();
+    let mut transfer = client.record_lines(&filter, range.clone());
     let (mut next, mut text) = (range.start, Vec::new());
     while let Some(lines) = until_answered(async || transfer.next().await).await? {
         text.clear();

@@ -56,11 +56,9 @@ pub(super) async fn newest_cosigned(client: &Client) -> Result<Vec<(Note, Checkp
 impl Witnesses {
     pub(super) async fn ask(client: &Client) -> Result<Self, Failure> {
         let answer = get(client, PATH).await?;
-        Ok(Self(match answer.get("witnesses") {
-            Some(names) => strings(names).map(str::to_owned).collect(),
-            // An older server only shows who has cosigned.
-            None => checkpoints_in(&answer).flat_map(|(note, _)| cosigners(&note)).collect(),
-        }))
+        let unlisted =
+            || Failure::Undecided(format!("{} does not list its witnesses: upgrade it", client.authority()));
+        Ok(Self(strings(answer.get("witnesses").ok_or_else(unlisted)?).map(str::to_owned).collect()))
     }
 
     fn missing_in(&self, note: &Note) -> Vec<String> {
