@@ -263,11 +263,7 @@ async fn a_history_passes_erased_versions_and_names_them() {
 
     let seq = member.append_events("audit", ["secret"], None).await.unwrap().first_seq;
     client
-        .post(
-            "/api/v1/erasures",
-            "application/json",
-            format!(r#"{{"seqs":[{seq}],"reason":"test"}}"#).as_str(),
-        )
+        .post("/api/v1/erasures", "application/json", format!(r#"{{"seqs":[{seq}],"reason":"test"}}"#))
         .is(202);
     wait_until("the event is erased", || client.get(&format!("/api/v1/records/{seq}")).status == 403);
     let key = format!("audit/{:016x}", seq.0);

@@ -203,15 +203,6 @@ impl Repairs {
         self.wait_for_repair(damage.of_damage(Some(id)), Damage::OfObject).await
     }
 
-    /// As [`Repairs::repair_or_fetch_more`], for a read that has pinned nothing yet.
-    ///
-    /// # Errors
-    /// As [`Repairs::repair_or_fetch_more`].
-    pub async fn repair_or_fetch(&self, error: Error) -> Result<PinnedBlocks> {
-        let mut pins = PinnedBlocks::default();
-        self.repair_or_fetch_more(&mut pins, error).await.map(|()| pins)
-    }
-
     /// Waits until what a read has failed at is put right: damage repaired, cold blocks added to `pins`. A segment whose
     /// object in the archive is damaged or gone comes back from a member that still has its file.
     ///

@@ -217,6 +217,7 @@ impl Head {
     }
 
     /// As [`Head::decode`], of whichever segment.
+    #[cfg(test)]
     pub(super) fn decode_any(bytes: &[u8]) -> Option<Self> {
         Self::decode(bytes, bytes.get(..FIXED_BYTES)?.last_chunk()?)
     }

@@ -32,7 +32,7 @@ use proof::types::Seq;
 pub use self::{
     block::BlockPieces,
     build::Builder,
-    columns::{ColumnCount, ColumnStreams, ColumnZone, ZoneCount, dictionary_values},
+    columns::{ColumnCount, ColumnStreams, ColumnZone, ZoneCount},
     format::{HEAD_PREFIX_BYTES, Head, VERSION, VERSIONS},
     outline::{Outline, StreamLabels, Zone},
     outliner::{Outlined, Outliner},

@@ -24,8 +24,7 @@ use proof::types::{Seq, TimestampMs};
 pub use self::count::{ColumnCount, ColumnStreams, ZoneCount};
 use self::numbers::{code_bits, take, take_bytes, unzigzag};
 pub(super) use self::writer::ZoneWriter;
-use super::{Head, format, outliner::ZONE_EVENTS_MAX};
-use crate::query::cells;
+use super::{format, outliner::ZONE_EVENTS_MAX};
 
 /// Where a file has the columns of one zone.
 #[derive(Clone, Debug)]
@@ -59,18 +58,6 @@ impl ColumnZone {
         let offset = Self::range_of(zones).start;
         zones.iter().all(|zone| zone.within(bytes, offset).is_some_and(|own| format::hash(own) == zone.hash))
     }
-}
-
-/// Every text in the dictionaries of a filter file, for tests of what an erasure leaves. None of a file that is only a head.
-#[must_use]
-pub fn dictionary_values(file: &[u8]) -> Vec<Vec<u8>> {
-    let head = Head::decode_any(file);
-    let zones = head.and_then(|head| Some(head.column_zones(&head.outline()?))).unwrap_or_default();
-    let streams = zones.iter().filter_map(|zone| streams_of(zone.within(file, 0)?)).flat_map(|(all, _)| all);
-    let columns =
-        streams.filter_map(|(_, bytes)| StreamColumns::decode(bytes)).flat_map(|stream| stream.columns);
-    let cells = columns.filter_map(Column::decode).flat_map(|column| column.values);
-    cells.flat_map(cells::values_of).map(<[u8]>::to_vec).collect()
 }
 
 /// A stream's name, and its part of a zone.

@@ -13,8 +13,8 @@ use serde_json::json;
 
 use super::{writer::STREAMS_MAX, *};
 use crate::{
-    piece_filter::{Builder, Outlined, Outliner},
-    query::{Clock, Counter, Event, MetricQuery, Query, SettingsTable, Steps, View},
+    piece_filter::{Builder, Head, Outlined, Outliner},
+    query::{Clock, Counter, Event, MetricQuery, Query, SettingsTable, Steps, View, cells},
 };
 
 const DIGEST: [u8; 32] = [7; 32];
@@ -479,4 +479,15 @@ proptest! {
             Asked::new(query, &settings).count(&events, Some(&file[..]), true);
         }
     }
+}
+
+/// Every text in the dictionaries of a filter file. None of a file that is only a head.
+fn dictionary_values(file: &[u8]) -> Vec<Vec<u8>> {
+    let head = Head::decode_any(file);
+    let zones = head.and_then(|head| Some(head.column_zones(&head.outline()?))).unwrap_or_default();
+    let streams = zones.iter().filter_map(|zone| streams_of(zone.within(file, 0)?)).flat_map(|(all, _)| all);
+    let columns =
+        streams.filter_map(|(_, bytes)| StreamColumns::decode(bytes)).flat_map(|stream| stream.columns);
+    let cells = columns.filter_map(Column::decode).flat_map(|column| column.values);
+    cells.flat_map(cells::values_of).map(<[u8]>::to_vec).collect()
 }

@@ -94,6 +94,7 @@ fn known(cell: &[u8]) -> Option<&[u8]> {
 }
 
 /// The texts that a cell holds.
+#[cfg(test)]
 pub(crate) fn values_of(cell: &[u8]) -> impl Iterator<Item = &[u8]> {
     cell.split(|byte| [SEPARATOR, UNKNOWN, SAME].contains(byte)).filter(|value| !value.is_empty())
 }

@@ -250,15 +250,6 @@ impl RemoteBlocks {
         state.under_way.clear();
     }
 
-    /// As [`RemoteBlocks::fetch_more`], for a read that has pinned nothing yet.
-    ///
-    /// # Errors
-    /// As [`RemoteBlocks::fetch_more`].
-    pub async fn fetch_blocks(&self, blocks: &[ColdBlock]) -> Result<PinnedBlocks> {
-        let mut pins = PinnedBlocks::default();
-        self.fetch_more(&mut pins, blocks).await.map(|()| pins)
-    }
-
     /// Fetches the first of `blocks`, and as many of the others as one fetch takes. A read that is made while `pins` is kept
     /// finds them, however full the cache is.
     ///

@@ -5,6 +5,7 @@ use std::{path::Path, sync::atomic::Ordering::Relaxed, time::Duration};
 use scribe_ledger::{
     error::Code,
     node::Node,
+    sealed::cold::pins::PinnedBlocks,
     segment::stub_name,
     sim::{self, Failure, Fault, Op},
     types::Seq,
@@ -22,10 +23,12 @@ async fn read_all(node: &Node, tag: &str) -> u64 {
     let (reader, repairs) = (node.reader(), node.repairs());
     let sealed = node.info().sealed();
     for seq in 0..sealed.0 {
-        let mut kept = Vec::new();
+        let (mut pins, mut rounds) = (PinnedBlocks::default(), 0..4);
         let record = loop {
             match reader.record(Seq(seq)) {
-                Err(error) if kept.len() < 4 => kept.push(repairs.repair_or_fetch(error).await.unwrap()),
+                Err(error) if rounds.next().is_some() => {
+                    repairs.repair_or_fetch_more(&mut pins, error).await.unwrap()
+                }
                 found => break found.unwrap().unwrap(),
             }
         };
@@ -134,7 +137,8 @@ fn members_with_one_archive_let_files_go_and_read_them_there() {
             group.disks[at].own.flip_bit(&path, 64 + group.rng.below(32), 2).unwrap();
             let damage = damaged.open().unwrap().verify(|_| ()).unwrap_err();
             assert_eq!(damage.damaged_segment(), Some(id));
-            let _mended = node.repairs().repair_or_fetch(damage).await.unwrap();
+            let mut pins = PinnedBlocks::default();
+            node.repairs().repair_or_fetch_more(&mut pins, damage).await.unwrap();
             assert!(node.info().repaired_segments() > 0);
             node.proofs().segments()[id.0 as usize].open().unwrap().leaf_hash(seq).unwrap();
             // And leaves again.
@@ -145,7 +149,11 @@ fn members_with_one_archive_let_files_go_and_read_them_there() {
             let coldest = find(node);
             let seq = coldest.summary().head.first_seq;
             if let Err(error) = node.reader().record(seq) {
-                let error = node.repairs().repair_or_fetch(error).await.unwrap_err();
+                let error = node
+                    .repairs()
+                    .repair_or_fetch_more(&mut PinnedBlocks::default(), error)
+                    .await
+                    .unwrap_err();
                 assert_eq!(error.code(), Code::Unavailable);
                 assert!(error.message().contains("not reached"), "{error}");
             }

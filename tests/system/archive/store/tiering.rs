@@ -14,11 +14,11 @@ use scribe_ledger::{
     memory::Meter,
     sealed::{
         Sealed, SealedOptions,
-        cold::{cache::ColdCacheOptions, fetch::RemoteBlocks},
+        cold::{cache::ColdCacheOptions, fetch::RemoteBlocks, pins::PinnedBlocks},
     },
     segment::{BlockCache, Idempotency, Packing, Segment, StubObject, file_name, stub_name},
     sim::{self, Failure, Fault, Op, SimIo},
-    types::{Record, SegmentId, Seq},
+    types::{ColdBlock, Record, SegmentId, Seq},
 };
 
 use super::{
@@ -34,6 +34,12 @@ struct Archived {
     disk: SimIo,
     store: Arc<dyn Store>,
     objects: Vec<ObjectRef>,
+}
+
+/// Fetches blocks for a read that has pinned nothing yet.
+async fn fetch_blocks(remote: &RemoteBlocks, blocks: &[ColdBlock]) -> Result<PinnedBlocks> {
+    let mut pins = PinnedBlocks::default();
+    remote.fetch_more(&mut pins, blocks).await.map(|()| pins)
 }
 
 async fn archived(records: &[u64], packing: Packing) -> Archived {
@@ -123,7 +129,7 @@ async fn read(sealed: &Sealed, thaw: &RemoteBlocks, seq: u64) -> Result<Record> 
         match sealed.record(Seq(seq)) {
             // The record's block, and that of its value.
             Err(error) if !error.cold_blocks().is_empty() && held.len() < 2 => {
-                held.push(thaw.fetch_blocks(error.cold_blocks()).await?);
+                held.push(fetch_blocks(thaw, error.cold_blocks()).await?);
             }
             found => return found.map(Option::unwrap),
         }
@@ -238,7 +244,7 @@ fn a_range_asks_for_what_comes_next_and_a_history_for_all_of_it() {
         let (mut held, mut missing) = (Vec::new(), blocks.to_vec());
         let versions = loop {
             assert!(held.len() < 3, "records first, and then their values");
-            held.push(thaw.fetch_blocks(&missing).await.unwrap());
+            held.push(fetch_blocks(&thaw, &missing).await.unwrap());
             let mut versions = scribe_ledger::types::Versions::at_most(50, usize::MAX);
             match sealed.versions_below(b"key-3", Seq(4_000), &mut versions, Meter::NONE) {
                 Err(error) => missing = error.cold_blocks().to_vec(),
@@ -419,7 +425,7 @@ fn the_file_that_has_left_can_be_had_in_any_parts() {
                         file.extend_from_slice(&loop {
                             match segment.open().unwrap().file_part(range.clone()) {
                                 Err(error) if held.is_empty() && is_cold => {
-                                    held.push(thaw.fetch_blocks(error.cold_blocks()).await.unwrap());
+                                    held.push(fetch_blocks(&thaw, error.cold_blocks()).await.unwrap());
                                 }
                                 part => break part.unwrap(),
                             }

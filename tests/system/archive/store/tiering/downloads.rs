@@ -14,8 +14,6 @@ use scribe_ledger::{
     },
     memory::Limit,
     quota::Holder,
-    sealed::cold::pins::PinnedBlocks,
-    types::ColdBlock,
 };
 use tokio::time::{Instant, timeout};
 
@@ -291,12 +289,12 @@ fn a_lost_block_names_its_positions_and_costs_no_others() {
         let object = Path::new("/archive").join(archived.objects[0].name().as_str());
         archived.disk.flip_bit(&object, place.start.midpoint(place.end), 1).unwrap();
         for _ in 0..5 {
-            let error = thaw.fetch_blocks(&[lost, after]).await.unwrap_err();
+            let error = fetch_blocks(&thaw, &[lost, after]).await.unwrap_err();
             assert_eq!(error.damaged_segment(), Some(SegmentId(0)));
             let named = format!("positions {} to {}", positions[0], positions[positions.len() - 1]);
             assert!(error.message().contains(&named), "{named}: {error}");
         }
-        let _pins = thaw.fetch_blocks(&[before, lost, after]).await.unwrap();
+        let _pins = fetch_blocks(&thaw, &[before, lost, after]).await.unwrap();
         assert!([before, after].iter().all(|block| sealed.cold().held(*block).is_some()));
     });
 }
@@ -352,12 +350,13 @@ fn a_key_whose_downloads_stand_still_holds_up_no_other_even_for_the_same_block()
     sim::runtime(12).block_on(async {
         let (store, blocks, [flood, other]) = for_two_keys().await;
         store.hangs.store(u64::MAX, Relaxed);
-        let mut flooding = Box::pin(join_all(blocks[..32].chunks(1).map(|block| flood.fetch_blocks(block))));
+        let mut flooding =
+            Box::pin(join_all(blocks[..32].chunks(1).map(|block| fetch_blocks(&flood, block))));
         assert!(timeout(Duration::from_secs(1), &mut flooding).await.is_err());
         assert_eq!(store.asked.load(Relaxed), 4, "half of the slots");
         store.hangs.store(0, Relaxed);
         for block in [blocks[40], blocks[31]] {
-            timeout(Duration::from_millis(100), other.fetch_blocks(&[block])).await.unwrap().unwrap();
+            timeout(Duration::from_millis(100), fetch_blocks(&other, &[block])).await.unwrap().unwrap();
         }
     });
 }
@@ -368,13 +367,13 @@ fn a_key_that_pins_all_it_can_leaves_memory_to_another() {
         let (_store, blocks, [flood, other]) = for_two_keys().await;
         let (mut pinned, (first, last)) = (Vec::new(), blocks.split_at(blocks.len() - 8));
         let refusal = loop {
-            match flood.fetch_blocks(&first[pinned.len()..=pinned.len()]).await {
+            match fetch_blocks(&flood, &first[pinned.len()..=pinned.len()]).await {
                 Ok(pins) => pinned.push(pins),
                 Err(error) => break error,
             }
         };
         assert_eq!(refusal.code(), Code::Overloaded);
-        timeout(Duration::from_millis(100), other.fetch_blocks(last)).await.unwrap().unwrap();
+        timeout(Duration::from_millis(100), fetch_blocks(&other, last)).await.unwrap().unwrap();
     });
 }
 
@@ -387,7 +386,7 @@ fn blocks_between_the_wanted_ones_are_not_downloaded_again() {
         archived.evict(&sealed, 0).await.unwrap();
         let thaw = RemoteBlocks::new(sealed.clone(), Ok(archived.store.clone()));
         let ends = [0, 299].map(|seq| sealed.record(Seq(seq)).unwrap_err().cold_blocks()[0]);
-        thaw.fetch_blocks(&ends).await.unwrap();
+        fetch_blocks(&thaw, &ends).await.unwrap();
         assert_eq!(sealed.record(Seq(150)).unwrap(), Some(archived.record(150)));
     });
 }
@@ -403,7 +402,7 @@ fn scattered_positions_of_a_walk_are_fetched_together() {
         let positions = || (0..2_000).step_by(100).map(Seq);
         let error =
             sealed.segments()[0].open().unwrap().ahead_at(positions(), sealed.record(Seq(0)).unwrap_err());
-        let _pins = thaw.fetch_blocks(error.cold_blocks()).await.unwrap();
+        let _pins = fetch_blocks(&thaw, error.cold_blocks()).await.unwrap();
         assert!(error.cold_blocks().iter().all(|block| sealed.cold().held(*block).is_some()));
         assert!(error.cold_blocks().len() > 3 && store.asked.load(Relaxed) == 1);
     });
