@@ -159,7 +159,7 @@ impl Client {
     pub async fn scan(&self, query: &ScanQuery) -> Result<Page, ClientError> {
         let at = query.at.filter(|_| query.cursor.is_none());
         if self.is_grpc {
-            return matching::page(grpc::scan(self, query).await?, query);
+            return matching::page(grpc::scan(self, query, at).await?, query);
         }
         let mut path = self.read_of("/api/v1/kv");
         if let Some(at) = at {
