@@ -140,8 +140,7 @@ async fn attempt(
     let is_closed = |proof: &Proof| query.until.is_some_and(|until| closes(&proof.last, until));
     let existing = ask(client, stream, query).await?.filter(is_closed);
     if existing.is_none() {
-        let written = until_answered(async || within_rate_limit(|| client.write_digest(stream)).await).await;
-        let digest = written.map_err(|error| error.into())?;
+        let digest = until_answered(async || within_rate_limit(|| client.write_digest(stream)).await).await?;
         // An open range ends with this digest, whatever is written while witnesses cosign it.
         query.until = query.until.filter(|until| closes(&digest, *until)).or(Some(Bound::Seq(digest.size)));
         *until = query.until;
