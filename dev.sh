@@ -7,7 +7,7 @@ cd "$(dirname "$(realpath "$0")")"
 # Small code generation units cost some speed, so published figures come from the plain build.
 release() {
   local package settings=(--config profile.release.incremental=true)
-  for package in scribe-ledger{,-proof,-base,-search,-store,-verify,-client,-input,-replication,-engine,-server,-cli} scribe-verify loadgen; do
+  for package in scribe-ledger{,-types,-proof,-base,-search,-store,-verify,-client,-input,-replication,-engine,-server,-cli} scribe-verify loadgen; do
     settings+=(--config "profile.release.package.$package.codegen-units=256")
   done
   exec cargo build --release --locked "${settings[@]}" "$@"

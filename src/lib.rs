@@ -32,7 +32,7 @@ pub use ::input::events;
 #[doc(hidden)]
 pub use ::proof::retention;
 #[doc(inline)]
-pub use ::proof::{Error, Result, error, proof, proof::merkle_map::MerkleTree, types};
+pub use ::proof::{proof, proof::merkle_map::MerkleTree};
 #[doc(inline)]
 pub use ::replication::raft;
 #[doc(hidden)]
@@ -47,5 +47,7 @@ pub use ::server::{api, metrics, server};
 pub use ::store::{archive, segment, state};
 #[doc(hidden)]
 pub use ::store::{index, key_map, sealed, tree, wal};
+#[doc(inline)]
+pub use ::types::{self, Error, Result, error};
 #[doc(inline)]
 pub use ::verify;

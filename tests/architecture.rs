@@ -44,17 +44,7 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
             &["columns", "options", "feature_level", "log_target"],
         ],
     ),
-    (
-        "proof",
-        &[
-            &["evidence"],
-            &["retention"],
-            &["proof"],
-            &["stream_name"],
-            &["error", "time", "duration", "terminal"],
-            &["plural", "types"],
-        ],
-    ),
+    ("proof", &[&["evidence"], &["retention"], &["proof"], &["stream_name", "terminal"]]),
 ];
 
 /// The wait after an edit grows with the crate.
@@ -524,7 +514,7 @@ fn dependencies(package: &str) -> BTreeSet<String> {
 fn the_verifier_has_few_dependencies_and_no_async_runtime() {
     let names = dependencies("scribe-verify");
     let ours: Vec<_> = names.iter().filter(|name| name.starts_with("scribe")).collect();
-    assert_eq!(ours, [&"scribe-ledger-proof", &"scribe-verify"]);
+    assert_eq!(ours, [&"scribe-ledger-proof", &"scribe-ledger-types", &"scribe-verify"]);
     let is_async = |name: &String| {
         ["tokio", "futures", "async", "mio", "glommio"].iter().any(|start| name.starts_with(start))
     };

@@ -16,7 +16,7 @@ use std::{
 
 use base::wire::text::Declared;
 use input::events::split::{Emit, Splitter};
-use proof::error::{Code, Error};
+use types::error::{Code, Error};
 
 const PIECE_BYTES: usize = 256 << 10;
 

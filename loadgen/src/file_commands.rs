@@ -2,8 +2,8 @@
 
 use std::{path::Path, process::ExitCode};
 
-use proof::plural::counted;
 use serde_json::{Value as Json, json};
+use types::plural::counted;
 
 use crate::{
     Failure, URL_DEFAULT,

@@ -9,7 +9,7 @@ use std::{
 };
 
 use base::wire::text::{MARK, ToUtf8, UTF_8};
-use proof::plural::counted;
+use types::plural::counted;
 
 use crate::event_file;
 
@@ -157,7 +157,7 @@ struct Utf8 {
 
 impl Read for Utf8 {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        let refused = |why| io::Error::other(proof::error::Error::from(why).message().to_owned());
+        let refused = |why| io::Error::other(types::error::Error::from(why).message().to_owned());
         while self.converted.fill_buf()?.is_empty() {
             if self.text.encoding() == Some(UTF_8) {
                 return self.source.read(out);

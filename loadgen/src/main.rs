@@ -58,7 +58,7 @@ use std::{
 };
 
 use clap::Parser;
-use proof::plural::counted;
+use types::plural::counted;
 
 use crate::{
     args::{Cli, Command, EmbeddedArgs, EventsArgs, Output},

@@ -1,7 +1,7 @@
 //! The phases of a task: filling the keys, the load, the lasting rate and the storage, and reading back.
 
-use proof::plural::counted;
 use serde_json::json;
+use types::plural::counted;
 
 use crate::{
     Failure, block_on, fleet, journal, lasting, ledger,

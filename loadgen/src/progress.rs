@@ -9,7 +9,7 @@ use std::{
 };
 
 use base::progress::ProgressLine;
-use proof::plural::counted;
+use types::plural::counted;
 
 use crate::{
     measured::Tick,

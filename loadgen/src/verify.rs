@@ -14,11 +14,10 @@ use std::{
 use base64::{Engine, engine::general_purpose::STANDARD};
 use client::{ClientError, KeyPath};
 use input::decode::ndjson;
-use proof::plural::counted;
-use proof::types::Op;
 use serde::Deserialize;
 use store::state::batch::Draft;
 use tokio::sync::{Mutex, mpsc};
+use types::{Op, plural::counted};
 
 use crate::{
     credentials,

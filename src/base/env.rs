@@ -14,7 +14,7 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use proof::types::{NodeId, TimestampMs};
+use types::{NodeId, TimestampMs};
 
 use crate::runtime::Tasks;
 

@@ -20,10 +20,10 @@ use std::{
 };
 
 use parking_lot::{Condvar, Mutex};
-use proof::error::{Code, Error, Result};
 use tracing_subscriber::{
     EnvFilter, Registry, fmt::MakeWriter, layer::SubscriberExt, reload, util::SubscriberInitExt,
 };
+use types::error::{Code, Error, Result};
 
 pub use crate::audit::{AuditEvent, audit_log};
 use crate::{

@@ -1,7 +1,7 @@
 //! What a caller asks of a read or a write, in the words that the client and the node share.
 
-use proof::types::Seq;
 use rkyv::{Archive, Deserialize, Serialize};
+use types::Seq;
 
 /// How fresh a read has to be.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

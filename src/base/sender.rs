@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use proof::types::Seq;
+use types::Seq;
 
 use crate::wire::json::write_string;
 

@@ -11,8 +11,8 @@ use std::{
     time::Duration,
 };
 
-use proof::types::Seq;
 use tokio::time::Instant;
+use types::Seq;
 
 /// What was noted of one request.
 #[derive(Debug, Default)]

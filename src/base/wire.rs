@@ -17,8 +17,8 @@ pub mod text;
 pub mod unescape;
 
 use hyper::header::HeaderName;
-pub use proof::time;
-use proof::types::Op;
+use types::Op;
+pub use types::time;
 
 /// Position of the record an answer speaks of.
 pub const SCRIBE_SEQ: HeaderName = HeaderName::from_static("scribe-seq");
@@ -118,9 +118,9 @@ pub fn push_frame(out: &mut Vec<u8>, op: Op, key: &[u8], value: &[u8]) -> Result
 pub const SCRIBE_EXPIRED_BEFORE: HeaderName = HeaderName::from_static("scribe-expired-before");
 
 /// The type of the problem of a read that needs an expired event.
-pub const EXPIRED: &str = proof::error::Code::Expired.slug();
+pub const EXPIRED: &str = types::error::Code::Expired.slug();
 /// The type of the problem of a read that needs an erased value.
-pub const ERASED: &str = proof::error::Code::Erased.slug();
+pub const ERASED: &str = types::error::Code::Erased.slug();
 
 #[cfg(test)]
 mod tests {

@@ -6,9 +6,9 @@ use base::audit::AuditEvent;
 use clap::Args;
 use client::Client;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use proof::types::{Seq, TimestampMs};
 use serde_json::Value;
 use tokio::time::sleep;
+use types::{Seq, TimestampMs};
 
 use super::{
     Failure,

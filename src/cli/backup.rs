@@ -18,17 +18,17 @@ use base::{
 };
 use clap::Args;
 use engine::node;
-use proof::{
-    error::{Code, Error},
-    plural::counted,
-    proof::key::VerifierKey,
-    types::Seq,
-};
+use proof::proof::key::VerifierKey;
 use serde_json::json;
 use store::{
     archive::{Cold, ObjectRef, fetched, layout},
     segment::Loss,
     tree::SealedCheckpoint,
+};
+use types::{
+    Seq,
+    error::{Code, Error},
+    plural::counted,
 };
 
 use super::{

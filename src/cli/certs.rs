@@ -215,6 +215,6 @@ fn describe(der: &[u8]) -> Option<Json> {
 }
 
 /// A file that the user has named cannot be used.
-pub(super) fn unusable(error: proof::error::Error) -> Failure {
+pub(super) fn unusable(error: types::error::Error) -> Failure {
     Failure::Usage(error.message().to_owned())
 }

@@ -18,8 +18,8 @@ use base::{
     env::real::{memory_limit, real_env},
 };
 use clap::Args;
-use proof::plural::counted;
 use serde_json::json;
+use types::plural::counted;
 
 use super::{
     Failure,

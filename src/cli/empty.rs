@@ -5,11 +5,11 @@ use std::{ops::Range, time::Duration};
 use client::{Client, SearchQuery, StreamInfo};
 use futures_util::future::join_all;
 use proof::terminal::shell_word;
-use proof::types::{Record, Seq};
 use search::query::{
     FieldPath, LogQuery, Selector, TimeField, TimeHint, View, ignoring_case, quote, with_key_id,
 };
 use tokio::time::{Instant, timeout_at};
+use types::{Record, Seq};
 
 use super::{
     Failure,

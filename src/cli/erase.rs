@@ -8,8 +8,8 @@ use std::io::Write;
 use base::env::real::real_env;
 use clap::{ArgGroup, Args};
 use client::Client;
-use proof::{plural::counted, time::parse_time};
 use serde_json::{Value as Json, json};
+use types::{plural::counted, time::parse_time};
 
 use super::{
     Failure,

@@ -30,10 +30,11 @@ use std::{
 use base::{access::Purpose, config::value::parse_size, wire::SCRIBE_PURPOSE};
 use clap::{ArgGroup, Args};
 use client::{Client, RecordFilter};
-use proof::{plural::counted, stream_name::StreamName, terminal};
+use proof::{stream_name::StreamName, terminal};
 use scribe_verify::replace;
 use search::query::{Query, Selector, View};
 use serde_json::json;
+use types::plural::counted;
 
 use self::{
     defaults::warn_of_defaults,

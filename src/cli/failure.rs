@@ -9,8 +9,9 @@ use client::{
     ClientError,
     error::{BAD_ANSWER, BAD_CALL, OUTCOME_UNKNOWN},
 };
-use proof::{error::Code, evidence::Rejection};
+use proof::evidence::Rejection;
 use serde_json::{Value as Json, json};
+use types::error::Code;
 
 /// What scripts go by.
 pub(super) const EXIT_CODES: &str = "\

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use client::{Client, Search, SearchQuery};
-use proof::{stream_name::StreamName, types::Seq};
+use proof::stream_name::StreamName;
 use tokio::time::{sleep, timeout};
+use types::Seq;
 
 use super::Failure;
 

@@ -37,13 +37,13 @@ use std::{
 
 use base::env::real::real_env;
 use client::Client;
-use proof::{error::Error, plural::counted, types::Seq};
 use serde_json::json;
 use tokio::{
     signal::unix::{SignalKind, signal},
     sync::mpsc,
     time::Instant,
 };
+use types::{Seq, error::Error, plural::counted};
 
 pub(super) use self::args::ImportArgs;
 use self::{

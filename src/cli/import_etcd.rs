@@ -21,8 +21,8 @@ use client::{
     BatchBody, Client, ClientError, Frames, Item, ScanQuery, TlsFiles,
     etcd::{ALL_KEYS, Etcd},
 };
-use proof::{plural::counted, types::RESERVED_KEY_PREFIX};
 use serde_json::json;
+use types::{RESERVED_KEY_PREFIX, plural::counted};
 
 use super::{
     Asking, Failure, bar, certs,

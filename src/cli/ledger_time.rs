@@ -2,9 +2,9 @@
 
 use base::env::real::real_env;
 use client::{Client, RecordFilter};
-use proof::{
+use types::{
+    TimestampMs,
     time::{APART_MS_MAX, LedgerTime, ahead_ms, apart_in_words},
-    types::TimestampMs,
 };
 
 use super::{Failure, bar, patience::until_answered};

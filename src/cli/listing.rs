@@ -5,7 +5,8 @@ use std::{ffi::OsString, io::Write, os::unix::ffi::OsStringExt};
 use base::wire::ERASED;
 use clap::Args;
 use client::{Client, Item, ScanQuery, Version};
-use proof::{stream_name::is_event, types::Op};
+use proof::stream_name::is_event;
+use types::Op;
 
 use super::{
     bar,

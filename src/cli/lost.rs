@@ -3,9 +3,9 @@
 use std::ops::Range;
 
 use client::Client;
-use proof::plural::counted;
 use serde_json::{Value, json};
 use store::segment::Loss;
+use types::plural::counted;
 
 use super::{Failure, bar};
 

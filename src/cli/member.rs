@@ -7,8 +7,8 @@ use std::{io::Write, time::Duration};
 use base::config::{kind::NODE_ID_FORM, value::parse_node_id};
 use clap::{Args, Subcommand};
 use client::Client;
-use proof::types::NodeId;
 use serde_json::{Value as Json, json};
+use types::NodeId;
 
 use super::{
     Asking, Failure,

@@ -57,8 +57,9 @@ use std::{
 
 use clap::{FromArgMatches, Parser, Subcommand, ValueEnum};
 use client::{Client, TlsFiles, find_api_key, is_https, split_url};
-use proof::{terminal, types::IDEMPOTENCY_KEY_BYTES_MAX};
+use proof::terminal;
 use tokio::runtime::Runtime;
+use types::IDEMPOTENCY_KEY_BYTES_MAX;
 
 use self::{
     failure::{EXIT_CODES, Failure},

@@ -7,13 +7,11 @@ use std::{fmt, str::FromStr};
 
 use base::env::real::real_env;
 use client::{Client, ClientError, RecordFilter};
-pub(super) use proof::time::Iso;
-use proof::{
-    evidence::Bound,
-    types::{Seq, TimestampMs},
-};
+use proof::evidence::Bound;
 use scribe_verify::parse_bound;
 pub(super) use scribe_verify::started_ms;
+pub(super) use types::time::Iso;
+use types::{Seq, TimestampMs};
 
 use super::{Failure, bar, ledger_time::warn_if_off, patience::within_rate_limit};
 

@@ -27,19 +27,22 @@ use bytes::Bytes;
 use clap::Args;
 use client::ClientError;
 use futures_util::{StreamExt, stream};
-use proof::proof::{
-    Hash, ProofError,
-    bundle::decode_entries,
-    checkpoint::Checkpoint,
-    cosignature::WitnessKey,
-    frontier::Frontier,
-    hash::leaf_hash,
-    key::VerifierKey,
-    leaf::Leaf,
-    stream::check::Place,
-    tile::{TILE_WIDTH, Tile, TilePath},
+use proof::{
+    evidence::Trust,
+    proof::{
+        Hash, ProofError,
+        bundle::decode_entries,
+        checkpoint::Checkpoint,
+        cosignature::WitnessKey,
+        frontier::Frontier,
+        hash::leaf_hash,
+        key::VerifierKey,
+        leaf::Leaf,
+        stream::check::Place,
+        tile::{TILE_WIDTH, Tile, TilePath},
+    },
+    retention::Excused,
 };
-use proof::{evidence::Trust, retention::Excused};
 use scribe_verify::{quorum_of, trust_of};
 use serde_json::json;
 use verify::{Distrust, Evidence, Followed, Tiles, Visit, Wanting, keep_evidence};
@@ -183,8 +186,8 @@ impl From<io::Error> for Trouble {
     }
 }
 
-impl From<proof::error::Error> for Trouble {
-    fn from(error: proof::error::Error) -> Self {
+impl From<types::error::Error> for Trouble {
+    fn from(error: types::error::Error) -> Self {
         Self::Failure(Failure::Undecided(error.to_string()))
     }
 }

@@ -117,7 +117,7 @@ fn options(
     file: Option<&Path>,
     environment: Vec<(String, String)>,
     variable: impl Fn(&str) -> Option<String>,
-) -> proof::error::Result<S3Options> {
+) -> types::error::Result<S3Options> {
     let (bucket, prefix) = place.split_once('/').unwrap_or((place, ""));
     let mut config = S3Config::load(file, environment.into_iter())?;
     (config.bucket, config.prefix) = (bucket.to_owned(), prefix.trim_end_matches('/').to_owned());
@@ -130,7 +130,7 @@ mod tests {
 
     const KEYS: &str = "access_key_id = \"id\"\nsecret_access_key = \"key\"\n";
 
-    fn options_of(text: &str, environment: &[(&str, &str)]) -> proof::error::Result<S3Options> {
+    fn options_of(text: &str, environment: &[(&str, &str)]) -> types::error::Result<S3Options> {
         let home = tempfile::tempdir().unwrap();
         let path = home.path().join("node.toml");
         fs::write(&path, text).unwrap();

@@ -25,11 +25,10 @@ use base::{
 use client::{BatchWritten, Item, Version, Written};
 pub(super) use proof::terminal::printable;
 use proof::{
-    plural::counted,
     stream_name::{is_stream_prefix, own_prefix},
     terminal::{self, Guarded},
-    types::{Op, Record, Seq},
 };
+use types::{Op, Record, Seq, plural::counted};
 
 pub(super) use self::{
     looks::{Looks, Paint},

@@ -11,10 +11,8 @@ use std::{io::Write, path::PathBuf, time::Duration};
 use base::config::value::parse_duration_or_seconds;
 use clap::Args;
 use client::{ClientError, Item, Version};
-use proof::{
-    proof::{cosignature::WitnessKey, key::VerifierKey},
-    types::KEY_BYTES_MAX,
-};
+use proof::proof::{cosignature::WitnessKey, key::VerifierKey};
+use types::KEY_BYTES_MAX;
 
 use self::session::{Session, Until};
 use super::{

@@ -14,10 +14,11 @@ use clap::{Args, ValueEnum};
 use client::{BatchBody, Client, Frames, ReadOptions, WriteOptions};
 use engine::read::Consistency;
 use futures_util::{StreamExt, stream};
-use proof::{stream_name::StreamName, terminal, types::VALUE_BYTES_MAX};
+use proof::{stream_name::StreamName, terminal};
 use scribe_verify::replace;
 use store::state::batch::Condition;
 use tokio::time::timeout;
+use types::VALUE_BYTES_MAX;
 
 use super::{
     bar,

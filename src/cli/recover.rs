@@ -11,13 +11,13 @@ use engine::{
     membership::roll_call::{Verdict, call_roll},
     node::{InArchive, Recovered, Recovery, Survey},
 };
-use proof::{
-    error::{Code, Error},
-    plural::counted,
-    types::NodeId,
-};
 use serde_json::json;
 use store::wal::{Driver, WalOptions};
+use types::{
+    NodeId,
+    error::{Code, Error},
+    plural::counted,
+};
 
 use super::{
     Failure, place,

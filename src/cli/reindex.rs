@@ -8,8 +8,8 @@ use std::{
 use base::env::real::real_env;
 use clap::Args;
 use engine::node;
-use proof::{error::Code, plural::counted};
 use serde_json::json;
+use types::{error::Code, plural::counted};
 
 use super::{
     Failure,

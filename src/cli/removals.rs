@@ -16,9 +16,9 @@ use proof::{
     proof::{ProofError, checkpoint::Checkpoint, stream::check::Place},
     retention::{Change, Excused, Excuses, Horizons, RemovalCheck},
     stream_name::{NAME_BYTES_MAX, StreamName},
-    types::Seq,
 };
 use serde::de::DeserializeOwned;
+use types::Seq;
 use verify::{Distrust, expired::Mismatch};
 
 pub(super) use self::spans::SPAN_POSITIONS;

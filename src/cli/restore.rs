@@ -20,14 +20,10 @@ use base::{
 use clap::{ArgGroup, Args};
 use engine::node::{Origin, Restore, Restored};
 use proof::{
-    error::{Code, Error},
     evidence::Trust,
-    plural::counted,
     proof::key::{VerifierKey, check_key_name},
     retention::Excused,
     terminal::shell_word,
-    time::{Iso, apart_in_words},
-    types::{NodeId, SegmentId, Seq, TimestampMs},
 };
 use replication::transfer::{from_archive, room::KeyedShare};
 use scribe_verify::trust_of;
@@ -39,6 +35,12 @@ use store::{
     wal::{Driver, WalOptions},
 };
 use tokio::runtime::Runtime;
+use types::{
+    NodeId, SegmentId, Seq, TimestampMs,
+    error::{Code, Error},
+    plural::counted,
+    time::{Iso, apart_in_words},
+};
 use verify::{Archived, LookOnly, Plan, Progress, Report, digests::DigestCheck};
 
 use self::{pinned::Checking, signed::LeftOut};

@@ -4,13 +4,13 @@ use std::io::Write;
 
 use clap::{Args, Subcommand};
 use client::Client;
-use proof::{
-    duration::{parse_duration, spelled},
-    plural::counted,
-    retention::{Hold, Rule, check_pattern, covers},
-};
+use proof::retention::{Hold, Rule, check_pattern, covers};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
+use types::{
+    duration::{parse_duration, spelled},
+    plural::counted,
+};
 
 use super::{
     Failure, bar,

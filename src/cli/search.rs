@@ -10,8 +10,8 @@ use std::{io::Write, time::Duration};
 use base::{access::Purpose, wire::SCRIBE_PURPOSE};
 use clap::Args;
 use client::{Client, RecordFilter};
-use proof::duration::parse_duration;
 use search::query::Query;
+use types::duration::parse_duration;
 
 pub(super) use self::counts::number_json;
 use super::{

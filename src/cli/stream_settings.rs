@@ -4,13 +4,13 @@ use std::{cmp::Reverse, io::Write, sync::Arc, time::Duration};
 
 use clap::{ArgGroup, Subcommand};
 use client::{Client, SearchQuery, StreamSettings};
-use proof::{plural::counted, types::Record};
 use search::query::{
     Columns, DateOrder, Event, FieldPath, LogQuery, OwnTime, Selector, SettingsTable, TimeHint, Unreadable,
     View, quote,
 };
 use serde_json::json;
 use tokio::time::timeout;
+use types::{Record, plural::counted};
 
 use super::{
     Failure, bar, empty,

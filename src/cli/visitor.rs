@@ -17,12 +17,12 @@ use base::env::{Env, real::real_env};
 use bytes::Bytes;
 use client::{Client, ClientError};
 use proof::{
-    error::Error,
     evidence::Trust,
     proof::{ProofError, cosignature::Quorum, note::Note},
 };
 use serde_json::Value as Json;
 use tokio::time::{Instant, sleep};
+use types::error::Error;
 use verify::{ConsistencyAnswer, CosignedCheckpoint, Distrust, Evidence, Remembered, Visit, keep_evidence};
 
 use self::{

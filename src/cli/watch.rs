@@ -5,10 +5,8 @@ use std::{ffi::OsString, io::Write, os::unix::ffi::OsStringExt, time::Duration};
 use base::wire::{ERASED, EXPIRED};
 use clap::Args;
 use client::{Client, ClientError, RecordFilter, Watch};
-use proof::{
-    stream_name::StreamName,
-    types::{Op, Record},
-};
+use proof::stream_name::StreamName;
+use types::{Op, Record};
 
 use super::{
     Failure, bar,

@@ -15,15 +15,13 @@ use clap::Args;
 use client::Client;
 use engine::witness::{Keeper, PinnedLedger};
 use futures_util::future::{Either, join_all, select};
-use proof::{
-    error::{Code, Error},
-    proof::key::VerifierKey,
-};
+use proof::proof::key::VerifierKey;
 use tokio::{
     net::TcpListener,
     signal::unix::{SignalKind, signal},
     time::sleep,
 };
+use types::error::{Code, Error};
 
 use super::{Asking, Failure, print::Printer, runtime_beside};
 

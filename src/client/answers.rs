@@ -6,9 +6,9 @@
 use base::wire;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use proof::types::{Op, Record, Seq, TimestampMs};
 use serde::Deserialize;
 use serde_json::Value as Json;
+use types::{Op, Record, Seq, TimestampMs};
 
 use super::error::{BAD_ANSWER, ClientError};
 

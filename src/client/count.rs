@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, ops::RangeInclusive, time::Duration};
 
-use proof::types::TimestampMs;
 use serde::Deserialize;
+use types::TimestampMs;
 
 use super::{
     Client, ClientError, PathWithQuery, View, answers,

@@ -5,8 +5,8 @@
 
 use std::{fmt, time::Duration};
 
-use proof::error::Code;
 use serde_json::Value;
+use types::error::Code;
 
 /// Slug: no connection could be made. The request was not sent.
 pub const UNREACHABLE: &str = "unreachable";

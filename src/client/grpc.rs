@@ -15,9 +15,9 @@ use hyper::{
     HeaderMap, Method,
     header::{CONTENT_TYPE, HeaderValue, RETRY_AFTER, TE},
 };
-use proof::types::{Op, Record, Seq};
 use serde_json::{Value as Json, json};
 use tonic::{Code, Status};
+use types::{Op, Record, Seq};
 
 use super::{
     ANSWER_BYTES_MAX, BatchWritten, Client, ClientError, Item, Page, ReadOptions, ScanQuery, Version,

@@ -9,7 +9,7 @@ use hyper::{
     HeaderMap, Method,
     header::{self, HeaderValue},
 };
-use proof::types::Seq;
+use types::Seq;
 
 use super::{
     Answer, BatchWritten, Client, ClientError, Head, Item, KeyPath, Page, Value, Version, Written, answers,

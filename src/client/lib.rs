@@ -67,8 +67,8 @@ use hyper::{
     http::response,
 };
 use hyper_util::client::legacy::connect::capture_connection;
-use proof::types::Seq;
 use serde_json::Value as Json;
+use types::Seq;
 
 pub use self::{
     answers::{BatchWritten, Frames, Head, Item, Page, Value, Version, Written},

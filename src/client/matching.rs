@@ -2,8 +2,8 @@
 
 use base::options::Condition;
 use base64::{Engine, engine::general_purpose::STANDARD};
-use proof::types::{Record, Seq};
 use serde::Deserialize;
+use types::{Record, Seq};
 
 use super::{
     ClientError, Item, Page, ScanQuery, Version, WriteOptions, Written,

@@ -4,7 +4,7 @@
 //! `/api/v1/kv/{key}` for keys whose first segment the server uses itself.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
-use proof::types::is_reserved_segment;
+use types::is_reserved_segment;
 
 /// All but the unreserved characters of RFC 3986.
 const IN_SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'~').remove(b'.');

@@ -11,9 +11,8 @@ use hyper::{HeaderMap, Method, Response, body::Incoming, header};
 use proof::{
     evidence::{Bound, LINE_BYTES_MAX},
     stream_name::StreamName,
-    time::LedgerTime,
-    types::{Seq, TimestampMs},
 };
+use types::{Seq, TimestampMs, time::LedgerTime};
 
 use super::{
     ANSWER_BYTES_MAX, Client, PathWithQuery, answers,

@@ -2,14 +2,10 @@
 
 use base::wire::EXPIRED;
 use hyper::{HeaderMap, Method, header::IF_MATCH};
-use proof::{
-    evidence::Bound,
-    retention::Erased,
-    stream_name::StreamName,
-    types::{Record, Seq},
-};
+use proof::{evidence::Bound, retention::Erased, stream_name::StreamName};
 use serde::Deserialize;
 use serde_json::{Value as Json, value::RawValue};
+use types::{Record, Seq};
 
 use super::{
     Client, ClientError, RecordFilter, answers, as_json, error::BAD_ANSWER, kv_path, matching,

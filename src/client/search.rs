@@ -9,13 +9,13 @@ use base::{
     sender::{Sender, SenderRuns},
     wire::{SCRIBE_CLUSTER_ID, SCRIBE_END, SCRIBE_EXPIRED_BEFORE},
 };
-use proof::{
-    time::{Iso, parse_time},
-    types::{Record, Seq, TimestampMs},
-};
 use search::query::Columns;
 use serde::Deserialize;
 use tokio::task::JoinSet;
+use types::{
+    Record, Seq, TimestampMs,
+    time::{Iso, parse_time},
+};
 
 use super::{
     Answer, Client, ClientError, PathWithQuery, View,

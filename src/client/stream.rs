@@ -6,13 +6,10 @@ use hyper::{
     HeaderMap, Method,
     header::{CONTENT_TYPE, HeaderValue},
 };
-use proof::{
-    stream_name::StreamName,
-    time::parse_time,
-    types::{Record, Seq, TimestampMs},
-};
+use proof::stream_name::StreamName;
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use types::{Record, Seq, TimestampMs, time::parse_time};
 
 use super::{
     BatchWritten, Client, ClientError, Frames, WriteOptions, answers,

@@ -8,8 +8,8 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::{HeaderMap, Method, body::Incoming, header::HeaderValue};
-use proof::types::{Record, Seq, VALUE_BYTES_MAX};
 use tokio::time::timeout;
+use types::{Record, Seq, VALUE_BYTES_MAX};
 
 use super::{
     ANSWER_BYTES_MAX, Client, PathWithQuery, answers,
@@ -257,8 +257,8 @@ impl Events {
 
 #[cfg(test)]
 mod tests {
-    use proof::types::Op;
     use proptest::prelude::*;
+    use types::Op;
 
     use super::*;
 

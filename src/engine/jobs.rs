@@ -6,11 +6,11 @@
 use std::time::Duration;
 
 use base::backoff::{Backoff, Retries};
-use proof::{
-    error::{Code, Result},
-    types::SegmentId,
-};
 use tokio::{task::yield_now, time::sleep};
+use types::{
+    SegmentId,
+    error::{Code, Result},
+};
 
 /// Between two looks for work, and after the first outage.
 pub const PAUSE: Duration = Duration::from_millis(500);

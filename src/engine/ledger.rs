@@ -28,10 +28,6 @@ mod wait;
 use std::{fmt, path::Path};
 
 pub use ::proof::proof::merkle_map::MerkleProof;
-use ::proof::{
-    error::{Code, Error, Result},
-    types::{Op, Seq},
-};
 use base::{
     config::{Config, Embedded, Settings},
     env::real::{memory_limit, raise_descriptors_max, real_env},
@@ -44,6 +40,10 @@ use store::{
 };
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
+use types::{
+    Op, Seq,
+    error::{Code, Error, Result},
+};
 
 use self::wait::{apart, wait};
 pub use self::{

@@ -40,15 +40,15 @@ use base::{
     },
     runtime::{Task, Tasks},
 };
-use proof::{
-    error::{Code, Error, Result},
-    types::NodeId,
-};
 use replication::{
     cluster::{answer::VitalsSource, cosigner::Cosigner, leases::LeaseKeeper},
     pipeline::{Pipeline, background::Background, ingest::Ingest, worker::Running},
     raft::Member,
     transfer::{catch_up::CatchUp, repair::Repairs},
+};
+use types::{
+    NodeId,
+    error::{Code, Error, Result},
 };
 
 pub use self::{

@@ -5,8 +5,8 @@
 
 use std::{ops::Deref, path::Path};
 
-use proof::error::Result;
 use serde::{Serialize, de::DeserializeOwned};
+use types::error::Result;
 
 use crate::{
     crypto::{HASH_BYTES, MerkleProof},

@@ -6,9 +6,9 @@
 
 use std::{fmt, str::FromStr};
 
-use crate::{
+use types::{
+    Op, Seq,
     error::{Code, Error, Result},
-    types::{Op, Seq},
 };
 
 /// The longest name of a stream.

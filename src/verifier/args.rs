@@ -4,11 +4,11 @@ use std::{path::PathBuf, time::Duration};
 
 use clap::Args;
 use proof::{
-    duration::parse_duration_or_seconds,
     evidence::{Bound, Expected},
     proof::Hash,
     stream_name::StreamName,
 };
+use types::duration::parse_duration_or_seconds;
 
 use crate::moment::parse_bound;
 

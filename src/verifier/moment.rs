@@ -8,8 +8,8 @@ use std::{
 };
 
 use chrono::{DateTime, NaiveDateTime};
-
-use proof::{duration::parse_duration, evidence::Bound, types::TimestampMs};
+use proof::evidence::Bound;
+use types::{TimestampMs, duration::parse_duration};
 
 /// Parses a position, a time, or a duration for so long ago.
 ///

@@ -3,9 +3,9 @@
 use proof::{
     evidence::{Rejection, Topic},
     terminal::printable,
-    time::Iso,
 };
 use serde_json::Value as Json;
+use types::time::Iso;
 
 use crate::{Answer, Report, Request, started_ms};
 

@@ -1,21 +1,18 @@
 //! The verdict on the receipt of a write.
 
-use serde_json::{Value as Json, json};
-
-use crate::{Report, Request, read};
 use proof::{
-    evidence::{Extent, Topic},
-    evidence::{Rejection, cosigned},
-    plural::counted,
+    evidence::{Extent, Rejection, Topic, cosigned},
     proof::{
         ProofError,
         receipt::{HEADER, Receipt, Verified},
         signed_by::UnknownSigners,
         stream::check::Signers,
     },
-    time::Iso,
-    types::Op,
 };
+use serde_json::{Value as Json, json};
+use types::{Op, plural::counted, time::Iso};
+
+use crate::{Report, Request, read};
 
 pub(crate) fn verify(request: &Request<'_>) -> Result<Report, Rejection> {
     let Request { path, trust, expected, checkpoints } = *request;

@@ -4,15 +4,13 @@
 //! are passed over, so that a server may say more.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use proof::{
-    proof::{
-        Hash, ProofError,
-        leaf::{LEAF_BYTES, Leaf},
-    },
-    types::{Op, Seq, TimestampMs},
+use proof::proof::{
+    Hash, ProofError,
+    leaf::{LEAF_BYTES, Leaf},
 };
 use serde::{Deserialize, Deserializer, de};
 use serde_json::Value as Json;
+use types::{Op, Seq, TimestampMs};
 
 /// `GET /api/v1/proofs/consistency?from=&to=`
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]

@@ -32,11 +32,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use proof::{
-    error::{Code, Error, Result},
-    proof::{Hash, checkpoint::Checkpoint, note},
-    types::{SegmentId, Seq},
-};
+use proof::proof::{Hash, checkpoint::Checkpoint, note};
 use store::{
     archive::{
         Cold, Entry, Epoch, LedgerId, Manifest, Marker, Store, Tip, Trouble,
@@ -50,6 +46,10 @@ use store::{
     segment::{BlockCache, Loss, Segment},
 };
 use tokio::runtime::Handle;
+use types::{
+    SegmentId, Seq,
+    error::{Code, Error, Result},
+};
 
 use self::notes::Places;
 pub use self::walk::Walked;

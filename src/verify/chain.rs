@@ -6,12 +6,12 @@
 
 use std::path::Path;
 
-use proof::{
-    error::{Code, Error, Result},
-    proof::{Hash, frontier::Frontier},
-    types::{LogId, Seq, TimestampMs},
-};
+use proof::proof::{Hash, frontier::Frontier};
 use store::segment::SegmentSummary;
+use types::{
+    LogId, Seq, TimestampMs,
+    error::{Code, Error, Result},
+};
 
 /// Where the segments so far end, and the next one has to begin.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -132,11 +132,9 @@ impl Chain {
 
 #[cfg(test)]
 mod tests {
-    use proof::{
-        proof::hash::leaf_hash,
-        types::{LogIndex, SegmentId},
-    };
+    use proof::proof::hash::leaf_hash;
     use store::segment::SegmentHead;
+    use types::{LogIndex, SegmentId};
 
     use super::*;
 

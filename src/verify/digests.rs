@@ -16,12 +16,14 @@ use std::{collections::BTreeMap, mem, ops::Range};
 
 use parking_lot::Mutex;
 use proof::{
-    error::{Code, Error, Result},
     proof::stream::{Digest, link_hash},
     stream_name::StreamName,
-    types::{DIGEST_KEY_PREFIX, Record, TimestampMs},
 };
 use store::{archive::Entry, segment::Segment};
+use types::{
+    DIGEST_KEY_PREFIX, Record, TimestampMs,
+    error::{Code, Error, Result},
+};
 
 use self::{
     chain::{Chain, Mark, Marks},

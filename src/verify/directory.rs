@@ -20,12 +20,12 @@ use std::{
 };
 
 use base::env::Io;
-use proof::{
-    error::{Code, Error, Result},
-    proof::{Hash, frontier::Frontier, growth::Growth, link::Link},
-    types::{LogId, Seq, TimestampMs},
-};
+use proof::proof::{Hash, frontier::Frontier, growth::Growth, link::Link};
 use store::segment::{BlockCache, Loss, SUBTREE_LEAVES, Segment};
+use types::{
+    LogId, Seq, TimestampMs,
+    error::{Code, Error, Result},
+};
 
 use super::{
     chain::Chain,

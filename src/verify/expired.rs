@@ -26,10 +26,9 @@ use proof::{
     },
     retention::RemovalCheck,
     stream_name::{StreamName, seq_digits},
-    time::Iso,
-    types::{Op, TimestampMs},
 };
 use serde::{Deserialize, Deserializer, de};
+use types::{Op, TimestampMs, time::Iso};
 
 use super::{Distrust, answers::leaf};
 
@@ -354,10 +353,8 @@ impl Span {
 
 #[cfg(test)]
 mod tests {
-    use proof::{
-        proof::{inclusion::inclusion_proof, memory::MemoryTree, tree::root},
-        types::Seq,
-    };
+    use proof::proof::{inclusion::inclusion_proof, memory::MemoryTree, tree::root};
+    use types::Seq;
 
     use super::*;
 

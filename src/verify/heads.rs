@@ -16,21 +16,21 @@ mod files;
 use std::{ops::ControlFlow, path::Path, sync::Arc};
 
 use base::env::Env;
-use proof::{
-    error::{Code, Error, Result},
-    proof::{
-        Hash,
-        checkpoint::Checkpoint,
-        key_map::{HEAD_KEY, HEAD_STEP, Head, HeadAt},
-        leaf::Leaf,
-    },
-    types::Op,
+use proof::proof::{
+    Hash,
+    checkpoint::Checkpoint,
+    key_map::{HEAD_KEY, HEAD_STEP, Head, HeadAt},
+    leaf::Leaf,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use store::{
     key_map::KeyMap,
     segment::{Caching, LentRecord, RecordWalk, Segment},
+};
+use types::{
+    Op,
+    error::{Code, Error, Result},
 };
 
 use self::{backlog::Backlog, files::Files};

@@ -8,7 +8,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use proof::error::{Error, Result};
+use types::error::{Error, Result};
 
 /// Does pieces `0..count` on `threads` threads, this one among them. `done` is told of each, and may find that another one
 /// is wrong.
@@ -48,7 +48,7 @@ pub(super) fn all<T>(
 
 #[cfg(test)]
 mod tests {
-    use proof::error::Code;
+    use types::error::Code;
 
     use super::*;
 

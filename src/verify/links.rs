@@ -9,12 +9,12 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use proof::{
-    error::{Code, Error, Result},
-    proof::link::Link,
-    types::{Op, Seq},
-};
+use proof::proof::link::Link;
 use store::segment::Segment;
+use types::{
+    Op, Seq,
+    error::{Code, Error, Result},
+};
 
 use super::Note;
 

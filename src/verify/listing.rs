@@ -17,12 +17,12 @@ use base::{
     },
     env::{Io, OpenMode},
 };
-use proof::{
-    error::{Code, Error, Result},
-    evidence::CHECKPOINT_FILE,
-    types::SegmentId,
-};
+use proof::evidence::CHECKPOINT_FILE;
 use store::segment::{BlockCache, Segment, file_name, is_unfinished, parse_name, parse_stub_name, stub_name};
+use types::{
+    SegmentId,
+    error::{Code, Error, Result},
+};
 
 /// Names that only a data directory has.
 const DATA_DIR_NAMES: [&str; 5] = [IDENTITY_FILE, LOCK_FILE, WAL_DIR, SEGMENTS_DIR, RESTORING_FILE];

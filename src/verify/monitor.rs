@@ -7,18 +7,16 @@
 use std::{collections::BTreeMap, path::Path};
 
 use base::env::{Io, Rng};
-use proof::{
-    error::Result,
-    proof::{
-        Hash, ProofError,
-        checkpoint::Checkpoint,
-        consistency::{consistency_proof, verify_consistency},
-        frontier::Frontier,
-        tile::Tile,
-        tiled::{TileSource, TiledTree},
-        tree::frontier,
-    },
+use proof::proof::{
+    Hash, ProofError,
+    checkpoint::Checkpoint,
+    consistency::{consistency_proof, verify_consistency},
+    frontier::Frontier,
+    tile::Tile,
+    tiled::{TileSource, TiledTree},
+    tree::frontier,
 };
+use types::error::Result;
 
 use super::{Distrust, Remembered, state_file};
 
@@ -52,7 +50,7 @@ impl Followed {
     /// Reads a state file; none when there is none.
     ///
     /// # Errors
-    /// [`Corrupt`](proof::error::Code::Corrupt) when it is not one; [`Io`](proof::error::Code::Io).
+    /// [`Corrupt`](types::error::Code::Corrupt) when it is not one; [`Io`](types::error::Code::Io).
     pub fn load(io: &dyn Io, path: &Path) -> Result<Option<Self>> {
         state_file::load(io, path, Self::decode, "monitor state file", "start over")
     }
@@ -60,7 +58,7 @@ impl Followed {
     /// Puts it in the place of what the file has.
     ///
     /// # Errors
-    /// [`Io`](proof::error::Code::Io).
+    /// [`Io`](types::error::Code::Io).
     pub fn store(&self, io: &dyn Io, rng: &dyn Rng, path: &Path) -> Result<()> {
         state_file::store(io, rng, path, &self.encode())
     }

@@ -1,15 +1,13 @@
 //! A checkpoint that the records of a directory or an archive are compared with.
 
-use proof::{
-    error::{Code, Error, Result},
-    proof::{
-        Hash, ProofError,
-        checkpoint::Checkpoint,
-        key::VerifierKey,
-        note,
-        signed_by::{SignedBy, UnknownSigners},
-    },
+use proof::proof::{
+    Hash, ProofError,
+    checkpoint::Checkpoint,
+    key::VerifierKey,
+    note,
+    signed_by::{SignedBy, UnknownSigners},
 };
+use types::error::{Code, Error, Result};
 
 /// A signed checkpoint that the records have to agree with.
 #[derive(Clone, Debug)]

@@ -7,11 +7,9 @@ use std::path::{Path, PathBuf};
 
 use base::env::{Io, Rng};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use proof::{
-    error::Result,
-    proof::{Hash, checkpoint::Checkpoint, key::VerifierKey, note::Note},
-};
+use proof::proof::{Hash, checkpoint::Checkpoint, key::VerifierKey, note::Note};
 use serde_json::json;
+use types::error::Result;
 
 use super::state_file;
 
@@ -73,7 +71,7 @@ impl Remembered {
     /// Reads a state file; none when there is none.
     ///
     /// # Errors
-    /// [`Corrupt`](proof::error::Code::Corrupt) when it is not one, or its own signature does not hold; [`Io`](proof::error::Code::Io).
+    /// [`Corrupt`](types::error::Code::Corrupt) when it is not one, or its own signature does not hold; [`Io`](types::error::Code::Io).
     pub fn load(io: &dyn Io, path: &Path) -> Result<Option<Self>> {
         state_file::load(io, path, Self::decode, "state file", "trust the server on first use again")
     }
@@ -81,7 +79,7 @@ impl Remembered {
     /// Puts it in the place of what the file has.
     ///
     /// # Errors
-    /// [`Io`](proof::error::Code::Io); the file is as it was then.
+    /// [`Io`](types::error::Code::Io); the file is as it was then.
     pub fn store(&self, io: &dyn Io, rng: &dyn Rng, path: &Path) -> Result<()> {
         state_file::store(io, rng, path, &state_file::encode(self, None))
     }
@@ -126,7 +124,7 @@ pub struct Evidence<'a> {
 /// Keeps the evidence beside the state file, and gives its file. The same evidence is kept once.
 ///
 /// # Errors
-/// [`Io`](proof::error::Code::Io).
+/// [`Io`](types::error::Code::Io).
 pub fn keep_evidence(io: &dyn Io, rng: &dyn Rng, state: &Path, evidence: &Evidence<'_>) -> Result<PathBuf> {
     let Evidence { server, found, remembered, served, answers } = evidence;
     let remembered = remembered.map(Remembered::note);

@@ -10,16 +10,18 @@ mod pieces;
 use std::collections::{BTreeMap, BTreeSet};
 
 use proof::{
-    error::{Code, Error, Result},
     proof::{
         Hash,
         stream::{Digest, check::Place},
     },
     retention::{Excused, Excuses, RETENTION_KEY, RemovalCheck, Undeleted, Version},
     stream_name::StreamName,
-    types::{Record, SegmentId, TimestampMs},
 };
 use store::segment::Segment;
+use types::{
+    Record, SegmentId, TimestampMs,
+    error::{Code, Error, Result},
+};
 
 use self::{
     kept::Kept,

@@ -2,11 +2,9 @@
 //!
 //! A segment without such a size costs nothing, so that few checkpoints slow few segments down.
 
-use proof::{
-    error::{Code, Error, Result},
-    proof::{Hash, frontier::Frontier},
-};
+use proof::proof::{Hash, frontier::Frontier};
 use store::segment::Segment;
+use types::error::{Code, Error, Result};
 
 /// Collects roots on the way through one segment.
 #[derive(Debug, Default)]

@@ -273,13 +273,11 @@ fn check_line(before: &Checkpoint, now: &Checkpoint, answer: &ConsistencyAnswer)
 #[cfg(test)]
 mod tests {
     use base::env::real::OsRng;
-    use proof::{
-        proof::{
-            Hash, consistency::consistency_proof, inclusion::inclusion_proof, key::Signer, leaf::Leaf,
-            memory::MemoryTree, tree::root,
-        },
-        types::{Op, Seq},
+    use proof::proof::{
+        Hash, consistency::consistency_proof, inclusion::inclusion_proof, key::Signer, leaf::Leaf,
+        memory::MemoryTree, tree::root,
     };
+    use types::{Op, Seq};
 
     use super::*;
 

@@ -23,7 +23,7 @@ pub fn time_or_none(text: &str) -> Result<Duration, String> {
 /// A built-in profile, or the absolute path of a valid file, since nodes run in directories of their own.
 pub fn profile(text: &str) -> Result<String, String> {
     let args = NodeArgs { profile: Some(text.to_owned()), ..NodeArgs::default() };
-    let said = |error: proof::error::Error| error.message().to_owned();
+    let said = |error: types::error::Error| error.message().to_owned();
     Settings::load(&args, std::iter::empty()).map_err(said)?.notes.iter().for_each(|note| crate::note(note));
     let Some(path) = Profile::load(text, None).map_err(said)?.path else { return Ok(text.to_owned()) };
     std::path::absolute(path).map(|path| path.display().to_string()).map_err(|error| error.to_string())

@@ -223,7 +223,7 @@ pub fn answers(measured: &Measured) -> Result<(), String> {
         let most = measured.most_frequent_failure().unwrap_or_default();
         return Err(format!(
             "{} failed, most with {most:?}",
-            proof::plural::counted(units::count(failed), "request")
+            types::plural::counted(units::count(failed), "request")
         ));
     }
     match &measured.truth {

@@ -2,8 +2,8 @@
 
 use std::fmt::Write;
 
-use proof::plural::counted;
 use serde_json::{Map, Value as Json, json};
+use types::plural::counted;
 
 use super::{
     Checked,

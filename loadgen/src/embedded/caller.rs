@@ -13,7 +13,7 @@ use std::{
 };
 
 use engine::{Ledger, ledger::Batch};
-use proof::{Result, types::Seq};
+use types::{Result, Seq};
 
 use super::{Plan, count::Handle, truth::Acknowledged};
 use crate::{

@@ -1,7 +1,7 @@
 //! Whether everything that was acknowledged is there.
 
 use engine::Ledger;
-use proof::types::Seq;
+use types::Seq;
 
 use crate::{measured::Truth, workload::Records};
 

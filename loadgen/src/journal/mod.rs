@@ -216,7 +216,7 @@ impl Spec {
             text: head[12] != 0,
             file: (head[10] == 2).then(|| OwnFile { path, bytes: u64_at(head, 56), crc: u32_at(head, 64) }),
         };
-        if spec.sizes.min > spec.sizes.max || spec.sizes.max > proof::types::VALUE_BYTES_MAX {
+        if spec.sizes.min > spec.sizes.max || spec.sizes.max > types::VALUE_BYTES_MAX {
             return Err("invalid value sizes in the header".to_owned());
         }
         Ok((spec, end + 4))

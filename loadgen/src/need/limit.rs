@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use proof::plural::counted;
+use types::plural::counted;
 
 use super::members::NodeLoad;
 use crate::{

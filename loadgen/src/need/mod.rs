@@ -14,7 +14,7 @@ use std::{path::Path, process::ExitCode, sync::mpsc, thread, time::Duration};
 
 use clap::Args;
 use input::events::StreamName;
-use proof::plural::counted;
+use types::plural::counted;
 
 use self::{
     footprint::Footprint,

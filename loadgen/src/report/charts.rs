@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use proof::plural::counted;
+use types::plural::counted;
 
 use super::{
     SHOWN,

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-use proof::plural::counted;
+use types::plural::counted;
 
 use super::{
     charts::Chart,

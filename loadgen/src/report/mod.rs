@@ -20,8 +20,8 @@ pub mod units;
 use std::{io::Write, path::Path, time::Duration};
 
 use hdrhistogram::Histogram;
-use proof::plural::counted;
 use scribe_verify::replace;
+use types::plural::counted;
 
 use crate::measured::{Measured, Queueing, Searches, Storage};
 

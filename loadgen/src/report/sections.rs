@@ -4,8 +4,8 @@
 
 use std::fmt::Write;
 
-use proof::plural::counted;
 use serde_json::Value as Json;
+use types::plural::counted;
 
 use super::{
     SHOWN,

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt::Write};
 
-use proof::plural::counted;
+use types::plural::counted;
 
 use super::{SHOWN, percentiles, units};
 use crate::{

@@ -10,8 +10,8 @@ use std::{
 
 use client::{Client, EventPage};
 use input::events::StreamName;
-use proof::types::Seq;
 use serde_json::{Value as Json, json};
+use types::Seq;
 
 use super::{Question, SHOWN_MAX, expected::Writes};
 use crate::{

@@ -136,7 +136,7 @@ pub fn why_no_effect(profile: &str, settings: &[Setting], members: u16) -> Resul
 /// # Errors
 /// The baseline's file cannot be read any more.
 pub fn as_profile(baseline: &str, settings: &[Setting]) -> Result<(String, Vec<&'static str>), String> {
-    let said = |error: proof::error::Error| error.message().to_owned();
+    let said = |error: types::error::Error| error.message().to_owned();
     let baseline =
         settings.iter().find(|setting| setting.key == "profile").map_or(baseline, |setting| &setting.value);
     let Profile { base, layers: [_, of_file], .. } = Profile::load(baseline, None).map_err(said)?;

@@ -3,7 +3,7 @@
 use std::{thread, time::Duration};
 
 use clap::{Parser, ValueEnum};
-use proof::plural::counted;
+use types::plural::counted;
 
 use super::{
     elections,

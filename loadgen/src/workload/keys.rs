@@ -64,7 +64,7 @@ pub struct Keys {
 impl Keys {
     /// `space` distinct keys of `key_bytes` bytes; `None` means as many as fit.
     pub fn new(key_bytes: usize, space: Option<u64>, order: Order, seed: u64) -> Result<Self, String> {
-        if !(1..=proof::types::KEY_BYTES_MAX).contains(&key_bytes) {
+        if !(1..=types::KEY_BYTES_MAX).contains(&key_bytes) {
             return Err(format!("--key-bytes must be 1 to 1024, got {key_bytes}"));
         }
         // Below 2^63, so that the permutation has room.
@@ -87,7 +87,7 @@ impl Keys {
     /// The same keys, each after this prefix.
     pub fn after(self, prefix: Option<&str>) -> Result<Self, String> {
         let keys = Self { prefix: prefix.unwrap_or_default().to_owned(), ..self };
-        if keys.key_bytes() > proof::types::KEY_BYTES_MAX {
+        if keys.key_bytes() > types::KEY_BYTES_MAX {
             return Err("--prefix and --key-bytes together must not exceed 1024 bytes".to_owned());
         }
         Ok(keys)

@@ -4,7 +4,7 @@
 use std::io::Write;
 
 use input::events::StreamName;
-use proof::types::Op;
+use types::Op;
 
 use super::Records;
 use crate::credentials::head_line;

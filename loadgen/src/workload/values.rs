@@ -6,7 +6,7 @@
 use std::{fmt, str::FromStr};
 
 use base::config::value::parse_size;
-use proof::types::VALUE_BYTES_MAX;
+use types::VALUE_BYTES_MAX;
 
 use super::random::Random;
 

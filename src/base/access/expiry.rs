@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use proof::types::TimestampMs;
+use types::TimestampMs;
 
 use super::KeyRecord;
 

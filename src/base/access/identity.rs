@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use proof::types::TimestampMs;
+use types::TimestampMs;
 
 use super::{
     grant::{Grants, Need},

@@ -10,8 +10,8 @@
 
 use std::fmt;
 
-use proof::types::ACCESS_KEY_PREFIX;
 use sha2::{Digest, Sha256};
+use types::ACCESS_KEY_PREFIX;
 
 const MARK: &str = "scribe_";
 const ID_CHARS: usize = 8;

@@ -17,8 +17,8 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use proof::types::{ACCESS_KEY_PREFIX, Seq, TimestampMs};
 use serde::{Deserialize, Serialize};
+use types::{ACCESS_KEY_PREFIX, Seq, TimestampMs};
 
 use super::{
     Grants, Identity, Source,

@@ -4,8 +4,8 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use proof::types::TimestampMs;
 use serde_json::Value;
+use types::TimestampMs;
 
 use super::{
     Grants, Identity, Source, TokenRules, TokenVerifier,

@@ -5,10 +5,11 @@
 
 use std::sync::Arc;
 
-use proof::{
+use proof::stream_name::{is_stream_prefix, own_prefix};
+use types::{
+    Op, Record, Seq,
     error::{Code, Error, Result},
-    stream_name::{is_stream_prefix, own_prefix},
-    types::{Op, Record, Seq, is_hidden_key},
+    is_hidden_key,
 };
 
 use super::{

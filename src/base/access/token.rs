@@ -6,9 +6,9 @@
 use std::sync::Arc;
 
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
-use proof::types::TimestampMs;
 use quick_cache::sync::Cache;
 use serde_json::Value;
+use types::TimestampMs;
 
 use super::{
     Grants, Identity, Source,

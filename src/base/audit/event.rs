@@ -6,8 +6,8 @@ use std::{
 };
 
 use ipnet::IpNet;
-use proof::types::{NodeId, TimestampMs};
 use serde_json::{Value, json};
+use types::{NodeId, TimestampMs};
 
 /// The `tracing` target of audit lines.
 pub const TARGET: &str = "audit";

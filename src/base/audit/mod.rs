@@ -26,7 +26,7 @@ use std::{
 
 use foldhash::quality::RandomState;
 use parking_lot::Mutex;
-use proof::types::{AUDIT_KEY_PREFIX, NodeId, TimestampMs};
+use types::{AUDIT_KEY_PREFIX, NodeId, TimestampMs};
 
 pub use self::event::{AuditEvent, Event, TARGET, audit_log};
 use self::{queue::Queue, refusals::Refusals};

@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 
 use clap::Parser;
-use proof::error::Result;
+use types::error::Result;
 
 use super::{
     kind::Raw,

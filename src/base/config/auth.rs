@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use proof::error::Result;
+use types::error::Result;
 
 use super::{AuthConfig, Config, layers::invalid, url_secrets::hide, value::is_loopback};
 use crate::{

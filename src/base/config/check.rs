@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use proof::error::Result;
+use types::error::Result;
 
 use super::{
     Config, FREE_BYTES_BESIDE_LOG, RateLimitConfig,

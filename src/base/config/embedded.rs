@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use proof::error::Result;
+use types::error::Result;
 
 use super::{
     Config, Settings,

@@ -4,7 +4,7 @@
 //! ignored; others are noted. `RUST_LOG` sets the log level unless `SCRIBE_LOGGING_LEVEL` does, and `AWS_REGION` and
 //! `AWS_ENDPOINT_URL` a bucket's region and endpoint unless anything else does.
 
-use proof::error::Result;
+use types::error::Result;
 
 use super::{
     foreign,

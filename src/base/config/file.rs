@@ -5,8 +5,8 @@
 
 use std::path::Path;
 
-use proof::error::Result;
 use toml::de::{DeTable, DeValue};
+use types::error::Result;
 
 use super::{
     kind::Raw,

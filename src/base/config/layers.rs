@@ -9,7 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use proof::error::{Code, Error, Result};
+use types::error::{Code, Error, Result};
 
 use super::{
     Config, Given,

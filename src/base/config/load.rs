@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use proof::error::{Error, Result};
+use types::error::{Error, Result};
 
 use super::{
     Config, S3Config, StorageConfig, TieringConfig,

@@ -52,8 +52,6 @@ pub use self::{
     witnesses::WitnessAddress,
 };
 
-use proof::types::NodeId;
-
 use std::{
     fmt,
     net::{IpAddr, SocketAddr},
@@ -61,6 +59,8 @@ use std::{
     sync::Arc,
     time::Duration,
 };
+
+use types::NodeId;
 
 /// Every setting of a node, a `Member` or a `Ledger`. A field's path is the setting's name in a file.
 ///

@@ -1,7 +1,7 @@
 //! `[security.oidc]`: checks the settings of sign-in, without asking the provider.
 
 use hyper::Uri;
-use proof::error::Result;
+use types::error::Result;
 
 use super::{Settings, layers::invalid, value::is_loopback};
 use crate::access::{Grants, OidcRules, Subjects, TokenRules};

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use proof::error::Result;
+use types::error::Result;
 
 use super::{Config, layers::invalid};
 

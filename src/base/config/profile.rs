@@ -9,8 +9,8 @@ use std::{
     time::Duration,
 };
 
-use proof::error::Result;
 use serde::{Deserialize, Serialize};
+use types::error::Result;
 
 use super::{
     Config,

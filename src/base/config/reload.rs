@@ -1,7 +1,7 @@
 //! What a configuration that was read again changes in a running node.
 
-use proof::error::Result;
 use serde::Serialize;
+use types::error::Result;
 
 use super::{
     Settings,

@@ -5,7 +5,7 @@
 
 use std::{fmt, sync::Arc};
 
-use proof::error::Result;
+use types::error::Result;
 
 use super::{
     Config, Given, Settings,
@@ -78,7 +78,7 @@ impl Config {
     /// config.profile = "small-machine".into();
     /// config.set("storage.max_cache_size", "384MiB")?; // the default, which the profile would lower
     /// assert_eq!(config.storage.max_cache_size, 384 << 20);
-    /// # Ok::<(), proof::Error>(())
+    /// # Ok::<(), types::Error>(())
     /// ```
     ///
     /// # Errors

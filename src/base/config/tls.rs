@@ -1,6 +1,6 @@
 //! How the settings of TLS and of the cluster's secrets have to fit together. Their files are read by `tls`.
 
-use proof::error::Result;
+use types::error::Result;
 
 use super::{
     check::said,

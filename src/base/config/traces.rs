@@ -5,7 +5,7 @@ use hyper::{
     header::{HeaderName, HeaderValue},
 };
 use percent_encoding::percent_decode_str;
-use proof::error::Result;
+use types::error::Result;
 
 use super::{Secrets, layers::invalid};
 

@@ -3,7 +3,7 @@
 //! Pure text in, plain values out; nothing here knows a key. Any text is safe to give: what is not
 //! understood is `None`.
 
-pub use proof::duration::{format_duration, parse_duration, parse_duration_or_seconds};
+pub use types::duration::{format_duration, parse_duration, parse_duration_or_seconds};
 
 /// Units of a size, largest first within a family; powers of 1,024 come first so that they are
 /// preferred when a size is written out. A letter alone is one of them, as for Docker and the JVM.

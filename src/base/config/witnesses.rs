@@ -1,10 +1,8 @@
 //! The witnesses that a configuration names: whose key, and where.
 
 use hyper::Uri;
-use proof::{
-    error::Result,
-    proof::cosignature::{Quorum, WITNESSES_MAX, WitnessKey},
-};
+use proof::proof::cosignature::{Quorum, WITNESSES_MAX, WitnessKey};
+use types::error::Result;
 
 use super::{LedgerConfig, layers::invalid, url_secrets::hide};
 

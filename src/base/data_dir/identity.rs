@@ -15,11 +15,11 @@
 
 use std::path::Path;
 
-use proof::{
-    error::{Code, Error, Result},
-    types::NodeId,
-};
 use serde::{Deserialize, Serialize};
+use types::{
+    NodeId,
+    error::{Code, Error, Result},
+};
 
 use super::{
     SmallFile, create,

@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use proof::error::Result;
+use types::error::Result;
 
 use super::{SmallFile, files::LAST_ADDRESS_FILE};
 use crate::env::Env;
@@ -19,7 +19,7 @@ pub fn last_address(env: &Env, data_dir: &Path) -> Option<String> {
 /// Notes it for the next start.
 ///
 /// # Errors
-/// [`Code::Io`](proof::error::Code::Io), [`Code::DiskFull`](proof::error::Code::DiskFull).
+/// [`Code::Io`](types::error::Code::Io), [`Code::DiskFull`](types::error::Code::DiskFull).
 pub fn note_address(env: &Env, data_dir: &Path, address: &str) -> Result<()> {
     SmallFile::new(&*env.io, data_dir, LAST_ADDRESS_FILE).replace(address.as_bytes())
 }

@@ -10,7 +10,7 @@ mod small_file;
 
 use std::{io::ErrorKind, path::Path};
 
-use proof::error::{Code, Error, Result};
+use types::error::{Code, Error, Result};
 
 use self::files::{LOCK_FILE, RECOVERING_FILE, RESTORING_FILE};
 pub use self::small_file::{SmallFile, with_checksum};

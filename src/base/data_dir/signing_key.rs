@@ -10,10 +10,8 @@
 use std::path::Path;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use proof::{
-    error::{Code, Error, Result},
-    proof::key::Signer,
-};
+use proof::proof::key::Signer;
+use types::error::{Code, Error, Result};
 
 use super::{SmallFile, files::SIGNING_KEY_FILE};
 use crate::env::Env;

@@ -13,7 +13,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use proof::error::{Error, Result};
+use types::error::{Error, Result};
 
 use crate::env::{File, Io, OpenMode, keep_mode, make_private, read_small};
 

@@ -6,7 +6,7 @@ use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use proof::types::{NodeId, TimestampMs};
+use types::{NodeId, TimestampMs};
 
 use super::{Clock, Env, Lane, Network, PeerHandler, Rng};
 use crate::runtime::Tasks;

@@ -11,7 +11,7 @@ use std::sync::{
     atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed},
 };
 
-use proof::error::Result;
+use types::error::Result;
 
 pub use self::slot::Slot;
 use self::slot::{KeyUse, Slots};

@@ -21,11 +21,11 @@ use std::{
 };
 
 use bytes::Bytes;
-use proof::{
-    error::{Code, Error, Result},
-    types::VALUE_BYTES_MAX,
-};
 use tokio::time::timeout;
+use types::{
+    VALUE_BYTES_MAX,
+    error::{Code, Error, Result},
+};
 
 pub use self::{
     connections::{Account, Charge, Slot, StreamAccount},

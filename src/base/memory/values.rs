@@ -10,9 +10,9 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use proof::{
+use types::{
+    Seq,
     error::{Code, Error, Result},
-    types::Seq,
 };
 
 use super::{Budget, Reservation, attach, overloaded};

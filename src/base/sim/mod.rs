@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use proof::types::TimestampMs;
+use types::TimestampMs;
 
 use crate::{
     env::{Clock, Env, Rng, real::NoPeers},

@@ -23,11 +23,11 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use proof::types::NodeId;
 use tokio::{
     sync::{mpsc, oneshot},
     time::{Instant, sleep, sleep_until},
 };
+use types::NodeId;
 
 use super::SimRng;
 use crate::{

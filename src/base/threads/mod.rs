@@ -8,11 +8,11 @@ mod write_behind;
 
 use std::{cell::Cell, time::Duration};
 
-use proof::error::{Code, Error, Result};
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
     sync::oneshot,
 };
+use types::error::{Code, Error, Result};
 
 pub use self::{
     processors::{MANY_PROCESSORS, fit_processors_into, host_processors, processors},

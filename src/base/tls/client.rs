@@ -7,7 +7,6 @@ use std::{
 };
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
-use proof::error::Result;
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
     client::{
@@ -19,6 +18,7 @@ use rustls::{
     server::ParsedCertificate,
     sign::{CertifiedKey, SingleCertAndKey},
 };
+use types::error::Result;
 
 use super::{CertificateInfo, invalid, pem::PemFile, provider, stream::RECORD_BYTES};
 

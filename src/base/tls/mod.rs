@@ -17,8 +17,8 @@ mod stream;
 
 use std::sync::{Arc, LazyLock};
 
-use proof::error::{Code, Error};
 use rustls::{CipherSuite, crypto::CryptoProvider, pki_types::UnixTime};
+use types::error::{Code, Error};
 
 pub use self::{
     certificate::{CertificateInfo, date},

@@ -15,12 +15,12 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use proof::error::Result;
 use rustls::pki_types::CertificateDer;
 use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout},
 };
+use types::error::Result;
 
 use super::{ClusterSecrets, ServerTls, date, explain::explain_to_server, invalid, now_secs, weak_secret};
 use crate::{config::Config, threads::behind_others};

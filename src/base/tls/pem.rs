@@ -2,12 +2,12 @@
 
 use std::{fs::File, io::Read, path::Path};
 
-use proof::error::{Error, Result};
 use rustls::{
     RootCertStore,
     pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, pem::PemObject},
     sign::CertifiedKey,
 };
+use types::error::{Error, Result};
 
 use super::{explain::certificate_fault, invalid, provider};
 use crate::wire::text::{as_utf8, without_mark};

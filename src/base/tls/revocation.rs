@@ -5,7 +5,6 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use proof::error::Result;
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, RootCertStore, SignatureScheme,
     client::danger::HandshakeSignatureValid,
@@ -15,6 +14,7 @@ use rustls::{
         danger::{ClientCertVerified, ClientCertVerifier},
     },
 };
+use types::error::Result;
 use x509_parser::{
     certificate::X509Certificate, extensions::ParsedExtension, num_bigint::BigUint,
     oid_registry::OID_X509_EXT_ISSUER_DISTRIBUTION_POINT, parse_x509_certificate, parse_x509_crl,

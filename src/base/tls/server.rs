@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use proof::error::Result;
 use rustls::{
     ServerConfig,
     crypto::ring::Ticketer,
@@ -10,6 +9,7 @@ use rustls::{
     server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier, danger::ClientCertVerifier},
     sign::{CertifiedKey, SingleCertAndKey},
 };
+use types::error::Result;
 
 use super::{
     CertificateInfo, ClientTls, HTTP1, HTTP2, date, invalid, now_secs,

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use proof::types::{NodeId, Seq};
 use serde_json::{Value, json};
+use types::{NodeId, Seq};
 
 use super::{Answered, Interval, Timings, Trace};
 

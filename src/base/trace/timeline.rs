@@ -3,8 +3,8 @@
 use std::{collections::VecDeque, ops::Range, sync::Arc};
 
 use parking_lot::Mutex;
-use proof::types::Seq;
 use serde::{Deserialize, Serialize};
+use types::Seq;
 
 use crate::env::Clock;
 

@@ -10,8 +10,8 @@ use std::{
 
 use hyper::HeaderMap;
 use parking_lot::Mutex;
-use proof::types::Seq;
 use tokio::time::Instant;
+use types::Seq;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{Context, Interval};

@@ -6,8 +6,8 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use hyper::header::HeaderName;
-use proof::types::{Op, Record, Seq};
 pub use prost::Message;
+use types::{Op, Record, Seq};
 
 // Generated code refers to the package by its own name.
 use self::etcd as etcdserverpb;

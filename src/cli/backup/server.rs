@@ -16,20 +16,20 @@ use base::{
 };
 use client::{Client, ClientError, error::TIMED_OUT};
 use engine::node::{BackedUp, Backup};
-use proof::{
-    error::{Code, Error},
-    proof::{
-        Hash,
-        key::VerifierKey,
-        note::Note,
-        signed_by::{SignedBy, UnknownSigners},
-    },
-    types::{SegmentId, Seq},
+use proof::proof::{
+    Hash,
+    key::VerifierKey,
+    note::Note,
+    signed_by::{SignedBy, UnknownSigners},
 };
 use scribe_verify::trust_of;
 use serde::Deserialize;
 use store::{segment::Loss, tree::SealedCheckpoint};
 use tokio::time::sleep;
+use types::{
+    SegmentId, Seq,
+    error::{Code, Error},
+};
 use verify::Plan;
 
 use super::{BackupArgs, failed};

@@ -77,8 +77,8 @@ fn machine_bytes() -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use base::config::{NodeArgs, Settings};
-    use proof::types::{SegmentId, Seq};
     use store::segment::file_name;
+    use types::{SegmentId, Seq};
 
     use super::{super::Verdict, *};
 

@@ -8,10 +8,11 @@ use std::{
 };
 
 use client::Client;
-use proof::{plural::counted, retention::POSITIONS_MAX, terminal, time::Iso, types::Record};
+use proof::{retention::POSITIONS_MAX, terminal};
 use regex::Regex;
 use search::query::{Needs, Query};
 use serde_json::{Value as Json, json};
+use types::{Record, plural::counted, time::Iso};
 
 use super::{
     EraseArgs, PATH, describe,

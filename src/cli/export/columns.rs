@@ -13,7 +13,8 @@ use parquet::{
     },
     schema::parser::parse_message_type,
 };
-use proof::{evidence::text_fields, types::Record};
+use proof::evidence::text_fields;
+use types::Record;
 
 use super::job::Job;
 

@@ -27,11 +27,11 @@ use proof::{
         self, Bound, CHECKPOINT_FILE, CLOCK_WARNING_FILE, CONSISTENCY_FILE, Closing, MANIFEST_FILE, Manifest,
         PROOF_FILE, VERSION_ERASURE_CLAIMED,
     },
-    plural::counted,
     proof::{Hash, ProofError, checkpoint::Checkpoint, note::Note, stream::check::Signers},
     terminal::shell_word,
 };
 use serde_json::{Value as Json, json};
+use types::plural::counted;
 use verify::keys;
 
 use self::{
@@ -281,7 +281,7 @@ impl Export<'_> {
     }
 }
 
-fn check(bundle: &dyn evidence::Bundle) -> proof::error::Result<Checked> {
+fn check(bundle: &dyn evidence::Bundle) -> types::error::Result<Checked> {
     if bundle.has(PROOF_FILE) {
         let evidence::ProvenByDigests {
             manifest,

@@ -7,14 +7,11 @@ use base::{
     wire::{escape::write_csv, json::write_string, text::MARK},
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
-use proof::{
-    evidence::{text_fields, write_line},
-    time::LastIso,
-    types::Record,
-};
+use proof::evidence::{text_fields, write_line};
 use scribe_verify::sheet;
 use search::query::Cells;
 use serde::de::IgnoredAny;
+use types::{Record, time::LastIso};
 
 use super::format::{FileFormat, Layout};
 use crate::cli::{Failure, print::printable, table::Table};

@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use client::{Client, ClientError, Search};
-use proof::types::{Seq, TimestampMs};
 use serde::{Deserialize, Serialize};
+use types::{Seq, TimestampMs};
 
 use super::{
     ExportArgs,

@@ -9,7 +9,7 @@ use std::{
 };
 
 use base::sender::Sender;
-use proof::types::{Op, Record};
+use types::{Op, Record};
 
 use super::{
     columns::{Columns, row_bytes},

@@ -9,12 +9,9 @@ use base::{
     wire::unescape::unescape,
 };
 use bytes::Bytes;
-use proof::{
-    evidence::parse_line,
-    time::parse_time,
-    types::{Op, Record, Seq, TimestampMs},
-};
+use proof::evidence::parse_line;
 use serde::Deserialize;
+use types::{Op, Record, Seq, TimestampMs, time::parse_time};
 
 use crate::cli::Failure;
 

@@ -5,11 +5,9 @@ use std::{ffi::OsString, ops::Range, os::unix::ffi::OsStringExt, sync::mpsc, thr
 use base::sender::SenderRuns;
 use bytes::Bytes;
 use client::{Client, RecordFilter, Row, ScanQuery};
-use proof::{
-    evidence::Bound,
-    types::{Op, RESERVED_KEY_PREFIX, Record},
-};
+use proof::evidence::Bound;
 use serde::de::DeserializeOwned;
+use types::{Op, RESERVED_KEY_PREFIX, Record};
 
 use super::{ExportArgs, format::Layout, listed, matches::fetch_matches, parse::parse_records};
 use crate::cli::{Failure, bar, patience::until_answered, runtime, streams};

@@ -10,7 +10,7 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use clap::ValueEnum;
 use input::events::json::is_json;
-use proof::{time::LastIso, types::Record};
+use types::{Record, time::LastIso};
 
 use super::gaps::Gap;
 use crate::cli::print::stream_of;
@@ -191,12 +191,10 @@ fn write_content(out: &mut Vec<u8>, value: &[u8]) {
 #[cfg(test)]
 pub(super) mod tests {
     use base::sender::Sender;
-    use proof::{
-        stream_name::StreamName,
-        types::{Op, Seq},
-    };
+    use proof::stream_name::StreamName;
     use proptest::prelude::*;
     use serde_json::{Value, json};
+    use types::{Op, Seq};
 
     use super::*;
 

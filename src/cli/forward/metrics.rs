@@ -6,8 +6,8 @@ use base::config::host_names::HostNames;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::{Request, Response};
-use proof::plural::counted;
 use tokio::{sync::Notify, time::Instant};
+use types::plural::counted;
 
 use crate::cli::listener::{TEXT, reply};
 

@@ -9,12 +9,12 @@ use client::{
     error::{BROKEN, TIMED_OUT},
 };
 use hyper::Method;
-use proof::types::Record;
 use serde::Deserialize;
 use tokio::{
     sync::{mpsc, watch},
     time::{Instant, timeout},
 };
+use types::Record;
 
 use super::{
     decision::{Attempts, HUNG_UP, Response, Sent, Step},

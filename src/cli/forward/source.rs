@@ -3,12 +3,12 @@
 use std::ops::Range;
 
 use client::{Client, ClientError, Search, SearchQuery};
-use proof::types::Seq;
 use search::query::Selector;
 use tokio::{
     sync::mpsc,
     time::{Instant, sleep},
 };
+use types::Seq;
 
 use super::{
     ForwardArgs,

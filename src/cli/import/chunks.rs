@@ -20,12 +20,12 @@ use std::{
 
 use base::wire::push_frame;
 use bytes::Bytes;
-use proof::{
-    error::{Error, Result},
-    types::Op,
-};
 use store::state::batch::Draft;
 use tokio::time::Instant;
+use types::{
+    Op,
+    error::{Error, Result},
+};
 
 use super::{
     args::{ImportArgs, is_pipe, member_name},

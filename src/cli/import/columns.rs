@@ -3,9 +3,9 @@
 use std::{borrow::Cow, collections::BTreeSet};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use proof::error::Result;
 use serde::Serializer;
 use store::state::batch::Draft;
+use types::error::Result;
 
 use super::{csv::malformed, decoder::EVENT_KEY};
 

@@ -13,11 +13,11 @@ use std::{cmp::Reverse, collections::BTreeSet};
 
 use base::wire::text::{Declared, ToUtf8, without_mark};
 use input::decode::lines::LineError;
-use proof::{
+use store::state::batch::Draft;
+use types::{
     error::{Code, Error, Result},
     plural::counted,
 };
-use store::state::batch::Draft;
 
 pub(super) use self::dialect::Dialect;
 use self::{dialect::fields, title::FirstRows};

@@ -10,12 +10,12 @@ use input::{
     },
     events::split::Options,
 };
-use proof::{
-    error::{Code, Error, Result},
-    types::VALUE_BYTES_MAX,
-};
 use serde_json::value::RawValue;
 use store::state::batch::Draft;
+use types::{
+    VALUE_BYTES_MAX,
+    error::{Code, Error, Result},
+};
 
 use super::{
     columns::{Columns, Mapping},

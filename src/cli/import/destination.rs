@@ -3,10 +3,8 @@
 use std::collections::VecDeque;
 
 use client::{BatchBody, BatchWritten, Client, ClientError, EventPage, Version};
-use proof::{
-    stream_name::StreamName,
-    types::{Op, Seq},
-};
+use proof::stream_name::StreamName;
+use types::{Op, Seq};
 
 use super::chunks::{Chunk, Operation};
 use crate::cli::{

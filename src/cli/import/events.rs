@@ -8,12 +8,12 @@ use input::events::{
     otlp,
     split::{Options, Splitter},
 };
-use proof::{
-    error::{Code, Error, Result},
-    types::VALUE_BYTES_MAX,
-};
 use regex::bytes::Regex;
 use store::state::batch::Draft;
+use types::{
+    VALUE_BYTES_MAX,
+    error::{Code, Error, Result},
+};
 
 use super::{
     batch_shape::Batch,

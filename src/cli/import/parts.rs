@@ -11,7 +11,7 @@
 
 use input::events::split::Emit;
 use memchr::{memchr, memmem};
-use proof::{error::Result, types::VALUE_BYTES_MAX};
+use types::{VALUE_BYTES_MAX, error::Result};
 
 /// Docker cuts a line after exactly this many bytes. Shippers write whole lines in its form, without their line ends.
 const DOCKER_PART_BYTES: usize = 16 << 10;

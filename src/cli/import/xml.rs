@@ -4,9 +4,9 @@ pub(super) mod outline;
 
 use base::wire::text::{Declared, ToUtf8, without_mark};
 use memchr::memchr;
-use proof::error::Result;
 use quick_xml::{Reader, events::Event};
 use store::state::batch::Draft;
+use types::error::Result;
 
 use super::{
     csv::malformed,

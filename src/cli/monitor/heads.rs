@@ -12,15 +12,13 @@ use std::{
 use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use client::{heads_path, read_heads};
-use proof::{
-    error::{Code, Error},
-    proof::{
-        ProofError, checkpoint::Checkpoint, key_map::LIMIT_MAX, leaf::Leaf, note::Note, tiled::TiledTree,
-        tree::frontier,
-    },
+use proof::proof::{
+    ProofError, checkpoint::Checkpoint, key_map::LIMIT_MAX, leaf::Leaf, note::Note, tiled::TiledTree,
+    tree::frontier,
 };
 use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};
+use types::error::{Code, Error};
 use verify::{
     Distrust, Tiles,
     heads::{Fault, HeadCheck, Tally},

@@ -5,11 +5,9 @@
 use std::path::{Path, PathBuf};
 
 use base::env::{Env, read_small, replace_small};
-use proof::{
-    error::{Error, Result},
-    proof::{Hash, frontier::Frontier, stream::check::Place},
-};
+use proof::proof::{Hash, frontier::Frontier, stream::check::Place};
 use serde_json::json;
+use types::error::{Error, Result};
 
 const FILE_BYTES_MAX: u64 = 1 << 10;
 

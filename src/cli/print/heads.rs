@@ -1,7 +1,7 @@
 //! How the findings of `--key-map` look.
 
-use proof::plural::counted;
 use serde_json::{Value as Json, json};
+use types::plural::counted;
 use verify::heads::Tally;
 
 use super::verdict::Sections;

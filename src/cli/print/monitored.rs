@@ -5,13 +5,9 @@ use std::{
     path::Path,
 };
 
-use proof::{
-    plural::counted,
-    proof::Hash,
-    retention::Excused,
-    types::{Op, TimestampMs},
-};
+use proof::{proof::Hash, retention::Excused};
 use serde_json::json;
+use types::{Op, TimestampMs, plural::counted};
 use verify::heads::Tally;
 
 use super::{

@@ -6,8 +6,8 @@ use std::{
 };
 
 use base::columns::Column::{Left, Right};
-use proof::plural::counted;
 use serde_json::Value as Json;
+use types::plural::counted;
 
 use super::{Format, Printer, looks::Paint, text_of};
 
@@ -177,7 +177,7 @@ fn conversion(status: &Json) -> Option<(&'static str, bool, String)> {
             write!(says, "; the rest is text, or too varied for one stream: see docs/monitoring.md")
         }
         "done" => write!(says, "; nothing left to convert"),
-        state => write!(says, "; {state}, {} left", proof::plural::counted(left, "segment")),
+        state => write!(says, "; {state}, {} left", types::plural::counted(left, "segment")),
     };
     if !status["detail"].is_null() {
         let _ = write!(says, ": {}", text_of(&status["detail"]));

@@ -10,11 +10,11 @@ use std::{
 };
 
 use proof::{
-    plural::counted,
     proof::{Hash, key::VerifierKey},
     retention::Excused,
 };
 use serde_json::{Value as Json, json};
+use types::plural::counted;
 use verify::{CheckedNote, CosignedCheckpoint, LeftBehind, Report, digests::DigestTally, heads::Tally};
 
 pub(super) use self::sections::Sections;

@@ -8,18 +8,16 @@
 use std::time::Duration;
 
 use client::{Client, ClientError, Version};
-use proof::{
-    proof::{
-        Hash,
-        cosignature::Quorum,
-        key_map::{KeyProof, KeyQuery, LIMIT_MAX},
-        leaf::Leaf,
-    },
-    types::{Seq, TimestampMs},
+use proof::proof::{
+    Hash,
+    cosignature::Quorum,
+    key_map::{KeyProof, KeyQuery, LIMIT_MAX},
+    leaf::Leaf,
 };
 use scribe_verify::{quorum_of, trust_of};
 use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};
+use types::{Seq, TimestampMs};
 use verify::{Distrust, Visit};
 
 use super::{ProofArgs, leaves, values};

@@ -1,10 +1,8 @@
 //! Reads the values of a key's proven leaves. They are asked for by position, so that no later write can overtake them.
 
 use client::{Client, ReadOptions, Version};
-use proof::{
-    proof::{key_map::LIMIT_MAX, leaf::Leaf},
-    types::Op,
-};
+use proof::proof::{key_map::LIMIT_MAX, leaf::Leaf};
+use types::Op;
 use verify::Distrust;
 
 use crate::cli::{

@@ -6,9 +6,9 @@ use client::{ClientError, error::BAD_ANSWER};
 use proof::{
     proof::{inclusion::verify_inclusion, leaf::Leaf, stream::check::Place},
     retention::{RETENTION_KEY, Retention, Version},
-    types::{Op, Seq},
 };
 use serde::Deserialize;
+use types::{Op, Seq};
 use verify::{Distrust, InclusionAnswer};
 
 use super::{Removals, Unexcused};

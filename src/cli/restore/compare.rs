@@ -5,13 +5,13 @@ use std::{fs, time::Duration};
 
 use base::config::{StorageConfig, environment::process_environment};
 use engine::node::Origin;
-use proof::types::{SegmentId, Seq};
 use store::archive::{
     Epoch, Manifest,
     manifest::{Behind, Own},
     marks,
 };
 use tokio::runtime::Runtime;
+use types::{SegmentId, Seq};
 
 use super::{RestoreArgs, config_flag};
 use crate::cli::{bar, place};
@@ -31,7 +31,7 @@ pub(super) fn with_archive(
     };
     let compare = async {
         let store = place::open(&place, &args.config, timeout).map_err(|failure| failure.message())?;
-        let compared: proof::error::Result<_> = async {
+        let compared: types::error::Result<_> = async {
             let manifest = Manifest::new(store.clone(), origin.ledger(), Epoch::FIRST);
             if marks::store_id(&*store, origin.ledger()).await?.is_none() {
                 return Ok((None, None));

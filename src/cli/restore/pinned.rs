@@ -2,16 +2,16 @@
 
 use base::env::real::real_env;
 use engine::node::Restore;
-use proof::{
-    error::{Code, Result},
-    plural::counted,
-    time::{Iso, apart_in_words},
-    types::RESERVED_KEY_PREFIX,
-};
 use store::{
     archive::Entry,
     segment::Segment,
     state::{boundary::Boundary, leases::Leases},
+};
+use types::{
+    RESERVED_KEY_PREFIX,
+    error::{Code, Result},
+    plural::counted,
+    time::{Iso, apart_in_words},
 };
 use verify::{
     Keeper, Plan, Report,

@@ -9,9 +9,9 @@ use std::{
 
 use base::columns::{Column, aligned};
 use client::{Client, CountQuery, Series};
-use proof::types::TimestampMs;
 use search::query::{MetricQuery, with_shorter_ranges};
 use serde_json::{Value as Json, json};
+use types::TimestampMs;
 
 use super::{SearchArgs, check_range};
 use crate::cli::{

@@ -4,12 +4,9 @@ use std::io::Write;
 
 use base::sender::Sender;
 use client::{Client, ClientError, Row, Search, SearchQuery};
-use proof::{
-    time::Iso,
-    types::{Record, TimestampMs},
-};
 use search::query::{Event, Matcher, Selector};
 use tokio::time::sleep;
+use types::{Record, TimestampMs, time::Iso};
 
 use super::{SearchArgs, any_readable, check_range};
 use crate::cli::{

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use client::{Client, SearchQuery, StreamInfo};
 use futures_util::future::join_all;
-use proof::types::TimestampMs;
 use search::query::{Selector, StreamSettings, TimeHint};
 use tokio::time::timeout;
+use types::TimestampMs;
 
 use crate::cli::{bar, empty, moment::Iso, selection::Selection};
 

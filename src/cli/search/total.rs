@@ -3,9 +3,9 @@
 use std::io::Write;
 
 use client::Client;
-use proof::types::TimestampMs;
 use search::query::Columns;
 use serde_json::json;
+use types::TimestampMs;
 
 use super::check_range;
 use crate::cli::{

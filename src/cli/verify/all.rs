@@ -5,11 +5,13 @@ use std::collections::{BTreeSet, VecDeque};
 use client::{Client, ClientError, RecordFilter};
 use futures_util::{StreamExt, stream};
 use proof::{
-    error::{Code, Error},
     evidence::mark_of_line,
     proof::{checkpoint::Checkpoint, frontier::Frontier, leaf::Leaf, stream::check::Place},
     retention::{Deletions, Erased, Excused, RETENTION_KEY, RemovalCheck, Version},
-    types::Record,
+};
+use types::{
+    Record,
+    error::{Code, Error},
 };
 use verify::{
     Distrust, RecordAnswer,

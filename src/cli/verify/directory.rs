@@ -13,12 +13,12 @@ use base::{
     data_dir::files::{ARCHIVE_DIR, REMOVALS_CHECKPOINT_FILE},
     env::real::RealIo,
 };
-use proof::{
+use proof::evidence::{CHECKPOINT_FILE, Directory, RECORDS_FILE, Rejection, Trust, is_bundle};
+use store::archive::layout;
+use types::{
     error::{Code, Error},
-    evidence::{CHECKPOINT_FILE, Directory, RECORDS_FILE, Rejection, Trust, is_bundle},
     plural::counted,
 };
-use store::archive::layout;
 use verify::{Archived, Note, Plan, Progress, Report, digests::DigestCheck};
 
 use super::{

@@ -7,8 +7,8 @@ use std::{
 };
 
 use base::env::real::real_env;
-use proof::error::{Error, Result};
 use store::segment::Segment;
+use types::error::{Error, Result};
 use verify::{
     Report,
     heads::{Fault, HeadCheck, Tally},

@@ -18,18 +18,17 @@ use std::{
 
 use clap::Args;
 use proof::{
-    error::Error,
     evidence::{
         Bound, Bundle, Directory, Extent, LINE_BYTES_MAX, RECORDS_FILE, Rejection, is_bundle, mark_of_line,
         parse_line_with_sender,
     },
     stream_name::own_prefix,
-    types::{Op, TimestampMs},
 };
 use scribe_verify::{Report, Request, parse_bound};
 use search::query::{
     Clock, Counter, Event, LogQuery, MetricQuery, Query, SettingsTable, Steps, StreamSettings, View,
 };
+use types::{Op, TimestampMs, error::Error};
 
 use self::{
     advice::Advice,

@@ -1,7 +1,8 @@
 //! Which checkpoints vouch for the removals of a directory or an archive, and by which clock.
 
 use base::env::real::real_env;
-use proof::{retention::Excused, types::TimestampMs};
+use proof::retention::Excused;
+use types::TimestampMs;
 use verify::{Report, removals::Removed};
 
 use super::VerifyArgs;

@@ -5,12 +5,12 @@
 use std::ops::Range;
 
 use base::{config::value::format_size, env::real::real_env};
-use proof::{
+use store::state::{boundary::Boundary, settings::Settings};
+use types::{
+    TimestampMs,
     plural::counted,
     time::{Iso, ahead_ms, apart_in_words},
-    types::TimestampMs,
 };
-use store::state::{boundary::Boundary, settings::Settings};
 use verify::{Report, digests::DigestTally};
 
 use super::removals::Witnessed;

@@ -2,12 +2,9 @@
 
 use std::mem::take;
 
-use proof::{
-    time::parse_time,
-    types::{Seq, TimestampMs},
-};
 use search::query::{Cells, Columns};
 use serde::Deserialize;
+use types::{Seq, TimestampMs, time::parse_time};
 
 use super::{PAGE_EVENTS_MAX, Search};
 use crate::{Answer, ClientError, answers, error::BAD_ANSWER, stream::RawPage};

@@ -4,7 +4,7 @@
 
 use base::{sender::Sender, wire::unescape::unescape};
 use bytes::{Bytes, BytesMut};
-use proof::types::{Op, Record, Seq};
+use types::{Op, Record, Seq};
 
 use super::Events;
 use crate::stream::RawPage;

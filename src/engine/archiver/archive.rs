@@ -37,11 +37,7 @@ use base::{
     planted::is_planted,
 };
 use bytes::Bytes;
-use proof::{
-    error::{Code, Error, Result},
-    proof::{Hash, checkpoint::Checkpoint, key::Signer},
-    types::{SegmentId, Seq},
-};
+use proof::proof::{Hash, checkpoint::Checkpoint, key::Signer};
 use replication::{cluster::vitals::PeerVitals, pipeline::gauge::Gauge, raft::Consensus};
 use store::{
     archive::{
@@ -57,6 +53,10 @@ use store::{
 use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout},
+};
+use types::{
+    SegmentId, Seq,
+    error::{Code, Error, Result},
 };
 
 use super::{

@@ -13,15 +13,15 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream};
-use proof::{
-    error::{Code, Error, Result},
-    types::SegmentId,
-};
 use store::{
     archive::{Entry, Manifest, ObjectRef, Store, Trouble, layout, marker::StoreId},
     sealed::{Sealed, Segments},
 };
 use tokio::time::Instant;
+use types::{
+    SegmentId,
+    error::{Code, Error, Result},
+};
 
 use super::{leftovers::Search, work::is_same};
 

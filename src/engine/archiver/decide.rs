@@ -1,10 +1,10 @@
 //! What the archive stage does next, by what it has seen. Pure: no I/O.
 
-use proof::types::SegmentId;
 use store::{
     archive::{Epoch, Tip},
     state::archived::Archived,
 };
+use types::SegmentId;
 
 /// What decides what is to be done.
 #[derive(Clone, Copy, Debug)]
@@ -79,7 +79,7 @@ pub(super) fn decide(seen: &Seen) -> Step {
 
 #[cfg(test)]
 mod tests {
-    use proof::types::Seq;
+    use types::Seq;
 
     use super::*;
 

@@ -2,10 +2,6 @@
 
 use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
-use proof::{
-    error::{Code, Error, Result},
-    types::{SegmentId, TimestampMs},
-};
 use replication::transfer::install::Incoming;
 use store::{
     archive::{
@@ -23,6 +19,10 @@ use store::{
     segment::{BlockCache, Packing, Segment, SegmentSummary},
 };
 use tokio::sync::Mutex;
+use types::{
+    SegmentId, TimestampMs,
+    error::{Code, Error, Result},
+};
 
 pub(crate) use super::leftovers::is_rewritten;
 use super::{

@@ -2,10 +2,6 @@
 
 use std::{path::Path, sync::Arc};
 
-use proof::{
-    error::{Code, Error, Result},
-    types::{NodeId, SegmentId},
-};
 use store::{
     archive::{Manifest, ObjectRef, Store, fetched, marker::StoreId, marks},
     sealed::Sealed,
@@ -13,6 +9,10 @@ use store::{
     state::{State, idempotency_window::IdempotencyWindow},
 };
 use tokio::sync::Semaphore;
+use types::{
+    NodeId, SegmentId,
+    error::{Code, Error, Result},
+};
 
 use super::{
     editions::{check_copy, fetch_copy, unpack_copy},

@@ -15,7 +15,6 @@ use base::{
 };
 use futures_util::future::{FutureExt, lazy};
 use parking_lot::Mutex;
-use proof::error::{Code, Error, Result};
 use store::wal::Driver;
 use tokio::{
     runtime::{Builder, Handle},
@@ -23,6 +22,7 @@ use tokio::{
     task::AbortHandle,
     time::timeout,
 };
+use types::error::{Code, Error, Result};
 
 /// How long a stop waits for the piece of work that is under way: a store on a dead disk may hold it for ever.
 const STOP_PATIENCE: Duration = Duration::from_secs(5);

@@ -20,10 +20,10 @@ use base::{
     data_dir::{SmallFile, files::EXTENT_FILE, with_checksum},
     env::Io,
 };
-use proof::error::Result;
 use replication::cluster::archives::Archives;
 use store::archive::{Epoch, Store, Tip, progress::Extent};
 use tokio::time::{Instant, sleep};
+use types::error::Result;
 
 use super::{executor::ArchiveExecutor, ledger::Ledger, resume::newest, room::Room};
 

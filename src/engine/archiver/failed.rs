@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use base::backoff::Retries;
-use proof::{
-    error::{Code, Error, Result},
-    types::SegmentId,
-};
 use store::archive::{Manifest, layout, marks};
+use types::{
+    SegmentId,
+    error::{Code, Error, Result},
+};
 
 use super::executor::ArchiveExecutor;
 use crate::jobs::Failed;

@@ -6,7 +6,6 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use proof::error::{Code, Error, Result};
 use search::piece_filter::{HEAD_PREFIX_BYTES, Head, VERSIONS};
 use store::{
     archive::{
@@ -18,6 +17,7 @@ use store::{
     sealed::ListedSegment,
     state::State,
 };
+use types::error::{Code, Error, Result};
 
 use super::room::Room;
 

@@ -17,10 +17,6 @@ use base::{
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
-use proof::{
-    error::{Code, Error, Result},
-    types::SegmentId,
-};
 use store::{
     archive::{
         DirectoryStore, Epoch, LedgerId, Manifest, Marker, Store, Trouble,
@@ -34,6 +30,10 @@ use store::{
     sealed::ListedSegment,
     segment::remove,
     state::State,
+};
+use types::{
+    SegmentId,
+    error::{Code, Error, Result},
 };
 
 use super::{

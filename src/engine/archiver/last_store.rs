@@ -16,8 +16,8 @@ use base::{
     data_dir::{SmallFile, files::LAST_STORE_FILE, with_checksum},
     env::Io,
 };
-use proof::error::{Error, Result};
 use store::archive::marker::StoreId;
+use types::error::{Error, Result};
 
 const HEADER: &str = "scribe-ledger archive known 1";
 
@@ -32,7 +32,7 @@ impl LastStore {
     /// The store that was in this place.
     ///
     /// # Errors
-    /// [`Code::Io`](proof::error::Code::Io).
+    /// [`Code::Io`](types::error::Code::Io).
     pub(super) fn read(&self, place: &str) -> Result<Option<StoreId>> {
         Ok(self.last()?.filter(|(there, _)| there == place).map(|(_, store)| store))
     }
@@ -45,7 +45,7 @@ impl LastStore {
     /// Records which store is in this place.
     ///
     /// # Errors
-    /// [`Code::Io`](proof::error::Code::Io), [`Code::DiskFull`](proof::error::Code::DiskFull).
+    /// [`Code::Io`](types::error::Code::Io), [`Code::DiskFull`](types::error::Code::DiskFull).
     pub(super) fn write(&self, place: &str, store: StoreId) -> Result<()> {
         if self.read(place)? == Some(store) {
             return Ok(());

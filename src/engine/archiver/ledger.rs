@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use proof::error::Result;
 use store::{
     archive::{Epoch, LedgerId, Manifest, Store},
     state::{State, link::Link},
 };
+use types::error::Result;
 
 /// A node's ledger. In epoch 1 its id is that of the cluster; in a later one it is in the link that the epoch begins with.
 #[derive(Clone, Debug)]

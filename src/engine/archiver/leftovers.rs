@@ -7,11 +7,11 @@ use std::{
 };
 
 use futures_util::{StreamExt, future::try_join_all, stream};
-use proof::{error::Result, types::SegmentId};
 use store::{
     archive::{Epoch, Manifest, ObjectRef, Store, layout, name::Name, store::is_denied},
     sealed::{ListedSegment, Sealed},
 };
+use types::{SegmentId, error::Result};
 
 /// Headers that are read at once, and groups that are listed at once.
 const REQUESTS: usize = 16;

@@ -12,10 +12,6 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use proof::{
-    error::{Code, Error, Result},
-    types::SegmentId,
-};
 use replication::transfer::repair::Repairs;
 use store::{
     archive::{Manifest, ObjectRef, Staged, Store, damaged::DamagedObjects, fence, fetched, object},
@@ -23,6 +19,10 @@ use store::{
     segment::Packing,
 };
 use tokio::time::sleep;
+use types::{
+    SegmentId,
+    error::{Code, Error, Result},
+};
 
 use super::{
     executor::ArchiveExecutor,

@@ -17,10 +17,7 @@ use base::{
     env::Env,
     runtime::{Task, Tasks},
 };
-use proof::{
-    error::{Error, Result},
-    proof::key::Signer,
-};
+use proof::proof::key::Signer;
 use replication::{
     cluster::archives::Archives, pipeline::gauge::Gauge, raft::Consensus, transfer::repair::Repairs,
 };
@@ -34,6 +31,7 @@ use store::{
     state::State,
     wal::Driver,
 };
+use types::error::{Error, Result};
 
 use super::{
     archive::{Archive, ArchiveDeps, Options},
@@ -140,7 +138,7 @@ impl Archiver {
     /// said, and does not keep the node from starting.
     ///
     /// # Errors
-    /// [`Code::Io`](proof::error::Code::Io) when the system has no thread left.
+    /// [`Code::Io`](types::error::Code::Io) when the system has no thread left.
     pub fn open(env: &Env, config: &Config, identity: &Identity, deps: ArchiverDeps<'_>) -> Result<Self> {
         let ArchiverDeps {
             store,

@@ -9,7 +9,6 @@ use base::{
     backoff::Backoff,
     planted::{Sabotage, is_planted},
 };
-use proof::error::Result;
 use replication::cluster::archives::waits_for_answer;
 use store::{
     archive::{
@@ -18,6 +17,7 @@ use store::{
     state::State,
 };
 use tokio::time::timeout;
+use types::error::Result;
 
 use super::executor::ArchiveExecutor;
 

@@ -14,8 +14,8 @@ use base::data_dir::{
     SmallFile,
     files::{ARCHIVE_DIR, PLACES_FILE},
 };
-use proof::error::Result;
 use store::archive::{layout, marker::StoreId};
+use types::error::Result;
 
 use super::last_store::LastStore;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use proof::types::NodeId;
 use tokio::time::Instant;
+use types::NodeId;
 
 /// Failed checks in a row before a leader looks for a successor.
 const FAILURES_MIN: u32 = 4;

@@ -3,10 +3,6 @@
 use std::{path::Path, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use proof::{
-    error::{Code, Error, Result},
-    types::SegmentId,
-};
 use search::piece_filter::Head;
 use store::{
     archive::{Manifest, ObjectRef, Progress, Store, damaged::DamagedObjects, fetched, layout, object::read},
@@ -14,6 +10,10 @@ use store::{
     segment::{BlockCache, Segment},
 };
 use tokio::time::timeout;
+use types::{
+    SegmentId,
+    error::{Code, Error, Result},
+};
 
 use super::{
     editions::fetch_copy, executor::ArchiveExecutor, failed::check_mounted, filter_objects, ledger::Ledger,

@@ -7,10 +7,6 @@
 use std::sync::Arc;
 
 use base::memory;
-use proof::{
-    error::Result,
-    types::{SegmentId, Seq},
-};
 use store::{
     archive::{
         Entry, Epoch, Manifest, ObjectRef, Tip,
@@ -21,6 +17,7 @@ use store::{
     sealed::Segments,
     state::{State, link::Link},
 };
+use types::{SegmentId, Seq, error::Result};
 
 use super::work::{Target, other_ledger};
 

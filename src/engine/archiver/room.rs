@@ -12,9 +12,9 @@ use base::{
     data_dir::files::TIERING_RESERVE_FILE,
     env::{Io, OpenMode},
 };
-use proof::error::Result;
 use store::{sealed::Sealed, segment::remove, wal::Reserve};
 use tokio::time::sleep;
+use types::error::Result;
 
 const CACHE_LOOK_EVERY: Duration = Duration::from_millis(250);
 

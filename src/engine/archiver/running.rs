@@ -5,12 +5,12 @@
 use std::{sync::Arc, time::Duration};
 
 use base::env::Clock;
-use proof::error::Result;
 use store::{
     archive::{Epoch, Store, fence::Claim, running::renew_if_fenced},
     state::archived::Archived,
 };
 use tokio::time::sleep;
+use types::error::Result;
 
 use super::{executor::ArchiveExecutor, ledger::Ledger};
 

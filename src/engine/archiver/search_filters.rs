@@ -14,10 +14,6 @@ use std::{
 
 use base::backoff::Backoff;
 use futures_util::future::{join, join_all};
-use proof::{
-    error::{Code, Error, Result},
-    types::SegmentId,
-};
 use replication::raft::Consensus;
 use search::piece_filter::{Head, VERSION, VERSIONS};
 use store::{
@@ -29,6 +25,10 @@ use store::{
     state::State,
 };
 use tokio::time::Instant;
+use types::{
+    SegmentId,
+    error::{Code, Error, Result},
+};
 
 use super::{
     executor::ArchiveExecutor,

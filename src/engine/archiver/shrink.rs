@@ -6,11 +6,11 @@
 use std::{ops::Range, sync::Arc, time::Duration};
 
 use base::backoff::Retries;
-use proof::{
-    error::{Code, Result},
-    types::SegmentId,
-};
 use store::{sealed::Sealed, state::idempotency_window::IdempotencyWindow};
+use types::{
+    SegmentId,
+    error::{Code, Result},
+};
 
 use super::{executor::ArchiveExecutor, room::Room};
 use crate::jobs::{self, Failed, Job};

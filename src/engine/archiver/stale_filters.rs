@@ -19,10 +19,6 @@ use std::{
 use base::{backoff::Backoff, threads::behind_others};
 use bytes::Bytes;
 use futures_util::future::join_all;
-use proof::{
-    error::{Code, Error, Result},
-    types::{NodeId, SegmentId, Seq},
-};
 use replication::raft::Consensus;
 use search::piece_filter::Head;
 use store::{
@@ -34,6 +30,10 @@ use store::{
     segment::{BlockCache, Segment},
 };
 use tokio::time::{Instant, sleep};
+use types::{
+    NodeId, SegmentId, Seq,
+    error::{Code, Error, Result},
+};
 
 use super::{
     editions::check_copy,

@@ -34,11 +34,7 @@ use base::{
     planted::is_planted,
 };
 use futures_util::{FutureExt, future::join_all};
-use proof::{
-    error::{Code, Error, Result},
-    retention::RETENTION_KEY,
-    types::{NodeId, SegmentId, TimestampMs},
-};
+use proof::retention::RETENTION_KEY;
 use replication::raft::Consensus;
 use store::{
     archive::{Epoch, Manifest, Progress, Store, marks},
@@ -46,6 +42,10 @@ use store::{
     state::link::Link,
 };
 use tokio::time::sleep;
+use types::{
+    NodeId, SegmentId, TimestampMs,
+    error::{Code, Error, Result},
+};
 
 use super::{
     evict::{Eviction, Memory, bring_back, evict, shared_store},

@@ -5,10 +5,6 @@ use std::{path::PathBuf, sync::Arc};
 use base::env::{Io, Rng};
 use bytes::Bytes;
 use futures_util::future::join;
-use proof::{
-    error::{Code, Error, Result},
-    types::{SegmentId, Seq},
-};
 use store::{
     archive::{
         Epoch, LedgerId, Manifest, Marker, ObjectRef, Staged, Store, Tip,
@@ -21,6 +17,10 @@ use store::{
     },
     sealed::ListedSegment,
     segment::{Packing, Segment},
+};
+use types::{
+    SegmentId, Seq,
+    error::{Code, Error, Result},
 };
 
 use super::{last_store::LastStore, places::Places, room::Room};

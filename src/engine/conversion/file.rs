@@ -20,12 +20,12 @@ use base::{
     runtime::{HEAVY_BYTES, without_blocking_others},
     threads::{Priority, at_priority, cpu_time},
 };
-use proof::error::{Code, Error, Result};
 use replication::transfer::install::{Incoming, check_space};
 use store::{
     sealed::{ListedSegment, Sealed},
     segment::{self, Segment},
 };
+use types::error::{Code, Error, Result};
 
 use super::Conversion;
 

@@ -20,10 +20,6 @@ use base::{
     threads::load::Load,
 };
 use parking_lot::Mutex;
-use proof::{
-    error::{Code, Error, Result},
-    types::SegmentId,
-};
 use replication::raft::Consensus;
 use store::{
     sealed::Backlog,
@@ -31,6 +27,10 @@ use store::{
     state::State,
 };
 use tokio::{sync::OwnedMutexGuard, time::sleep};
+use types::{
+    SegmentId,
+    error::{Code, Error, Result},
+};
 
 use crate::jobs::{self, Failed, Job};
 

@@ -1,7 +1,7 @@
 //! Many writes as one.
 
-use proof::{error::Result, types::Seq};
 use store::state::batch::Draft;
+use types::{Seq, error::Result};
 
 /// Puts and deletes that are appended together or not at all, in the order in which they were added.
 ///
@@ -46,8 +46,8 @@ impl Batch {
     /// Adds a put.
     ///
     /// # Errors
-    /// [`InvalidKey`](proof::error::Code::InvalidKey) for an empty, long or reserved key,
-    /// [`TooLarge`](proof::error::Code::TooLarge) for a value over 64 MiB or a batch over 1 GiB; the batch is
+    /// [`InvalidKey`](types::error::Code::InvalidKey) for an empty, long or reserved key,
+    /// [`TooLarge`](types::error::Code::TooLarge) for a value over 64 MiB or a batch over 1 GiB; the batch is
     /// then as it was.
     pub fn put(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<&mut Self> {
         self.draft.put(key.as_ref(), value.as_ref())?;

@@ -6,12 +6,9 @@ use std::{
 };
 
 use base::memory::Meter;
-use proof::{
-    error::Result,
-    stream_name::StreamName,
-    types::{Seq, TimestampMs},
-};
+use proof::stream_name::StreamName;
 use store::state::batch::EventDraft;
+use types::{Seq, TimestampMs, error::Result};
 
 use super::{Appended, Batch, Ledger};
 use crate::read::{Reader, Record, StreamSummary};
@@ -33,7 +30,7 @@ impl Ledger {
     /// ```
     ///
     /// # Errors
-    /// [`InvalidKey`](proof::error::Code::InvalidKey) for a name that is no [`StreamName`]; else as [`Ledger::apply_batch`].
+    /// [`InvalidKey`](types::error::Code::InvalidKey) for a name that is no [`StreamName`]; else as [`Ledger::apply_batch`].
     pub fn append_events(
         &self,
         stream: &str,
@@ -49,7 +46,7 @@ impl Ledger {
     /// The events of a stream that arrived within a range of times, in milliseconds since 1970; oldest first, as of now.
     ///
     /// # Errors
-    /// [`InvalidKey`](proof::error::Code::InvalidKey) for a name that is no [`StreamName`]; else, and of each item, as
+    /// [`InvalidKey`](types::error::Code::InvalidKey) for a name that is no [`StreamName`]; else, and of each item, as
     /// [`Ledger::get`].
     pub fn events(&self, stream: &str, times: impl RangeBounds<TimestampMs>) -> Result<Events<'_>> {
         let mut left = Seq(0)..self.next_seq();

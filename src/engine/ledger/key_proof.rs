@@ -3,18 +3,18 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use base::memory::Meter;
-use proof::{
-    error::{Code, Error, Result},
-    proof::{
-        Hash, ProofError,
-        inclusion::verify_inclusion,
-        key_map::{KeyProof, KeyQuery},
-        leaf::Leaf,
-    },
-    types::Seq,
+use proof::proof::{
+    Hash, ProofError,
+    inclusion::verify_inclusion,
+    key_map::{KeyProof, KeyQuery},
+    leaf::Leaf,
 };
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
+use types::{
+    Seq,
+    error::{Code, Error, Result},
+};
 
 use super::{Ledger, Running, wait::wait};
 

@@ -3,13 +3,11 @@
 //! The tree is over the live pairs (`proof::merkle_map`) and is built when it is asked for. It is not the tree
 //! over all records that servers sign: that one tells what was ever written, this one what is there.
 
-use proof::{
-    error::{Error, Result},
-    proof::{
-        Hash,
-        merkle_map::{MerkleProof, MerkleTree},
-    },
+use proof::proof::{
+    Hash,
+    merkle_map::{MerkleProof, MerkleTree},
 };
+use types::error::{Error, Result};
 
 use super::{Ledger, Record};
 

@@ -9,7 +9,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use proof::{error::Result, proof::key_map::HEAD_KEY, types::Seq};
+use proof::proof::key_map::HEAD_KEY;
+use types::{Seq, error::Result};
 
 use crate::read::{self, Reader, Record};
 

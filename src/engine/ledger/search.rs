@@ -8,11 +8,11 @@ use std::{
 };
 
 use base::access::Scope;
-use proof::{
-    error::{Code, Error, Result},
-    types::TimestampMs,
-};
 use search::query::{LogQuery, Query, Steps, View};
+use types::{
+    TimestampMs,
+    error::{Code, Error, Result},
+};
 
 use super::{Ledger, wait::wait};
 use crate::read::{

@@ -4,11 +4,11 @@
 //! what was written before, and whoever reads the ledger by other means, over HTTP or in ten years, sees what it is.
 //! Where size or speed count for more, encode the value yourself and store the bytes.
 
-use proof::{
-    error::{Code, Error, Result},
-    types::Seq,
-};
 use serde::{Serialize, de::DeserializeOwned};
+use types::{
+    Seq,
+    error::{Code, Error, Result},
+};
 
 use super::{Ledger, finite::FiniteNumbers};
 

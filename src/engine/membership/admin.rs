@@ -11,15 +11,15 @@
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
 use base::{env::Network, planted::is_planted};
-use proof::{
-    error::{Code, Error, Result},
-    types::NodeId,
-};
 use replication::{
     cluster::transport::Objection,
     raft::{Consensus, Consistency, Member},
 };
 use tokio::time::{Instant, sleep, timeout};
+use types::{
+    NodeId,
+    error::{Code, Error, Result},
+};
 
 use super::{
     bootstrap::{Addresses, Report},

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use proof::error::{Code, Error};
 use replication::{
     cluster::transport::{Objection, PeerHello, Refusal, Transport},
     raft::Consensus,
 };
 use tokio::{sync::watch, time::sleep};
+use types::error::{Code, Error};
 
 use super::admin::was_removed;
 

@@ -17,7 +17,7 @@
 use std::fmt;
 
 use base::config::value::parse_host_port;
-use proof::types::{NodeId, TimestampMs};
+use types::{NodeId, TimestampMs};
 
 /// No announcement is longer, in bytes: one datagram that no network has to cut in pieces.
 pub const ANNOUNCEMENT_BYTES_MAX: usize =

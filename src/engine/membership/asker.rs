@@ -3,14 +3,14 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use base::{backoff::LogThrottle, config::profile::distance_warning, env::Network};
-use proof::{
-    error::{Code, Error, Result},
-    types::NodeId,
-};
 use replication::cluster::peer::ANSWER_TIMEOUT;
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
+};
+use types::{
+    NodeId,
+    error::{Code, Error, Result},
 };
 
 use super::{

@@ -25,8 +25,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proof::types::NodeId;
 use serde::{Deserialize, Serialize};
+use types::NodeId;
 
 use super::announcement::Presence;
 

@@ -8,12 +8,12 @@ use std::{collections::BTreeSet, time::Duration};
 
 use base::{data_dir::identity::epoch_of, planted::is_planted};
 use futures_util::future::join_all;
-use proof::{
-    error::{Error, Result},
-    types::NodeId,
-};
 use replication::raft::{Change, Consensus, Consistency, Member, Refusal, Settled};
 use tokio::time::sleep;
+use types::{
+    NodeId,
+    error::{Error, Result},
+};
 
 use super::{
     admin::{Admin, conflict, was_removed},

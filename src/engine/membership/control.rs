@@ -12,12 +12,12 @@ use std::{io, time::Duration};
 
 use base::env::{Lane, Network};
 use bytes::Bytes;
-use proof::{
-    error::{Code, Error, Result},
-    types::NodeId,
-};
 use replication::cluster::transport::{Objection, objection};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use types::{
+    NodeId,
+    error::{Code, Error, Result},
+};
 
 use super::bootstrap::Report;
 
@@ -94,7 +94,7 @@ impl ControlReply {
     /// The answer to a question that failed.
     #[must_use]
     pub fn refused(error: &Error) -> Self {
-        let retry = error.advice() == proof::error::Advice::Retry;
+        let retry = error.advice() == types::error::Advice::Retry;
         Self::Refused { retry, why: error.message().to_owned() }
     }
 }

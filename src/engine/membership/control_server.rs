@@ -19,8 +19,8 @@ use std::{fmt, future::ready, io, sync::Arc, time::Duration};
 
 use base::env::{Lane, Network, PeerHandler};
 use parking_lot::Mutex;
-use proof::types::NodeId;
 use tokio::{sync::watch, time::timeout};
+use types::NodeId;
 
 use super::{
     admin::{Admin, Stay},

@@ -30,15 +30,15 @@ use base::{
     env::{Clock, Env, Rng},
     tls::ClusterSecrets,
 };
-use proof::{
-    error::{Code, Error, Result},
-    types::TimestampMs,
-};
 use tokio::{
     net::UdpSocket,
     sync::watch,
     task::JoinSet,
     time::{Instant, sleep, sleep_until, timeout},
+};
+use types::{
+    TimestampMs,
+    error::{Code, Error, Result},
 };
 
 use super::announcement::{ANNOUNCEMENT_BYTES_MAX, Announcement, AnnouncementKey, Presence, Unreadable};

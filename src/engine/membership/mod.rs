@@ -36,10 +36,6 @@ use base::{
     threads::behind_others,
     tls::ClusterSecrets,
 };
-use proof::{
-    error::{Code, Error, Result},
-    types::NodeId,
-};
 use replication::{
     cluster::transport::{Bounds, Identity as TransportIdentity, PeerStatus, Setup, Transport},
     raft::Member,
@@ -50,6 +46,10 @@ use tokio::{
     sync::watch,
     task::{AbortHandle, JoinSet},
     time::sleep,
+};
+use types::{
+    NodeId,
+    error::{Code, Error, Result},
 };
 
 use self::{

@@ -11,12 +11,12 @@ use base::{
 };
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use proof::types::NodeId;
 use replication::cluster::{peer::ANSWER_TIMEOUT, transport::Objection};
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
 };
+use types::NodeId;
 
 use super::{
     bootstrap::{BootstrapOptions, Decision, Me, Report, decide},

@@ -20,9 +20,9 @@ use base::{
     planted::is_planted,
     threads::behind_others,
 };
-use proof::error::{Code, Error, Result};
 use replication::raft::Consensus;
 use tokio::time::sleep;
+use types::error::{Code, Error, Result};
 
 use super::{
     Membership,

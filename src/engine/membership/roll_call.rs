@@ -18,10 +18,6 @@ use base::{
     tls::ClusterSecrets,
 };
 use futures_util::future::join_all;
-use proof::{
-    error::{Error, Result},
-    types::NodeId,
-};
 use replication::{
     cluster::{
         peer::ANSWER_TIMEOUT,
@@ -34,6 +30,10 @@ use tokio::{
     net::{TcpListener, TcpStream},
     sync::watch,
     time::timeout,
+};
+use types::{
+    NodeId,
+    error::{Error, Result},
 };
 
 use super::control::{ControlReply, ControlRequest, Unanswered, ask};
@@ -75,7 +75,7 @@ enum RollCallReply {
 /// node `me`.
 ///
 /// # Errors
-/// [`Code::Io`](proof::error::Code::Io) when this machine has no port to talk from.
+/// [`Code::Io`](types::error::Code::Io) when this machine has no port to talk from.
 pub async fn call_roll(env: &Env, config: &Config, me: &Identity, survey: &Survey) -> Result<Verdict> {
     let others = survey.members.iter().filter(|(id, _)| **id != me.node_id);
     let mut addresses: BTreeSet<&str> = others.map(|(_, member)| member.raft_addr.as_str()).collect();

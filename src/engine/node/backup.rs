@@ -27,11 +27,7 @@ use base::{
     },
     env::{File, Io, OpenMode},
 };
-use proof::{
-    error::{Code, Error, Result},
-    evidence::CHECKPOINT_FILE,
-    types::{SegmentId, Seq},
-};
+use proof::evidence::CHECKPOINT_FILE;
 use replication::transfer::install::Incoming;
 use store::{
     archive::{ObjectRef, fetched, object::unpack},
@@ -40,6 +36,10 @@ use store::{
         remove, unfinished,
     },
     tree::{HighWater, SealedCheckpoint},
+};
+use types::{
+    SegmentId, Seq,
+    error::{Code, Error, Result},
 };
 use verify::{COPY_LOCK_FILE, COPY_VERSION_FILE, Listing};
 

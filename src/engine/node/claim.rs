@@ -17,7 +17,7 @@ use base::{
     },
     env::{Env, Io},
 };
-use proof::error::{Code, Error, Result};
+use types::error::{Code, Error, Result};
 
 use super::{Bootstrap, Identity};
 

@@ -17,10 +17,6 @@ use base::{
     data_dir::files::{SEGMENTS_DIR, SIGNING_KEY_FILE, WAL_DIR},
     env::{Env, Io},
 };
-use proof::{
-    error::{Code, Error, Result},
-    types::Seq,
-};
 use replication::{
     raft::check_continues,
     transfer::{from_archive::FromArchive, log_reset::LogReset, startup_repair::StartupRepair},
@@ -30,6 +26,10 @@ use store::{
     sealed::ExistingSegments,
     tree::HighWater,
     wal::{RecoveredWal, Wal, WalOptions},
+};
+use types::{
+    Seq,
+    error::{Code, Error, Result},
 };
 
 use super::{Identity, options::sealed_options};

@@ -11,18 +11,16 @@
 use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use base::{access::Scope, backoff::Backoff, memory::Meter};
-use proof::{
-    error::{Code, Error, Result},
-    proof::stream::Digest,
-    retention::RETENTION_KEY,
-    stream_name::StreamName,
-    types::{ASKED_KEY, ROUND_KEY, Record, Seq, TimestampMs},
-};
+use proof::{proof::stream::Digest, retention::RETENTION_KEY, stream_name::StreamName};
 use replication::pipeline::ingest::Ingest;
 use search::query::{LogQuery, Selector};
 use serde::{Deserialize, Serialize};
 use store::state::batch::{Condition, Draft};
 use tokio::time::sleep;
+use types::{
+    ASKED_KEY, ROUND_KEY, Record, Seq, TimestampMs,
+    error::{Code, Error, Result},
+};
 
 use super::NodeInfo;
 use crate::{

@@ -6,16 +6,16 @@
 use std::{future::ready, path::Path, time::Duration};
 
 use base::backoff::Backoff;
-use proof::{
-    error::{Code, Error, Result},
-    types::LogId,
-};
 use replication::{raft::members_in, transfer::repair::Repairs};
 use store::{
     archive::Epoch,
     sealed::Sealed,
     state::{boundary::Boundary, link::Link},
     wal::Wal,
+};
+use types::{
+    LogId,
+    error::{Code, Error, Result},
 };
 
 use super::Identity;

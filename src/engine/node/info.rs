@@ -20,11 +20,7 @@ use base::{
     trace::Timings,
 };
 use hdrhistogram::Histogram;
-use proof::{
-    error::{Code, Error, Result},
-    proof::Hash,
-    types::{NodeId, Seq},
-};
+use proof::proof::Hash;
 use replication::{
     cluster::{
         archives::{Archives, Objection},
@@ -51,6 +47,10 @@ use store::{
     wal::{Disk, Wal, WalHealth, WalMetrics},
 };
 use tokio::time::Instant;
+use types::{
+    NodeId, Seq,
+    error::{Code, Error, Result},
+};
 
 pub use self::archive::{ArchiveLag, Unarchived};
 use super::{Identity, last_backup::LastBackup, stalls::REPLICATION_STALLED};

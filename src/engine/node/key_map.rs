@@ -3,11 +3,7 @@
 use std::{future::ready, sync::Arc, time::Duration};
 
 use base::{config::Config, data_dir::files::KEY_MAP_DIR, memory::Meter};
-use proof::{
-    error::Result,
-    proof::key_map::{HEAD_KEY, HEAD_STEP, LIMIT_MAX},
-    types::Seq,
-};
+use proof::proof::key_map::{HEAD_KEY, HEAD_STEP, LIMIT_MAX};
 use replication::pipeline::{
     apply::map::{AppliedHead, MapDeps, MapKeys, Mapping, Proposal},
     background::Recovery,
@@ -18,6 +14,7 @@ use store::{
     wal::Driver,
 };
 use tokio::{sync::watch, time::sleep};
+use types::{Seq, error::Result};
 
 use super::{Node, NodeInfo};
 use crate::read::{KeyProofs, retry_after_repair};

@@ -21,10 +21,6 @@ use base::{
 };
 use bytes::Bytes;
 use futures_util::future::join_all;
-use proof::{
-    error::{Code, Error, Result},
-    types::{ACCESS_KEY_PREFIX, NodeId, Op, Seq},
-};
 use replication::cluster::vitals;
 use store::state::{
     State,
@@ -33,6 +29,10 @@ use store::state::{
 use tokio::{
     sync::Mutex,
     time::{Instant, sleep, sleep_until, timeout},
+};
+use types::{
+    ACCESS_KEY_PREFIX, NodeId, Op, Seq,
+    error::{Code, Error, Result},
 };
 
 use super::NodeInfo;

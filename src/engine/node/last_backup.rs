@@ -10,10 +10,7 @@ use base::{
     env::Env,
 };
 use parking_lot::Mutex;
-use proof::{
-    error::Result,
-    types::{Seq, TimestampMs},
-};
+use types::{Seq, TimestampMs, error::Result};
 
 /// When the last backup was taken, and how far it reached.
 #[derive(Debug)]

@@ -3,10 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use proof::error::Result;
 use replication::{cluster::leases::LeaseKeeper, pipeline::ingest::Ingest};
 use store::state::txn::Txn;
 use tokio::time::sleep;
+use types::error::Result;
 
 /// Between two rounds.
 const PAUSE: Duration = Duration::from_millis(250);

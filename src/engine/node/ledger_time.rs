@@ -5,11 +5,11 @@
 use std::time::Duration;
 
 use base::env::Clock;
-use proof::{
-    time::{Iso, LedgerTime, ahead_ms, apart_in_words},
-    types::TimestampMs,
-};
 use replication::raft::clocks::{Clocks, STEP_MS_MAX};
+use types::{
+    TimestampMs,
+    time::{Iso, LedgerTime, ahead_ms, apart_in_words},
+};
 
 use super::NodeInfo;
 

@@ -25,14 +25,10 @@ use base::{
     },
     env::{Env, Io},
 };
-use proof::{
-    error::{Code, Error, Result},
-    proof::{
-        growth::Growth,
-        key::{Signer, VerifierKey},
-        leaf::Leaf,
-    },
-    types::{LogId, LogIndex, NodeId, Op, SegmentId, Seq, TimestampMs},
+use proof::proof::{
+    growth::Growth,
+    key::{Signer, VerifierKey},
+    leaf::Leaf,
 };
 use replication::raft::reseed;
 use store::{
@@ -52,6 +48,10 @@ use store::{
     wal::{Wal, WalOptions},
 };
 use tokio::sync::oneshot;
+use types::{
+    LogId, LogIndex, NodeId, Op, SegmentId, Seq, TimestampMs,
+    error::{Code, Error, Result},
+};
 
 use super::{claim::remove_files, options::origin_of};
 

@@ -34,11 +34,7 @@ use base::{
     },
     env::Env,
 };
-use proof::{
-    error::{Code, Error, Result},
-    proof::Hash,
-    types::{LogId, LogIndex, NodeId, SegmentId, Seq},
-};
+use proof::proof::Hash;
 use replication::{
     pipeline::{
         Gauges,
@@ -61,6 +57,10 @@ use store::{
 use tokio::{
     sync::watch,
     time::{sleep, timeout},
+};
+use types::{
+    LogId, LogIndex, NodeId, SegmentId, Seq,
+    error::{Code, Error, Result},
 };
 
 use super::{

@@ -13,11 +13,11 @@ use base::{
     },
     env::Env,
 };
-use proof::error::{Code, Error, Result};
 use store::{
     index::{Index, IndexOptions},
     sealed::{Sealed, SealedOptions},
 };
+use types::error::{Code, Error, Result};
 
 /// Nothing is read twice: blocks need no memory to speak of.
 const CACHE_BYTES: u64 = 16 << 20;

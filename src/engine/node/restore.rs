@@ -32,10 +32,6 @@ use base::{
     env::{Env, OpenMode},
 };
 use parking_lot::Mutex;
-use proof::{
-    error::{Code, Error, Result},
-    types::{ACCESS_KEY_PREFIX, NodeId, SegmentId, TimestampMs},
-};
 use replication::transfer::{
     install::{Incoming, free_bytes, has_key_under},
     room::{KeyedShare, Need, Room},
@@ -46,6 +42,10 @@ use store::{
     segment::{BlockCache, Segment, file_name, parse_stub_name, remove, stub_name},
     state::{archived::Archived, boundary::Boundary, link::Link, signers::inherited},
     wal::WalOptions,
+};
+use types::{
+    ACCESS_KEY_PREFIX, NodeId, SegmentId, TimestampMs,
+    error::{Code, Error, Result},
 };
 use verify::{Keeper, Report};
 

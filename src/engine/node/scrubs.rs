@@ -7,7 +7,7 @@ use base::{
     data_dir::files::{SCRUB_ARCHIVE_FILE, SCRUB_LOCAL_FILE},
     env::Env,
 };
-use proof::types::SegmentId;
+use types::SegmentId;
 
 use super::{Node, NodeInfo};
 use crate::{

@@ -30,10 +30,7 @@ use base::{
 };
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use proof::{
-    error::{Code, Error, Result},
-    proof::key::Signer,
-};
+use proof::proof::key::Signer;
 use replication::{
     cluster::{
         answer::{self, VitalsSource},
@@ -71,6 +68,7 @@ use store::{
     wal::{Driver, Reserve, Wal, WalOptions},
 };
 use tokio::{sync::watch, time::Instant};
+use types::error::{Code, Error, Result};
 
 use super::{
     Bootstrap, Identity, Node, NodeInfo, StartNote,

@@ -8,11 +8,8 @@ use base::{
     runtime::{HEAVY_BYTES, without_blocking_others},
 };
 use parking_lot::Mutex;
-use proof::{
-    error::Result,
-    types::{ROUND_KEY, Record, TimestampMs, WITNESSED_KEY_PREFIX},
-};
 use tokio::time::sleep;
+use types::{ROUND_KEY, Record, TimestampMs, WITNESSED_KEY_PREFIX, error::Result};
 
 use super::{NodeInfo, digests::DIGEST_SECS_DEFAULT};
 use crate::read::{Scan, Values, retry_after_repair};

@@ -11,10 +11,10 @@
 
 use std::time::Duration;
 
-use proof::error::{Code, Error};
 use replication::cluster::{archives::Objection, vitals};
 use store::wal::WalHealth;
 use tokio::time::sleep;
+use types::error::{Code, Error};
 
 use super::NodeInfo;
 

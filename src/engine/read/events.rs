@@ -11,12 +11,12 @@ use base::{
     sender::{Sender, SenderRuns},
 };
 use bytes::Bytes;
-use proof::{
-    error::{Error, Result},
-    stream_name::{StreamName, is_event, seq_in_key},
-    types::{Op, Record, Seq},
-};
+use proof::stream_name::{StreamName, is_event, seq_in_key};
 use store::segment::{Caching, KeptBlocks, KeyEntry, RecordWalk, Segment, StoredKeys, lost};
+use types::{
+    Op, Record, Seq,
+    error::{Error, Result},
+};
 
 use super::{
     Reader, Stretch,

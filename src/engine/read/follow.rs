@@ -11,11 +11,8 @@ use std::{
 
 use base::{memory::Meter, sender::SenderRuns};
 use bytes::Bytes;
-use proof::{
-    error::Result,
-    types::{Record, Seq},
-};
 use store::segment::{Caching, KeptBlocks, LentRecord};
+use types::{Record, Seq, error::Result};
 
 use super::{
     Reader, Subscriber,
@@ -64,7 +61,7 @@ impl Reader {
     /// keys. What is sealed is read from the disk.
     ///
     /// # Errors
-    /// [`Io`](proof::error::Code::Io) and [`Corrupt`](proof::error::Code::Corrupt) of a segment.
+    /// [`Io`](types::error::Code::Io) and [`Corrupt`](types::error::Code::Corrupt) of a segment.
     pub fn stretch(&self, from: Seq, prefix: &[u8], meter: Meter<'_>) -> Result<Stretch> {
         self.gather(Wanted::Prefix(prefix), from..Seq(u64::MAX), meter)
     }

@@ -10,13 +10,9 @@ use std::{
 };
 
 use base::memory::Meter;
-use proof::{
-    error::{Code, Error, Result},
-    proof::{
-        Hash,
-        key_map::{HEAD_KEY, HEAD_STEP, Head, HeadAt, KeyProof, LIMIT_MAX},
-    },
-    types::Seq,
+use proof::proof::{
+    Hash,
+    key_map::{HEAD_KEY, HEAD_STEP, Head, HeadAt, KeyProof, LIMIT_MAX},
 };
 use replication::pipeline::apply::map::{AppliedHead, Checked, Mapping};
 use store::{
@@ -24,6 +20,10 @@ use store::{
     sealed::Missing,
     segment::{Caching, RecordWalk},
     state::{State, Values},
+};
+use types::{
+    Seq,
+    error::{Code, Error, Result},
 };
 
 const RETRY_AFTER: Duration = Duration::from_secs(1);

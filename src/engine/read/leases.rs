@@ -1,11 +1,11 @@
 //! What transactions leave beside their records: notes, and the table of leases.
 
 use bytes::Bytes;
-use proof::{error::Result, types::Seq};
 use store::{
     segment::Note,
     state::{leases::Leases, shares::Owner},
 };
+use types::{Seq, error::Result};
 
 use super::Reader;
 

@@ -4,12 +4,9 @@
 use std::{ops::ControlFlow, sync::LazyLock};
 
 use bytes::Bytes;
-use proof::{
-    error::Result,
-    types::{Op, Record, Seq},
-};
 use quick_cache::sync::Cache;
 use store::index::KeyRange;
+use types::{Op, Record, Seq, error::Result};
 
 use super::Reader;
 

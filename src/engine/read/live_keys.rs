@@ -17,9 +17,9 @@ use base::{
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
-use proof::{error::Result, types::Seq};
 use store::state::State;
 use tokio::time::{Duration, Instant};
+use types::{Seq, error::Result};
 
 /// A ledger of at most this many records is counted by whoever asks, within milliseconds.
 const COUNTED_AT_ONCE: u64 = 50_000;

@@ -27,7 +27,6 @@ mod walk;
 use std::sync::Arc;
 
 use base::{memory::Meter, planted::Sabotage};
-use proof::{error::Result, types::Seq};
 use replication::raft::Consensus;
 pub use replication::raft::Consistency;
 use store::state::State;
@@ -38,6 +37,7 @@ pub use store::{
         record::{Page, Record, Scan},
     },
 };
+use types::{Seq, error::Result};
 
 #[doc(hidden)]
 pub use self::removed::{OnErased, OnRemoved};
@@ -79,7 +79,7 @@ impl Reader {
     /// Waits until this node may answer a read of this consistency.
     ///
     /// # Errors
-    /// [`NoQuorum`](proof::error::Code::NoQuorum) when leadership cannot be confirmed.
+    /// [`NoQuorum`](types::error::Code::NoQuorum) when leadership cannot be confirmed.
     pub async fn barrier(&self, consistency: Consistency) -> Result<()> {
         self.consensus.read_barrier(consistency).await
     }
@@ -93,7 +93,7 @@ impl Reader {
     /// The newest version of a key; a tombstone is returned as such.
     ///
     /// # Errors
-    /// [`Io`](proof::error::Code::Io) and [`Corrupt`](proof::error::Code::Corrupt) of a segment that has to be read.
+    /// [`Io`](types::error::Code::Io) and [`Corrupt`](types::error::Code::Corrupt) of a segment that has to be read.
     pub fn newest(&self, key: &[u8]) -> Result<Option<Record>> {
         self.newest_with(key, Meter::NONE)
     }
@@ -106,7 +106,7 @@ impl Reader {
     /// The version of a key as of position `at`, inclusive.
     ///
     /// # Errors
-    /// [`Io`](proof::error::Code::Io) and [`Corrupt`](proof::error::Code::Corrupt) of a segment that has to be read.
+    /// [`Io`](types::error::Code::Io) and [`Corrupt`](types::error::Code::Corrupt) of a segment that has to be read.
     pub fn as_of(&self, key: &[u8], at: Seq) -> Result<Option<Record>> {
         self.as_of_with(key, at, Meter::NONE)
     }
@@ -119,7 +119,7 @@ impl Reader {
     /// Versions of a key, newest first, with seq < `before`; as many as have `bytes_max` bytes, but one.
     ///
     /// # Errors
-    /// [`Io`](proof::error::Code::Io) and [`Corrupt`](proof::error::Code::Corrupt) of a segment that has to be read.
+    /// [`Io`](types::error::Code::Io) and [`Corrupt`](types::error::Code::Corrupt) of a segment that has to be read.
     pub fn history(
         &self,
         key: &[u8],
@@ -145,7 +145,7 @@ impl Reader {
     /// The record at a position.
     ///
     /// # Errors
-    /// [`Io`](proof::error::Code::Io) and [`Corrupt`](proof::error::Code::Corrupt) of a segment that has to be read.
+    /// [`Io`](types::error::Code::Io) and [`Corrupt`](types::error::Code::Corrupt) of a segment that has to be read.
     pub fn record(&self, seq: Seq) -> Result<Option<Record>> {
         self.record_with(seq, Meter::NONE)
     }
@@ -158,7 +158,7 @@ impl Reader {
     /// How many keys are live now. It goes through all but keyless events, some million a second.
     ///
     /// # Errors
-    /// [`Io`](proof::error::Code::Io) and [`Corrupt`](proof::error::Code::Corrupt) of a segment that has to be read.
+    /// [`Io`](types::error::Code::Io) and [`Corrupt`](types::error::Code::Corrupt) of a segment that has to be read.
     pub fn count_live(&self) -> Result<u64> {
         live_keys::count(&self.state)
     }
@@ -166,7 +166,7 @@ impl Reader {
     /// A page of live keys. The first scan after many new keys sorts them: call it where blocking is fine.
     ///
     /// # Errors
-    /// [`Io`](proof::error::Code::Io) and [`Corrupt`](proof::error::Code::Corrupt) of a segment that has to be read.
+    /// [`Io`](types::error::Code::Io) and [`Corrupt`](types::error::Code::Corrupt) of a segment that has to be read.
     pub fn scan(&self, scan: &Scan) -> Result<Page> {
         self.scan_with(scan, Meter::NONE)
     }

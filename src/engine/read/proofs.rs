@@ -10,7 +10,6 @@ use base::{
     memory::Meter,
 };
 use proof::{
-    error::{Code, Error, Result},
     proof::{
         Hash,
         bundle::push_entry,
@@ -27,7 +26,6 @@ use proof::{
         tree::frontier,
     },
     retention::Removed,
-    types::{NodeId, Op, Record, SegmentId, Seq},
 };
 use replication::{cluster::archives::Archives, pipeline::worker::Notifier};
 use store::{
@@ -36,6 +34,10 @@ use store::{
     segment::{Segment, StoredRecord, file_name},
     state::{State, signers::retired},
     tree::{Checkpoints, Cosigned, Signed, Tree},
+};
+use types::{
+    NodeId, Op, Record, SegmentId, Seq,
+    error::{Code, Error, Result},
 };
 
 /// Checkpoints, proofs and sealed segments, for verifiers. Cheap to clone.

@@ -2,13 +2,12 @@
 //! marked unasked.
 
 use proof::{
-    error::Result,
     proof::leaf::Leaf,
     retention::{Erased, Removed},
     stream_name::StreamName,
-    types::{Record, Seq},
 };
 use store::segment::StreamPart;
+use types::{Record, Seq, error::Result};
 
 use super::Reader;
 

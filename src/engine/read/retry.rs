@@ -5,12 +5,12 @@
 use std::future::Future;
 
 use base::quota::Holder;
-use proof::{
-    error::{Error, Result},
-    types::SegmentId,
-};
 use replication::transfer::repair::Repairs;
 use store::sealed::{KnownLoss, cold::pins::PinnedBlocks};
+use types::{
+    SegmentId,
+    error::{Error, Result},
+};
 
 /// The most segments that are repaired for one answer: a page goes through many.
 const REPAIRS_MAX: usize = 16;

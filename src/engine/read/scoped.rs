@@ -11,13 +11,12 @@ use base::{
     sender::SenderRuns,
 };
 use bytes::Bytes;
-use proof::{
-    error::{Error, Result},
-    retention::Erased,
-    stream_name::StreamName,
-    types::{Op, Seq, TimestampMs},
-};
+use proof::{retention::Erased, stream_name::StreamName};
 use store::segment::{Caching, KeptBlocks, LentRecord, Note};
+use types::{
+    Op, Seq, TimestampMs,
+    error::{Error, Result},
+};
 
 use super::{Lineage, Page, RangeAt, Reader, Record, Scan, StreamSummary, Stretch, Values, Wanted};
 

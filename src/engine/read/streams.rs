@@ -8,16 +8,13 @@ use std::{
 };
 
 use base::memory::Meter;
-use proof::{
-    error::Result,
-    stream_name::{StreamName, seq_in_key},
-    types::{Op, Seq, TimestampMs},
-};
+use proof::stream_name::{StreamName, seq_in_key};
 use store::{
     sealed::{Missing, may_have_keyed_events},
     segment::{Caching, Segment, StoredKeys},
     state::settings::LEVEL_EVENTS,
 };
+use types::{Op, Seq, TimestampMs, error::Result};
 
 use super::{
     Reader,

@@ -3,10 +3,7 @@
 use std::ops::Range;
 
 use base::memory::Meter;
-use proof::{
-    error::Result,
-    types::{Seq, TimestampMs},
-};
+use types::{Seq, TimestampMs, error::Result};
 
 use super::Reader;
 

@@ -5,12 +5,15 @@ use std::ops::{ControlFlow, Range};
 
 use base::{memory::Meter, sender::Sender};
 use proof::{
-    error::{Error, Result},
     retention::Removed,
     stream_name::{StreamName, is_event, own_prefix},
-    types::{Op, Seq, is_hidden_key},
 };
 use store::segment::{Caching, KeptBlocks, LentRecord, RecordWalk};
+use types::{
+    Op, Seq,
+    error::{Error, Result},
+    is_hidden_key,
+};
 
 use super::Reader;
 use crate::read::OnRemoved;
@@ -105,7 +108,7 @@ impl Reader {
     /// A caller that bypasses the cache brings the same `kept` to every step.
     ///
     /// # Errors
-    /// [`Io`](proof::error::Code::Io) and [`Corrupt`](proof::error::Code::Corrupt) of a segment. What was visited is void.
+    /// [`Io`](types::error::Code::Io) and [`Corrupt`](types::error::Code::Corrupt) of a segment. What was visited is void.
     pub fn walk(
         &self,
         wanted: Wanted<'_>,

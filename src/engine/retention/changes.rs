@@ -4,14 +4,16 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use base::{memory::Meter, options::Consistency};
 use proof::{
-    error::{Code, Error, Result},
     retention::{Change, Origin, POSITIONS_MAX, Policy, Request, Retention},
     stream_name::StreamName,
-    time::Iso,
-    types::{Op, RESERVED_KEY_PREFIX, Seq},
 };
 use store::state::Values;
 use tokio::time::{Instant, sleep};
+use types::{
+    Op, RESERVED_KEY_PREFIX, Seq,
+    error::{Code, Error, Result},
+    time::Iso,
+};
 
 use super::{Retainer, blocking::on_one_thread, status::released_holds};
 

@@ -8,11 +8,10 @@ use base::{
     spelling::nearest,
 };
 use proof::{
-    error::Result,
     retention::{Change, Horizons, Policy, Retention, Version, best_match, covers},
     stream_name::StreamName,
-    types::TimestampMs,
 };
+use types::{TimestampMs, error::Result};
 
 pub(super) use self::tally::Tally;
 use self::tally::{name_of, parts_of, visit_unsealed};

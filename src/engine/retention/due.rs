@@ -6,13 +6,11 @@ use std::{
 };
 
 use proof::{
-    error::Result,
     retention::{Binding, Horizon, Retention},
     stream_name::StreamName,
-    time::Iso,
-    types::TimestampMs,
 };
 use store::{sealed::ListedSegment, segment::StreamPart};
+use types::{TimestampMs, error::Result, time::Iso};
 
 use super::Retainer;
 

@@ -9,12 +9,12 @@ use std::{
     sync::Arc,
 };
 
-use proof::{
-    error::{Code, Error},
-    retention::{Change, Request, Retention, Version},
-    types::{Seq, TimestampMs},
-};
+use proof::retention::{Change, Request, Retention, Version};
 use tokio::time::Instant;
+use types::{
+    Seq, TimestampMs,
+    error::{Code, Error},
+};
 
 /// One request.
 #[derive(Clone, Debug, Default)]

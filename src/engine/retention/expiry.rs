@@ -7,13 +7,12 @@ use std::collections::BTreeSet;
 
 use base::memory::Meter;
 use proof::{
-    error::Result,
     proof::stream::check::Place,
     retention::{RETENTION_KEY, RemovalCheck, Retention, best_match},
     stream_name::StreamName,
-    types::Seq,
 };
 use store::state::Values;
+use types::{Seq, error::Result};
 
 use super::Retainer;
 

@@ -5,13 +5,13 @@
 
 use std::{io, time::Duration};
 
-use proof::{
-    error::{Error, Result},
-    retention::Retention,
-    types::LogIndex,
-};
+use proof::retention::Retention;
 use store::wal::Wal;
 use tokio::{sync::oneshot, time::Instant};
+use types::{
+    LogIndex,
+    error::{Error, Result},
+};
 
 use super::NodeParts;
 

@@ -40,12 +40,7 @@ use base::{
     runtime::{HEAVY_BYTES, without_blocking_others},
 };
 use parking_lot::Mutex;
-use proof::{
-    error::Result,
-    proof::key::VerifierKey,
-    retention::Retention,
-    types::{NodeId, TimestampMs},
-};
+use proof::{proof::key::VerifierKey, retention::Retention};
 use replication::{
     cluster::vitals::{PeerVitals, RetentionReport},
     pipeline::ingest::Ingest,
@@ -53,6 +48,7 @@ use replication::{
     transfer::repair::Repairs,
 };
 use store::{archive::Progress, state::State, wal::Wal};
+use types::{NodeId, TimestampMs, error::Result};
 
 pub use self::{
     coverage::{Amount, Coverage, Covered},

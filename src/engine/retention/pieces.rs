@@ -15,15 +15,14 @@ use base::{
     runtime::{HEAVY_BYTES, without_blocking_others},
 };
 use proof::{
-    error::Result,
     retention::{Retention, best_match},
     stream_name::StreamName,
-    types::{SegmentId, Seq, TimestampMs},
 };
 use store::{
     sealed::{ListedSegment, Sealed},
     segment::StreamPart,
 };
+use types::{SegmentId, Seq, TimestampMs, error::Result};
 
 use super::{Retainer, due::due_ms};
 

@@ -5,11 +5,11 @@
 //! anywhere else, or in doubt          ─► an error that names it
 //! ```
 
-use proof::{
-    error::{Code, Error, Result},
-    types::SegmentId,
-};
 use store::archive::name::Name;
+use types::{
+    SegmentId,
+    error::{Code, Error, Result},
+};
 
 use super::segment::Rewriter;
 use crate::archiver::former::Former;

@@ -8,10 +8,8 @@ use base::{
     planted::{Planted, is_planted},
 };
 use proof::{
-    error::{Code, Error, Result},
     retention::{Change, RETENTION_KEY, Retention, Version},
     stream_name::StreamName,
-    types::{SegmentId, Seq, TimestampMs},
 };
 use store::{
     sealed::Sealed,
@@ -19,6 +17,10 @@ use store::{
     state::{Values, link::Link},
 };
 use tokio::time::Instant;
+use types::{
+    SegmentId, Seq, TimestampMs,
+    error::{Code, Error, Result},
+};
 
 use super::{Retainer, Shared, blocking::on_one_thread, erasures::Erasures, leader::restore_notice_until_ms};
 

@@ -1,11 +1,9 @@
 //! Decides which records may use the [reserve](store::wal::Reserve) of a disk that is full to clients: those that lead to room, and
 //! what an operator changes.
 
-use proof::{
-    error::{Error, Result},
-    retention::{Change, Retention},
-};
+use proof::retention::{Change, Retention};
 use replication::pipeline::ingest::Ingest;
+use types::error::{Error, Result};
 
 use super::Retainer;
 

@@ -10,16 +10,16 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use base::{options::Consistency, threads::behind_others};
-use proof::{
-    error::{Code, Error, Result},
-    types::SegmentId,
-};
 use replication::transfer::install::Incoming;
 use store::{
     archive::{ObjectRef, fetched, writer::Writer},
     sealed::{ListedSegment, Sealed, search::Build},
     segment::{BlockCache, Idempotency, Segment, ToRemove, partial_name, remove},
     state::idempotency_window::IdempotencyWindow,
+};
+use types::{
+    SegmentId,
+    error::{Code, Error, Result},
 };
 
 use super::{Retainer, records::Records};

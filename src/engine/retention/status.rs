@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use proof::{
+use proof::retention::{Hold, Origin, Request, Retention};
+use types::{
+    TimestampMs,
     error::{Code, Error, Result},
-    retention::{Hold, Origin, Request, Retention},
     time::Iso,
-    types::TimestampMs,
 };
 
 use super::{Next, Retainer, Shared, erasures::Erasure, records::Records};

@@ -2,11 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use proof::{
-    retention::{Change, Hold, Policy, Retention, Version, covers},
-    time::Iso,
-};
+use proof::retention::{Change, Hold, Policy, Retention, Version, covers};
 use store::state::link::Link;
+use types::time::Iso;
 
 use super::{Retainer, erasures::Erasures, records::Records};
 

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use proof::{error::Error, types::Seq};
 use tokio::time::timeout;
+use types::{Seq, error::Error};
 
 use super::{Retainer, records::Records};
 

@@ -6,17 +6,17 @@
 use std::sync::Arc;
 
 use base::threads::{behind_others, budget};
-use proof::{
-    error::{Code, Error, Result},
-    proof::{Hash, consistency::verify_consistency, frontier::Frontier},
-    types::SegmentId,
-};
+use proof::proof::{Hash, consistency::verify_consistency, frontier::Frontier};
 use replication::{raft::Consensus, transfer::repair::Repairs};
 use store::{
     archive::store::is_frozen,
     sealed::{ListedSegment, Sealed},
     segment::{BlockCache, Segment},
     state::State,
+};
+use types::{
+    SegmentId,
+    error::{Code, Error, Result},
 };
 
 use super::{columns::Columns, findings::Outcome};

@@ -12,7 +12,6 @@ use std::sync::Arc;
 
 use base::threads::behind_others;
 use bytes::Bytes;
-use proof::error::Result;
 use store::{
     sealed::{
         ListedSegment,
@@ -21,6 +20,7 @@ use store::{
     segment::Segment,
     state::State,
 };
+use types::error::Result;
 
 use crate::archiver::reread::Reread;
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use base::data_dir::with_checksum;
-use proof::types::TimestampMs;
 use serde::{Deserialize, Serialize};
+use types::TimestampMs;
 
 /// What became of one segment.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -20,12 +20,9 @@ use base::{
     runtime::{HEAVY_BYTES, without_blocking_others},
 };
 use parking_lot::Mutex;
-use proof::{
-    error::Result,
-    types::{SegmentId, TimestampMs},
-};
 use store::state::State;
 use tokio::time::{Instant, sleep};
+use types::{SegmentId, TimestampMs, error::Result};
 
 use self::findings::{Findings, Outcome, Pass};
 pub use self::{check::Place, findings::Tally};

@@ -12,17 +12,17 @@ use base::{
 use bytes::Bytes;
 use client::{ClientError, endpoint::Endpoint};
 use parking_lot::Mutex;
-use proof::{
-    error::{Code, Error, Result},
-    proof::{
-        cosignature::WitnessKey,
-        note::{Note, NoteSignature},
-        submission::Submission,
-    },
-    types::Seq,
+use proof::proof::{
+    cosignature::WitnessKey,
+    note::{Note, NoteSignature},
+    submission::Submission,
 };
 use replication::transfer::repair::Repairs;
 use store::tree::{Cosigned, Signed};
+use types::{
+    Seq,
+    error::{Code, Error, Result},
+};
 
 use crate::read::{Proofs, retry_after_repair};
 

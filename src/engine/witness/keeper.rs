@@ -22,18 +22,16 @@ use std::{
 
 use base::env::{Env, read_small, replace_small};
 use parking_lot::{Mutex, RwLock};
-use proof::{
-    error::{Code, Error, Result},
-    proof::{
-        Hash,
-        checkpoint::Checkpoint,
-        consistency::verify_consistency,
-        cosignature::{WitnessKey, WitnessSigner},
-        key::VerifierKey,
-        note::{NOTE_BYTES_MAX, Note, NoteSignature, SIGNATURES_MAX},
-        submission::Submission,
-    },
+use proof::proof::{
+    Hash,
+    checkpoint::Checkpoint,
+    consistency::verify_consistency,
+    cosignature::{WitnessKey, WitnessSigner},
+    key::VerifierKey,
+    note::{NOTE_BYTES_MAX, Note, NoteSignature, SIGNATURES_MAX},
+    submission::Submission,
 };
+use types::error::{Code, Error, Result};
 use verify::file_stem;
 
 use super::key_file;

@@ -10,10 +10,8 @@ use std::{io::ErrorKind, path::Path};
 
 use base::env::{Env, read_small, replace_secret};
 use base64::{Engine, prelude::BASE64_STANDARD};
-use proof::{
-    error::{Code, Error, Result},
-    proof::cosignature::WitnessSigner,
-};
+use proof::proof::cosignature::WitnessSigner;
+use types::error::{Code, Error, Result};
 
 const FILE: &str = "witness.key";
 

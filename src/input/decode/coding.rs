@@ -7,7 +7,7 @@
 //! it does not own.
 
 use bytes::{Buf, Bytes};
-use proof::error::{Code, Error, Result};
+use types::error::{Code, Error, Result};
 use zstd::stream::raw::{DParameter, Decoder as Zstd, Operation};
 
 use super::{deflate::Deflate, gzip::Gzip, lz4::Lz4, malformed};

@@ -1,7 +1,7 @@
 //! `Content-Encoding: deflate`: zlib's format (RFC 1950), or the bare stream (RFC 1951) that some senders mean by it.
 
 use flate2::{Decompress, FlushDecompress, Status};
-use proof::error::Result;
+use types::error::Result;
 
 use super::malformed;
 

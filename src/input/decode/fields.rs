@@ -9,9 +9,9 @@ use base64::{
     Engine, alphabet,
     engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
 };
-use proof::error::{Code, Error, Result};
 use serde::{Deserialize, Deserializer, de};
 use serde_json::value::RawValue;
+use types::error::{Code, Error, Result};
 
 /// Padding may be left out; nothing else is forgiven.
 pub const LENIENT: GeneralPurpose = GeneralPurpose::new(

@@ -5,11 +5,11 @@
 //! This module does not own the frames' layout ([`wire`](base::wire)) nor the body's size limit: the caller counts.
 
 use base::wire::{FRAME_HEAD_BYTES, FrameHead};
-use proof::{
-    error::{Code, Error, Result},
-    types::{KEY_BYTES_MAX, Op, VALUE_BYTES_MAX},
-};
 use store::state::batch::Draft;
+use types::{
+    KEY_BYTES_MAX, Op, VALUE_BYTES_MAX,
+    error::{Code, Error, Result},
+};
 
 use super::{at, malformed};
 

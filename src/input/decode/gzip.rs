@@ -4,7 +4,7 @@
 //! for each slow client is what a server must not give away.
 
 use flate2::{Decompress, FlushDecompress, Status};
-use proof::error::Result;
+use types::error::Result;
 
 use super::malformed;
 

@@ -3,7 +3,7 @@
 //! A line that lies whole in its piece is not copied. Blank lines and byte-order marks are dropped; a declared encoding is converted.
 
 use base::wire::text::{Declared, Refusal, ToUtf8, without_mark};
-use proof::error::{Error, Result};
+use types::error::{Error, Result};
 
 use super::at;
 

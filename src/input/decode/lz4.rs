@@ -12,7 +12,7 @@
 use std::io::{self, Read};
 
 use lz4_flex::frame::FrameDecoder;
-use proof::error::Result;
+use types::error::Result;
 
 use super::malformed;
 

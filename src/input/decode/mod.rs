@@ -16,7 +16,7 @@ mod lz4;
 pub mod ndjson;
 mod usual_put;
 
-use proof::error::{Code, Error};
+use types::error::{Code, Error};
 
 /// The same error, saying where in the body it is.
 fn at(place: std::fmt::Arguments<'_>, error: &Error) -> Error {
@@ -31,8 +31,8 @@ fn malformed(message: impl Into<String>) -> Error {
 pub mod testing {
     //! What the decoders' tests share: cutting a body, and looking into a draft.
 
-    use proof::types::Op;
     use store::state::batch::{Batch, BatchView, Draft};
+    use types::Op;
 
     /// The same bytes in several pieces, some perhaps empty.
     #[cfg(test)]
@@ -54,7 +54,7 @@ pub mod testing {
 
     /// Two ways of reading one body agree: the same operations, or the same error.
     #[cfg(test)]
-    pub(crate) fn same_outcome(one: proof::error::Result<Draft>, other: proof::error::Result<Draft>) {
+    pub(crate) fn same_outcome(one: types::error::Result<Draft>, other: types::error::Result<Draft>) {
         assert_eq!(one.map(seen), other.map(seen));
     }
 }

@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 
 use base::wire::text::Declared;
-use proof::error::{Error, Result};
 use serde::de::IgnoredAny;
 use store::state::batch::Draft;
+use types::error::{Error, Result};
 
 use super::{
     lines::{LineError, Lines},
@@ -122,8 +122,8 @@ pub fn json_error(line: &[u8], error: &serde_json::Error) -> Error {
 
 #[cfg(test)]
 mod tests {
-    use proof::{error::Code, types::Op};
     use proptest::prelude::*;
+    use types::{Op, error::Code};
 
     use super::*;
     use crate::decode::testing::{cut_into_pieces, same_outcome, seen};

@@ -18,9 +18,9 @@ use std::{borrow::Cow, fmt::Display};
 
 use base::wire::escape::write_event_text;
 use chrono::{DateTime, Datelike, Timelike, Utc};
-use proof::{
+use types::{
+    VALUE_BYTES_MAX,
     error::{Code, Error, Result},
-    types::VALUE_BYTES_MAX,
 };
 
 use super::{

@@ -2,8 +2,8 @@
 
 use std::fmt::Display;
 
-use proof::error::{Error, Result};
 use prost::encoding::{WireType, decode_key, decode_varint};
+use types::error::{Error, Result};
 
 /// A field's value on the wire.
 #[derive(Clone, Copy)]

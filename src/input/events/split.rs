@@ -14,9 +14,9 @@ mod values;
 
 use base::wire::text::{Declared, without_mark};
 use memchr::{memchr, memchr2};
-use proof::{
+use types::{
+    VALUE_BYTES_MAX,
     error::{Code, Error, Result},
-    types::VALUE_BYTES_MAX,
 };
 
 use self::{

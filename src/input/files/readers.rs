@@ -4,7 +4,7 @@ use std::io::{self, BufRead, Cursor, ErrorKind, Read};
 
 use bytes::Bytes;
 use flate2::bufread::GzDecoder;
-use proof::error::Error;
+use types::error::Error;
 
 use crate::{
     decode::coding::{Coding, Decoder},

@@ -3,16 +3,14 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use types::error::Result;
 
 use super::{
     Bundle, CONSISTENCY_FILE,
     format::{PROOF_BYTES_MAX, read_whole, wrong_in},
 };
-use crate::{
-    error::Result,
-    proof::{
-        Hash, ProofError, checkpoint::Checkpoint, consistency::verify_consistency, stream::ConsistencyProof,
-    },
+use crate::proof::{
+    Hash, ProofError, checkpoint::Checkpoint, consistency::verify_consistency, stream::ConsistencyProof,
 };
 
 /// The content of [`CONSISTENCY_FILE`].

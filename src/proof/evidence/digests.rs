@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use types::{Op, error::Result};
+
 use super::{
     Bound, Bundle, CHECKPOINT_FILE, Closing, MANIFEST_FILE, Manifest, PROOF_FILE, RECORDS_FILE,
     VERSION_DIGESTS, VERSION_ERASED, VERSION_ERASURE_CLAIMED,
@@ -14,7 +16,6 @@ use super::{
     write_erased_line,
 };
 use crate::{
-    error::Result,
     proof::{
         Hash,
         key::VerifierKey,
@@ -26,7 +27,6 @@ use crate::{
     },
     retention::{Erased, RemovalCheck},
     stream_name::StreamName,
-    types::Op,
 };
 
 /// What a bundle of version 2 proves.

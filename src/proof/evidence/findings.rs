@@ -5,22 +5,20 @@ use std::{
     ops::Range,
 };
 
+use types::{Op, TimestampMs, error::Result};
+
 use super::{
     Bound, Bundle, Closing, Manifest, ProvenByDigests, digests::verify_digests_until, removals::Removals,
     verify_leaves,
 };
-use crate::{
-    error::Result,
-    proof::{
-        Hash,
-        checkpoint::Checkpoint,
-        key::VerifierKey,
-        leaf::Leaf,
-        link::Link,
-        note::Note,
-        stream::check::{OpenedDigest, Place, Signers},
-    },
-    types::{Op, TimestampMs},
+use crate::proof::{
+    Hash,
+    checkpoint::Checkpoint,
+    key::VerifierKey,
+    leaf::Leaf,
+    link::Link,
+    note::Note,
+    stream::check::{OpenedDigest, Place, Signers},
 };
 
 /// A leaf shows only the hash of its key, so restores are recognized by trying the keys of this many epochs.

@@ -10,10 +10,14 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
+use types::{
+    TimestampMs,
+    error::{Code, Error, Result},
+    time::Iso,
+};
 
 use super::{Bundle, records::Lines};
 use crate::{
-    error::{Code, Error, Result},
     proof::{
         Hash,
         checkpoint::Checkpoint,
@@ -24,8 +28,6 @@ use crate::{
     },
     retention::Deletions,
     stream_name::StreamName,
-    time::Iso,
-    types::TimestampMs,
 };
 
 /// The signed checkpoint, in a bundle and beside the segments of a backup.

@@ -9,30 +9,31 @@ use std::{
     mem,
 };
 
+use types::{
+    Op,
+    error::{Error, Result},
+};
+
 use super::{
     Bundle, CHECKPOINT_FILE, Edges, LEAVES_FILE, MANIFEST_FILE, Manifest, Proven, VERSION,
     format::{open, read_manifest, read_small, wrong, wrong_in},
     records::RecordsCheck,
 };
-use crate::{
-    error::{Error, Result},
-    proof::{
-        Hash,
-        checkpoint::Checkpoint,
-        key::VerifierKey,
-        leaf::{LEAF_BYTES, Leaf},
-        note::Note,
-        range::RangeCheck,
-        stream::check::Signers,
-    },
-    types::Op,
+use crate::proof::{
+    Hash,
+    checkpoint::Checkpoint,
+    key::VerifierKey,
+    leaf::{LEAF_BYTES, Leaf},
+    note::Note,
+    range::RangeCheck,
+    stream::check::Signers,
 };
 
 /// Checks a bundle against `keys`, or against its own if there are none. `visit` gets each leaf within the range, and
 /// whether it has a line. Memory is that of the longest line.
 ///
 /// # Errors
-/// [`Code::Corrupt`](crate::error::Code::Corrupt) names the first thing that is wrong; an I/O error says nothing about
+/// [`Code::Corrupt`](types::error::Code::Corrupt) names the first thing that is wrong; an I/O error says nothing about
 /// the bundle.
 pub fn verify_leaves(
     bundle: &dyn Bundle,

@@ -5,12 +5,12 @@ use std::borrow::Cow;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-
-use crate::{
-    retention::Erased,
+use types::{
+    Op, Record, Seq, VALUE_BYTES_MAX,
     time::{Iso, parse_time},
-    types::{Op, Record, Seq, VALUE_BYTES_MAX},
 };
+
+use crate::retention::Erased;
 
 /// Longest line: in JSON, a byte takes six at most.
 pub const LINE_BYTES_MAX: usize = 7 * VALUE_BYTES_MAX;

@@ -71,13 +71,14 @@ pub use self::{
     trust::{Cosigned, cosigned},
     verdict::Extent,
 };
+use types::TimestampMs;
+
 use self::{
     findings::Findings,
     removals::{Expiry, Removals},
     times::Times,
     verdict::Grounds,
 };
-use crate::types::TimestampMs;
 
 /// Checks that `bundle` is unchanged, complete and what the auditor expects. `now_ms` is the auditor's clock, in
 /// milliseconds since 1970. Reads nothing but `bundle`, and holds one record in memory at a time.

@@ -3,6 +3,11 @@
 use std::io::{BufRead, Read};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
+use types::{
+    Record, Seq,
+    error::{Error, Result},
+    is_hidden_key,
+};
 
 use super::{
     Bundle, INTERNAL_FILE, LINE_BYTES_MAX, RECORDS_FILE,
@@ -10,11 +15,9 @@ use super::{
     parse_line, write_line,
 };
 use crate::{
-    error::{Error, Result},
     proof::{Hash, leaf::Leaf, stream::check::Place},
     retention::{Deletions, RETENTION_KEY, Version},
     stream_name::{StreamName, is_event},
-    types::{Record, Seq, is_hidden_key},
 };
 
 /// A file that is read line by line.

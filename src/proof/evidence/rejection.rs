@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::error::{Code, Error};
+use types::error::{Code, Error};
 
 /// Why evidence was not verified, with a sentence that says what to do.
 #[derive(Clone, Debug, PartialEq, Eq)]

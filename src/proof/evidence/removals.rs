@@ -1,16 +1,15 @@
 //! What a bundle lacks, and whether its retention records [excuse](crate::retention::RemovalCheck) that.
 
+use types::{TimestampMs, error::Result, time::Iso};
+
 use super::{Expected, Rejection, Trust, findings::Findings, versions::Versions};
 use crate::{
-    error::Result,
     proof::stream::{
         ExpiryClaim, StreamProof,
         check::{Place, ProvenRange},
     },
     retention::{Deletions, Excused, Excuses, Horizon, RemovalCheck, Undeleted},
     stream_name::StreamName,
-    time::Iso,
-    types::TimestampMs,
 };
 
 const SAME_HISTORY: &str = "that the retention records belong to the same ledger history as the events";

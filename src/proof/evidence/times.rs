@@ -5,6 +5,11 @@
 
 use std::time::Duration;
 
+use types::{
+    TimestampMs,
+    time::{APART_MS_MAX, Iso, ahead_ms, apart_in_words},
+};
+
 use super::{
     Bound, Bundle, Expected, Rejection,
     findings::Findings,
@@ -12,12 +17,7 @@ use super::{
     trust::{Cosigned, cosigned},
     verdict::claim,
 };
-use crate::{
-    proof::cosignature::Quorum,
-    terminal::printable,
-    time::{APART_MS_MAX, Iso, ahead_ms, apart_in_words},
-    types::TimestampMs,
-};
+use crate::{proof::cosignature::Quorum, terminal::printable};
 
 pub(super) const WITHIN_DEFAULT: Duration = Duration::from_secs(2 * 86_400);
 

@@ -1,11 +1,11 @@
 //! Whose signatures count for evidence and receipts.
 
 use serde_json::Value as Json;
+use types::TimestampMs;
 
 use super::{Rejection, findings::Findings, verdict::claim};
-use crate::{
-    proof::{ProofError, cosignature::Quorum, key::VerifierKey, note::Note, signed_by::UnknownSigners},
-    types::TimestampMs,
+use crate::proof::{
+    ProofError, cosignature::Quorum, key::VerifierKey, note::Note, signed_by::UnknownSigners,
 };
 
 /// Most keys that a log is believed to have.

@@ -3,12 +3,13 @@
 use std::{cmp::Reverse, collections::BTreeMap, ops::Range};
 
 use serde_json::{Value as Json, json};
+use types::{TimestampMs, plural::counted, time::Iso};
 
 use super::{
     Bound, Bundle, CONSISTENCY_FILE, Expected, FILES, INTERNAL_FILE, LEAVES_FILE, PROOF_FILE, Rejection,
     Statement, Topic, findings::Findings, format::is_own_readme, removals::Judged, times::Times,
 };
-use crate::{plural::counted, proof::Hash, time::Iso, types::TimestampMs};
+use crate::proof::Hash;
 
 /// Most senders that are listed in words. JSON has all.
 const SENDERS_SHOWN_MAX: usize = 20;

@@ -2,9 +2,14 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use types::{
+    TimestampMs,
+    error::{Code, Error, Result},
+    time::{APART_MS_MAX, Iso},
+};
+
 use super::{Expected, Rejection, Trust, consistency::Ties, cosigned, times::WITHIN_DEFAULT};
 use crate::{
-    error::{Code, Error, Result},
     proof::{
         checkpoint::Checkpoint,
         key::VerifierKey,
@@ -17,8 +22,6 @@ use crate::{
         },
     },
     retention::{Deletions, RETENTION_KEY, RemovalCheck, Version},
-    time::{APART_MS_MAX, Iso},
-    types::TimestampMs,
 };
 
 /// What shows that a version is of the same history as the digests.

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::error::{Code, Error};
+use types::error::{Code, Error};
 
 /// What is wrong, in the three ways that a caller can tell apart.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -14,13 +14,14 @@
 //! be given to someone who may not see its value. The value commitment of a delete is all zero, which is
 //! the hash of nothing anyone can find.
 
+use types::{Op, Seq, TimestampMs};
+
 use super::{
     error::ProofError,
     hash::{HASH_BYTES, Hash, LEAF_PREFIX},
     sha256::sha256_two_blocks,
     sha256_many::{sha256_each, sha256_each_of},
 };
-use crate::types::{Op, Seq, TimestampMs};
 
 /// Size of a leaf, in bytes.
 pub const LEAF_BYTES: usize = 91;

@@ -9,12 +9,12 @@
 //! verifier who trusts a checkpoint of the old log finds the same root at that size of the new one. Pure: no I/O.
 
 use serde::{Deserialize, Serialize};
-
-use crate::{
+use types::{
+    RESERVED_KEY_PREFIX,
     error::{Code, Error, Result},
-    proof::Hash,
-    types::RESERVED_KEY_PREFIX,
 };
+
+use crate::proof::Hash;
 
 /// The first record of an epoch: names the log that it continues.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

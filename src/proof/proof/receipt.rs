@@ -123,10 +123,8 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::{
-        proof::{inclusion::inclusion_proof, key::Signer, memory::MemoryTree, tree::root},
-        types::{Op, Seq},
-    };
+    use crate::proof::{inclusion::inclusion_proof, key::Signer, memory::MemoryTree, tree::root};
+    use types::{Op, Seq};
 
     fn leaf(seq: u64) -> Leaf {
         Leaf::of(Op::Put, Seq(seq), 1_000 + seq, format!("key {seq}").as_bytes(), b"value")

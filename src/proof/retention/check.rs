@@ -6,14 +6,14 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::{Binding, Change, Excused, Horizon, Horizons, OpenRequest, Removal, Request, Retention, Version};
-use crate::{
+use types::{
+    TimestampMs,
     error::{Code, Error, Result},
-    proof::stream::check::Place,
-    stream_name::StreamName,
     time::{APART_MS_MAX, Iso},
-    types::TimestampMs,
 };
+
+use super::{Binding, Change, Excused, Horizon, Horizons, OpenRequest, Removal, Request, Retention, Version};
+use crate::{proof::stream::check::Place, stream_name::StreamName};
 
 /// What a verifier believes without proof if it has not seen every version.
 const NO_HOLD_LEFT_OUT: &str = "that the retention records include every legal hold and later policy (verify the whole ledger to check this)";

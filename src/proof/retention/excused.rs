@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value as Json, json};
+use types::duration::spelled;
 
 use super::{Horizon, Policy, Removal, Undeleted, covers};
-use crate::{duration::spelled, stream_name::StreamName, terminal::printable};
+use crate::{stream_name::StreamName, terminal::printable};
 
 /// The most rules, and the most holds, of a policy that are listed in words. JSON has all.
 const ENTRIES_SHOWN_MAX: usize = 10;

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-
-use crate::{
+use types::{
+    TimestampMs,
     error::{Code, Error, Result},
-    stream_name::StreamName,
-    types::TimestampMs,
 };
+
+use crate::stream_name::StreamName;
 
 /// Checks that a text is a stream's name, or a prefix and `*`.
 ///

@@ -24,4 +24,4 @@ pub use self::{
     removed::{Erased, Removal, Removed},
     version::{Binding, Change, DAY_MS, Done, OpenRequest, POSITIONS_MAX, Request, Retention, Version},
 };
-pub use crate::types::RETENTION_KEY;
+pub use types::RETENTION_KEY;

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use types::error::{Code, Error, Result};
 
 use super::{best_match, check_pattern, covers};
-use crate::error::{Code, Error, Result};
 
 /// The most rules of a policy, and the most holds.
 const ENTRIES_MAX: usize = 256;

@@ -3,15 +3,14 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use types::{
+    Seq, TimestampMs,
+    error::{Code, Error},
+    time::Iso,
+};
 
 use super::Origin;
-use crate::{
-    error::{Code, Error},
-    proof::Hash,
-    terminal::printable,
-    time::Iso,
-    types::{Seq, TimestampMs},
-};
+use crate::{proof::Hash, terminal::printable};
 
 /// The mark that stands in for an erased value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -155,7 +155,7 @@ fn excuse(
     stream: &str,
     last: Place,
     given: &[usize],
-) -> crate::error::Result<Excuses> {
+) -> types::error::Result<Excuses> {
     let history = history();
     check.add_expired(&stream.parse().unwrap(), last, 3);
     given.iter().try_for_each(|at| check.add_version(history[*at].0, &history[*at].1))?;

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use types::{
+    TimestampMs,
+    error::{Code, Error, Result},
+};
 
 use super::{Hold, Horizon, Horizons, Origin, Policy, Removal, check_pattern};
-use crate::{
-    error::{Code, Error, Result},
-    types::TimestampMs,
-};
 
 /// The leader writes a version at least this often. After twice as long without one, the clock may have jumped.
 pub const DAY_MS: u64 = 86_400_000;

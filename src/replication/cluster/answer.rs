@@ -14,13 +14,13 @@ use base::{
     trace::Timeline,
 };
 use bytes::Bytes;
-use proof::{
-    error::{Code, Error, Result},
-    types::{NodeId, SegmentId},
-};
 use store::{
     sealed::Sealed,
     segment::{file_name, stub_name},
+};
+use types::{
+    NodeId, SegmentId,
+    error::{Code, Error, Result},
 };
 
 use super::{

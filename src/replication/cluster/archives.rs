@@ -6,7 +6,6 @@
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 use base::planted::is_planted;
-use proof::types::NodeId;
 use store::{
     archive::{
         Progress,
@@ -14,6 +13,7 @@ use store::{
     },
     state::State,
 };
+use types::NodeId;
 
 use super::vitals::{ArchiveReport, PeerVitals, Trouble};
 use crate::raft::{Consensus, Positions};

@@ -23,10 +23,6 @@ use std::{
 
 use base::env::Network;
 use futures_util::future::join_all;
-use proof::{
-    error::Result,
-    types::{NodeId, SegmentId},
-};
 use store::{
     sealed::Sealed,
     state::{
@@ -35,6 +31,7 @@ use store::{
     },
 };
 use tokio::time::sleep;
+use types::{NodeId, SegmentId, error::Result};
 
 use super::{
     message::{Question, decode_fingerprints},

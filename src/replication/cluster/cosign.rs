@@ -22,19 +22,16 @@ use std::{
 
 use base::{backoff::Backoff, env::Network};
 use futures_util::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
-use proof::{
-    error::Result,
-    proof::{
-        key::VerifierKey,
-        note::{Note, NoteSignature},
-    },
-    types::NodeId,
+use proof::proof::{
+    key::VerifierKey,
+    note::{Note, NoteSignature},
 };
 use store::{
     state::State,
     tree::{ShowCheckpoint, Signed},
 };
 use tokio::time::{Instant, sleep_until};
+use types::{NodeId, error::Result};
 
 use super::{
     message::{Question, Signature},
@@ -215,10 +212,8 @@ fn keys_of(state: &State, id: NodeId) -> Vec<VerifierKey> {
 
 #[cfg(test)]
 mod tests {
-    use proof::{
-        proof::{Hash, checkpoint::Checkpoint, key::Signer},
-        types::Seq,
-    };
+    use proof::proof::{Hash, checkpoint::Checkpoint, key::Signer};
+    use types::Seq;
 
     use super::*;
 

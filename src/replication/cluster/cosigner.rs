@@ -19,10 +19,10 @@ use std::{
 
 use base::runtime::{HEAVY_BYTES, without_blocking_others};
 use parking_lot::Mutex;
-use proof::{
-    error::{Code, Error, Result},
-    proof::{Hash, checkpoint::Checkpoint, key::Signer, key::VerifierKey},
-    types::{NodeId, Seq},
+use proof::proof::{
+    Hash,
+    checkpoint::Checkpoint,
+    key::{Signer, VerifierKey},
 };
 use store::{
     state::{
@@ -32,6 +32,10 @@ use store::{
     tree::{Checkpoints, Tree},
 };
 use tokio::time::timeout;
+use types::{
+    NodeId, Seq,
+    error::{Code, Error, Result},
+};
 
 use super::{enrol::propose, message::Signature};
 use crate::raft::Consensus;

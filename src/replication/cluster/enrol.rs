@@ -9,12 +9,13 @@
 use std::{sync::Arc, time::Duration};
 
 use base::env::Network;
-use proof::{error::Result, proof::key::VerifierKey, types::NodeId};
+use proof::proof::key::VerifierKey;
 use store::state::{
     State,
     signers::{Enrolment, SIGNERS_MAX, is_enrolled},
 };
 use tokio::time::sleep;
+use types::{NodeId, error::Result};
 
 use super::{
     message::{Question, decode_enrolled},

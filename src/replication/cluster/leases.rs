@@ -11,13 +11,13 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use base::env::{Env, Network, Rng};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use proof::error::{Code, Error, Result};
 use store::state::{
     State,
     leases::KeyLease,
     txn::{Action, Guard, Txn},
 };
 use tokio::time::{Instant, sleep, timeout};
+use types::error::{Code, Error, Result};
 
 use super::{
     message::{Question, TimeToLive, decode_renewed},

@@ -9,9 +9,9 @@
 use std::{sync::Arc, time::Duration};
 
 use base::{env::Network, feature_level::floor_of, planted::is_planted};
-use proof::types::NodeId;
 use store::state::{State, settings::Settings};
 use tokio::time::{Instant, sleep};
+use types::NodeId;
 
 use super::leases::leading_term;
 use crate::raft::{Consensus, Consistency};

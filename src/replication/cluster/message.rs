@@ -31,14 +31,14 @@
 
 use base::trace::QUEUED_MAX;
 use bytes::Bytes;
-use proof::{
-    error::{Code, Error, Result},
-    proof::{Hash, key::VerifierKey, note::NoteSignature},
-    types::{SegmentId, Seq},
-};
+use proof::proof::{Hash, key::VerifierKey, note::NoteSignature};
 use store::state::{
     attestation::{ATTESTED_AT_ONCE_MAX, Fingerprint},
     signers::VERIFIER_KEY_BYTES_MAX,
+};
+use types::{
+    SegmentId, Seq,
+    error::{Code, Error, Result},
 };
 
 /// The most segments of one list.

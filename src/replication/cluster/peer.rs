@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use base::env::{Lane, Network};
 use bytes::Bytes;
-use proof::{
-    error::{Code, Error, Result},
-    types::NodeId,
-};
 use tokio::time::timeout;
+use types::{
+    NodeId,
+    error::{Code, Error, Result},
+};
 
 use super::message::Question;
 

@@ -9,9 +9,9 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use base::{config::value::format_size, env::Network};
 use futures_util::future::join_all;
-use proof::types::NodeId;
 use store::state::{State, settings::Settings};
 use tokio::time::sleep;
+use types::NodeId;
 
 use super::vitals::{Vitals, ask};
 use crate::raft::{Consensus, Consistency};

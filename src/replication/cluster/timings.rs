@@ -7,7 +7,7 @@ use base::{
     trace::{Timeline, Timings},
 };
 use futures_util::future::join_all;
-use proof::types::{NodeId, Seq};
+use types::{NodeId, Seq};
 
 use super::{message::Question, peer::Peer};
 use crate::raft::Consensus;

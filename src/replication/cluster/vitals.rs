@@ -14,14 +14,14 @@ use base::{config::profile::Tuning, env::Network, planted::is_planted};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use proof::{
-    error::{Code, Error, Result},
-    proof::note::Note,
-    types::{NodeId, TimestampMs},
-};
+use proof::proof::note::Note;
 use serde::{Deserialize, Serialize};
 use store::tree::Cosigned;
 use tokio::time::{Instant, sleep};
+use types::{
+    NodeId, TimestampMs,
+    error::{Code, Error, Result},
+};
 
 use super::{message::Question, peer::Peer};
 use crate::raft::{Consensus, Member, Positions};

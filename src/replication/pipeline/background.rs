@@ -8,13 +8,14 @@ use std::{
 };
 
 use base::{config::Compression, runtime::Tasks, threads::Priority};
-use proof::{error::Result, proof::key::Signer, types::Seq};
+use proof::proof::key::Signer;
 use store::{
     state::{State, boundary},
     tree::{HighWater, HighWaterMark, ShowCheckpoint, Tree},
     wal::{Driver, Wal},
 };
 use tokio::sync::watch;
+use types::{Seq, error::Result};
 
 use super::{
     Gauges,
@@ -82,7 +83,7 @@ impl Background {
     /// Starts the stages.
     ///
     /// # Errors
-    /// [`Code::Corrupt`](proof::error::Code::Corrupt) when the newest segment has no boundary.
+    /// [`Code::Corrupt`](types::error::Code::Corrupt) when the newest segment has no boundary.
     pub fn start(deps: BackgroundDeps<'_>, gauges: &Gauges) -> Result<Self> {
         let BackgroundDeps {
             state,

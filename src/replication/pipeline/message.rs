@@ -2,10 +2,6 @@
 
 use std::time::Duration;
 
-use proof::{
-    error::{Code, Error, Result},
-    types::Seq,
-};
 use store::{
     state::{
         batch::{Batch, Draft},
@@ -16,6 +12,10 @@ use store::{
 use tokio::{
     sync::{mpsc, oneshot},
     time::Instant,
+};
+use types::{
+    Seq,
+    error::{Code, Error, Result},
 };
 
 use super::{gauge::Stay, ingest::budget::Reservation};

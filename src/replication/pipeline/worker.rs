@@ -19,12 +19,12 @@ use base::{
     threads::{Priority, give_way_to_others},
 };
 use parking_lot::{Condvar, Mutex};
-use proof::error::{Error, Result};
 use store::wal::Driver;
 use tokio::{
     sync::{Notify, watch},
     time::Instant,
 };
+use types::error::{Error, Result};
 
 /// A stage's own work.
 pub trait Worker: Send + 'static {
@@ -316,7 +316,7 @@ impl Drop for Running {
 #[cfg(test)]
 mod tests {
     use base::sim;
-    use proof::{error::Code, types::SegmentId};
+    use types::{SegmentId, error::Code};
 
     use super::*;
 

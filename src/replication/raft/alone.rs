@@ -9,8 +9,8 @@ use std::{
     sync::Arc,
 };
 
-use proof::{error::Result, types::NodeId};
 use store::wal::{LogId, Wal, WalState};
+use types::{NodeId, error::Result};
 
 use super::{
     Boundaries, Member, Replica, Sabotage, catch_up::Offer, codec, log_store::LogStore, replay::apply_before,
@@ -28,7 +28,7 @@ impl Alone {
     /// Begins behind the newest boundary.
     ///
     /// # Errors
-    /// [`Code::Corrupt`](proof::error::Code::Corrupt) when the membership there cannot be read.
+    /// [`Code::Corrupt`](types::error::Code::Corrupt) when the membership there cannot be read.
     pub fn new(wal: &Wal, me: NodeId, replica: Arc<dyn Replica>, boundaries: Boundaries) -> Result<Self> {
         let offer = Offer::new(boundaries.clone(), wal.clone());
         let state_machine = StateMachine::from_boundary(replica, boundaries, offer)?;
@@ -80,7 +80,7 @@ impl Alone {
     /// The membership as of that entry, encoded as a boundary has it.
     ///
     /// # Errors
-    /// [`Code::Internal`](proof::error::Code::Internal) when memory is short.
+    /// [`Code::Internal`](types::error::Code::Internal) when memory is short.
     pub fn membership(&self) -> Result<Vec<u8>> {
         codec::encode_stored_membership(
             self.state_machine.membership(),

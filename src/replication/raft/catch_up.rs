@@ -20,9 +20,9 @@ use openraft::{
     raft::SnapshotResponse,
 };
 use parking_lot::Mutex;
-use proof::types::{LogId, NodeId};
 use store::wal::Wal;
 use tokio::{sync::watch, time::sleep};
+use types::{LogId, NodeId};
 
 use super::{Boundaries, Boundary, TypeConfig, Vote, network::Metrics};
 
@@ -185,8 +185,8 @@ mod tests {
         config::WalConfig,
         sim::{SimIo, sim_env},
     };
-    use proof::types::LogIndex;
     use store::wal::{Driver, LogEntry, WalOptions};
+    use types::LogIndex;
 
     use super::*;
 

@@ -15,11 +15,11 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use base::env::Clock;
 use parking_lot::Mutex;
-use proof::{
-    time::{ahead_ms, apart_in_words},
-    types::{NodeId, TimestampMs},
-};
 use tokio::time::{Instant, sleep, timeout};
+use types::{
+    NodeId, TimestampMs,
+    time::{ahead_ms, apart_in_words},
+};
 
 /// The most that a reading of another's clock may be wrong by: half of the longest round trip.
 const ERROR_MS_MAX: u64 = 500;

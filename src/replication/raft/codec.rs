@@ -11,14 +11,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use openraft::{EntryPayload, Membership};
-use proof::{
-    error::{Code, Error, Result},
-    types::{LogIndex, NodeId},
-};
 use rkyv::{Archive, Serialize, rancor};
 use store::{
     state::entry::{self, KIND_MEMBERSHIP},
     wal,
+};
+use types::{
+    LogIndex, NodeId,
+    error::{Code, Error, Result},
 };
 
 use super::{Entry, LogId, Member, Payload, Proposal, Vote};

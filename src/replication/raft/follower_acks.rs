@@ -17,11 +17,11 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use proof::types::NodeId;
 use tokio::{
     sync::Notify,
     time::{Instant, timeout_at},
 };
+use types::NodeId;
 
 /// A moment of this process. Two that the clock cannot tell apart still have an order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -13,8 +13,8 @@ use std::{sync::Arc, time::Duration};
 
 use base::env::Network;
 use openraft::async_runtime::watch::WatchReceiver;
-use proof::types::NodeId;
 use tokio::time::{Instant, sleep, sleep_until};
+use types::NodeId;
 
 use super::Consensus;
 

@@ -9,11 +9,11 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 use base::planted::is_planted;
 use openraft::{ServerState, async_runtime::watch::WatchReceiver};
 use parking_lot::Mutex;
-use proof::{
-    error::{Code, Error, Result},
-    types::NodeId,
-};
 use tokio::time::{Instant, sleep};
+use types::{
+    NodeId,
+    error::{Code, Error, Result},
+};
 
 use super::{Consensus, network::Metrics, outages::Absence, types::LogId};
 

@@ -26,11 +26,11 @@ use base::{
     planted::is_planted,
     threads::behind_others,
 };
-use proof::error::Result;
 use tokio::{
     sync::Notify,
     time::{Instant, sleep_until},
 };
+use types::error::Result;
 
 use super::Sabotage;
 

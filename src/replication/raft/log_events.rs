@@ -6,8 +6,8 @@
 use std::{collections::BTreeSet, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use openraft::async_runtime::watch::WatchReceiver;
-use proof::types::NodeId;
 use tokio::time::sleep;
+use types::NodeId;
 
 use super::Consensus;
 

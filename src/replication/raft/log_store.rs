@@ -18,9 +18,9 @@ use openraft::{
     EntryPayload, LogState, OptionalSend, RaftLogReader,
     storage::{IOFlushed, RaftLogStorage},
 };
-use proof::{error::Error, types::NodeId};
 use store::wal::{self, Wal, WalState};
 use tokio::sync::oneshot;
+use types::{NodeId, error::Error};
 
 use super::{
     Entry, LogId, Sabotage, TypeConfig, Vote, codec,

@@ -14,12 +14,12 @@ use openraft::{
     errors::{ClientWriteError, RaftError},
     raft::Precondition,
 };
-use proof::{
-    error::{Code, Error, Result},
-    types::NodeId,
-};
 use store::state::boundary::Boundary;
 use tokio::time::{Instant, sleep};
+use types::{
+    NodeId,
+    error::{Code, Error, Result},
+};
 
 use super::{Consensus, Refusal, TypeConfig, codec, error_text};
 

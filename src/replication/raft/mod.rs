@@ -60,6 +60,10 @@ use std::{
     time::Duration,
 };
 
+use ::types::{
+    LogIndex, NodeId,
+    error::{Code, Error, Result},
+};
 pub use base::options::Consistency;
 use base::{
     config,
@@ -76,10 +80,6 @@ use openraft::{
 use openraft_rt::deterministic_rng::DeterministicRng;
 use openraft_rt_tokio::TokioRuntime;
 use parking_lot::Mutex;
-use proof::{
-    error::{Code, Error, Result},
-    types::{LogIndex, NodeId},
-};
 use store::{state::outcome::Outcome, wal::Wal};
 use tokio::{sync::watch, time::Instant};
 

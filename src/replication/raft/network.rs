@@ -21,7 +21,7 @@ use openraft::{
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
-use proof::types::NodeId;
+use types::NodeId;
 
 use super::{
     LogId, Member, Sabotage, TypeConfig, Vote,

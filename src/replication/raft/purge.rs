@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use base::config::WalConfig;
 use openraft::{Instant, Raft, RaftMetrics, async_runtime::watch::WatchReceiver, metrics::WaitError};
-use proof::types::LogIndex;
 use store::wal::Wal;
 use tokio::{sync::watch, time::timeout};
+use types::LogIndex;
 
 use super::{Boundaries, Boundary, StateMachine, TypeConfig};
 
@@ -126,8 +126,8 @@ mod tests {
     use std::path::Path;
 
     use base::sim::{SimIo, sim_env};
-    use proof::types::LogId;
     use store::wal::{Driver, LogEntry, WalOptions};
+    use types::LogId;
 
     use super::*;
 

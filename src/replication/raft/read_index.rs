@@ -26,11 +26,11 @@ use openraft::{
     raft::ReadPolicy,
 };
 use parking_lot::Mutex;
-use proof::types::NodeId;
 use tokio::{
     sync::oneshot,
     time::{Instant, sleep},
 };
+use types::NodeId;
 
 use super::{
     LogId, Sabotage, TypeConfig, error_text,

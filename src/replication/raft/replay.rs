@@ -2,8 +2,8 @@
 //! committed is applied again.
 
 use base::planted::is_planted;
-use proof::error::{Code, Error, Result};
 use store::wal::{self, Wal, WalState};
+use types::error::{Code, Error, Result};
 
 use super::{Sabotage, log_store::LogStore, state_machine::StateMachine};
 

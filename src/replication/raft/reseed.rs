@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use proof::{
-    error::{Code, Error, Result},
-    types::NodeId,
-};
 use store::wal::LogId;
+use types::{
+    NodeId,
+    error::{Code, Error, Result},
+};
 
 use super::{Member, Vote, codec, state_machine::Membership};
 

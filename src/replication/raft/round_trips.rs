@@ -10,7 +10,7 @@ use std::{
 
 use base::config::profile::distance_warning;
 use parking_lot::Mutex;
-use proof::types::NodeId;
+use types::NodeId;
 
 use super::Consensus;
 

@@ -13,10 +13,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest, VoteResponse};
-use proof::{
-    error::{Code, Error, Result},
-    types::LogIndex,
-};
 use rkyv::{
     Archive, Place, Serialize,
     api::high::HighSerializer,
@@ -27,6 +23,10 @@ use rkyv::{
     with::{ArchiveWith, SerializeWith},
 };
 use store::wal;
+use types::{
+    LogIndex,
+    error::{Code, Error, Result},
+};
 
 use super::{
     LogId, TypeConfig, Vote,

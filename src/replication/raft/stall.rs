@@ -2,7 +2,7 @@
 
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
-use proof::error::{Code, Error};
+use types::error::{Code, Error};
 
 use super::Consensus;
 

@@ -12,10 +12,9 @@ use openraft::{
     EntryPayload, OptionalSend, RaftSnapshotBuilder,
     storage::{EntryResponder, RaftStateMachine},
 };
-use proof::{error::Result, types::NodeId};
 use store::{state::outcome::Outcome, wal};
-
 use tokio::sync::watch;
+use types::{NodeId, error::Result};
 
 use super::{
     Entry, LogId, Proposal, TypeConfig,
@@ -102,7 +101,7 @@ impl StateMachine {
     /// Starts from the newest boundary. Members that are behind `wal` are given `offer`'s.
     ///
     /// # Errors
-    /// [`Code::Corrupt`](proof::error::Code::Corrupt) when its membership cannot be read.
+    /// [`Code::Corrupt`](types::error::Code::Corrupt) when its membership cannot be read.
     pub fn from_boundary(replica: Arc<dyn Replica>, boundaries: Boundaries, offer: Offer) -> Result<Self> {
         let newest = boundaries.borrow().clone();
         let (applied, (membership, removed)) = match newest {

@@ -8,8 +8,8 @@ use std::{
 };
 
 use openraft::{Instant as _, Raft, ServerState, async_runtime::watch::WatchReceiver};
-use proof::types::NodeId;
 use tokio::sync::watch;
+use types::NodeId;
 
 use super::{Consensus, Member, TypeConfig, state_machine::StateMachine, types::LogId};
 

@@ -11,8 +11,8 @@ use std::{
 
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
-use proof::types::NodeId;
 use tokio::time::Instant;
+use types::NodeId;
 
 use super::Consensus;
 

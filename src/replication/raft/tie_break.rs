@@ -7,8 +7,8 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use parking_lot::Mutex;
-use proof::types::NodeId;
 use tokio::time::Instant;
+use types::NodeId;
 
 use super::LogId;
 

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use openraft::{EntryPayload, RaftTypeConfig};
 use openraft_rt::deterministic_rng::DeterministicRng;
 use openraft_rt_tokio::TokioRuntime;
-use proof::types::NodeId;
 use store::state::{batch::packed::plain_len, outcome::Outcome};
+use types::NodeId;
 
 use super::{Member, responder::OnAnswer};
 

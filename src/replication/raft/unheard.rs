@@ -15,8 +15,8 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use proof::types::NodeId;
 use tokio::time::Instant;
+use types::NodeId;
 
 /// When members have answered this leader.
 #[derive(Debug)]

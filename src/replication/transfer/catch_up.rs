@@ -10,8 +10,8 @@ use base::{
     backoff::LogThrottle,
     runtime::{Task, Tasks},
 };
-use proof::error::{Code, Error};
 use tokio::{sync::watch, time::sleep};
+use types::error::{Code, Error};
 
 use super::fetch::Fetcher;
 use crate::raft::{Ahead, TooFarAhead};

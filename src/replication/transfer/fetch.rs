@@ -24,15 +24,15 @@ use base::{
     threads::behind_others,
 };
 use parking_lot::Mutex;
-use proof::{
-    error::{Code, Error, Result},
-    types::{ACCESS_KEY_PREFIX, NodeId, SegmentId},
-};
 use store::{
     archive::{Entry, ObjectRef, damaged::DamagedObjects, object::unpack},
     sealed::Sealed,
     segment::{Idempotency, Segment, SegmentSummary, file_name},
     state::{boundary, link::Link},
+};
+use types::{
+    ACCESS_KEY_PREFIX, NodeId, SegmentId,
+    error::{Code, Error, Result},
 };
 use verify::Chain;
 

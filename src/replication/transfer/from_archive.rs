@@ -12,10 +12,6 @@ use std::{future::Future, path::Path, sync::Arc, time::Duration};
 
 use base::env::File;
 use futures_util::future::join_all;
-use proof::{
-    error::{Code, Error, Result},
-    types::{NodeId, SegmentId},
-};
 use store::{
     archive::{
         Cold, Entry, Epoch, LedgerId, Manifest, Marker, ObjectRef, Store, Trouble,
@@ -25,6 +21,10 @@ use store::{
     segment::{BlockCache, Segment},
 };
 use tokio::time::timeout;
+use types::{
+    NodeId, SegmentId,
+    error::{Code, Error, Result},
+};
 
 use super::room::KeyedShare;
 use crate::cluster::message::Listed;

@@ -5,11 +5,11 @@ use std::{collections::VecDeque, path::Path, time::Duration};
 use base::{env::File, runtime::without_blocking_others};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use proof::{
-    error::{Code, Error, Result},
-    types::SegmentId,
-};
 use tokio::time::{Instant, sleep, sleep_until};
+use types::{
+    SegmentId,
+    error::{Code, Error, Result},
+};
 
 use crate::cluster::{
     message::{Listed, Question, decode_list, decode_part},

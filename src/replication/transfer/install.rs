@@ -15,16 +15,16 @@ use std::{
 };
 
 use base::env::{File, Io, OpenMode};
-use proof::{
-    error::{Code, Error, Result},
-    types::SegmentId,
-};
 use store::{
     archive::{ObjectRef, writer::Writer},
     segment::{
         BlockCache, Idempotency, Segment, SegmentSummary, file_name, partial_name, partial_stub_name, remove,
         stub_name,
     },
+};
+use types::{
+    SegmentId,
+    error::{Code, Error, Result},
 };
 
 /// Free space on the disk of `dir`.

@@ -21,12 +21,12 @@ use base::{
     data_dir::{SmallFile, files::CATCHING_UP_FILE, with_checksum},
     env::Io,
 };
-use proof::{
-    error::{Error, Result},
-    types::{LogId, LogIndex},
-};
 use store::wal::Wal;
 use tokio::sync::oneshot;
+use types::{
+    LogId, LogIndex,
+    error::{Error, Result},
+};
 
 const HEADER: &str = "scribe catching up 1\n";
 
@@ -47,7 +47,7 @@ impl LogReset {
     /// Says, durably, that segments up to this boundary are about to be put in place.
     ///
     /// # Errors
-    /// [`Code::Io`](proof::error::Code::Io), [`Code::DiskFull`](proof::error::Code::DiskFull): none may be put in
+    /// [`Code::Io`](types::error::Code::Io), [`Code::DiskFull`](types::error::Code::DiskFull): none may be put in
     /// place then.
     pub fn announce(&self, boundary: LogId) -> Result<()> {
         self.marker().replace(&encode(boundary))
@@ -56,7 +56,7 @@ impl LogReset {
     /// Whether the newest segment came from another member, so that the log need not reach it.
     ///
     /// # Errors
-    /// [`Code::Io`](proof::error::Code::Io).
+    /// [`Code::Io`](types::error::Code::Io).
     pub fn has_announced(&self, newest: Option<LogId>) -> Result<bool> {
         let announced = self.announced()?;
         // Segments beyond the announced ones were sealed here, from a log that should still be there.
@@ -66,7 +66,7 @@ impl LogReset {
     /// At a start: lets the log go on behind the newest segment, if that was fetched and the log does not reach it.
     ///
     /// # Errors
-    /// [`Code::Io`](proof::error::Code::Io); a log that takes no changes.
+    /// [`Code::Io`](types::error::Code::Io); a log that takes no changes.
     pub async fn finish(&self, wal: &Wal, segments_dir: &Path, newest: Option<LogId>) -> Result<()> {
         if !self.has_announced(newest)? {
             return Ok(());
@@ -88,7 +88,7 @@ impl LogReset {
     /// Ends it: the log is what it is without the marker.
     ///
     /// # Errors
-    /// [`Code::Io`](proof::error::Code::Io).
+    /// [`Code::Io`](types::error::Code::Io).
     pub fn end(&self) -> Result<()> {
         self.marker().remove()
     }

@@ -4,11 +4,11 @@
 use std::{collections::VecDeque, ops::Range};
 
 use futures_util::future::join_all;
-use proof::{error::Result, types::SegmentId};
 use store::{
     archive::{Entry, ObjectRef},
     segment::Segment,
 };
+use types::{SegmentId, error::Result};
 
 use super::from_archive::FromArchive;
 use crate::cluster::message::Listed;

@@ -32,10 +32,6 @@ use base::{
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use proof::{
-    error::{Code, Error, Lost, Result},
-    types::SegmentId,
-};
 use search::piece_filter::{Candidates, ColumnZone, Plan};
 use store::{
     archive::damaged::DamagedObjects,
@@ -50,6 +46,10 @@ use tokio::{
     sync::watch,
     task::JoinSet,
     time::{Instant, timeout},
+};
+use types::{
+    SegmentId,
+    error::{Code, Error, Lost, Result},
 };
 
 use super::install::{Incoming, check_space};

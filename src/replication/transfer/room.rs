@@ -3,8 +3,8 @@
 //! The rule is that of tiered storage: while all segments together are above the bound, the oldest is a stub. Segments
 //! that have arrived count with their real sizes and the others with estimates, so a wrong estimate does not add up.
 
-use proof::error::{Code, Error, Result};
 use store::archive::Entry;
+use types::error::{Code, Error, Result};
 
 /// What a stub has for each keyed record at least: its leaf hash and a share of the subtrees. Keys come on top.
 const STUB_BYTES_A_RECORD_MIN: u64 = 33;

@@ -4,11 +4,11 @@ use std::{path::Path, sync::Arc};
 
 use base::env::{File, Network};
 use futures_util::future::BoxFuture;
-use proof::{
-    error::{Code, Error, Result},
-    types::NodeId,
-};
 use store::segment::SegmentSummary;
+use types::{
+    NodeId,
+    error::{Code, Error, Result},
+};
 
 use super::{
     from_archive::FromArchive,

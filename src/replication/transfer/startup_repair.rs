@@ -25,10 +25,6 @@ use base::{
     env::{ANYBODY, Io, Network, OpenMode},
     runtime::{HEAVY_BYTES, without_blocking_others},
 };
-use proof::{
-    error::{Code, Error, Result},
-    types::{LogIndex, NodeId, SegmentId},
-};
 use store::{
     archive::LedgerId,
     sealed::{ExistingSegments, Sealed, SealedOptions},
@@ -37,6 +33,10 @@ use store::{
     tree::Tree,
 };
 use tokio::time::sleep;
+use types::{
+    LogIndex, NodeId, SegmentId,
+    error::{Code, Error, Result},
+};
 use verify::Chain;
 
 use super::{

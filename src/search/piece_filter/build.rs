@@ -4,7 +4,7 @@
 
 use std::{mem, ops::Range};
 
-use proof::types::Seq;
+use types::Seq;
 
 use super::{
     BlockPieces, Outline,

@@ -13,7 +13,7 @@
 
 use std::ops::Range;
 
-use proof::types::Seq;
+use types::Seq;
 
 use super::{Candidates, ColumnZone, Outline, build::Span, outline_v2, pieces::ROWS_MAX};
 

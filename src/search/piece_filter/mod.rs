@@ -27,7 +27,7 @@ mod word;
 
 use std::ops::Range;
 
-use proof::types::Seq;
+use types::Seq;
 
 pub use self::{
     block::BlockPieces,

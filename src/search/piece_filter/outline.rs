@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeSet, ops::Range};
 
-use proof::types::Seq;
 use rkyv::{Archive, Deserialize, Serialize, rancor, with::Skip};
+use types::Seq;
 
 use super::format::{Hash, VERSION, hash};
 use crate::query::{LabelSet, SettingsTable, StreamSettings, TimeField};

@@ -7,10 +7,8 @@ use std::{
 
 use base::threads::parallel;
 use parking_lot::Mutex;
-use proof::{
-    stream_name::{is_stream_prefix, own_prefix},
-    types::{Op, Seq, TimestampMs},
-};
+use proof::stream_name::{is_stream_prefix, own_prefix};
+use types::{Op, Seq, TimestampMs};
 
 use super::{
     columns::ZoneWriter,

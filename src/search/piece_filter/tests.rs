@@ -286,7 +286,7 @@ fn outline_of(settings: SettingsTable, events: &[(&str, Vec<u8>)]) -> Outline {
     let (mut outliner, mut builder) = (Outliner::new(settings.into()), Builder::new(FIRST));
     for (seq, (stream, value)) in (0..).zip(events) {
         let key = format!("{stream}/{seq:016x}");
-        outliner.add(Outlined::of(proof::types::Op::Put, Seq(seq), 5_000, key.as_bytes(), value).as_slice());
+        outliner.add(Outlined::of(types::Op::Put, Seq(seq), 5_000, key.as_bytes(), value).as_slice());
     }
     builder.outline = outliner.finish();
     Head::decode(&builder.finish(&DIGEST), &DIGEST).unwrap().outline().unwrap()

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use proof::error::Result;
+use types::error::Result;
 
 use super::{DateOrders, Event, OwnTime, SettingsTable, StreamSettings, TimeField, time_text::Flaw};
 
@@ -88,7 +88,7 @@ impl Clock {
     /// By one field of all streams. An event without a readable time is left out.
     ///
     /// # Errors
-    /// [`Code::Malformed`](proof::error::Code::Malformed) for an invalid path or zone.
+    /// [`Code::Malformed`](types::error::Code::Malformed) for an invalid path or zone.
     pub fn of_field(path: &str, zone: Option<&str>) -> Result<Self> {
         let settings = StreamSettings {
             time_field: Some(path.into()),

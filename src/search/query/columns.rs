@@ -6,9 +6,9 @@
 use std::{borrow::Cow, fmt, mem::replace};
 
 use bytes::Bytes;
-use proof::{error::Result, time::LastIso, types::TimestampMs};
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, SeqAccess, Visitor};
 use smallvec::SmallVec;
+use types::{TimestampMs, error::Result, time::LastIso};
 
 use super::{
     Event, LINE, LogQuery, Matcher, Parsed, QUERY_BYTES_MAX,
@@ -152,7 +152,7 @@ impl Columns {
     /// The columns of the events that a query finds. They can name the fields that its stages make.
     ///
     /// # Errors
-    /// [`Code::Malformed`](proof::error::Code::Malformed) for an invalid path, or too many.
+    /// [`Code::Malformed`](types::error::Code::Malformed) for an invalid path, or too many.
     pub fn new(names: &[impl AsRef<str>], query: &LogQuery) -> Result<Self> {
         let bytes: usize = names.iter().map(|name| name.as_ref().len()).sum();
         if !(1..=PATHS_MAX).contains(&names.len()) || bytes > QUERY_BYTES_MAX {

@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use hashbrown::HashMap;
-use proof::error::Result;
+use types::error::Result;
 
 use super::{
     cells::Judge,
@@ -46,7 +46,7 @@ impl Steps {
     /// The number of samples.
     ///
     /// # Errors
-    /// [`Code::Malformed`](proof::error::Code::Malformed) for invalid steps, or more than [`STEPS_MAX`].
+    /// [`Code::Malformed`](types::error::Code::Malformed) for invalid steps, or more than [`STEPS_MAX`].
     pub fn count(self) -> Result<usize> {
         let (start, step) = (i128::from(self.start_ns), i128::from(self.step_ns));
         let count = match i128::from(self.end_ns) - start {
@@ -111,7 +111,7 @@ impl Counter {
     /// A counter for one of the [parts](MetricQuery::parts) of a query, that takes about `memory_max` bytes at most, its result included.
     ///
     /// # Errors
-    /// [`Code::Malformed`](proof::error::Code::Malformed) for invalid steps, or more than [`STEPS_MAX`].
+    /// [`Code::Malformed`](types::error::Code::Malformed) for invalid steps, or more than [`STEPS_MAX`].
     pub fn new(query: &MetricQuery, steps: Steps, memory_max: usize) -> Result<Self> {
         let (grouping, operations) = query.innermost_grouping();
         let named = query.named_labels();
@@ -319,7 +319,7 @@ impl Counter {
     /// Counts an event, if it matches and a sample covers its time.
     ///
     /// # Errors
-    /// [`Code::Malformed`](proof::error::Code::Malformed) beyond [`SERIES_MAX`] or a limit on memory or work.
+    /// [`Code::Malformed`](types::error::Code::Malformed) beyond [`SERIES_MAX`] or a limit on memory or work.
     pub fn add(&mut self, time_ns: i64, event: &Event<'_>) -> Result<()> {
         self.add_times(time_ns, event, 1)
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use proof::error::Result;
+use types::error::Result;
 
 use super::{
     MetricQuery, Series, Steps,

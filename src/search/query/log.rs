@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use memchr::memmem::Finder;
-use proof::error::Result;
+use types::error::Result;
 
 use super::{
     Parsed, Selector, SettingsTable, View,

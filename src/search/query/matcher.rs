@@ -1,6 +1,6 @@
 //! Runs a log query on one event after another. Only the fields that something reads are extracted.
 
-use proof::error::Result;
+use types::error::Result;
 
 use super::{
     Cells, Origin, Pushed, UnreadableNumber, View,
@@ -74,7 +74,7 @@ impl Matcher {
     /// Whether the event passes the selector and all filters.
     ///
     /// # Errors
-    /// [`Code::Malformed`](proof::error::Code::Malformed) if that takes too much work or memory.
+    /// [`Code::Malformed`](types::error::Code::Malformed) if that takes too much work or memory.
     pub fn matches(&mut self, event: &Event<'_>) -> Result<bool> {
         if !self.is_selected(event)? {
             return Ok(false);

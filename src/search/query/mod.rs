@@ -48,7 +48,7 @@ mod windows;
 mod work;
 mod zone_rules;
 
-use proof::error::{Code, Error, Result};
+use types::error::{Code, Error, Result};
 
 pub use self::{
     advice::Advisor,

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use proof::duration::{parse_logql_ns, scaled};
+use types::duration::{parse_logql_ns, scaled};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Comparison {

@@ -6,7 +6,7 @@
 
 use std::str::FromStr;
 
-use proof::error::{Error, Result};
+use types::error::{Error, Result};
 
 use super::{
     escapes::{find_pair, push_densely_unescaped},

@@ -2,7 +2,7 @@
 
 use std::{cmp::Ordering, collections::BTreeMap};
 
-use proof::error::{Error, Result};
+use types::error::{Error, Result};
 
 use super::{
     metric::{Arithmetic, Grouping, Operation},

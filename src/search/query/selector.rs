@@ -3,7 +3,7 @@
 //! `stream` is the ledger's label, but Promtail and its successors give that name to a container's output. So a test of `stream`
 //! that spells out `stdout` or `stderr` asks both: an event matches if either does, and passes a negation if neither does.
 
-use proof::error::{Error, Result};
+use types::error::{Error, Result};
 
 use super::{
     Event, LabelSet, Parsed,
@@ -84,7 +84,7 @@ impl Selector {
     /// Whether the stream is chosen. Other labels may still rule its events out.
     ///
     /// # Errors
-    /// [`Code::Malformed`](proof::error::Code::Malformed) if the streams since the last [`end_step`](Self::end_step) have
+    /// [`Code::Malformed`](types::error::Code::Malformed) if the streams since the last [`end_step`](Self::end_step) have
     /// taken too much work.
     pub fn matches(&self, stream: &str) -> Result<bool> {
         self.passes_names(|name| (name == STREAM).then_some(stream.as_bytes()))

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use proof::error::Result;
 use serde::{Deserialize, Serialize};
+use types::error::Result;
 
 use super::{
     DateOrder, Selector, TimeField,
@@ -169,7 +169,7 @@ impl SettingsTable {
     /// Replaces the settings of a pattern.
     ///
     /// # Errors
-    /// [`Code::Malformed`](proof::error::Code::Malformed) for invalid settings, or too many.
+    /// [`Code::Malformed`](types::error::Code::Malformed) for invalid settings, or too many.
     pub fn with(mut self, pattern: &str, settings: StreamSettings) -> Result<Self> {
         Self::check_pattern(pattern)?;
         settings.check()?;

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use proof::{error::Result, types::TimestampMs};
+use types::{TimestampMs, error::Result};
 
 use super::{
     LINE, Pushed,
@@ -58,7 +58,7 @@ impl TimeField {
     /// Takes `__line__`, a path as `| json name="path"` does, or such a path and `.__line__` for a line of text in a field.
     ///
     /// # Errors
-    /// [`Code::Malformed`](proof::error::Code::Malformed) for an invalid path.
+    /// [`Code::Malformed`](types::error::Code::Malformed) for an invalid path.
     pub fn parse(path: &str) -> Result<Self> {
         let invalid = || refusal(format!("the time field is not a valid path: {}", Path::SYNTAX));
         let (of_text, is_whole) = (Self::path_of_text(path), path.trim() == LINE);
@@ -94,7 +94,7 @@ impl TimeField {
     /// Reads times that name no zone as being in this one.
     ///
     /// # Errors
-    /// [`Code::Malformed`](proof::error::Code::Malformed) for an unknown zone.
+    /// [`Code::Malformed`](types::error::Code::Malformed) for an unknown zone.
     pub fn in_zone(mut self, zone: Option<&str>) -> Result<Self> {
         let parse = |name| Zone::parse(name).ok_or_else(|| refusal(Zone::UNKNOWN));
         self.reader.zone = zone.map(parse).transpose()?;

@@ -3,7 +3,7 @@
 //! Work is counted and not timed, so a busy machine refuses no query that an idle one answers. A unit is about a
 //! nanosecond.
 
-use proof::error::Error;
+use types::error::Error;
 
 use super::refusal;
 

@@ -2,7 +2,7 @@
 
 use std::{mem::take, ops::Range};
 
-use proof::error::Result;
+use types::error::Result;
 
 use super::Slim;
 use crate::query::{Counter, Event};

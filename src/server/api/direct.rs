@@ -6,14 +6,14 @@ use base::access::Scope;
 use bytes::Bytes;
 use engine::read::{Consistency, OnErased, Page, Record, Scan};
 use input::events::json::is_json;
-use proof::{
-    error::{Code, Error, Result},
-    stream_name::StreamName,
-    types::Seq,
-};
+use proof::stream_name::StreamName;
 use replication::pipeline::{ingest::waiting_room::Patience, message::Written};
 use store::state::batch::{Draft, EventDraft, check_key};
 use tokio::time::Instant;
+use types::{
+    Seq,
+    error::{Code, Error, Result},
+};
 
 use super::{
     app::App,

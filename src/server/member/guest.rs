@@ -13,8 +13,8 @@ use base::{
         real::{memory_limit, real_env},
     },
 };
-use proof::error::{Code, Error, Result};
 use tokio::sync::{oneshot, watch};
+use types::error::{Code, Error, Result};
 
 use super::{Options, locked_dir::LockedDir};
 use crate::server::{

@@ -11,7 +11,7 @@ use base::{
     data_dir::{self, Lock, files::LOCK_FILE},
     env::{File, Inodes, Io, OpenMode},
 };
-use proof::error::Result;
+use types::error::Result;
 
 /// A disk that holds the lock for as long as any task or thread can reach the disk.
 pub(super) struct LockedDir {

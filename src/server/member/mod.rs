@@ -15,13 +15,13 @@ pub use engine::{
     read::{Consistency, Record},
 };
 use futures_util::{FutureExt, future::BoxFuture};
-use proof::{
-    error::{Code, Error, Result},
-    types::{NodeId, Seq},
-};
 use replication::pipeline::message::Written;
 use store::state::batch::Draft;
 use tokio::{runtime::Handle, task::JoinSet, time::sleep};
+use types::{
+    NodeId, Seq,
+    error::{Code, Error, Result},
+};
 
 pub use self::records::Records;
 use self::{guest::Guest, records::PageRead};
@@ -84,7 +84,7 @@ pub enum Role {
 /// Dropping the member shuts it down in the background; [`Member::shutdown`] waits for that.
 ///
 /// ```
-/// # mod scribe_ledger { pub use {::proof::Result, base::config, scribe_ledger_server::member::{self, Member}}; }
+/// # mod scribe_ledger { pub use {types::Result, base::config, scribe_ledger_server::member::{self, Member}}; }
 /// use scribe_ledger::{Member, config::Config, member::Consistency};
 ///
 /// # #[tokio::main(flavor = "current_thread")]

@@ -4,7 +4,7 @@ use std::vec;
 
 use bytes::Bytes;
 use engine::read::{Consistency, Record, Scan};
-use proof::{error::Result, types::Seq};
+use types::{Seq, error::Result};
 
 use super::Member;
 use crate::api::direct::{self, HistoryPage};

@@ -7,8 +7,8 @@ use base::{
     memory::Usage,
 };
 use hdrhistogram::Histogram;
-use proof::error::Code;
 use serde_json::{Map, Value, json};
+use types::error::Code;
 
 use super::{Metrics, MetricsSnapshot, Operation, Stat, Timing, cpu};
 

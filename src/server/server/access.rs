@@ -11,12 +11,12 @@ use base::{
     runtime::Task,
 };
 use engine::node::{KeySpec, KeyStore, NewKey, Node};
-use proof::{error::Result, types::NodeId};
 use tokio::{
     sync::oneshot,
     task::{JoinHandle, block_in_place},
     time::sleep,
 };
+use types::{NodeId, error::Result};
 
 use super::{audit, http::HttpPort};
 use crate::api::Guard;

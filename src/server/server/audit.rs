@@ -11,15 +11,15 @@ use base::{
     tls::{NodeTls, date, now_secs},
 };
 use engine::node::{NodeInfo, Reason};
-use proof::{
-    error::{Code, Result},
-    types::{NodeId, TimestampMs},
-};
 use replication::pipeline::ingest::Ingest;
 use store::state::batch::{Condition, Draft};
 use tokio::{
     sync::oneshot,
     time::{Instant, sleep, timeout},
+};
+use types::{
+    NodeId, TimestampMs,
+    error::{Code, Result},
 };
 
 const TICK: Duration = Duration::from_secs(1);

@@ -8,8 +8,8 @@ use std::{
 
 use base::{config::NodeArgs, logging::LogFilter};
 use futures_util::future::BoxFuture;
-use proof::error::Error;
 use tokio::{runtime::Handle, signal::unix::Signal, sync::watch};
+use types::error::Error;
 
 use crate::api::App;
 

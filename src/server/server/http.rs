@@ -3,11 +3,11 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use base::{config::Config, runtime::Tasks, tls::NodeTls};
-use proof::error::{Error, Result};
 use tokio::{
     sync::{mpsc, oneshot},
     task::JoinHandle,
 };
+use types::error::{Error, Result};
 
 use crate::{
     api::{self, App, Backend, Guard, Handover, Limits, Listeners, NodeView, ReloadRequest},

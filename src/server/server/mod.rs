@@ -25,8 +25,8 @@ use base::{
     threads::{fit_processors_into, processors},
     tls::NodeTls,
 };
-use proof::error::{Error, Result};
 use tokio::runtime::Runtime;
+use types::error::{Error, Result};
 
 use self::{
     host::{Host, Process},

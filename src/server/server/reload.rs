@@ -19,12 +19,12 @@ use base::{
     logging::LogFilter,
     tls::NodeTls,
 };
-use proof::error::{Code, Error, Result};
 use tokio::{
     sync::{mpsc, watch},
     task::block_in_place,
     time::sleep,
 };
+use types::error::{Code, Error, Result};
 
 use super::{host::Process, provider_keys::ProviderKeys};
 use crate::{

@@ -9,8 +9,8 @@ use std::{
 };
 
 use engine::{node::NodeInfo, read::Consistency};
-use proof::error::Result;
 use tokio::time::sleep;
+use types::error::Result;
 
 /// The variable that says where the service manager listens.
 const SOCKET_VARIABLE: &str = "NOTIFY_SOCKET";

@@ -1,8 +1,8 @@
 //! The signals that the process catches; each of them would end it otherwise.
 
 use base::runtime::Tasks;
-use proof::error::{Error, Result};
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use types::error::{Error, Result};
 
 /// The signals that mean something.
 pub(super) struct Signals {

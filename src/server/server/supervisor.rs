@@ -11,12 +11,12 @@ use engine::{
     membership::Membership,
     node::{Ended, KeyStore, Node, NodeInfo, StartNote, StartOptions},
 };
-use proof::error::{Code, Error, Result};
 use store::wal::{Driver, WalOptions};
 use tokio::{
     sync::{oneshot, watch},
     time::{Instant, sleep},
 };
+use types::error::{Code, Error, Result};
 
 use super::{
     access::Attached,

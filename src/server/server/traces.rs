@@ -27,11 +27,11 @@ use hyper::{
     HeaderMap, Method,
     header::{CONTENT_TYPE, HeaderValue},
 };
-use proof::error::{Code, Error, Result};
 use tokio::{
     sync::{mpsc, oneshot},
     time::{Instant, sleep, sleep_until, timeout},
 };
+use types::error::{Code, Error, Result};
 
 /// How long followers and `prove` get to finish an answered write before they are asked; also the time between two exports.
 const SETTLE: Duration = Duration::from_millis(500);

@@ -19,7 +19,7 @@ use base::{
     env::Io,
 };
 use parking_lot::Mutex;
-use proof::types::SegmentId;
+use types::SegmentId;
 
 /// The segments whose objects are suspected or known to be damaged. Cheap to clone.
 #[derive(Clone, Debug, Default)]

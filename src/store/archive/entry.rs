@@ -16,7 +16,7 @@
 //! `check` is BLAKE3 of all before it. Entries are chained by digests, not by their own bytes: two leaders that
 //! packed one segment differently write entries that are as good as each other.
 
-use proof::types::{LogId, LogIndex, SegmentId, Seq};
+use types::{LogId, LogIndex, SegmentId, Seq};
 
 use super::{layout::Epoch, marker::LedgerId, object::ObjectRef};
 

@@ -16,7 +16,7 @@
 //! they ask again: the later epoch has it then, or the last of two that are equal. In a write-once bucket the first claim stays.
 
 use bytes::Bytes;
-use proof::error::StoreCause;
+use types::error::StoreCause;
 
 use super::{
     layout::{self, Epoch},

@@ -11,8 +11,8 @@ use std::{
 use base::{env::File, runtime::without_blocking_others};
 use futures_util::StreamExt;
 use parking_lot::Mutex;
-use proof::error::{Code, Error, Result};
 use tempfile::SpooledTempFile;
+use types::error::{Code, Error, Result};
 
 use super::{
     name::Name,

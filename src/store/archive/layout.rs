@@ -3,7 +3,7 @@
 //! The drawing is in [`archive`](super). Numbers have their leading zeros, so that a listing is in order; a hash in a
 //! name is that of the object's bytes, so that two objects never fight for one name.
 
-use proof::types::{NodeId, SegmentId};
+use types::{NodeId, SegmentId};
 
 use super::name::Name;
 

@@ -21,10 +21,10 @@ use std::{pin::pin, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use proof::{
+use proof::proof::{checkpoint::Checkpoint, note::Note};
+use types::{
+    SegmentId, Seq,
     error::{Code, Error, Result},
-    proof::{checkpoint::Checkpoint, note::Note},
-    types::{SegmentId, Seq},
 };
 
 pub use self::{

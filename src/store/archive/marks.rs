@@ -3,9 +3,9 @@
 //! A directory that each node has for itself holds only that node's mark, and so nothing becomes cold in it.
 
 use bytes::Bytes;
-use proof::{
+use types::{
+    NodeId,
     error::{Code, Error, Result},
-    types::NodeId,
 };
 
 use super::{

@@ -28,9 +28,9 @@ use base::{
 };
 use bytes::{Bytes, BytesMut};
 use futures_util::{Stream, StreamExt, future::join, stream};
-use proof::{
+use types::{
+    SegmentId,
     error::{Code, Error, Result},
-    types::SegmentId,
 };
 
 use super::{

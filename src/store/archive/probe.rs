@@ -11,7 +11,7 @@
 
 use base::env::Rng;
 use bytes::Bytes;
-use proof::{error::StoreCause, types::NodeId};
+use types::{NodeId, error::StoreCause};
 
 use super::{
     layout,

@@ -14,11 +14,11 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use proof::{
-    error::{Code, Error},
-    types::{NodeId, SegmentId},
-};
 use tokio::{sync::watch, time::Instant};
+use types::{
+    NodeId, SegmentId,
+    error::{Code, Error},
+};
 
 use super::{damaged::DamagedObjects, manifest::Tip, marker::StoreId, object::ObjectRef};
 

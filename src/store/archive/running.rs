@@ -13,10 +13,10 @@ use std::time::Duration;
 
 use base::data_dir::with_checksum;
 use bytes::Bytes;
-use proof::{
+use types::{
+    TimestampMs,
     error::{Code, Error, Result},
     time::Iso,
-    types::TimestampMs,
 };
 
 use super::{

@@ -13,8 +13,8 @@ use base::{
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use proof::error::{Code, Error, StoreCause};
 use tokio::sync::watch;
+use types::error::{Code, Error, StoreCause};
 
 use super::{name::Name, throttle::Throttle};
 
@@ -446,7 +446,7 @@ mod tests {
 
     #[test]
     fn every_trouble_has_a_code_that_says_what_to_do() {
-        use proof::error::Advice;
+        use types::error::Advice;
         for (trouble, advice) in [
             (Trouble::Away, Advice::Retry),
             (Trouble::Denied, Advice::CallOperator),

@@ -373,7 +373,7 @@ impl Rows for OnDisk {
 
 #[cfg(test)]
 mod tests {
-    use proof::types::{SegmentId, Seq};
+    use types::{SegmentId, Seq};
 
     use super::*;
     use crate::index::{Index, IndexOptions};

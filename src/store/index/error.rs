@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use proof::error::{Code, Error};
+use types::error::{Code, Error};
 
 /// A result with an [`IndexError`].
 pub type Result<T, E = IndexError> = std::result::Result<T, E>;

@@ -108,7 +108,7 @@ impl Shut<'_> {
 
 #[cfg(test)]
 mod tests {
-    use proof::types::Seq;
+    use types::Seq;
 
     use super::*;
 

@@ -12,7 +12,7 @@ use std::{
     collections::{BinaryHeap, binary_heap::PeekMut},
 };
 
-use proof::error::Result;
+use types::error::Result;
 
 use super::row::Row;
 
@@ -133,11 +133,11 @@ mod tests {
     use std::collections::BTreeMap;
 
     use bytes::Bytes;
-    use proof::{
-        error::{Code, Error},
-        types::Seq,
-    };
     use proptest::prelude::*;
+    use types::{
+        Seq,
+        error::{Code, Error},
+    };
 
     use super::*;
     use crate::index::row::Newest;

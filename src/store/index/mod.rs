@@ -31,7 +31,7 @@
 use std::path::Path;
 
 use parking_lot::{Mutex, RwLock};
-use proof::{error::Error, types::Seq};
+use types::{Seq, error::Error};
 
 mod check_files;
 mod disk;

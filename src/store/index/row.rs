@@ -19,7 +19,7 @@
 //! Pure: takes and gives bytes, does no I/O.
 
 use bytes::Bytes;
-use proof::types::{KEY_BYTES_MAX, SegmentId, Seq};
+use types::{KEY_BYTES_MAX, SegmentId, Seq};
 
 /// The key of the position row.
 pub(super) const POSITION_KEY: [u8; KEY_BYTES_MAX + 1] = [0xFF; KEY_BYTES_MAX + 1];

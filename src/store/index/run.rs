@@ -7,10 +7,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use proof::{
-    error::Error,
-    types::{KEY_BYTES_MAX, Seq},
-};
+use types::{KEY_BYTES_MAX, Seq, error::Error};
 
 use super::{
     error::{IndexError, Result},

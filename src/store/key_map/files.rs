@@ -14,10 +14,8 @@ use std::{
 };
 
 use base::env::{File, Io, OpenMode};
-use proof::{
-    error::{Code, Error, Result},
-    proof::key_map::{MERGED_RUNS, Row},
-};
+use proof::proof::key_map::{MERGED_RUNS, Row};
+use types::error::{Code, Error, Result};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{

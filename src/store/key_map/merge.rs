@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use proof::{error::Result, proof::key_map::Row};
+use proof::proof::key_map::Row;
+use types::error::Result;
 
 use super::{files::RunWriter, run::Run, tile::TILE_ROWS};
 

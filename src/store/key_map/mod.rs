@@ -20,13 +20,11 @@ mod tile;
 use std::{collections::BTreeMap, ops::Range, path::Path, sync::Arc};
 
 use base::env::Io;
-use proof::{
-    error::{Code, Error, Result},
-    proof::{
-        Hash,
-        key_map::{HEAD_STEP, MERGED_RUNS, Row, SMALL_RUN, cover},
-    },
+use proof::proof::{
+    Hash,
+    key_map::{HEAD_STEP, MERGED_RUNS, Row, SMALL_RUN, cover},
 };
+use types::error::{Code, Error, Result};
 
 pub use self::snapshot::Snapshot;
 use self::{files::Files, merge::Merge, run::Run};

@@ -2,15 +2,13 @@
 
 use std::{borrow::Cow, fmt, ops::Range};
 
-use proof::{
-    error::{Code, Error, Result},
-    proof::{
-        Hash,
-        inclusion::inclusion_proof,
-        key_map::{PAGE_BYTES, PAGE_ROWS, PageProof, Row},
-        memory::MemoryTree,
-    },
+use proof::proof::{
+    Hash,
+    inclusion::inclusion_proof,
+    key_map::{PAGE_BYTES, PAGE_ROWS, PageProof, Row},
+    memory::MemoryTree,
 };
+use types::error::{Code, Error, Result};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{

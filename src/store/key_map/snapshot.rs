@@ -2,13 +2,11 @@
 
 use std::{ops::Range, sync::Arc};
 
-use proof::{
-    error::Result,
-    proof::{
-        Hash,
-        key_map::{Head, PAGE_ROWS, Row, RunProof, overlap},
-    },
+use proof::proof::{
+    Hash,
+    key_map::{Head, PAGE_ROWS, Row, RunProof, overlap},
 };
+use types::error::Result;
 
 use super::run::Run;
 
@@ -40,7 +38,7 @@ impl Snapshot {
     /// `limit` records there; `tail` are the positions of those behind the map, ascending. Reads the disk.
     ///
     /// # Errors
-    /// [`Code::Corrupt`](proof::error::Code::Corrupt) for a damaged file, which is removed: open the map again.
+    /// [`Code::Corrupt`](types::error::Code::Corrupt) for a damaged file, which is removed: open the map again.
     pub fn prove(
         &self,
         key_hash: &Hash,

@@ -24,8 +24,8 @@ use base::{
     env::{File, Io, OpenMode},
 };
 use parking_lot::Mutex;
-use proof::types::{LogId, LogIndex, SegmentId, Seq};
 use rkyv::{Archive, Deserialize, Serialize, rancor};
+use types::{LogId, LogIndex, SegmentId, Seq};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::listed::{Flags, Row};

@@ -4,9 +4,9 @@
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 
 use base::env::OpenMode;
-use proof::{
+use types::{
+    SegmentId,
     error::{Error, Result},
-    types::SegmentId,
 };
 
 use super::{ListedSegment, Row, Sealed};
@@ -78,7 +78,7 @@ impl Sealed {
     /// Gives a segment's name to its converted file, which is synced and checked. The caller holds [`Sealed::lock_file`]. Blocks.
     ///
     /// # Errors
-    /// [`Code::Io`](proof::error::Code::Io). The segment can be read all the same, since both files are right.
+    /// [`Code::Io`](types::error::Code::Io). The segment can be read all the same, since both files are right.
     pub fn install_converted(&self, listed: &ListedSegment, converted: &Path) -> Result<()> {
         let (id, path) = (listed.summary().id(), self.dir.join(file_name(listed.summary().id())));
         let failed = |error| Error::io(format!("replacing {}", path.display()), &error);

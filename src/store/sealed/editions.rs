@@ -5,12 +5,12 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use proof::{
-    error::{Error, Result},
-    retention::{Horizons, Retention},
-    types::{SegmentId, Seq},
-};
+use proof::retention::{Horizons, Retention};
 use tokio::sync::{Mutex, OwnedMutexGuard};
+use types::{
+    SegmentId, Seq,
+    error::{Error, Result},
+};
 
 use super::{ListedSegment, Sealed};
 use crate::segment::{Segment, Withheld, file_name, remove, stub_name};
@@ -45,7 +45,7 @@ impl Sealed {
     /// Call this before another edition gets the name of a segment's file or stub. Blocks.
     ///
     /// # Errors
-    /// [`Code::Io`](proof::error::Code::Io).
+    /// [`Code::Io`](types::error::Code::Io).
     pub fn expect_edition(&self, listed: &ListedSegment) -> Result<()> {
         self.expect_rewrite(listed.summary().id());
         self.catalog.forget(&listed.row).map_err(|error| Error::io("writing the catalog of segments", &error))
@@ -117,7 +117,7 @@ impl Sealed {
     /// Deletes the damaged file of a segment that a start has set aside.
     ///
     /// # Errors
-    /// [`Code::Io`](proof::error::Code::Io).
+    /// [`Code::Io`](types::error::Code::Io).
     pub fn remove_set_aside(&self, id: SegmentId) -> Result<()> {
         remove(&*self.io, &self.dir.join(file_name(id)).with_added_extension("damaged"))
     }
@@ -134,7 +134,7 @@ impl Sealed {
     /// Drops hot records and the copies of cold blocks, and makes the removal of filters durable. Blocks.
     ///
     /// # Errors
-    /// [`Code::Io`](proof::error::Code::Io).
+    /// [`Code::Io`](types::error::Code::Io).
     pub fn drop_copies(&self) -> Result<()> {
         self.hot.clear();
         self.cold

@@ -11,7 +11,7 @@ use std::{
 };
 
 use base::threads::rest;
-use proof::{error::Result, types::Op};
+use types::{Op, error::Result};
 
 use super::{ListedSegment, Pinned, Sealed, stream_rows};
 use crate::{
@@ -263,7 +263,7 @@ pub(super) fn row(entry: KeyEntry) -> Row {
 #[cfg(test)]
 mod tests {
     use base::env::real::RealIo;
-    use proof::types::{SegmentId, Seq};
+    use types::{SegmentId, Seq};
 
     use super::*;
     use crate::sealed::{SealedOptions, cold::cache::ColdCacheOptions};

@@ -12,8 +12,8 @@ use std::{hash::BuildHasher, sync::Arc};
 
 use bytes::{Buf, BufMut, Bytes};
 use foldhash::{SharedSeed, fast::FixedState, quality::SeedableRandomState};
-use proof::types::{Op, Record, Seq};
 use quick_cache::{Weighter, sync::Cache};
+use types::{Op, Record, Seq};
 
 use super::{ListedSegment, Lookup};
 

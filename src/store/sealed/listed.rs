@@ -10,10 +10,10 @@ use std::{
 use arc_swap::ArcSwapOption;
 use base::env::Io;
 use parking_lot::Mutex;
-use proof::{
+use proof::stream_name::seq_in_key;
+use types::{
+    RESERVED_KEY_PREFIX, Seq,
     error::{Code, Error, Result},
-    stream_name::seq_in_key,
-    types::{RESERVED_KEY_PREFIX, Seq},
 };
 
 use crate::segment::{

@@ -3,10 +3,7 @@
 use std::{ops::ControlFlow, sync::Arc};
 
 use base::memory::Meter;
-use proof::{
-    error::Result,
-    types::{Op, Record, Seq, Versions},
-};
+use types::{Op, Record, Seq, Versions, error::Result};
 
 use super::{ListedSegment, Lookup, Missing, Pinned, Sealed, end_of, stream_rows};
 use crate::segment::{Segment, Version};
@@ -27,7 +24,7 @@ impl Sealed {
     /// The newest sealed version of a key, tombstones included.
     ///
     /// # Errors
-    /// [`Io`](proof::error::Code::Io), [`Corrupt`](proof::error::Code::Corrupt).
+    /// [`Io`](types::error::Code::Io), [`Corrupt`](types::error::Code::Corrupt).
     pub fn newest(&self, key: &[u8]) -> Result<Option<(Seq, Op)>> {
         self.newest_in(&self.pin(), key)
     }

@@ -9,9 +9,9 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use proof::{
+use types::{
+    ColdBlock, SegmentId, Seq,
     error::{Error, Lost, Result},
-    types::{ColdBlock, SegmentId, Seq},
 };
 
 use super::Sealed;

@@ -45,9 +45,9 @@ use std::{
 use arc_swap::ArcSwap;
 use base::{env::Io, memory::Meter};
 use parking_lot::Mutex;
-use proof::{
+use types::{
+    ColdBlock, Record, SegmentId, Seq,
     error::{Code, Error, Result},
-    types::{ColdBlock, Record, SegmentId, Seq},
 };
 
 use self::{

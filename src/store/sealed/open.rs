@@ -20,9 +20,9 @@ use base::{
     env::Io,
 };
 use parking_lot::Mutex;
-use proof::{
+use types::{
+    SegmentId, Seq,
     error::{Code, Error, Result},
-    types::{SegmentId, Seq},
 };
 
 use super::{

@@ -3,7 +3,7 @@
 use std::{io::ErrorKind, path::Path, sync::Arc};
 
 use base::env::{OpenMode, ReadAhead};
-use proof::error::{Code, Error, Result};
+use types::error::{Code, Error, Result};
 
 use super::{ListedSegment, Sealed};
 use crate::segment::{BlockCache, Segment, file_name, stub_name};

@@ -2,7 +2,7 @@
 
 use std::iter;
 
-use proof::error::Result;
+use types::error::Result;
 
 use super::{Pinned, feed::row, stream_rows};
 use crate::{

@@ -11,11 +11,8 @@
 use std::{iter, sync::Arc};
 
 use bytes::{Buf, Bytes};
-use proof::{
-    error::Result,
-    stream_name::{NAME_BYTES_MAX, SEQ_DIGITS, seq_digits, seq_in_key},
-    types::Seq,
-};
+use proof::stream_name::{NAME_BYTES_MAX, SEQ_DIGITS, seq_digits, seq_in_key};
+use types::{Seq, error::Result};
 
 use crate::{
     index::{self, Index, KeyRange, Newest, Row},

@@ -9,11 +9,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use proof::{
-    error::Result,
-    stream_name::{StreamName, first_position_from, key_of, seq_in_key},
-    types::{Seq, TimestampMs},
-};
+use proof::stream_name::{StreamName, first_position_from, key_of, seq_in_key};
+use types::{Seq, TimestampMs, error::Result};
 
 use super::{
     ListedSegment, Pinned, Sealed,

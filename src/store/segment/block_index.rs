@@ -248,8 +248,8 @@ pub(super) fn join(sum: &BlockSum, place: &Place) -> Result<Block, &'static str>
 
 #[cfg(test)]
 mod tests {
-    use proof::types::{LogId, LogIndex};
     use proptest::prelude::*;
+    use types::{LogId, LogIndex};
 
     use super::*;
 

@@ -14,8 +14,8 @@ use std::{
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
-use proof::{error::Result, types::ColdBlock};
 use quick_cache::{OptionsBuilder, Weighter, sync::Cache};
+use types::{ColdBlock, error::Result};
 
 use super::{
     BLOCK_BYTES,
@@ -213,7 +213,7 @@ impl BlockCache {
 
 #[cfg(test)]
 mod tests {
-    use proof::error::{Code, Error};
+    use types::error::{Code, Error};
 
     use super::*;
 

@@ -2,9 +2,9 @@
 
 use std::ops::{Range, RangeInclusive};
 
-use proof::{
+use types::{
+    ColdBlock, Seq,
     error::{Error, Result},
-    types::{ColdBlock, Seq},
 };
 
 use super::{KeptBlocks, Segment, contents::Kind, scan::AHEAD_BYTES_MAX};
@@ -37,7 +37,7 @@ impl Segment {
     /// large value, these are the positions of the block of its record. None for a block that no record needs.
     ///
     /// # Errors
-    /// [`Code::Io`](proof::error::Code::Io) and [`Code::Corrupt`](proof::error::Code::Corrupt) of the file or stub.
+    /// [`Code::Io`](types::error::Code::Io) and [`Code::Corrupt`](types::error::Code::Corrupt) of the file or stub.
     pub fn positions_in(&self, block: u32) -> Result<Option<RangeInclusive<Seq>>> {
         let mut at = self.entry(block)?;
         if at.kind == Kind::Value {

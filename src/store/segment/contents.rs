@@ -11,8 +11,8 @@
 //! The two are apart because only the contents are decided by the log: the digest of a segment is over header
 //! and contents, and with them every block can be checked alone, from whichever copy it was read.
 
-use proof::types::{KEY_BYTES_MAX, LogId, LogIndex, VALUE_BYTES_MAX};
 use rkyv::{Archive, Deserialize, Serialize};
+use types::{KEY_BYTES_MAX, LogId, LogIndex, VALUE_BYTES_MAX};
 
 use super::{
     BLOCK_BYTES, IDEMPOTENCY_BYTES_MAX, INLINE_VALUE_BYTES_MAX, KEY_BLOCK_BYTES, LEAF_HASH_BYTES,

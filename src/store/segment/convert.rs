@@ -7,8 +7,8 @@ use std::{
 };
 
 use base::threads::{budget, parallel};
-use proof::error::{Code, Error, Result};
 use search::table::is_wide;
+use types::error::{Code, Error, Result};
 
 use super::{
     EventBlock, Packing, Segment,
@@ -209,7 +209,7 @@ fn is_sound(stored: &StoredTable, decodes: bool) -> bool {
 mod tests {
     use std::collections::BTreeSet;
 
-    use proof::types::{Op, Seq};
+    use types::{Op, Seq};
 
     use super::*;
     use crate::segment::{

@@ -11,8 +11,8 @@
 use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes};
-use proof::error::Result;
 use rkyv::{Archived, rancor};
+use types::error::Result;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{

@@ -17,7 +17,7 @@
 //! and in an archived object. `check` is BLAKE3 of the trailer before it, cut to 128 bits; a reader believes
 //! nothing else before it.
 
-use proof::types::{SegmentId, Seq};
+use types::{SegmentId, Seq};
 
 /// Size of the header, in bytes.
 pub const HEADER_BYTES: usize = 64;

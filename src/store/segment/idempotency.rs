@@ -4,7 +4,7 @@
 //! object, and an edition may have one byte in its place. The caller says when: [`crate::state::idempotency_window`].
 
 use bytes::Bytes;
-use proof::error::Result;
+use types::error::Result;
 
 use super::Segment;
 
@@ -36,7 +36,7 @@ impl Segment {
     /// The idempotency outcomes, as the caller gave them, unless they were [dropped](Self::has_dropped_idempotency). Not kept.
     ///
     /// # Errors
-    /// [`Code::Io`](proof::error::Code::Io), [`Code::Corrupt`](proof::error::Code::Corrupt).
+    /// [`Code::Io`](types::error::Code::Io), [`Code::Corrupt`](types::error::Code::Corrupt).
     pub fn idempotency(&self) -> Result<Bytes> {
         self.load(self.directory.idempotency)
     }
@@ -46,7 +46,7 @@ impl Segment {
 mod tests {
     use std::collections::BTreeSet;
 
-    use proof::error::Code;
+    use types::error::Code;
 
     use super::*;
     use crate::segment::{

@@ -11,8 +11,8 @@
 //!
 //! Ends rather than starts and lengths: a key is the bytes between two neighbours, at four bytes a row.
 
-use proof::types::{KEY_BYTES_MAX, Op};
 use rkyv::{Archive, Serialize, rancor};
+use types::{KEY_BYTES_MAX, Op};
 
 use super::{KEY_BLOCK_BYTES, RECORDS_MAX};
 

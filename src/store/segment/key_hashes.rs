@@ -3,11 +3,10 @@
 use std::ops::Range;
 
 use proof::{
-    error::Result,
     proof::{Hash, sha256_many::sha256_each},
     stream_name::key_of,
-    types::Seq,
 };
+use types::{Seq, error::Result};
 
 use super::{KeptBlocks, Segment, key_block::KeyBlockView, lost};
 

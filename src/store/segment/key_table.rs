@@ -5,8 +5,8 @@
 
 use std::{cmp::Ordering, hint::black_box};
 
-use proof::error::{Code, Error, Result};
 use rkyv::rancor;
+use types::error::{Code, Error, Result};
 
 use super::{
     filter::{self, KeyHash},
@@ -141,8 +141,8 @@ fn compare(arena: &[u8], a: &KeyVersion, b: &KeyVersion) -> Ordering {
 mod tests {
     use std::collections::BTreeMap;
 
-    use proof::types::Op;
     use proptest::prelude::*;
+    use types::Op;
 
     use super::*;
     use crate::segment::key_block::{KeyBlockView, KeyIndexView};

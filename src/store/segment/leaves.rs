@@ -5,11 +5,10 @@ use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
 use proof::{
-    error::Result,
     proof::{Hash, frontier::Frontier, growth::Growth},
     retention::Removed,
-    types::Seq,
 };
+use types::{Seq, error::Result};
 
 use super::{
     Caching, KeptBlocks, LEAF_HASH_BYTES, LEAVES_PER_BLOCK, RecordWalk, SUBTREE_LEAVES, Segment,
@@ -30,7 +29,7 @@ impl Segment {
     /// The leaf hashes of a range, one behind the other.
     ///
     /// # Errors
-    /// [`Code::NotFound`](proof::error::Code::NotFound) when not all of the range is this segment's; else as
+    /// [`Code::NotFound`](types::error::Code::NotFound) when not all of the range is this segment's; else as
     /// [`Segment::record`]: a stub needs its archive for keyless events.
     pub fn leaf_hashes(&self, range: Range<Seq>) -> Result<Bytes> {
         let hashes = self.leaves_of(range)?;
@@ -40,7 +39,7 @@ impl Segment {
     /// The frontier of the tree behind the segment's last record, from its subtrees and its last leaves.
     ///
     /// # Errors
-    /// As [`Segment::leaf_hashes`]; [`Code::Corrupt`](proof::error::Code::Corrupt) if that is not the segment's root.
+    /// As [`Segment::leaf_hashes`]; [`Code::Corrupt`](types::error::Code::Corrupt) if that is not the segment's root.
     pub fn frontier_after(&self) -> Result<Frontier> {
         let summary = self.summary();
         let mut tree = Growth::from_frontier(&Frontier::decode(&summary.frontier_before)?);

@@ -8,9 +8,9 @@
 use std::{fmt, ops::Range};
 
 use bytes::{Buf, BufMut};
-use proof::{
+use types::{
+    SegmentId, Seq,
     error::{Code, Error, Lost, Result},
-    types::{SegmentId, Seq},
 };
 
 use super::{LEAF_HASH_BYTES, Segment, block_index::Block};

@@ -35,7 +35,7 @@
 //! The ends of the file are drawn in [`format`](mod@format), the footer in `contents` and `block_index`, records in
 //! `record_block`, keys in `key_block`, the filter in [`filter`]. `tables` and `directory` say what of them is in memory.
 
-use proof::types::{LogId, Op, SegmentId, Seq, TimestampMs};
+use types::{LogId, Op, SegmentId, Seq, TimestampMs};
 
 mod block_index;
 mod cache;

@@ -14,9 +14,9 @@ use std::{
 };
 
 use base::env::Io;
-use proof::{
+use types::{
+    SegmentId,
     error::{Error, Result},
-    types::SegmentId,
 };
 
 const UNFINISHED: &str = ".tmp";
@@ -82,7 +82,7 @@ pub fn unfinished(path: &Path) -> PathBuf {
 /// of a process.
 ///
 /// # Errors
-/// [`Code::Io`](proof::error::Code::Io) when the directory cannot be read or a file not be removed.
+/// [`Code::Io`](types::error::Code::Io) when the directory cannot be read or a file not be removed.
 pub fn remove_unfinished(io: &dyn Io, dir: &Path) -> Result<()> {
     let names = io.list(dir).map_err(|error| Error::io(format!("listing {}", dir.display()), &error))?;
     for name in names {
@@ -96,7 +96,7 @@ pub fn remove_unfinished(io: &dyn Io, dir: &Path) -> Result<()> {
 /// Removes a file that may not be there.
 ///
 /// # Errors
-/// [`Code::Io`](proof::error::Code::Io).
+/// [`Code::Io`](types::error::Code::Io).
 pub fn remove(io: &dyn Io, path: &Path) -> Result<()> {
     match io.remove(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(removing(path, &error)),

@@ -9,7 +9,7 @@
 use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes};
-use proof::{error::Result, types::Seq};
+use types::{Seq, error::Result};
 
 use super::{Segment, directory::ByRecord};
 

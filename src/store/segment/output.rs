@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use proof::error::{Error, Result};
+use types::error::{Error, Result};
 
 use super::{
     Packing, SegmentSummary,

@@ -7,8 +7,8 @@ use std::io::{self, Write};
 
 use base::{env::File, threads::budget};
 use bytes::Bytes;
-use proof::error::{Code, Error, Result};
 use rkyv::rancor;
+use types::error::{Code, Error, Result};
 
 use super::{
     Packing, Segment,

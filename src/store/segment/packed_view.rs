@@ -7,7 +7,7 @@ use std::{io, sync::Arc};
 use base::env::File;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use proof::error::Result;
+use types::error::Result;
 
 use super::{Packing, Segment, contents::Place, pack::Layout, whole_file::Part};
 

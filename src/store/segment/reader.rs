@@ -20,10 +20,10 @@ use base::{
     runtime::{HEAVY_BYTES, without_blocking_others},
 };
 use bytes::Bytes;
-use proof::{
+use proof::stream_name::key_of;
+use types::{
+    Op, Record, SegmentId, Seq,
     error::{Code, Error, Result},
-    stream_name::key_of,
-    types::{Op, Record, SegmentId, Seq},
 };
 
 use super::{

@@ -14,8 +14,8 @@
 //! An entry's records share a time, so times are runs. The commitment of a big value is kept so that its leaf
 //! can be rebuilt without reading it; `block` says where it lies when it does not follow its key.
 
-use proof::types::{KEY_BYTES_MAX, Op, TimestampMs, VALUE_BYTES_MAX};
 use rkyv::{Archive, Serialize, rancor};
+use types::{KEY_BYTES_MAX, Op, TimestampMs, VALUE_BYTES_MAX};
 
 use super::{COMMITMENT_BYTES_MIN, INLINE_VALUE_BYTES_MAX, RecordRef};
 
@@ -215,8 +215,8 @@ impl<'a> RecordBlockView<'a> {
 
 #[cfg(test)]
 mod tests {
-    use proof::types::Seq;
     use proptest::prelude::*;
+    use types::Seq;
 
     use super::*;
 

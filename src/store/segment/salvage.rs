@@ -15,13 +15,13 @@ use std::{collections::BTreeSet, io::Write, ops::Range};
 
 use base::env::File;
 use bytes::Bytes;
-use proof::{
+use proof::proof::{
+    Hash,
+    leaf::{Leaf, NO_VALUE},
+};
+use types::{
+    Op, Seq,
     error::{Code, Result},
-    proof::{
-        Hash,
-        leaf::{Leaf, NO_VALUE},
-    },
-    types::{Op, Seq},
 };
 
 use super::{

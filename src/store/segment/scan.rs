@@ -6,9 +6,9 @@ use std::ops::{ControlFlow, Deref, Range};
 
 use base::memory::Meter;
 use bytes::Bytes;
-use proof::{
+use types::{
+    ColdBlock, Op, Record, Seq,
     error::{Error, Result},
-    types::{ColdBlock, Op, Record, Seq},
 };
 
 use super::{

@@ -7,8 +7,8 @@ use base::{
     env::Appender,
     threads::{Behind, parallel},
 };
-use proof::error::{Error, Result};
 use search::piece_filter::{BlockPieces, Builder};
+use types::error::{Error, Result};
 
 use super::{
     Packing,

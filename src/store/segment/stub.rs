@@ -23,11 +23,11 @@ use std::{io::Write, ops::Range, path::Path, sync::Arc};
 
 use base::env::File;
 use bytes::Bytes;
-use proof::{
-    error::{Code, Error, Result},
-    types::ColdBlock,
-};
 use rkyv::rancor;
+use types::{
+    ColdBlock,
+    error::{Code, Error, Result},
+};
 
 use super::{
     BlockCache, Idempotency, Packing, Segment, SegmentHead,

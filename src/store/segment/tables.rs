@@ -8,7 +8,7 @@ use std::{ops::Range, sync::Arc};
 
 use base::runtime::without_blocking_others;
 use bytes::Bytes;
-use proof::error::{Error, Result};
+use types::error::{Error, Result};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{

@@ -4,12 +4,10 @@
 use std::{fs, path::Path, sync::Arc};
 
 use base::env::real::RealIo;
-use proof::{
-    proof::{Hash, frontier::Frontier},
-    types::{LogIndex, VALUE_BYTES_MAX},
-};
+use proof::proof::{Hash, frontier::Frontier};
 use proptest::prelude::*;
 use rkyv::rancor;
+use types::{LogIndex, VALUE_BYTES_MAX};
 
 use super::{
     contents::{Contents, Places},

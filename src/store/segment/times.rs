@@ -1,9 +1,6 @@
 //! The times of single records, for a bisection.
 
-use proof::{
-    error::Result,
-    types::{Seq, TimestampMs},
-};
+use types::{Seq, TimestampMs, error::Result};
 
 use super::{Caching, KeptBlocks, Segment, record_block::RecordBlockView};
 

@@ -15,7 +15,6 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use proof::{
-    error::Result,
     proof::{
         Hash,
         frontier::Frontier,
@@ -23,8 +22,8 @@ use proof::{
         leaf::{Leaf, NO_VALUE, hash_records},
     },
     stream_name::{SEQ_DIGITS, own_prefix, seq_digits},
-    types::{Op, RESERVED_KEY_PREFIX, Seq},
 };
+use types::{Op, RESERVED_KEY_PREFIX, Seq, error::Result};
 
 use super::{
     Caching, INLINE_VALUE_BYTES_MAX, LEAF_HASH_BYTES, Segment,
@@ -55,8 +54,8 @@ impl Segment {
     /// the blocks that an object leaves out. Of a [salvaged](Segment::is_salvaged) segment it checks only the blocks' hashes.
     ///
     /// # Errors
-    /// [`Code::Corrupt`](proof::error::Code::Corrupt) with the first thing that is wrong;
-    /// [`Code::Io`](proof::error::Code::Io).
+    /// [`Code::Corrupt`](types::error::Code::Corrupt) with the first thing that is wrong;
+    /// [`Code::Io`](types::error::Code::Io).
     pub fn verify(&self, on_leaf: impl FnMut(&Hash)) -> Result<()> {
         if self.stub.is_some() {
             return self.verify_stub(on_leaf);

@@ -8,12 +8,11 @@ use std::{
 use base::{memory::Meter, sender::Sender};
 use bytes::Bytes;
 use proof::{
-    error::Result,
     proof::leaf::Leaf,
     retention::Removed,
     stream_name::{SEQ_DIGITS, is_event, seq_digits},
-    types::{Op, Seq, TimestampMs},
 };
+use types::{Op, Seq, TimestampMs, error::Result};
 
 use super::{
     Caching, KeptBlocks, Segment, StreamPart, Withheld,

@@ -8,9 +8,9 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use proof::{
+use types::{
+    ColdBlock,
     error::{Code, Error, Result},
-    types::ColdBlock,
 };
 
 use super::{

@@ -14,13 +14,13 @@ use std::{
 
 use base::env::{Appender, Io, OpenMode};
 use bytes::Bytes;
-use proof::{
-    error::{Code, Error, Result},
-    stream_name::{SEQ_DIGITS, StreamName, is_event},
-    types::{KEY_BYTES_MAX, LogId, Op, Seq, TimestampMs, VALUE_BYTES_MAX},
-};
+use proof::stream_name::{SEQ_DIGITS, StreamName, is_event};
 use rkyv::rancor;
 use search::piece_filter::{Builder, Outline};
+use types::{
+    KEY_BYTES_MAX, LogId, Op, Seq, TimestampMs, VALUE_BYTES_MAX,
+    error::{Code, Error, Result},
+};
 
 use super::{
     BLOCK_BYTES, COMMITMENT_BYTES_MIN, IDEMPOTENCY_BYTES_MAX, INLINE_VALUE_BYTES_MAX, LEAF_HASH_BYTES,

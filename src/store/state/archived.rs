@@ -10,11 +10,11 @@
 //! ```
 
 use bytes::Bytes;
-use proof::{
-    error::{Code, Error, Result},
-    types::{SegmentId, Seq},
-};
 use rkyv::{Archive, Serialize, rancor};
+use types::{
+    SegmentId, Seq,
+    error::{Code, Error, Result},
+};
 
 use super::entry::{self, KIND_ARCHIVED};
 

@@ -9,11 +9,11 @@
 //! ```
 
 use bytes::Bytes;
-use proof::{
-    error::{Code, Error, Result},
-    types::SegmentId,
-};
 use rkyv::{Archive, Serialize, rancor};
+use types::{
+    SegmentId,
+    error::{Code, Error, Result},
+};
 
 use super::entry::{self, KIND_SEALED};
 use crate::segment::SegmentSummary;

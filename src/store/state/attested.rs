@@ -6,9 +6,9 @@
 
 use std::{collections::VecDeque, ops::Range};
 
-use proof::{
+use types::{
+    SegmentId,
     error::{Code, Error, Result},
-    types::SegmentId,
 };
 
 use super::attestation::{Attestation, Fingerprint};

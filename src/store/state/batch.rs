@@ -25,11 +25,11 @@ mod view;
 
 pub use base::options::{ArchivedCondition, Condition};
 use bytes::Bytes;
-use proof::{
-    error::{Code, Error, Result},
-    types::TimestampMs,
-};
 use rkyv::{Archive, Serialize};
+use types::{
+    TimestampMs,
+    error::{Code, Error, Result},
+};
 
 pub(super) use self::draft::key_hash;
 use self::{blob::Blob, senders::SenderTable};
@@ -179,8 +179,8 @@ pub fn restamp(entry: &Bytes, timestamp_ms: TimestampMs) -> Result<Bytes> {
 
 #[cfg(test)]
 mod tests {
-    use proof::types::{KEY_BYTES_MAX, Op, VALUE_BYTES_MAX};
     use proptest::prelude::*;
+    use types::{KEY_BYTES_MAX, Op, VALUE_BYTES_MAX};
 
     use super::*;
 

@@ -12,11 +12,11 @@
 //!
 //! Signers are the rows of [`signers`](super::signers), what was forwarded those of [`forwarded`](super::forwarded); what is archived has the fields of [`Archived`] in their order. An archive ends with the length of the membership, which is never that long, so the end tells them apart.
 
-use proof::{
-    error::{Code, Error, Result},
-    types::TimestampMs,
-};
 use rkyv::{Archive, Deserialize, Serialize, rancor};
+use types::{
+    TimestampMs,
+    error::{Code, Error, Result},
+};
 
 use super::{
     archived::{ARCHIVED_BYTES, Archived},
@@ -142,8 +142,9 @@ fn split(bytes: &[u8]) -> Option<(&[u8], Level2)> {
 
 #[cfg(test)]
 mod tests {
-    use proof::{proof::key::Signer, types::Seq};
+    use proof::proof::key::Signer;
     use proptest::prelude::*;
+    use types::Seq;
 
     use super::*;
     use crate::state::{

@@ -4,10 +4,7 @@
 use std::{collections::BTreeSet, vec};
 
 use bytes::Bytes;
-use proof::{
-    error::Result,
-    types::{KEY_BYTES_MAX, Op, Seq},
-};
+use types::{KEY_BYTES_MAX, Op, Seq, error::Result};
 
 use super::{
     State,

@@ -2,10 +2,7 @@
 //! memtable or a key table is looked at by itself.
 
 use bytes::Bytes;
-use proof::{
-    error::Result,
-    types::{Seq, end_of_unlisted},
-};
+use types::{Seq, end_of_unlisted, error::Result};
 
 use super::{
     State,

@@ -11,7 +11,7 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use proof::types::{Op, Seq};
+use types::{Op, Seq};
 
 use super::{State, batch::OpView, view::View};
 

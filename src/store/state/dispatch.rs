@@ -17,8 +17,8 @@ use std::sync::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use proof::types::Seq;
 use tokio::sync::Notify;
+use types::Seq;
 
 use self::ranges::{End, Ranges};
 use super::State;

@@ -4,8 +4,8 @@
 //! part of the format. A Raft leader's blank entry is no bytes at all.
 
 use bytes::Bytes;
-use proof::error::{Code, Error, Result};
 use rkyv::{Serialize, api::high::HighSerializer, rancor, ser::allocator::ArenaHandle, util::AlignedVec};
+use types::error::{Code, Error, Result};
 
 /// Records: [`Batch`](super::batch::Batch).
 pub const KIND_BATCH: u8 = 1;
@@ -66,7 +66,8 @@ where
 
 #[cfg(test)]
 mod tests {
-    use proof::{proof::key::Signer, types::SegmentId};
+    use proof::proof::key::Signer;
+    use types::SegmentId;
 
     use crate::state::{
         archived::Archived,

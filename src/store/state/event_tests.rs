@@ -8,10 +8,8 @@ use base::{
     sim::{SimIo, SimRng},
 };
 use bytes::Bytes;
-use proof::{
-    stream_name::StreamName,
-    types::{Op, Seq},
-};
+use proof::stream_name::StreamName;
+use types::{Op, Seq};
 
 use super::{
     State, StateOptions,

@@ -13,9 +13,9 @@
 use std::collections::BTreeMap;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use proof::{
+use types::{
+    NodeId, Seq,
     error::{Code, Error, Result},
-    types::{NodeId, Seq},
 };
 
 use super::{

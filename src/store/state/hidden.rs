@@ -6,12 +6,9 @@ use std::sync::{
 };
 
 use base::access::{LedgerKeys, key::KeyId};
-use proof::{
-    error::Result,
-    proof::key_map::HEAD_KEY,
-    types::{AUDIT_KEY_PREFIX, Seq},
-};
+use proof::proof::key_map::HEAD_KEY;
 use search::query::{SETTINGS_KEY, SettingsTable};
+use types::{AUDIT_KEY_PREFIX, Seq, error::Result};
 
 use super::State;
 

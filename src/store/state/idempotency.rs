@@ -16,9 +16,9 @@
 use std::collections::VecDeque;
 
 use hashbrown::HashMap;
-use proof::{
+use types::{
+    Seq, TimestampMs,
     error::{Code, Error, Result},
-    types::{Seq, TimestampMs},
 };
 
 use super::{

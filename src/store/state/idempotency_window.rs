@@ -11,7 +11,7 @@
 
 use std::sync::Arc;
 
-use proof::{error::Result, types::TimestampMs};
+use types::{TimestampMs, error::Result};
 
 use super::{boundary::Boundary, idempotency::Table, settings::Settings};
 use crate::{

@@ -9,11 +9,11 @@
 use std::{borrow::Borrow, collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
-use proof::{
-    error::{Code, Error, Result},
-    types::Seq,
-};
 use rkyv::{Archive, Deserialize, Serialize, rancor};
+use types::{
+    Seq,
+    error::{Code, Error, Result},
+};
 
 use super::{
     State,

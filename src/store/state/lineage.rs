@@ -2,10 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use proof::{
-    error::Result,
-    types::{Op, Seq},
-};
+use types::{Op, Seq, error::Result};
 
 use super::{State, record::Record, records::NO_SEQ};
 use crate::segment::Note;

@@ -18,10 +18,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use proof::{
-    stream_name::seq_in_key,
-    types::{Op, Seq, TimestampMs},
-};
+use proof::stream_name::seq_in_key;
+use types::{Op, Seq, TimestampMs};
 
 use super::{
     batch::BatchView,

@@ -69,9 +69,9 @@ use arc_swap::ArcSwap;
 use base::planted::{Planted, is_planted};
 use parking_lot::Mutex;
 pub use proof::proof::link;
-use proof::{
+use types::{
+    LogId, SegmentId, Seq, TimestampMs,
     error::{Code, Error, Result},
-    types::{LogId, SegmentId, Seq, TimestampMs},
 };
 
 use self::{

@@ -5,7 +5,8 @@
 
 use base::memory::Meter;
 use bytes::Bytes;
-use proof::{error::Result, stream_name::seq_in_key, types::Seq};
+use proof::stream_name::seq_in_key;
+use types::{Seq, error::Result};
 
 use super::{
     record::Record,

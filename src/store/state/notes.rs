@@ -1,7 +1,7 @@
 //! The notes of one memtable's records. Plain writes never touch them.
 
 use parking_lot::RwLock;
-use proof::types::Seq;
+use types::Seq;
 
 use crate::segment::Note;
 

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use bytes::BufMut;
-use proof::types::Seq;
+use types::Seq;
 
 /// What became of a batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! The positions of one key's records, oldest first. All other reads of a key go backwards from its newest version.
 
-use proof::{error::Result, types::Seq};
+use types::{Seq, error::Result};
 
 use super::State;
 use crate::sealed::Lookup;

@@ -4,11 +4,8 @@ use std::sync::Arc;
 
 use base::memory::Meter;
 use bytes::Bytes;
-use proof::{
-    error::Result,
-    proof::key_map::HEAD_KEY,
-    types::{RESERVED_KEY_PREFIX, Seq},
-};
+use proof::proof::key_map::HEAD_KEY;
+use types::{RESERVED_KEY_PREFIX, Seq, error::Result};
 
 use super::{
     State, Values,
@@ -22,7 +19,7 @@ impl State {
     /// The newest version of a key, tombstones included.
     ///
     /// # Errors
-    /// [`Code::Io`](proof::error::Code::Io) and [`Code::Corrupt`](proof::error::Code::Corrupt) of a segment that
+    /// [`Code::Io`](types::error::Code::Io) and [`Code::Corrupt`](types::error::Code::Corrupt) of a segment that
     /// has to be read, as all reads here.
     pub fn newest(&self, key: &[u8]) -> Result<Option<Record>> {
         self.newest_with(key, Meter::NONE)

@@ -1,8 +1,8 @@
 //! What reads return: records, and pages of them.
 
 use bytes::Bytes;
-use proof::types::Seq;
-pub use proof::types::{Record, Versions};
+use types::Seq;
+pub use types::{Record, Versions};
 
 /// A page of keys in byte order, all as of one position.
 #[derive(Clone, Debug, Default)]

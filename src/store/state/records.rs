@@ -17,7 +17,7 @@ use std::{
     },
 };
 
-use proof::types::{Seq, TimestampMs};
+use types::{Seq, TimestampMs};
 
 use crate::state::{
     batch::{BatchView, OpView},

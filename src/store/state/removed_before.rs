@@ -5,10 +5,12 @@
 
 use base::memory::Meter;
 use proof::{
-    error::{Error, Result},
     retention::{RETENTION_KEY, Removed, Retention, Version},
     stream_name::StreamName,
-    types::Seq,
+};
+use types::{
+    Seq,
+    error::{Error, Result},
 };
 
 use super::{State, values::Values};

@@ -3,12 +3,9 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use proof::{
-    error::Result,
-    proof::key_map::HEAD_KEY,
-    types::{Op, Seq, is_hidden_key},
-};
+use proof::proof::key_map::HEAD_KEY;
 use search::query::SETTINGS_KEY;
+use types::{Op, Seq, error::Result, is_hidden_key};
 
 use super::{
     batch::{Batch, BatchView, Draft, OpCondition},

@@ -4,10 +4,7 @@ use std::iter::{self, Peekable};
 
 use base::memory::Meter;
 use bytes::Bytes;
-use proof::{
-    error::Result,
-    types::{Op, Seq, end_of_unlisted},
-};
+use types::{Op, Seq, end_of_unlisted, error::Result};
 
 use super::{
     State,

@@ -5,10 +5,8 @@
 
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
-use proof::{
-    stream_name::{StreamName, own_prefix},
-    types::{LogId, Op, SegmentId, Seq},
-};
+use proof::stream_name::{StreamName, own_prefix};
+use types::{LogId, Op, SegmentId, Seq};
 
 use super::{State, memtable::Memtable, settings::Settings, span::Span};
 use crate::segment::{LEAF_HASH_BYTES, Note, format::LEVEL_STREAMS};

@@ -3,8 +3,8 @@
 
 pub use base::feature_level::{FEATURE_LEVEL, FEATURE_LEVEL_FLOOR};
 use bytes::Bytes;
-use proof::error::{Code, Error, Result};
 use rkyv::{Archive, Deserialize, Serialize, rancor};
+use types::error::{Code, Error, Result};
 
 use crate::state::entry::{self, KIND_SETTINGS};
 

@@ -9,12 +9,12 @@
 //! ```
 
 use bytes::Bytes;
-use proof::{
-    error::{Code, Error, Result},
-    proof::key::VerifierKey,
-    types::NodeId,
-};
+use proof::proof::key::VerifierKey;
 use rkyv::{Archive, Serialize, rancor};
+use types::{
+    NodeId,
+    error::{Code, Error, Result},
+};
 
 use super::entry::{self, KIND_SIGNER};
 

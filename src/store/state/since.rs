@@ -3,10 +3,7 @@
 //! Memtables show every write and key tables only each key's last one, so members that have sealed more or less see different
 //! sequences. They agree on which keys are shown, and on what is shown last for each.
 
-use proof::{
-    error::Result,
-    types::{Op, RESERVED_KEY_PREFIX, Seq},
-};
+use types::{Op, RESERVED_KEY_PREFIX, Seq, error::Result};
 
 use super::{State, records::Records, view::View};
 use crate::{index::KeyRange, sealed::Sealed};

@@ -14,11 +14,8 @@
 
 use std::ops::Range;
 
-use proof::{
-    error::Result,
-    stream_name::{SEQ_DIGITS, is_stream_prefix, seq_in_key},
-    types::Op,
-};
+use proof::stream_name::{SEQ_DIGITS, is_stream_prefix, seq_in_key};
+use types::{Op, error::Result};
 
 use super::{
     batch::{BatchView, Draft},

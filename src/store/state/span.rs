@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use proof::types::{Seq, TimestampMs};
+use types::{Seq, TimestampMs};
 
 use super::{
     batch::{BatchView, OpView},

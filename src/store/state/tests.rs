@@ -7,8 +7,8 @@ use base::{
     sim::SimIo,
 };
 use bytes::Bytes;
-use proof::types::{LogIndex, Op};
 use proptest::prelude::*;
+use types::{LogIndex, Op};
 
 use super::{scan::SCAN_KEYS_MAX, *};
 use crate::{
@@ -357,7 +357,7 @@ fn scans_and_counts_of_old_positions_pass_runs_of_newer_keys() {
 #[test]
 fn old_positions_are_read_right_through_a_tiny_cache() {
     use base::{env::Rng, sim::SimRng};
-    use proof::types::Record;
+    use types::Record;
 
     for seed in 0..2 {
         let (io, rng) = (SimIo::new(seed), SimRng::new(seed));

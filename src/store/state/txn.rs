@@ -11,8 +11,8 @@
 mod apply;
 mod recheck;
 
-use proof::error::Result;
 use rkyv::{Archive, Deserialize, Serialize, rancor};
+use types::error::Result;
 
 pub use self::recheck::{Orders, Recheck, Rule};
 use super::{
@@ -139,7 +139,7 @@ impl Txn {
     /// with `PreconditionFailed`.
     ///
     /// # Errors
-    /// [`Code::TooLarge`](proof::error::Code::TooLarge) beyond 1 GiB.
+    /// [`Code::TooLarge`](types::error::Code::TooLarge) beyond 1 GiB.
     pub fn to_draft(&self) -> Result<Draft> {
         let mut draft = Draft::new();
         draft.put_reserved(TXN_KEY, &entry::encode(VERSION, self, 256)?)?;

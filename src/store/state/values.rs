@@ -4,10 +4,7 @@ use std::ops::ControlFlow;
 
 use base::memory::Meter;
 use bytes::Bytes;
-use proof::{
-    error::Result,
-    types::{Op, Seq},
-};
+use types::{Op, Seq, error::Result};
 
 use super::{State, record::Record};
 use crate::sealed::Sealed;

@@ -15,10 +15,7 @@
 use std::{iter, ops::Range, sync::Arc};
 
 use base::memory::Meter;
-use proof::{
-    error::Result,
-    types::{Op, Seq},
-};
+use types::{Op, Seq, error::Result};
 
 use super::{
     batch::OpView,

@@ -12,12 +12,9 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use proof::{
-    error::Result,
-    proof::{checkpoint::Checkpoint, note::Note},
-    types::Seq,
-};
+use proof::proof::{checkpoint::Checkpoint, note::Note};
 use tokio::sync::watch;
+use types::{Seq, error::Result};
 
 use super::Signed;
 
@@ -47,7 +44,7 @@ impl Cosigned {
     /// Adds a note, or its lines to those of the same checkpoint.
     ///
     /// # Errors
-    /// [`Code::Malformed`](proof::error::Code::Malformed) when it is no checkpoint.
+    /// [`Code::Malformed`](types::error::Code::Malformed) when it is no checkpoint.
     pub fn add(&self, note: &Note) -> Result<()> {
         let checkpoint: Checkpoint = note.text().parse()?;
         self.0.send_if_modified(|kept| {

@@ -3,10 +3,8 @@
 use std::collections::VecDeque;
 
 use base::threads::parallel;
-use proof::{
-    proof::{Hash, growth::Growth},
-    types::Seq,
-};
+use proof::proof::{Hash, growth::Growth};
+use types::Seq;
 
 use crate::segment::{HIGH_SUBTREE_LEAVES, SUBTREE_LEAVES};
 

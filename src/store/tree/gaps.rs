@@ -6,17 +6,17 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use proof::{
+use proof::proof::{
+    Hash,
+    frontier::{Frontier, complete_root},
+    hash::node_hash,
+    tile::TILE_HEIGHT,
+    tiled::TiledTree,
+    tree::HashSource,
+};
+use types::{
+    Seq,
     error::{Code, Error, Result},
-    proof::{
-        Hash,
-        frontier::{Frontier, complete_root},
-        hash::node_hash,
-        tile::TILE_HEIGHT,
-        tiled::TiledTree,
-        tree::HashSource,
-    },
-    types::Seq,
 };
 
 use super::Tree;

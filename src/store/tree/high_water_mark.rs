@@ -20,11 +20,8 @@ use base::{
     data_dir::{SmallFile, files::HIGH_WATER_FILE, with_checksum},
     env::Io,
 };
-use proof::{
-    error::Result,
-    proof::Hash,
-    types::{LogIndex, Seq},
-};
+use proof::proof::Hash;
+use types::{LogIndex, Seq, error::Result};
 
 use crate::wal::Wal;
 
@@ -47,7 +44,7 @@ impl HighWater {
     /// What the file of a data directory says; none if it was never written, or is damaged.
     ///
     /// # Errors
-    /// [`Code::Io`](proof::error::Code::Io).
+    /// [`Code::Io`](types::error::Code::Io).
     pub fn read(io: &dyn Io, data_dir: &Path) -> Result<Option<Self>> {
         let file = SmallFile::new(io, data_dir, HIGH_WATER_FILE);
         let Some(bytes) = file.read()? else { return Ok(None) };
@@ -110,7 +107,7 @@ impl HighWaterMark {
     /// again.
     ///
     /// # Errors
-    /// [`Code::Io`](proof::error::Code::Io), [`Code::DiskFull`](proof::error::Code::DiskFull): what was there before
+    /// [`Code::Io`](types::error::Code::Io), [`Code::DiskFull`](types::error::Code::DiskFull): what was there before
     /// is still there.
     pub fn write(&self, size: Seq, root: &Hash) -> Result<()> {
         let high_water = HighWater { size, root: *root, log: self.wal.settled() };
@@ -145,7 +142,7 @@ mod tests {
         config::WalConfig,
         sim::{SimIo, sim_env},
     };
-    use proof::types::LogId;
+    use types::LogId;
 
     use super::*;
     use crate::wal::{Driver, LogEntry, WalOptions};

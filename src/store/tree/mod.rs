@@ -21,17 +21,17 @@ mod signed;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use proof::{
+use proof::proof::{
+    Hash, ProofError,
+    frontier::{Frontier, complete_root},
+    growth::Growth,
+    tile::{TILE_WIDTH, Tile},
+    tiled::{TileSource, TiledTree},
+    tree::{frontier, root},
+};
+use types::{
+    Seq,
     error::{Code, Error, Result},
-    proof::{
-        Hash, ProofError,
-        frontier::{Frontier, complete_root},
-        growth::Growth,
-        tile::{TILE_WIDTH, Tile},
-        tiled::{TileSource, TiledTree},
-        tree::{frontier, root},
-    },
-    types::Seq,
 };
 
 pub use self::{

@@ -8,11 +8,8 @@ use base::{
     data_dir::{SmallFile, files::REMOVALS_CHECKPOINT_FILE},
     env::Io,
 };
-use proof::{
-    error::Result,
-    proof::{Hash, checkpoint::Checkpoint, key::Signer, note::Note},
-    types::Seq,
-};
+use proof::proof::{Hash, checkpoint::Checkpoint, key::Signer, note::Note};
+use types::{Seq, error::Result};
 
 /// Most signatures of the member's earlier keys that are kept.
 const EARLIER_SIGNATURES_MAX: usize = 8;

@@ -2,11 +2,9 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use proof::{
-    proof::Hash,
-    types::{NodeId, Seq},
-};
+use proof::proof::Hash;
 use tokio::sync::watch;
+use types::{NodeId, Seq};
 
 /// A checkpoint with this member's signature, and those of others as they come in.
 #[derive(Clone, Debug, PartialEq, Eq)]

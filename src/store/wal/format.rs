@@ -17,7 +17,7 @@
 
 use base::env::BLOCK_BYTES;
 use crc_fast::{CrcAlgorithm, Digest};
-use proof::types::LogIndex;
+use types::LogIndex;
 
 use super::LogId;
 

@@ -100,8 +100,8 @@ fn copy(from: &[u8], to: &mut [u8]) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use proof::types::LogIndex;
     use proptest::prelude::*;
+    use types::LogIndex;
 
     use super::{
         super::{

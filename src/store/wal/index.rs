@@ -7,7 +7,7 @@
 use std::{collections::VecDeque, io, ops::Range};
 
 use bytes::Bytes;
-use proof::types::LogIndex;
+use types::LogIndex;
 
 use super::{LogEntry, LogId};
 

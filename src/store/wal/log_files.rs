@@ -14,7 +14,7 @@ use base::{
     env::{AlignedBuffer, File, OpenMode},
     planted::{Planted, is_planted},
 };
-use proof::types::LogIndex;
+use types::LogIndex;
 
 use super::{
     files::{LogDir, LogFile, file_name, is_no_space},

@@ -43,8 +43,8 @@ use base::{
 use bytes::Bytes;
 use crossbeam_channel::Sender;
 use parking_lot::Mutex;
-use proof::{error::Result, types::LogIndex};
 use tokio::sync::{Notify, watch};
+use types::{LogIndex, error::Result};
 
 mod change;
 mod driver;
@@ -76,12 +76,12 @@ pub use open::RecoveredWal;
 #[doc(hidden)]
 pub use options::Sabotage;
 pub use options::WalOptions;
-pub use proof::types::LogId;
 #[doc(hidden)]
 pub use recover::GroupPlace;
 pub use reserve::Reserve;
 use shared::{Log, Shared};
 use space::Space;
+pub use types::LogId;
 pub use uring::try_uring;
 use writer::Round;
 

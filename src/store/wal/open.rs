@@ -20,11 +20,11 @@ use base::{
     env::{AlignedBuffer, BLOCK_BYTES, Env, OpenMode, refuses_direct},
 };
 use parking_lot::Mutex;
-use proof::{
-    error::{Code, Error, Result},
-    types::LogIndex,
-};
 use tokio::sync::Notify;
+use types::{
+    LogIndex,
+    error::{Code, Error, Result},
+};
 
 use super::{
     Driver, Inner, Wal, WalOptions, WalState,

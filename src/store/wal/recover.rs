@@ -26,7 +26,7 @@ use base::{
     planted::{Planted, is_planted},
 };
 use bytes::Bytes;
-use proof::error::{Code, Error, Result};
+use types::error::{Code, Error, Result};
 
 use super::{
     LogId,

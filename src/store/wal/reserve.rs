@@ -7,7 +7,7 @@
 use std::{path::Path, time::Duration};
 
 use base::{config::WalConfig, env::Io};
-use proof::error::{Code, Error, Result};
+use types::error::{Code, Error, Result};
 
 /// What retention may take of a disk.
 #[derive(Clone, Copy, Debug)]

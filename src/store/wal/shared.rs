@@ -10,11 +10,11 @@ use std::{
 use base::threads::load;
 use hdrhistogram::Histogram;
 use parking_lot::Mutex;
-use proof::{
-    error::{Code, Error, Result},
-    types::LogIndex,
-};
 use tokio::{sync::watch, time::Instant};
+use types::{
+    LogIndex,
+    error::{Code, Error, Result},
+};
 
 use super::{change::Work, index::LogMap, metrics::Counters, read::FileTable, sync_cost::SyncCost};
 

@@ -13,8 +13,8 @@ use std::{
 
 use base::{config::WalConfig, env::Io};
 use parking_lot::Mutex;
-use proof::error::Result;
 use tokio::time::Instant;
+use types::error::Result;
 
 use super::{Disk, DiskFull, Reserve, WalHealth, files::LogDir};
 

@@ -9,12 +9,12 @@
 
 use std::sync::Arc;
 
-use proof::error::{Code, Error, Result};
 use store::{
     archive::{Entry, Epoch, Manifest, Store, Trouble},
     segment::Segment,
 };
 use tokio::runtime::Handle;
+use types::error::{Code, Error, Result};
 
 use super::{Archived, Walked, walk};
 use crate::{

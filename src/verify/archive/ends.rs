@@ -11,11 +11,11 @@
 //!
 //! This module does not look into what it finds: names tell.
 
-use proof::{
-    error::{Code, Error, Result},
-    types::{SegmentId, Seq},
-};
 use store::archive::{Epoch, Manifest, layout, name::Name};
+use types::{
+    SegmentId, Seq,
+    error::{Code, Error, Result},
+};
 
 /// Names behind the end of a manifest, so many as tell.
 #[derive(Debug, Default)]

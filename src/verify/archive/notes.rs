@@ -14,12 +14,12 @@ use std::{collections::VecDeque, pin::pin};
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
-use proof::{
-    error::{Code, Error, Result},
-    proof::{checkpoint::Checkpoint, key::VerifierKey, note},
-    types::Seq,
-};
+use proof::proof::{checkpoint::Checkpoint, key::VerifierKey, note};
 use store::archive::{Cold, Epoch, Manifest, Store, layout, name::Name};
+use types::{
+    Seq,
+    error::{Code, Error, Result},
+};
 
 use super::{Archived, Note, editions};
 

@@ -3,12 +3,12 @@
 use std::{path::Path, sync::Arc, time::Duration};
 
 use base::env::File;
-use proof::error::{Code, Error, Result};
 use store::{
     archive::{Cold, Entry, Store, fetched, object::check_archive_is_there},
     segment::{BlockCache, Loss, Segment, SegmentHead, SegmentSummary, format::LEVEL_COMPRESSED},
 };
 use tokio::time::sleep;
+use types::error::{Code, Error, Result};
 
 use super::Archived;
 

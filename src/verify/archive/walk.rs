@@ -4,15 +4,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proof::{
-    error::{Code, Error, Result},
-    proof::Hash,
-};
+use proof::proof::Hash;
 use store::{
     archive::{Entry, layout},
     segment::{Loss, Segment, SegmentSummary},
 };
 use tokio::runtime::Handle;
+use types::error::{Code, Error, Result};
 
 use super::{Archived, Keeper};
 use crate::{

@@ -2,13 +2,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use proof::{
-    proof::{
-        Hash,
-        stream::{StreamLink, link_hash},
-    },
-    types::TimestampMs,
+use proof::proof::{
+    Hash,
+    stream::{StreamLink, link_hash},
 };
+use types::TimestampMs;
 
 use super::{Restored, found::Cut};
 

@@ -6,16 +6,15 @@ use std::{
 };
 
 use proof::{
-    error::Result,
     proof::{
         Hash,
         link::Link,
         stream::{Pages, root_of},
     },
     stream_name::{StreamName, is_event, own_prefix, seq_in_key},
-    types::{ASKED_KEY, DIGEST_KEY_PREFIX, Op, ROUND_KEY, Record, Seq, TimestampMs},
 };
 use store::segment::{Caching, LentRecord, RecordWalk, Segment};
+use types::{ASKED_KEY, DIGEST_KEY_PREFIX, Op, ROUND_KEY, Record, Seq, TimestampMs, error::Result};
 
 /// A piece, or its events before a mark.
 #[derive(Clone, Copy, Debug)]

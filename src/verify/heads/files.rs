@@ -6,7 +6,7 @@ use std::{
 };
 
 use base::env::{Env, read_small, replace_small};
-use proof::error::{Code, Error, Result};
+use types::error::{Code, Error, Result};
 
 const FILE_BYTES_MAX: u64 = 8 << 20;
 

@@ -1,7 +1,8 @@
 use std::{fs, ops::Range};
 
 use base::env::real::real_env;
-use proof::{proof::key_map::model::Model, types::Seq};
+use proof::proof::key_map::model::Model;
+use types::Seq;
 
 use super::*;
 

@@ -3,12 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proof::{
-    error::Result,
     proof::stream::check::Place,
     retention::{Deletions, Undeleted, Version},
-    types::Seq,
 };
 use store::segment::Segment;
+use types::{Seq, error::Result};
 
 use super::Found;
 

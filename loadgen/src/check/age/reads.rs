@@ -7,7 +7,7 @@ use std::{
 
 use base::wire::time::Iso;
 use client::{Client, CountQuery, ReadOptions, ScanQuery};
-use proof::types::Seq;
+use types::Seq;
 
 use super::history::{HOUR_MS, History, LIVE, QUEUE, STREAM, live_key, queue_key, value};
 use crate::workload::random::Random;

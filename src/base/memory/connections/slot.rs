@@ -13,8 +13,8 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use proof::error::{Code, Error, Result};
 use tokio::sync::Notify;
+use types::error::{Code, Error, Result};
 
 use super::StreamAccount;
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use proof::error::{Code, Error};
+use types::error::{Code, Error};
 
 use super::{Declared, Encoding, UTF_8, UTF_16BE, UTF_16LE};
 

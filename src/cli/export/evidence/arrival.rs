@@ -1,8 +1,8 @@
 //! Warns of a range of time that was probably meant as the events' own time.
 
 use client::Client;
-use proof::time::Iso;
 use search::query::SettingsTable;
+use types::time::Iso;
 
 use crate::cli::{
     bar,

@@ -9,7 +9,6 @@ use base::{
 use bytes::Bytes;
 use client::{Client, ProofQuery};
 use proof::{
-    error::Code,
     evidence::{
         Bound, Manifest, PROOF_FILE, RECORDS_FILE, VERSION_DIGESTS, VERSION_ERASED, VERSION_ERASURE_CLAIMED,
         mark_of_line, write_erased_line, write_line_with_sender,
@@ -22,6 +21,7 @@ use proof::{
     },
     stream_name::StreamName,
 };
+use types::error::Code;
 
 use super::{
     Export, Fetched, Removed,

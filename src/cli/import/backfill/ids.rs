@@ -9,8 +9,9 @@ use std::io;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use client::ClientError;
 use hashbrown::{HashMap, HashSet};
-use proof::{proof::Hash, types::Seq};
+use proof::proof::Hash;
 use search::query::FieldPath;
+use types::Seq;
 
 use super::{
     counted,

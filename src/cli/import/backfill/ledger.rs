@@ -6,7 +6,8 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use client::{Client, ClientError, RecordFilter};
-use proof::{stream_name::StreamName, types::Seq};
+use proof::stream_name::StreamName;
+use types::Seq;
 
 use super::{
     fingerprint::Digest,

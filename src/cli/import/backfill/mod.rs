@@ -37,13 +37,14 @@ use std::{
 };
 
 use client::Client;
-use proof::{plural::counted, stream_name::StreamName};
+use proof::stream_name::StreamName;
 use serde_json::json;
 use tokio::{
     runtime::Runtime,
     sync::mpsc,
     time::{Instant, sleep},
 };
+use types::plural::counted;
 
 pub(super) use self::warnings::Warnings;
 use self::{

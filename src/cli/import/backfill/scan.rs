@@ -90,7 +90,7 @@ pub(super) fn decode(
     text: &mut dyn BufRead,
     mut take: impl FnMut(&[u8], &Draft) -> io::Result<()>,
 ) -> io::Result<Findings> {
-    let refused = |error: proof::error::Error| io::Error::other(error.message().to_owned());
+    let refused = |error: types::error::Error| io::Error::other(error.message().to_owned());
     if text.fill_buf()?.is_empty() {
         return Ok(Findings::new("empty", Vec::new()));
     }
@@ -389,7 +389,7 @@ impl Scan<'_> {
                 text.consume(bytes);
             }
             (input.source.text, input.texts) = (hasher.text(), hasher.candidates);
-            input.refusal = Some(proof::error::Error::from(why).message().to_owned());
+            input.refusal = Some(types::error::Error::from(why).message().to_owned());
             return Ok(());
         }
         let mut findings = decode(input.decoder(self.args), input.may_grow, text, |piece, events| {

@@ -1,6 +1,7 @@
 //! What the user has said about the syntax of a CSV file, and the fields of a row.
 
-use proof::{error::Result, terminal::shell_word};
+use proof::terminal::shell_word;
+use types::error::Result;
 
 use super::malformed;
 

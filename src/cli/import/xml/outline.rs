@@ -1,8 +1,8 @@
 //! Finds the elements that are the entries of a log in XML, and whether its lines would cut or join them.
 
 use memchr::{memchr, memchr_iter};
-use proof::types::VALUE_BYTES_MAX;
 use quick_xml::events::Event;
+use types::VALUE_BYTES_MAX;
 
 use super::{is_blank, markup, name_of};
 use crate::cli::import::doubt::Doubt;

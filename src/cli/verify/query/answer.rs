@@ -7,15 +7,15 @@ use std::{
     ops::Range,
 };
 
-use proof::{
-    evidence::Bound,
-    plural::counted,
-    time::{Iso, LastIso},
-    types::TimestampMs,
-};
+use proof::evidence::Bound;
 use scribe_verify::{Report, sheet};
 use search::query::Series;
 use serde_json::{Value as Json, json};
+use types::{
+    TimestampMs,
+    plural::counted,
+    time::{Iso, LastIso},
+};
 
 use super::reach::{Reach, time_of};
 use crate::cli::print::{Format, Printer, printable};

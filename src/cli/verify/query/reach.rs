@@ -2,13 +2,9 @@
 
 use std::ops::Range;
 
-use proof::{
-    evidence::{Bound, Expected, Extent, Rejection},
-    plural::counted,
-    time::Iso,
-    types::TimestampMs,
-};
+use proof::evidence::{Bound, Expected, Extent, Rejection};
 use search::query::{Clock, Event, LogQuery, Matcher, Query, Selector};
+use types::{TimestampMs, plural::counted, time::Iso};
 
 use super::{Question, answer::Tally};
 

@@ -3,12 +3,12 @@
 use std::{mem, sync::Arc, time::Duration};
 
 use base::{data_dir::files::STAGING_FILE, planted::is_planted};
-use proof::{error::Result, types::SegmentId};
 use store::{
     archive::{ObjectRef, Tip, manifest::Uploaded},
     segment::Segment,
 };
 use tokio::time::Instant;
+use types::{SegmentId, error::Result};
 
 use super::Archive;
 use crate::archiver::work::{Added, Staging, Upload, add};

@@ -4,9 +4,9 @@ use base::{
     backoff::Backoff,
     data_dir::{SmallFile, files::AUDIT_PLACE_FILE},
 };
-use proof::{error::Result, types::SegmentId};
 use store::archive::{ObjectRef, Tip, layout, progress::Failure};
 use tokio::time::timeout;
+use types::{SegmentId, error::Result};
 
 use super::Archive;
 use crate::archiver::{

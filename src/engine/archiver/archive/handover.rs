@@ -11,13 +11,13 @@
 use std::time::Duration;
 
 use base::backoff::Backoff;
-use proof::error::{Error, Result};
 use store::archive::{
     fence::{Claim, holder},
     probe::test_write,
     progress::Failure,
 };
 use tokio::time::{Instant, sleep};
+use types::error::{Error, Result};
 
 use super::{Archive, ArchiveDeps, RETRY_MIN};
 use crate::archiver::{

@@ -5,8 +5,8 @@
 
 use std::{collections::BTreeMap, fmt, net::SocketAddr, time::Duration};
 
-use proof::types::{NodeId, TimestampMs};
 use tokio::time::Instant;
+use types::{NodeId, TimestampMs};
 
 use crate::membership::announcement::{Announcement, Presence, Unreadable};
 

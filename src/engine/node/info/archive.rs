@@ -2,16 +2,12 @@
 
 use std::time::Duration;
 
-use proof::{
-    duration::spelled,
-    plural::counted,
-    types::{SegmentId, Seq},
-};
 use replication::cluster::{archives::Archives, vitals::Trouble};
 use store::archive::{
     Progress,
     progress::{Condition, Failure},
 };
+use types::{SegmentId, Seq, duration::spelled, plural::counted};
 
 use super::NodeInfo;
 

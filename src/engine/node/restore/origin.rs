@@ -5,14 +5,14 @@
 //! or, where the ledger was never restored, by the names of the keys that sign for it, which are the cluster's unless
 //! its operator has chosen another name.
 
-use proof::{
-    error::{Code, Error, Result},
-    proof::{Hash, key::VerifierKey},
-    types::SegmentId,
-};
+use proof::proof::{Hash, key::VerifierKey};
 use store::{
     archive::{Epoch, LedgerId},
     state::{boundary::Boundary, idempotency_window::IdempotencyWindow},
+};
+use types::{
+    SegmentId,
+    error::{Code, Error, Result},
 };
 use verify::{Archived, Plan};
 

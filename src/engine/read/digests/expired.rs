@@ -5,11 +5,13 @@ use std::{collections::BTreeMap, ops::Range};
 use base::memory::Meter;
 use futures_util::{StreamExt, stream};
 use proof::{
-    error::{Code, Error, Result},
     proof::stream::{Digest, StreamLink, link_hash},
     retention::{Horizons, RETENTION_KEY, Version},
     stream_name::StreamName,
-    types::Seq,
+};
+use types::{
+    Seq,
+    error::{Code, Error, Result},
 };
 
 use super::{Chain, Digests, Start};

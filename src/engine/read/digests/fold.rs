@@ -8,10 +8,12 @@ use std::{ops::Range, sync::Arc};
 use base::memory::Meter;
 use futures_util::{StreamExt, stream};
 use proof::{
-    error::{Error, Result},
     proof::stream::{Digest, StreamLink, link_hash},
     stream_name::StreamName,
-    types::Seq,
+};
+use types::{
+    Seq,
+    error::{Error, Result},
 };
 
 use super::{

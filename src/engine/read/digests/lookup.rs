@@ -3,11 +3,10 @@
 use std::ops::Range;
 
 use base::memory::Meter;
-use proof::{
+use proof::{proof::stream::Digest, stream_name::StreamName};
+use types::{
+    Seq,
     error::{Code, Error, Result},
-    proof::stream::Digest,
-    stream_name::StreamName,
-    types::Seq,
 };
 
 use crate::read::{Reader, Scan, Values};

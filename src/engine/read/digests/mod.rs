@@ -19,11 +19,7 @@ mod versions;
 
 use std::sync::{Arc, OnceLock};
 
-use ::proof::{
-    error::Result,
-    proof::{link::Link, stream::Digest},
-    types::{Record, Seq, TimestampMs},
-};
+use ::proof::proof::{link::Link, stream::Digest};
 use base::memory::Meter;
 use replication::pipeline::ingest::Ingest;
 use store::{
@@ -31,6 +27,7 @@ use store::{
     segment::SegmentSummary,
     tree::Tree,
 };
+use types::{Record, Seq, TimestampMs, error::Result};
 
 pub use self::{
     expired::{ExpiredStream, LinkedPiece},

@@ -8,14 +8,12 @@ use std::{
 };
 
 use proof::{
-    error::{Code, Error, Result},
     proof::{
         Hash,
         stream::{Pages, root_of},
     },
     retention::Removed,
     stream_name::StreamName,
-    types::{Seq, TimestampMs},
 };
 use search::query::{LogQuery, Selector};
 use store::{
@@ -23,6 +21,10 @@ use store::{
     tree::Tree,
 };
 use tokio::time::sleep;
+use types::{
+    Seq, TimestampMs,
+    error::{Code, Error, Result},
+};
 
 use super::Digests;
 use crate::read::{

@@ -3,13 +3,10 @@
 use std::{collections::BTreeSet, ops::Range};
 
 use base::memory::Meter;
-use proof::{
-    error::Result,
-    proof::{checkpoint::Checkpoint, note::Note},
-    types::{Seq, WITNESSED_KEY_PREFIX},
-};
+use proof::proof::{checkpoint::Checkpoint, note::Note};
 use replication::pipeline::ingest::Ingest;
 use store::{state::batch::Draft, tree::Signed};
+use types::{Seq, WITNESSED_KEY_PREFIX, error::Result};
 
 use super::witnessed_key;
 use crate::read::{Reader, Scan, Values};

@@ -6,7 +6,6 @@ use std::{ops::Range, sync::Arc, time::Duration};
 use base::memory::Meter;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use proof::{
-    error::{Code, Error, Result},
     proof::{
         Hash,
         checkpoint::Checkpoint,
@@ -17,9 +16,12 @@ use proof::{
     },
     retention::Removed,
     stream_name::StreamName,
-    types::{Seq, TimestampMs, WITNESSED_KEY_PREFIX},
 };
 use store::tree::{CosignedCheckpoint, Signed};
+use types::{
+    Seq, TimestampMs, WITNESSED_KEY_PREFIX,
+    error::{Code, Error, Result},
+};
 
 use super::{
     Digests, Start,

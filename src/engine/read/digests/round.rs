@@ -3,14 +3,13 @@
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use base::memory::Meter;
-use proof::{
-    error::{Code, Error, Result},
-    proof::stream::Digest,
-    stream_name::StreamName,
-    types::{Seq, TimestampMs},
-};
+use proof::{proof::stream::Digest, stream_name::StreamName};
 use serde::{Deserialize, Serialize};
 use store::{archive::store::is_denied, sealed::cold::fetch::RemoteBlocks};
+use types::{
+    Seq, TimestampMs,
+    error::{Code, Error, Result},
+};
 
 use super::{
     Digests, Start,

@@ -2,16 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proof::{
-    error::{Error, Result},
-    proof::{
-        checkpoint::Checkpoint,
-        receipt::Receipt,
-        stream::{ConsistencyProof, ProvenDigest, StreamProof},
-    },
-    types::Seq,
+use proof::proof::{
+    checkpoint::Checkpoint,
+    receipt::Receipt,
+    stream::{ConsistencyProof, ProvenDigest, StreamProof},
 };
 use store::tree::Signed;
+use types::{
+    Seq,
+    error::{Error, Result},
+};
 
 use super::{
     Digests,
@@ -38,7 +38,7 @@ impl Digests {
     /// About what these versions add to a proof's JSON. Holds one of them at a time.
     ///
     /// # Errors
-    /// [`Code::Malformed`](proof::error::Code::Malformed) for more than `bytes_max`; those of a read.
+    /// [`Code::Malformed`](types::error::Code::Malformed) for more than `bytes_max`; those of a read.
     pub async fn bytes_of_versions(&self, versions: &BTreeSet<u64>, bytes_max: usize) -> Result<usize> {
         let mut bytes = 0;
         for &seq in versions {

@@ -6,13 +6,13 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use base::memory::{Reservation, Share};
 use parking_lot::Mutex;
-use proof::{
-    error::{Code, Result},
-    types::Seq,
-};
 use search::{
     piece_filter::Zone,
     query::{Clock, Columns, Matcher, Unreadable, UnreadableNumber},
+};
+use types::{
+    Seq,
+    error::{Code, Result},
 };
 
 use super::{

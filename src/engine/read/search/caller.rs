@@ -7,7 +7,7 @@ use base::{
     memory::{Budget, Reservation, Share},
     quota::Holder,
 };
-use proof::error::Result;
+use types::error::Result;
 
 use super::pool::{self, Owner};
 
@@ -35,7 +35,7 @@ impl Caller {
     /// Runs a short piece of work, after those that this caller has queued before. Work whose future is dropped does not begin.
     ///
     /// # Errors
-    /// [`Internal`](proof::error::Code::Internal) when the work panicked; [`Overloaded`](proof::error::Code::Overloaded) when
+    /// [`Internal`](types::error::Code::Internal) when the work panicked; [`Overloaded`](types::error::Code::Overloaded) when
     /// the system has no threads.
     pub async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
         pool::run(&self.owner, work).await

@@ -8,16 +8,16 @@ use base::{
 };
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use proof::{
-    error::{Code, Error, Result},
-    types::Seq,
-};
 use search::{
     piece_filter::{ColumnCount, Plan, Zone},
     query::{
         Clock, Counter, Counts, LabelSet, Matcher, MetricQuery, Seen, Selector, Series, Steps,
         UnreadableNumber,
     },
+};
+use types::{
+    Seq,
+    error::{Code, Error, Result},
 };
 
 use super::{

@@ -16,9 +16,9 @@ use base::{
 use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use proof::{error::Result, types::Seq};
 use search::piece_filter::{ColumnCount, ColumnStreams, ColumnZone, ZoneCount};
 use store::sealed::{ListedSegment, search::Stored};
+use types::{Seq, error::Result};
 
 use super::{
     Searcher, Source,

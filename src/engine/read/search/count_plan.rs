@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use proof::{error::Result, types::Seq};
+use types::{Seq, error::Result};
 
 use super::{Searcher, Source};
 use crate::read::Reader;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use base::memory::{Meter, Share, with_credit};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use proof::error::{Error, Result};
 use store::sealed::{ListedSegment, cold::pins::PinnedBlocks};
+use types::error::{Error, Result};
 
 use super::{
     Searcher,

@@ -2,9 +2,9 @@
 
 use std::ops::Range;
 
-use proof::{error::Result, types::Seq};
 use search::query::Selector;
 use tokio::time::timeout;
+use types::{Seq, error::Result};
 
 use super::{Searcher, Source, sample::ADVICE_TIME_MAX, zones::STEP_SEGMENTS};
 

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use proof::{error::Result, retention::Horizons, stream_name::StreamName, types::Seq};
+use proof::{retention::Horizons, stream_name::StreamName};
 use store::sealed::{ListedSegment, Sealed};
+use types::{Seq, error::Result};
 
 use super::{Searcher, Source};
 use crate::read::{OnRemoved, Reader};

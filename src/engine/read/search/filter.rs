@@ -8,11 +8,7 @@ use std::{
 use base::access::Scope;
 use bytes::Bytes;
 use memchr::memmem::Finder;
-use proof::{
-    error::Result,
-    stream_name::{SEQ_DIGITS, seq_digits},
-    types::{Op, Record, Seq},
-};
+use proof::stream_name::{SEQ_DIGITS, seq_digits};
 use search::{
     piece_filter::Plan,
     query::{
@@ -20,6 +16,7 @@ use search::{
         UnreadableNumber,
     },
 };
+use types::{Op, Record, Seq, error::Result};
 
 use super::{Order, Source, Stats, plan::Wants, sink::Candidate, stream_name};
 

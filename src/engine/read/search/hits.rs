@@ -10,9 +10,9 @@ use std::{
 use base::memory::{LARGE_VALUE_BYTES, Share, attach};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use proof::{error::Result, types::Seq};
 use search::query::{Clock, Columns, Matcher, Unreadable, UnreadableNumber};
 use tokio::time::Instant;
+use types::{Seq, error::Result};
 
 use super::{
     Filter, Hit, Order, Searcher, Stats, TimeCursor,
@@ -227,9 +227,9 @@ impl Hits {
     /// is dropped. After an error, or a call that was dropped, the search is where it was.
     ///
     /// # Errors
-    /// [`Unavailable`](proof::error::Code::Unavailable) while the archive or a repair is needed and fails;
-    /// [`Malformed`](proof::error::Code::Malformed) for an event that costs the query too much;
-    /// [`Corrupt`](proof::error::Code::Corrupt) for lost records; [`Overloaded`](proof::error::Code::Overloaded).
+    /// [`Unavailable`](types::error::Code::Unavailable) while the archive or a repair is needed and fails;
+    /// [`Malformed`](types::error::Code::Malformed) for an event that costs the query too much;
+    /// [`Corrupt`](types::error::Code::Corrupt) for lost records; [`Overloaded`](types::error::Code::Overloaded).
     pub fn next(&mut self, limit: usize) -> BoxFuture<'_, Result<Vec<Hit>>> {
         Box::pin(async move {
             let hits = self.find(limit).await?;

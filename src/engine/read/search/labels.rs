@@ -8,15 +8,15 @@ use std::{
 use base::memory::{Reservation, Share};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use proof::{
-    error::{Code, Error, Result},
-    types::Seq,
-};
 use search::{
     piece_filter::{Outline, StreamLabels},
     query::{LabelSet, Selector},
 };
 use store::sealed::{ListedSegment, Sealed};
+use types::{
+    Seq,
+    error::{Code, Error, Result},
+};
 
 use super::{
     Searcher, Source,

@@ -23,11 +23,11 @@ use base::{
 };
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use proof::{
-    error::{Code, Error, Result},
-    types::{Record, Seq, TimestampMs},
-};
 use search::query::{Event, Matcher};
+use types::{
+    Record, Seq, TimestampMs,
+    error::{Code, Error, Result},
+};
 
 use super::{
     Order, Searcher, Stats,

@@ -42,13 +42,14 @@ use base::{
     memory::Budget,
 };
 use bytes::Bytes;
-use proof::{error::Result, stream_name::StreamName, types::Seq};
+use proof::stream_name::StreamName;
 use replication::transfer::repair::Repairs;
 use search::query::{Parsed, Selector};
 use store::{
     sealed::ListedSegment,
     segment::{Segment, StreamPart},
 };
+use types::{Seq, error::Result};
 
 pub use self::{
     by_time::TimeCursor,

@@ -7,11 +7,7 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use base::memory::Reservation;
 use bytes::Bytes;
-use proof::{
-    error::Result,
-    stream_name::StreamName,
-    types::{ColdBlock, SegmentId, Seq, is_hidden_key},
-};
+use proof::stream_name::StreamName;
 use search::{
     piece_filter::{Candidates, ColumnStreams, Lookup, Plan},
     query::Selector,
@@ -20,6 +16,7 @@ use store::{
     sealed::{ListedSegment, Sealed, may_have_keyed_events},
     segment::BlockRuns,
 };
+use types::{ColdBlock, SegmentId, Seq, error::Result, is_hidden_key};
 
 use super::{
     Order, Source, count::LaneCounts, expired::Expired, labels, lanes::Found, overlap,

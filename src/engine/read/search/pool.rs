@@ -15,11 +15,11 @@ use std::{
 
 use base::threads::{Priority, give_way_to_others, processors};
 use parking_lot::{Condvar, Mutex, MutexGuard};
-use proof::error::{Code, Error, Result};
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
     sync::oneshot,
 };
+use types::error::{Code, Error, Result};
 
 /// One thread would let a slow disk read hold up all of a caller's searches.
 const CALLER_THREADS_MIN: usize = 2;

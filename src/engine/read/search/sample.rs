@@ -4,13 +4,13 @@ use std::{ops::Range, sync::Arc, time::Duration};
 
 use base::memory::Share;
 use futures_util::future::BoxFuture;
-use proof::{
-    error::{Code, Error, Result},
-    types::{Record, Seq},
-};
 use search::query::{Advisor, FieldSample, LogQuery, Query, Selector, Unreadable};
 use store::sealed::Sealed;
 use tokio::time::timeout;
+use types::{
+    Record, Seq,
+    error::{Code, Error, Result},
+};
 
 use super::{Filter, Hit, Hits, Order, Searcher, Source, Stats, zones::STEP_SEGMENTS};
 

@@ -17,11 +17,7 @@ use base::{
     memory::{Meter, Reservation, Share},
 };
 use bytes::Bytes;
-use proof::{
-    error::{Code, Error, Result},
-    stream_name::{is_stream_prefix, own_prefix},
-    types::{ColdBlock, Op, Record, Seq, TimestampMs},
-};
+use proof::stream_name::{is_stream_prefix, own_prefix};
 use replication::transfer::repair::Repairs;
 use search::{
     query::{Columns, Event, LabelSet, Matcher, Prefilter},
@@ -34,6 +30,10 @@ use store::{
     },
 };
 use tokio::time::Instant;
+use types::{
+    ColdBlock, Op, Record, Seq, TimestampMs,
+    error::{Code, Error, Result},
+};
 
 use self::tables::FromTable;
 use super::{

@@ -3,15 +3,15 @@
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use bytes::Bytes;
-use proof::{
-    error::{Code, Error, Result},
-    stream_name::{SEQ_DIGITS, StreamName},
-    types::Seq,
-};
+use proof::stream_name::{SEQ_DIGITS, StreamName};
 use search::piece_filter::Candidates;
 use store::{
     sealed::Sealed,
     segment::{Caching, Segment, StreamPart},
+};
+use types::{
+    Seq,
+    error::{Code, Error, Result},
 };
 
 use super::{

@@ -3,12 +3,12 @@
 use std::{ops::Range, sync::Arc};
 
 use base::planted::is_planted;
-use proof::types::Seq;
 use search::{
     piece_filter::{SegmentTimes, Zone},
     query::Clock,
 };
 use store::sealed::{ListedSegment, search::KnownTimes};
+use types::Seq;
 
 use super::{Searcher, Source, overlap, zones::readable};
 

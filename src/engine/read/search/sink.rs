@@ -2,11 +2,8 @@
 
 use std::ops::{ControlFlow, Range};
 
-use proof::{
-    error::Result,
-    types::{Record, Seq, TimestampMs},
-};
 use search::query::{Columns, Event, Matcher};
+use types::{Record, Seq, TimestampMs, error::Result};
 
 use super::{
     count::{LaneCounts, Samples},

@@ -5,8 +5,8 @@
 
 use std::ops::Range;
 
-use proof::{error::Result, types::Seq};
 use search::query::{Clock, Matcher};
+use types::{Seq, error::Result};
 
 use super::{
     TimeCursor,

@@ -7,11 +7,8 @@ use std::{ops::Range, sync::Arc};
 
 use base::memory::Meter;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use proof::{
-    error::Result,
-    types::{Seq, TimestampMs},
-};
 use store::segment::SegmentSummary;
+use types::{Seq, TimestampMs, error::Result};
 
 use super::{Order, Searcher};
 use crate::read::Reader;

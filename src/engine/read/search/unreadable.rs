@@ -15,15 +15,15 @@ use std::{
 
 use base::{memory::Reservation, planted::is_planted};
 use parking_lot::Mutex;
-use proof::{
-    error::{Code, Result},
-    types::Seq,
-};
 use search::{
     piece_filter::Zone,
     query::{Clock, Matcher, SettingsTable, Unreadable},
 };
 use store::sealed::{ListedSegment, Sealed};
+use types::{
+    Seq,
+    error::{Code, Result},
+};
 
 use super::{
     Filter, Order, Searcher, Source,

@@ -10,12 +10,12 @@ use std::{
 };
 
 use base::memory::Meter;
-use proof::{error::Result, types::Seq};
 use search::{
     piece_filter::Zone,
     query::{Clock, Event, SettingsTable},
 };
 use store::segment::{Caching, KeptBlocks};
+use types::{Seq, error::Result};
 
 use super::{Searcher, Source, overlap, scan::event_prefix, stream_name, zones::readable};
 use crate::read::{Reader, Wanted};

@@ -3,12 +3,12 @@
 use std::{ops::Range, sync::Arc};
 
 use base::access::Scope;
-use proof::{error::Result, types::Seq};
 use search::{
     piece_filter::Zone,
     query::{Clock, Query, Selector, SettingsTable, View},
 };
 use store::sealed::{ListedSegment, Sealed};
+use types::{Seq, error::Result};
 
 use super::{Searcher, Source, overlap};
 

@@ -9,16 +9,15 @@ use std::{
 };
 
 use proof::{
-    error::Result,
     retention::{Horizons, covers},
     stream_name::{is_stream_prefix, own_prefix},
-    types::{Op, Seq, TimestampMs},
 };
 use store::{
     sealed::ListedSegment,
     segment::{Segment, StreamPart},
     state::State,
 };
+use types::{Op, Seq, TimestampMs, error::Result};
 
 /// The work of one count, in rows of streams: about a second.
 const WORK_MAX: usize = 2_000_000;

@@ -2,12 +2,9 @@
 
 use std::time::Duration;
 
-use proof::{
-    retention::{Change, Retention},
-    time::Iso,
-    types::TimestampMs,
-};
+use proof::retention::{Change, Retention};
 use replication::cluster::vitals::RetentionReport;
+use types::{TimestampMs, time::Iso};
 
 use crate::retention::{due::Due, erasures::Erasures};
 

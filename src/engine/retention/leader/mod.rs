@@ -7,16 +7,18 @@ use std::{sync::Arc, time::Duration};
 
 use base::planted::is_planted;
 use proof::{
-    error::{Code, Error, Result},
     proof::key::VerifierKey,
     retention::{Change, DAY_MS, Retention},
-    time::Iso,
 };
 use store::{
     archive::progress::Failure,
     state::signers::{SIGNERS_MAX, is_enrolled},
 };
 use tokio::time::{Instant, sleep, timeout};
+use types::{
+    error::{Code, Error, Result},
+    time::Iso,
+};
 
 pub(super) use self::decide::restore_notice_until_ms;
 use self::decide::{Seen, Unsealed, needs_seal, next_removal};

@@ -19,13 +19,13 @@ use base::{
     backoff::Backoff,
     planted::{Sabotage, is_planted},
 };
-use proof::{
-    error::{Code, Error},
-    types::SegmentId,
-};
 use replication::cluster::vitals::RetentionReport;
 use store::archive::store::is_locked;
 use tokio::time::Instant;
+use types::{
+    SegmentId,
+    error::{Code, Error},
+};
 
 /// The first pause before a failed step is tried again. It doubles.
 const RETRY_MIN: Duration = Duration::from_millis(200);

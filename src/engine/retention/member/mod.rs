@@ -6,12 +6,12 @@ mod decide;
 use std::time::Duration;
 
 use base::planted::is_planted;
-use proof::{
-    error::{Code, Error, Result},
-    retention::{Change, Done, Retention},
-    types::{SegmentId, Seq},
-};
+use proof::retention::{Change, Done, Retention};
 use tokio::time::{Instant, sleep};
+use types::{
+    SegmentId, Seq,
+    error::{Code, Error, Result},
+};
 
 use self::decide::{Archive, Knowledge, Seen, Step, decide};
 use super::{

@@ -2,7 +2,7 @@
 
 use std::{mem, ops::Range};
 
-use proof::error::{Code, Error, Result};
+use types::error::{Code, Error, Result};
 
 const BLOCK_BYTES: usize = 512;
 /// The longest GNU name or pax header.

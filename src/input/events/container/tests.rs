@@ -107,7 +107,7 @@ fn only_types_that_cannot_be_text_are_declared_binary() {
     assert_eq!(["application/x-protobuf", "application/x-gzip"].map(declared), [Kind::Otlp, Kind::Gzip]);
 }
 
-fn members(mut archive: &[u8]) -> proof::error::Result<Vec<(String, Vec<u8>)>> {
+fn members(mut archive: &[u8]) -> types::error::Result<Vec<(String, Vec<u8>)>> {
     let (mut headers, mut members) = (Headers::default(), Vec::new());
     while let Some(Member { name, bytes }) = headers.next_member(&mut archive)? {
         let content = archive.split_off(..bytes as usize).ok_or_else(tar::cut_short)?;
@@ -152,7 +152,7 @@ proptest! {
         archive.append_data(&mut header, "pax", records.as_bytes()).unwrap();
         match members(&archive.into_inner().unwrap()) {
             Ok(members) => prop_assert!(members.is_empty()),
-            Err(error) => prop_assert_eq!(error.code(), proof::error::Code::Malformed),
+            Err(error) => prop_assert_eq!(error.code(), types::error::Code::Malformed),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! A push request in JSON: `{"streams":[{"stream":{LABELS},"values":[["NANOSECONDS","LINE",{METADATA}]]}]}`.
 
 use chrono::DateTime;
-use proof::error::Result;
+use types::error::Result;
 
 use super::{Entry, Pairs, Part, Text, digits, malformed, push_code_point};
 use crate::events::json::{Scanner, members, parts};

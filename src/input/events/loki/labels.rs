@@ -1,6 +1,6 @@
 //! The labels of a stream in protobuf, which are one text with Go's escapes: `{app="a", "k8s.pod"="b\n"}`.
 
-use proof::error::Result;
+use types::error::Result;
 
 use super::{Pairs, Text, digits, malformed, push_code_point};
 

@@ -6,7 +6,7 @@
 //! ```
 
 use chrono::{DateTime, Utc};
-use proof::error::{Error, Result};
+use types::error::{Error, Result};
 
 use super::{Entry, Pairs, Part, malformed};
 use crate::events::protobuf::{Wire, walk_fields};

@@ -2,13 +2,14 @@
 
 use std::collections::VecDeque;
 
-use proof::error::{Error, Result};
 use serde::de::IgnoredAny;
+use types::error::{Error, Result};
 
-use super::EVENT_END;
-use super::schema::ENVELOPES;
-use crate::events::json::{DEPTH_MAX, Scanner, is_json};
-use crate::events::split::Emit;
+use super::{EVENT_END, schema::ENVELOPES};
+use crate::events::{
+    json::{DEPTH_MAX, Scanner, is_json},
+    split::Emit,
+};
 
 /// The most records whose ends are kept between the two walks, since that memory is not reserved. Later ones are scanned twice.
 pub(super) const RECORD_ENDS_MAX: usize = 8_192;

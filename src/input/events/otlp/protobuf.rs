@@ -3,14 +3,20 @@
 use base::wire::escape::write_event_text;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use proof::error::{Code, Error, Result};
-use proof::types::VALUE_BYTES_MAX;
+use types::{
+    VALUE_BYTES_MAX,
+    error::{Code, Error, Result},
+};
 
-use super::EVENT_END;
-use super::schema::{ENVELOPES, FIELDS_MAX, Message, Type};
-use crate::events::json::ESCAPE_STEP_BYTES;
-use crate::events::protobuf::{Wire, walk_fields};
-use crate::events::split::Emit;
+use super::{
+    EVENT_END,
+    schema::{ENVELOPES, FIELDS_MAX, Message, Type},
+};
+use crate::events::{
+    json::ESCAPE_STEP_BYTES,
+    protobuf::{Wire, walk_fields},
+    split::Emit,
+};
 
 /// How deep values nest. A level takes up to four levels of JSON, and common parsers stop at 128.
 pub(super) const VALUE_DEPTH_MAX: usize = 24;

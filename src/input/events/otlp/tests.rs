@@ -1,13 +1,11 @@
-use proof::error::{Code, Error, Result};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
 use prost::encoding::encode_varint;
 use serde_json::{Value, json};
+use types::error::{Code, Error, Result};
 
-use super::json::RECORD_ENDS_MAX;
-use super::protobuf::VALUE_DEPTH_MAX;
-use super::{event_bytes_max, split_json, split_protobuf};
+use super::{event_bytes_max, json::RECORD_ENDS_MAX, protobuf::VALUE_DEPTH_MAX, split_json, split_protobuf};
 
 type Events = Vec<(Vec<u8>, bool)>;
 

@@ -1,6 +1,6 @@
 //! Recognises an envelope: an object that only wraps an array of events. Each function takes a scanner at the object's brace.
 
-use proof::types::VALUE_BYTES_MAX;
+use types::VALUE_BYTES_MAX;
 
 use crate::events::json::{Scanner, Stop, members};
 

@@ -2,7 +2,7 @@
 
 use base::wire::text::{Declared, Encoding, ToUtf8, UTF_8};
 use memchr::memchr;
-use proof::error::Result;
+use types::error::Result;
 
 use super::text::Text;
 

@@ -1,8 +1,8 @@
 //! The steps that take lines.
 
 use base::wire::text::without_mark;
-use proof::types::VALUE_BYTES_MAX;
 use regex::bytes::Regex;
+use types::VALUE_BYTES_MAX;
 
 use super::{
     Emit, GoesOn, Layout,

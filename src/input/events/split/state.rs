@@ -4,7 +4,7 @@
 //! nothing. That is why the events do not depend on how the input is cut into pieces.
 
 use memchr::memrchr2;
-use proof::error::Result;
+use types::error::Result;
 
 use super::{
     Emit, Layout, Options,

@@ -2,7 +2,7 @@
 
 use base::wire::text::MARK;
 use memchr::{memchr, memchr2};
-use proof::error::Error;
+use types::error::Error;
 
 use crate::events::json::{Scanner, Stop};
 

@@ -1,6 +1,6 @@
 //! The steps that take JSON: objects, and the elements of arrays and envelopes.
 
-use proof::types::VALUE_BYTES_MAX;
+use types::VALUE_BYTES_MAX;
 
 use super::{
     Emit, Layout,

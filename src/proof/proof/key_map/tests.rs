@@ -1,9 +1,9 @@
 use std::sync::LazyLock;
 
 use proptest::prelude::*;
+use types::{Op, Seq};
 
 use super::{model::Model, *};
-use crate::types::{Op, Seq};
 
 /// Two runs, then a tail with the head in it.
 const SIZE: u64 = SMALL_RUN + 512;

@@ -18,8 +18,8 @@ use super::{Neighbour, PAGE_EVENTS, Pages, SENDER_BYTES_MAX, StreamLink, StreamP
 use crate::{
     proof::{Hash, ProofError, leaf::Leaf},
     stream_name::StreamName,
-    types::{Op, TimestampMs},
 };
+use types::{Op, TimestampMs};
 
 /// A position and a time. A bound of a range has one of them, and 0 for the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -270,7 +270,7 @@ impl<'a> EventsCheck<'a> {
 fn changed(events: u64, seq: u64) -> String {
     format!(
         "among the {} up to record {seq}, one was removed, added, changed or attributed to another sender",
-        crate::plural::counted(events, "event")
+        types::plural::counted(events, "event")
     )
 }
 

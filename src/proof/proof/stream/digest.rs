@@ -1,12 +1,10 @@
 //! The record that holds a stream's link at one position of the ledger.
 
 use serde::{Deserialize, Serialize};
+use types::{DIGEST_KEY_PREFIX, TimestampMs};
 
 use super::StreamLink;
-use crate::{
-    proof::ProofError,
-    types::{DIGEST_KEY_PREFIX, TimestampMs},
-};
+use crate::proof::ProofError;
 
 /// The digits of a size at the end of a key.
 const SIZE_DIGITS: usize = 20;

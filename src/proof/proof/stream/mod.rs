@@ -27,7 +27,7 @@ pub use self::{
     proof::{ConsistencyProof, ExpiryClaim, Neighbour, Piece, ProvenDigest, StreamProof},
 };
 use super::{Hash, ProofError};
-use crate::types::TimestampMs;
+use types::TimestampMs;
 
 /// The events of a page. The last page of a piece may have fewer.
 pub const PAGE_EVENTS: u64 = 256;
@@ -115,10 +115,8 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::{
-        proof::leaf::Leaf,
-        types::{Op, Seq},
-    };
+    use crate::proof::leaf::Leaf;
+    use types::{Op, Seq};
 
     /// The expected hash is from a model in Python.
     #[test]

@@ -1,16 +1,14 @@
 //! The answer of `GET /api/v1/proofs/streams/{stream}`, which an evidence bundle keeps as `proof.json`. Bytes are base64.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
+use types::TimestampMs;
 
 use super::StreamLink;
-use crate::{
-    proof::{
-        Hash, ProofError,
-        encoding::{from_base64, to_base64},
-        hash::HASH_BYTES,
-        leaf::Leaf,
-    },
-    types::TimestampMs,
+use crate::proof::{
+    Hash, ProofError,
+    encoding::{from_base64, to_base64},
+    hash::HASH_BYTES,
+    leaf::Leaf,
 };
 
 /// What joins the events of a range to the digests of their stream.

@@ -14,13 +14,13 @@ use base::{
 };
 use bytes::Bytes;
 use futures_util::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
-use proof::types::NodeId;
 use tokio::{
     io::AsyncRead,
     net::{TcpListener, TcpStream},
     task::AbortHandle,
     time::{sleep, timeout},
 };
+use types::NodeId;
 
 use super::{
     Shared,

@@ -30,8 +30,8 @@ use base::{
     env::{Lane, Rng},
     tls::ClusterSecrets,
 };
-use proof::types::NodeId;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use types::NodeId;
 
 use super::{
     Identity,

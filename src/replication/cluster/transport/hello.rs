@@ -17,7 +17,7 @@ use base::{
     feature_level::{FEATURE_LEVEL_FLOOR, FLOOR_RELEASE},
 };
 use bytes::{Buf, BufMut};
-use proof::types::NodeId;
+use types::NodeId;
 
 use super::refusal::{Objection, Refusal};
 

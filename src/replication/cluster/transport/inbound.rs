@@ -7,8 +7,8 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use parking_lot::Mutex;
-use proof::types::NodeId;
 use tokio::sync::oneshot;
+use types::NodeId;
 
 use super::{handshake::PeerHello, hello::runs_twice, refusal::Refusal};
 

@@ -30,11 +30,11 @@ use base::{
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
-use proof::types::NodeId;
 use tokio::{
     net::{TcpStream, lookup_host},
     time::{Duration, Instant, sleep, timeout},
 };
+use types::NodeId;
 
 use super::{
     Shared,

@@ -43,11 +43,11 @@ use base::{
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture, task::noop_waker_ref};
 use parking_lot::{Mutex, RwLock};
-use proof::types::NodeId;
 use tokio::{
     net::TcpListener,
     sync::{oneshot, watch},
 };
+use types::NodeId;
 
 mod answer;
 mod bounds;

@@ -15,8 +15,8 @@ use std::{
 
 use base::env::{ANYBODY, Traffic};
 use parking_lot::Mutex;
-use proof::types::NodeId;
 use tokio::time::Instant;
+use types::NodeId;
 
 use super::{
     handshake::PeerHello,

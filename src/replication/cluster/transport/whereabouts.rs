@@ -10,7 +10,7 @@ use std::{
 
 use base::config::value::{format_host_port, is_loopback, parse_host_port};
 use parking_lot::Mutex;
-use proof::types::NodeId;
+use types::NodeId;
 
 /// Peers whose word is kept; strangers are none.
 const PEERS_MAX: usize = 1_024;

@@ -14,10 +14,6 @@ use base::{
     trace::Timeline,
 };
 use bytes::Bytes;
-use proof::{
-    error::{Code, Error, Result},
-    types::LogId,
-};
 use store::state::{
     State,
     archived::Archived,
@@ -34,6 +30,10 @@ use store::state::{
     outcome::Outcome,
     settings::Settings,
     signers::Enrolment,
+};
+use types::{
+    LogId,
+    error::{Code, Error, Result},
 };
 
 use super::{gauge::Gauge, replicate::packing::OwnEntries, worker::Notifier};

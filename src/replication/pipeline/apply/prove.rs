@@ -14,17 +14,17 @@ use base::{
     threads::{Priority, parallel},
     trace::Timeline,
 };
-use proof::{
-    error::{Code, Error, Result},
-    proof::{Hash, checkpoint::Checkpoint, key::Signer, leaf},
-    types::Seq,
-};
+use proof::proof::{Hash, checkpoint::Checkpoint, key::Signer, leaf};
 use store::{
     segment::COMMITMENT_BYTES_MIN,
     state::{Span, State},
     tree::{HighWater, HighWaterMark, ShowCheckpoint, Signed, Tree, ValueCommitment},
 };
 use tokio::{sync::watch, time::Instant};
+use types::{
+    Seq,
+    error::{Code, Error, Result},
+};
 
 use crate::pipeline::{
     gauge::Gauge,

@@ -26,8 +26,8 @@ use base::{
     planted::{Sabotage, is_planted},
     threads::MANY_PROCESSORS,
 };
-use proof::error::Error;
 use tokio::time::Instant;
+use types::error::Error;
 
 use super::queue::{Queue, Queued};
 use crate::{

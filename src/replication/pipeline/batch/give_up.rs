@@ -7,12 +7,12 @@
 use std::time::Duration;
 
 use futures_util::future::join3;
-use proof::error::Error;
 use store::wal::{DiskFull, Wal, WalHealth};
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
 };
+use types::error::Error;
 
 use crate::{
     pipeline::{

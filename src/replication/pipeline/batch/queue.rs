@@ -8,9 +8,9 @@
 use std::{collections::VecDeque, time::Duration};
 
 use base::planted::Planted;
-use proof::error::{Error, Result};
 use store::state::batch::{Batch, Draft};
 use tokio::{sync::oneshot, time::Instant};
+use types::error::{Error, Result};
 
 use super::overload::Overload;
 use crate::{

@@ -15,12 +15,12 @@ use std::{
 };
 
 use base::env::Inodes;
-use proof::{
-    error::{Code, Error, Result},
-    types::Seq,
-};
 use store::state::State;
 use tokio::time::{Instant, timeout};
+use types::{
+    Seq,
+    error::{Code, Error, Result},
+};
 
 use crate::{pipeline::message::Size, raft::Boundaries};
 
@@ -203,7 +203,6 @@ mod tests {
     use std::path::Path;
 
     use base::sim::SimIo;
-    use proof::types::{LogId, LogIndex};
     use store::{
         index::IndexOptions,
         sealed::{Sealed, SealedOptions},
@@ -214,6 +213,7 @@ mod tests {
         },
     };
     use tokio::{sync::watch, time::sleep};
+    use types::{LogId, LogIndex};
 
     use super::*;
     use crate::raft::Boundary;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use base::quota::{Claim, Holder, Quota, Resource};
-use proof::error::{Code, Error, Result};
+use types::error::{Code, Error, Result};
 
 /// Large requests that can wait leave one part in so many to small ones.
 const KEPT_FOR_SMALL: usize = 16;

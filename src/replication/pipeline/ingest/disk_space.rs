@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use proof::error::{Code, Error, Result};
 use store::wal::{Wal, WalHealth};
+use types::error::{Code, Error, Result};
 
 use super::backpressure::Backpressure;
 use crate::pipeline::message::disk_full;

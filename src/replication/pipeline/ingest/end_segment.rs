@@ -5,12 +5,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use proof::{
-    error::{Code, Error, Result},
-    types::Seq,
-};
 use store::state::{State, entry::seal_entry};
 use tokio::time::timeout;
+use types::{
+    Seq,
+    error::{Code, Error, Result},
+};
 
 use super::backpressure::Backpressure;
 use crate::{

@@ -5,9 +5,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use proof::error::{Code, Error, Result};
 use store::state::State;
 use tokio::time::{Instant, sleep};
+use types::error::{Code, Error, Result};
 
 /// Between two looks of a write that waits.
 const PAUSE: Duration = Duration::from_millis(10);

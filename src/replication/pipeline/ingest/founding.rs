@@ -8,8 +8,8 @@ use std::{
     time::Duration,
 };
 
-use proof::error::{Code, Error, Result};
 use tokio::time::{Instant, sleep};
+use types::error::{Code, Error, Result};
 
 use crate::cluster::archives::{Archives, Objection};
 

@@ -30,12 +30,12 @@ use base::{
     runtime::entry_work,
     steps::{self, waiting},
 };
-use proof::{
-    error::{Code, Error, Result},
-    types::Seq,
-};
 use store::{state::batch::Draft, wal::Wal};
 use tokio::{sync::oneshot, time::Instant};
+use types::{
+    Seq,
+    error::{Code, Error, Result},
+};
 
 use self::{
     backpressure::Backpressure,

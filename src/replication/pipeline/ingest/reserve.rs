@@ -4,12 +4,12 @@
 //! entry of its own, because a follower's batches also hold its clients' writes. The leader takes the entry while its disk
 //! keeps the room for a restart ([`store::wal::Reserve`]). The caller decides whether a record is worth that room.
 
-use proof::{
-    error::{Code, Result},
-    types::{RETENTION_KEY, Seq},
-};
 use store::state::batch::{Batch, BatchView, Draft};
 use tokio::time::Instant;
+use types::{
+    RETENTION_KEY, Seq,
+    error::{Code, Result},
+};
 
 use crate::pipeline::{message::sole_answer, replicate::forward::Forward};
 

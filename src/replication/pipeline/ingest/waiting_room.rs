@@ -21,11 +21,11 @@ use base::{
     planted::{Planted, Sabotage, is_planted},
     quota::{Claim, Holder, Quota, Resource},
 };
-use proof::error::{Code, Error, Result};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::{Instant, sleep, timeout},
 };
+use types::error::{Code, Error, Result};
 
 use super::{Ingest, Permit};
 

@@ -23,8 +23,8 @@ use std::{sync::Arc, time::Duration};
 
 use base::env::Clock;
 use parking_lot::Mutex;
-use proof::{time::ahead_ms, types::TimestampMs};
 use tokio::time::Instant;
+use types::{TimestampMs, time::ahead_ms};
 
 use crate::raft::clocks::{Clocks, STEP_MS_MAX};
 

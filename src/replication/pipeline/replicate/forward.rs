@@ -23,10 +23,6 @@ use base::{
     runtime::without_blocking_others,
 };
 use bytes::Bytes;
-use proof::{
-    error::{Code, Error, Result},
-    types::NodeId,
-};
 use store::{
     state::{State, batch::restamp, entry::is_seal_entry, outcome::Outcome},
     wal::Wal,
@@ -34,6 +30,10 @@ use store::{
 use tokio::{
     sync::oneshot,
     time::{Instant, sleep, timeout},
+};
+use types::{
+    NodeId,
+    error::{Code, Error, Result},
 };
 
 use self::reply::Reply;

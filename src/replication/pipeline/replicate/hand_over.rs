@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use base::planted::is_planted;
 use futures_util::future::join_all;
-use proof::{error::Code, types::NodeId};
 use tokio::time::sleep;
+use types::{NodeId, error::Code};
 
 use super::{
     forward::{Forward, Offer},

@@ -13,12 +13,11 @@ pub(super) mod slowness;
 use std::sync::{Arc, Weak};
 
 use base::runtime::{Tasks, entry_work, without_blocking_others};
-use parking_lot::Mutex;
-use proof::error::{Error, Result};
-use store::state::{State, batch::packed::pack, outcome::Outcome};
-
 use bytes::Bytes;
+use parking_lot::Mutex;
+use store::state::{State, batch::packed::pack, outcome::Outcome};
 use tokio::time::Instant;
+use types::error::{Error, Result};
 
 use self::{
     entry_clock::EntryClock,

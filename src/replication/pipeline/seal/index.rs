@@ -7,9 +7,9 @@
 use std::{sync::Arc, time::Duration};
 
 use base::threads::{Priority, budget};
-use proof::error::Result;
 use store::sealed::{Sealed, UNINDEXED_MAX};
 use tokio::time::Instant;
+use types::error::Result;
 
 use crate::pipeline::{
     gauge::Gauge,

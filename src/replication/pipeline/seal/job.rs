@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use base::threads::parallel;
-use proof::{error::Result, proof::Hash, types::Seq};
+use proof::proof::Hash;
 use search::piece_filter::{Outlined, Outliner};
 use store::{
     sealed::Sealed,
@@ -11,6 +11,7 @@ use store::{
     state::{ClosedSegment, SpanRun, batch::OpView},
     tree::{SegmentTree, Tree, ValueCommitment},
 };
+use types::{Seq, error::Result};
 
 /// Records taken out of the memtable at a time, for each of up to so many cores. The seal waits for its helpers once for each span.
 const SPAN_RECORDS: usize = 4_096;

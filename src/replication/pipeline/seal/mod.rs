@@ -31,11 +31,7 @@ use base::{
     planted::{NOT_PLANTED, Planted, is_planted},
     threads::{MANY_PROCESSORS, Priority},
 };
-use proof::{
-    error::{Code, Result},
-    proof::Hash,
-    types::Seq,
-};
+use proof::proof::Hash;
 use store::{
     sealed::UNINDEXED_MAX,
     segment::{Packing, file_name, remove, unfinished},
@@ -44,6 +40,10 @@ use store::{
     wal::Wal,
 };
 use tokio::sync::watch;
+use types::{
+    Seq,
+    error::{Code, Result},
+};
 
 use self::{
     job::{Job, Written},

@@ -3,11 +3,9 @@
 use std::path::PathBuf;
 
 use base::env::Io;
-use proof::{
-    proof::{Hash, key::Signer},
-    types::Seq,
-};
+use proof::proof::{Hash, key::Signer};
 use store::tree::{Checkpoints, SealedCheckpoint};
+use types::Seq;
 
 /// Signs what is sealed. A failure stops nothing: only verifiers need the file.
 pub(crate) struct SealSigner {

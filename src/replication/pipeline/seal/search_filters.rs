@@ -5,12 +5,12 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use base::{runtime::Tasks, threads::Priority};
-use proof::{
-    error::{Code, Error, Result},
-    types::SegmentId,
-};
 use store::{sealed::search::Build, state::State, wal::Driver};
 use tokio::time::Instant;
+use types::{
+    SegmentId,
+    error::{Code, Error, Result},
+};
 
 use crate::pipeline::worker::{self, Next, Notifier, Running, Worker};
 

@@ -9,7 +9,7 @@ use std::{
 };
 
 use base::threads::{Priority, give_way_to_others};
-use proof::error::{Code, Error, Result};
+use types::error::{Code, Error, Result};
 
 use super::job::{Job, Written};
 use crate::pipeline::worker::Notifier;

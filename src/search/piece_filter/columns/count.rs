@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use hashbrown::HashMap;
 use memchr::memmem;
-use proof::{error::Result, types::Seq};
+use types::{Seq, error::Result};
 
 use super::{Column, ColumnZone, StreamColumns, streams_of};
 use crate::{

@@ -19,7 +19,7 @@ mod writer;
 
 use std::ops::Range;
 
-use proof::types::{Seq, TimestampMs};
+use types::{Seq, TimestampMs};
 
 pub use self::count::{ColumnCount, ColumnStreams, ZoneCount};
 use self::numbers::{code_bits, take, take_bytes, unzigzag};

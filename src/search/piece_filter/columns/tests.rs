@@ -2,7 +2,6 @@
 
 use std::{cell::Cell, io::Read, sync::Arc};
 
-use proof::types::Seq;
 use proptest::{
     collection::vec,
     prelude::*,
@@ -10,6 +9,7 @@ use proptest::{
     test_runner::{Config, TestError, TestRunner},
 };
 use serde_json::json;
+use types::Seq;
 
 use super::{writer::STREAMS_MAX, *};
 use crate::{

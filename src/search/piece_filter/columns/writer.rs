@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use hashbrown::HashMap;
-use proof::types::{Seq, TimestampMs};
+use types::{Seq, TimestampMs};
 
 use super::{
     Run,

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, ptr, sync::Arc};
 
-use proof::types::TimestampMs;
+use types::TimestampMs;
 
 use super::{Column, FIRST_COLUMN, OTHER, PLAIN, PUSHED, SAME, SEPARATOR, UNKNOWN, columns_of};
 use crate::query::{

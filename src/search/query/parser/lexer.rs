@@ -1,6 +1,6 @@
 //! Cuts a query into tokens.
 
-use proof::error::Result;
+use types::error::Result;
 
 use super::{error_at, literals::push_escape};
 

@@ -1,6 +1,6 @@
 //! The rules for log queries.
 
-use proof::error::Result;
+use types::error::Result;
 
 use super::{Parser, lexer::Kind};
 use crate::query::{

@@ -1,6 +1,6 @@
 //! The rules for metric queries.
 
-use proof::error::Result;
+use types::error::Result;
 
 use super::{NESTING_MAX, Parser, lexer::Kind};
 use crate::query::metric::{Arithmetic, Grouping, Join, MetricQuery, Operation, Operator, Reducer, Source};

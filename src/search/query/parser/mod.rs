@@ -19,8 +19,8 @@ mod stage;
 
 use std::{fmt::Display, ops::Range};
 
-pub use proof::duration::parse_logql_ns as parse_duration;
-use proof::error::{Error, Result};
+pub use types::duration::parse_logql_ns as parse_duration;
+use types::error::{Error, Result};
 
 use self::lexer::{Kind, Token};
 pub use self::{

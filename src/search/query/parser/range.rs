@@ -1,6 +1,6 @@
 //! The rules for functions over a range of time, such as `rate({…}[5m])`.
 
-use proof::error::Result;
+use types::error::Result;
 
 use super::{Parser, lexer::Kind, parse_duration};
 use crate::query::{

@@ -1,6 +1,6 @@
 //! Makes the text of another query out of a valid one, for a client that has to send it.
 
-use proof::error::Result;
+use types::error::Result;
 
 use super::{
     Parser,

@@ -1,6 +1,6 @@
 //! The rules for the stages that follow `|`.
 
-use proof::error::Result;
+use types::error::Result;
 
 use super::{
     Parser,

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use proof::error::Result;
 use proptest::{collection::vec, prelude::*, sample::select};
+use types::error::Result;
 
 use super::{
     event,

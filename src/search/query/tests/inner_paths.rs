@@ -1,8 +1,8 @@
 //! Paths that step into JSON within a string.
 
-use proof::time::parse_time_ns;
 use proptest::{collection::vec, prelude::*, sample::select};
 use serde_json::json;
+use types::time::parse_time_ns;
 
 use super::{
     event, log,

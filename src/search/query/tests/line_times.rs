@@ -1,7 +1,7 @@
 //! The first time in a line of text, the time of a push, and advice on where an event has its time.
 
-use proof::time::parse_time_ns;
 use proptest::prelude::*;
+use types::time::parse_time_ns;
 
 use super::pushed;
 use crate::query::{TimeField, TimeHint, Unreadable, counted_events, with_shorter_ranges};

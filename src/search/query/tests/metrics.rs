@@ -1,6 +1,6 @@
 //! Functions and operators of metric queries, by example.
 
-use proof::error::Result;
+use types::error::Result;
 
 use super::{event, shown};
 use crate::query::{Counter, MetricQuery, Query, Series, Steps};

@@ -1,8 +1,8 @@
 //! A line gets the time at which it was written, or counts as unreadable; no time later in the line ever changes that.
 
 use chrono::DateTime;
-use proof::time::parse_time_ns;
 use proptest::{prelude::*, sample::select};
+use types::time::parse_time_ns;
 
 use super::pushed;
 use crate::query::{StreamSettings, TimeField, Unreadable};

@@ -1,6 +1,6 @@
 //! What the parser accepts, and what it says about the rest.
 
-use proof::error::Code;
+use types::error::Code;
 
 use crate::query::{LogQuery, QUERY_BYTES_MAX, Query, parse_duration};
 

@@ -2,9 +2,9 @@
 
 use chrono::{DateTime, FixedOffset};
 use jiff::{Timestamp, tz::TimeZoneDatabase};
-use proof::time::parse_time_ns;
 use proptest::{collection::vec, prelude::*, sample::select};
 use serde_json::json;
+use types::time::parse_time_ns;
 
 use crate::query::{OwnTime, SettingsTable, TimeField, Unreadable, time_zone::ABBREVIATIONS};
 

@@ -1,7 +1,7 @@
 //! The forms of own times, and which settings count.
 
-use proof::time::parse_time_ns;
 use proptest::prelude::*;
+use types::time::parse_time_ns;
 
 use super::{event, pushed};
 use crate::query::{Clock, SettingsTable, TimeField};

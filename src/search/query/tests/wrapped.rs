@@ -1,13 +1,13 @@
 //! JSON that a shipper has put into a string: its values are found as if it had come by itself.
 
 use bytes::Bytes;
-use proof::types::Seq;
 use proptest::{
     collection::vec,
     prelude::*,
     sample::{Index, select},
 };
 use serde_json::json;
+use types::Seq;
 
 use super::{log, properties::check_skipping, pushed};
 use crate::{

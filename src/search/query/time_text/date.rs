@@ -3,8 +3,8 @@
 use std::str::FromStr;
 
 use chrono::NaiveDate;
-use proof::error::Error;
 use serde::{Deserialize, Serialize};
+use types::error::Error;
 
 use crate::query::refusal;
 

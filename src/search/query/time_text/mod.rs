@@ -11,7 +11,7 @@ mod number;
 mod zone_text;
 
 use chrono::{DateTime, Datelike, NaiveDate, NaiveTime};
-use proof::types::TimestampMs;
+use types::TimestampMs;
 
 pub(super) use self::flaw::Flaw;
 use self::{

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use proof::duration::scaled;
+use types::duration::scaled;
 
 use super::{Flaw, SECOND_NS};
 use crate::query::OwnTime;

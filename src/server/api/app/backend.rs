@@ -22,10 +22,6 @@ use engine::{
 };
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use proof::{
-    error::{Code, Error, Result},
-    types::Seq,
-};
 use replication::{
     cluster::leases::LeaseKeeper,
     pipeline::{
@@ -36,6 +32,10 @@ use replication::{
 };
 use store::state::{batch::Draft, leases::Leases, shares::Owner};
 use tokio::time::Instant;
+use types::{
+    Seq,
+    error::{Code, Error, Result},
+};
 
 use crate::api::guard::limit::digests::AskedDigests;
 

@@ -9,11 +9,11 @@ use std::{future::Future, sync::Arc, time::Duration};
 use axum::body::Body;
 use base::{config::Reloaded, memory::Budget, tls::NodeTls};
 use hyper::Response;
-use proof::error::Result;
 use tokio::{
     sync::{mpsc, oneshot},
     time::Instant,
 };
+use types::error::Result;
 
 use self::{backend::Backend, live_limits::Limits};
 use crate::{

@@ -12,11 +12,11 @@ use engine::{
     read::{Consistency, Page, Proofs, Record, Scan, Stretch},
 };
 use futures_util::future::BoxFuture;
-use proof::{
-    error::{Code, Error, Result},
-    types::{NodeId, Seq},
-};
 use tokio::time::Instant;
+use types::{
+    NodeId, Seq,
+    error::{Code, Error, Result},
+};
 
 use super::backend::{Backend, Live, Permit};
 use crate::{

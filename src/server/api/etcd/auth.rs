@@ -10,7 +10,7 @@ use hyper::{
     Request, StatusCode,
     header::{AUTHORIZATION, HeaderValue},
 };
-use proof::error::Code;
+use types::error::Code;
 
 use super::{current_header, gateway, pb};
 use crate::api::{

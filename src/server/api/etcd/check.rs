@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use base::access::{Act, Scope};
 use bytes::Bytes;
-use proof::{error::Code, types::VALUE_BYTES_MAX};
 use store::state::batch::check_client_key;
+use types::{VALUE_BYTES_MAX, error::Code};
 
 use super::{
     keys::Keys,

@@ -5,7 +5,7 @@ use base::{
     wire::grpc::scribe::{RemoveNodeRequest, TransferLeaderRequest},
 };
 use engine::read::Consistency;
-use proof::error::Code;
+use types::error::Code;
 
 use super::{
     VERSION, current_header,

@@ -4,17 +4,14 @@ use std::{iter::repeat_n, ops::Range, time::Duration};
 
 use base::access::Act;
 use engine::read::Consistency;
-use proof::{
-    error::Code,
-    stream_name::seq_in_key,
-    types::{Op, Seq},
-};
+use proof::stream_name::seq_in_key;
 use replication::pipeline::message::Written;
 use store::state::{
     batch::{Condition, Draft},
     txn::{Action, Guard, Txn, Write},
 };
 use tokio::time::timeout;
+use types::{Op, Seq, error::Code};
 
 use crate::api::{
     grpc::{Call, Result, messages::Room},

@@ -1,8 +1,8 @@
 //! etcd's errors. Its clients compare the text, not only the code.
 
 use hyper::StatusCode;
-use proof::error;
 use store::state::leases::{LEASE_KEYS_MAX, LEASED_KEYS_MAX, LEASES_MAX, LeaseRefusal};
+use types::error;
 
 use crate::api::{
     grpc::etcd_status::{ELECTION, FUTURE_REVISION, TTL_TOO_LARGE},

@@ -2,7 +2,7 @@
 
 use base::{memory::Meter, wire::grpc::Message};
 use engine::read::{Record, ScopedReader};
-use proof::{error::Result, types::Op};
+use types::{Op, error::Result};
 
 use super::{
     key_value,

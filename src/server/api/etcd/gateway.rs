@@ -14,11 +14,11 @@ use base::{
 use bytes::Bytes;
 use futures_util::StreamExt;
 use hyper::{HeaderMap, StatusCode};
-use proof::error::Code;
 use prost_reflect::{
     DescriptorPool, DeserializeOptions, DynamicMessage, MessageDescriptor, MethodDescriptor,
 };
 use serde_json::{Deserializer, json, value::RawValue};
+use types::error::Code;
 
 use self::json::{Json, WHOLE_BYTES_MAX, whole};
 use super::txn_size;

@@ -3,11 +3,8 @@
 use base::access::Scope;
 use bytes::Bytes;
 use engine::read::range_prefix;
-use proof::{
-    error::Result,
-    types::{KEY_BYTES_MAX, RESERVED_KEY_PREFIX},
-};
 use store::state::txn::Bounds;
+use types::{KEY_BYTES_MAX, RESERVED_KEY_PREFIX, error::Result};
 
 /// A half-open range of keys.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,8 +12,8 @@ use base::{
 };
 use bytes::Bytes;
 use engine::read::{Consistency, Record};
-use proof::types::{Op, Seq};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
+use types::{Op, Seq};
 
 use super::{
     boundaries, header,

@@ -30,7 +30,7 @@ use base::{
     wire::grpc::etcd as pb,
 };
 use engine::read::{Lineage, Record, ScopedReader};
-use proof::types::Seq;
+use types::Seq;
 
 use crate::api::{
     app::App,
@@ -47,14 +47,14 @@ fn revision_at(position: Seq) -> i64 {
 }
 
 /// The revision that a record has made.
-fn revision_of(reader: &ScopedReader, seq: Seq) -> proof::error::Result<i64> {
+fn revision_of(reader: &ScopedReader, seq: Seq) -> types::error::Result<i64> {
     Ok(revision_at(reader.note(seq)?.txn().end))
 }
 
 /// Runs a read that may wait for the disk.
 async fn read<T: Send + 'static>(
     call: &Call,
-    read: impl Fn(&ScopedReader, Meter<'_>) -> proof::error::Result<T> + Clone + Send + 'static,
+    read: impl Fn(&ScopedReader, Meter<'_>) -> types::error::Result<T> + Clone + Send + 'static,
 ) -> Result<T> {
     let reader = call.app.backend.live()?.reader(&call.scope);
     Ok(blocking(&call.app, call.scope.holder(), move |meter| read(&reader, meter)).await?)
@@ -103,7 +103,7 @@ fn audit_refusal(call: &Call) {
 }
 
 /// A put as etcd shows it. May read the disk.
-fn key_value(reader: &ScopedReader, put: Record) -> proof::error::Result<pb::KeyValue> {
+fn key_value(reader: &ScopedReader, put: Record) -> types::error::Result<pb::KeyValue> {
     let Lineage { created, version } = reader.lineage(&put)?;
     let note = reader.note(put.seq)?;
     // A few bytes that wait for a slow client must not keep their whole block or batch in memory.

@@ -2,10 +2,7 @@
 
 use base::{access::ReadKind, memory::Meter};
 use engine::read::{Page, Scan, ScopedReader, Values};
-use proof::{
-    error,
-    types::{Op, Seq},
-};
+use types::{Op, Seq, error};
 
 use super::{
     key_value,

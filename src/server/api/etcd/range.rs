@@ -7,7 +7,7 @@ use base::{
 use bytes::Bytes;
 use engine::read::{Consistency, RangeAt, Values};
 use hyper::StatusCode;
-use proof::types::Seq;
+use types::Seq;
 
 use super::{
     boundaries, current_header, header,

@@ -8,7 +8,7 @@
 
 use std::ops::Range;
 
-use proof::{error::Code, types::Seq};
+use types::{Seq, error::Code};
 
 use super::{
     check::check,

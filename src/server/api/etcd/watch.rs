@@ -14,11 +14,8 @@ use base::{
 use bytes::Bytes;
 use engine::read::{Record, Stretch, Subscriber, Subscription};
 use futures_util::{StreamExt, stream};
-use proof::{
-    error::Code,
-    types::{Op, Seq},
-};
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
+use types::{Op, Seq, error::Code};
 
 use super::{
     audit_refusal, boundaries,

@@ -19,9 +19,9 @@ use input::{
         split::{Emit, Layout, Splitter},
     },
 };
-use proof::{
+use types::{
+    Op,
     error::{Code, Error, Result},
-    types::Op,
 };
 
 use super::{loki, opening::Opened, protocol::Protocol, unwrapper::Unwrapper};

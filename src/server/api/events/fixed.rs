@@ -12,11 +12,9 @@ use hyper::{
     header::{ALLOW, HeaderName, HeaderValue},
 };
 use input::events::otlp;
-use proof::{
-    error::{Code, Error, Result},
-    stream_name::StreamName,
-};
+use proof::stream_name::StreamName;
 use replication::pipeline::ingest::waiting_room::WAIT_MAX;
+use types::error::{Code, Error, Result};
 
 use crate::api::{
     grpc::{

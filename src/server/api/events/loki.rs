@@ -3,7 +3,7 @@
 use base::runtime::without_blocking_others;
 use hyper::{HeaderMap, header::CONTENT_ENCODING};
 use input::events::loki::{Encoding, decompress, decompressed_len, times_of};
-use proof::error::{Code, Error, Result};
+use types::error::{Code, Error, Result};
 
 use super::protocol::Protocol;
 use crate::api::ops::append::Append;

@@ -28,7 +28,8 @@ use hyper::{
     StatusCode,
     http::{request::Parts, uri::PathAndQuery},
 };
-use proof::{error::Code, stream_name::StreamName};
+use proof::stream_name::StreamName;
+use types::error::Code;
 
 use self::protocol::{Protocol, Target};
 use crate::{

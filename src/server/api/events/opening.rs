@@ -5,11 +5,11 @@
 use axum::body::Body;
 use bytes::Bytes;
 use input::decode::coding::{Coding, Decoder};
-use proof::error::Result;
 use replication::pipeline::{
     ingest::waiting_room::{Seat, UNIT_BYTES},
     message::Size,
 };
+use types::error::Result;
 
 use crate::api::{request::body::RequestBody, response::problem::Problem};
 

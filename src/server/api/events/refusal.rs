@@ -199,7 +199,7 @@ impl RefusalLog {
 mod tests {
     use axum::response::IntoResponse;
     use hyper::Version;
-    use proof::error::Code;
+    use types::error::Code;
 
     use super::*;
     use crate::api::response::problem::Problem;

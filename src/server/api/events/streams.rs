@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use hyper::http::request::Parts;
-use proof::time::Iso;
+use types::time::Iso;
 
 use crate::api::{
     app::{App, Reply},

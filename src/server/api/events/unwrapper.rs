@@ -15,7 +15,7 @@ use input::{
         tar::{self, Headers, Hidden},
     },
 };
-use proof::error::Result;
+use types::error::Result;
 
 use super::{body::Events, protocol::Protocol};
 use crate::api::{request::body::too_large, response::problem::Problem};

@@ -5,7 +5,7 @@ use base::{
     wire::grpc::scribe as pb,
 };
 use engine::node::KeySpec;
-use proof::types::Seq;
+use types::Seq;
 
 use super::{Call, Result, kv, malformed};
 use crate::api::{

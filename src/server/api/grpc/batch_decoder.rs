@@ -8,12 +8,12 @@ use std::{mem, ops::Range};
 use base::{runtime::without_blocking_others, wire::grpc::scribe as pb};
 use bytes::Bytes;
 use input::decode::frames::Frames;
-use proof::error::Error;
 use prost::{
     DecodeError, Message, decode_length_delimiter,
     encoding::{DecodeContext, WireType, decode_key, skip_field},
 };
 use store::state::batch::Draft;
+use types::error::Error;
 
 use super::{Result, known, malformed};
 use crate::api::request::body::grown;

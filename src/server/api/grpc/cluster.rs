@@ -1,7 +1,7 @@
 //! `scribe.v1.Cluster`.
 
 use base::wire::grpc::scribe as pb;
-use proof::{error::Code, types::NodeId};
+use types::{NodeId, error::Code};
 
 use super::{Call, Result, malformed};
 use crate::api::{

@@ -6,12 +6,12 @@ use base::{
 };
 use bytes::Bytes;
 use input::events::json::is_json;
-use proof::{
-    error::{Code, Error},
-    types::Seq,
-};
 use prost::encoding::{DecodeContext, decode_key};
 use replication::pipeline::ingest::waiting_room::{Patience, WAIT_MAX};
+use types::{
+    Seq,
+    error::{Code, Error},
+};
 
 use super::{
     Call, Result, bulk, kv,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use base::wire::grpc::health::{
     HealthCheckRequest, HealthCheckResponse, health_check_response::ServingStatus,
 };
-use proof::error::Code;
+use types::error::Code;
 
 use super::{
     Call, Result, SERVICES,

@@ -3,8 +3,9 @@
 use base::{access::Act, wire::grpc::scribe as pb};
 use bytes::Bytes;
 use engine::read::Inclusion;
-use proof::{error::Code, proof::Hash, types::Seq};
+use proof::proof::Hash;
 use store::state::batch::check_key;
+use types::{Seq, error::Code};
 
 use super::{Call, Result, kv};
 use crate::api::{

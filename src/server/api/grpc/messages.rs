@@ -19,8 +19,8 @@ use hyper::{
     header::{HeaderName, HeaderValue},
 };
 use input::decode::coding::{Coding, Decoder};
-use proof::error::Code;
 use tokio::time::{Instant, sleep, timeout};
+use types::error::Code;
 
 use super::{Call, Result, malformed};
 use crate::api::{

@@ -24,7 +24,7 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use base::access::Scope;
 use hyper::{HeaderMap, Method, Request, Version, http::request::Parts};
-use proof::error::Code;
+use types::error::Code;
 
 use crate::api::{
     app::App,

@@ -5,9 +5,9 @@ use std::{convert::Infallible, sync::LazyLock};
 use axum::{body::Body, extract::Request};
 use base::wire::grpc::DESCRIPTORS;
 use hyper::Response;
-use proof::error::Code;
 use tonic::codegen::{BoxFuture, Service};
 use tonic_reflection::server::{Builder, Error};
+use types::error::Code;
 
 use super::{Dialect, SERVICES, response::endless};
 use crate::api::{app::Reply, response::problem::Problem};

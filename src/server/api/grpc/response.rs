@@ -19,9 +19,9 @@ use hyper::{
     body::Frame,
     header::{CONTENT_TYPE, HeaderValue},
 };
-use proof::error::Code;
 use tokio::sync::mpsc;
 use tonic::Status;
+use types::error::Code;
 
 use super::{Call, Dialect, Result, status::Failure, stopped};
 use crate::api::{

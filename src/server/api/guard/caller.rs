@@ -12,8 +12,8 @@ use hyper::{
     HeaderMap, Method, Request, StatusCode, Uri,
     header::{CACHE_CONTROL, HeaderValue, ORIGIN},
 };
-use proof::error::Code;
 use replication::pipeline::ingest::waiting_room::Patience;
+use types::error::Code;
 
 use super::{Guard, Policy, UnknownHost, credentials::credentials};
 use crate::api::{

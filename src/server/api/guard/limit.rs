@@ -30,8 +30,8 @@ use hyper::{
     HeaderMap,
     header::{HeaderName, HeaderValue},
 };
-use proof::error::{Code, Error, Result};
 use tokio::time::Instant;
+use types::error::{Code, Error, Result};
 
 pub(crate) use self::{
     connections::{ConnectionPermit, Connections},

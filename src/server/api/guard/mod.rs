@@ -42,11 +42,11 @@ use base::{
     env::{Clock, real::real_env},
 };
 use engine::node::KeyStore;
-use proof::{
-    error::{Code, Error, Result},
-    types::Op,
-};
 use store::state::batch::{Condition, Draft};
+use types::{
+    Op,
+    error::{Code, Error, Result},
+};
 
 pub use self::policy::Policy;
 pub(crate) use self::{key_fetches::KeyFetches, unknown_host::UnknownHost};

@@ -8,7 +8,7 @@ use base::{
     env::Clock,
     tls::ClusterSecrets,
 };
-use proof::error::{Code, Error, Result};
+use types::error::{Code, Error, Result};
 
 use crate::api::guard::{cors::Cors, limit::Limiter, member_pass::MemberPass};
 

@@ -10,8 +10,8 @@ use hyper::{
     header::{CACHE_CONTROL, HeaderValue},
     http::request::Parts,
 };
-use proof::{error::Result, types::Seq};
 use serde_json::{Value, json as json_value};
+use types::{Seq, error::Result};
 
 use super::administer::read;
 use crate::api::{

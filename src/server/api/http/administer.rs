@@ -12,11 +12,11 @@ use axum::{
 use base::{access::Scope, config::kind::NODE_ID_FORM};
 use engine::membership::control::ChangeRequest;
 use hyper::{StatusCode, http::request::Parts};
-use proof::{
-    error::{Code, Result},
-    types::NodeId,
-};
 use serde_json::json as json_value;
+use types::{
+    NodeId,
+    error::{Code, Result},
+};
 
 use crate::api::{
     app::{App, Reply},

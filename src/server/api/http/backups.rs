@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use axum::{body::Body, extract::State};
 use hyper::http::request::Parts;
-use proof::{
-    error::{Code, Error},
-    types::Seq,
-};
 use serde_json::json as json_value;
+use types::{
+    Seq,
+    error::{Code, Error},
+};
 
 use super::administer::read;
 use crate::api::{

@@ -23,8 +23,8 @@ use input::decode::{
     frames::Frames,
     ndjson::Ndjson,
 };
-use proof::error::{Code, Result as CrateResult};
 use store::state::batch::Draft;
+use types::error::{Code, Result as CrateResult};
 
 use crate::{
     api::{

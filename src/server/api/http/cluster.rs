@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use hyper::http::request::Parts;
-use proof::error::Code;
 use serde_json::json as json_value;
+use types::error::Code;
 
 use crate::api::{
     app::{App, Reply},

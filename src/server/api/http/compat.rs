@@ -7,10 +7,10 @@ use axum::{body::Body, extract::State};
 use base::{access::Scope, runtime::without_blocking_others};
 use hyper::{Request, StatusCode, http::request::Parts};
 use input::decode::fields::Fields;
-use proof::{error::Code, types::Op};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use store::state::batch::{Draft, check_key};
+use types::{Op, error::Code};
 
 use super::{
     json_body::{Reserve, parse_json, read_json},

@@ -12,8 +12,8 @@ use engine::read::{
     digests::{Digests, ExpiredStream, LinkedPiece},
 };
 use hyper::{StatusCode, http::request::Parts};
-use proof::{error::Code, types::Seq};
 use serde_json::{Value as Json, json as json_value};
+use types::{Seq, error::Code};
 
 use super::proofs::hexes;
 use crate::{

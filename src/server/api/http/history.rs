@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use engine::read::Record;
 use hyper::http::request::Parts;
-use proof::types::{Op, Seq};
+use types::{Op, Seq};
 
 use super::kv::key_part;
 use crate::{

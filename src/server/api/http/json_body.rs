@@ -10,8 +10,8 @@ use base::{
 };
 use hyper::HeaderMap;
 use input::decode::fields::is_object;
-use proof::{error::Code, types::VALUE_BYTES_MAX};
 use serde::Deserialize;
+use types::{VALUE_BYTES_MAX, error::Code};
 
 use crate::api::{
     app::{App, backend::Permit},

@@ -5,12 +5,9 @@ use std::sync::Arc;
 use axum::extract::State;
 use base::memory::{Reservation, attach};
 use hyper::{StatusCode, http::request::Parts};
-use proof::{
-    error::Code,
-    proof::key_map::{HeadAt, LIMIT_MAX},
-    types::Seq,
-};
+use proof::proof::key_map::{HeadAt, LIMIT_MAX};
 use serde::Serialize;
+use types::{Seq, error::Code};
 
 use crate::{
     api::{

@@ -23,8 +23,8 @@ use hyper::{
         HeaderValue, LAST_MODIFIED, X_CONTENT_TYPE_OPTIONS,
     },
 };
-use proof::{error::Code, types::VALUE_BYTES_MAX};
 use store::state::batch::Draft;
+use types::{VALUE_BYTES_MAX, error::Code};
 
 use super::written;
 use crate::{

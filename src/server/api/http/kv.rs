@@ -11,12 +11,9 @@ use base::{access::Act, runtime::without_blocking_others, sender::SenderRuns};
 use engine::read::Record;
 use hyper::{Request, Response, StatusCode, http::request::Parts};
 use input::decode::fields::Fields;
-use proof::{
-    error::Code,
-    proof::leaf::{leaf, leaf_hash},
-    types::Op,
-};
+use proof::proof::leaf::{leaf, leaf_hash};
 use store::state::batch::Draft;
+use types::{Op, error::Code};
 
 use super::{
     json_body::{Reserve, parse_json, read_json},

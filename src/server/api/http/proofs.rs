@@ -14,12 +14,9 @@ use hyper::{
     header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue},
     http::request::Parts,
 };
-use proof::{
-    error::Code,
-    proof::{Hash, checkpoint::Checkpoint, note::Note},
-    types::Seq,
-};
+use proof::proof::{Hash, checkpoint::Checkpoint, note::Note};
 use serde_json::json as json_value;
+use types::{Seq, error::Code};
 
 use crate::{
     api::{

@@ -22,11 +22,7 @@ use base::{
 use bytes::Bytes;
 use engine::read::Record;
 use hyper::http::request::Parts;
-use proof::{
-    error::Code,
-    time::Iso,
-    types::{Op, Seq},
-};
+use types::{Op, Seq, error::Code, time::Iso};
 
 use self::{ndjson::Source, search::Search};
 use crate::{

@@ -6,13 +6,13 @@ use axum::{body::Body, extract::State};
 use base::options::Consistency;
 use engine::retention::{Coverage, Covered, ErasureStatus, Next, Retainer, Status};
 use hyper::{StatusCode, header::IF_MATCH, http::request::Parts};
-use proof::{
-    error::{Code, Error, Result},
-    retention::{Binding, Hold, POSITIONS_MAX, Policy, Rule},
-    time::Iso,
-};
+use proof::retention::{Binding, Hold, POSITIONS_MAX, Policy, Rule};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use types::{
+    error::{Code, Error, Result},
+    time::Iso,
+};
 
 use super::{administer::read_up_to, json_body::parse_json};
 use crate::api::{

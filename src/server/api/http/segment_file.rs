@@ -28,9 +28,9 @@ use hyper::{
     },
     http::request::Parts,
 };
-use proof::{
+use types::{
+    SegmentId,
     error::{Code, Error},
-    types::SegmentId,
 };
 
 use crate::{

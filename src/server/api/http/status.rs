@@ -12,8 +12,8 @@ use hyper::{
     header::{ACCEPT, CONTENT_TYPE, HeaderValue},
     http::request::Parts,
 };
-use proof::error::{Code, Error};
 use serde_json::json as json_value;
+use types::error::{Code, Error};
 
 use super::server_metrics::measured;
 use crate::api::{

@@ -6,7 +6,8 @@ use std::{fmt::Write, sync::Arc};
 
 use axum::extract::State;
 use hyper::http::request::Parts;
-use proof::{error::Code, stream_name::StreamName};
+use proof::stream_name::StreamName;
+use types::error::Code;
 
 use super::status::prometheus_reply;
 use crate::api::{

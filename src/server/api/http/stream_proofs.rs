@@ -5,11 +5,11 @@ use std::sync::Arc;
 use axum::{Extension, extract::State, response::IntoResponse};
 use engine::read::OnErased;
 use hyper::{StatusCode, http::request::Parts};
-use proof::{
+use proof::stream_name::StreamName;
+use types::{
+    Seq,
     duration::parse_duration_or_seconds,
     error::{Code, Result},
-    stream_name::StreamName,
-    types::Seq,
 };
 
 use crate::{

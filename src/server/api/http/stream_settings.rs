@@ -5,9 +5,9 @@ use std::sync::Arc;
 use axum::{body::Body, extract::State};
 use base::access::Act;
 use hyper::http::request::Parts;
-use proof::error::Result;
 use search::query::{SettingsTable, StreamSettings};
 use serde_json::{Value, json};
+use types::error::Result;
 
 use super::administer::read;
 use crate::api::{

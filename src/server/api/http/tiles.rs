@@ -9,7 +9,8 @@ use hyper::{
     header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue},
     http::request::Parts,
 };
-use proof::{error::Code, proof::tile::TilePath};
+use proof::proof::tile::TilePath;
+use types::error::Code;
 
 use crate::{
     api::{

@@ -21,7 +21,7 @@ use hyper::{
     },
     http::request::Parts,
 };
-use proof::error::Code;
+use types::error::Code;
 
 use crate::api::{app::Reply, request::query::no_query, response::problem::Problem};
 

@@ -28,11 +28,8 @@ use hyper::{
     header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue},
     http::request::Parts,
 };
-use proof::{
-    error::Code,
-    types::{Op, Seq},
-};
 use tokio::time::{Instant, sleep_until};
+use types::{Op, Seq, error::Code};
 
 use crate::api::{
     app::{App, Reply},
@@ -153,7 +150,7 @@ async fn piece(watch: Option<Watch>) -> Option<(Result<Bytes, Infallible>, Optio
 
 impl Watch {
     /// Looks whether the key that it began with is still good for it.
-    fn admit(&mut self) -> proof::error::Result<()> {
+    fn admit(&mut self) -> types::error::Result<()> {
         self.app.guard.renew(&mut self.scope);
         self.scope.allow_below(&self.prefix)
     }

@@ -3,8 +3,8 @@
 use axum::body::Body;
 use base::{access::Scope, wire::SCRIBE_SEQ};
 use hyper::{Response, StatusCode, header::ETAG};
-use proof::types::Seq;
 use store::state::batch::Draft;
+use types::Seq;
 
 use crate::api::{
     app::{App, Reply},

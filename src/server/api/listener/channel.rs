@@ -14,8 +14,8 @@ use base::{
     tls::{CertificateInfo, NodeTls, ServerTls, Stream},
 };
 use hyper::{HeaderMap, Method, Request};
-use proof::error::Code;
 use tokio::sync::watch;
+use types::error::Code;
 
 use super::conn::Stop;
 use crate::api::{extensions::Vouched, response::problem::Problem};

@@ -31,12 +31,12 @@ use hyper::{
 };
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
-use proof::error::Code;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf},
     sync::watch,
     time::{Instant, Interval, interval_at, timeout},
 };
+use types::error::Code;
 
 use super::{
     channel::Channel,

@@ -19,12 +19,12 @@ use base::{
     tls::Stream,
 };
 use futures_util::future::BoxFuture;
-use proof::error::Code;
 use tokio::{
     net::TcpStream,
     sync::{Semaphore, watch},
     time::{sleep, timeout},
 };
+use types::error::Code;
 
 use super::{
     conn::{self, Shared, Stop},

@@ -13,12 +13,12 @@ use std::{
 use axum::body::Body;
 use futures_sink::Sink;
 use futures_util::StreamExt;
-use proof::error::{Code, Error};
 use tokio::{
     sync::watch,
     time::{Instant, MissedTickBehavior, interval_at},
 };
 use tokio_websockets::{CloseCode, Limits, Message, ServerBuilder, WebSocketStream};
+use types::error::{Code, Error};
 
 use super::{
     conn::{SEES_THE_END_WITHIN, Shared, Stop, Watched},

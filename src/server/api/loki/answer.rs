@@ -7,7 +7,7 @@ use base::{
     wire::json::write_string,
 };
 use engine::read::search::Caller;
-use proof::error::Result;
+use types::error::Result;
 
 use super::params::malformed;
 use crate::api::{

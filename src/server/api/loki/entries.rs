@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use base::{memory::Share, wire::json::write_string};
 use engine::read::search::{Caller, Filter, Hit};
-use proof::{error::Result, time::Iso};
 use search::query::{LogQuery, Matcher, Origin};
+use types::{error::Result, time::Iso};
 
 use super::answer::{Part, Room, encode, write_comma, write_labels};
 use crate::api::response::json::write_number;

@@ -10,8 +10,8 @@ use hyper::{
     },
     http::request::Parts,
 };
-use proof::error::Code;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+use types::error::Code;
 
 use crate::api::{app::Reply, response::problem::Problem};
 

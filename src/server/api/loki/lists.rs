@@ -12,9 +12,9 @@ use engine::read::{
     Consistency,
     search::{Caller, LabelSets},
 };
-use proof::error::Result;
 use search::query::Selector;
 use serde_json::json;
+use types::error::Result;
 
 use super::{
     answer::{Room, write_comma, write_labels},

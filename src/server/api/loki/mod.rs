@@ -23,7 +23,7 @@ use hyper::{
     StatusCode,
     header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS},
 };
-use proof::error::Code;
+use types::error::Code;
 
 use crate::api::{
     grpc::status::Failure,

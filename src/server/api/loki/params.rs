@@ -5,8 +5,8 @@ use std::{ops::Range, sync::Arc};
 use axum::extract::{FromRequest, Request};
 use engine::read::search::{Order, Searcher};
 use hyper::{HeaderMap, Method};
-use proof::error::{Code, Error, Result};
 use search::query::{Clock, Query, View};
+use types::error::{Code, Error, Result};
 
 use super::time::{SECOND_NS, parse_span, parse_time};
 use crate::api::{

@@ -11,10 +11,10 @@ use engine::read::{
     Consistency,
     search::{Counted, Filter, Hits, Order, Searcher, Stats},
 };
-use proof::{error::Result, types::Seq};
 use search::query::{Clock, LogQuery, MetricQuery, Query, Selector, Steps};
 use serde_json::json;
 use tokio::time::Instant;
+use types::{Seq, error::Result};
 
 use super::{
     answer::{Part, Room},

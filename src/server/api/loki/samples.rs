@@ -3,8 +3,8 @@
 use std::io::Write;
 
 use engine::read::search::Caller;
-use proof::error::Result;
 use search::query::Series;
+use types::error::Result;
 
 use super::{
     answer::{Part, Room, encode, write_comma, write_labels},

@@ -20,12 +20,12 @@ use engine::read::{
 };
 use futures_util::StreamExt;
 use hyper::http::request::Parts;
-use proof::{
-    error::{Code, Error, Result},
-    types::Seq,
-};
 use search::query::{LogQuery, Query};
 use tokio::time::{sleep, timeout};
+use types::{
+    Seq,
+    error::{Code, Error, Result},
+};
 
 use super::{
     entries::{Encoder, entry_filter},

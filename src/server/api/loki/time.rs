@@ -1,7 +1,7 @@
 //! Loki's times and durations, in nanoseconds. Times beyond 64 bits (the years 1677 to 2262) are clamped.
 
 use chrono::DateTime;
-use proof::duration::{parse_duration_or_seconds, scaled};
+use types::duration::{parse_duration_or_seconds, scaled};
 
 pub const SECOND_NS: i64 = 1_000_000_000;
 /// A longer whole number is nanoseconds.

@@ -1,8 +1,8 @@
 //! The answer to "is my ledger intact?": in the status, in one sentence, and as metrics.
 
 use engine::{node::NodeInfo, scrub::Report};
-use proof::{plural::counted, time::Iso, types::TimestampMs};
 use serde::Serialize;
+use types::{TimestampMs, plural::counted, time::Iso};
 
 use crate::metrics::Stat;
 

@@ -9,13 +9,9 @@ mod search_filters;
 use std::{collections::BTreeMap, time::Duration};
 
 use engine::{node::NodeInfo, witness::Standing};
-use proof::{
-    error::Result,
-    time::LedgerTime,
-    types::{NodeId, Seq},
-};
 use replication::{pipeline::apply::map::Progress, raft::Member};
 use store::sealed::LostRecords;
+use types::{NodeId, Seq, error::Result, time::LedgerTime};
 
 use super::{
     ClockStatus, IndexStatus, KeyMapStatus, LogPositions, MemberView, NodeView, RaftIds, RecordPositions,

@@ -8,14 +8,14 @@ use std::{collections::BTreeMap, time::Duration};
 
 use base::config::profile::Tuning;
 use engine::node::{NoWrites, Reason};
-use proof::{
-    error::{Code, Error},
-    time::LedgerTime,
-    types::{NodeId, Seq},
-};
 use replication::cluster::vitals::CatchingUp;
 use serde::Serialize;
 use store::sealed::LostRecords;
+use types::{
+    NodeId, Seq,
+    error::{Code, Error},
+    time::LedgerTime,
+};
 
 pub use self::{conversion::ConversionStatus, integrity::IntegrityStatus};
 use crate::metrics::MetricsSnapshot;

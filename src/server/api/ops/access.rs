@@ -5,9 +5,9 @@ use base::{
     audit::{AuditEvent, Event},
 };
 use engine::node::{KeySpec, KeyStore, NewKey};
-use proof::{
+use types::{
+    NodeId, Seq,
     error::{Code, Error, Result},
-    types::{NodeId, Seq},
 };
 
 use crate::api::app::App;

@@ -7,16 +7,14 @@ use base::{
     runtime::{entry_work, without_blocking_others},
 };
 use input::events::split::Emit;
-use proof::{
-    error::{Code, Result},
-    stream_name::StreamName,
-};
+use proof::stream_name::StreamName;
 use replication::pipeline::{
     ingest::waiting_room::{Patience, Seat},
     message::Size,
 };
 use store::state::batch::{Draft, EventDraft};
 use tokio::time::Instant;
+use types::error::{Code, Result};
 
 use super::{
     buffer_pool::{BufferPool, POOLED_BYTES},

@@ -13,12 +13,9 @@ use base::{
 };
 use bytes::Bytes;
 use engine::read::{Consistency, Record, Scan};
-use proof::{
-    error::Code,
-    types::{AUDIT_KEY_PREFIX, Seq},
-};
 use serde::Serialize;
 use serde_json::Value;
+use types::{AUDIT_KEY_PREFIX, Seq, error::Code};
 
 use super::{scan::fill_page, watch};
 use crate::api::{app::App, request::query::parse_digits, response::problem::Problem};

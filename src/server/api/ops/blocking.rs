@@ -8,8 +8,8 @@ use base::{
     steps::waiting,
 };
 use engine::read::retry_for;
-use proof::error::{Code, Error, Result};
 use tokio::{sync::oneshot, task::JoinSet};
+use types::error::{Code, Error, Result};
 
 use crate::api::app::App;
 

@@ -18,12 +18,9 @@ use engine::read::{
 use hyper::StatusCode;
 use memchr::memmem::Finder;
 use parking_lot::Mutex;
-use proof::{
-    error::Code,
-    stream_name::StreamName,
-    types::{Seq, TimestampMs},
-};
+use proof::stream_name::StreamName;
 use tokio::time::Instant;
+use types::{Seq, TimestampMs, error::Code};
 
 use super::{
     blocking::blocking,

@@ -10,8 +10,8 @@ use std::{
 
 use engine::read::Consistency;
 use futures_util::future::BoxFuture;
-use proof::error::{Code, Error};
 use tokio::time::{Instant, sleep, timeout};
+use types::error::{Code, Error};
 
 use crate::api::app::App;
 

@@ -6,14 +6,11 @@ use base::{
     steps::waiting,
 };
 use engine::read::Consistency;
-use proof::{
-    error::Code,
-    proof::{
-        Hash,
-        key_map::{HeadAt, KeyProof},
-    },
-    types::Seq,
+use proof::proof::{
+    Hash,
+    key_map::{HeadAt, KeyProof},
 };
+use types::{Seq, error::Code};
 
 use super::blocking::blocking;
 use crate::api::{app::App, response::problem::Problem};

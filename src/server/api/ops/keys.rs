@@ -5,9 +5,9 @@ use std::sync::Arc;
 use base::{access::Scope, memory::Meter, quota::Holder, sender::SenderRuns};
 use bytes::Bytes;
 use engine::read::{Consistency, OnErased, Record, ScopedReader, Values};
-use proof::{
+use types::{
+    Op, Seq,
     error::{Code, Error},
-    types::{Op, Seq},
 };
 
 use super::{

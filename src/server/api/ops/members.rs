@@ -10,11 +10,11 @@ use base::{
 use client::Client;
 use engine::membership::control::ChangeRequest;
 use hyper::{HeaderMap, header::HOST};
-use proof::{
-    error::{Code, Error, Result},
-    types::NodeId,
-};
 use serde_json::Value;
+use types::{
+    NodeId,
+    error::{Code, Error, Result},
+};
 
 use crate::api::{
     app::App,

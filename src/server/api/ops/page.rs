@@ -1,6 +1,6 @@
 //! How large a page of an answer is, in every protocol.
 
-use proof::error::Code;
+use types::error::Code;
 
 use crate::api::response::problem::Problem;
 

@@ -4,8 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use base::quota::Holder;
 use engine::read::{ConsistencyProof, Inclusion, Proofs, Record};
-use proof::{error::Code, proof::leaf::Leaf, types::Seq};
+use proof::proof::leaf::Leaf;
 use store::tree::Signed;
+use types::{Seq, error::Code};
 
 use super::blocking::blocking;
 use crate::api::{app::App, response::problem::Problem};

@@ -13,7 +13,7 @@ use base::{
 use bytes::Bytes;
 use engine::read::Record;
 use hyper::StatusCode;
-use proof::error::Result;
+use types::error::Result;
 
 use super::blocking::blocking;
 use crate::api::{app::App, response::json};
@@ -99,7 +99,7 @@ pub(crate) async fn reserved_page<T: Send + 'static>(
 /// 200 with a list as JSON, whose memory is reserved until the client has read it.
 ///
 /// # Errors
-/// [`Overloaded`](proof::error::Code::Overloaded) at once, for a key with a part: an answer that waited would keep its memory.
+/// [`Overloaded`](types::error::Code::Overloaded) at once, for a key with a part: an answer that waited would keep its memory.
 pub(crate) fn reserved_list(app: &App, holder: Holder, list: &serde_json::Value) -> Result<Response> {
     Ok(json::reply(StatusCode::OK, reserved_text(app, holder, list.to_string())?))
 }

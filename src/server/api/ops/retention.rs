@@ -9,12 +9,14 @@ use base::{
 };
 use engine::{read::OnErased, retention::Retainer};
 use proof::{
-    error::{Code, Error, Result},
     retention::{Erased, Retention},
     stream_name::StreamName,
-    types::{Record, Seq},
 };
 use tokio::time::timeout;
+use types::{
+    Record, Seq,
+    error::{Code, Error, Result},
+};
 
 use super::blocking::in_place;
 use crate::api::app::App;

@@ -13,12 +13,12 @@ use base::access::Scope;
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use bytes::Bytes;
 use engine::read::{Consistency, Page, Scan};
-use proof::{
-    error::{Code, Error, Result},
-    types::Seq,
-};
 use store::state::batch::check_key;
 use tokio::time::Instant;
+use types::{
+    Seq,
+    error::{Code, Error, Result},
+};
 
 use super::{
     keys::check_position,

@@ -13,12 +13,10 @@ use engine::read::{
     Consistency,
     search::{Caller, Searcher},
 };
-use proof::{
-    error::{Code, Error, Result},
-    stream_name::StreamName,
-};
+use proof::stream_name::StreamName;
 use search::query::{LogQuery, Parsed, Selector};
 use tokio::time::sleep;
+use types::error::{Code, Error, Result};
 
 use crate::api::app::{App, Reply};
 

@@ -1,13 +1,13 @@
 //! The manifest: a row for every segment.
 
 use engine::read::Proofs;
-use proof::types::SegmentId;
 use serde::Serialize;
 use store::{
     archive::{Epoch, ObjectRef},
     sealed::ListedSegment,
     segment::StubObject,
 };
+use types::SegmentId;
 
 use crate::api::response::json;
 

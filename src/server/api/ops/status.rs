@@ -10,11 +10,11 @@ use base::{
     },
 };
 use hyper::{header::HOST, http::request::Parts};
-use proof::{
-    error::{Code, Error, Result},
-    types::NodeId,
-};
 use tokio::sync::oneshot;
+use types::{
+    NodeId,
+    error::{Code, Error, Result},
+};
 
 use crate::api::{
     app::{App, ReloadRequest},

@@ -16,11 +16,13 @@ use engine::{
     },
 };
 use proof::{
-    error::{Code, Error, Result},
     proof::stream::{Digest, ExpiryClaim},
     retention::Horizon,
     stream_name::StreamName,
-    types::{Seq, TimestampMs},
+};
+use types::{
+    Seq, TimestampMs,
+    error::{Code, Error, Result},
 };
 
 use super::search::{self, Admission};

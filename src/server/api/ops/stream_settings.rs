@@ -7,13 +7,13 @@ use base::{
     audit::{AuditEvent, Event},
 };
 use engine::read::Consistency;
-use proof::{
-    error::{Code, Error, Result},
-    types::Seq,
-};
 use search::query::{SETTINGS_KEY, SettingsTable, StreamSettings};
 use store::state::batch::{Condition, Draft};
 use tokio::time::timeout;
+use types::{
+    Seq,
+    error::{Code, Error, Result},
+};
 
 use crate::api::app::App;
 

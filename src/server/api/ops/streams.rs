@@ -8,10 +8,8 @@ use base::{
     quota::Holder,
 };
 use engine::read::{Consistency, StreamSummary};
-use proof::{
-    error::{Code, Error, Result},
-    stream_name::StreamName,
-};
+use proof::stream_name::StreamName;
+use types::error::{Code, Error, Result};
 
 use super::blocking::blocking;
 use crate::api::app::App;

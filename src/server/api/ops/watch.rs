@@ -5,9 +5,9 @@ use std::sync::Arc;
 use base::{access::Scope, quota::Holder};
 use bytes::Bytes;
 use engine::read::{Consistency, Stretch, Subscriber, Subscription};
-use proof::{
+use types::{
+    Seq,
     error::{Code, Error},
-    types::Seq,
 };
 
 use super::{

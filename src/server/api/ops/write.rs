@@ -5,10 +5,10 @@
 use axum::body::Body;
 use base::{access::Scope, wire::IDEMPOTENCY_REPLAYED};
 use hyper::{Response, header::HeaderValue};
-use proof::error::Code;
 use replication::pipeline::message::Written;
 use store::state::batch::Draft;
 use tokio::time::timeout;
+use types::error::Code;
 
 use super::receipt::Receipts;
 use crate::api::{

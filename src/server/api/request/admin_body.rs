@@ -4,8 +4,8 @@
 //! module does not know what is done with it.
 
 use base::config::{kind::NODE_ID_FORM as ID_FORM, value::parse_node_id};
-use proof::{error::Code, types::NodeId};
 use serde_json::{Map, Value};
+use types::{NodeId, error::Code};
 
 use crate::api::response::problem::Problem;
 

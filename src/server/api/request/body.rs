@@ -14,8 +14,8 @@ use hyper::{
     header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, EXPECT, HeaderValue, TRANSFER_ENCODING},
 };
 use input::decode::coding::Coding;
-use proof::error::Code;
 use tokio::time::{Instant, timeout, timeout_at};
+use types::error::Code;
 
 use crate::api::{
     response::problem::Problem,

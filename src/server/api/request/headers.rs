@@ -13,12 +13,12 @@ use hyper::{
         IF_UNMODIFIED_SINCE, RANGE,
     },
 };
-use proof::{
-    error::{Code, Error, Result},
-    proof::cosignature::WITNESSES_MAX,
-    types::{IDEMPOTENCY_KEY_BYTES_MAX, Seq},
-};
+use proof::proof::cosignature::WITNESSES_MAX;
 use store::state::batch::Condition;
+use types::{
+    IDEMPOTENCY_KEY_BYTES_MAX, Seq,
+    error::{Code, Error, Result},
+};
 
 use super::query::parse_digits;
 
@@ -117,7 +117,7 @@ pub fn charset(headers: &HeaderMap) -> base::wire::text::Declared {
 ///
 /// # Errors
 /// `Malformed` for UTF-32, and for UTF-16 that nothing declares.
-pub fn body_text<'a>(headers: &HeaderMap, body: &'a [u8]) -> proof::error::Result<Cow<'a, [u8]>> {
+pub fn body_text<'a>(headers: &HeaderMap, body: &'a [u8]) -> types::error::Result<Cow<'a, [u8]>> {
     Ok(base::wire::text::as_utf8(body, charset(headers))?)
 }
 

@@ -7,13 +7,14 @@ use std::borrow::Cow;
 
 use engine::read::{Consistency, OnErased};
 use hyper::http::request::Parts;
-use proof::{
-    error::{Code, Error, Result},
-    stream_name::StreamName,
-    time::{parse_time, parse_time_ns},
-    types::{Seq, TimestampMs, is_reserved_segment},
-};
+use proof::stream_name::StreamName;
 use store::state::batch::check_key;
+use types::{
+    Seq, TimestampMs,
+    error::{Code, Error, Result},
+    is_reserved_segment,
+    time::{parse_time, parse_time_ns},
+};
 
 use crate::api::response::json;
 

@@ -12,8 +12,8 @@ use hyper::{
 };
 use input::decode::fields::LENIENT;
 pub use input::decode::fields::from_base64;
-use proof::{error::Code, types::Op};
 use serde::Serialize;
+use types::{Op, error::Code};
 
 use super::problem::Problem;
 
@@ -124,7 +124,7 @@ pub fn ok(value: &impl Serialize) -> Result<Response<Body>, Problem> {
 
 #[cfg(test)]
 mod tests {
-    use proof::error::Error;
+    use types::error::Error;
 
     use super::*;
 

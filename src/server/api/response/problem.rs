@@ -14,7 +14,7 @@ use hyper::{
         RETRY_AFTER,
     },
 };
-use proof::error::{Code, Error};
+use types::error::{Code, Error};
 
 /// A response that is not a success.
 ///

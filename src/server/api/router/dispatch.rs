@@ -23,8 +23,8 @@ use hyper::{
     service::Service,
 };
 use hyper_util::service::TowerToHyperService;
-use proof::error::Code;
 use tokio::time::{Instant, timeout};
+use types::error::Code;
 
 use super::{carrier::Carrier, lost, newcomers::TOO_MANY_CONNECTIONS, route};
 use crate::api::{

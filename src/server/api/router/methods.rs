@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use axum::extract::{Request, State};
 use base::access::{Need, Scope};
 use futures_util::future::BoxFuture;
-use proof::{error::Code, types::VALUE_BYTES_MAX};
+use types::{VALUE_BYTES_MAX, error::Code};
 
 use super::row::{Row, row};
 use crate::{

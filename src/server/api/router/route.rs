@@ -18,7 +18,7 @@ use hyper::{
     Method,
     header::{ALLOW, CONNECTION},
 };
-use proof::error::Code;
+use types::error::Code;
 
 use super::{
     call,

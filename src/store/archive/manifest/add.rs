@@ -12,7 +12,7 @@ use std::future::ready;
 
 use bytes::Bytes;
 use futures_util::future::{OptionFuture, join, join3};
-use proof::error::{Code, Error, Result};
+use types::error::{Code, Error, Result};
 
 use super::{Manifest, Tip, checkpoint_size};
 use crate::{

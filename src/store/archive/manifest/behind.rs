@@ -8,11 +8,7 @@
 //! A takeover would fence a cluster that has more, and upload values again that were erased since. Only the archive's newest
 //! epoch counts: what earlier epochs have beyond it was left behind by an earlier restore.
 
-use proof::{
-    error::Result,
-    plural::counted,
-    types::{SegmentId, Seq},
-};
+use types::{SegmentId, Seq, error::Result, plural::counted};
 
 use super::{Fork, Manifest, Own, newest_epoch};
 use crate::archive::{fence, layout::Epoch};
@@ -79,7 +75,7 @@ impl Manifest {
     /// last record before its link.
     ///
     /// # Errors
-    /// As the store's; [`Code::Corrupt`](proof::error::Code::Corrupt) where damage hides how far the archive goes.
+    /// As the store's; [`Code::Corrupt`](types::error::Code::Corrupt) where damage hides how far the archive goes.
     pub async fn behind(
         &self,
         own: impl Fn(SegmentId) -> Option<Own>,

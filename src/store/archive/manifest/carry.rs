@@ -18,9 +18,9 @@ use std::pin::pin;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use proof::{
+use types::{
+    SegmentId, Seq,
     error::{Code, Error, Result},
-    types::{SegmentId, Seq},
 };
 
 use super::{ENTRIES, Fork, Manifest, Own, Tip, checkpoint_size};

@@ -6,8 +6,8 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use proof::types::SegmentId;
 use tokio::time::Instant;
+use types::SegmentId;
 
 use crate::archive::{ObjectRef, name::Name};
 

@@ -7,9 +7,9 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use proof::{
+use types::{
+    SegmentId,
     error::{Code, Result},
-    types::SegmentId,
 };
 
 use super::{EPOCHS_MAX, Manifest};

@@ -9,9 +9,9 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use proof::{
+use types::{
+    SegmentId,
     error::{Code, Error, Result},
-    types::SegmentId,
 };
 
 use super::{DeletionCache, EPOCHS_MAX, Manifest};

@@ -9,9 +9,9 @@
 //! Entries are chained by digests: where one is the same in both, all before it are. So a listing tells how far an epoch
 //! goes, and a few entries where it parts, however long it is.
 
-use proof::{
+use types::{
+    SegmentId, Seq,
     error::{Code, Error, Result},
-    types::{SegmentId, Seq},
 };
 
 use super::{EPOCHS_MAX, Manifest};

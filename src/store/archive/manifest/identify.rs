@@ -1,6 +1,6 @@
 //! Tells which segment an object holds, without an entry.
 
-use proof::error::{Code, Result};
+use types::error::{Code, Result};
 
 use super::Manifest;
 use crate::archive::{Cold, ObjectRef, layout, name::Name};

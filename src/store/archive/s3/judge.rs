@@ -11,7 +11,7 @@ use aws_sdk_s3::{
     config::http::HttpResponse,
     error::{ProvideErrorMetadata, SdkError},
 };
-use proof::error::StoreCause;
+use types::error::StoreCause;
 
 use super::options::NO_CREDENTIALS;
 use crate::archive::store::{StoreError, Trouble};

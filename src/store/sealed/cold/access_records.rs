@@ -20,11 +20,8 @@ use base::{
     env::{Io, read_small},
 };
 use parking_lot::Mutex;
-use proof::{
-    error::Result,
-    proof::leaf::Leaf,
-    types::{ACCESS_KEY_PREFIX, Op, Record, SegmentId, Seq, TimestampMs},
-};
+use proof::proof::leaf::Leaf;
+use types::{ACCESS_KEY_PREFIX, Op, Record, SegmentId, Seq, TimestampMs, error::Result};
 
 use crate::{sealed::Sealed, segment::Segment};
 

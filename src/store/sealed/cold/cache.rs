@@ -25,9 +25,9 @@ use base::{
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
-use proof::{
+use types::{
+    ColdBlock,
     error::{Error, Result},
-    types::ColdBlock,
 };
 
 use super::ring::{Reservation, Ring};
@@ -136,7 +136,7 @@ impl ColdCache {
     /// Removes what an earlier process has left.
     ///
     /// # Errors
-    /// [`Code::Io`](proof::error::Code::Io).
+    /// [`Code::Io`](types::error::Code::Io).
     pub fn clear(&self) -> Result<()> {
         remove(&*self.io, &self.path)
     }
@@ -298,7 +298,7 @@ impl fmt::Debug for ColdCache {
 #[cfg(test)]
 mod tests {
     use base::sim::SimIo;
-    use proof::types::SegmentId;
+    use types::SegmentId;
 
     use super::*;
 

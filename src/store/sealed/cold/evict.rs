@@ -9,9 +9,9 @@
 use std::path::Path;
 
 use base::env::OpenMode;
-use proof::{
+use types::{
+    SegmentId,
     error::{Code, Error, Result},
-    types::SegmentId,
 };
 
 use crate::{

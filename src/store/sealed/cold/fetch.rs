@@ -40,15 +40,15 @@ use futures_util::{
     stream::FuturesUnordered,
 };
 use parking_lot::Mutex;
-use proof::{
-    error::{Code, Error, Lost, Result},
-    types::{ColdBlock, Seq},
-};
 use tokio::{
     runtime::Handle,
     sync::watch,
     task::JoinSet,
     time::{Instant, timeout},
+};
+use types::{
+    ColdBlock, Seq,
+    error::{Code, Error, Lost, Result},
 };
 
 use super::{

@@ -7,9 +7,9 @@
 use std::sync::{Arc, Weak};
 
 use base::quota::{Claim, Holder, Quota, Resource};
-use proof::{
+use types::{
+    ColdBlock, VALUE_BYTES_MAX,
     error::{Code, Error, Result},
-    types::{ColdBlock, VALUE_BYTES_MAX},
 };
 
 use super::cache::PinnedBlock;

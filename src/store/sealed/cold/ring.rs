@@ -11,7 +11,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use proof::types::ColdBlock;
+use types::ColdBlock;
 
 /// Hands out space in the cache's file; the oldest blocks make way.
 #[derive(Debug)]
@@ -125,8 +125,8 @@ impl Ring {
 
 #[cfg(test)]
 mod tests {
-    use proof::types::SegmentId;
     use proptest::prelude::*;
+    use types::SegmentId;
 
     use super::*;
 

@@ -6,11 +6,11 @@ use std::{
 };
 
 use base::threads::budget;
-use proof::{error::Result, types::Seq};
 use search::{
     piece_filter::{Builder, Outline, Outlined, Outliner, Plan, SegmentTimes, VERSION},
     query::{Needs, SettingsTable},
 };
+use types::{Seq, error::Result};
 
 use super::{Check, SearchFilters, Stored};
 use crate::{
@@ -38,7 +38,7 @@ impl Build {
     /// leave `free_bytes_min` free.
     ///
     /// # Errors
-    /// [`Code::DiskFull`](proof::error::Code::DiskFull), and as [`ListedSegment::open`].
+    /// [`Code::DiskFull`](types::error::Code::DiskFull), and as [`ListedSegment::open`].
     pub fn start(
         filters: &SearchFilters,
         segment: Arc<ListedSegment>,

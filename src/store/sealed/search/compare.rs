@@ -4,8 +4,8 @@
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use bytes::Bytes;
-use proof::error::Result;
 use search::piece_filter::Head;
+use types::error::Result;
 
 use super::{Build, Check, SearchFilters};
 use crate::{sealed::ListedSegment, segment::Segment};

@@ -10,11 +10,11 @@ use std::{
 
 use base::env::{File, OpenMode};
 use bytes::Bytes;
-use proof::{
-    error::{Code, Error, Result},
-    types::SegmentId,
-};
 use search::piece_filter::{Head, SegmentTimes};
+use types::{
+    SegmentId,
+    error::{Code, Error, Result},
+};
 
 use super::{SearchFilters, Stored};
 use crate::{

@@ -25,8 +25,8 @@ use std::{
 
 use base::{data_dir::files::SEARCH_DIR, env::Io};
 use parking_lot::Mutex;
-use proof::types::{SegmentId, Seq};
 use search::{piece_filter::SegmentTimes, query::SettingsTable};
+use types::{SegmentId, Seq};
 
 pub use self::{build::Build, compare::Comparison, files::Check, times::KnownTimes};
 use super::{ListedSegment, Sealed, may_have_keyed_events};

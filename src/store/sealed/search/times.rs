@@ -4,11 +4,12 @@
 
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
-use proof::{error::Result, stream_name::key_of, types::SegmentId};
+use proof::stream_name::key_of;
 use search::{
     piece_filter::{Head, SegmentTimes},
     query::SettingsTable,
 };
+use types::{SegmentId, error::Result};
 
 use super::SearchFilters;
 use crate::{

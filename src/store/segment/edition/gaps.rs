@@ -12,11 +12,10 @@ use std::{collections::BTreeSet, ops::Range};
 use base::threads::budget;
 use bytes::{Buf, Bytes};
 use proof::{
-    error::Result,
     proof::{Hash, frontier::Frontier, growth::Growth, hash::node_hash, leaf::Leaf, tile::TILE_HEIGHT},
     retention::Removed,
-    types::Seq,
 };
+use types::{Seq, error::Result};
 
 use crate::segment::{Caching, RecordWalk, SUBTREE_LEAVES, Segment};
 

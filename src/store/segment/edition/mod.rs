@@ -26,11 +26,10 @@ use std::{
 use base::memory::Meter;
 use bytes::Bytes;
 use proof::{
-    error::Result,
     retention::{Erased, Removed},
     stream_name::{StreamName, own_prefix},
-    types::Seq,
 };
+use types::{Seq, error::Result};
 
 pub(super) use self::{gaps::Gaps, removals::Removals};
 pub use self::{removals::RemovedValue, withheld::Withheld};

@@ -3,11 +3,8 @@
 use std::collections::BTreeSet;
 
 use base::sim::SimRng;
-use proof::{
-    error::Code,
-    proof::{Hash, frontier::Frontier},
-    types::{Op, Record},
-};
+use proof::proof::{Hash, frontier::Frontier};
+use types::{Op, Record, error::Code};
 
 use super::ToRemove;
 use crate::segment::{
@@ -22,7 +19,7 @@ fn rewritten(file: &[u8], records: &ToRemove, pins: &BTreeSet<u64>) -> Vec<u8> {
     out
 }
 
-fn packed(pack: impl FnOnce(&mut Vec<u8>) -> proof::Result<()>) -> Segment {
+fn packed(pack: impl FnOnce(&mut Vec<u8>) -> types::Result<()>) -> Segment {
     let mut out = Vec::new();
     pack(&mut out).unwrap();
     open(&out).unwrap()

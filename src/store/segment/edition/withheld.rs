@@ -13,11 +13,10 @@ use std::{
 use base::memory::Meter;
 use parking_lot::RwLock;
 use proof::{
-    error::Result,
     proof::Hash,
     retention::{Erased, Removed},
-    types::Seq,
 };
+use types::{Seq, error::Result};
 
 use crate::segment::Segment;
 

@@ -8,10 +8,10 @@ use std::{
 
 use base::threads::budget;
 use proof::{
-    error::{Code, Error, Result},
     proof::Hash,
     stream_name::{is_event, own_prefix},
 };
+use types::error::{Code, Error, Result};
 
 use super::{Removals, ToRemove, removals::RemovedValue};
 use crate::segment::{

@@ -12,7 +12,7 @@
 use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
-use proof::types::TimestampMs;
+use types::TimestampMs;
 
 use super::{
     put_varint, take_varint, take_varints,

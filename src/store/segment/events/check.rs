@@ -3,10 +3,7 @@
 use std::{collections::VecDeque, ops::Range, sync::Arc};
 
 use bytes::Bytes;
-use proof::{
-    error::Result,
-    types::{Op, TimestampMs},
-};
+use types::{Op, TimestampMs, error::Result};
 
 use super::{Content, EventEncoder, KeptBlocks, Senders, encoder::Encoded};
 use crate::segment::{LEAF_HASH_BYTES, Segment, block_index::Block, contents::Kind};

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use proof::{
     proof::{Hash, stream::Pages},
     stream_name::{is_stream_prefix, own_prefix},
-    types::{Op, Seq, TimestampMs},
 };
+use types::{Op, Seq, TimestampMs};
 
 use super::{
     STREAMS_PER_BLOCK, StreamPart,

@@ -5,10 +5,10 @@ use std::{
     ops::{Deref, Range},
 };
 
-use proof::{
+use proof::stream_name::{SEQ_DIGITS, first_position_from, key_of, seq_in_key};
+use types::{
+    Op, Seq,
     error::{Error, Result},
-    stream_name::{SEQ_DIGITS, first_position_from, key_of, seq_in_key},
-    types::{Op, Seq},
 };
 
 use super::{KeptBlocks, StreamPart};

@@ -4,11 +4,8 @@ use std::{ops::Range, sync::Arc};
 
 use base::{memory::Meter, threads::budget};
 use bytes::Bytes;
-use proof::{
-    error::Result,
-    stream_name::{is_stream_prefix, own_prefix, seq_in_key},
-    types::{Op, Seq},
-};
+use proof::stream_name::{is_stream_prefix, own_prefix, seq_in_key};
+use types::{Op, Seq, error::Result};
 
 use super::{KeptBlocks, Run};
 use crate::segment::{

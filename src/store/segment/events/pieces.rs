@@ -7,13 +7,11 @@
 //!
 //! [`proof::stream`](proof::proof::stream) defines pages and roots.
 
-use proof::{
-    proof::{
-        Hash,
-        stream::{PAGE_EVENTS, Pages, root_of},
-    },
-    types::TimestampMs,
+use proof::proof::{
+    Hash,
+    stream::{PAGE_EVENTS, Pages, root_of},
 };
+use types::TimestampMs;
 
 /// The hashes of a stream's events in one segment.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,9 +5,9 @@ use std::{collections::BTreeSet, ops::Range, sync::Arc};
 use base::sender::{Sender, SenderRuns};
 use bytes::Bytes;
 use hashbrown::HashMap;
-use proof::{
+use types::{
+    ColdBlock, Seq,
     error::{Error, Result},
-    types::{ColdBlock, Seq},
 };
 
 use super::{

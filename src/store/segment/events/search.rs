@@ -3,11 +3,8 @@
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
 use bytes::Bytes;
-use proof::{
-    error::Result,
-    types::{ColdBlock, Seq},
-};
 use search::table::{Scratch, Table};
+use types::{ColdBlock, Seq, error::Result};
 
 use super::{EventBlock, EventTimes, KeptBlocks, Run, Senders, StreamPart};
 use crate::segment::{

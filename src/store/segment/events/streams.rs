@@ -11,10 +11,8 @@
 use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes};
-use proof::{
-    stream_name::is_stream_prefix,
-    types::{Seq, TimestampMs},
-};
+use proof::stream_name::is_stream_prefix;
+use types::{Seq, TimestampMs};
 
 pub const STREAMS_PER_BLOCK: usize = 256;
 

@@ -13,12 +13,11 @@ use base::{
 };
 use bytes::Bytes;
 use proof::{
-    error::Code,
     proof::{Hash, growth::Growth, leaf::Leaf},
     stream_name::StreamName,
-    types::{LogId, LogIndex, Op, Record, SegmentId, Seq},
 };
 use search::piece_filter::Builder;
+use types::{LogId, LogIndex, Op, Record, SegmentId, Seq, error::Code};
 
 use crate::segment::*;
 
@@ -148,7 +147,7 @@ fn filter_from_file(file: &[u8]) -> Builder {
     builder
 }
 
-pub fn open(bytes: &[u8]) -> proof::Result<Segment> {
+pub fn open(bytes: &[u8]) -> types::Result<Segment> {
     let (io, path) = (SimIo::new(1), Path::new("/d/segment"));
     io.create_dir_all(Path::new("/d")).unwrap();
     let file = io.open(path, OpenMode::Buffered).unwrap();

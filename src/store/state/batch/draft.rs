@@ -1,11 +1,11 @@
 //! One client's request, from the decoding of its body until a [`Batch`](super::Batch) takes it.
 
-use proof::{
-    error::{Code, Error, Result},
-    stream_name::seq_in_key,
-    types::{KEY_BYTES_MAX, Op, RESERVED_KEY_PREFIX, VALUE_BYTES_MAX},
-};
+use proof::stream_name::seq_in_key;
 use smallvec::SmallVec;
+use types::{
+    KEY_BYTES_MAX, Op, RESERVED_KEY_PREFIX, VALUE_BYTES_MAX,
+    error::{Code, Error, Result},
+};
 
 use super::{
     Condition, IdempotencyGroup, OpHead, REQUEST_BYTES_MAX,

@@ -6,10 +6,10 @@
 use std::{ops::Range, sync::OnceLock};
 
 use bytes::Bytes;
-use proof::{
+use proof::stream_name::{SEQ_DIGITS, StreamName, seq_digits};
+use types::{
+    Seq,
     error::{Code, Error, Result},
-    stream_name::{SEQ_DIGITS, StreamName, seq_digits},
-    types::Seq,
 };
 
 use super::{BatchView, Draft, OpHead, draft::check_value_bytes};

@@ -8,7 +8,7 @@
 //! is that of the whole batch entry. Whatever takes an entry's length for its cost has to use [`plain_len`].
 
 use bytes::Bytes;
-use proof::error::{Code, Error, Result};
+use types::error::{Code, Error, Result};
 
 use super::ArchivedBatch;
 use crate::{

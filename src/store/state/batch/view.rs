@@ -3,12 +3,12 @@
 use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
-use proof::{
-    error::{Code, Error, Result},
-    stream_name::SEQ_DIGITS,
-    types::{Op, Seq, TimestampMs},
-};
+use proof::stream_name::SEQ_DIGITS;
 use rkyv::rancor;
+use types::{
+    Op, Seq, TimestampMs,
+    error::{Code, Error, Result},
+};
 
 use super::{
     ArchivedBatch, ArchivedCondition, Condition, IdempotencyGroup, OpCondition, OpHead,

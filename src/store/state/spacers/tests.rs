@@ -1,10 +1,8 @@
 //! Only what was sent as an event is one, and every request is told its true positions.
 
 use base::sim::{SimIo, SimRng, seed_range};
-use proof::{
-    stream_name::{is_event, key_of},
-    types::{Op, Seq},
-};
+use proof::stream_name::{is_event, key_of};
+use types::{Op, Seq};
 
 use super::SPACER_KEY;
 use crate::state::{

@@ -3,10 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use proof::{
-    error::Result,
-    types::{Op, Seq},
-};
+use types::{Op, Seq, error::Result};
 
 use super::{Action, Bounds, Guard, TXN_DELETES_MAX, Txn, Write};
 use crate::{

@@ -6,11 +6,8 @@
 use std::{cmp::Ordering, collections::BTreeSet};
 
 use bytes::Bytes;
-use proof::{
-    error::Result,
-    types::{Op, Seq},
-};
 use rkyv::{Archive, Deserialize, Serialize};
+use types::{Op, Seq, error::Result};
 
 use super::Bounds;
 use crate::state::{Run, records::NO_SEQ};

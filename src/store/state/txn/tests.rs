@@ -4,8 +4,8 @@ use std::{cmp::Ordering, collections::BTreeMap};
 
 use base::sim::SimIo;
 use bytes::Bytes;
-use proof::types::{LogId, LogIndex, Op, Seq};
 use proptest::{collection::vec, prelude::*};
+use types::{LogId, LogIndex, Op, Seq};
 
 use super::*;
 use crate::{

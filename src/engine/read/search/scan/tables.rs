@@ -5,12 +5,12 @@
 use std::{ops::Range, sync::Arc};
 
 use base::{memory::Meter, planted::is_planted};
-use proof::{error::Result, types::Seq};
 use search::{
     query::Event,
     table::{Sieve, SlimCount, Table},
 };
 use store::segment::{BlockRuns, EventBlock, EventRun, Segment};
+use types::{Seq, error::Result};
 
 use super::{Arrivals, OVERHEAD_BYTES, Scan};
 use crate::read::search::{

@@ -1,4 +1,4 @@
-use proof::error::StoreCause;
+use types::error::StoreCause;
 
 use super::*;
 

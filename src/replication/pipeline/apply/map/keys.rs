@@ -2,12 +2,12 @@
 
 use std::{cmp::min, ops::Range};
 
-use proof::{
-    error::{Code, Error, Result},
-    proof::{Hash, sha256_many::sha256_each},
-    types::Seq,
-};
+use proof::proof::{Hash, sha256_many::sha256_each};
 use store::state::State;
+use types::{
+    Seq,
+    error::{Code, Error, Result},
+};
 
 /// Records at a time: under a millisecond of work.
 const PIECE_RECORDS: u64 = 8_192;

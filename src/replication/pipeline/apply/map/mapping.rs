@@ -6,13 +6,10 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use proof::{
-    error::Error,
-    proof::key_map::{HEAD_STEP, Head},
-    types::Seq,
-};
+use proof::proof::key_map::{HEAD_STEP, Head};
 use store::key_map::Snapshot;
 use tokio::{sync::watch, time::timeout};
+use types::{Seq, error::Error};
 
 use crate::pipeline::worker::Notifier;
 

@@ -14,16 +14,16 @@ mod mapping;
 use std::{cmp::min, collections::VecDeque, path::PathBuf, sync::Arc, time::Duration};
 
 use base::backoff::Backoff;
-use proof::{
-    error::{Code, Error, Result},
-    proof::key_map::{HEAD_STEP, Head},
-    types::Seq,
-};
+use proof::proof::key_map::{HEAD_STEP, Head};
 use store::{
     key_map::{AHEAD_MAX, KeyMap},
     state::State,
 };
 use tokio::{sync::watch, time::Instant};
+use types::{
+    Seq,
+    error::{Code, Error, Result},
+};
 
 use self::keys::KeyHashes;
 pub use self::mapping::{AppliedHead, Checked, Mapping, Progress};

@@ -1,7 +1,7 @@
 use base::quota::Holder;
-use proof::error::{Code, Result};
 use store::state::batch::Draft;
 use tokio::sync::oneshot;
+use types::error::{Code, Result};
 
 use super::*;
 use crate::{

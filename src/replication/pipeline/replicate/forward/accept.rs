@@ -14,14 +14,14 @@ use base::{
     runtime::without_blocking_others,
 };
 use bytes::Bytes;
-use proof::{
-    error::{Code, Error, Result},
-    types::NodeId,
-};
 use store::state::{
     batch::{BatchView, packed::plain_len},
     entry::{KIND_FORWARDED, is_seal_entry},
     forwarded::Mark,
+};
+use types::{
+    NodeId,
+    error::{Code, Error, Result},
 };
 
 use super::{Offer, Proposer, reply::Reply};

@@ -3,8 +3,8 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use parking_lot::Mutex;
-use proof::types::NodeId;
 use store::state::forwarded::{Mark, OUTCOMES_MAX};
+use types::NodeId;
 
 /// The numbers of one life of a member.
 #[derive(Debug)]

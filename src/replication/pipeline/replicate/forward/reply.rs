@@ -11,8 +11,8 @@
 
 use std::time::Duration;
 
-use proof::error::{Code, Error, Result};
 use store::state::outcome::Outcome;
+use types::error::{Code, Error, Result};
 
 /// The leader's answer to a forwarded entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -117,9 +117,9 @@ fn read(rest: &mut &[u8]) -> Option<Reply> {
 
 #[cfg(test)]
 mod tests {
-    use proof::types::Seq;
     use proptest::prelude::*;
     use store::state::outcome::{Answer, Skipped, Why};
+    use types::Seq;
 
     use super::*;
 

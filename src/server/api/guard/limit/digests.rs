@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 use base::access::Scope;
 use parking_lot::Mutex;
-use proof::error::{Code, Error, Result};
 use tokio::time::Instant;
+use types::error::{Code, Error, Result};
 
 /// The least time between two digests that one identity asks for.
 const ASK_EVERY: Duration = Duration::from_secs(1);

@@ -26,13 +26,13 @@ use hyper::{
     body::Frame,
     header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderValue, TRAILER, VARY},
 };
-use proof::{
-    error::{Code, Error},
-    retention::Removed,
-    time::{Iso, LastIso},
-    types::{Op, Seq, TimestampMs},
-};
+use proof::retention::Removed;
 use tokio::{task::JoinSet, time::Instant};
+use types::{
+    Op, Seq, TimestampMs,
+    error::{Code, Error},
+    time::{Iso, LastIso},
+};
 
 use super::{
     compress::Compressor,

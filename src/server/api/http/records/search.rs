@@ -11,13 +11,13 @@ use engine::read::{
     Record,
     search::{Filter, Hit, Hits, Order, Searcher, TimeCursor},
 };
-use proof::{
-    error::{Code, Error, Result},
-    types::Seq,
-};
 use search::query::{self, Clock, Columns, LogQuery, Parsed, Selector, TimeField, View};
 use serde_json::json;
 use tokio::time::Instant;
+use types::{
+    Seq,
+    error::{Code, Error, Result},
+};
 
 use crate::api::{
     app::App,

@@ -4,7 +4,7 @@ use std::fmt;
 
 use chrono::{DateTime, SecondsFormat};
 
-use crate::types::TimestampMs;
+use crate::TimestampMs;
 
 /// How far ledger time may be from this machine's clock, which nobody keeps in step with the ledger's.
 pub const APART_MS_MAX: u64 = 5 * 60_000;

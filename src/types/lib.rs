@@ -1,11 +1,21 @@
 //! The words everything else is said in: positions, identifiers and the bounds of a record.
 //!
-//! An index is not a count is not a size, so each has a type of its own. This module imports nothing
-//! from the rest of the crate.
+//! An index is not a count is not a size, so each has a type of its own.
+
+#[doc(hidden)]
+pub mod duration;
+pub mod error;
+#[doc(hidden)]
+pub mod plural;
+#[doc(hidden)]
+pub mod time;
 
 use std::fmt;
 
 use bytes::Bytes;
+
+#[doc(hidden)]
+pub use crate::error::{Error, Result};
 
 /// Longest key, in bytes. A key has at least one byte.
 pub const KEY_BYTES_MAX: usize = 1_024;

@@ -6,7 +6,7 @@
 
 use std::{fmt, time::Duration};
 
-use crate::types::{ColdBlock, SegmentId};
+use crate::{ColdBlock, SegmentId};
 
 /// What happened, as a stable name. [`Code::slug`] is what clients see and match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
