@@ -32,7 +32,7 @@ pub use ::input::events;
 #[doc(hidden)]
 pub use ::proof::retention;
 #[doc(inline)]
-pub use ::proof::{proof, proof::merkle_map::MerkleTree};
+pub use ::proof::{self, merkle_map::MerkleTree};
 #[doc(inline)]
 pub use ::replication::raft;
 #[doc(hidden)]

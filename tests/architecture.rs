@@ -44,7 +44,6 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
             &["columns", "options", "feature_level", "log_target"],
         ],
     ),
-    ("proof", &[&["evidence"], &["retention"], &["proof"], &["stream_name", "terminal"]]),
 ];
 
 /// The wait after an edit grows with the crate.

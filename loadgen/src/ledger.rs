@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use ::client::ReadOptions;
-use proof::proof::link::Link;
+use proof::link::Link;
 use serde_json::Value as Json;
 use tokio::task::JoinSet;
 
@@ -161,7 +161,7 @@ fn differing(ledgers: &[Ledger], wanted: Option<&str>) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use proof::proof::Hash;
+    use proof::Hash;
     use serde_json::json;
 
     use super::*;

@@ -18,7 +18,7 @@ use base::{
 };
 use clap::Args;
 use engine::node;
-use proof::proof::key::VerifierKey;
+use proof::key::VerifierKey;
 use serde_json::json;
 use store::{
     archive::{Cold, ObjectRef, fetched, layout},

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use client::ClientError;
-use proof::proof::{
+use proof::{
     key::{KeyId, VerifierKey},
     note::{Note, NoteSignature},
 };

@@ -28,20 +28,18 @@ use clap::Args;
 use client::ClientError;
 use futures_util::{StreamExt, stream};
 use proof::{
+    Hash, ProofError,
+    bundle::decode_entries,
+    checkpoint::Checkpoint,
+    cosignature::WitnessKey,
     evidence::Trust,
-    proof::{
-        Hash, ProofError,
-        bundle::decode_entries,
-        checkpoint::Checkpoint,
-        cosignature::WitnessKey,
-        frontier::Frontier,
-        hash::leaf_hash,
-        key::VerifierKey,
-        leaf::Leaf,
-        stream::check::Place,
-        tile::{TILE_WIDTH, Tile, TilePath},
-    },
+    frontier::Frontier,
+    hash::leaf_hash,
+    key::VerifierKey,
+    leaf::Leaf,
     retention::Excused,
+    stream::check::Place,
+    tile::{TILE_WIDTH, Tile, TilePath},
 };
 use scribe_verify::{quorum_of, trust_of};
 use serde_json::json;

@@ -11,7 +11,7 @@ use std::{io::Write, path::PathBuf, time::Duration};
 use base::config::value::parse_duration_or_seconds;
 use clap::Args;
 use client::{ClientError, Item, Version};
-use proof::proof::{cosignature::WitnessKey, key::VerifierKey};
+use proof::{cosignature::WitnessKey, key::VerifierKey};
 use types::KEY_BYTES_MAX;
 
 use self::session::{Session, Until};

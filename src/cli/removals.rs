@@ -13,8 +13,10 @@ use base::env::real::real_env;
 use bytes::Bytes;
 use client::{ClientError, error::BAD_ANSWER};
 use proof::{
-    proof::{ProofError, checkpoint::Checkpoint, stream::check::Place},
+    ProofError,
+    checkpoint::Checkpoint,
     retention::{Change, Excused, Excuses, Horizons, RemovalCheck},
+    stream::check::Place,
     stream_name::{NAME_BYTES_MAX, StreamName},
 };
 use serde::de::DeserializeOwned;

@@ -21,7 +21,7 @@ use clap::{ArgGroup, Args};
 use engine::node::{Origin, Restore, Restored};
 use proof::{
     evidence::Trust,
-    proof::key::{VerifierKey, check_key_name},
+    key::{VerifierKey, check_key_name},
     retention::Excused,
     terminal::shell_word,
 };

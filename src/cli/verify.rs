@@ -20,13 +20,11 @@ use std::{
 
 use clap::Args;
 use proof::{
+    checkpoint::Checkpoint,
+    cosignature::{Quorum, WitnessKey},
     evidence::{Directory, RECORDS_FILE, Rejection, cosigned, is_bundle},
-    proof::{
-        checkpoint::Checkpoint,
-        cosignature::{Quorum, WitnessKey},
-        key::VerifierKey,
-        note::Note,
-    },
+    key::VerifierKey,
+    note::Note,
 };
 use scribe_verify::{ExpectedArgs, Request, check_exists, document_of, quorum_of, read_checkpoint, trust_of};
 

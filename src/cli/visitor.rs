@@ -16,10 +16,7 @@ use std::{
 use base::env::{Env, real::real_env};
 use bytes::Bytes;
 use client::{Client, ClientError};
-use proof::{
-    evidence::Trust,
-    proof::{ProofError, cosignature::Quorum, note::Note},
-};
+use proof::{ProofError, cosignature::Quorum, evidence::Trust, note::Note};
 use serde_json::Value as Json;
 use tokio::time::{Instant, sleep};
 use types::error::Error;
@@ -441,7 +438,7 @@ pub(super) fn no_verdict(error: ClientError) -> Failure {
 
 #[cfg(test)]
 mod tests {
-    use proof::proof::{Hash, checkpoint::Checkpoint};
+    use proof::{Hash, checkpoint::Checkpoint};
 
     use super::*;
 

@@ -15,7 +15,7 @@ use clap::Args;
 use client::Client;
 use engine::witness::{Keeper, PinnedLedger};
 use futures_util::future::{Either, join_all, select};
-use proof::proof::key::VerifierKey;
+use proof::key::VerifierKey;
 use tokio::{
     net::TcpListener,
     signal::unix::{SignalKind, signal},

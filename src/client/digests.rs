@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use hyper::{HeaderMap, Method};
-use proof::{evidence::Bound, proof::stream::Digest, stream_name::StreamName};
+use proof::{evidence::Bound, stream::Digest, stream_name::StreamName};
 use serde::Deserialize;
 
 use super::{Client, ClientError, PathWithQuery, answers};
@@ -36,7 +36,7 @@ impl Client {
         Ok(answers::parse::<Written>("a request for a digest", &answer.body)?.digest)
     }
 
-    /// The JSON of a [`StreamProof`](proof::proof::stream::StreamProof), as the server has sent it.
+    /// The JSON of a [`StreamProof`](proof::stream::StreamProof), as the server has sent it.
     #[doc(hidden)]
     pub async fn stream_proof(&self, stream: &StreamName, query: ProofQuery) -> Result<Bytes, ClientError> {
         let mut path = PathWithQuery::new(&path_of(stream));

@@ -1,6 +1,6 @@
 //! The routes of key proofs. Their answers are claims: [`KeyProof::check`] is the first step of verifying one.
 
-use proof::proof::{
+use proof::{
     Hash,
     key_map::{HeadAt, KeyProof},
 };

@@ -1,11 +1,11 @@
 //! The Merkle tree over pairs by the names of `crypto::MerkleTree`, for programs that were written for it.
 //!
-//! [`proof::merkle_map`](proof::proof::merkle_map) under other names: a proof carries the pair that it is about.
+//! [`proof::merkle_map`](proof::merkle_map) under other names: a proof carries the pair that it is about.
 
 use std::collections::BTreeMap;
 
-pub use proof::proof::hash::HASH_BYTES;
-use proof::proof::{Hash, merkle_map};
+pub use proof::hash::HASH_BYTES;
+use proof::{Hash, merkle_map};
 
 /// A Merkle tree over keys and values, under the names that `SimpleScribeLedger` programs use.
 #[derive(Clone, Debug)]

@@ -27,7 +27,7 @@ mod wait;
 
 use std::{fmt, path::Path};
 
-pub use ::proof::proof::merkle_map::MerkleProof;
+pub use ::proof::merkle_map::MerkleProof;
 use base::{
     config::{Config, Embedded, Settings},
     env::real::{memory_limit, raise_descriptors_max, real_env},

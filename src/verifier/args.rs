@@ -4,8 +4,8 @@ use std::{path::PathBuf, time::Duration};
 
 use clap::Args;
 use proof::{
+    Hash,
     evidence::{Bound, Expected},
-    proof::Hash,
     stream_name::StreamName,
 };
 use types::duration::parse_duration_or_seconds;

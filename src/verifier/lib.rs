@@ -18,14 +18,12 @@ use std::{
 };
 
 use proof::{
+    cosignature::{Quorum, WitnessKey},
     evidence::{
         self, Bundle, Directory, Expected, Extent, KeptCheckpoint, MANIFEST_FILE, Rejection, Statement,
         Topic, Trust,
     },
-    proof::{
-        cosignature::{Quorum, WitnessKey},
-        key::VerifierKey,
-    },
+    key::VerifierKey,
     terminal::printable,
 };
 use serde_json::{Value as Json, json};

@@ -8,8 +8,9 @@ use std::{
 
 use clap::{Parser, ValueEnum};
 use proof::{
+    cosignature::WitnessKey,
     evidence::Rejection,
-    proof::{cosignature::WitnessKey, key::VerifierKey},
+    key::VerifierKey,
     terminal::{Guarded, escape, printable},
 };
 use scribe_verify::{ExpectedArgs, Report, Request, check_exists, document_of, quorum_of, trust_of};

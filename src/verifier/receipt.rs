@@ -1,13 +1,11 @@
 //! The verdict on the receipt of a write.
 
 use proof::{
+    ProofError,
     evidence::{Extent, Rejection, Topic, cosigned},
-    proof::{
-        ProofError,
-        receipt::{HEADER, Receipt, Verified},
-        signed_by::UnknownSigners,
-        stream::check::Signers,
-    },
+    receipt::{HEADER, Receipt, Verified},
+    signed_by::UnknownSigners,
+    stream::check::Signers,
 };
 use serde_json::{Value as Json, json};
 use types::{Op, plural::counted, time::Iso};

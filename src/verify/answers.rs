@@ -4,7 +4,7 @@
 //! are passed over, so that a server may say more.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use proof::proof::{
+use proof::{
     Hash, ProofError,
     leaf::{LEAF_BYTES, Leaf},
 };

@@ -32,7 +32,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use proof::proof::{Hash, checkpoint::Checkpoint, note};
+use proof::{Hash, checkpoint::Checkpoint, note};
 use store::{
     archive::{
         Cold, Entry, Epoch, LedgerId, Manifest, Marker, Store, Tip, Trouble,

@@ -6,7 +6,7 @@
 
 use std::path::Path;
 
-use proof::proof::{Hash, frontier::Frontier};
+use proof::{Hash, frontier::Frontier};
 use store::segment::SegmentSummary;
 use types::{
     LogId, Seq, TimestampMs,
@@ -132,7 +132,7 @@ impl Chain {
 
 #[cfg(test)]
 mod tests {
-    use proof::proof::hash::leaf_hash;
+    use proof::hash::leaf_hash;
     use store::segment::SegmentHead;
     use types::{LogIndex, SegmentId};
 

@@ -1,4 +1,4 @@
-//! Computes every [stream digest](proof::proof::stream) again, from segments that are verified.
+//! Computes every [stream digest](proof::stream) again, from segments that are verified.
 //!
 //! ```text
 //! segment (threads) ─► its marks, digests, pieces and their cuts ─► in order: each stream's chain ═ the digest's link?
@@ -16,7 +16,7 @@ use std::{collections::BTreeMap, mem, ops::Range};
 
 use parking_lot::Mutex;
 use proof::{
-    proof::stream::{Digest, link_hash},
+    stream::{Digest, link_hash},
     stream_name::StreamName,
 };
 use store::{archive::Entry, segment::Segment};

@@ -20,7 +20,7 @@ use std::{
 };
 
 use base::env::Io;
-use proof::proof::{Hash, frontier::Frontier, growth::Growth, link::Link};
+use proof::{Hash, frontier::Frontier, growth::Growth, link::Link};
 use store::segment::{BlockCache, Loss, SUBTREE_LEAVES, Segment};
 use types::{
     LogId, Seq, TimestampMs,

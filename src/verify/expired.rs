@@ -16,15 +16,13 @@ use std::{
 };
 
 use proof::{
-    proof::{
-        Hash, ProofError,
-        checkpoint::Checkpoint,
-        frontier::Frontier,
-        inclusion::verify_inclusion,
-        leaf::Leaf,
-        stream::{Digest, StreamLink, check::Place, link_hash},
-    },
+    Hash, ProofError,
+    checkpoint::Checkpoint,
+    frontier::Frontier,
+    inclusion::verify_inclusion,
+    leaf::Leaf,
     retention::RemovalCheck,
+    stream::{Digest, StreamLink, check::Place, link_hash},
     stream_name::{StreamName, seq_digits},
 };
 use serde::{Deserialize, Deserializer, de};
@@ -353,7 +351,7 @@ impl Span {
 
 #[cfg(test)]
 mod tests {
-    use proof::proof::{inclusion::inclusion_proof, memory::MemoryTree, tree::root};
+    use proof::{inclusion::inclusion_proof, memory::MemoryTree, tree::root};
     use types::Seq;
 
     use super::*;

@@ -16,7 +16,7 @@ mod files;
 use std::{ops::ControlFlow, path::Path, sync::Arc};
 
 use base::env::Env;
-use proof::proof::{
+use proof::{
     Hash,
     checkpoint::Checkpoint,
     key_map::{HEAD_KEY, HEAD_STEP, Head, HeadAt},

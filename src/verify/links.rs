@@ -9,7 +9,7 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use proof::proof::link::Link;
+use proof::link::Link;
 use store::segment::Segment;
 use types::{
     Op, Seq,

@@ -7,7 +7,7 @@
 use std::{collections::BTreeMap, path::Path};
 
 use base::env::{Io, Rng};
-use proof::proof::{
+use proof::{
     Hash, ProofError,
     checkpoint::Checkpoint,
     consistency::{consistency_proof, verify_consistency},
@@ -152,7 +152,7 @@ impl Tiles {
 #[cfg(test)]
 mod tests {
     use base::{env::real::OsRng, sim::SimIo};
-    use proof::proof::{hash::leaf_hash, key::Signer, memory::MemoryTree, tile::encode_tile, tree::root};
+    use proof::{hash::leaf_hash, key::Signer, memory::MemoryTree, tile::encode_tile, tree::root};
 
     use super::*;
 

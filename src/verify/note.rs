@@ -1,6 +1,6 @@
 //! A checkpoint that the records of a directory or an archive are compared with.
 
-use proof::proof::{
+use proof::{
     Hash, ProofError,
     checkpoint::Checkpoint,
     key::VerifierKey,

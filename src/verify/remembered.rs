@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use base::env::{Io, Rng};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use proof::proof::{Hash, checkpoint::Checkpoint, key::VerifierKey, note::Note};
+use proof::{Hash, checkpoint::Checkpoint, key::VerifierKey, note::Note};
 use serde_json::json;
 use types::error::Result;
 
@@ -148,7 +148,7 @@ mod tests {
         env::{read_small, real::OsRng},
         sim::SimIo,
     };
-    use proof::proof::key::Signer;
+    use proof::key::Signer;
 
     use super::*;
 

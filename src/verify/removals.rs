@@ -10,11 +10,9 @@ mod pieces;
 use std::collections::{BTreeMap, BTreeSet};
 
 use proof::{
-    proof::{
-        Hash,
-        stream::{Digest, check::Place},
-    },
+    Hash,
     retention::{Excused, Excuses, RETENTION_KEY, RemovalCheck, Undeleted, Version},
+    stream::{Digest, check::Place},
     stream_name::StreamName,
 };
 use store::segment::Segment;

@@ -2,7 +2,7 @@
 //!
 //! A segment without such a size costs nothing, so that few checkpoints slow few segments down.
 
-use proof::proof::{Hash, frontier::Frontier};
+use proof::{Hash, frontier::Frontier};
 use store::segment::Segment;
 use types::error::{Code, Error, Result};
 
@@ -57,7 +57,7 @@ impl Roots {
 
 #[cfg(test)]
 mod tests {
-    use proof::proof::hash::leaf_hash;
+    use proof::hash::leaf_hash;
 
     use super::*;
 

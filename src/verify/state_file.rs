@@ -12,7 +12,7 @@
 use std::{io::ErrorKind, path::Path};
 
 use base::env::{Io, Rng, read_small, replace_small};
-use proof::proof::{ProofError, checkpoint::Checkpoint, key::VerifierKey, note::Note};
+use proof::{ProofError, checkpoint::Checkpoint, key::VerifierKey, note::Note};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use types::error::{Code, Error, Result};

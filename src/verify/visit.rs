@@ -8,7 +8,7 @@
 use std::{collections::BTreeSet, fmt};
 
 use base::env::Rng;
-use proof::proof::{
+use proof::{
     ProofError, checkpoint::Checkpoint, consistency::verify_consistency, cosignature::Quorum,
     inclusion::verify_inclusion, key::VerifierKey, note::Note, signed_by::SignedBy,
 };
@@ -273,7 +273,7 @@ fn check_line(before: &Checkpoint, now: &Checkpoint, answer: &ConsistencyAnswer)
 #[cfg(test)]
 mod tests {
     use base::env::real::OsRng;
-    use proof::proof::{
+    use proof::{
         Hash, consistency::consistency_proof, inclusion::inclusion_proof, key::Signer, leaf::Leaf,
         memory::MemoryTree, tree::root,
     };

@@ -1,7 +1,7 @@
 //! The witnesses that a configuration names: whose key, and where.
 
 use hyper::Uri;
-use proof::proof::cosignature::{Quorum, WITNESSES_MAX, WitnessKey};
+use proof::cosignature::{Quorum, WITNESSES_MAX, WitnessKey};
 use types::error::Result;
 
 use super::{LedgerConfig, layers::invalid, url_secrets::hide};
@@ -54,7 +54,7 @@ impl LedgerConfig {
 
 #[cfg(test)]
 mod tests {
-    use proof::proof::cosignature::WitnessSigner;
+    use proof::cosignature::WitnessSigner;
 
     use super::*;
 

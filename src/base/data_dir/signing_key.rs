@@ -10,7 +10,7 @@
 use std::path::Path;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use proof::proof::key::Signer;
+use proof::key::Signer;
 use types::error::{Code, Error, Result};
 
 use super::{SmallFile, files::SIGNING_KEY_FILE};

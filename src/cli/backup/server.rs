@@ -16,7 +16,7 @@ use base::{
 };
 use client::{Client, ClientError, error::TIMED_OUT};
 use engine::node::{BackedUp, Backup};
-use proof::proof::{
+use proof::{
     Hash,
     key::VerifierKey,
     note::Note,

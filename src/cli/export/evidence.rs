@@ -23,11 +23,14 @@ use base::config::value::parse_duration_or_seconds;
 use clap::Args;
 use client::{Client, ClientError};
 use proof::{
+    Hash, ProofError,
+    checkpoint::Checkpoint,
     evidence::{
         self, Bound, CHECKPOINT_FILE, CLOCK_WARNING_FILE, CONSISTENCY_FILE, Closing, MANIFEST_FILE, Manifest,
         PROOF_FILE, VERSION_ERASURE_CLAIMED,
     },
-    proof::{Hash, ProofError, checkpoint::Checkpoint, note::Note, stream::check::Signers},
+    note::Note,
+    stream::check::Signers,
     terminal::shell_word,
 };
 use serde_json::{Value as Json, json};

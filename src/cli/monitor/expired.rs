@@ -3,11 +3,10 @@
 
 use bytes::Bytes;
 use client::ClientError;
-use proof::proof::{
+use proof::{
     Hash, checkpoint::Checkpoint, consistency::verify_consistency, frontier::Frontier,
-    inclusion::verify_inclusion, leaf::Leaf, stream::check::Place, tile::TILE_WIDTH,
+    inclusion::verify_inclusion, leaf::Leaf, retention::Excused, stream::check::Place, tile::TILE_WIDTH,
 };
-use proof::retention::Excused;
 use serde_json::Value as Json;
 use verify::{ConsistencyAnswer, Distrust, InclusionAnswer, Tiles};
 

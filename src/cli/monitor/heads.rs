@@ -12,7 +12,7 @@ use std::{
 use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use client::{heads_path, read_heads};
-use proof::proof::{
+use proof::{
     ProofError, checkpoint::Checkpoint, key_map::LIMIT_MAX, leaf::Leaf, note::Note, tiled::TiledTree,
     tree::frontier,
 };

@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 
 use base::env::{Env, read_small, replace_small};
-use proof::proof::{Hash, frontier::Frontier, stream::check::Place};
+use proof::{Hash, frontier::Frontier, stream::check::Place};
 use serde_json::json;
 use types::error::{Error, Result};
 

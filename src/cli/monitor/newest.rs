@@ -1,6 +1,6 @@
 //! Chooses the checkpoint that a look goes by: not behind the remembered one, signed by a trusted key, covered by witnesses.
 
-use proof::proof::{checkpoint::Checkpoint, note::Note};
+use proof::{checkpoint::Checkpoint, note::Note};
 use tokio::time::{Instant, sleep};
 use verify::{Remembered, Tiles, Visit};
 

@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use client::{Client, ClientError, Fetched, TlsFiles, error::BAD_ANSWER, is_https, split_url};
-use proof::proof::tile::{TILE_WIDTH, Tile, TilePath};
+use proof::tile::{TILE_WIDTH, Tile, TilePath};
 use tokio::time::{Instant, sleep};
 use url::{Position, Url};
 

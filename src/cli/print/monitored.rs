@@ -5,7 +5,7 @@ use std::{
     path::Path,
 };
 
-use proof::{proof::Hash, retention::Excused};
+use proof::{Hash, retention::Excused};
 use serde_json::json;
 use types::{Op, TimestampMs, plural::counted};
 use verify::heads::Tally;

@@ -9,10 +9,7 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-use proof::{
-    proof::{Hash, key::VerifierKey},
-    retention::Excused,
-};
+use proof::{Hash, key::VerifierKey, retention::Excused};
 use serde_json::{Value as Json, json};
 use types::plural::counted;
 use verify::{CheckedNote, CosignedCheckpoint, LeftBehind, Report, digests::DigestTally, heads::Tally};

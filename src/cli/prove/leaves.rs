@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use client::Client;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use proof::proof::{
+use proof::{
     bundle::decode_entries,
     checkpoint::Checkpoint,
     hash::leaf_hash,

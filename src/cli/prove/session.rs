@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use client::{Client, ClientError, Version};
-use proof::proof::{
+use proof::{
     Hash,
     cosignature::Quorum,
     key_map::{KeyProof, KeyQuery, LIMIT_MAX},

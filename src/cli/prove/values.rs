@@ -1,7 +1,7 @@
 //! Reads the values of a key's proven leaves. They are asked for by position, so that no later write can overtake them.
 
 use client::{Client, ReadOptions, Version};
-use proof::proof::{key_map::LIMIT_MAX, leaf::Leaf};
+use proof::{key_map::LIMIT_MAX, leaf::Leaf};
 use types::Op;
 use verify::Distrust;
 

@@ -5,8 +5,11 @@ use std::ops::Range;
 use bytes::Bytes;
 use client::{ClientError, error::BAD_ANSWER};
 use proof::{
-    proof::{consistency::verify_consistency, frontier::Frontier, leaf::Leaf, stream::check::Place},
+    consistency::verify_consistency,
+    frontier::Frontier,
+    leaf::Leaf,
     retention::{Excused, RemovalCheck, Retention},
+    stream::check::Place,
     stream_name::StreamName,
 };
 use verify::{

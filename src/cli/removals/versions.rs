@@ -4,8 +4,10 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use client::{ClientError, error::BAD_ANSWER};
 use proof::{
-    proof::{inclusion::verify_inclusion, leaf::Leaf, stream::check::Place},
+    inclusion::verify_inclusion,
+    leaf::Leaf,
     retention::{RETENTION_KEY, Retention, Version},
+    stream::check::Place,
 };
 use serde::Deserialize;
 use types::{Op, Seq};

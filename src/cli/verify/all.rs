@@ -5,9 +5,12 @@ use std::collections::{BTreeSet, VecDeque};
 use client::{Client, ClientError, RecordFilter};
 use futures_util::{StreamExt, stream};
 use proof::{
+    checkpoint::Checkpoint,
     evidence::mark_of_line,
-    proof::{checkpoint::Checkpoint, frontier::Frontier, leaf::Leaf, stream::check::Place},
+    frontier::Frontier,
+    leaf::Leaf,
     retention::{Deletions, Erased, Excused, RETENTION_KEY, RemovalCheck, Version},
+    stream::check::Place,
 };
 use types::{
     Record,

@@ -2,7 +2,7 @@
 
 use std::{io::Write, path::Path, time::Duration};
 
-use proof::{evidence::Trust, proof::key::VerifierKey};
+use proof::{evidence::Trust, key::VerifierKey};
 use store::archive::Epoch;
 use verify::{Archived, Progress, Report, Walked, digests::DigestCheck};
 

@@ -3,11 +3,7 @@
 use std::collections::BTreeSet;
 
 use client::{Client, RecordFilter};
-use proof::{
-    evidence::mark_of_line,
-    proof::{inclusion::verify_inclusion, leaf::Leaf},
-    retention::Excused,
-};
+use proof::{evidence::mark_of_line, inclusion::verify_inclusion, leaf::Leaf, retention::Excused};
 use verify::{Distrust, InclusionAnswer, RecordAnswer, Visit};
 
 use super::server::{Lacking, removals_of};

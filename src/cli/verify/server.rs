@@ -4,7 +4,7 @@ use std::{io::Write, time::Duration};
 
 use bytes::Bytes;
 use client::{Client, ClientError};
-use proof::{evidence::Trust, proof::checkpoint::Checkpoint, retention::Excused};
+use proof::{checkpoint::Checkpoint, evidence::Trust, retention::Excused};
 use serde_json::Value as Json;
 
 use super::{VerifyArgs, all, samples};

@@ -10,10 +10,7 @@ use std::{
 };
 
 use base::{data_dir::files::REMOVALS_CHECKPOINT_FILE, env::real::RealIo};
-use proof::{
-    evidence::Trust,
-    proof::{key::VerifierKey, note::NOTE_BYTES_MAX, signed_by::UnknownSigners},
-};
+use proof::{evidence::Trust, key::VerifierKey, note::NOTE_BYTES_MAX, signed_by::UnknownSigners};
 use scribe_verify::read_checkpoint;
 use store::{state::boundary::Boundary, tree::SealedCheckpoint};
 use tokio::runtime::Runtime;

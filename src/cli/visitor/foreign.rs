@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use client::{ClientError, error::BAD_ANSWER};
-use proof::proof::{
+use proof::{
     bundle::decode_entries,
     tile::{TILE_WIDTH, Tile, TilePath},
 };
@@ -111,7 +111,7 @@ mod tests {
     proptest! {
         #[test]
         fn a_hash_is_a_tile(bytes: Vec<u8>) {
-            prop_assert!(is_of_log("/tile/0/000.p/1", &proof::proof::Hash::of(&bytes).0));
+            prop_assert!(is_of_log("/tile/0/000.p/1", &proof::Hash::of(&bytes).0));
         }
     }
 }

@@ -3,14 +3,12 @@
 use std::time::Duration;
 
 use proof::{
+    ProofError,
+    checkpoint::Checkpoint,
     evidence::Trust,
-    proof::{
-        ProofError,
-        checkpoint::Checkpoint,
-        key::VerifierKey,
-        note::Note,
-        signed_by::{SignedBy, UnknownSigners},
-    },
+    key::VerifierKey,
+    note::Note,
+    signed_by::{SignedBy, UnknownSigners},
 };
 use verify::{Distrust, Remembered, Visit};
 

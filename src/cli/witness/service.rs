@@ -9,7 +9,7 @@ use bytes::Bytes;
 use engine::witness::{Answer, Keeper};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{Method, Request, Response, body::Incoming};
-use proof::proof::submission::SUBMISSION_BYTES_MAX;
+use proof::submission::SUBMISSION_BYTES_MAX;
 use tokio::time::timeout;
 
 use crate::cli::listener::{READ_PATIENCE, TEXT, reply};

@@ -37,7 +37,7 @@ use base::{
     planted::is_planted,
 };
 use bytes::Bytes;
-use proof::proof::{Hash, checkpoint::Checkpoint, key::Signer};
+use proof::{Hash, checkpoint::Checkpoint, key::Signer};
 use replication::{cluster::vitals::PeerVitals, pipeline::gauge::Gauge, raft::Consensus};
 use store::{
     archive::{

@@ -17,7 +17,7 @@ use base::{
     env::Env,
     runtime::{Task, Tasks},
 };
-use proof::proof::key::Signer;
+use proof::key::Signer;
 use replication::{
     cluster::archives::Archives, pipeline::gauge::Gauge, raft::Consensus, transfer::repair::Repairs,
 };

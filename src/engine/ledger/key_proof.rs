@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use base::memory::Meter;
-use proof::proof::{
+use proof::{
     Hash, ProofError,
     inclusion::verify_inclusion,
     key_map::{KeyProof, KeyQuery},

@@ -3,7 +3,7 @@
 //! The tree is over the live pairs (`proof::merkle_map`) and is built when it is asked for. It is not the tree
 //! over all records that servers sign: that one tells what was ever written, this one what is there.
 
-use proof::proof::{
+use proof::{
     Hash,
     merkle_map::{MerkleProof, MerkleTree},
 };

@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use proof::proof::key_map::HEAD_KEY;
+use proof::key_map::HEAD_KEY;
 use types::{Seq, error::Result};
 
 use crate::read::{self, Reader, Record};

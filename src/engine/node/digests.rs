@@ -1,4 +1,4 @@
-//! Writes [stream digests](proof::proof::stream): one when a client asks, and on the leader a round of them now and then.
+//! Writes [stream digests](proof::stream): one when a client asks, and on the leader a round of them now and then.
 //!
 //! ```text
 //! mark ─► a digest for each stream with new events; with witnesses, for idle ones ─► the first cosigned checkpoint above them
@@ -11,7 +11,7 @@
 use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use base::{access::Scope, backoff::Backoff, memory::Meter};
-use proof::{proof::stream::Digest, retention::RETENTION_KEY, stream_name::StreamName};
+use proof::{retention::RETENTION_KEY, stream::Digest, stream_name::StreamName};
 use replication::pipeline::ingest::Ingest;
 use search::query::{LogQuery, Selector};
 use serde::{Deserialize, Serialize};

@@ -20,7 +20,7 @@ use base::{
     trace::Timings,
 };
 use hdrhistogram::Histogram;
-use proof::proof::Hash;
+use proof::Hash;
 use replication::{
     cluster::{
         archives::{Archives, Objection},

@@ -3,7 +3,7 @@
 use std::{future::ready, sync::Arc, time::Duration};
 
 use base::{config::Config, data_dir::files::KEY_MAP_DIR, memory::Meter};
-use proof::proof::key_map::{HEAD_KEY, HEAD_STEP, LIMIT_MAX};
+use proof::key_map::{HEAD_KEY, HEAD_STEP, LIMIT_MAX};
 use replication::pipeline::{
     apply::map::{AppliedHead, MapDeps, MapKeys, Mapping, Proposal},
     background::Recovery,

@@ -25,7 +25,7 @@ use base::{
     },
     env::{Env, Io},
 };
-use proof::proof::{
+use proof::{
     growth::Growth,
     key::{Signer, VerifierKey},
     leaf::Leaf,

@@ -34,7 +34,7 @@ use base::{
     },
     env::Env,
 };
-use proof::proof::Hash;
+use proof::Hash;
 use replication::{
     pipeline::{
         Gauges,

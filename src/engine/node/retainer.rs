@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use proof::proof::key::Signer;
+use proof::key::Signer;
 
 use super::{Node, NodeInfo};
 use crate::{

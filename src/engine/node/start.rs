@@ -30,7 +30,7 @@ use base::{
 };
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use proof::proof::key::Signer;
+use proof::key::Signer;
 use replication::{
     cluster::{
         answer::{self, VitalsSource},

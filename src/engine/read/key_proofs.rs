@@ -10,7 +10,7 @@ use std::{
 };
 
 use base::memory::Meter;
-use proof::proof::{
+use proof::{
     Hash,
     key_map::{HEAD_KEY, HEAD_STEP, Head, HeadAt, KeyProof, LIMIT_MAX},
 };

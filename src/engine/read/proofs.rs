@@ -10,22 +10,20 @@ use base::{
     memory::Meter,
 };
 use proof::{
-    proof::{
-        Hash,
-        bundle::push_entry,
-        checkpoint::Checkpoint,
-        consistency::consistency_proof,
-        frontier::Frontier,
-        inclusion::{inclusion_proof, verify_inclusion},
-        key::{Signer, VerifierKey},
-        leaf::Leaf,
-        note::Note,
-        receipt::Receipt,
-        tile::{TILE_WIDTH, Tile, encode_tile},
-        tiled::TileSource,
-        tree::frontier,
-    },
+    Hash,
+    bundle::push_entry,
+    checkpoint::Checkpoint,
+    consistency::consistency_proof,
+    frontier::Frontier,
+    inclusion::{inclusion_proof, verify_inclusion},
+    key::{Signer, VerifierKey},
+    leaf::Leaf,
+    note::Note,
+    receipt::Receipt,
     retention::Removed,
+    tile::{TILE_WIDTH, Tile, encode_tile},
+    tiled::TileSource,
+    tree::frontier,
 };
 use replication::{cluster::archives::Archives, pipeline::worker::Notifier};
 use store::{

@@ -2,7 +2,7 @@
 //! marked unasked.
 
 use proof::{
-    proof::leaf::Leaf,
+    leaf::Leaf,
     retention::{Erased, Removed},
     stream_name::StreamName,
 };

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use base::memory::Meter;
 use proof::{
-    proof::stream::check::Place,
     retention::{RETENTION_KEY, RemovalCheck, Retention, best_match},
+    stream::check::Place,
     stream_name::StreamName,
 };
 use store::state::Values;

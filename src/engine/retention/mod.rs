@@ -40,7 +40,7 @@ use base::{
     runtime::{HEAVY_BYTES, without_blocking_others},
 };
 use parking_lot::Mutex;
-use proof::{proof::key::VerifierKey, retention::Retention};
+use proof::{key::VerifierKey, retention::Retention};
 use replication::{
     cluster::vitals::{PeerVitals, RetentionReport},
     pipeline::ingest::Ingest,

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use base::threads::{behind_others, budget};
-use proof::proof::{Hash, consistency::verify_consistency, frontier::Frontier};
+use proof::{Hash, consistency::verify_consistency, frontier::Frontier};
 use replication::{raft::Consensus, transfer::repair::Repairs};
 use store::{
     archive::store::is_frozen,

@@ -12,7 +12,7 @@ use base::{
 use bytes::Bytes;
 use client::{ClientError, endpoint::Endpoint};
 use parking_lot::Mutex;
-use proof::proof::{
+use proof::{
     cosignature::WitnessKey,
     note::{Note, NoteSignature},
     submission::Submission,

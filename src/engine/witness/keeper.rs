@@ -22,7 +22,7 @@ use std::{
 
 use base::env::{Env, read_small, replace_small};
 use parking_lot::{Mutex, RwLock};
-use proof::proof::{
+use proof::{
     Hash,
     checkpoint::Checkpoint,
     consistency::verify_consistency,
@@ -309,7 +309,7 @@ fn with_last_line(bytes: &[u8]) -> Option<Note> {
 #[cfg(test)]
 mod tests {
     use base::sim::{SimIo, sim_env};
-    use proof::proof::{
+    use proof::{
         consistency::consistency_proof, cosignature::Quorum, hash::leaf_hash, key::Signer,
         memory::MemoryTree, tree::root,
     };

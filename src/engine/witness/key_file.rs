@@ -10,7 +10,7 @@ use std::{io::ErrorKind, path::Path};
 
 use base::env::{Env, read_small, replace_secret};
 use base64::{Engine, prelude::BASE64_STANDARD};
-use proof::proof::cosignature::WitnessSigner;
+use proof::cosignature::WitnessSigner;
 use types::error::{Code, Error, Result};
 
 const FILE: &str = "witness.key";

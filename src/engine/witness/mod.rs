@@ -8,7 +8,7 @@
 //! ```
 //!
 //! Both sides are here, since they speak one protocol. A verifier needs neither: it counts the lines of a note
-//! ([`Quorum`](proof::proof::cosignature::Quorum)). No write and no checkpoint waits for a witness.
+//! ([`Quorum`](proof::cosignature::Quorum)). No write and no checkpoint waits for a witness.
 
 mod asked;
 mod keeper;

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use base::env::{Env, replace_small};
 use client::Client;
-use proof::proof::{checkpoint::Checkpoint, key::VerifierKey, note::Note};
+use proof::{checkpoint::Checkpoint, key::VerifierKey, note::Note};
 use serde_json::{Value as Json, json};
 use types::error::{Code, Error, Result};
 use verify::{ConsistencyAnswer, file_stem, keys};

@@ -14,7 +14,7 @@ use std::{sync::Arc, time::Duration};
 
 use base::backoff::Backoff;
 use futures_util::future::{join, join_all};
-use proof::proof::note::{Note, NoteSignature};
+use proof::note::{Note, NoteSignature};
 use replication::{raft::Consensus, transfer::repair::Repairs};
 use store::tree::{ShowCheckpoint, Signed};
 use tokio::{

@@ -4,7 +4,7 @@
 //! checkpoint vouches only for the digests under it, and one from after the range must have the digest that closes the range.
 
 use super::{Bound, KeptCheckpoint};
-use crate::proof::stream::check::{Digests, Place};
+use crate::stream::check::{Digests, Place};
 
 /// Where an `until` falls among the positions that a bundle shows.
 #[derive(Debug)]

@@ -9,7 +9,7 @@ use super::{
     Bundle, CONSISTENCY_FILE,
     format::{PROOF_BYTES_MAX, read_whole, wrong_in},
 };
-use crate::proof::{
+use crate::{
     Hash, ProofError, checkpoint::Checkpoint, consistency::verify_consistency, stream::ConsistencyProof,
 };
 

@@ -16,16 +16,14 @@ use super::{
     write_erased_line,
 };
 use crate::{
-    proof::{
-        Hash,
-        key::VerifierKey,
-        leaf::Leaf,
-        stream::{
-            StreamProof,
-            check::{Digests, EventsCheck, Place, ProvenRange, Signers},
-        },
-    },
+    Hash,
+    key::VerifierKey,
+    leaf::Leaf,
     retention::{Erased, RemovalCheck},
+    stream::{
+        StreamProof,
+        check::{Digests, EventsCheck, Place, ProvenRange, Signers},
+    },
     stream_name::StreamName,
 };
 

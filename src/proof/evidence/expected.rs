@@ -8,8 +8,7 @@ use super::{
     Bound, Bundle, CONSISTENCY_FILE, Rejection, consistency::Ties, findings::Findings, verdict::claim,
 };
 use crate::{
-    proof::{Hash, ProofError, checkpoint::Checkpoint, note::Note, stream::check::Place},
-    stream_name::StreamName,
+    Hash, ProofError, checkpoint::Checkpoint, note::Note, stream::check::Place, stream_name::StreamName,
 };
 
 /// What evidence has to cover. The default accepts any range that the bundle proves, so a forger could shorten it: an

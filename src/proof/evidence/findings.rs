@@ -11,7 +11,7 @@ use super::{
     Bound, Bundle, Closing, Manifest, ProvenByDigests, digests::verify_digests_until, removals::Removals,
     verify_leaves,
 };
-use crate::proof::{
+use crate::{
     Hash,
     checkpoint::Checkpoint,
     key::VerifierKey,

@@ -18,15 +18,13 @@ use types::{
 
 use super::{Bundle, records::Lines};
 use crate::{
-    proof::{
-        Hash,
-        checkpoint::Checkpoint,
-        key::VerifierKey,
-        leaf::Leaf,
-        note::{NOTE_BYTES_MAX, Note},
-        stream::check::{Place, Signers},
-    },
+    Hash,
+    checkpoint::Checkpoint,
+    key::VerifierKey,
+    leaf::Leaf,
+    note::{NOTE_BYTES_MAX, Note},
     retention::Deletions,
+    stream::check::{Place, Signers},
     stream_name::StreamName,
 };
 
@@ -43,7 +41,7 @@ pub const INTERNAL_FILE: &str = "internal-keys.txt";
 /// Only in a bundle that was selected by time while ledger time and a clock differed: one line that says by how much.
 /// Nothing signs it, and it can only weaken the bundle's claim.
 pub const CLOCK_WARNING_FILE: &str = "clock-warning.txt";
-/// In version 2: the server's answer, a [`StreamProof`](crate::proof::stream::StreamProof).
+/// In version 2: the server's answer, a [`StreamProof`](crate::stream::StreamProof).
 pub const PROOF_FILE: &str = "proof.json";
 /// Only in a bundle that was exported against a kept checkpoint: a [`ConsistencyFile`](super::ConsistencyFile).
 pub const CONSISTENCY_FILE: &str = "consistency.json";

@@ -19,7 +19,7 @@ use super::{
     format::{open, read_manifest, read_small, wrong, wrong_in},
     records::RecordsCheck,
 };
-use crate::proof::{
+use crate::{
     Hash,
     checkpoint::Checkpoint,
     key::VerifierKey,

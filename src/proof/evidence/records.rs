@@ -15,8 +15,10 @@ use super::{
     parse_line, write_line,
 };
 use crate::{
-    proof::{Hash, leaf::Leaf, stream::check::Place},
+    Hash,
+    leaf::Leaf,
     retention::{Deletions, RETENTION_KEY, Version},
+    stream::check::Place,
     stream_name::{StreamName, is_event},
 };
 

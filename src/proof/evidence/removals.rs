@@ -4,11 +4,11 @@ use types::{TimestampMs, error::Result, time::Iso};
 
 use super::{Expected, Rejection, Trust, findings::Findings, versions::Versions};
 use crate::{
-    proof::stream::{
+    retention::{Deletions, Excused, Excuses, Horizon, RemovalCheck, Undeleted},
+    stream::{
         ExpiryClaim, StreamProof,
         check::{Place, ProvenRange},
     },
-    retention::{Deletions, Excused, Excuses, Horizon, RemovalCheck, Undeleted},
     stream_name::StreamName,
 };
 

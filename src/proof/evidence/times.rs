@@ -17,7 +17,7 @@ use super::{
     trust::{Cosigned, cosigned},
     verdict::claim,
 };
-use crate::{proof::cosignature::Quorum, terminal::printable};
+use crate::{cosignature::Quorum, terminal::printable};
 
 pub(super) const WITHIN_DEFAULT: Duration = Duration::from_secs(2 * 86_400);
 

@@ -4,9 +4,7 @@ use serde_json::Value as Json;
 use types::TimestampMs;
 
 use super::{Rejection, findings::Findings, verdict::claim};
-use crate::proof::{
-    ProofError, cosignature::Quorum, key::VerifierKey, note::Note, signed_by::UnknownSigners,
-};
+use crate::{ProofError, cosignature::Quorum, key::VerifierKey, note::Note, signed_by::UnknownSigners};
 
 /// Most keys that a log is believed to have.
 const KEYS_MAX: usize = 1_000;
@@ -154,7 +152,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::proof::key::Signer;
+    use crate::key::Signer;
 
     #[test]
     fn keys_are_listed_alone_or_by_name() {

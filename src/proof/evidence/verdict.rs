@@ -9,7 +9,7 @@ use super::{
     Bound, Bundle, CONSISTENCY_FILE, Expected, FILES, INTERNAL_FILE, LEAVES_FILE, PROOF_FILE, Rejection,
     Statement, Topic, findings::Findings, format::is_own_readme, removals::Judged, times::Times,
 };
-use crate::proof::Hash;
+use crate::Hash;
 
 /// Most senders that are listed in words. JSON has all.
 const SENDERS_SHOWN_MAX: usize = 20;

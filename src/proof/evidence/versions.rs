@@ -10,18 +10,16 @@ use types::{
 
 use super::{Expected, Rejection, Trust, consistency::Ties, cosigned, times::WITHIN_DEFAULT};
 use crate::{
-    proof::{
-        checkpoint::Checkpoint,
-        key::VerifierKey,
-        note::Note,
-        receipt::{Receipt, Verified},
-        signed_by::UnknownSigners,
-        stream::{
-            ProvenDigest, StreamProof,
-            check::{Digests, Place, Signers},
-        },
-    },
+    checkpoint::Checkpoint,
+    key::VerifierKey,
+    note::Note,
+    receipt::{Receipt, Verified},
     retention::{Deletions, RETENTION_KEY, RemovalCheck, Version},
+    signed_by::UnknownSigners,
+    stream::{
+        ProvenDigest, StreamProof,
+        check::{Digests, Place, Signers},
+    },
 };
 
 /// What shows that a version is of the same history as the digests.

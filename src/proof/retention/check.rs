@@ -13,7 +13,7 @@ use types::{
 };
 
 use super::{Binding, Change, Excused, Horizon, Horizons, OpenRequest, Removal, Request, Retention, Version};
-use crate::{proof::stream::check::Place, stream_name::StreamName};
+use crate::{stream::check::Place, stream_name::StreamName};
 
 /// What a verifier believes without proof if it has not seen every version.
 const NO_HOLD_LEFT_OUT: &str = "that the retention records include every legal hold and later policy (verify the whole ledger to check this)";

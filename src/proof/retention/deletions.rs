@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value as Json, json};
 
 use super::{Change, Horizons, Request, Version, excused::listed};
-use crate::{proof::stream::check::Place, stream_name::StreamName};
+use crate::{stream::check::Place, stream_name::StreamName};
 
 /// Collects what the versions of a copy, or a selection of them, say has been deleted.
 #[derive(Clone, Debug, Default)]

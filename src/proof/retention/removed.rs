@@ -10,7 +10,7 @@ use types::{
 };
 
 use super::Origin;
-use crate::{proof::Hash, terminal::printable};
+use crate::{Hash, terminal::printable};
 
 /// The mark that stands in for an erased value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

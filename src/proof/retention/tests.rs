@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
-use crate::proof::stream::check::Place;
+use crate::stream::check::Place;
 
 const PATTERNS: [&str; 6] = ["*", "a*", "a", "ab*", "abc", "b"];
 const STREAMS: [&str; 7] = ["a", "ab", "abc", "abd", "ax", "b", "c"];

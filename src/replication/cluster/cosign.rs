@@ -22,7 +22,7 @@ use std::{
 
 use base::{backoff::Backoff, env::Network};
 use futures_util::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
-use proof::proof::{
+use proof::{
     key::VerifierKey,
     note::{Note, NoteSignature},
 };
@@ -212,7 +212,7 @@ fn keys_of(state: &State, id: NodeId) -> Vec<VerifierKey> {
 
 #[cfg(test)]
 mod tests {
-    use proof::proof::{Hash, checkpoint::Checkpoint, key::Signer};
+    use proof::{Hash, checkpoint::Checkpoint, key::Signer};
     use types::Seq;
 
     use super::*;

@@ -19,7 +19,7 @@ use std::{
 
 use base::runtime::{HEAVY_BYTES, without_blocking_others};
 use parking_lot::Mutex;
-use proof::proof::{
+use proof::{
     Hash,
     checkpoint::Checkpoint,
     key::{Signer, VerifierKey},

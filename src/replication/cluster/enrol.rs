@@ -9,7 +9,7 @@
 use std::{sync::Arc, time::Duration};
 
 use base::env::Network;
-use proof::proof::key::VerifierKey;
+use proof::key::VerifierKey;
 use store::state::{
     State,
     signers::{Enrolment, SIGNERS_MAX, is_enrolled},

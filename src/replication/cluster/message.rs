@@ -31,7 +31,7 @@
 
 use base::trace::QUEUED_MAX;
 use bytes::Bytes;
-use proof::proof::{Hash, key::VerifierKey, note::NoteSignature};
+use proof::{Hash, key::VerifierKey, note::NoteSignature};
 use store::state::{
     attestation::{ATTESTED_AT_ONCE_MAX, Fingerprint},
     signers::VERIFIER_KEY_BYTES_MAX,
@@ -470,7 +470,7 @@ pub fn decode_part(message: &Bytes, bytes: u32) -> Result<Bytes> {
 
 #[cfg(test)]
 mod tests {
-    use proof::proof::key::Signer;
+    use proof::key::Signer;
     use proptest::prelude::*;
 
     use super::*;

@@ -14,7 +14,7 @@ use base::{config::profile::Tuning, env::Network, planted::is_planted};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use proof::proof::note::Note;
+use proof::note::Note;
 use serde::{Deserialize, Serialize};
 use store::tree::Cosigned;
 use tokio::time::{Instant, sleep};

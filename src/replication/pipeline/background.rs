@@ -8,7 +8,7 @@ use std::{
 };
 
 use base::{config::Compression, runtime::Tasks, threads::Priority};
-use proof::proof::key::Signer;
+use proof::key::Signer;
 use store::{
     state::{State, boundary},
     tree::{HighWater, HighWaterMark, ShowCheckpoint, Tree},

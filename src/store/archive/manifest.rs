@@ -21,7 +21,7 @@ use std::{pin::pin, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use proof::proof::{checkpoint::Checkpoint, note::Note};
+use proof::{checkpoint::Checkpoint, note::Note};
 use types::{
     SegmentId, Seq,
     error::{Code, Error, Result},

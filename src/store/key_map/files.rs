@@ -14,7 +14,7 @@ use std::{
 };
 
 use base::env::{File, Io, OpenMode};
-use proof::proof::key_map::{MERGED_RUNS, Row};
+use proof::key_map::{MERGED_RUNS, Row};
 use types::error::{Code, Error, Result};
 use xxhash_rust::xxh3::xxh3_64;
 

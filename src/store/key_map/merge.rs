@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use proof::proof::key_map::Row;
+use proof::key_map::Row;
 use types::error::Result;
 
 use super::{files::RunWriter, run::Run, tile::TILE_ROWS};

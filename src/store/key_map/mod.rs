@@ -1,4 +1,4 @@
-//! Builds the key map of [`proof::key_map`](proof::proof::key_map) from key hashes, and proves with it.
+//! Builds the key map of [`proof::key_map`](proof::key_map) from key hashes, and proves with it.
 //!
 //! ```text
 //! key hashes ─► open rows ─► runs of 2^15, in memory ─► merged, eight at a time ─► files of 2^18 … 2^27
@@ -20,7 +20,7 @@ mod tile;
 use std::{collections::BTreeMap, ops::Range, path::Path, sync::Arc};
 
 use base::env::Io;
-use proof::proof::{
+use proof::{
     Hash,
     key_map::{HEAD_STEP, MERGED_RUNS, Row, SMALL_RUN, cover},
 };

@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, fmt, ops::Range};
 
-use proof::proof::{
+use proof::{
     Hash,
     inclusion::inclusion_proof,
     key_map::{PAGE_BYTES, PAGE_ROWS, PageProof, Row},

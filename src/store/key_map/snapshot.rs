@@ -2,7 +2,7 @@
 
 use std::{ops::Range, sync::Arc};
 
-use proof::proof::{
+use proof::{
     Hash,
     key_map::{Head, PAGE_ROWS, Row, RunProof, overlap},
 };

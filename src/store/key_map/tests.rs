@@ -1,7 +1,7 @@
 use std::{path::PathBuf, sync::LazyLock};
 
 use base::{env::OpenMode, sim::SimIo};
-use proof::proof::key_map::{HeadAt, KeyProof, KeyQuery, model::Model};
+use proof::key_map::{HeadAt, KeyProof, KeyQuery, model::Model};
 use proptest::prelude::*;
 
 use super::*;

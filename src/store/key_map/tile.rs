@@ -5,7 +5,7 @@
 //! table   for each page: its first row (16) ‖ its hash (32)
 //! ```
 
-use proof::proof::{
+use proof::{
     Hash,
     key_map::{PAGE_BYTES, PAGE_ROWS, ROW_BYTES, Row},
     memory::MemoryTree,

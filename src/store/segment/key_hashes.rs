@@ -2,10 +2,7 @@
 
 use std::ops::Range;
 
-use proof::{
-    proof::{Hash, sha256_many::sha256_each},
-    stream_name::key_of,
-};
+use proof::{Hash, sha256_many::sha256_each, stream_name::key_of};
 use types::{Seq, error::Result};
 
 use super::{KeptBlocks, Segment, key_block::KeyBlockView, lost};

@@ -4,10 +4,7 @@
 use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
-use proof::{
-    proof::{Hash, frontier::Frontier, growth::Growth},
-    retention::Removed,
-};
+use proof::{Hash, frontier::Frontier, growth::Growth, retention::Removed};
 use types::{Seq, error::Result};
 
 use super::{

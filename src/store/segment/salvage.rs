@@ -15,7 +15,7 @@ use std::{collections::BTreeSet, io::Write, ops::Range};
 
 use base::env::File;
 use bytes::Bytes;
-use proof::proof::{
+use proof::{
     Hash,
     leaf::{Leaf, NO_VALUE},
 };

@@ -4,7 +4,7 @@
 use std::{fs, path::Path, sync::Arc};
 
 use base::env::real::RealIo;
-use proof::proof::{Hash, frontier::Frontier};
+use proof::{Hash, frontier::Frontier};
 use proptest::prelude::*;
 use rkyv::rancor;
 use types::{LogIndex, VALUE_BYTES_MAX};

@@ -15,12 +15,10 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use proof::{
-    proof::{
-        Hash,
-        frontier::Frontier,
-        growth::Growth,
-        leaf::{Leaf, NO_VALUE, hash_records},
-    },
+    Hash,
+    frontier::Frontier,
+    growth::Growth,
+    leaf::{Leaf, NO_VALUE, hash_records},
     stream_name::{SEQ_DIGITS, own_prefix, seq_digits},
 };
 use types::{Op, RESERVED_KEY_PREFIX, Seq, error::Result};

@@ -8,7 +8,7 @@ use std::{
 use base::{memory::Meter, sender::Sender};
 use bytes::Bytes;
 use proof::{
-    proof::leaf::Leaf,
+    leaf::Leaf,
     retention::Removed,
     stream_name::{SEQ_DIGITS, is_event, seq_digits},
 };

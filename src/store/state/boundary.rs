@@ -142,7 +142,7 @@ fn split(bytes: &[u8]) -> Option<(&[u8], Level2)> {
 
 #[cfg(test)]
 mod tests {
-    use proof::proof::key::Signer;
+    use proof::key::Signer;
     use proptest::prelude::*;
     use types::Seq;
 

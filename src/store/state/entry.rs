@@ -66,7 +66,7 @@ where
 
 #[cfg(test)]
 mod tests {
-    use proof::proof::key::Signer;
+    use proof::key::Signer;
     use types::SegmentId;
 
     use crate::state::{

@@ -6,7 +6,7 @@ use std::sync::{
 };
 
 use base::access::{LedgerKeys, key::KeyId};
-use proof::proof::key_map::HEAD_KEY;
+use proof::key_map::HEAD_KEY;
 use search::query::{SETTINGS_KEY, SettingsTable};
 use types::{AUDIT_KEY_PREFIX, Seq, error::Result};
 

@@ -68,7 +68,7 @@ use std::{
 use arc_swap::ArcSwap;
 use base::planted::{Planted, is_planted};
 use parking_lot::Mutex;
-pub use proof::proof::link;
+pub use proof::link;
 use types::{
     LogId, SegmentId, Seq, TimestampMs,
     error::{Code, Error, Result},

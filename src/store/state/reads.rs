@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base::memory::Meter;
 use bytes::Bytes;
-use proof::proof::key_map::HEAD_KEY;
+use proof::key_map::HEAD_KEY;
 use types::{RESERVED_KEY_PREFIX, Seq, error::Result};
 
 use super::{

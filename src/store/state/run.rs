@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use proof::proof::key_map::HEAD_KEY;
+use proof::key_map::HEAD_KEY;
 use search::query::SETTINGS_KEY;
 use types::{Op, Seq, error::Result, is_hidden_key};
 

@@ -9,7 +9,7 @@
 //! ```
 
 use bytes::Bytes;
-use proof::proof::key::VerifierKey;
+use proof::key::VerifierKey;
 use rkyv::{Archive, Serialize, rancor};
 use types::{
     NodeId,
@@ -160,7 +160,7 @@ pub fn retired<'a>(signers: &'a [Enrolment], members: &[NodeId]) -> Vec<&'a Veri
 
 #[cfg(test)]
 mod tests {
-    use proof::proof::key::Signer;
+    use proof::key::Signer;
     use proptest::prelude::*;
 
     use super::*;

@@ -12,7 +12,7 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use proof::proof::{checkpoint::Checkpoint, note::Note};
+use proof::{checkpoint::Checkpoint, note::Note};
 use tokio::sync::watch;
 use types::{Seq, error::Result};
 
@@ -104,7 +104,7 @@ fn with(
 
 #[cfg(test)]
 mod tests {
-    use proof::proof::{Hash, cosignature::WitnessSigner, key::Signer};
+    use proof::{Hash, cosignature::WitnessSigner, key::Signer};
 
     use super::*;
 

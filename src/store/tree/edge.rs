@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use base::threads::parallel;
-use proof::proof::{Hash, growth::Growth};
+use proof::{Hash, growth::Growth};
 use types::Seq;
 
 use crate::segment::{HIGH_SUBTREE_LEAVES, SUBTREE_LEAVES};

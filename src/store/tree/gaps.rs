@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use proof::proof::{
+use proof::{
     Hash,
     frontier::{Frontier, complete_root},
     hash::node_hash,

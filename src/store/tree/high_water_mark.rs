@@ -20,7 +20,7 @@ use base::{
     data_dir::{SmallFile, files::HIGH_WATER_FILE, with_checksum},
     env::Io,
 };
-use proof::proof::Hash;
+use proof::Hash;
 use types::{LogIndex, Seq, error::Result};
 
 use crate::wal::Wal;

@@ -21,7 +21,7 @@ mod signed;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use proof::proof::{
+use proof::{
     Hash, ProofError,
     frontier::{Frontier, complete_root},
     growth::Growth,

@@ -8,7 +8,7 @@ use base::{
     data_dir::{SmallFile, files::REMOVALS_CHECKPOINT_FILE},
     env::Io,
 };
-use proof::proof::{Hash, checkpoint::Checkpoint, key::Signer, note::Note};
+use proof::{Hash, checkpoint::Checkpoint, key::Signer, note::Note};
 use types::{Seq, error::Result};
 
 /// Most signatures of the member's earlier keys that are kept.

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use proof::proof::Hash;
+use proof::Hash;
 use tokio::sync::watch;
 use types::{NodeId, Seq};
 

@@ -14,7 +14,7 @@ use std::{collections::VecDeque, pin::pin};
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
-use proof::proof::{checkpoint::Checkpoint, key::VerifierKey, note};
+use proof::{checkpoint::Checkpoint, key::VerifierKey, note};
 use store::archive::{Cold, Epoch, Manifest, Store, layout, name::Name};
 use types::{
     Seq,

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proof::proof::Hash;
+use proof::Hash;
 use store::{
     archive::{Entry, layout},
     segment::{Loss, Segment, SegmentSummary},

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use proof::proof::{
+use proof::{
     Hash,
     stream::{StreamLink, link_hash},
 };

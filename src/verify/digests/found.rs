@@ -6,11 +6,9 @@ use std::{
 };
 
 use proof::{
-    proof::{
-        Hash,
-        link::Link,
-        stream::{Pages, root_of},
-    },
+    Hash,
+    link::Link,
+    stream::{Pages, root_of},
     stream_name::{StreamName, is_event, own_prefix, seq_in_key},
 };
 use store::segment::{Caching, LentRecord, RecordWalk, Segment};

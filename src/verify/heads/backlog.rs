@@ -1,6 +1,6 @@
 //! The key hashes that the map may still need, by position: the newest in memory, the others in numbered files.
 
-use proof::proof::Hash;
+use proof::Hash;
 use types::error::Result;
 
 use super::files::Files;

@@ -1,7 +1,7 @@
 use std::{fs, ops::Range};
 
 use base::env::real::real_env;
-use proof::proof::key_map::model::Model;
+use proof::key_map::model::Model;
 use types::Seq;
 
 use super::*;

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proof::{
-    proof::stream::check::Place,
     retention::{Deletions, Undeleted, Version},
+    stream::check::Place,
 };
 use store::segment::Segment;
 use types::{Seq, error::Result};

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use proof::{
-    proof::stream::{Digest, check::Place},
+    stream::{Digest, check::Place},
     stream_name::StreamName,
 };
 
@@ -75,7 +75,7 @@ impl Pieces {
 
 #[cfg(test)]
 mod tests {
-    use proof::proof::{Hash, stream::StreamLink};
+    use proof::{Hash, stream::StreamLink};
 
     use super::*;
 

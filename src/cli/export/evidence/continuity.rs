@@ -10,13 +10,11 @@ use std::{
 use base::wire::SCRIBE_CHECKPOINTS;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use proof::{
+    checkpoint::Checkpoint,
+    consistency::verify_consistency,
     evidence::{ConsistencyFile, KeptCheckpoint},
-    proof::{
-        checkpoint::Checkpoint,
-        consistency::verify_consistency,
-        note::{NOTE_BYTES_MAX, Note},
-        stream::ConsistencyProof,
-    },
+    note::{NOTE_BYTES_MAX, Note},
+    stream::ConsistencyProof,
 };
 use verify::ConsistencyAnswer;
 

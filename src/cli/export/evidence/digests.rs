@@ -9,16 +9,14 @@ use base::{
 use bytes::Bytes;
 use client::{Client, ProofQuery};
 use proof::{
+    checkpoint::Checkpoint,
     evidence::{
         Bound, Manifest, PROOF_FILE, RECORDS_FILE, VERSION_DIGESTS, VERSION_ERASED, VERSION_ERASURE_CLAIMED,
         mark_of_line, write_erased_line, write_line_with_sender,
     },
-    proof::{
-        checkpoint::Checkpoint,
-        note::Note,
-        receipt::Receipt,
-        stream::{Digest, StreamProof, check::Place},
-    },
+    note::Note,
+    receipt::Receipt,
+    stream::{Digest, StreamProof, check::Place},
     stream_name::StreamName,
 };
 use types::error::Code;

@@ -6,16 +6,14 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use client::{Client, ClientError, error::TIMED_OUT};
 use futures_util::{StreamExt, stream};
 use proof::{
+    Hash,
+    bundle::decode_entries,
+    checkpoint::Checkpoint,
     evidence::{INTERNAL_FILE, LEAVES_FILE, Manifest, RECORDS_FILE, VERSION, mark_of_line, write_line},
-    proof::{
-        Hash,
-        bundle::decode_entries,
-        checkpoint::Checkpoint,
-        leaf::LEAF_BYTES,
-        note::Note,
-        tile::{TILE_WIDTH, Tile, TilePath},
-    },
+    leaf::LEAF_BYTES,
+    note::Note,
     retention::Removed,
+    tile::{TILE_WIDTH, Tile, TilePath},
 };
 use verify::{InclusionAnswer, RecordAnswer};
 

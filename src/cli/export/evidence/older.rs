@@ -11,7 +11,7 @@ use proof::{
         self, Bundle, CHECKPOINT_FILE, CLOCK_WARNING_FILE, CONSISTENCY_FILE, ConsistencyFile, Directory,
         MANIFEST_FILE, Manifest, PROOF_FILE, RECORDS_FILE, VERSION, parse_line,
     },
-    proof::stream::StreamProof,
+    stream::StreamProof,
     terminal::shell_word,
 };
 use serde::de::DeserializeOwned;

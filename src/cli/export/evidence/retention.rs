@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use proof::{
-    proof::stream::ProvenDigest,
     retention::{Change, Version},
+    stream::ProvenDigest,
     stream_name::StreamName,
 };
 

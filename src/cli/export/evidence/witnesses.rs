@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use client::Client;
-use proof::proof::{checkpoint::Checkpoint, note::Note};
+use proof::{checkpoint::Checkpoint, note::Note};
 use serde_json::Value as Json;
 use tokio::time::{Instant, sleep_until};
 

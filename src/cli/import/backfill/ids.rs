@@ -9,7 +9,7 @@ use std::io;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use client::ClientError;
 use hashbrown::{HashMap, HashSet};
-use proof::proof::Hash;
+use proof::Hash;
 use search::query::FieldPath;
 use types::Seq;
 

@@ -5,7 +5,7 @@
 //! or, where the ledger was never restored, by the names of the keys that sign for it, which are the cluster's unless
 //! its operator has chosen another name.
 
-use proof::proof::{Hash, key::VerifierKey};
+use proof::{Hash, key::VerifierKey};
 use store::{
     archive::{Epoch, LedgerId},
     state::{boundary::Boundary, idempotency_window::IdempotencyWindow},

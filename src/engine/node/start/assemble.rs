@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use base::{data_dir::Lock, env::Env, feature_level::floor_of, planted::is_planted};
-use proof::proof::key::Signer;
+use proof::key::Signer;
 use replication::{
     cluster::{
         attest::attest_what_is_sealed, cosign::collect_signatures, enrol::enrol_own_key,

@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, ops::Range};
 use base::memory::Meter;
 use futures_util::{StreamExt, stream};
 use proof::{
-    proof::stream::{Digest, StreamLink, link_hash},
     retention::{Horizons, RETENTION_KEY, Version},
+    stream::{Digest, StreamLink, link_hash},
     stream_name::StreamName,
 };
 use types::{

@@ -8,7 +8,7 @@ use std::{ops::Range, sync::Arc};
 use base::memory::Meter;
 use futures_util::{StreamExt, stream};
 use proof::{
-    proof::stream::{Digest, StreamLink, link_hash},
+    stream::{Digest, StreamLink, link_hash},
     stream_name::StreamName,
 };
 use types::{

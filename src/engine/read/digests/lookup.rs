@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use base::memory::Meter;
-use proof::{proof::stream::Digest, stream_name::StreamName};
+use proof::{stream::Digest, stream_name::StreamName};
 use types::{
     Seq,
     error::{Code, Error, Result},

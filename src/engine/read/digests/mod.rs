@@ -1,4 +1,4 @@
-//! Computes [stream digests](::proof::proof::stream), and proves ranges of a stream with them.
+//! Computes [stream digests](::proof::stream), and proves ranges of a stream with them.
 //!
 //! ```text
 //!  a stream's last digest ─► + its pieces since ─► the next link ─► a new digest (`node::digests` writes it)
@@ -19,7 +19,7 @@ mod versions;
 
 use std::sync::{Arc, OnceLock};
 
-use ::proof::proof::{link::Link, stream::Digest};
+use ::proof::{link::Link, stream::Digest};
 use base::memory::Meter;
 use replication::pipeline::ingest::Ingest;
 use store::{

@@ -8,11 +8,9 @@ use std::{
 };
 
 use proof::{
-    proof::{
-        Hash,
-        stream::{Pages, root_of},
-    },
+    Hash,
     retention::Removed,
+    stream::{Pages, root_of},
     stream_name::StreamName,
 };
 use search::query::{LogQuery, Selector};

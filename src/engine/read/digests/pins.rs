@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, ops::Range};
 
 use base::memory::Meter;
-use proof::proof::{checkpoint::Checkpoint, note::Note};
+use proof::{checkpoint::Checkpoint, note::Note};
 use replication::pipeline::ingest::Ingest;
 use store::{state::batch::Draft, tree::Signed};
 use types::{Seq, WITNESSED_KEY_PREFIX, error::Result};

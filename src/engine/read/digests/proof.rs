@@ -6,15 +6,11 @@ use std::{ops::Range, sync::Arc, time::Duration};
 use base::memory::Meter;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use proof::{
-    proof::{
-        Hash,
-        checkpoint::Checkpoint,
-        note::Note,
-        stream::{
-            Digest, Neighbour, PAGE_EVENTS, Piece, ProvenDigest, StreamLink, StreamProof, check::Place,
-        },
-    },
+    Hash,
+    checkpoint::Checkpoint,
+    note::Note,
     retention::Removed,
+    stream::{Digest, Neighbour, PAGE_EVENTS, Piece, ProvenDigest, StreamLink, StreamProof, check::Place},
     stream_name::StreamName,
 };
 use store::tree::{CosignedCheckpoint, Signed};

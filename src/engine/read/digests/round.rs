@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use base::memory::Meter;
-use proof::{proof::stream::Digest, stream_name::StreamName};
+use proof::{stream::Digest, stream_name::StreamName};
 use serde::{Deserialize, Serialize};
 use store::{archive::store::is_denied, sealed::cold::fetch::RemoteBlocks};
 use types::{

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proof::proof::{
+use proof::{
     checkpoint::Checkpoint,
     receipt::Receipt,
     stream::{ConsistencyProof, ProvenDigest, StreamProof},

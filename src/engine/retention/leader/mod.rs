@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use base::planted::is_planted;
 use proof::{
-    proof::key::VerifierKey,
+    key::VerifierKey,
     retention::{Change, DAY_MS, Retention},
 };
 use store::{

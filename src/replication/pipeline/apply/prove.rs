@@ -14,7 +14,7 @@ use base::{
     threads::{Priority, parallel},
     trace::Timeline,
 };
-use proof::proof::{Hash, checkpoint::Checkpoint, key::Signer, leaf};
+use proof::{Hash, checkpoint::Checkpoint, key::Signer, leaf};
 use store::{
     segment::COMMITMENT_BYTES_MIN,
     state::{Span, State},

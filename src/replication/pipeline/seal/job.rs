@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use base::threads::parallel;
-use proof::proof::Hash;
+use proof::Hash;
 use search::piece_filter::{Outlined, Outliner};
 use store::{
     sealed::Sealed,

@@ -31,7 +31,7 @@ use base::{
     planted::{NOT_PLANTED, Planted, is_planted},
     threads::{MANY_PROCESSORS, Priority},
 };
-use proof::proof::Hash;
+use proof::Hash;
 use store::{
     sealed::UNINDEXED_MAX,
     segment::{Packing, file_name, remove, unfinished},

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use base::env::Io;
-use proof::proof::{Hash, key::Signer};
+use proof::{Hash, key::Signer};
 use store::tree::{Checkpoints, SealedCheckpoint};
 use types::Seq;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use base::wire::grpc::scribe::{self as pb, condition::Kind};
 use engine::read::{Consistency, OnErased, Record, Scan};
-use proof::proof::cosignature::WITNESSES_MAX;
+use proof::cosignature::WITNESSES_MAX;
 use store::state::batch::{Condition, Draft, check_key};
 use tokio::time::{Instant, timeout_at};
 use types::{IDEMPOTENCY_KEY_BYTES_MAX, Seq};

@@ -3,7 +3,7 @@
 use base::{access::Act, wire::grpc::scribe as pb};
 use bytes::Bytes;
 use engine::read::Inclusion;
-use proof::proof::Hash;
+use proof::Hash;
 use store::state::batch::check_key;
 use types::{Seq, error::Code};
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use base::memory::{Reservation, attach};
 use hyper::{StatusCode, http::request::Parts};
-use proof::proof::key_map::{HeadAt, LIMIT_MAX};
+use proof::key_map::{HeadAt, LIMIT_MAX};
 use serde::Serialize;
 use types::{Seq, error::Code};
 

@@ -11,7 +11,7 @@ use base::{access::Act, runtime::without_blocking_others, sender::SenderRuns};
 use engine::read::Record;
 use hyper::{Request, Response, StatusCode, http::request::Parts};
 use input::decode::fields::Fields;
-use proof::proof::leaf::{leaf, leaf_hash};
+use proof::leaf::{leaf, leaf_hash};
 use store::state::batch::Draft;
 use types::{Op, error::Code};
 

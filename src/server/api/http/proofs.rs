@@ -14,7 +14,7 @@ use hyper::{
     header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue},
     http::request::Parts,
 };
-use proof::proof::{Hash, checkpoint::Checkpoint, note::Note};
+use proof::{Hash, checkpoint::Checkpoint, note::Note};
 use serde_json::json as json_value;
 use types::{Seq, error::Code};
 

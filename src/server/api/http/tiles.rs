@@ -9,7 +9,7 @@ use hyper::{
     header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue},
     http::request::Parts,
 };
-use proof::proof::tile::TilePath;
+use proof::tile::TilePath;
 use types::error::Code;
 
 use crate::{

@@ -6,7 +6,7 @@ use base::{
     steps::waiting,
 };
 use engine::read::Consistency;
-use proof::proof::{
+use proof::{
     Hash,
     key_map::{HeadAt, KeyProof},
 };

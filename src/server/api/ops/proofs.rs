@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use base::quota::Holder;
 use engine::read::{ConsistencyProof, Inclusion, Proofs, Record};
-use proof::proof::leaf::Leaf;
+use proof::leaf::Leaf;
 use store::tree::Signed;
 use types::{Seq, error::Code};
 

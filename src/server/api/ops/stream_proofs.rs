@@ -16,8 +16,8 @@ use engine::{
     },
 };
 use proof::{
-    proof::stream::{Digest, ExpiryClaim},
     retention::Horizon,
+    stream::{Digest, ExpiryClaim},
     stream_name::StreamName,
 };
 use types::{

@@ -13,7 +13,7 @@ use hyper::{
         IF_UNMODIFIED_SINCE, RANGE,
     },
 };
-use proof::proof::cosignature::WITNESSES_MAX;
+use proof::cosignature::WITNESSES_MAX;
 use store::state::batch::Condition;
 use types::{
     IDEMPOTENCY_KEY_BYTES_MAX, Seq,

@@ -20,7 +20,7 @@ use base::{
     env::{Io, read_small},
 };
 use parking_lot::Mutex;
-use proof::proof::leaf::Leaf;
+use proof::leaf::Leaf;
 use types::{ACCESS_KEY_PREFIX, Op, Record, SegmentId, Seq, TimestampMs, error::Result};
 
 use crate::{sealed::Sealed, segment::Segment};

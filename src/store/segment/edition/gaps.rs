@@ -12,8 +12,8 @@ use std::{collections::BTreeSet, ops::Range};
 use base::threads::budget;
 use bytes::{Buf, Bytes};
 use proof::{
-    proof::{Hash, frontier::Frontier, growth::Growth, hash::node_hash, leaf::Leaf, tile::TILE_HEIGHT},
-    retention::Removed,
+    Hash, frontier::Frontier, growth::Growth, hash::node_hash, leaf::Leaf, retention::Removed,
+    tile::TILE_HEIGHT,
 };
 use types::{Seq, error::Result};
 

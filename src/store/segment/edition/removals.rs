@@ -15,7 +15,7 @@ use std::{
 
 use bytes::{Buf, BufMut, Bytes};
 use proof::{
-    proof::Hash,
+    Hash,
     retention::{Erased, Removed},
 };
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use base::sim::SimRng;
-use proof::proof::{Hash, frontier::Frontier};
+use proof::{Hash, frontier::Frontier};
 use types::{Op, Record, error::Code};
 
 use super::ToRemove;

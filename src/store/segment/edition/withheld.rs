@@ -13,7 +13,7 @@ use std::{
 use base::memory::Meter;
 use parking_lot::RwLock;
 use proof::{
-    proof::Hash,
+    Hash,
     retention::{Erased, Removed},
 };
 use types::{Seq, error::Result};

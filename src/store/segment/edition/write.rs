@@ -8,7 +8,7 @@ use std::{
 
 use base::threads::budget;
 use proof::{
-    proof::Hash,
+    Hash,
     stream_name::{is_event, own_prefix},
 };
 use types::error::{Code, Error, Result};

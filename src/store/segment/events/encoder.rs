@@ -7,7 +7,8 @@ use std::{borrow::Cow, mem, sync::Arc};
 
 use bytes::Bytes;
 use proof::{
-    proof::{Hash, stream::Pages},
+    Hash,
+    stream::Pages,
     stream_name::{is_stream_prefix, own_prefix},
 };
 use types::{Op, Seq, TimestampMs};

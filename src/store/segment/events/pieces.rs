@@ -5,9 +5,9 @@
 //! row    root 32 | time of the last event u64, little-endian | the pages, 32 each, if there are several
 //! ```
 //!
-//! [`proof::stream`](proof::proof::stream) defines pages and roots.
+//! [`proof::stream`](proof::stream) defines pages and roots.
 
-use proof::proof::{
+use proof::{
     Hash,
     stream::{PAGE_EVENTS, Pages, root_of},
 };

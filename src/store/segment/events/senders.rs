@@ -10,7 +10,7 @@
 
 use bytes::Bytes;
 use hashbrown::HashMap;
-use proof::proof::stream::is_same_sender;
+use proof::stream::is_same_sender;
 
 use super::{put_varint, take_varint, take_varints};
 

@@ -12,10 +12,7 @@ use base::{
     sim::{SimIo, SimRng},
 };
 use bytes::Bytes;
-use proof::{
-    proof::{Hash, growth::Growth, leaf::Leaf},
-    stream_name::StreamName,
-};
+use proof::{Hash, growth::Growth, leaf::Leaf, stream_name::StreamName};
 use search::piece_filter::Builder;
 use types::{LogId, LogIndex, Op, Record, SegmentId, Seq, error::Code};
 

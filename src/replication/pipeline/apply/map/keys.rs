@@ -2,7 +2,7 @@
 
 use std::{cmp::min, ops::Range};
 
-use proof::proof::{Hash, sha256_many::sha256_each};
+use proof::{Hash, sha256_many::sha256_each};
 use store::state::State;
 use types::{
     Seq,

@@ -6,7 +6,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use proof::proof::key_map::{HEAD_STEP, Head};
+use proof::key_map::{HEAD_STEP, Head};
 use store::key_map::Snapshot;
 use tokio::{sync::watch, time::timeout};
 use types::{Seq, error::Error};

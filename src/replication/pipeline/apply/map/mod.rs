@@ -14,7 +14,7 @@ mod mapping;
 use std::{cmp::min, collections::VecDeque, path::PathBuf, sync::Arc, time::Duration};
 
 use base::backoff::Backoff;
-use proof::proof::key_map::{HEAD_STEP, Head};
+use proof::key_map::{HEAD_STEP, Head};
 use store::{
     key_map::{AHEAD_MAX, KeyMap},
     state::State,

@@ -1,7 +1,7 @@
 use std::path::Path;
 
 use base::sim::SimIo;
-use proof::proof::{Hash, key_map::HEAD_KEY};
+use proof::{Hash, key_map::HEAD_KEY};
 use store::{
     index::IndexOptions,
     sealed::{Sealed, SealedOptions},

@@ -175,7 +175,7 @@ mod tests {
             let leaf = Leaf::of(op, Seq(seq), timestamp_ms, &key, &value);
             let mut bytes = leaf.encode();
             prop_assert_eq!(Leaf::decode(&bytes).unwrap(), leaf);
-            prop_assert_eq!(leaf.hash(), crate::proof::hash::leaf_hash(&bytes));
+            prop_assert_eq!(leaf.hash(), crate::hash::leaf_hash(&bytes));
             bytes[at] ^= 1 << bit;
             if let Ok(flipped) = Leaf::decode(&bytes) {
                 prop_assert_ne!(flipped, leaf);

@@ -123,7 +123,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::proof::{inclusion::inclusion_proof, key::Signer, memory::MemoryTree, tree::root};
+    use crate::{inclusion::inclusion_proof, key::Signer, memory::MemoryTree, tree::root};
     use types::{Op, Seq};
 
     fn leaf(seq: u64) -> Leaf {

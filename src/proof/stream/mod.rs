@@ -115,7 +115,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::proof::leaf::Leaf;
+    use crate::leaf::Leaf;
     use types::{Op, Seq};
 
     /// The expected hash is from a model in Python.

@@ -9,7 +9,7 @@ use std::arch::x86_64::{
 };
 
 use super::blocks::{Padded, ROUND_CONSTANTS, ShortGroup};
-use crate::proof::{Hash, sha256::INITIAL};
+use crate::{Hash, sha256::INITIAL};
 
 /// Messages that are padded before any of them is hashed.
 const GROUP_MESSAGES: usize = 64;

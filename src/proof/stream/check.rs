@@ -15,10 +15,7 @@ use std::{cmp::Reverse, ops::Range};
 
 pub use self::digests::{Digests, OpenedDigest, Signers};
 use super::{Neighbour, PAGE_EVENTS, Pages, SENDER_BYTES_MAX, StreamLink, StreamProof, link_hash, root_of};
-use crate::{
-    proof::{Hash, ProofError, leaf::Leaf},
-    stream_name::StreamName,
-};
+use crate::{Hash, ProofError, leaf::Leaf, stream_name::StreamName};
 use types::{Op, TimestampMs};
 
 /// A position and a time. A bound of a range has one of them, and 0 for the other.

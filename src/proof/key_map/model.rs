@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::{Head, PAGE_BYTES, PAGE_ROWS, PageProof, Row, RunProof, cover, overlap};
-use crate::proof::{Hash, hash::leaf_hash, inclusion::inclusion_proof, memory::MemoryTree, tree::root};
+use crate::{Hash, hash::leaf_hash, inclusion::inclusion_proof, memory::MemoryTree, tree::root};
 
 /// The map of some key hashes.
 pub struct Model {

@@ -114,7 +114,7 @@ mod tests {
     fn leaves_are_as_drawn() {
         let tree = MerkleTree::from_pairs([("b", "2"), ("a", "1")]).unwrap();
         let (a, b) = (leaf_hash(b"\0\0\0\x01a1"), leaf_hash(b"\0\0\0\x01b2"));
-        assert_eq!(tree.root_hash(), crate::proof::hash::node_hash(&a, &b));
+        assert_eq!(tree.root_hash(), crate::hash::node_hash(&a, &b));
         let proof = tree.get_proof(b"b").unwrap();
         assert_eq!(proof, MerkleProof { leaf_index: 1, tree_size: 2, siblings: vec![a] });
         let json = format!(r#"{{"leaf_index":1,"tree_size":2,"siblings":["{a}"]}}"#);

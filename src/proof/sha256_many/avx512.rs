@@ -11,7 +11,7 @@ use std::arch::x86_64::{
 };
 
 use super::blocks::{Padded, ROUND_CONSTANTS, ShortGroup};
-use crate::proof::{Hash, sha256::INITIAL};
+use crate::{Hash, sha256::INITIAL};
 
 const LANES: usize = 16;
 
@@ -192,7 +192,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::proof::sha256::pad;
+    use crate::sha256::pad;
 
     proptest! {
         #[test]

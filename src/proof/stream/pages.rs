@@ -3,7 +3,7 @@
 use sha2::{Digest as _, Sha256};
 
 use super::PAGE_EVENTS;
-use crate::proof::{Hash, sha256_many::sha256_each};
+use crate::{Hash, sha256_many::sha256_each};
 
 /// Pages in a batch: one for each lane of the widest SHA-256.
 const BATCH_PAGES: usize = 16;

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::{HEAD_STEP, Head, KeyProof, PAGE_BYTES, PAGE_ROWS, POSITION_MAX, Row, RunProof, cover, overlap};
-use crate::proof::{Hash, ProofError, hash::leaf_hash, inclusion::verify_inclusion, leaf::Leaf};
+use crate::{Hash, ProofError, hash::leaf_hash, inclusion::verify_inclusion, leaf::Leaf};
 
 /// What a verifier has asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -90,7 +90,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::proof::{Hash, key::Signer};
+    use crate::{Hash, key::Signer};
 
     fn signer(name: &str, seed: u8) -> Signer {
         Signer::from_seed(name, &[seed; 32]).unwrap()

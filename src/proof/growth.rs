@@ -126,7 +126,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::proof::{frontier::complete_root, hash::leaf_hash};
+    use crate::{frontier::complete_root, hash::leaf_hash};
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(12))]

@@ -2,16 +2,14 @@
 
 use super::Place;
 use crate::{
-    proof::{
-        ProofError,
-        checkpoint::Checkpoint,
-        key::VerifierKey,
-        leaf::Leaf,
-        note::Note,
-        receipt::{Receipt, Verified},
-        signed_by::{SignedBy, UnknownSigners},
-        stream::{Digest, ProvenDigest},
-    },
+    ProofError,
+    checkpoint::Checkpoint,
+    key::VerifierKey,
+    leaf::Leaf,
+    note::Note,
+    receipt::{Receipt, Verified},
+    signed_by::{SignedBy, UnknownSigners},
+    stream::{Digest, ProvenDigest},
     stream_name::StreamName,
 };
 

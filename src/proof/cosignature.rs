@@ -227,7 +227,11 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::proof::{Hash, checkpoint::Checkpoint, key::Signer, key::VerifierKey};
+    use crate::{
+        Hash,
+        checkpoint::Checkpoint,
+        key::{Signer, VerifierKey},
+    };
 
     fn witness(name: &str, seed: u8) -> WitnessSigner {
         WitnessSigner::from_seed(name, &[seed; 32]).unwrap()

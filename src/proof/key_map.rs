@@ -251,7 +251,7 @@ pub fn overlap(one: &Range<u64>, other: &Range<u64>) -> Range<u64> {
 mod in_base64 {
     use serde::{Deserialize, Deserializer, Serializer, de};
 
-    use crate::proof::encoding::{from_base64, to_base64};
+    use crate::encoding::{from_base64, to_base64};
 
     pub fn serialize<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(&to_base64(bytes))

@@ -14,7 +14,7 @@ use types::{
     error::{Code, Error, Result},
 };
 
-use crate::proof::Hash;
+use crate::Hash;
 
 /// The first record of an epoch: names the log that it continues.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -64,7 +64,7 @@ fn frontier_before(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::proof::{inclusion::inclusion_proof, memory::MemoryTree, tree::root};
+    use crate::{inclusion::inclusion_proof, memory::MemoryTree, tree::root};
 
     #[test]
     fn every_range_of_small_trees_verifies_unless_a_leaf_is_changed() {

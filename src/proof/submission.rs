@@ -72,7 +72,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::proof::{checkpoint::Checkpoint, key::Signer};
+    use crate::{checkpoint::Checkpoint, key::Signer};
 
     fn submission(old_size: u64, hashes: usize) -> Submission {
         let log = Signer::from_seed("log", &[1; 32]).unwrap();

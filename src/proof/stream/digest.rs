@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use types::{DIGEST_KEY_PREFIX, TimestampMs};
 
 use super::StreamLink;
-use crate::proof::ProofError;
+use crate::ProofError;
 
 /// The digits of a size at the end of a key.
 const SIZE_DIGITS: usize = 20;

@@ -4,7 +4,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 use types::TimestampMs;
 
 use super::StreamLink;
-use crate::proof::{
+use crate::{
     Hash, ProofError,
     encoding::{from_base64, to_base64},
     hash::HASH_BYTES,
@@ -136,7 +136,7 @@ impl Neighbour {
 pub struct ProvenDigest {
     /// The record's value, byte for byte: see [`Digest::decode`](super::Digest::decode).
     pub value: String,
-    /// The record's [receipt](crate::proof::receipt).
+    /// The record's [receipt](crate::receipt).
     pub receipt: String,
 }
 
