@@ -20,7 +20,7 @@ pub use ::base::{access, audit, config, env, tls};
 #[doc(hidden)]
 pub use ::base::{data_dir, logging, memory, planted, quota, runtime, steps, threads, trace, wire};
 #[doc(hidden)]
-pub use ::cli::cli;
+pub use ::cli;
 #[doc(inline)]
 pub use ::client;
 #[doc(inline)]

@@ -33,7 +33,7 @@ use types::{
 use verify::Plan;
 
 use super::{BackupArgs, failed};
-use crate::cli::{Failure, bar, lost, patience::within_rate_limit, verify::keys_named_by};
+use crate::{Failure, bar, lost, patience::within_rate_limit, verify::keys_named_by};
 
 /// Bytes that one request brings.
 const PART_BYTES: u64 = 4 << 20;

@@ -18,7 +18,7 @@ use super::{
     EraseArgs, PATH, describe,
     held::{self, Form},
 };
-use crate::cli::{
+use crate::{
     Failure, bar, empty, ledger_time,
     moment::warn_if_beyond_end,
     patience::{until_answered, within_rate_limit},
@@ -232,7 +232,7 @@ async fn file(
         })?;
         request.as_object_mut().map(|fields| fields.shift_remove("seqs"));
         if filed.is_empty() {
-            crate::cli::retention::warn(&request);
+            crate::retention::warn(&request);
         }
         filed.push(request);
     }

@@ -3,7 +3,7 @@
 use proof::retention::covers;
 use serde_json::Value as Json;
 
-use crate::cli::retention::text;
+use crate::retention::text;
 
 /// How a query was typed. Advice keeps the form, because plain text finds more than a filter on a field.
 #[derive(Clone, Copy)]

@@ -7,7 +7,7 @@ use search::query::{LogQuery, Pushed, SettingsTable, is_otlp_label, quote};
 use tokio::time::timeout;
 
 use super::ExportArgs;
-use crate::cli::{
+use crate::{
     bar,
     selection::{Question, Selection},
 };

@@ -44,7 +44,7 @@ use self::{
     witnesses::{Witnesses, cosigners, least_cosigned},
 };
 use super::ExportArgs;
-use crate::cli::{
+use crate::{
     Failure, bar,
     patience::until_answered,
     print::{Format, Printer, printable},

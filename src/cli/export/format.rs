@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use flate2::write::GzEncoder;
 
 use super::ExportArgs;
-use crate::cli::Failure;
+use crate::Failure;
 
 /// Endings of formats that are not written. A file with such a name must not get NDJSON.
 const UNSUPPORTED: [&str; 12] =

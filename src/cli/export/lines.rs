@@ -14,7 +14,7 @@ use serde::de::IgnoredAny;
 use types::{Record, time::LastIso};
 
 use super::format::{FileFormat, Layout};
-use crate::cli::{Failure, print::printable, table::Table};
+use crate::{Failure, print::printable, table::Table};
 
 /// Renders records, and counts what a reader of the file could misread.
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use super::{
     ExportArgs,
     source::{Batch, Sender, read_cursor},
 };
-use crate::cli::{
+use crate::{
     Failure,
     patience::until_answered,
     selection::{Warnings, warn_without_time},

@@ -20,7 +20,7 @@ use super::{
     part::Part,
     source::Batch,
 };
-use crate::cli::{Failure, bar, table::Table};
+use crate::{Failure, bar, table::Table};
 
 /// Text is compressed and written once this much has gathered.
 const BUFFER_BYTES: usize = 1 << 20;

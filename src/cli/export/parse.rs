@@ -13,16 +13,16 @@ use proof::evidence::parse_line;
 use serde::Deserialize;
 use types::{Op, Record, Seq, TimestampMs, time::parse_time};
 
-use crate::cli::Failure;
+use crate::Failure;
 
 /// The lines of a batch, each with its newline.
-pub(in crate::cli) fn split_lines(lines: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub(crate) fn split_lines(lines: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut start = 0;
     memchr::memchr_iter(b'\n', lines).map(move |end| &lines[mem::replace(&mut start, end + 1)..=end])
 }
 
 /// The records of whole lines, which are in order, and their senders. The keys and values share one buffer.
-pub(in crate::cli) fn parse_records(lines: &[u8]) -> Result<(Vec<Record>, SenderRuns), Failure> {
+pub(crate) fn parse_records(lines: &[u8]) -> Result<(Vec<Record>, SenderRuns), Failure> {
     let is_text = str::from_utf8(lines).is_ok();
     let mut parser =
         Parser { fields: vec![0; lines.len()], end: 0, time: None, senders: SenderRuns::default() };

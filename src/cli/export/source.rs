@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use types::{Op, RESERVED_KEY_PREFIX, Record};
 
 use super::{ExportArgs, format::Layout, listed, matches::fetch_matches, parse::parse_records};
-use crate::cli::{Failure, bar, patience::until_answered, runtime, streams};
+use crate::{Failure, bar, patience::until_answered, runtime, streams};
 
 /// The server's own maximum.
 const PAGE_KEYS_MAX: usize = 10_000;

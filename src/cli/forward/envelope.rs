@@ -13,7 +13,7 @@ use input::events::json::is_json;
 use types::{Record, time::LastIso};
 
 use super::gaps::Gap;
-use crate::cli::print::stream_of;
+use crate::print::stream_of;
 
 const REQUEST_EVENTS_MAX: usize = 1_000;
 const REQUEST_BYTES_MAX: usize = 512 << 10;

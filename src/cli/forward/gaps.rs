@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::Range};
 
 use proof::stream_name::StreamName;
 
-use crate::cli::bar;
+use crate::bar;
 
 /// Positions in which a stream's events have expired.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use hyper::{
 };
 
 use super::envelope::Layout;
-use crate::cli::Failure;
+use crate::Failure;
 
 /// Shorter words would be found in any text.
 const SECRET_BYTES_MIN: usize = 4;

@@ -9,7 +9,7 @@ use hyper::{Request, Response};
 use tokio::{sync::Notify, time::Instant};
 use types::plural::counted;
 
-use crate::cli::listener::{TEXT, reply};
+use crate::listener::{TEXT, reply};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Counts {

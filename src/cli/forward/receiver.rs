@@ -24,7 +24,7 @@ use super::{
     retry::Retry,
     state::Position,
 };
-use crate::cli::{bar, print::stream_of};
+use crate::{bar, print::stream_of};
 
 /// Some receivers repeat the request in their response.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
@@ -318,7 +318,7 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-    use crate::cli::forward::envelope::{
+    use crate::forward::envelope::{
         Layout,
         tests::{envelopes, opened},
     };

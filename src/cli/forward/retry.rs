@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use base::backoff::Backoff;
 
-use crate::cli::bar;
+use crate::bar;
 
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);

@@ -18,7 +18,7 @@ use super::{
     retry::Retry,
     state::{Position, START_OVER},
 };
-use crate::cli::{
+use crate::{
     Failure, bar,
     follow::follow,
     moment::Moment,

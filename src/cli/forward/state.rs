@@ -11,7 +11,7 @@ use base::env::{Env, read_small, real::real_env, replace_small};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::cli::{Failure, bar};
+use crate::{Failure, bar};
 
 const VERSION: u32 = 1;
 const BYTES_MAX: u64 = 4 << 10;

@@ -14,10 +14,10 @@ use super::{
     decoder::{Form, Rules},
     header_row::FirstRow,
 };
-use crate::cli::{Failure, home};
+use crate::{Failure, home};
 
 #[derive(Clone, Debug, Args)]
-pub(in crate::cli) struct ImportArgs {
+pub(crate) struct ImportArgs {
     /// Files to import (plain, gzip or zstd); `-` reads standard input. With --stream: event files, folders or tar archives.
     /// Otherwise: CSV, or one {"key":…,"value":…} per line.
     #[arg(required = true)]

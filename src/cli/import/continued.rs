@@ -399,7 +399,7 @@ mod tests {
     fn split(text: &str, pattern: Option<String>) -> Vec<String> {
         let (mut options, mut stored) = (Options::default(), Vec::new());
         options.multiline = pattern.map(|pattern| Regex::new(&pattern).unwrap());
-        options.goes_on = Some(crate::cli::import::inseparable::goes_on);
+        options.goes_on = Some(crate::import::inseparable::goes_on);
         let mut splitter = Splitter::with_options(options);
         let emit = &mut |event: &[u8], _| {
             stored.push(String::from_utf8_lossy(event).into_owned());

@@ -7,7 +7,7 @@ use proof::stream_name::StreamName;
 use types::{Op, Seq};
 
 use super::chunks::{Chunk, Operation};
-use crate::cli::{
+use crate::{
     bar,
     patience::{until_answered, until_written},
 };

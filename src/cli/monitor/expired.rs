@@ -11,7 +11,7 @@ use serde_json::Value as Json;
 use verify::{ConsistencyAnswer, Distrust, InclusionAnswer, Tiles};
 
 use super::{Monitor, Trouble};
-use crate::cli::{
+use crate::{
     Failure,
     print::Hit,
     removals::{Removals, SPAN_POSITIONS, Unexcused},

@@ -5,7 +5,7 @@ use std::{io::Write, time::Duration};
 use tokio::time::{Instant, sleep};
 
 use super::Monitor;
-use crate::cli::{Failure, bar, print::Printer};
+use crate::{Failure, bar, print::Printer};
 
 /// How long every look may fail before the monitor exits.
 const FAILING_MAX: Duration = Duration::from_secs(10 * 60);

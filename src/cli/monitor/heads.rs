@@ -25,7 +25,7 @@ use verify::{
 };
 
 use super::{ASK_EVERY, Monitor, Trouble};
-use crate::cli::{Failure, bar};
+use crate::{Failure, bar};
 
 /// A check of heads that stays open from look to look.
 pub(super) struct Heads {

@@ -5,7 +5,7 @@ use tokio::time::{Instant, sleep};
 use verify::{Remembered, Tiles, Visit};
 
 use super::{ASK_EVERY, Monitor, Trouble};
-use crate::cli::{
+use crate::{
     Failure, lag,
     visitor::keyring::{Keyring, SIGNER_ASK_EVERY, Served},
 };

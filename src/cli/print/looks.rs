@@ -9,15 +9,15 @@ use std::{
 
 /// How output is styled. [`Default`] is for a pipe.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in crate::cli) struct Looks {
+pub(crate) struct Looks {
     /// Tables are laid out for people, and times are dates.
-    pub(in crate::cli) is_terminal: bool,
+    pub(crate) is_terminal: bool,
     has_colours: bool,
 }
 
 /// What a colour says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::cli) enum Paint {
+pub(crate) enum Paint {
     Good,
     Doubtful,
     Bad,
@@ -26,7 +26,7 @@ pub(in crate::cli) enum Paint {
 
 impl Looks {
     /// The style for this process's standard output.
-    pub(in crate::cli) fn of_stdout() -> Self {
+    pub(crate) fn of_stdout() -> Self {
         Self::decide(io::stdout().is_terminal(), |name| env::var(name).ok())
     }
 
@@ -40,7 +40,7 @@ impl Looks {
     }
 
     /// The text in a colour, where there are any.
-    pub(in crate::cli) fn paint(self, paint: Paint, text: &str) -> String {
+    pub(crate) fn paint(self, paint: Paint, text: &str) -> String {
         if !self.has_colours {
             return text.to_owned();
         }

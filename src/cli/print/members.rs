@@ -15,7 +15,7 @@ use super::{Format, Printer, looks::Paint, text_of};
 
 impl<W: Write> Printer<W> {
     /// The members, and who leads them.
-    pub(in crate::cli) fn cluster(&mut self, status: &Json) -> io::Result<()> {
+    pub(crate) fn cluster(&mut self, status: &Json) -> io::Result<()> {
         if self.format == Format::Json {
             return self.line(status);
         }
@@ -29,7 +29,7 @@ impl<W: Write> Printer<W> {
     }
 
     /// The `members` of a document, a row each, and its `feature_level` if it has one.
-    pub(in crate::cli) fn members(&mut self, document: &Json) -> io::Result<()> {
+    pub(crate) fn members(&mut self, document: &Json) -> io::Result<()> {
         let members = document["members"].as_array().map_or(&[][..], Vec::as_slice);
         let fields =
             ["node_id", "role", "healthy", "lag", "http_addr", "raft_addr", "version", "feature_level_max"];

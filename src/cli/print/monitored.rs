@@ -55,7 +55,7 @@ pub struct Monitored<'a> {
 
 impl<W: Write> Printer<W> {
     /// An entry that was watched for.
-    pub(in crate::cli) fn hit(&mut self, hit: &Hit) -> io::Result<()> {
+    pub(crate) fn hit(&mut self, hit: &Hit) -> io::Result<()> {
         let Hit { index, key, record } = hit;
         if self.format == Format::Json {
             let (op, time) = record.map(|(op, time)| (op.name(), time)).unzip();
@@ -72,7 +72,7 @@ impl<W: Write> Printer<W> {
     }
 
     /// What was checked.
-    pub(in crate::cli) fn monitored(&mut self, seen: &Monitored<'_>) -> io::Result<()> {
+    pub(crate) fn monitored(&mut self, seen: &Monitored<'_>) -> io::Result<()> {
         let Monitored { origin, size, root, signers, new, has_entries, heads, excused, problem, state } =
             seen;
         if self.format == Format::Json {

@@ -16,7 +16,7 @@ const STAGES: [&str; 8] = ["ingest", "batch", "replicate", "apply", "prove", "se
 
 impl<W: Write> Printer<W> {
     /// Through a pipe, and in JSON, it is the server's document: see [`Printer::document`].
-    pub(in crate::cli) fn status(&mut self, status: &Json) -> io::Result<()> {
+    pub(crate) fn status(&mut self, status: &Json) -> io::Result<()> {
         if !self.is_for_people() {
             return self.document(status);
         }
@@ -43,7 +43,7 @@ impl<W: Write> Printer<W> {
     }
 
     /// A node whose archive is in trouble serves, but a table does not call it ok.
-    pub(in crate::cli) fn health(&mut self, mut health: Json) -> io::Result<()> {
+    pub(crate) fn health(&mut self, mut health: Json) -> io::Result<()> {
         let trouble =
             health["archive"].as_str().filter(|archive| !["ok", "off", "starting"].contains(archive));
         if let Some(trouble) = trouble.filter(|_| self.format() == Format::Table) {

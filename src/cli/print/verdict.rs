@@ -21,7 +21,7 @@ use super::{
     printable,
     removed::{VERIFIED, first_line, write_removals},
 };
-use crate::cli::{lost::numbered, verify::Unsigned};
+use crate::{lost::numbered, verify::Unsigned};
 
 /// A visit to a server in which everything held.
 #[derive(Debug)]
@@ -60,33 +60,33 @@ pub struct Visited {
 
 /// What a verdict stands on, besides what was read.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::cli) struct Terms<'a> {
+pub(crate) struct Terms<'a> {
     /// The keys that the files or the archive name themselves, where the user named none.
-    pub(in crate::cli) named: &'a [VerifierKey],
+    pub(crate) named: &'a [VerifierKey],
     /// Why the signatures do not prove all records.
-    pub(in crate::cli) unsigned: Option<&'a Unsigned>,
+    pub(crate) unsigned: Option<&'a Unsigned>,
     /// How many records before stubs no signed root depends on.
-    pub(in crate::cli) unlinked: u64,
+    pub(crate) unlinked: u64,
     /// Whether a checkpoint was there to hold the end against: one that lies in an archive may be taken away with the
     /// records, and counts not.
-    pub(in crate::cli) is_held: bool,
+    pub(crate) is_held: bool,
     /// Why it is not verified, although all that is there is whole; but for removals.
-    pub(in crate::cli) doubt: Option<&'a str>,
+    pub(crate) doubt: Option<&'a str>,
     /// An archive that lies in the directory and was not looked at.
-    pub(in crate::cli) archive: Option<&'a Path>,
+    pub(crate) archive: Option<&'a Path>,
     /// The heads of the key map, where they were checked.
-    pub(in crate::cli) heads: Option<&'a Tally>,
+    pub(crate) heads: Option<&'a Tally>,
     /// The digests of streams, where they were checked.
-    pub(in crate::cli) digests: Option<&'a DigestTally>,
+    pub(crate) digests: Option<&'a DigestTally>,
     /// What retention has removed, and what is taken on trust.
-    pub(in crate::cli) excused: &'a Excused,
+    pub(crate) excused: &'a Excused,
     /// The position up to which the user accepts policies and requests.
-    pub(in crate::cli) accepted: Option<u64>,
+    pub(crate) accepted: Option<u64>,
 }
 
 impl Terms<'_> {
     /// All reasons why it is not verified.
-    pub(in crate::cli) fn problem(&self) -> Option<String> {
+    pub(crate) fn problem(&self) -> Option<String> {
         let doubts = self.unsigned.map(|unsigned| unsigned.why.as_str()).into_iter().chain(self.doubt);
         let all = doubts.map(str::to_owned).chain(self.excused.problem(self.accepted));
         all.reduce(|first, second| format!("{first}. Also, {second}"))
@@ -95,7 +95,7 @@ impl Terms<'_> {
 
 impl<W: Write> Printer<W> {
     /// What was verified in a directory or an archive.
-    pub(in crate::cli) fn report(&mut self, report: &Report, terms: &Terms<'_>) -> io::Result<()> {
+    pub(crate) fn report(&mut self, report: &Report, terms: &Terms<'_>) -> io::Result<()> {
         let Terms { named, archive, heads, digests, excused, .. } = terms;
         let digests = digests.filter(|digests| digests.checked + digests.unchecked > 0);
         if self.format == Format::Json {
@@ -152,7 +152,7 @@ impl<W: Write> Printer<W> {
     }
 
     /// What was verified of a server.
-    pub(in crate::cli) fn visited(&mut self, visited: &Visited) -> io::Result<()> {
+    pub(crate) fn visited(&mut self, visited: &Visited) -> io::Result<()> {
         if self.format == Format::Json {
             return self.line(&visited_json(visited));
         }
@@ -207,7 +207,7 @@ impl<W: Write> Printer<W> {
     }
 
     /// Prints text unchanged.
-    pub(in crate::cli) fn text(&mut self, text: &str) -> io::Result<()> {
+    pub(crate) fn text(&mut self, text: &str) -> io::Result<()> {
         self.out.write_all(text.as_bytes())
     }
 }
@@ -372,7 +372,7 @@ fn left_behind(report: &Report, left: &LeftBehind) -> String {
 }
 
 /// As [`left_behind`], all of it, for scripts.
-pub(in crate::cli) fn left_behind_json(report: &Report) -> Json {
+pub(crate) fn left_behind_json(report: &Report) -> Json {
     let left = report.left_behind.iter();
     left.map(|left| json!({ "epoch": left.epoch, "from": left.from.0, "end": left.end.0 })).collect()
 }

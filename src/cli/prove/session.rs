@@ -21,7 +21,7 @@ use types::{Seq, TimestampMs};
 use verify::{Distrust, Visit};
 
 use super::{ProofArgs, leaves, values};
-use crate::cli::{
+use crate::{
     Asking, Failure, bar,
     moment::{Iso, Moment},
     patience::within_rate_limit,

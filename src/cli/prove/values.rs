@@ -5,7 +5,7 @@ use proof::{key_map::LIMIT_MAX, leaf::Leaf};
 use types::Op;
 use verify::Distrust;
 
-use crate::cli::{
+use crate::{
     Failure,
     visitor::{Trouble, despite_lag},
 };

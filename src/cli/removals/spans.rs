@@ -20,14 +20,14 @@ use verify::{
 use super::{Removals, Unexcused, no_expiry};
 
 /// The length that a reader of the whole log wants of a span. Each one costs some requests, and a monitor saves its state only behind one.
-pub(in crate::cli) const SPAN_POSITIONS: u64 = 1 << 20;
+pub(crate) const SPAN_POSITIONS: u64 = 1 << 20;
 
 /// To check it takes the keys of all earlier events: see [`Span::follow`].
 const HORIZONS_END_SEGMENTS: &str =
     "that each expiry cutoff is at a segment boundary; scribe verify --url URL --all checks this";
 
 /// A span in which nothing is missing but expired events.
-pub(in crate::cli) struct Accounted {
+pub(crate) struct Accounted {
     /// Of the tree up to the span's end.
     pub edge: Frontier,
     /// With the number of those events.

@@ -14,7 +14,7 @@ use tokio::runtime::Runtime;
 use types::{SegmentId, Seq};
 
 use super::{RestoreArgs, config_flag};
-use crate::cli::{bar, place};
+use crate::{bar, place};
 
 /// Fits a restore to the configured archive, and warns if the source is behind it. `own` tells the source's segments, which end
 /// before record `end`.

@@ -19,7 +19,7 @@ use verify::{
 };
 
 use super::failed;
-use crate::cli::{Failure, print::printable, verify::unsigned_state};
+use crate::{Failure, print::printable, verify::unsigned_state};
 
 /// A clock that the copy puts further ahead stops the restore: the new ledger would sign that time, and never turns back.
 const LEAD_MS_MAX: i64 = 60 * 60 * 1_000;

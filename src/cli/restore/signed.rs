@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::RestoreArgs;
-use crate::cli::{
+use crate::{
     Failure, bar,
     lost::numbered,
     verify::{Signatures, Unsigned},

@@ -14,7 +14,7 @@ use serde_json::{Value as Json, json};
 use types::TimestampMs;
 
 use super::{SearchArgs, check_range};
-use crate::cli::{
+use crate::{
     Failure, bar, empty,
     moment::{Iso, Moment, started_ms},
     patience::within_rate_limit,
@@ -139,7 +139,7 @@ fn sample_times(since: TimestampMs, until: TimestampMs, step: Duration) -> (Time
 }
 
 /// A whole number has no fraction.
-pub(in crate::cli) fn number_json(value: f64) -> Json {
+pub(crate) fn number_json(value: f64) -> Json {
     if value.fract() == 0.0 && value.abs() < 1e15 { json!(value as i64) } else { json!(value) }
 }
 

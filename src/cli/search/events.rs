@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use types::{Record, TimestampMs, time::Iso};
 
 use super::{SearchArgs, any_readable, check_range};
-use crate::cli::{
+use crate::{
     Failure, bar, empty,
     follow::{POLL_EVERY, follow},
     patience::until_answered,

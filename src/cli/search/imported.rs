@@ -8,7 +8,7 @@ use search::query::{Selector, StreamSettings, TimeHint};
 use tokio::time::timeout;
 use types::TimestampMs;
 
-use crate::cli::{bar, empty, moment::Iso, selection::Selection};
+use crate::{bar, empty, moment::Iso, selection::Selection};
 
 /// The first events of this many streams are looked at, and a warning is not worth a longer wait.
 const STREAMS_MAX: usize = 8;

@@ -8,7 +8,7 @@ use serde_json::json;
 use types::TimestampMs;
 
 use super::check_range;
-use crate::cli::{
+use crate::{
     Failure, empty,
     moment::Moment,
     patience::{until_answered, within_rate_limit},

@@ -22,7 +22,7 @@ use verify::{
 };
 
 use super::server::{Lacking, removals_of};
-use crate::cli::{
+use crate::{
     Failure,
     export::parse::{parse_records, split_lines},
     patience::until_answered,

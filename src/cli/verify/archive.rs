@@ -11,7 +11,7 @@ use super::{
     removals::{self, Witnessed},
     unsigned_state,
 };
-use crate::cli::{
+use crate::{
     Failure, bar, place,
     print::{Printer, Terms},
     runtime_beside,

@@ -26,7 +26,7 @@ use super::{
     removals::{self, Witnessed},
     unsigned_state,
 };
-use crate::cli::{
+use crate::{
     Failure, bar, place,
     print::{Printer, Terms, printable},
     runtime, runtime_beside,
@@ -194,7 +194,7 @@ fn stubs_in_copy(report: &Report) -> Option<String> {
 }
 
 /// Why the checkpoints that cover more than is here prove nothing, and what to do.
-pub(in crate::cli) fn cannot_tell(report: &Report, source: &Path) -> String {
+pub(crate) fn cannot_tell(report: &Report, source: &Path) -> String {
     let ahead = report.ahead.iter().map(|note| format!("{} in {}", note.size, note.name));
     let own = [CHECKPOINT_FILE, REMOVALS_CHECKPOINT_FILE].map(|name| source.join(name).display().to_string());
     let advice = if report.wal.is_none() && report.ahead.iter().any(|note| own.contains(&note.name)) {
@@ -221,6 +221,6 @@ fn nothing_sealed(dir: &Path) -> String {
     )
 }
 
-pub(in crate::cli) fn failure(error: Error) -> Failure {
+pub(crate) fn failure(error: Error) -> Failure {
     Rejection::from(error).into()
 }

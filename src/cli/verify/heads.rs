@@ -15,7 +15,7 @@ use verify::{
 };
 
 use super::{VerifyArgs, failure};
-use crate::cli::{Failure, bar};
+use crate::{Failure, bar};
 
 /// Refuses to put the map into the directory that is verified.
 pub(super) fn check_place(verified: &Path) -> Result<(), Failure> {

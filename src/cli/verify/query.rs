@@ -36,7 +36,7 @@ use self::{
     reach::{Late, Reach, time_of},
     same_bytes::SameBytes,
 };
-use crate::cli::{Failure, print::Format};
+use crate::{Failure, print::Format};
 
 /// The memory of all counts together.
 const COUNT_BYTES_MAX: usize = 256 << 20;

@@ -12,7 +12,7 @@ const OWN_KEYS: &str = "that the keys that signed the removals belong to this le
 
 /// A `--checkpoint` that a quorum of witnesses has cosigned.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::cli) struct Witnessed {
+pub(crate) struct Witnessed {
     pub size: u64,
     pub at_ms: TimestampMs,
 }

@@ -7,7 +7,7 @@ use proof::{evidence::mark_of_line, inclusion::verify_inclusion, leaf::Leaf, ret
 use verify::{Distrust, InclusionAnswer, RecordAnswer, Visit};
 
 use super::server::{Lacking, removals_of};
-use crate::cli::{
+use crate::{
     export::parse::parse_records,
     patience::until_answered,
     removals::{ErasedValue, Unexcused, stream_of_record},

@@ -8,7 +8,7 @@ use proof::{checkpoint::Checkpoint, evidence::Trust, retention::Excused};
 use serde_json::Value as Json;
 
 use super::{VerifyArgs, all, samples};
-use crate::cli::{
+use crate::{
     Failure,
     patience::within_rate_limit,
     print::{Printer, Visited},

@@ -17,11 +17,11 @@ use tokio::runtime::Runtime;
 use verify::{Archived, Note, Report};
 
 use super::{failure, removals::Witnessed};
-use crate::cli::Failure;
+use crate::Failure;
 
 /// The checkpoints that a copy is checked against.
 #[derive(Clone)]
-pub(in crate::cli) struct Signatures<'a> {
+pub(crate) struct Signatures<'a> {
     trust: &'a Trust,
     /// The keys that the copy names itself. Empty if any key is pinned.
     pub named: Vec<VerifierKey>,
@@ -30,7 +30,7 @@ pub(in crate::cli) struct Signatures<'a> {
 
 /// Why the signatures do not prove a copy.
 #[derive(Debug)]
-pub(in crate::cli) struct Unsigned {
+pub(crate) struct Unsigned {
     /// The first record that no trusted key has signed.
     pub from: u64,
     /// `name+id` of the unknown keys that claim to have signed more.
@@ -169,7 +169,7 @@ impl<'a> Signatures<'a> {
 }
 
 /// The keys that members of the ledger sign with, by its own word. Nobody has signed this list.
-pub(in crate::cli) fn keys_named_by(boundary: &[u8]) -> Vec<VerifierKey> {
+pub(crate) fn keys_named_by(boundary: &[u8]) -> Vec<VerifierKey> {
     let boundary = Boundary::decode(boundary).unwrap_or_default();
     boundary.signers.into_iter().map(|signer| signer.key).collect()
 }

@@ -14,18 +14,18 @@ use types::{
 use verify::{Report, digests::DigestTally};
 
 use super::removals::Witnessed;
-use crate::cli::lost::numbered;
+use crate::lost::numbered;
 
 /// Clocks that are kept in time differ by less.
 const SKEW_MS: i64 = 5_000;
 
 /// How far a ledger's own time is ahead of both this machine's clock and the ledger's last record, if by more than clocks differ.
-pub(in crate::cli) fn lead_ms(ledger_ms: TimestampMs, last_record_ms: TimestampMs) -> Option<i64> {
+pub(crate) fn lead_ms(ledger_ms: TimestampMs, last_record_ms: TimestampMs) -> Option<i64> {
     Some(ahead_ms(ledger_ms, real_env().clock.now_ms().max(last_record_ms))).filter(|lead| *lead > SKEW_MS)
 }
 
 /// The lines for "Not proven" of a copy that ends with `boundary`, and whose time is `ledger_ms`.
-pub(in crate::cli) fn describe(
+pub(crate) fn describe(
     boundary: &Boundary,
     ledger_ms: TimestampMs,
     report: &Report,

@@ -11,7 +11,7 @@ use proof::{
 use serde_json::Value as Json;
 use verify::Visit;
 
-use crate::cli::print::printable;
+use crate::print::printable;
 
 /// The start of a path, and fields of which its response has at least one.
 const FIELDS: [(&str, &[&str]); 4] = [
@@ -22,7 +22,7 @@ const FIELDS: [(&str, &[&str]); 4] = [
 ];
 
 /// Passes the body of a successful response on, unless it is not even the kind of thing that `path` has.
-pub(in crate::cli) fn check(path: &str, body: Bytes) -> Result<Bytes, ClientError> {
+pub(crate) fn check(path: &str, body: Bytes) -> Result<Bytes, ClientError> {
     if is_of_log(path, &body) { Ok(body) } else { Err(not_of_log(path, &body)) }
 }
 
@@ -38,7 +38,7 @@ fn not_of_log(path: &str, body: &[u8]) -> ClientError {
 }
 
 /// Whether a failure lacks a node's problem document. A refusal of credentials or a timeout means the same from anybody.
-pub(in crate::cli) fn is_foreign(error: &ClientError) -> bool {
+pub(crate) fn is_foreign(error: &ClientError) -> bool {
     error.slug() == BAD_ANSWER
         || error.slug().starts_with("http-")
             && !error.is_retryable()
@@ -46,7 +46,7 @@ pub(in crate::cli) fn is_foreign(error: &ClientError) -> bool {
 }
 
 /// What a verifier says of a failure that decides nothing.
-pub(in crate::cli) fn cannot_tell(error: &ClientError) -> String {
+pub(crate) fn cannot_tell(error: &ClientError) -> String {
     let hint = if is_foreign(error) {
         "; a proxy may have answered instead of the server, with a sign-in or maintenance page"
     } else {

@@ -13,25 +13,25 @@ use proof::{
 use verify::{Distrust, Remembered, Visit};
 
 use super::servers::Servers;
-use crate::cli::Failure;
+use crate::Failure;
 
 /// How long servers are asked for a checkpoint with a trusted signature.
-pub(in crate::cli) const SIGNER_PATIENCE: Duration = Duration::from_secs(15);
+pub(crate) const SIGNER_PATIENCE: Duration = Duration::from_secs(15);
 
 /// The pause between those requests while the log grows. A member shows the other members' signatures only until its
 /// next record, which may be a few milliseconds.
-pub(in crate::cli) const SIGNER_ASK_EVERY: Duration = Duration::from_millis(5);
+pub(crate) const SIGNER_ASK_EVERY: Duration = Duration::from_millis(5);
 
 /// The trusted keys of one verification.
 #[derive(Clone)]
-pub(in crate::cli) struct Keyring {
+pub(crate) struct Keyring {
     trust: Trust,
     /// With an origin, the keys may have any name, and vouch for that log only.
     origin: Option<String>,
 }
 
 /// A checkpoint that has no false signature.
-pub(in crate::cli) struct Served<'k> {
+pub(crate) struct Served<'k> {
     pub note: Note,
     pub checkpoint: Checkpoint,
     /// The trusted signers, or why the checkpoint counts as unsigned. Report that only after looking for contradictions.
@@ -99,7 +99,7 @@ impl Keyring {
 }
 
 /// Adds to a contradiction that the `served` checkpoint has another origin than the remembered one, if it has.
-pub(in crate::cli) fn name_new_origin(
+pub(crate) fn name_new_origin(
     why: Distrust,
     served: &[u8],
     remembered: Option<&Remembered>,

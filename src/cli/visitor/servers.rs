@@ -18,13 +18,13 @@ use serde_json::Value as Json;
 use url::Url;
 use verify::file_stem;
 
-use crate::cli::Failure;
+use crate::Failure;
 
 const ORIGIN_BYTES_MAX: u64 = 1 << 20;
 
 /// The servers of one command. By default there are none, as for a state file that the user names.
 #[derive(Default)]
-pub(in crate::cli) struct Servers(Vec<Server>);
+pub(crate) struct Servers(Vec<Server>);
 
 struct Server {
     address: String,

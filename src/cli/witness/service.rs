@@ -12,7 +12,7 @@ use hyper::{Method, Request, Response, body::Incoming};
 use proof::submission::SUBMISSION_BYTES_MAX;
 use tokio::time::timeout;
 
-use crate::cli::listener::{READ_PATIENCE, TEXT, reply};
+use crate::listener::{READ_PATIENCE, TEXT, reply};
 
 /// The protocol's own type for the size that a witness knows.
 const SIZE: &str = "text/x.tlog.size";

@@ -4,7 +4,7 @@ use client::Client;
 use search::query::SettingsTable;
 use types::time::Iso;
 
-use crate::cli::{
+use crate::{
     bar,
     export::{ExportArgs, source::positions},
     moment::Moment,

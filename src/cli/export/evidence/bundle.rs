@@ -11,7 +11,7 @@ use std::{
 use proof::evidence::{self, CLOCK_WARNING_FILE, CONSISTENCY_FILE, FILES, PROOF_FILE};
 use serde::Serialize;
 
-use crate::cli::{
+use crate::{
     Failure,
     export::{
         output::{create_private_dir, open_part, unwritable},

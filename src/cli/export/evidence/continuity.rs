@@ -19,7 +19,7 @@ use proof::{
 use verify::ConsistencyAnswer;
 
 use super::{Export, get, invalid, open_checkpoint};
-use crate::cli::{Failure, patience::until_answered};
+use crate::{Failure, patience::until_answered};
 
 /// A checkpoint that the auditor has kept.
 pub(super) struct Earlier {

@@ -28,7 +28,7 @@ use super::{
     retention::Retention,
     witnesses::{Witnesses, least_cosigned},
 };
-use crate::cli::{
+use crate::{
     Failure,
     export::{
         parse::{parse_records, split_lines},

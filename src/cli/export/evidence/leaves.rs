@@ -23,7 +23,7 @@ use super::{
     get, invalid, open_checkpoint,
     witnesses::{Witnesses, cosigners, newest_cosigned},
 };
-use crate::cli::{
+use crate::{
     Failure, bar,
     export::{
         parse::{parse_records, split_lines},

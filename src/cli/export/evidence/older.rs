@@ -21,7 +21,7 @@ use super::{
     continuity::{self, Earlier},
     witnesses::cosigners,
 };
-use crate::cli::{Failure, bar, export::ExportArgs};
+use crate::{Failure, bar, export::ExportArgs};
 
 const WAYS_OUT: &str = "export to another directory, or pass --replace to discard the older evidence";
 

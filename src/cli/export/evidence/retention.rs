@@ -9,7 +9,7 @@ use proof::{
 };
 
 use super::invalid;
-use crate::cli::{Failure, export::listed};
+use crate::{Failure, export::listed};
 
 /// Empty for a bundle without retention records.
 #[derive(Default)]

@@ -8,7 +8,7 @@ use serde_json::Value as Json;
 use tokio::time::{Instant, sleep_until};
 
 use super::{get, open_checkpoint};
-use crate::cli::{Failure, bar, print::printable};
+use crate::{Failure, bar, print::printable};
 
 const PATH: &str = "/api/v1/checkpoints/cosigned";
 

@@ -17,7 +17,7 @@ use super::{
     scan::{Input, interrupted},
     warnings::Warnings,
 };
-use crate::cli::{Failure, import::ImportArgs};
+use crate::{Failure, import::ImportArgs};
 
 const SAMPLE_EVENTS_MAX: usize = 512;
 const EVENT_BYTES_MAX: usize = 32 << 10;

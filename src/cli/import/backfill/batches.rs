@@ -17,7 +17,7 @@ use super::{
     scan::{Input, decode},
     state::{Content, Mark, RememberedIds},
 };
-use crate::cli::{
+use crate::{
     Failure,
     import::{ImportArgs, decoder::EVENT_KEY},
 };

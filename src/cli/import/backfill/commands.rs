@@ -11,7 +11,7 @@ use super::{
     scan::{Input, Scan},
     warnings::Warnings,
 };
-use crate::cli::{
+use crate::{
     Cli,
     import::{ImportArgs, doubt::Doubt},
 };

@@ -8,7 +8,7 @@ use super::{
     scan::Input,
     warnings::Warnings,
 };
-use crate::cli::Failure;
+use crate::Failure;
 
 /// An input that would repeat this many events of another file is refused.
 pub(super) const COPY_EVENTS_MIN: u64 = 1_000;

@@ -16,7 +16,7 @@ use super::{
     state_path, waiting, waiting_note,
     warnings::Warnings,
 };
-use crate::cli::{
+use crate::{
     Failure,
     import::ImportArgs,
     print::{Format, Printer, printable},
@@ -26,10 +26,7 @@ const SHOWN_EVENTS: usize = 5;
 const SHOWN_CHARS: usize = 300;
 const SHOWN_FORMS: usize = 20;
 
-pub(in crate::cli::import) fn run<W: Write>(
-    args: &ImportArgs,
-    printer: &mut Printer<W>,
-) -> Result<(), Failure> {
+pub(in crate::import) fn run<W: Write>(args: &ImportArgs, printer: &mut Printer<W>) -> Result<(), Failure> {
     let (mut warnings, known, mut first) = (Warnings::default(), Known::default(), Vec::new());
     let is_events = args.stream.is_some();
     let paths = match is_events {

@@ -11,7 +11,7 @@ use std::{
 use input::files::{Pattern, age_order};
 
 use super::{fingerprint::Digest, warnings::Warnings};
-use crate::cli::{Failure, import::args::is_pipe};
+use crate::{Failure, import::args::is_pipe};
 
 /// What follows the reason why a file is refused.
 pub(super) const EXCLUDE: &str = ". To leave a file out, use --exclude NAME";

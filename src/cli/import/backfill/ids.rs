@@ -21,7 +21,7 @@ use super::{
     state::RememberedIds,
     writer::Writer,
 };
-use crate::cli::{Failure, bar, import::args::ImportArgs, patience::until_answered};
+use crate::{Failure, bar, import::args::ImportArgs, patience::until_answered};
 
 const PAGE_EVENTS: usize = 10_000;
 

@@ -13,7 +13,7 @@ use super::{
     fingerprint::Digest,
     state::{Batch, Content, Line, State},
 };
-use crate::cli::{Failure, bar, patience::until_answered};
+use crate::{Failure, bar, patience::until_answered};
 
 const PAGE_EVENTS: u64 = 10_000;
 

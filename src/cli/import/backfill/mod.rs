@@ -60,7 +60,7 @@ use self::{
     writer::{Outcome, Writer},
 };
 use super::{CHUNKS_AHEAD, ImportArgs, catch_signals};
-use crate::cli::{
+use crate::{
     Asking, Failure, bar, home,
     print::{Format, Printer},
     runtime, runtime_beside,

@@ -19,7 +19,7 @@ use super::{
     warnings::Warnings,
     writer::Writer,
 };
-use crate::cli::{
+use crate::{
     Failure, bar,
     import::{decoder::Rules, import, journal::Journal},
 };

@@ -16,7 +16,7 @@ use super::{
     state::{Mark, Source},
     warnings::Warnings,
 };
-use crate::cli::{Failure, import::args::member_name};
+use crate::{Failure, import::args::member_name};
 
 /// A known file with at most this many events may be only a banner, with which other files begin, too.
 const BANNER_EVENTS_MAX: u64 = 20;

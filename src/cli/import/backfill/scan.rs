@@ -25,7 +25,7 @@ use super::{
     state::{Mark, Source},
     warnings::Warnings,
 };
-use crate::cli::{
+use crate::{
     Failure, bar,
     import::{
         ImportArgs,

@@ -22,7 +22,7 @@ use base::wire::text::{Declared, parse_encoding};
 use serde::{Deserialize, Serialize};
 
 use super::fingerprint::{Digest, Prefix, Text};
-use crate::cli::{Failure, import::decoder::Rules};
+use crate::{Failure, import::decoder::Rules};
 
 const HEADER: &[u8] = b"{\"scribe_imports\":1}\n";
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::cli::bar;
+use crate::bar;
 
 /// Files that are named for each kind of warning.
 const NAMED_MAX: u64 = 3;
@@ -10,14 +10,14 @@ const NAMED_MAX: u64 = 3;
 const KINDS_MAX: usize = 20;
 
 #[derive(Debug, Default)]
-pub(in crate::cli::import) struct Warnings {
+pub(in crate::import) struct Warnings {
     /// For each kind, how often it came and its first text.
     kinds: BTreeMap<String, (u64, String)>,
     others: u64,
 }
 
 impl Warnings {
-    pub(in crate::cli::import) fn add(&mut self, file: &str, warning: &str) {
+    pub(in crate::import) fn add(&mut self, file: &str, warning: &str) {
         // Numbers and quoted names differ from file to file.
         let unquoted = warning.replace("\\\"", "");
         let kind: String =

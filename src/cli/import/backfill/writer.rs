@@ -12,7 +12,7 @@ use super::{
     ledger::Ledger,
     state::{Batch, Content, Line, Mark, RememberedIds, State},
 };
-use crate::cli::{Failure, bar, patience::until_written};
+use crate::{Failure, bar, patience::until_written};
 
 pub(super) enum Outcome {
     Added,

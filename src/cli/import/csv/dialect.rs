@@ -6,7 +6,7 @@ use types::error::Result;
 use super::malformed;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in crate::cli::import) struct Dialect {
+pub(in crate::import) struct Dialect {
     /// Whether the file's name says so.
     pub is_tsv: bool,
     /// Replaces the detection.

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use search::query::is_time;
 
-use crate::cli::import::header_row::{is_usual_name, looks_like_data};
+use crate::import::header_row::{is_usual_name, looks_like_data};
 
 /// Enough for a title, its subtitles, the header and some data.
 const ROWS_MAX: usize = 24;

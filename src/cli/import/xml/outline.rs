@@ -5,7 +5,7 @@ use quick_xml::events::Event;
 use types::VALUE_BYTES_MAX;
 
 use super::{is_blank, markup, name_of};
-use crate::cli::import::doubt::Doubt;
+use crate::import::doubt::Doubt;
 
 /// The entries of MySQL and Percona, Oracle, Windows, log4j and java.util.logging. Other entries show by their repetition.
 const KNOWN: [&str; 5] = ["AUDIT_RECORD", "AuditRecord", "Event", "log4j:event", "record"];
@@ -22,7 +22,7 @@ const ON_ONE_LINE_MIN: u64 = 5;
 
 /// Takes the lines of one input, in order.
 #[derive(Default)]
-pub(in crate::cli::import) struct Outline {
+pub(in crate::import) struct Outline {
     /// Unfinished markup, which is read again once `retry_bytes` are held.
     held: Vec<u8>,
     retry_bytes: usize,
@@ -58,12 +58,12 @@ impl Kind {
 
 impl Outline {
     /// None unless an input with this first line may be XML.
-    pub(in crate::cli::import) fn of(first: &[u8]) -> Option<Self> {
+    pub(in crate::import) fn of(first: &[u8]) -> Option<Self> {
         matches!(first.trim_ascii_start(), [b'<', b'?' | b'!' | b'A'..=b'Z' | b'a'..=b'z', ..])
             .then(Self::default)
     }
 
-    pub(in crate::cli::import) fn add(&mut self, line: &[u8]) {
+    pub(in crate::import) fn add(&mut self, line: &[u8]) {
         if self.is_over
             || self.line > READ_LINES && self.held.is_empty() && self.is_one_more(line.trim_ascii())
         {
@@ -157,7 +157,7 @@ impl Outline {
     }
 
     /// Before the end of the input, only what later lines will not change.
-    pub(in crate::cli::import) fn doubt(&mut self, is_end: bool) -> Option<Doubt> {
+    pub(in crate::import) fn doubt(&mut self, is_end: bool) -> Option<Doubt> {
         self.read();
         for (kind, first_line) in &self.open {
             if let Some(kind) = kind.map(|kind| &mut self.kinds[kind]).filter(|kind| kind.is_known()) {

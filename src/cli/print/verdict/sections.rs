@@ -5,7 +5,7 @@ use std::fmt;
 use proof::{evidence::Topic, retention::Excused};
 
 #[derive(Debug, Default)]
-pub(in crate::cli::print) struct Sections {
+pub(in crate::print) struct Sections {
     not_proven: Vec<String>,
     details: Vec<String>,
 }

@@ -18,7 +18,7 @@ use types::{
 };
 
 use super::reach::{Reach, time_of};
-use crate::cli::print::{Format, Printer, printable};
+use crate::print::{Format, Printer, printable};
 
 /// What a printed report has room for.
 const REPORT_ROWS_MAX: usize = 50;
@@ -132,7 +132,7 @@ impl Matches {
     }
 }
 
-pub(in crate::cli::verify) struct Answer {
+pub(in crate::verify) struct Answer {
     /// The query, and the flags that say how it reads events.
     query: Vec<String>,
     /// The result in a few words, the range for which it is complete, and what it leaves out.
@@ -331,5 +331,5 @@ fn series_text(series: &Series) -> String {
 }
 
 fn series_json(series: &Series) -> Json {
-    json!({ "labels": labels_of(series), "value": crate::cli::search::number_json(value_of(series)) })
+    json!({ "labels": labels_of(series), "value": crate::search::number_json(value_of(series)) })
 }
