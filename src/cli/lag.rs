@@ -9,7 +9,8 @@ use proof::{
 use serde_json::Value as Json;
 use verify::Remembered;
 
-use super::{Failure, visitor::keyring::Served};
+use super::Failure;
+use crate::verify::visitor::keyring::Served;
 
 /// Fails with "cannot tell" if lag explains why `served` is smaller than the remembered checkpoint. `get` asks the server.
 ///

@@ -27,16 +27,13 @@ mod lost;
 mod manual;
 mod member;
 mod moment;
-mod monitor;
 mod patience;
 mod place;
 mod print;
-mod prove;
 mod records;
 mod recover;
 mod reindex;
 mod reload;
-mod removals;
 mod restore;
 mod retention;
 mod search;
@@ -45,7 +42,6 @@ mod stream_settings;
 mod streams;
 mod table;
 mod verify;
-mod visitor;
 mod watch;
 mod witness;
 
@@ -65,6 +61,7 @@ use self::{
     failure::{EXIT_CODES, Failure},
     help::CONNECTION,
     print::{Format, Looks, Printer},
+    verify::{monitor, prove},
 };
 
 /// Command-line client for Scribe Ledger, a tamper-evident store for events, audit logs and key-value data.

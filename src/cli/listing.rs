@@ -14,9 +14,9 @@ use super::{
     moment::{Moment, under, warn_if_beyond_end},
     positive,
     print::{Format, Printer},
-    prove::ProofArgs,
     records::ConsistencyArg,
 };
+use crate::verify::prove::ProofArgs;
 
 /// Keys or versions that one request asks for at most: the server's own maximum.
 const PAGE_MAX: usize = 10_000;

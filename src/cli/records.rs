@@ -26,8 +26,8 @@ use super::{
     idempotency_key,
     moment::Moment,
     print::{Format, Printer, printable, printable_lines},
-    prove::ProofArgs,
 };
+use crate::verify::prove::ProofArgs;
 
 /// Keys that one `get` asks for at a time.
 const READS_AT_ONCE: usize = 16;

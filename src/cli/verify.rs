@@ -6,12 +6,16 @@ mod all;
 mod archive;
 mod directory;
 mod heads;
+pub(crate) mod monitor;
+pub(crate) mod prove;
 mod query;
-mod removals;
+pub(crate) mod removals;
 mod samples;
 mod server;
 mod signatures;
 pub(super) mod unsigned_state;
+pub(crate) mod visitor;
+mod vouching;
 
 use std::{
     io::Write,
@@ -34,7 +38,7 @@ pub(super) use self::{
 };
 use self::{
     query::{QueryArgs, Question},
-    removals::Witnessed,
+    vouching::Witnessed,
 };
 use super::{
     Asking, Failure, place,

@@ -21,13 +21,15 @@ use verify::{
     expired::{DIGESTS_ARE_TRUE, Mismatch, Remnant, Span},
 };
 
-use super::server::{Lacking, removals_of};
+use super::{
+    removals::{SPAN_POSITIONS, Unexcused, judge, stream_of_record},
+    server::{Lacking, removals_of},
+    visitor::{Trouble, get},
+};
 use crate::{
     Failure,
     export::parse::{parse_records, split_lines},
     patience::until_answered,
-    removals::{SPAN_POSITIONS, Unexcused, judge, stream_of_record},
-    visitor::{Trouble, get},
 };
 
 /// Single records that are asked for at once.

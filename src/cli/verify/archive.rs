@@ -7,9 +7,8 @@ use store::archive::Epoch;
 use verify::{Archived, Progress, Report, Walked, digests::DigestCheck};
 
 use super::{
-    Signatures, VerifyArgs, cannot_tell, failure, heads, keys_named_by,
-    removals::{self, Witnessed},
-    unsigned_state,
+    Signatures, VerifyArgs, cannot_tell, failure, heads, keys_named_by, unsigned_state,
+    vouching::{self, Witnessed},
 };
 use crate::{
     Failure, bar, place,
@@ -67,7 +66,7 @@ pub(super) fn verify<W: Write>(
     let unsigned = signatures.judge(&report, witnessed).filter(|_| report.segments > 0);
     let doubt =
         doubt(&report, &if unsigned.is_none() { keys_named_by(archived.boundary()) } else { Vec::new() });
-    let mut excused = removals::judge(&digests.removed, &report, args, witnessed);
+    let mut excused = vouching::judge(&digests.removed, &report, args, witnessed);
     excused.undeleted = digests.removed.undeleted(segment).map_err(failure)?;
     excused.unchecked.extend(unsigned_state::of_copy(
         archived.boundary(),

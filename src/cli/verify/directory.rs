@@ -22,9 +22,8 @@ use types::{
 use verify::{Archived, Note, Plan, Progress, Report, digests::DigestCheck};
 
 use super::{
-    Signatures, VerifyArgs, heads,
-    removals::{self, Witnessed},
-    unsigned_state,
+    Signatures, VerifyArgs, heads, unsigned_state,
+    vouching::{self, Witnessed},
 };
 use crate::{
     Failure, bar, place,
@@ -101,7 +100,7 @@ pub(super) fn verify<W: Write>(
         })
     });
     let needed = if signatures.is_pinned() { report.records.0 } else { digests.removed.size_needed() };
-    if removals::signed_size(&report) < needed {
+    if vouching::signed_size(&report) < needed {
         // If a running node has rewritten segments meanwhile, the report covers later ones, too.
         let archived = iter::once_with(|| notes_archived_in(dir, args, &signatures)).flatten().flatten();
         let others = sealed.into_iter().chain(signatures.sealed_in(dir).ok().flatten()).chain(archived);
@@ -114,7 +113,7 @@ pub(super) fn verify<W: Write>(
         }
     }
     let unsigned = signatures.judge(&report, witnessed);
-    let mut excused = removals::judge(&digests.removed, &report, args, witnessed);
+    let mut excused = vouching::judge(&digests.removed, &report, args, witnessed);
     excused.undeleted = digests.removed.undeleted(|number| plan.segment(number)).map_err(failure)?;
     excused.unchecked.extend(unsigned_state::of_copy(
         plan.boundary(),

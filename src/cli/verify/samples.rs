@@ -6,13 +6,12 @@ use client::{Client, RecordFilter};
 use proof::{evidence::mark_of_line, inclusion::verify_inclusion, leaf::Leaf, retention::Excused};
 use verify::{Distrust, InclusionAnswer, RecordAnswer, Visit};
 
-use super::server::{Lacking, removals_of};
-use crate::{
-    export::parse::parse_records,
-    patience::until_answered,
+use super::{
     removals::{ErasedValue, Unexcused, stream_of_record},
+    server::{Lacking, removals_of},
     visitor::{Trouble, get},
 };
+use crate::{export::parse::parse_records, patience::until_answered};
 
 /// To show that a sample was an expired event takes all leaves around it. A visit asks for this many pages of leaves and of streams,
 /// and for no longer span, so that its cost does not grow with the ledger.

@@ -7,13 +7,16 @@ use client::{Client, ClientError};
 use proof::{checkpoint::Checkpoint, evidence::Trust, retention::Excused};
 use serde_json::Value as Json;
 
-use super::{VerifyArgs, all, samples};
+use super::{
+    VerifyArgs, all,
+    removals::{Removals, Unexcused},
+    samples,
+    visitor::{Trouble, Visitor, look_for_cosigned},
+};
 use crate::{
     Failure,
     patience::within_rate_limit,
     print::{Printer, Visited},
-    removals::{Removals, Unexcused},
-    visitor::{Trouble, Visitor, look_for_cosigned},
 };
 
 /// What a server did not give of the records that were asked for, and its excuse.

@@ -16,7 +16,7 @@ use store::{state::boundary::Boundary, tree::SealedCheckpoint};
 use tokio::runtime::Runtime;
 use verify::{Archived, Note, Report};
 
-use super::{failure, removals::Witnessed};
+use super::{failure, vouching::Witnessed};
 use crate::Failure;
 
 /// The checkpoints that a copy is checked against.

@@ -13,7 +13,7 @@ use types::{
 };
 use verify::{Report, digests::DigestTally};
 
-use super::removals::Witnessed;
+use super::vouching::Witnessed;
 use crate::lost::numbered;
 
 /// Clocks that are kept in time differ by less.

@@ -15,7 +15,7 @@ use proof::{cosignature::WitnessKey, key::VerifierKey};
 use types::KEY_BYTES_MAX;
 
 use self::session::{Session, Until};
-use super::{
+use crate::{
     Asking, Failure,
     listing::{HistoryArgs, show_history},
     print::{Format, Printer, printable},
@@ -23,7 +23,7 @@ use super::{
 };
 
 #[derive(Debug, Args)]
-pub(super) struct ProofArgs {
+pub(crate) struct ProofArgs {
     /// Verify a proof that the value is the newest, the key is absent, or the history is complete. Requires
     /// ledger.key_proofs on the server.
     #[arg(long, help_heading = "Proof options")]
@@ -48,7 +48,7 @@ pub(super) struct ProofArgs {
     state: Option<PathBuf>,
 }
 
-pub(super) async fn get<W: Write>(
+pub(crate) async fn get<W: Write>(
     asking: &Asking,
     printer: &mut Printer<W>,
     args: GetArgs,
@@ -115,7 +115,7 @@ fn confirm_absent<W: Write>(
     }?)
 }
 
-pub(super) async fn history<W: Write>(
+pub(crate) async fn history<W: Write>(
     asking: &Asking,
     printer: &mut Printer<W>,
     args: HistoryArgs,

@@ -15,7 +15,7 @@ use proof::{
 };
 use verify::{Distrust, InclusionAnswer};
 
-use crate::visitor::{Trouble, get, get_bytes};
+use crate::verify::visitor::{Trouble, get, get_bytes};
 
 /// Requests in flight.
 const FETCHED_AT_ONCE: usize = 8;

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use url::{Position, Url};
 
 use super::ASK_EVERY;
-use crate::{Asking, Failure, Protocol, patience::within_rate_limit, visitor::foreign};
+use crate::{Asking, Failure, Protocol, patience::within_rate_limit, verify::visitor::foreign};
 
 /// Most bytes of an answer: a bundle of the longest entries.
 const ANSWER_BYTES_MAX: usize = 256 * (2 + 65_535);

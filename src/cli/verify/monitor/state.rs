@@ -9,7 +9,7 @@ use std::{
 use verify::{Followed, file_stem};
 
 use super::Monitor;
-use crate::{Failure, home, visitor::servers::Servers};
+use crate::{Failure, home, verify::visitor::servers::Servers};
 
 /// A state file, locked until this is dropped.
 pub(super) struct StateFile {

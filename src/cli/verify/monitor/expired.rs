@@ -14,7 +14,7 @@ use super::{Monitor, Trouble};
 use crate::{
     Failure,
     print::Hit,
-    removals::{Removals, SPAN_POSITIONS, Unexcused},
+    verify::removals::{Removals, SPAN_POSITIONS, Unexcused},
 };
 
 pub(super) fn is_removed(trouble: &Trouble) -> bool {

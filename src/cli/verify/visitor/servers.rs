@@ -162,7 +162,7 @@ mod tests {
 
     #[test]
     fn all_spellings_of_a_url_name_the_file_that_the_clients_use() {
-        let vectors = include_str!("../../../clients/vectors/servers.json");
+        let vectors = include_str!("../../../../clients/vectors/servers.json");
         let vectors: serde_json::Map<_, _> = serde_json::from_str(vectors).unwrap();
         for (file, urls) in vectors {
             for url in urls.as_array().unwrap() {

@@ -7,7 +7,7 @@ use verify::Distrust;
 
 use crate::{
     Failure,
-    visitor::{Trouble, despite_lag},
+    verify::visitor::{Trouble, despite_lag},
 };
 
 /// The versions that these leaves stand for: consecutive records of `key`, newest first. With `is_stale`, a member that

@@ -26,7 +26,7 @@ use crate::{
     moment::{Iso, Moment},
     patience::within_rate_limit,
     records::ConsistencyArg,
-    visitor::{
+    verify::visitor::{
         LOOK_EVERY, Trouble, Visitor, check_growth, checkpoint,
         foreign::is_foreign,
         keyring::{Keyring, SIGNER_ASK_EVERY, SIGNER_PATIENCE},

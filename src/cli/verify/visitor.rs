@@ -3,9 +3,9 @@
 //! The calls are here, the judgement is `verify`'s. What cannot be asked (no connection, an overloaded
 //! server) is a failure and no verdict; what is answered and does not hold is, and both notes are kept.
 
-pub(super) mod foreign;
-pub(super) mod keyring;
-pub(super) mod servers;
+pub(crate) mod foreign;
+pub(crate) mod keyring;
+pub(crate) mod servers;
 
 use std::{
     io::ErrorKind,
@@ -26,7 +26,7 @@ use self::{
     keyring::{Keyring, SIGNER_ASK_EVERY, SIGNER_PATIENCE, name_new_origin},
     servers::Servers,
 };
-use super::{Failure, home, lag, patience::within_rate_limit};
+use crate::{Failure, home, lag, patience::within_rate_limit};
 
 /// How long a server has, at most, to have its newest checkpoint cosigned.
 const WITNESSES_PATIENCE: Duration = Duration::from_secs(10);
@@ -35,10 +35,10 @@ const WITNESSES_PATIENCE: Duration = Duration::from_secs(10);
 const LAG_PATIENCE: Duration = Duration::from_secs(2);
 
 /// The pause between two tries.
-pub(super) const LOOK_EVERY: Duration = Duration::from_millis(200);
+pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 /// Why a visit ended early.
-pub(super) enum Trouble {
+pub(crate) enum Trouble {
     /// The server cannot be believed.
     Distrust(Distrust),
     /// The server could not be asked.
@@ -84,7 +84,7 @@ impl From<ClientError> for Trouble {
 }
 
 /// A server's checkpoint, and what is remembered of its log.
-pub(super) struct Visitor<'a> {
+pub(crate) struct Visitor<'a> {
     client: &'a Client,
     url: &'a str,
     /// The keys that the user has pinned.
@@ -312,7 +312,7 @@ fn state_failure(error: Error) -> Failure {
 
 /// Waits for a checkpoint that enough witnesses have cosigned and that covers what the server has shown. With `age_max`, older
 /// cosignatures do not count.
-pub(super) async fn look_for_cosigned(
+pub(crate) async fn look_for_cosigned(
     client: &Client,
     visit: &Visit,
     quorum: &Quorum,
@@ -382,7 +382,7 @@ fn check_age(
     Ok(cosigned)
 }
 
-pub(super) async fn check_growth(client: &Client, visit: &Visit) -> Result<(), Trouble> {
+pub(crate) async fn check_growth(client: &Client, visit: &Visit) -> Result<(), Trouble> {
     let Some((from, to)) = visit.growth() else { return Ok(()) };
     let answer = get(client, &consistency_path(from, to)).await?;
     Ok(visit.check_growth(&ConsistencyAnswer::read(answer)?)?)
@@ -392,11 +392,11 @@ fn consistency_path(from: u64, to: u64) -> String {
     format!("/api/v1/proofs/consistency?from={from}&to={to}")
 }
 
-pub(super) async fn checkpoint(client: &Client) -> Result<Bytes, Failure> {
+pub(crate) async fn checkpoint(client: &Client) -> Result<Bytes, Failure> {
     get_bytes(client, "/checkpoint").await.map_err(no_verdict)
 }
 
-pub(super) async fn get(client: &Client, path: &str) -> Result<Json, ClientError> {
+pub(crate) async fn get(client: &Client, path: &str) -> Result<Json, ClientError> {
     let document = || async {
         let document = client.get_json(path).await?;
         foreign::check_document(path, &document).map(|()| document)
@@ -404,13 +404,13 @@ pub(super) async fn get(client: &Client, path: &str) -> Result<Json, ClientError
     despite_lag(document).await
 }
 
-pub(super) async fn get_bytes(client: &Client, path: &str) -> Result<Bytes, ClientError> {
+pub(crate) async fn get_bytes(client: &Client, path: &str) -> Result<Bytes, ClientError> {
     despite_lag(|| async { foreign::check(path, client.get_bytes(path).await?) }).await
 }
 
 /// Retries a refusal briefly: behind a load balancer, the member that answers may lag the one that served the checkpoint,
 /// and the balancer may answer itself.
-pub(super) async fn despite_lag<T, F>(call: impl Fn() -> F) -> Result<T, ClientError>
+pub(crate) async fn despite_lag<T, F>(call: impl Fn() -> F) -> Result<T, ClientError>
 where
     F: Future<Output = Result<T, ClientError>>,
 {
@@ -429,7 +429,7 @@ where
 }
 
 /// A server that does not answer is no liar.
-pub(super) fn no_verdict(error: ClientError) -> Failure {
+pub(crate) fn no_verdict(error: ClientError) -> Failure {
     match error.into() {
         Failure::Call(error) => Failure::Undecided(foreign::cannot_tell(&error)),
         usage => usage,

@@ -7,7 +7,7 @@ use verify::{Remembered, Tiles, Visit};
 use super::{ASK_EVERY, Monitor, Trouble};
 use crate::{
     Failure, lag,
-    visitor::keyring::{Keyring, SIGNER_ASK_EVERY, Served},
+    verify::visitor::keyring::{Keyring, SIGNER_ASK_EVERY, Served},
 };
 
 /// The checkpoints so far that were not enough by themselves.

@@ -46,15 +46,15 @@ use serde_json::json;
 use verify::{Distrust, Evidence, Followed, Tiles, Visit, Wanting, keep_evidence};
 
 use self::{expired::is_removed, heads::Heads, source::Source, state::StateFile};
-use super::{
+use super::visitor::{
+    foreign::{cannot_tell, is_foreign},
+    keyring::{SIGNER_PATIENCE, name_new_origin},
+    servers::Servers,
+};
+use crate::{
     Asking, Failure,
     print::{Hit, Monitored, Printer},
     runtime, seconds,
-    visitor::{
-        foreign::{cannot_tell, is_foreign},
-        keyring::{SIGNER_PATIENCE, name_new_origin},
-        servers::Servers,
-    },
 };
 
 /// Entries that are fetched, checked and remembered at a time: bundles of 256.
@@ -90,7 +90,7 @@ without a success, the monitor exits with the code of the last failure.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
-pub(super) struct MonitorArgs {
+pub(crate) struct MonitorArgs {
     /// Base URL of the log's /checkpoint and /tile; defaults to --server. With several URLs, fails over when one is
     /// unreachable or lagging.
     #[arg(value_name = "URL")]
@@ -190,7 +190,7 @@ impl From<types::error::Error> for Trouble {
     }
 }
 
-pub(super) fn run<W: Write>(
+pub(crate) fn run<W: Write>(
     args: &MonitorArgs,
     asking: &Asking,
     printer: &mut Printer<W>,
