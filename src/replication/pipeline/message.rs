@@ -18,8 +18,11 @@ use types::{
     error::{Code, Error, Result},
 };
 
-use super::{gauge::Stay, ingest::budget::Reservation};
+use super::{budget::Reservation, gauge::Stay};
 use crate::raft::Flight;
+
+/// How long a request waits in all before it is in an entry. OpenTelemetry's exporters give up after 10 s.
+pub const WAIT_MAX: Duration = Duration::from_secs(8);
 
 /// The way into `batch`. It has no bound of its own: every write holds a permit of `ingest` until it is answered.
 pub type Inbox = mpsc::UnboundedSender<ToBatch>;
@@ -279,4 +282,12 @@ fn to_answer((outcome, replayed): (RequestOutcome, bool), proposed: Instant) -> 
             "the write reached two leaders, and its outcome is unknown: retry it with the same Idempotency-Key",
         )),
     }
+}
+
+/// What whoever waits for a write is told when nobody can know whether it happened.
+pub(crate) fn outcome_unknown(why: &str) -> Error {
+    Error::new(
+        Code::OutcomeUnknown,
+        format!("the write may or may not be in the ledger ({why}): retry it with the same Idempotency-Key"),
+    )
 }

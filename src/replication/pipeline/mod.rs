@@ -30,8 +30,12 @@
 
 pub mod apply;
 pub mod background;
+pub mod backpressure;
 pub mod batch;
+pub mod budget;
+pub mod disk_space;
 pub mod gauge;
+mod give_up;
 pub mod ingest;
 pub mod message;
 pub mod replicate;
@@ -51,12 +55,11 @@ use store::{state::State, wal::Wal};
 use tokio::sync::{mpsc, watch};
 
 use self::{
-    batch::{BatchStage, Running, gathering, give_up},
+    backpressure::Backpressure,
+    batch::{BatchStage, Running, gathering},
+    disk_space::DiskSpace,
     gauge::{Gauge, Reading},
-    ingest::{
-        Ingest, IngestDeps, backpressure::Backpressure, disk_space::DiskSpace, end_segment::EndSegment,
-        reserve::Bypass,
-    },
+    ingest::{Ingest, IngestDeps, end_segment::EndSegment, reserve::Bypass},
     replicate::{
         Replicate, ReplicateDeps,
         entry_clock::EntryClock,

@@ -5,7 +5,6 @@
 //! exactly as fast as the disk makes them wait. What gathers and when it closes is decided in `gathering`.
 
 pub mod gathering;
-pub(super) mod give_up;
 mod lone_writer;
 mod overload;
 mod queue;

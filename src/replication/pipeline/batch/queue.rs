@@ -15,9 +15,9 @@ use types::error::{Error, Result};
 use super::overload::Overload;
 use crate::{
     pipeline::{
+        budget::Reservation,
         gauge::Stay,
-        ingest::{budget::Reservation, waiting_room::WAIT_MAX},
-        message::{Size, Ticket, Waiting, Written, queue_too_long},
+        message::{Size, Ticket, WAIT_MAX, Waiting, Written, queue_too_long},
     },
     raft::Window,
 };

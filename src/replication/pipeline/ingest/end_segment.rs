@@ -12,9 +12,8 @@ use types::{
     error::{Code, Error, Result},
 };
 
-use super::backpressure::Backpressure;
 use crate::{
-    pipeline::replicate::forward::Forward,
+    pipeline::{backpressure::Backpressure, replicate::forward::Forward},
     raft::{Consensus, Consistency},
 };
 

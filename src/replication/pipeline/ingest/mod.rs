@@ -5,9 +5,6 @@
 //! is bounded however slow the disk is; and on the leader it waits while too much is applied and not yet sealed, so that
 //! apply never has to.
 
-pub mod backpressure;
-pub mod budget;
-pub mod disk_space;
 pub mod end_segment;
 pub(super) mod floor;
 pub mod founding;
@@ -38,18 +35,14 @@ use types::{
 };
 
 use self::{
-    backpressure::Backpressure,
-    budget::{Budget, Reservation},
-    disk_space::check_log,
-    end_segment::EndSegment,
-    floor::Floor,
-    founding::Founding,
-    reserve::{Bypass, lacks_room},
-    waiting_room::{WAIT_MAX, WaitingRoom},
+    end_segment::EndSegment, floor::Floor, founding::Founding, reserve::Bypass, waiting_room::WaitingRoom,
 };
 use super::{
+    backpressure::Backpressure,
+    budget::{Budget, Reservation},
+    disk_space::{check_log, lacks_room},
     gauge::{Gauge, Stay},
-    message::{Inbox, Size, ToBatch, Write, Written},
+    message::{Inbox, Size, ToBatch, WAIT_MAX, Write, Written},
 };
 use crate::{
     cluster::archives::Objection,

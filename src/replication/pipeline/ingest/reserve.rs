@@ -4,24 +4,11 @@
 //! entry of its own, because a follower's batches also hold its clients' writes. The leader takes the entry while its disk
 //! keeps the room for a restart ([`store::wal::Reserve`]). The caller decides whether a record is worth that room.
 
-use store::state::batch::{Batch, BatchView, Draft};
+use store::state::batch::{Batch, Draft};
 use tokio::time::Instant;
-use types::{
-    RETENTION_KEY, Seq,
-    error::{Code, Result},
-};
+use types::{Seq, error::Result};
 
 use crate::pipeline::{message::sole_answer, replicate::forward::Forward};
-
-/// Whether a follower's entry may use the leader's reserve. Digests may too, but only a leader writes them.
-pub(crate) fn is_of_retention(batch: &BatchView) -> bool {
-    batch.len() == 1 && batch.op(0).key == RETENTION_KEY
-}
-
-/// Whether a write was refused for want of room, so that nothing of it was written.
-pub(crate) fn lacks_room<T>(result: &Result<T>) -> bool {
-    result.as_ref().is_err_and(|error| error.code() == Code::DiskFull)
-}
 
 /// The way to the leader's log that passes the batches by.
 #[derive(Debug)]

@@ -28,9 +28,7 @@ use tokio::{
 use types::error::{Code, Error, Result};
 
 use super::{Ingest, Permit};
-
-/// How long a request waits in all before it is in an entry. OpenTelemetry's exporters give up after 10 s.
-pub const WAIT_MAX: Duration = Duration::from_secs(8);
+use crate::pipeline::message::WAIT_MAX;
 
 /// The pause between two tries of what gives no signal when it is over.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);

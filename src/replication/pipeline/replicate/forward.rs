@@ -41,9 +41,8 @@ pub use self::{accept::Accept, numbers::Numbers};
 use super::entry_clock::EntryClock;
 use crate::{
     pipeline::{
-        batch::give_up::{Lost, lost_quorum, out_of_room, stays_stalled},
-        ingest::waiting_room::WAIT_MAX,
-        message::{waits_for_quorum, waits_for_room},
+        give_up::{Lost, lost_quorum, out_of_room, stays_stalled},
+        message::{WAIT_MAX, outcome_unknown, waits_for_quorum, waits_for_room},
     },
     raft::{Consensus, Proposal, Refusal},
 };
@@ -273,14 +272,6 @@ fn ended(leader: NodeId, result: Result<Outcome>) -> Fate {
 /// The kinds of errors that a [`Network`] gives only for what the other has not seen.
 fn provably_unsent(kind: io::ErrorKind) -> bool {
     matches!(kind, io::ErrorKind::NotConnected | io::ErrorKind::WouldBlock)
-}
-
-/// What whoever waits for a write is told when nobody can know whether it happened.
-pub(crate) fn outcome_unknown(why: &str) -> Error {
-    Error::new(
-        Code::OutcomeUnknown,
-        format!("the write may or may not be in the ledger ({why}): retry it with the same Idempotency-Key"),
-    )
 }
 
 /// Proposes entries that were encoded elsewhere or earlier, with this member's time. Cheap to clone.

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     cluster::archives::Archives,
-    pipeline::ingest::disk_space::DiskSpace,
+    pipeline::disk_space::DiskSpace,
     raft::{Consensus, HEIR_BEHIND_MAX, Positions},
 };
 

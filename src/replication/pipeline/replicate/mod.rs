@@ -21,12 +21,12 @@ use types::error::{Error, Result};
 
 use self::{
     entry_clock::EntryClock,
-    forward::{Forward, outcome_unknown},
+    forward::Forward,
     packing::{OwnEntries, Packing},
 };
 use super::{
     gauge::{Gauge, Stay},
-    message::{Closed, InFlight, Inbox, ToBatch, refuse},
+    message::{Closed, InFlight, Inbox, ToBatch, outcome_unknown, refuse},
 };
 use crate::raft::{Consensus, Proposal, Refusal};
 

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use store::wal::Wal;
 use tokio::time::Instant;
 
-use crate::pipeline::ingest::backpressure::Backpressure;
+use crate::pipeline::backpressure::Backpressure;
 
 /// Between two looks.
 pub const LOOK_EVERY: Duration = Duration::from_millis(500);

@@ -13,7 +13,7 @@ use hyper::{
 };
 use input::events::otlp;
 use proof::stream_name::StreamName;
-use replication::pipeline::ingest::waiting_room::WAIT_MAX;
+use replication::pipeline::message::WAIT_MAX;
 use types::error::{Code, Error, Result};
 
 use crate::api::{

@@ -7,7 +7,7 @@ use base::{
 use bytes::Bytes;
 use input::events::json::is_json;
 use prost::encoding::{DecodeContext, decode_key};
-use replication::pipeline::ingest::waiting_room::{Patience, WAIT_MAX};
+use replication::pipeline::{ingest::waiting_room::Patience, message::WAIT_MAX};
 use types::{
     Seq,
     error::{Code, Error},

@@ -6,7 +6,7 @@
 use std::{ops::Deref, sync::OnceLock, time::Duration};
 
 use hyper::{Method, Request};
-use replication::pipeline::ingest::waiting_room::{Patience, WAIT_MAX};
+use replication::pipeline::{ingest::waiting_room::Patience, message::WAIT_MAX};
 use tokio::{
     sync::{Notify, Semaphore},
     time::{Instant, timeout},

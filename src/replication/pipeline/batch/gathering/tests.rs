@@ -6,8 +6,8 @@ use types::error::{Code, Result};
 use super::*;
 use crate::{
     pipeline::{
-        ingest::{budget::Budget, waiting_room::WAIT_MAX},
-        message::Written,
+        budget::Budget,
+        message::{WAIT_MAX, Written},
     },
     raft::Window,
 };

@@ -26,11 +26,8 @@ use types::{
 
 use super::{Offer, Proposer, reply::Reply};
 use crate::pipeline::{
-    ingest::{
-        backpressure::Backpressure,
-        disk_space::DiskSpace,
-        reserve::{is_of_retention, lacks_room},
-    },
+    backpressure::Backpressure,
+    disk_space::{DiskSpace, is_of_retention, lacks_room},
     replicate::slowness::Slowness,
 };
 

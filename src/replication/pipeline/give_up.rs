@@ -14,11 +14,9 @@ use tokio::{
 };
 use types::error::Error;
 
+use super::message::outcome_unknown;
 use crate::{
-    pipeline::{
-        message::{Inbox, ToBatch, disk_full, no_quorum, waits_for_quorum, waits_for_room},
-        replicate::forward::outcome_unknown,
-    },
+    pipeline::message::{Inbox, ToBatch, disk_full, no_quorum, waits_for_quorum, waits_for_room},
     raft::Consensus,
 };
 

@@ -5,7 +5,9 @@
 
 use std::time::Duration;
 
+use store::state::batch::BatchView;
 use store::wal::{Wal, WalHealth};
+use types::RETENTION_KEY;
 use types::error::{Code, Error, Result};
 
 use super::backpressure::Backpressure;
@@ -54,4 +56,14 @@ pub fn check_log(wal: &Wal) -> Result<()> {
                 .retry_after(Duration::from_secs(5)))
         }
     }
+}
+
+/// Whether a follower's entry may use the leader's reserve. Digests may too, but only a leader writes them.
+pub(crate) fn is_of_retention(batch: &BatchView) -> bool {
+    batch.len() == 1 && batch.op(0).key == RETENTION_KEY
+}
+
+/// Whether a write was refused for want of room, so that nothing of it was written.
+pub(crate) fn lacks_room<T>(result: &Result<T>) -> bool {
+    result.as_ref().is_err_and(|error| error.code() == Code::DiskFull)
 }
