@@ -46,6 +46,9 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
     ),
 ];
 
+/// The layers of the crate `proof`, top first. All its other modules lie below these.
+const ABOVE_PROOFS: [&str; 2] = ["evidence", "retention"];
+
 /// The wait after an edit grows with the crate.
 const CRATE_LINES_MAX: usize = 40_000;
 
@@ -216,6 +219,17 @@ fn imports_within_a_crate_point_down() {
 }
 
 #[test]
+fn proofs_know_nothing_of_verdicts() {
+    for file in source_files(&src().join("proof")).iter().filter(|file| !is_test(file)) {
+        let used = paths_from_root(&code_of(&fs::read_to_string(file).unwrap()), "crate");
+        let is_own = |module: &&&str| name_of(file).starts_with(&format!("proof/{module}"));
+        for above in ABOVE_PROOFS.iter().take_while(|module| !is_own(module)) {
+            assert!(!used.contains(*above), "{} uses {above}", file.display());
+        }
+    }
+}
+
+#[test]
 fn no_crate_is_too_large() {
     for dir in fs::read_dir(src()).unwrap().map(|entry| entry.unwrap().path()).filter(|path| path.is_dir()) {
         let lines_of = |file: &PathBuf| without_tests(&fs::read_to_string(file).unwrap()).count();
@@ -276,22 +290,19 @@ fn imports_within_the_api_point_down() {
     }
 }
 
+/// Every stage may hand work to `replicate`, which knows none of them, so no imports run in a circle.
 #[test]
-fn a_stage_knows_only_the_next_one() {
-    let next = [
-        ("ingest", None),
-        ("batch", Some("replicate")),
-        ("replicate", None),
-        ("apply", None),
-        ("seal", None),
-    ];
-    for (stage, may_use) in next {
-        // Apply only finds the plain bytes of the entries that this member has packed.
-        let code = code_of(&text_of(&format!("pipeline/{stage}/mod.rs")))
-            .replace("replicate::packing::OwnEntries", "");
-        let siblings = paths_from(&code, "super::");
-        for (other, _) in next.iter().filter(|(other, _)| *other != stage && Some(*other) != may_use) {
-            assert!(!siblings.contains(*other), "stage {stage} uses stage {other}");
+fn a_stage_knows_no_other_but_replicate() {
+    for stage in ["ingest", "batch", "replicate", "apply", "seal"] {
+        let folder = format!("pipeline/{stage}");
+        for file in files_of(&folder).iter().filter(|file| !is_test(file)) {
+            let code = code_of(&fs::read_to_string(file).unwrap());
+            // The number of `super::` that lead from this file to `pipeline`.
+            let depth = name_of(file).matches('/').count() - usize::from(file.ends_with("mod.rs"));
+            let used = &paths_from(&code, "pipeline::") | &paths_from(&code, &"super::".repeat(depth));
+            for other in ["ingest", "batch", "apply", "seal"] {
+                assert!(other == stage || !used.contains(other), "{} uses stage {other}", file.display());
+            }
         }
     }
 }
@@ -304,7 +315,7 @@ fn formats_and_proofs_do_no_io() {
         "membership/announcement.rs",
         "membership/bootstrap.rs",
         "proof",
-        "evidence",
+        "types",
         "query",
         "table",
         "events",
@@ -339,8 +350,7 @@ fn formats_and_proofs_do_no_io() {
         "index/row.rs",
         "index/merge.rs",
     ];
-    // The engine has a module `retention`, too, which carries out these rules.
-    let files = pure.into_iter().flat_map(files_of).chain(source_files(&src().join("proof/retention")));
+    let files = pure.into_iter().flat_map(files_of);
     // The tests of columns and of names read a sample of real events. A line of Windows in `sources.rs` has `SystemTime`.
     let exempt = [
         "evidence/directory.rs",
@@ -375,7 +385,7 @@ fn a_verifier_needs_nothing_of_the_server() {
         dependencies("scribe-ledger-verify").into_iter().filter(|name| name.starts_with("scribe")).collect();
     assert_eq!(
         ours,
-        ["base", "proof", "search", "store", "verify"].map(|name| format!("scribe-ledger-{name}"))
+        ["base", "proof", "search", "store", "types", "verify"].map(|name| format!("scribe-ledger-{name}"))
     );
     for file in files_of("verify") {
         let code = code_of(&fs::read_to_string(&file).unwrap());
@@ -388,8 +398,8 @@ fn a_verifier_needs_nothing_of_the_server() {
 
 #[test]
 fn the_reader_of_imports_sees_groups() {
-    let text = "use crate::{\n    error::{Code, Error},\n    wal,\n};\nlet x = ::proof::types::Seq(1);\n// crate::node\nlog_store::open(a::store::b, client::Client);\n";
-    let expected = ["client", "error", "types", "wal"].map(String::from).into();
+    let text = "use crate::{\n    error::{Code, Error},\n    wal,\n};\nlet x = ::store::tree::Tree(1);\n// crate::node\nlog_store::open(a::store::b, client::Client);\n";
+    let expected = ["client", "error", "tree", "wal"].map(String::from).into();
     assert_eq!(imports(text), expected);
 }
 

@@ -25,8 +25,8 @@
 //! | 5. [`seal`] | [`seal::index`], [`seal::search_filters`] |
 //! | 6. archive, which is `engine::archiver` because it also reads and repairs | its `tier` |
 //!
-//! A stage knows its messages and the handle of the next stage, never another stage. Only `batch` has a
-//! queue; what may wait in it is bounded in bytes by the permits of `ingest`.
+//! No stage uses another, except `replicate`, through which all of them propose. What stages share lies beside
+//! [`message`]. Only `batch` has a queue; what may wait in it is bounded in bytes by the permits of `ingest`.
 
 pub mod apply;
 pub mod background;
