@@ -220,8 +220,16 @@ impl Expected {
                 found.anchors().map(|anchor| &anchor.checkpoint).chain(found.removals.versions.checkpoints())
             {
                 let is_joined = ties.join(checkpoint, own).map_err(|error| {
+                    let (size, saved) = (own.size(), checkpoint.size());
+                    let why = if size < saved {
+                        format!(
+                            "its ledger has {size} records where that had {saved}, as after a rollback ({error})"
+                        )
+                    } else {
+                        error.to_string()
+                    };
                     Rejection::Wrong(format!(
-                        "the evidence is inconsistent with the saved checkpoint {name}: {error}"
+                        "the evidence is inconsistent with the saved checkpoint {name}: {why}"
                     ))
                 })?;
                 if !is_joined {

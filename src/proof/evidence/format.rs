@@ -38,7 +38,7 @@ pub const RECORDS_FILE: &str = "records.ndjson";
 pub const LEAVES_FILE: &str = "leaves.bin";
 /// Without a stream: a line `SEQ BASE64(KEY)` for each API key or audit record in the range.
 pub const INTERNAL_FILE: &str = "internal-keys.txt";
-/// Only in a bundle that was selected by time while ledger time and a clock differed: one line that says by how much.
+/// Only in a bundle that was exported while ledger time and a clock differed: one line that says by how much.
 /// Nothing signs it, and it can only weaken the bundle's claim.
 pub const CLOCK_WARNING_FILE: &str = "clock-warning.txt";
 /// In version 2: the server's answer, a [`StreamProof`](crate::stream::StreamProof).
