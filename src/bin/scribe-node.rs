@@ -7,7 +7,7 @@ use std::{
 
 use clap::Parser;
 use scribe_ledger::{
-    config::{NodeArgs, Settings, process_environment, run_config_command_within},
+    config::{NodeArgs, Settings, process_environment, run_config_command},
     env::{
         Env,
         real::{memory_limit, real_env},
@@ -150,7 +150,7 @@ fn configure(args: &NodeArgs) -> Result<Option<Settings>> {
     if args.validate_config {
         NodeTls::new(&Settings::load_within(args, environment.iter().cloned(), limit)?.config)?;
     }
-    if run_config_command_within(args, environment.iter().cloned(), limit, &mut std::io::stdout().lock())? {
+    if run_config_command(args, environment.iter().cloned(), limit, &mut std::io::stdout().lock())? {
         return Ok(None);
     }
     Settings::load_within(args, environment.into_iter(), limit).map(Some)

@@ -48,7 +48,7 @@ fn flags_set_what_they_say() {
 fn command(start: &Start) -> Result<(bool, String), String> {
     let args = NodeArgs::try_parse_from(["scribe-node".into()].iter().chain(&start.args)).unwrap();
     let mut out = Vec::new();
-    let done = run_config_command(&args, start.environment.iter().cloned(), &mut out);
+    let done = run_config_command(&args, start.environment.iter().cloned(), None, &mut out);
     done.map(|done| (done, String::from_utf8(out).unwrap())).map_err(|error| error.message().to_owned())
 }
 

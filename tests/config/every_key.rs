@@ -6,7 +6,7 @@ use scribe_ledger::config::{
     Config, WalIo,
     kind::{Kind, Value},
     profile, render,
-    schema::{Held, Key, all_keys, environment_name},
+    schema::{Key, all_keys, environment_name},
 };
 
 use crate::config::{API_KEYS, Start, start};
@@ -29,7 +29,7 @@ pub(super) fn other_value(key: &Key) -> (String, String) {
         (_, Kind::Int { max, .. }) => plain(&max.to_string()),
         (_, Kind::Size { .. }) => quoted("3MiB"),
         (_, Kind::Duration { .. }) => quoted("70ms"),
-        (_, Kind::OneOf { names, .. }) => quoted(names[names.len() - 1]),
+        (_, Kind::OneOf { names }) => quoted(names[names.len() - 1]),
         (_, Kind::NodeId) => quoted("node7"),
         (_, Kind::Path) => quoted("/var/lib/scribe"),
         (_, Kind::Bind { .. }) => quoted("::1"),
@@ -98,9 +98,6 @@ fn every_key_is_read_from_its_variable_and_from_a_file_alike() {
         let start = || start_beside(key);
         let by_environment = start().env(&environment_name(key.name), &variable);
         let by_file = start().file(toml_line(key, &value));
-        if matches!(key.held, Held::NotBuilt { .. }) {
-            continue;
-        }
         let (environment, file) = (by_environment.load().unwrap(), by_file.load().unwrap());
         assert_eq!(environment.config, file.config, "{}", key.name);
         assert_ne!(file.value_of(key), key.value_in(&Config::default()), "{}", key.name);

@@ -4,7 +4,7 @@ use scribe_ledger::config::{
     Embedded,
     kind::Value,
     profile,
-    schema::{Held, Key, all_keys, find},
+    schema::{Key, all_keys, find},
 };
 
 use super::{
@@ -37,8 +37,7 @@ fn assert_same(program: &Config, node: &Start, limit: Option<u64>, case: &str) {
 
 /// Assigns to the key's field what `from` has there.
 fn assign(config: &mut Config, key: &Key, from: &Config) {
-    let Held::Config { set, .. } = key.held else { return };
-    set(config, &key.value_in(from));
+    (key.set)(config, &key.value_in(from));
 }
 
 #[test]

@@ -23,8 +23,8 @@ pub enum Kind {
     Duration { min: Duration, max: Duration },
     /// `true` or `false`.
     Bool,
-    /// One of these names; `planned` ones are known, but not built yet.
-    OneOf { names: &'static [&'static str], planned: &'static [&'static str] },
+    /// One of these names.
+    OneOf { names: &'static [&'static str] },
     /// A member's id, see [`parse_node_id`].
     NodeId,
     /// A path, not empty.
@@ -100,7 +100,7 @@ impl Kind {
                 Raw::Untyped(text) | Raw::Text(text) => text.parse().ok().map(Value::Bool),
                 _ => None,
             },
-            Self::OneOf { names, .. } => {
+            Self::OneOf { names } => {
                 text(raw).filter(|name| names.contains(name)).map(|name| Value::Text(name.into()))
             }
             Self::NodeId => integer(raw)
@@ -148,7 +148,7 @@ impl Kind {
                 format!("a duration from {min} to {max} such as \"200us\", \"3ms\" or \"3s\"").into()
             }
             Self::Bool => "true or false".into(),
-            Self::OneOf { names, .. } => format!("one of {}", names.join(", ")).into(),
+            Self::OneOf { names } => format!("one of {}", names.join(", ")).into(),
             Self::NodeId => NODE_ID_FORM.into(),
             Self::Path => "a path".into(),
             Self::Bind { .. } => "HOST or HOST:PORT, as in 127.0.0.1, [::1]:8001 or 0.0.0.0".into(),

@@ -17,7 +17,7 @@ use super::{
     kind::{Kind, Raw, Value, quote},
     manuals::{self, Meaning, Unit},
     profile,
-    schema::{Held, Key, SECTIONS, all_keys, environment_name, find, is_section},
+    schema::{Key, SECTIONS, all_keys, environment_name, find, is_section},
     value::{digits, parse_host, two_readings, within_quotes},
 };
 use crate::spelling::LIKENESS_MIN;
@@ -285,40 +285,27 @@ fn read(key: &Key, scale: u64, raw: &Raw) -> Result<Value, String> {
         Value::Int(number) => Value::Int(number * scale),
         value => value,
     });
-    match key.held {
-        Held::NotBuilt { .. } => {
-            let today = key.value_in(&Config::default());
-            if value.as_ref() == Some(&today) {
-                return Ok(today);
+    value.ok_or_else(|| {
+        let accepts = kind.accepts();
+        match (&kind, raw) {
+            (Kind::OneOf { names }, Raw::Text(text) | Raw::Untyped(text)) => {
+                let or_file = if key.name == "profile" { ", or a file whose name ends in .toml" } else { "" };
+                let near = nearest(text, names.iter().copied());
+                format!(
+                    "expected {accepts}{or_file}{}",
+                    near.map(|near| format!(" (did you mean {near}?)")).unwrap_or_default()
+                )
             }
-            Err(format!("not implemented yet: the only supported value is {}", key.kind.write(&today)))
+            (Kind::NodeId, Raw::Text(text) | Raw::Untyped(text)) => match two_readings(text) {
+                Some((id, next)) => format!(
+                    "ambiguous ID, which could mean node {id} or, as a StatefulSet pod name (counted from 0), node \
+                     {next}; use {id} or {next}"
+                ),
+                None => format!("expected {accepts}"),
+            },
+            _ => format!("expected {accepts}"),
         }
-        Held::Config { .. } => value.ok_or_else(|| {
-            let accepts = kind.accepts();
-            match (&kind, raw) {
-                (Kind::OneOf { names, planned }, Raw::Text(text) | Raw::Untyped(text)) => {
-                    if planned.contains(&&text[..]) {
-                        format!("not implemented yet: expected {accepts}")
-                    } else {
-                        let or_file = if key.name == "profile" { ", or a file whose name ends in .toml" } else { "" };
-                        let near = nearest(text, names.iter().copied());
-                        format!(
-                            "expected {accepts}{or_file}{}",
-                            near.map(|near| format!(" (did you mean {near}?)")).unwrap_or_default()
-                        )
-                    }
-                }
-                (Kind::NodeId, Raw::Text(text) | Raw::Untyped(text)) => match two_readings(text) {
-                    Some((id, next)) => format!(
-                        "ambiguous ID, which could mean node {id} or, as a StatefulSet pod name (counted from 0), node \
-                         {next}; use {id} or {next}"
-                    ),
-                    None => format!("expected {accepts}"),
-                },
-                _ => format!("expected {accepts}"),
-            }
-        }),
-    }
+    })
 }
 
 /// The bounds of a key as seen through an older name that counts in larger units.
@@ -485,9 +472,7 @@ impl Settings {
     }
 
     fn set(&mut self, key: &Key, value: &Value) {
-        if let Held::Config { set, .. } = key.held {
-            set(&mut self.config, value);
-        }
+        (key.set)(&mut self.config, value);
     }
 
     /// Takes the value of `key`, which is number `at` of [`all_keys`], from other settings.

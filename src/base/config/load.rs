@@ -106,24 +106,12 @@ impl TieringConfig {
 }
 
 /// Serves `--generate-config`, `--validate-config`, `--list-config-paths` and `--print-config`; true
-/// when one of them was given, so that the node has nothing more to do.
+/// when one of them was given, so that the node has nothing more to do. `memory_limit` as in [`Settings::load_within`].
 ///
 /// # Errors
 /// `InvalidConfig` when the configuration is wrong or the file to generate exists already; `Io` when
 /// the answer cannot be written.
 pub fn run_config_command(
-    args: &NodeArgs,
-    environment: impl Iterator<Item = (String, String)>,
-    out: &mut impl Write,
-) -> Result<bool> {
-    run_config_command_within(args, environment, None, out)
-}
-
-/// As [`run_config_command`], with the defaults of [`Settings::load_within`].
-///
-/// # Errors
-/// As [`run_config_command`].
-pub fn run_config_command_within(
     args: &NodeArgs,
     environment: impl Iterator<Item = (String, String)>,
     memory_limit: Option<u64>,

@@ -42,14 +42,8 @@ mod witnesses;
 #[doc(hidden)]
 pub use self::embedded::Embedded;
 pub use self::{
-    args::NodeArgs,
-    environment::process_environment,
-    layers::Settings,
-    load::{run_config_command, run_config_command_within},
-    oidc::OidcConfig,
-    reload::Reloaded,
-    traces::TracingConfig,
-    witnesses::WitnessAddress,
+    args::NodeArgs, environment::process_environment, layers::Settings, load::run_config_command,
+    oidc::OidcConfig, reload::Reloaded, traces::TracingConfig, witnesses::WitnessAddress,
 };
 
 use std::{

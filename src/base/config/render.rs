@@ -6,7 +6,7 @@ use super::{
     Config,
     kind::{Kind, Value},
     layers::Settings,
-    schema::{Held, Key, SECTIONS, all_keys},
+    schema::{Key, SECTIONS, all_keys},
 };
 
 const GENERATED_HEAD: &str = "\
@@ -33,15 +33,10 @@ pub fn defaults(commented: bool) -> String {
         text.push_str(COMMENTED_HEAD);
     }
     by_section(&mut text, |text, key| {
-        let not_built = if matches!(key.held, Held::NotBuilt { .. }) {
-            " Not built yet: only this value is accepted."
-        } else {
-            ""
-        };
         let value = key.kind.write(&key.value_in(&config));
         let _ = writeln!(
             text,
-            "\n{doc_mark}{}{not_built} {}\n{mark}{} = {value}",
+            "\n{doc_mark}{} {}\n{mark}{} = {value}",
             key.doc,
             key.effect.sentence(),
             key.leaf()

@@ -25,8 +25,9 @@ pub struct Key {
     pub older: &'static [Older],
     /// Whether its value must not be shown.
     pub secret: bool,
-    /// Where the value lives.
-    pub held: Held,
+    /// Stores a value that the key's kind has read.
+    pub set: fn(&mut Config, &Value),
+    get: fn(&Config) -> Value,
     /// When a change of it counts.
     pub effect: Effect,
 }
@@ -62,34 +63,6 @@ pub struct Older {
     pub scale: u64,
 }
 
-/// Where the value of a key lives.
-pub enum Held {
-    /// In a field of [`Config`].
-    Config {
-        /// Stores a value that the key's kind has read.
-        set: fn(&mut Config, &Value),
-        /// The value in force.
-        get: fn(&Config) -> Value,
-    },
-    /// Nowhere: the feature is not built yet, and only the value that matches today's behaviour is
-    /// accepted.
-    NotBuilt {
-        /// The accepted value.
-        today: Today,
-    },
-}
-
-/// A [`Value`] that can stand in a constant.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Today {
-    /// An integer, or a size in bytes.
-    Int(u64),
-    /// True or false.
-    Bool(bool),
-    /// A text.
-    Text(&'static str),
-}
-
 impl Key {
     /// The section it stands in; empty for a key at the top of a file.
     #[must_use]
@@ -120,14 +93,7 @@ impl Key {
     /// The value that a configuration has here.
     #[must_use]
     pub fn value_in(&self, config: &Config) -> Value {
-        match self.held {
-            Held::Config { get, .. } => get(config),
-            Held::NotBuilt { today } => match today {
-                Today::Int(number) => Value::Int(number),
-                Today::Bool(value) => Value::Bool(value),
-                Today::Text(text) => Value::Text(text.into()),
-            },
-        }
+        (self.get)(config)
     }
 
     /// Every name a file may use, the present one first, with the scale of each.
@@ -221,7 +187,7 @@ mod tests {
     fn bounds_fit_the_fields_that_hold_them() {
         for key in KEYS {
             let (Kind::Int { min, max } | Kind::Size { min, max, .. }) = key.kind else { continue };
-            let Held::Config { set, get } = key.held else { continue };
+            let Key { set, get, .. } = key;
             for value in [min, max] {
                 let mut config = Config::default();
                 set(&mut config, &Value::Int(value));

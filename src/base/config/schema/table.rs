@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Effect, Held, Key, Older, field::Field};
+use super::{Effect, Key, Older, field::Field};
 use crate::config::{
     kind::{INT_MAX, Kind},
     profile,
@@ -18,10 +18,8 @@ macro_rules! key {
             effect: Effect::$effect,
             older: &[],
             secret: false,
-            held: Held::Config {
-                set: |config, value| config.$section $(.$field)+ .put(value),
-                get: |config| config.$section $(.$field)+ .get(),
-            },
+            set: |config, value| config.$section $(.$field)+ .put(value),
+            get: |config| config.$section $(.$field)+ .get(),
         }
     };
 }
@@ -102,15 +100,13 @@ pub static KEYS: &[Key] = &[
     Key {
         name: "profile",
         effect: Effect::Restart,
-        kind: Kind::OneOf { names: profile::ALL, planned: &[] },
+        kind: Kind::OneOf { names: profile::ALL },
         doc: "Tuning profile that provides the defaults: balanced, low-latency, high-throughput, high-durability, \
              low-disk, small-machine, fast-failover, multi-region, or a TOML file of your own.",
         older: &[],
         secret: false,
-        held: Held::Config {
-            set: |config, value| config.profile.put(value),
-            get: |config| config.profile.get(),
-        },
+        set: |config, value| config.profile.put(value),
+        get: |config| config.profile.get(),
     },
     key!(Restart, node.id, Kind::NodeId, "Unique node ID, a positive integer that must never be reused. Names are accepted too: \"node2\" means 2, and \
          so does the StatefulSet pod name \"ledger-1\", because pods count from 0."),
@@ -216,7 +212,7 @@ pub static KEYS: &[Key] = &[
     key!(
         Restart,
         wal.io,
-        Kind::OneOf { names: &["auto", "direct", "buffered", "uring"], planned: &[] },
+        Kind::OneOf { names: &["auto", "direct", "buffered", "uring"] },
         "I/O method for WAL writes: direct (O_DIRECT), buffered (fdatasync), uring or auto. auto uses direct if the \
          file system supports it, otherwise buffered. uring is direct with io_uring for large writes, and falls back to \
          auto if io_uring is unavailable."
@@ -264,7 +260,7 @@ pub static KEYS: &[Key] = &[
     key!(
         Restart,
         wal.compression,
-        Kind::OneOf { names: &["auto", "on", "off"], planned: &[] },
+        Kind::OneOf { names: &["auto", "on", "off"] },
         "Compress WAL entries with zstd, on disk and between members: auto, on or off. With auto, a single node with up \
          to three processors compresses only entries of 64 KiB or more."
     ),
@@ -304,7 +300,7 @@ pub static KEYS: &[Key] = &[
     key!(
         Restart,
         storage.compression,
-        Kind::OneOf { names: &["fast", "best", "off"], planned: &[] },
+        Kind::OneOf { names: &["fast", "best", "off"] },
         "zstd compression of the segments that this node writes: fast, best (least disk space, more CPU) or off."
     ),
     key!(
@@ -356,7 +352,7 @@ pub static KEYS: &[Key] = &[
     key!(
         Restart,
         storage.s3.sse,
-        Kind::OneOf { names: &["off", "AES256", "aws:kms"], planned: &[] },
+        Kind::OneOf { names: &["off", "AES256", "aws:kms"] },
         "Server-side encryption that each upload requests, for buckets whose policy demands it: AES256 or aws:kms. off = send no \
          encryption header, so the bucket's default applies."
     ),
@@ -500,7 +496,7 @@ pub static KEYS: &[Key] = &[
     key!(
         Restart,
         cluster.encryption,
-        Kind::OneOf { names: &["auto", "required"], planned: &[] },
+        Kind::OneOf { names: &["auto", "required"] },
         "TLS between members: auto or required. auto uses TLS whenever cluster.secret is set. required \
          refuses to start without that secret."
     ),
@@ -560,7 +556,7 @@ pub static KEYS: &[Key] = &[
     key!(
         Live,
         security.tls.plain,
-        Kind::OneOf { names: &["refuse", "loopback", "allow"], planned: &[] },
+        Kind::OneOf { names: &["refuse", "loopback", "allow"] },
         "How to treat unencrypted HTTP on the TLS port: refuse, loopback (accept from this machine only) or allow. With \
          TLS disabled, allow permits sending API keys unencrypted, for trusted networks."
     ),
@@ -761,7 +757,7 @@ pub static KEYS: &[Key] = &[
         Kind::LogFilter,
         "Log level: off, error, warn, info, debug, trace, or RUST_LOG directives."
     ),
-    key!(Restart, logging.format, Kind::OneOf { names: &["text", "json"], planned: &[] }, "Log format: text or json."),
+    key!(Restart, logging.format, Kind::OneOf { names: &["text", "json"] }, "Log format: text or json."),
     key!(
         Restart,
         logging.slow_request,
