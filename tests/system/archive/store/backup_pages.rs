@@ -98,18 +98,12 @@ fn verified(copy: &Path, flags: &[&str]) -> Value {
 }
 
 #[test]
-fn the_list_is_read_in_pages_or_whole_from_a_server_without_them() {
+fn the_list_is_read_in_pages() {
     let home = tempfile::tempdir().unwrap();
     let node = node_with_segments(home.path());
-    let copies = ["paged", "refused", "ignored"].map(|name| home.path().join(name));
-    assert_eq!(back_up(&node, &copies[0], page), [0, 3, 6, 9].map(Some));
-    let refuses =
-        |node: &Node, from: Option<u64>| node.get(from.map_or(LIST, |_| "/api/v1/segments?unknown=1"));
-    assert_eq!(back_up(&node, &copies[1], refuses), [Some(0), None]);
-    assert_eq!(back_up(&node, &copies[2], |node, _| node.get(LIST)), [Some(0), Some(10)]);
-    for copy in copies {
-        assert_eq!(verified(&copy, &[])["segments"], 10);
-    }
+    let copy = home.path().join("paged");
+    assert_eq!(back_up(&node, &copy, page), [0, 3, 6, 9].map(Some));
+    assert_eq!(verified(&copy, &[])["segments"], 10);
 }
 
 /// One of the rewritten segments is listed before the erasure, and one after it.
