@@ -6,6 +6,7 @@
 mod server;
 
 use std::{
+    fmt::Display,
     io::Write,
     path::{Path, PathBuf},
     sync::Arc,
@@ -14,7 +15,7 @@ use std::{
 
 use base::{
     data_dir::files::{ARCHIVE_DIR, REMOVALS_CHECKPOINT_FILE},
-    env::{File, real::real_env},
+    env::{File, Io, real::real_env},
 };
 use clap::Args;
 use engine::node;
@@ -22,14 +23,15 @@ use proof::key::VerifierKey;
 use serde_json::json;
 use store::{
     archive::{Cold, ObjectRef, fetched, layout},
-    segment::Loss,
+    segment::{BlockCache, Loss, Segment, file_name, is_unfinished, parse_name},
     tree::SealedCheckpoint,
 };
 use types::{
-    Seq,
+    SegmentId, Seq,
     error::{Code, Error},
     plural::counted,
 };
+use verify::{COPY_LOCK_FILE, Listing};
 
 use super::{
     Asking, Failure, lost, place,
@@ -71,6 +73,7 @@ pub(super) fn run<W: Write>(
     asking: &Asking,
     printer: &mut Printer<W>,
 ) -> Result<(), Failure> {
+    check_place(&args.to)?;
     let server::Copied { done, covered, lacks, losses } = match &args.data_dir {
         Some(dir) if !dir.is_dir() => {
             return Err(Failure::Usage(format!("{} is not a directory", dir.display())));
@@ -125,6 +128,42 @@ pub(super) fn run<W: Write>(
     }
 }
 
+/// Refuses a directory that has only other things, before a lock file is put into it.
+fn check_place(to: &Path) -> Result<(), Failure> {
+    let names = real_env().io.list(to).unwrap_or_default();
+    let is_of_backup =
+        |name: &String| name == COPY_LOCK_FILE || parse_name(name).is_some() || is_unfinished(name);
+    match names.first() {
+        Some(other) if !names.iter().any(is_of_backup) => Err(Failure::Usage(format!(
+            "{} contains {other}, which is not a segment: use a separate directory for the backup",
+            to.display()
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Refuses a copy that has more than the source's `segments`, before a damaged one of them is replaced.
+fn check_not_ahead(copy: &node::Backup, to: &Path, source: impl Display, segments: u64) -> Result<(), Error> {
+    match to.join(file_name(SegmentId(segments))).exists() {
+        true => copy.done(source).map(drop),
+        false => Ok(()),
+    }
+}
+
+/// Refuses a copy of another ledger than that in `dir`, before a damaged segment of it is replaced.
+fn check_same_ledger(io: &Arc<dyn Io>, dir: &Path, to: &Path) -> Result<(), Error> {
+    let from = Listing::of(&**io, dir)?;
+    let mut copy = node::Backup::open(io, to)?;
+    for id in (0..from.segments).rev().map(SegmentId) {
+        let original = Segment::open_ends_in(&**io, &from.segments_dir, id, BlockCache::scratch())?;
+        // Two ledgers that share a segment share all before it.
+        if copy.has(id, &original.summary().digest)? {
+            break;
+        }
+    }
+    check_not_ahead(&copy, to, dir.display(), from.segments)
+}
+
 /// Why there is nothing in the copy of a directory that holds records.
 fn nothing_of(dir: &Path, done: &node::BackedUp) -> Option<String> {
     let records = match done.segments {
@@ -164,7 +203,9 @@ fn beside(dir: &Path, args: &BackupArgs, timeout: Duration) -> Result<(node::Bac
     };
     let from_object = from_object.as_ref().map(|from_object| from_object as node::FromObject<'_>);
     let remains_of = args.skip_damaged.then_some(&remains_of as node::RemainsOf<'_>);
-    node::backup_remains(&io, dir, &args.to, from_object, remains_of).map_err(|error| match error.code() {
+    let copied = check_same_ledger(&io, dir, &args.to)
+        .and_then(|()| node::backup_remains(&io, dir, &args.to, from_object, remains_of));
+    copied.map_err(|error| match error.code() {
         Code::Corrupt | Code::NotFound if !args.skip_damaged => {
             Failure::Failed(format!("{error}; {}", lost::ADVICE))
         }

@@ -64,11 +64,9 @@ pub(super) async fn cause(
     let (other_clock, outside) = check.period().await.unwrap_or_default();
     if other_clock.is_some() || listed.is_some() || outside.is_some() {
         // The events may have times that no check could read, such as those without a year.
-        let by_arrival = if outside.is_some() && selection.is_by_arrival() && !has_time_field(selection) {
-            BY_ARRIVAL
-        } else {
-            ""
-        };
+        let may_use_field =
+            selection.is_by_arrival() && !has_time_field(selection) && !selection.is_for_evidence;
+        let by_arrival = if outside.is_some() && may_use_field { BY_ARRIVAL } else { "" };
         return other_clock.or_else(|| Some(listed.or(outside)? + by_arrival));
     }
     let changes = check.changes(question.text.as_ref());
@@ -185,6 +183,9 @@ impl<'a> Check<'a> {
             .find(|hint| hint.needs.date_order || hint.needs.infer_year);
         let remedy = match hint.filter(|_| !has_time_field(self.selection)).zip(stream_of(&event)) {
             _ if is_implied => "; to count another period, use --since and --until",
+            Some((hint, _)) if self.selection.is_for_evidence => {
+                &format!("; to select by the events' own times, {}", advice_for_evidence(&hint))
+            }
             Some((hint, stream)) => &format!(
                 "; to select by the events' own times, run scribe streams set {stream} {}",
                 options_of(&hint)
@@ -218,7 +219,11 @@ impl<'a> Check<'a> {
             Some(_) => "--time-field reads no time in matching events",
             None => "the period selects by time of arrival",
         };
-        format!("{by}, but the events' own times are in this period: use {}", options_of(hint))
+        let advice = match self.selection.is_for_evidence {
+            true => advice_for_evidence(hint),
+            false => format!("use {}", options_of(hint)),
+        };
+        format!("{by}, but the events' own times are in this period: {advice}")
     }
 
     /// The searches that the user may have meant, each with the cause that it would show. The likeliest comes first.
@@ -278,6 +283,13 @@ fn other_readings(typed: &str) -> Vec<(String, View, &'static str)> {
         ));
     }
     readings
+}
+
+fn advice_for_evidence(hint: &TimeHint) -> String {
+    format!(
+        "export without --since and --until, and pass them to scribe verify with --query and {}",
+        options_of(hint)
+    )
 }
 
 /// The options that take an event's time as a hint says.

@@ -14,6 +14,7 @@ mod format;
 mod job;
 mod lines;
 mod matches;
+mod misspelt;
 mod output;
 pub(super) mod parse;
 mod part;
@@ -32,7 +33,7 @@ use clap::{ArgGroup, Args};
 use client::{Client, RecordFilter};
 use proof::{stream_name::StreamName, terminal};
 use scribe_verify::replace;
-use search::query::{Query, Selector, View};
+use search::query::{Query, View};
 use serde_json::json;
 use types::plural::counted;
 
@@ -44,12 +45,11 @@ use self::{
     source::each_batch,
 };
 use super::{
-    Asking, Failure, bar, empty, ledger_time, lost,
+    Asking, Failure, bar, empty, guard, ledger_time, lost,
     moment::{Moment, Typed},
     print::{Format, Printer},
     runtime,
     selection::{Question, Selection},
-    streams,
     table::Table,
 };
 
@@ -227,6 +227,7 @@ impl ExportArgs {
             time_zone: self.time_zone.clone(),
             view: self.view.unwrap_or_default(),
             by_time: self.is_by_time(),
+            is_for_evidence: self.evidence.is_some(),
             ..Selection::default()
         })
     }
@@ -239,8 +240,11 @@ pub(super) fn run<W: Write>(
 ) -> Result<(), Failure> {
     if args.is_search() && args.evidence.is_some() {
         let why = "--evidence cannot be used with --query or --time-field, because hashes cannot prove a search complete. \
-             Export evidence for the whole stream and range instead";
+             Export the whole stream, and pass those options to `scribe verify`, with any --since and --until";
         return Err(Failure::Usage(why.to_owned()));
+    }
+    if args.file != Path::new("-") && args.split.is_none() {
+        guard::check_output(&args.file)?;
     }
     let selection = args.selection()?;
     selection.check()?;
@@ -317,20 +321,10 @@ fn export<W: Write>(
             Ok(())
         })
     });
-    let check_empty = || runtime()?.block_on(check_stream(args, selection, &client));
+    let check_empty = || runtime()?.block_on(misspelt::check(args, &args.file, &client));
     match exported.and_then(|()| output.finish(check_empty)) {
         Ok(()) => Ok(report(&args.file, &output, printer).map(|()| output.records())?),
         Err(failure) => Err(output.abandon(failure)),
-    }
-}
-
-/// Fails if the stream of an empty export is misspelt, or may not be read.
-async fn check_stream(args: &ExportArgs, selection: &Selection, client: &Client) -> Result<(), Failure> {
-    let Some(name) = selection.selector.as_ref().and_then(Selector::only_stream) else { return Ok(()) };
-    streams::check_grant(client, name).await?;
-    match streams::known(client).await.and_then(|known| streams::missing(name, &known)) {
-        Some(why) => Err(Failure::Usage(format!("{} was not replaced: {why}", args.file.display()))),
-        None => Ok(()),
     }
 }
 

@@ -15,6 +15,7 @@ mod export;
 mod failure;
 mod follow;
 mod forward;
+mod guard;
 mod help;
 mod home;
 mod import;

@@ -23,7 +23,7 @@ use types::VALUE_BYTES_MAX;
 use super::{
     bar,
     failure::Failure,
-    idempotency_key,
+    guard, idempotency_key,
     moment::Moment,
     print::{Format, Printer, printable, printable_lines},
 };
@@ -119,7 +119,7 @@ impl GetArgs {
     pub fn check_output(&self) -> Result<(), Failure> {
         match self.output.is_some() && self.key.len() > 1 {
             true => Err(Failure::Usage("--output requires a single key".to_owned())),
-            false => Ok(()),
+            false => self.output.as_deref().map_or(Ok(()), guard::check_output),
         }
     }
 }

@@ -220,6 +220,8 @@ pub(super) struct Selection {
     pub by_time: bool,
     /// Whether the period is only the range in a metric query's brackets.
     pub has_implied_period: bool,
+    /// Whether the events are exported as evidence, which can go only by arrival.
+    pub is_for_evidence: bool,
     /// The settings of streams, once they were asked for.
     pub settings: Arc<SettingsTable>,
 }

@@ -19,6 +19,9 @@ use super::{
 /// An explanation is not worth a longer wait.
 const EXPLAIN_WITHIN: Duration = Duration::from_secs(5);
 
+pub(super) const NONE_SELECTED: &str =
+    "the query selects no readable stream; list the streams with scribe streams";
+
 pub(super) async fn run<W: Write>(client: &Client, printer: &mut Printer<W>) -> Result<(), Failure> {
     let streams = client.streams().await?;
     if printer.format() == Format::Json {
@@ -110,8 +113,7 @@ pub(super) fn cause(selection: &Selection, streams: &[StreamInfo]) -> Option<Str
     let (Some(first), Some(last)) =
         (selected().min_by_key(|info| info.first_seq), selected().max_by_key(|info| info.last_seq))
     else {
-        let why = "the query selects no readable stream; list the streams with scribe streams";
-        return Some(why.to_owned());
+        return Some(NONE_SELECTED.to_owned());
     };
     let is_reached = |moment, seq, time| match moment {
         Moment::Seq(bound) => Some(seq >= bound),

@@ -3,6 +3,8 @@
 
 mod args;
 mod events;
+#[doc(hidden)]
+pub mod guard;
 mod moment;
 mod output;
 mod page;

@@ -11,7 +11,7 @@ use proof::{
     terminal::printable,
 };
 
-use crate::{Answer, Report, Request, events, page, replace, sheet};
+use crate::{Answer, Report, Request, events, guard, page, replace, sheet};
 
 /// Refuses files that would change the evidence, or replace keys, a kept checkpoint or each other.
 pub fn check_paths(Request { path: bundle, expected, .. }: &Request<'_>) -> Result<(), Rejection> {
@@ -24,6 +24,7 @@ pub fn check_paths(Request { path: bundle, expected, .. }: &Request<'_>) -> Resu
             folder if folder == bundle.canonicalize().ok() && real.exists() => {
                 "it would replace a file of the evidence"
             }
+            _ if let Some(why) = guard::of_output(path) => why,
             _ if has_content(path) && !path.extension().is_some_and(|end| end == "html" || end == "csv") => {
                 "the file exists, and only .html and .csv files are overwritten"
             }

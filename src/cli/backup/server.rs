@@ -32,7 +32,7 @@ use types::{
 };
 use verify::Plan;
 
-use super::{BackupArgs, failed};
+use super::{BackupArgs, check_not_ahead, failed};
 use crate::{Failure, bar, lost, patience::within_rate_limit, verify::keys_named_by};
 
 /// Bytes that one request brings.
@@ -129,6 +129,7 @@ async fn fetch_all(
             missing.push(row);
         }
     }
+    check_not_ahead(copy, &args.to, client.authority(), rows.len() as u64).map_err(failed)?;
     for row in missing {
         fetch(client, copy, row, args.skip_damaged).await?;
     }

@@ -6,6 +6,7 @@ mod arrival;
 mod bundle;
 mod continuity;
 mod digests;
+mod done;
 mod leaves;
 mod older;
 mod retention;

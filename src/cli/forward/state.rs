@@ -11,7 +11,7 @@ use base::env::{Env, read_small, real::real_env, replace_small};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::{Failure, bar};
+use crate::{Failure, bar, guard};
 
 const VERSION: u32 = 1;
 const BYTES_MAX: u64 = 4 << 10;
@@ -60,6 +60,14 @@ impl StateFile {
     pub fn open(path: &Path, query: &str) -> Result<(Self, Option<Position>), Failure> {
         let env = real_env();
         let refused = |why: String| Failure::Usage(format!("the state file {} {why}", path.display()));
+        let read = || match read_small(&*env.io, path, BYTES_MAX) {
+            Ok(bytes) => decode(&bytes).map(Some).map_err(refused),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(refused(format!("cannot be read: {error}"))),
+        };
+        // A file that is refused gets no lock file beside it.
+        guard::check_state(path)?;
+        read()?;
         let made = path
             .parent()
             .filter(|dir| !dir.as_os_str().is_empty())
@@ -71,11 +79,7 @@ impl StateFile {
                     _ => refused(format!("cannot be locked: {error}")),
                 },
             )?;
-        let saved = match read_small(&*env.io, path, BYTES_MAX) {
-            Ok(bytes) => Some(decode(&bytes).map_err(refused)?),
-            Err(error) if error.kind() == ErrorKind::NotFound => None,
-            Err(error) => return Err(refused(format!("cannot be read: {error}"))),
-        };
+        let saved = read()?;
         let query_digest = blake3::hash(query.as_bytes()).to_hex()[..16].to_owned();
         if let Some(saved) = saved.as_ref().filter(|saved| saved.query_digest != query_digest) {
             let next = saved.position.next;

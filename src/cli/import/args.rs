@@ -157,6 +157,7 @@ impl ImportArgs {
     /// The journal of this import, which is named by its paths.
     pub(super) fn journal(&self) -> Result<Option<PathBuf>, Failure> {
         if self.state.is_some() || self.has_pipe() {
+            self.state.as_deref().map_or(Ok(()), crate::guard::check_state)?;
             return Ok(self.state.clone());
         }
         let paths: Result<Vec<_>, _> = self.file.iter().map(|path| path.canonicalize()).collect();

@@ -121,7 +121,7 @@ fn field_names(header: &[Vec<u8>], warnings: &mut Vec<String>) -> Result<Vec<Str
     let given = given.map_err(|_| malformed("the header is not UTF-8: save the file as UTF-8"))?;
     if given.len() > 1 && given[1..].iter().all(|name| name.is_empty()) {
         return Err(malformed(
-            "expected column names, but this row looks like a title: remove it, or use --no-header",
+            "expected column names, but this row looks like a title: remove the lines above the column names",
         ));
     }
     let (mut names, mut taken) = (Vec::new(), BTreeSet::new());

@@ -53,7 +53,7 @@ pub(super) struct QueryArgs {
     #[arg(long, value_name = "TIME", value_parser = time, requires = "query", help_heading = "Query options")]
     at: Option<TimestampMs>,
     /// Apply --since, --until and the window to this JSON field of the events, or with __line__ to the first time in their
-    /// text. The evidence must cover those times as arrivals, too.
+    /// text. Evidence has only the events that arrived in its range, so export the whole stream, after --until has passed.
     #[arg(long, value_name = "PATH", requires = "query", help_heading = "Query options")]
     time_field: Option<String>,
     /// Go by arrival, as by default, and do not report events that are dated in the period but arrived outside it.
@@ -164,6 +164,7 @@ impl Question {
             tally.late = late.map_or(0, |late| late.count);
             tally.warnings = advice.warnings(found.is_empty());
             tally.warnings.extend(query.warning());
+            reach.check_time_field(&tally)?;
             reach.check_ledger_start(&tally)?;
             if let Some(window) = found.window() {
                 reach.check_window(window)?;
@@ -314,15 +315,21 @@ impl<'a> Events<'a> {
                 return Ok(());
             }
             let (record, sender) = parse_line_with_sender(&stored).map_err(|_| changed())?;
-            let is_wanted = record.op == Op::Put && self.positions.contains(&record.seq.0);
             let stream = own_prefix(&record.key, record.seq)
                 .and_then(|prefix| str::from_utf8(prefix).ok()?.strip_suffix('/'));
-            let Some(stream) = stream.filter(|_| is_wanted) else { continue };
+            let Some(stream) = stream.filter(|_| record.op == Op::Put) else { continue };
+            if !self.positions.contains(&record.seq.0) {
+                self.tally.out_of_range += 1;
+                continue;
+            }
             let arrival_ns = to_ns(record.timestamp_ms);
             let is_in_period = |ns: i64| self.period_ns.as_ref().is_none_or(|period| period.contains(&ns));
             if mark_of_line(&stored).is_some() {
                 // An own time is erased with its event.
-                self.tally.erased += u64::from(self.has_own_times || is_in_period(arrival_ns));
+                match self.has_own_times || is_in_period(arrival_ns) {
+                    true => self.tally.erased += 1,
+                    false => self.tally.out_of_range += 1,
+                }
                 continue;
             }
             let event = Event { stream, seq: record.seq.0, sender: sender.as_bytes(), line: &record.value };
@@ -330,11 +337,14 @@ impl<'a> Events<'a> {
                 late.note(&event, arrival_ns);
             }
             let time_ns = self.clock.time_ns(&event, arrival_ns).ok();
+            self.tally.has_times |= time_ns.is_some();
             if time_ns.is_none_or(is_in_period) {
                 self.tally.events += 1;
                 self.tally.dated += u64::from(time_ns.is_some());
                 self.advice.note(&event);
                 each(&event, time_ns, &stored)?;
+            } else {
+                self.tally.out_of_range += 1;
             }
         }
     }

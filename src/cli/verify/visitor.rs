@@ -118,7 +118,7 @@ impl<'a> Visitor<'a> {
         let load = |path: &Path| Remembered::load(&*env.io, path).map_err(state_failure);
         let (mut servers, mut before_restore) = (Servers::default(), Vec::new());
         let path = match state {
-            Some(path) => path.to_owned(),
+            Some(path) => crate::guard::check_state(path).map(|()| path.to_owned())?,
             None => {
                 let directory = home::directory("checkpoints")?;
                 // The servers are read first, because a concurrent run writes them after the state file.

@@ -342,7 +342,12 @@ fn a_proof_whose_retention_records_exceed_the_budget_is_refused() {
     let said = site.run(ROOT, "export --stream acme --digests --evidence e", 2);
     assert!(said.contains("ask for a shorter range") && said.contains("64 retention records"), "{said}");
     site.run(ROOT, &format!("export --stream acme --digests --until {} --evidence e", first + 2), 0);
-    assert_eq!(site.proof("e")["retention"].as_array().unwrap().len(), 4);
+    // The erasures may be done by now, which adds a record.
+    let is_done = |value: &str| value.contains(r#""change":{"done""#);
+    let proof = site.proof("e");
+    let values =
+        proof["retention"].as_array().unwrap().iter().map(|record| record["value"].as_str().unwrap());
+    assert_eq!(values.filter(|value| !is_done(value)).count(), 4);
     site.run(ROOT, &format!("verify e {ALL} {ACCEPT}"), 0);
 }
 

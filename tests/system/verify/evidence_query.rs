@@ -194,15 +194,17 @@ fn an_answer_names_its_range_and_what_could_not_be_judged() {
         }
     }
     assert!(said.starts_with("verified") && !page.contains("<u17>"));
-    says(&verify(&site, &format!("{accepted} --since {}", first + 2), refunds, 0), "1 of 1 event matched");
+    let said = verify(&site, &format!("{accepted} --since {}", first + 2), refunds, 0);
+    says(&said, "1 of 1 event matched");
+    says(&said, "2 more events in the evidence, outside --since and --until");
     let count = format!("sum by (user) (count_over_time({refunds} [1h]))");
     says(&verify(&site, accepted, &count, 3), "the evidence lacks what arrived up to");
     says(&verify(&site, &format!("{accepted} --since 0"), &count, 0), "  2  user=\"<u17>\"");
     let said = verify(&site, &format!("{accepted} --since 0 --at 2020-01-01"), &count, 0);
     says(said.lines().next().unwrap(), "nor 2 events of the range outside the query's window");
     says(
-        &verify(&site, &format!("{accepted} --time-field at"), &count, 0),
-        "2 events without a readable time",
+        &verify(&site, &format!("{accepted} --time-field at"), &count, 3),
+        "no event has a readable time in at",
     );
 }
 
@@ -246,7 +248,8 @@ fn an_answer_has_the_servers_warnings_and_a_true_zero_has_none() {
     let day = r#"sum(count_over_time({stream="audit"} [1d]))"#;
     assert_eq!(warnings("", day), "[]", "the window begins before the ledger");
     follow_advice(&site, &format!("bundle --at {AT}"), day, "--until");
-    let next = node.call("POST", "/api/v1/events/audit", &[], event.as_bytes()).json()["first_seq"].clone();
+    let dated = br#"{"at":"2020-01-01T00:00:00Z"}"#;
+    let next = node.call("POST", "/api/v1/events/audit", &[], dated).json()["first_seq"].clone();
     fs::remove_dir_all(site.home().join("bundle")).unwrap();
     export(&site, &node, &format!("--records --since {next} --evidence bundle"));
     follow_advice(&site, "bundle", day, "--since");
@@ -289,7 +292,9 @@ fn late_events_are_found_or_named_in_the_first_line() {
     for (query, found) in [(log, "40 of "), (&format!("sum(count_over_time({log} [1h]))"), "Values:\n  40\n")]
     {
         let said = verify(&site, &format!("whole {own}"), query, 0);
-        assert!(said.contains(found) && !first_line(&said).contains("but not"), "{said}");
+        assert!(said.contains(found) && !first_line(&said).contains("arrived up to"), "{said}");
+        // More can arrive after any export.
+        says(&first_line(&said), "but not events dated in this period that arrived from");
         says(
             &first_line(&verify(&site, &format!("period {own}"), query, 0)),
             "which this evidence cannot have",
@@ -302,9 +307,36 @@ fn late_events_are_found_or_named_in_the_first_line() {
         let said = verify(&site, &format!("whole {period} --arrival"), query, 0);
         assert!(!first_line(&said).contains("but not"), "{said}");
     }
-    let said = verify(&site, &format!("whole {period} --time-field at"), log, 0);
-    says(&first_line(&said), "but not 40 events without a readable time");
+    let said = verify(&site, &format!("whole {period} --time-field tiem"), log, 3);
+    assert!(said.contains("no event has a readable time in tiem") && !said.contains("complete"), "{said}");
     says(&verify(&site, "whole --time-field time --until 2019-01-01", log, 3), "this ledger began at");
     let later = "period --time-field time --since 2020-01-01 --until 2040-01-01";
     says(&verify(&site, later, log, 1), "ends before");
+
+    append("refund", "never", 2);
+    export(&site, &node, "--stream audit --digests --evidence whole");
+    says(
+        &first_line(&verify(&site, &format!("whole {own}"), log, 0)),
+        "nor 2 events without a readable time",
+    );
+}
+
+#[test]
+fn the_advice_of_an_export_that_finds_only_own_times_works() {
+    let site = Site::new();
+    let node = site.spec("node").start_ready();
+    node.call("POST", "/api/v1/events/audit", &[], br#"{"time":"2020-03-05T09:00:00Z"}"#).is(200);
+    let (flags, period) =
+        ("--stream audit --digests --evidence march", "--since 2020-03-01 --until 2020-04-01");
+    let mut command = scribe();
+    command.current_dir(site.home()).args(["--server", &node.url(), "export"]);
+    let output = command.args(flags.split(' ')).args(period.split(' ')).output().unwrap();
+    let said = String::from_utf8(output.stderr).unwrap();
+    let advice = "export without --since and --until, and pass them to scribe verify with --query and ";
+    let options = said.split_once(advice).expect(&said).1;
+    export(&site, &node, flags);
+    says(
+        &verify(&site, &format!("march {period} {options}"), r#"{stream="audit"}"#, 0),
+        "1 of 1 event matched",
+    );
 }

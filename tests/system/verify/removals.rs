@@ -183,6 +183,27 @@ fn a_copy_that_holds_what_its_ledger_has_deleted_is_not_verified() {
 }
 
 #[test]
+fn a_bundle_shows_that_its_erasures_are_done() {
+    let site = Site::new();
+    let node = site.spec("node").start_ready();
+    let first = send(&node, "audit", 3);
+    fs::write(site.home().join("keys.json"), node.get("/api/v1/keys").body).unwrap();
+    let export = format!("export --stream audit --digests --until {} --evidence", first + 3);
+    site.ask(&node, &format!("{export} before"));
+    for seq in [first, first + 1] {
+        erase(&node, seq);
+        let said = site.ask(&node, &format!("{export} after-{seq} --checkpoint before/checkpoint"));
+        let request = said.split_once("--accept-removals ").unwrap().1.lines().next().unwrap();
+        let verify = format!(
+            "verify after-{seq} --keys keys.json --checkpoint before/checkpoint --accept-removals {request}"
+        );
+        site.run(&verify, 0);
+        site.copy("before/records.ndjson", &format!("after-{seq}/records.ndjson"));
+        assert_eq!(site.json(&verify, 3)["undeleted"].as_array().unwrap().len() as u64, seq - first + 1);
+    }
+}
+
+#[test]
 fn a_true_expiry_covers_no_later_event() {
     let site = Site::new();
     let node = site.spec("node").start_ready();

@@ -184,7 +184,7 @@ fn a_run_that_fails_or_is_killed_leaves_the_old_file() {
 
     let bundle = files(&site.path("e"));
     for fault in FAULTS {
-        let output = site.shell(&format!("{fault}; scribe export --stream other --evidence e --replace"));
+        let output = site.shell(&format!("{fault}; scribe export --records --evidence e --replace"));
         let now = files(&site.path("e"));
         assert!(!output.status.success() && bundle.iter().all(|(name, bytes)| now[name] == *bytes));
     }
@@ -204,8 +204,68 @@ fn a_misspelt_stream_empties_no_export() {
             );
             assert_eq!(fs::read(site.path(name)).unwrap(), before);
         }
+        for selection in ["--prefix audot/", "--records --prefix audot/", r#"--query {stream=~"audo.+"}"#] {
+            assert!(
+                stderr(&site.scribe(&format!("export {selection} {name}"), 2)).contains("was not replaced")
+            );
+            assert_eq!(fs::read(site.path(name)).unwrap(), before);
+        }
         site.scribe(&format!("export --stream audit --contains nobody {name}"), 0);
         assert_ne!(fs::read(site.path(name)).unwrap(), before);
+    }
+
+    site.node.put("gone/1", "value");
+    site.scribe("delete gone/1", 0);
+    for selection in
+        ["--prefix gone/", "--prefix key --since 2040-01-01", "--prefix audit/ --until 2020-01-01"]
+    {
+        fs::write(site.path("stale.ndjson"), "old").unwrap();
+        site.scribe(&format!("export {selection} stale.ndjson"), 0);
+        assert_eq!(site.read("stale.ndjson"), "", "{selection}");
+    }
+    for version in ["", "--digests"] {
+        site.keeps("e", &format!("--stream audot {version} --replace"), 2, "did you mean audit");
+    }
+    site.scribe("export --stream audit --since 2 --evidence e --replace", 0);
+    assert_eq!(site.read("e/records.ndjson"), "");
+}
+
+#[test]
+fn no_command_writes_over_evidence_keys_or_a_ledger() {
+    let site = site_with_a_bundle();
+    site.scribe("backup --to copy", 0);
+    exits_with(&site.shell("cp e/checkpoint kept; ln -s e/records.ndjson link.csv; echo event > in.log"), 0);
+    let (bundle, backup) = (files(&site.path("e")), files(&site.path("copy")));
+    let forward = format!("forward ann --once --to {}/api/v1/events/forwarded", site.node.url());
+    let segment = "copy/segment-00000000000000000000.seg";
+    let placed = ["e/records.ndjson", "e/checkpoint", "link.csv", segment, "node1/identity.json"];
+    let refuses = |command: &str, target: &str| {
+        let before = fs::read(site.path(target)).unwrap();
+        let said = stderr(&site.scribe(&format!("{command} {target}"), 2));
+        assert!(said.contains("cannot write"), "{command} {target}: {said}");
+        assert!(fs::read(site.path(target)).unwrap() == before, "{command} {target}");
+    };
+    for command in [
+        "export --stream audit",
+        "get key --output",
+        "get key --prove --output",
+        "verify e --keys keys.json --csv",
+    ] {
+        placed.into_iter().chain(["keys.json", "kept"]).for_each(|target| refuses(command, target));
+    }
+    for command in ["monitor", "verify", "import --stream more in.log", &forward] {
+        for target in placed {
+            refuses(&format!("{command} --state"), target);
+        }
+    }
+    site.scribe("monitor --state in.log", 3);
+    assert!(!site.path("in.log.lock").exists());
+    site.scribe("backup --to e", 2);
+    site.scribe("backup --data-dir node1 --to e", 2);
+    assert!(files(&site.path("e")) == bundle && files(&site.path("copy")) == backup);
+
+    for own in ["e/mine.ndjson", "node1/mine.ndjson", "records.ndjson", "events.json"].repeat(2) {
+        site.scribe(&format!("export --stream audit {own}"), 0);
     }
 }
 
@@ -259,6 +319,17 @@ fn a_damaged_segment_of_a_backup_stays_until_a_whole_one_replaces_it() {
     let damaged = files(&site.path("copy"));
     site.scribe(&format!("backup --to copy --server {}", another.node.url()), 2);
     assert!(files(&site.path("copy")) == damaged);
+    let shorter = Site::start();
+    shorter.append("audit", b"one segment");
+    shorter.scribe("seal", 0);
+    for source in [
+        format!("--data-dir {}", another.path("node1").display()),
+        format!("--data-dir {}", shorter.path("node1").display()),
+        format!("--server {}", shorter.node.url()),
+    ] {
+        site.scribe(&format!("backup --to copy {source}"), 2);
+        assert!(files(&site.path("copy")) == damaged, "{source}");
+    }
     site.scribe("backup --to copy", 0);
     site.scribe("verify copy", 0);
 }

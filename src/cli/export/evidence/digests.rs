@@ -24,12 +24,12 @@ use types::error::Code;
 use super::{
     Export, Fetched, Removed,
     bundle::Bundle,
-    invalid, open_checkpoint,
+    done, invalid, open_checkpoint,
     retention::Retention,
     witnesses::{Witnesses, least_cosigned},
 };
 use crate::{
-    Failure,
+    Failure, bar,
     export::{
         parse::{parse_records, split_lines},
         source::{positions, positions_and_expiry, warn_of_expiry},
@@ -153,6 +153,8 @@ async fn attempt(
         None => closed().await?,
     };
     let proof = witnesses.wait(first, closed, |proof| least_cosigned(&proof.checkpoints)).await?;
+    // The events are fetched afterwards, so they have nothing that this record calls deleted.
+    let proof = with_done(export, stream, proof).await?;
     let Some(removed) = write_events(export, &proof, expired.unwrap_or(0), bundle).await? else {
         return Ok(None);
     };
@@ -171,6 +173,24 @@ async fn attempt(
         checkpoints: proof.checkpoints,
         removed: Removed { retention: proof.retention, ..removed },
     }))
+}
+
+/// Evidence without the record is still true, and its verdict does not claim that the erasure was completed.
+async fn with_done(export: &Export<'_>, stream: &StreamName, proof: Proof) -> Result<Proof, Failure> {
+    if proof.retention.erasures.is_empty() {
+        return Ok(proof);
+    }
+    match done::add(export, serde_json::from_slice(&proof.json).map_err(invalid)?).await {
+        Ok(Some(longer)) => {
+            Proof::read(serde_json::to_vec(&longer).map_err(invalid)?.into(), stream, proof.hides_erasures)
+        }
+        Ok(None) => Ok(proof),
+        Err(failure) => {
+            let why = failure.message().unwrap_or_default();
+            bar::say(&format!("warning: the evidence does not show whether its erasures are done: {why}"));
+            Ok(proof)
+        }
+    }
 }
 
 /// None if the stream has no digest yet.

@@ -87,7 +87,7 @@ fn size_notice(leaves: u64, is_of_stream: bool) -> String {
 }
 
 /// A checkpoint of at least `size_min` records: that with the most witnesses, and of those the newest.
-async fn checkpoint(client: &Client, size_min: u64) -> Result<(Note, Checkpoint), Failure> {
+pub(super) async fn checkpoint(client: &Client, size_min: u64) -> Result<(Note, Checkpoint), Failure> {
     let newest = until_answered(async || {
         match Note::parse(&client.get_bytes("/checkpoint").await?).and_then(open_checkpoint) {
             Ok((_, checkpoint)) if checkpoint.size() < size_min => {
@@ -102,7 +102,7 @@ async fn checkpoint(client: &Client, size_min: u64) -> Result<(Note, Checkpoint)
     Ok(usable.max_by_key(|(note, checkpoint)| (cosigners(note).len(), checkpoint.size())).unwrap_or(newest))
 }
 
-async fn inclusion_proof(client: &Client, seq: u64, size: u64) -> Result<Vec<Hash>, Failure> {
+pub(super) async fn inclusion_proof(client: &Client, seq: u64, size: u64) -> Result<Vec<Hash>, Failure> {
     if size == 0 {
         return Ok(Vec::new());
     }

@@ -21,7 +21,10 @@ use super::{
     continuity::{self, Earlier},
     witnesses::cosigners,
 };
-use crate::{Failure, bar, export::ExportArgs};
+use crate::{
+    Failure, bar,
+    export::{ExportArgs, misspelt},
+};
 
 const WAYS_OUT: &str = "export to another directory, or pass --replace to discard the older evidence";
 
@@ -69,6 +72,9 @@ pub(super) async fn check_replaceable(
         return Err(contradicted(dir, why, ""));
     }
     if export.args.proof.replace {
+        if new.records == 0 && dir.join(RECORDS_FILE).metadata().is_ok_and(|older| older.len() > 0) {
+            misspelt::check(export.args, dir, export.client).await?;
+        }
         if let Ok(Some(why)) = contradiction_of_older(export, dir, new).await {
             bar::say(&format!("warning: {why}; --replace discards the evidence of that"));
         }

@@ -178,7 +178,7 @@ fn waiting_note(files: &[String]) -> String {
 
 fn state_path(args: &ImportArgs, stream: &StreamName) -> Result<PathBuf, Failure> {
     Ok(match &args.state {
-        Some(path) => path.clone(),
+        Some(path) => crate::guard::check_state(path).map(|()| path.clone())?,
         // The digest keeps names apart on file systems that ignore case.
         None => {
             let digest = String::from(Digest::of(stream.as_str().as_bytes()));

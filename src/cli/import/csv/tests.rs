@@ -117,7 +117,9 @@ fn a_title_of_any_shape_is_refused_with_advice_that_leaves_the_table() {
         for (separator, line_end) in [(";", "\n"), (",", "\r\n"), ("\t", "\r"), ("|", "\n")] {
             let text = format!("{title}{table}").replace(';', separator).replace('\n', line_end);
             match title_of(&text, FirstRow::PresumedHeader) {
-                Err(error) => assert!(error.message().contains("title"), "{text:?}: {error}"),
+                Err(error) => {
+                    assert!(error.message().contains("above the column names"), "{text:?}: {error}");
+                }
                 Ok(refusal) => {
                     let advice = format!("remove the lines above line {},", title.lines().count() + 1);
                     assert!(refusal.is_some_and(|refusal| refusal.contains(&advice)), "{text:?}");

@@ -9,7 +9,7 @@ use std::{
 use verify::{Followed, file_stem};
 
 use super::Monitor;
-use crate::{Failure, home, verify::visitor::servers::Servers};
+use crate::{Failure, guard, home, verify::visitor::servers::Servers};
 
 /// A state file, locked until this is dropped.
 pub(super) struct StateFile {
@@ -49,6 +49,9 @@ impl StateFile {
             first.clone_into(&mut name);
         }
         let (path, unwatched) = paths(monitor, &name)?;
+        // A file that is refused gets no lock file beside it.
+        guard::check_state(&path)?;
+        Followed::load(&*env.io, &path).map_err(|error| Failure::Undecided(error.to_string()))?;
         let made = path.parent().map_or(Ok(()), |dir| env.io.create_dir_all(dir));
         match made.and_then(|()| env.io.lock(&path.with_added_extension("lock"))) {
             Ok(lock) => Ok(Self { path, unwatched, name, _lock: lock }),

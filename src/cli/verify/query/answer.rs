@@ -34,6 +34,10 @@ pub(super) struct Tally {
     /// Those of them whose time is readable.
     pub dated: u64,
     pub erased: u64,
+    /// The bundle's other events, which `--since` or `--until` leaves out.
+    pub out_of_range: u64,
+    /// Whether any event has a readable time, in the period or outside it.
+    pub has_times: bool,
     /// See [`Late`](super::reach::Late).
     pub late: u64,
     /// Those that are left out for a time outside a metric query's window, or for having none.
@@ -208,6 +212,7 @@ impl Answer {
             extent.exceptions.iter().chain(&exceptions).map(|exception| format!("not proven: {exception}")),
         );
         let left_out = [
+            (tally.out_of_range, "more event", "in the evidence, outside --since and --until, did not count"),
             (tally.erased, "erased event", "could not be judged"),
             (expired, "expired event", "could not be judged"),
             (

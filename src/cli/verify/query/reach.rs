@@ -64,6 +64,17 @@ impl Reach<'_> {
         Ok(())
     }
 
+    /// A field that no event has is probably misspelt.
+    pub fn check_time_field(&self, tally: &Tally) -> Result<(), Rejection> {
+        match &self.question.settings.time_field {
+            Some(field) if tally.events > 0 && !tally.has_times => Err(Rejection::Undecided(format!(
+                "cannot tell: no event has a readable time in {field}. Check --time-field, --time-zone, --date-order \
+                 and --infer-year"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
     /// Only imported events are dated before their ledger began. Without any, the ledger may be a replacement.
     pub fn check_ledger_start(&self, tally: &Tally) -> Result<(), Rejection> {
         match time_of(self.asked.until).zip(self.extent.ledger_start_ms) {
@@ -116,13 +127,9 @@ impl Reach<'_> {
         }
         // A position is the auditor's own limit on arrivals.
         let is_open = |bound: Option<Bound>| !matches!(bound, Some(Bound::Seq(_)));
-        let is_cut =
-            |end_ms: &TimestampMs| extent.until.is_some() || question.at.is_some_and(|at| *end_ms < at);
         let earlier = extent.after_ms.filter(|_| is_open(asked.since)).map(|ms| format!("up to {}", Iso(ms)));
-        let later = extent
-            .before_ms
-            .filter(|ms| is_open(asked.until) && is_cut(ms))
-            .map(|ms| format!("from {} on", Iso(ms)));
+        let later =
+            extent.before_ms.filter(|_| is_open(asked.until)).map(|ms| format!("from {} on", Iso(ms)));
         let when =
             earlier.into_iter().chain(later).reduce(|earlier, later| format!("{earlier} or {later}"))?;
         Some(format!("events dated in this period that arrived {when}, which this evidence cannot have"))

@@ -31,10 +31,10 @@ struct Listed {
 }
 
 /// A version as the server gives it: hearsay, until it is [proven](Removals::prove).
-pub(super) struct Found {
+pub(crate) struct Found {
     pub record: Place,
     pub version: Version,
-    leaf: Leaf,
+    pub leaf: Leaf,
 }
 
 impl Found {
@@ -88,6 +88,17 @@ impl<G: AsyncFn(&str) -> Result<Bytes, ClientError>> Removals<'_, G> {
             end = left.start.midpoint(left.end + 1).max(left.start + 1);
         }
         Ok(None)
+    }
+
+    /// The first version that calls as many of these `removals` done as the newest one does. They are positions of versions.
+    pub(crate) async fn first_done(&self, removals: &[u64]) -> Result<Option<Found>, ClientError> {
+        let is_done =
+            |state: &Retention, removal: u64| state.done.is_some_and(|done| removal <= done.removal);
+        let newest = self.newest_state().await?;
+        let Some(last) = removals.iter().copied().filter(|removal| is_done(&newest, *removal)).max() else {
+            return Ok(None);
+        };
+        self.first_version(|state| is_done(state, last)).await
     }
 
     /// Checks that a version is a record under the checkpoint.
