@@ -127,10 +127,10 @@ impl ClientError {
         self
     }
 
-    /// The key or position has no record.
+    /// The key or position has no record. A route that the server lacks says nothing of that.
     #[must_use]
     pub fn is_not_found(&self) -> bool {
-        self.status == Some(404)
+        self.status == Some(404) && self.code() != Some(Code::NoSuchRoute)
     }
 
     /// The same request may succeed later. A write is only safe to send again with an `Idempotency-Key`

@@ -412,7 +412,7 @@ impl Monitor<'_> {
             .collect();
         let fetch = |tile: Tile| async move {
             let bundle = self.source.signed(&TilePath::Entries(tile), size, self.patience).await;
-            bundle.map(|bundle| (tile, bundle)).map_err(|error| match error.is_not_found() {
+            bundle.map(|bundle| (tile, bundle)).map_err(|error| match error.status() == Some(404) {
                 true => error
                     .with_advice("the next run will retry. If this log serves no entries, use --hashes-only"),
                 false => error,

@@ -423,6 +423,7 @@ fn a_server_that_lacks_a_route_gives_an_error_and_no_answer() {
         &["export", "--query", "a"],
         &["export", "--since", "1h", "--time-field", "t"],
         &["get", "a", "--at", "1h"],
+        &["get", "a", "b"],
         &["member", "promote", "4"],
     ] {
         let said =

@@ -43,7 +43,7 @@ impl Monitor<'_> {
     async fn listed_keys(&self, origin: &str) -> Result<serde_json::Value, Trouble> {
         match self.source.get("/api/v1/keys").await {
             Ok(named) => Ok(serde_json::from_slice(&named).unwrap_or_default()),
-            Err(error) if error.is_not_found() => {
+            Err(error) if error.status() == Some(404) => {
                 let what = format!("cannot get the verifier keys of {origin} from the server: pass --key");
                 Err(Failure::Usage(what).into())
             }

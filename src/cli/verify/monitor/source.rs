@@ -152,7 +152,9 @@ impl Source {
                 self.turn();
             }
             match why {
-                Some(why) if Instant::now() > deadline || !(why.is_not_found() || why.is_retryable()) => {
+                Some(why)
+                    if Instant::now() > deadline || !(why.status() == Some(404) || why.is_retryable()) =>
+                {
                     return Err(why.with_advice(&format!(
                         "/tile/{path} is required to check the {size} entries that the log has signed"
                     )));
