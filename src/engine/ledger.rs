@@ -72,7 +72,7 @@ use crate::{
 /// Every call may be made anywhere, also on a thread of somebody's async runtime, which it then blocks.
 ///
 /// ```
-/// # mod scribe_ledger { pub use {::proof::{Result, proof}, base::config, scribe_ledger_engine::*}; }
+/// # mod scribe_ledger { pub use {::proof, ::types::Result, base::config, scribe_ledger_engine::*}; }
 /// use scribe_ledger::Ledger;
 ///
 /// # fn main() -> scribe_ledger::Result<()> {
@@ -254,7 +254,7 @@ impl Ledger {
     /// The first scan after many new keys sorts them.
     ///
     /// ```
-    /// # mod scribe_ledger { pub use {::proof::{Result, proof}, base::config, scribe_ledger_engine::*}; }
+    /// # mod scribe_ledger { pub use {::proof, ::types::Result, base::config, scribe_ledger_engine::*}; }
     /// # use scribe_ledger::{Ledger, ledger::Keys};
     /// # fn main() -> scribe_ledger::Result<()> {
     /// # let ledger = Ledger::temp()?;

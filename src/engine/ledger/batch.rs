@@ -6,7 +6,7 @@ use types::{Seq, error::Result};
 /// Puts and deletes that are appended together or not at all, in the order in which they were added.
 ///
 /// ```
-/// # mod scribe_ledger { pub use {::proof::{Result, proof}, base::config, scribe_ledger_engine::*}; }
+/// # mod scribe_ledger { pub use {::proof, ::types::Result, base::config, scribe_ledger_engine::*}; }
 /// # fn main() -> scribe_ledger::Result<()> {
 /// # let ledger = scribe_ledger::Ledger::temp()?;
 /// let mut batch = ledger.batch();

@@ -17,7 +17,7 @@ impl Ledger {
     /// Appends events to a stream, all or none. Each becomes a record with the key `{stream}/{seq:016x}`.
     ///
     /// ```
-    /// # mod scribe_ledger { pub use {::proof::{Result, proof}, base::config, scribe_ledger_engine::*}; }
+    /// # mod scribe_ledger { pub use {::proof, ::types::Result, base::config, scribe_ledger_engine::*}; }
     /// # fn main() -> scribe_ledger::Result<()> {
     /// # let ledger = scribe_ledger::Ledger::temp()?;
     /// ledger.append_events("audit", [r#"{"action":"login"}"#, r#"{"action":"logout"}"#])?;

@@ -67,7 +67,7 @@ impl Ledger {
     /// map after every 256 records or more. Heads take positions; scans and counts leave them out.
     ///
     /// ```
-    /// # mod scribe_ledger { pub use {::proof::{Result, proof}, base::config, scribe_ledger_engine::*}; }
+    /// # mod scribe_ledger { pub use {::proof, ::types::Result, base::config, scribe_ledger_engine::*}; }
     /// use scribe_ledger::{
     ///     Ledger,
     ///     config::Config,

@@ -56,7 +56,7 @@ impl Ledger {
     /// Oldest first, as of now. [`Matches::warnings`] explains an empty or partial answer.
     ///
     /// ```
-    /// # mod scribe_ledger { pub use {::proof::{Result, proof}, base::config, scribe_ledger_engine::*}; }
+    /// # mod scribe_ledger { pub use {::proof, ::types::Result, base::config, scribe_ledger_engine::*}; }
     /// # fn main() -> scribe_ledger::Result<()> {
     /// # let ledger = scribe_ledger::Ledger::temp()?;
     /// ledger.append_events("audit", [r#"{"status":200}"#, r#"{"status":403}"#, r#"{"status":404}"#])?;
@@ -106,7 +106,7 @@ impl Ledger {
     /// The result of a LogQL metric query at a time, in milliseconds since 1970; events of that millisecond are included.
     ///
     /// ```
-    /// # mod scribe_ledger { pub use {::proof::{Result, proof}, base::config, scribe_ledger_engine::*}; }
+    /// # mod scribe_ledger { pub use {::proof, ::types::Result, base::config, scribe_ledger_engine::*}; }
     /// # fn main() -> scribe_ledger::Result<()> {
     /// # let ledger = scribe_ledger::Ledger::temp()?;
     /// ledger.append_events("audit", [r#"{"verb":"get"}"#, r#"{"verb":"get"}"#, r#"{"verb":"list"}"#])?;
