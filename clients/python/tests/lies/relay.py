@@ -33,7 +33,7 @@ class Request:
         """The node's response. The relay stands in for a witness that cosigns at once."""
         if self.kind == "cosigned":
             note = cosigned(replace(self, path="/checkpoint").send(node).get("body"))
-            return Answer(200, "application/json", {"headers": {}, "body": {"checkpoints": [note]}})
+            return Answer(200, "application/json", {"headers": {}, "body": {"checkpoints": [note], "witnesses": []}})
         with closing(HTTPConnection(node.url.removeprefix("http://"), timeout=30)) as connection:
             connection.request(self.method, self.path, self.body or None, self.headers)
             response = connection.getresponse()
