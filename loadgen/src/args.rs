@@ -32,7 +32,7 @@ pub struct Cli {
     pub api_key_file: Option<PathBuf>,
     /// Encoding of a file of records or events that has no byte-order mark, such as windows-1252.
     #[arg(long, global = true, value_name = "NAME", value_parser = base::wire::text::parse_encoding)]
-    #[arg(help_heading = "Data options", display_order = 99)]
+    #[arg(display_order = 98)]
     pub encoding: Option<&'static base::wire::text::Encoding>,
     #[command(flatten)]
     pub tls: client::TlsFiles,

@@ -197,15 +197,31 @@ fn before_completed(input: &Input, mark: &Mark) -> Option<Prefix> {
     complete.find(|prefix| has_grown && prefix.events <= mark.stored.events && begins_with(input, *prefix))
 }
 
-/// The mark of the longest known text that the input begins with, if that text has given other events than now.
-pub(super) fn misfit<'a>(input: &'a Input, known: &'a Known) -> Option<&'a Mark> {
-    let fits = |mark: &Mark| begins_with(input, mark.stored) || before_completed(input, mark).is_some();
-    same_text(input, known).max_by_key(|mark| (mark.source.text.bytes, fits(mark))).filter(|mark| !fits(mark))
+fn fits(input: &Input, mark: &Mark) -> bool {
+    begins_with(input, mark.stored) || before_completed(input, mark).is_some()
+}
+
+/// The mark of the longest known text that the input begins with.
+fn longest_text<'a>(input: &'a Input, known: &'a Known) -> Option<&'a Mark> {
+    same_text(input, known).max_by_key(|mark| (mark.source.text.bytes, fits(input, mark)))
+}
+
+/// That mark, if its text has given other events with the same flags, as it does in another encoding.
+pub(super) fn decoded_otherwise<'a>(input: &'a Input, known: &'a Known) -> Option<&'a Mark> {
+    let is_settled = input.source.is_waiting && is_stored_as_finished(input, known);
+    let mark = longest_text(input, known).filter(|_| !is_settled)?;
+    (mark.source.flags == input.source.flags && !begins_with(input, mark.stored)).then_some(mark)
+}
+
+/// How well a reading of a text agrees with its mark: none if it does not fit, or else how many events it has in common.
+pub(super) fn agreement(input: &Input, mark: &Mark) -> Option<u64> {
+    let common = Some(mark.stored).filter(|stored| begins_with(input, *stored)).or_else(|| before_completed(input, mark));
+    common.filter(|_| input.refusal.is_none()).map(|prefix| prefix.events)
 }
 
 /// Why sending the events after `stored` would store something twice.
 fn conflict(input: &Input, stored: Prefix, known: &Known) -> Option<String> {
-    if let Some(Mark { source, .. }) = misfit(input, known) {
+    if let Some(Mark { source, .. }) = longest_text(input, known).filter(|mark| !fits(input, mark)) {
         return Some(format!(
             "the same text was imported before from {} with {}, and would now be split into different events with {}",
             name(source),

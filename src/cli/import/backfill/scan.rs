@@ -21,7 +21,7 @@ use super::{
     ids::Ids,
     known::Known,
     overlap::{KnownRuns, Runs},
-    plan::{is_stored_as_finished, misfit},
+    plan::{agreement, decoded_otherwise},
     state::{Mark, Source},
     warnings::Warnings,
 };
@@ -65,12 +65,6 @@ impl Input {
 
     pub(super) fn decoder(&self, args: &ImportArgs) -> Decoder {
         Decoder::new(self.form_by(args), self.source.encoding())
-    }
-
-    /// The mark of an import that has found other events in the same text, with the same flags.
-    fn decoded_otherwise<'a>(&'a self, known: &'a Known) -> Option<&'a Mark> {
-        let is_settled = self.source.is_waiting && is_stored_as_finished(self, known);
-        misfit(self, known).filter(|mark| mark.source.flags == self.source.flags && !is_settled)
     }
 
     pub(super) fn name(&self) -> String {
@@ -186,21 +180,22 @@ impl Scan<'_> {
         events: &AtomicU64,
     ) -> io::Result<Vec<Input>> {
         let (mut inputs, known) = (self.file_as_before(file, ids, events)?, self.known);
-        let marks = inputs.iter().filter_map(|input| input.decoded_otherwise(known));
-        let mut encodings = Vec::from_iter(marks.map(|mark| mark.source.encoding()));
+        let marks = Vec::from_iter(inputs.iter().map(|input| decoded_otherwise(input, known).cloned()));
+        let mut encodings = Vec::from_iter(marks.iter().flatten().map(|mark| mark.source.encoding()));
         // 0.1.6 and earlier releases have read UTF-16 that nothing declared.
         encodings.extend([Some(UTF_16LE), Some(UTF_16BE)]);
         let mut tried = vec![file.encoding];
         for encoding in encodings {
-            if tried.contains(&encoding)
-                || inputs.iter().all(|input| input.decoded_otherwise(known).is_none())
-            {
+            let may_help = |(input, mark): (&Input, &Option<Mark>)| {
+                mark.as_ref().is_some_and(|mark| mark.source.encoding() == encoding || agreement(input, mark).is_none())
+            };
+            if tried.contains(&encoding) || !inputs.iter().zip(&marks).any(may_help) {
                 continue;
             }
             tried.push(encoding);
             let others = self.file_as_before(Listed { encoding, ..file }, ids, &AtomicU64::new(0));
-            for (input, mut other) in inputs.iter_mut().zip(others.unwrap_or_default()) {
-                if input.decoded_otherwise(known).is_some() && other.decoded_otherwise(known).is_none() {
+            for ((input, mark), mut other) in inputs.iter_mut().zip(&marks).zip(others.unwrap_or_default()) {
+                if mark.as_ref().is_some_and(|mark| agreement(&other, mark) > agreement(input, mark)) {
                     let is_overruled =
                         file.encoding.is_some() && !known.marks.contains_key(&other.source.all);
                     let warning =
@@ -210,9 +205,9 @@ impl Scan<'_> {
                 }
             }
         }
-        for input in &mut inputs {
+        for (input, mark) in inputs.iter_mut().zip(marks) {
             let Some(why) = &input.refusal else { continue };
-            let Some(Mark { source: old, stored, .. }) = misfit(input, known).cloned() else {
+            let Some(Mark { source: old, stored, .. }) = mark else {
                 let member = input.source.member.iter().map(|member| format!("{member}: "));
                 return Err(io::Error::other(String::from_iter(member) + why));
             };

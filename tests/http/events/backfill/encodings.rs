@@ -38,6 +38,10 @@ fn a_file_goes_on_in_the_encoding_that_its_import_has_begun_with() {
     it.write("b.log", utf16("one\n"));
     it.adds("a.log --state state --encoding latin1", &["café"]);
     it.adds("b.log --state state --encoding utf-16le", &["one"]);
+    it.write("c.log", b"cr\xe8me\n");
+    it.adds("c.log --state state --encoding latin1", &["crème"]);
+    it.write("c.log", b"cr\xe8me\nbr\xfbl\xe9e\n");
+    it.adds("c.log --state state", &["brûlée"]);
     // Earlier releases have recognised UTF-16 by themselves, and noted nothing.
     let state = fs::read_to_string(it.path("state")).unwrap();
     assert!(state.contains(r#""encoding":"UTF-16LE","#));

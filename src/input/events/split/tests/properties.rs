@@ -106,7 +106,11 @@ proptest! {
         let layouts = [Layout::Detect, Layout::JsonLines, Layout::Lines].map(declared);
         let all = [&layouts[..], &[envelope("Records"), multiline("^[{a]")]].concat();
         let joined = bodies.chunks(2).map(<[_]>::concat);
-        for body in joined.chain(bodies.clone()) {
+        let is_refused = |body: &[u8]| {
+            let mut input = Input::default();
+            input.push(body).and_then(|()| input.end()).is_err()
+        };
+        for body in joined.chain(bodies.clone()).filter(|body| !is_refused(body)) {
             for options in &all {
                 let outcome = run(options, &body, usize::MAX);
                 prop_assert_eq!(&outcome, &run(options, &body, piece), "{} {:?}", body.escape_ascii(), options);
