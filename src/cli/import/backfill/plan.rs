@@ -215,7 +215,9 @@ pub(super) fn decoded_otherwise<'a>(input: &'a Input, known: &'a Known) -> Optio
 
 /// How well a reading of a text agrees with its mark: none if it does not fit, or else how many events it has in common.
 pub(super) fn agreement(input: &Input, mark: &Mark) -> Option<u64> {
-    let common = Some(mark.stored).filter(|stored| begins_with(input, *stored)).or_else(|| before_completed(input, mark));
+    let common = Some(mark.stored)
+        .filter(|stored| begins_with(input, *stored))
+        .or_else(|| before_completed(input, mark));
     common.filter(|_| input.refusal.is_none()).map(|prefix| prefix.events)
 }
 

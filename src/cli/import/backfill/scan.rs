@@ -187,7 +187,9 @@ impl Scan<'_> {
         let mut tried = vec![file.encoding];
         for encoding in encodings {
             let may_help = |(input, mark): (&Input, &Option<Mark>)| {
-                mark.as_ref().is_some_and(|mark| mark.source.encoding() == encoding || agreement(input, mark).is_none())
+                mark.as_ref().is_some_and(|mark| {
+                    mark.source.encoding() == encoding || agreement(input, mark).is_none()
+                })
             };
             if tried.contains(&encoding) || !inputs.iter().zip(&marks).any(may_help) {
                 continue;

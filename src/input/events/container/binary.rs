@@ -20,7 +20,8 @@ pub fn is_binary(start: &[u8], is_whole: bool) -> Option<bool> {
     // Random bytes may begin like UTF-16, but lack its many NULs.
     let is_marked = matches!(sample, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
     let has_nuls = || 32 * memchr::memchr_iter(0, sample).count() >= sample.len();
-    let is_binary = has_binary_bytes(sample) && !(is_marked || has_nuls() && base::wire::text::is_wide(start));
+    let is_binary =
+        has_binary_bytes(sample) && !(is_marked || has_nuls() && base::wire::text::is_wide(start));
     let has_event =
         !is_binary && (sample.contains(&b'\n') || sample.starts_with(b"{\"") || sample.starts_with(b"[{"));
     (is_whole || has_event || sample.len() == SAMPLE_BYTES).then_some(is_binary)
