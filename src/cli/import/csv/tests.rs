@@ -118,7 +118,8 @@ fn a_title_of_any_shape_is_refused_with_advice_that_leaves_the_table() {
             let text = format!("{title}{table}").replace(';', separator).replace('\n', line_end);
             match title_of(&text, FirstRow::PresumedHeader) {
                 Err(error) => {
-                    assert!(error.message().contains("above the column names"), "{text:?}: {error}");
+                    let advice = ["title", "remove", "above the"];
+                    assert!(advice.iter().all(|part| error.message().contains(part)), "{text:?}: {error}");
                 }
                 Ok(refusal) => {
                     let advice = format!("remove the lines above line {},", title.lines().count() + 1);
