@@ -18,7 +18,7 @@ use scribe_ledger::{
 use support::wait::wait_until_async;
 use tokio::sync::Semaphore;
 
-use super::{Plan, node, plan, proxy::Proxy, within};
+use super::{FEATURE_LEVEL, Plan, node, plan, proxy::Proxy, within};
 
 /// Answers nobody before the gate has a permit for it; counts those it has seen.
 fn gated(gate: &Arc<Semaphore>, seen: &Arc<AtomicUsize>) -> PeerHandler {
@@ -44,7 +44,10 @@ async fn every_lane_has_its_own_way_there_and_back() {
         assert_eq!(two.call(&one, lane, "back").await.unwrap(), format!("{lane:?} 2 back"));
     }
     let status = one.peer(2).unwrap();
-    assert_eq!((status.address, status.seen, status.connections), (two.address.clone(), Some((4, 102)), 15));
+    assert_eq!(
+        (status.address, status.seen, status.connections),
+        (two.address.clone(), Some((FEATURE_LEVEL, 102)), 15)
+    );
     assert_eq!(one.traffic().connects, 15);
     assert!(one.traffic().frames_sent >= 15 && one.traffic().bytes_received > 200);
 }
@@ -186,7 +189,7 @@ async fn a_peer_that_comes_back_is_called_again() {
     });
     assert_eq!(reply.await, "Append 1 you again");
     assert_eq!(one.traffic().reconnects, 1);
-    assert_eq!(one.peer(2).unwrap().seen, Some((4, 7)));
+    assert_eq!(one.peer(2).unwrap().seen, Some((FEATURE_LEVEL, 7)));
 }
 
 #[tokio::test]

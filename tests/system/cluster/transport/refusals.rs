@@ -9,7 +9,7 @@ use scribe_ledger::{
 };
 use support::wait::wait_until_async;
 
-use super::{Node, Plan, node, plan};
+use super::{FEATURE_LEVEL, Node, Plan, node, plan};
 
 /// Calls, and is refused for this reason, which the dialer's status page shows and both ends count.
 async fn refused(from: &Node, to: &Node, wanted: NodeId, why: &str) {
@@ -113,5 +113,5 @@ async fn an_id_that_is_used_again_whoever_dials() {
     wait_until_async("it was told", || again.traffic().refused == 2).await;
     // The first one is not disturbed.
     assert_eq!(two.call(&one, Lane::Control, "me").await.unwrap(), "Control 2 me");
-    assert_eq!(one.peer(2).unwrap().seen, Some((4, 102)));
+    assert_eq!(one.peer(2).unwrap().seen, Some((FEATURE_LEVEL, 102)));
 }
