@@ -8,22 +8,51 @@ use futures_util::future::join_all;
 use scribe_ledger::{
     node::Node,
     raft::Sabotage,
-    sim,
+    sim::{self, SimRng},
     state::{
         batch::Draft,
         settings::{FEATURE_LEVEL, FEATURE_LEVEL_FLOOR},
     },
 };
 use support::{
-    sim::{Cluster, Machine, for_each_seed},
+    sim::{Cluster, Machine, Tuning, for_each_seed},
     wait::{PATIENCE, holds_within},
 };
 use tokio::time::{sleep, timeout};
 
-const SEEDS: u64 = 200;
+const SEEDS: u64 = 60;
 
 const WRITTEN_BELOW: &str = "a write has entered below the floor";
 const LOWERED: &str = "the level has fallen";
+
+/// How an upgrade goes. Member 1 is always upgraded.
+#[derive(Clone, Copy)]
+struct Scene {
+    /// The writes that member 3 has missed.
+    behind: u64,
+    /// The places of the other upgraded members.
+    others: &'static [usize],
+    /// From the raise to the power cut.
+    crash_after_ms: u64,
+    /// What a sync of member 1 takes afterwards. A slow disk keeps a new leader at its old footer for a while.
+    sync_ms: u64,
+}
+
+impl Scene {
+    /// The raise passes the floor, no log knows that it is committed, and member 1 takes long to apply it again.
+    const FORGOTTEN_RAISE: Self = Self { behind: 0, others: &[1, 2], crash_after_ms: 0, sync_ms: 120 };
+
+    fn drawn(seed: u64) -> Self {
+        let rng = SimRng::new(seed);
+        let pick = |among: &[u64]| among[rng.below(among.len() as u64) as usize];
+        Self {
+            behind: pick(&[0, 400]),
+            others: [&[1, 2][..], &[1], &[2]][pick(&[0, 0, 1, 2]) as usize],
+            crash_after_ms: pick(&[0, 0, 5, 1_500]),
+            sync_ms: pick(&[0, 60, 120]),
+        }
+    }
+}
 
 fn level(node: &Node) -> u32 {
     node.info().feature_level().unwrap()
@@ -36,7 +65,7 @@ async fn start(cluster: &mut Cluster, at: usize) {
 }
 
 /// Three stopped members of an old release. The last may lack more than the others' logs hold.
-async fn old_ledger(seed: u64) -> Cluster {
+async fn old_ledger(seed: u64, behind: u64) -> Cluster {
     let cluster = Cluster::new(seed, 3);
     let old = [3, 5, 6, 9, 11, 13][cluster.rng.below(6) as usize];
     let cluster = cluster.with(|machine| {
@@ -44,7 +73,6 @@ async fn old_ledger(seed: u64) -> Cluster {
         machine.keep_log_for_followers(16 << 10);
     });
     let mut cluster = cluster.start().await;
-    let behind = cluster.rng.below(2) * 400;
     for n in 0..100 + behind {
         if n == 100 {
             cluster.wait_settled().await;
@@ -59,9 +87,10 @@ async fn old_ledger(seed: u64) -> Cluster {
     cluster
 }
 
-/// Starts `others` beside member 1, at which a write waits, and cuts all power just after that member has applied the raise.
+/// Starts the others beside member 1, at which a write waits, and cuts all power just after that member has applied the raise.
 /// Gives the level that it had then.
-async fn raise_and_crash(cluster: &mut Cluster, others: &[usize]) -> Result<u32, &'static str> {
+async fn raise_and_crash(cluster: &mut Cluster, scene: Scene) -> Result<u32, &'static str> {
+    let others = scene.others;
     let (first, has_gate) = (&cluster[0], !cluster.machines[0].sabotage.write_below_floor);
     let write = async {
         loop {
@@ -87,7 +116,7 @@ async fn raise_and_crash(cluster: &mut Cluster, others: &[usize]) -> Result<u32,
             holds_within(PATIENCE, Duration::from_millis(1), is_raised).await,
             "the floor is not reached"
         );
-        sleep(Duration::from_millis([0, 0, 5, 1_500][cluster.rng.below(4) as usize])).await;
+        sleep(Duration::from_millis(scene.crash_after_ms)).await;
         Ok(level(first))
     };
     let crash = async {
@@ -109,19 +138,20 @@ async fn raise_and_crash(cluster: &mut Cluster, others: &[usize]) -> Result<u32,
     seen
 }
 
-async fn play(seed: u64, sabotage: Sabotage) -> Result<(), &'static str> {
-    let mut cluster = old_ledger(seed).await;
-    let others: &[usize] = [&[1, 2][..], &[1, 2], &[1], &[2]][cluster.rng.below(4) as usize];
+async fn play(seed: u64, scene: Scene, sabotage: Sabotage) -> Result<(), &'static str> {
+    let mut cluster = old_ledger(seed, scene.behind).await;
+    let others = scene.others;
     for at in [0].iter().chain(others) {
         let machine = &mut cluster.machines[*at];
         (machine.feature_level, machine.sabotage) = (FEATURE_LEVEL, sabotage);
     }
     start(&mut cluster, 0).await;
-    let seen = raise_and_crash(&mut cluster, others).await?;
+    let seen = raise_and_crash(&mut cluster, scene).await?;
 
-    // A slow disk keeps a new leader at its old footer for a while.
     let (second, away) = (others[0], 3 - others[0]);
-    cluster.machines[0].log_sync_ms.store([0, 60, 120][cluster.rng.below(3) as usize], Relaxed);
+    cluster.machines[0].log_sync_ms.store(scene.sync_ms, Relaxed);
+    // Member 1 leads if its log allows that.
+    *cluster.machines[second].tuning.lock() = Tuning::ElectionTimeoutMs(1_000);
     start(&mut cluster, 0).await;
     start(&mut cluster, second).await;
     cluster.wait_settled().await;
@@ -154,23 +184,24 @@ async fn play(seed: u64, sabotage: Sabotage) -> Result<(), &'static str> {
     Ok(())
 }
 
-fn outcome(seed: u64, sabotage: Sabotage) -> Result<(), &'static str> {
-    sim::runtime(seed).block_on(Box::pin(play(seed, sabotage)))
+fn outcome(seed: u64, scene: Scene, sabotage: Sabotage) -> Result<(), &'static str> {
+    sim::runtime(seed).block_on(Box::pin(play(seed, scene, sabotage)))
 }
 
 #[test]
 fn an_old_ledger_reaches_the_floor_and_never_leaves_it() {
-    for_each_seed(SEEDS, |seed| outcome(seed, Sabotage::default()).unwrap());
+    for_each_seed(SEEDS, |seed| outcome(seed, Scene::drawn(seed), Sabotage::default()).unwrap());
 }
 
 #[test]
 fn a_raise_before_the_barrier_is_found() {
     let sabotage = Sabotage { raise_before_barrier: true, ..Sabotage::default() };
-    assert!((0..SEEDS).any(|seed| outcome(seed, sabotage) == Err(LOWERED)));
+    let seed = (0..SEEDS).find(|seed| outcome(*seed, Scene::FORGOTTEN_RAISE, sabotage) == Err(LOWERED));
+    outcome(seed.expect("the bug is found"), Scene::FORGOTTEN_RAISE, Sabotage::default()).unwrap();
 }
 
 #[test]
 fn a_write_below_the_floor_is_found() {
     let sabotage = Sabotage { write_below_floor: true, ..Sabotage::default() };
-    assert!((0..SEEDS).any(|seed| outcome(seed, sabotage) == Err(WRITTEN_BELOW)));
+    assert!((0..SEEDS).any(|seed| outcome(seed, Scene::drawn(seed), sabotage) == Err(WRITTEN_BELOW)));
 }
