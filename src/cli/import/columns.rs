@@ -118,7 +118,9 @@ fn cell(row: &[Vec<u8>], text: usize, base64: Option<usize>) -> Result<Cow<'_, [
 /// Distinct JSON field names for a header's columns.
 fn field_names(header: &[Vec<u8>], warnings: &mut Vec<String>) -> Result<Vec<String>> {
     let given: Result<Vec<_>, _> = header.iter().map(|name| str::from_utf8(name.trim_ascii())).collect();
-    let given = given.map_err(|_| malformed("the header is not UTF-8: save the file as UTF-8"))?;
+    let given = given.map_err(|_| {
+        malformed("the header is not UTF-8: save the file as UTF-8, or try --encoding windows-1252")
+    })?;
     if given.len() > 1 && given[1..].iter().all(|name| name.is_empty()) {
         return Err(malformed(
             "expected column names, but this row looks like a title: remove the lines above the column names",

@@ -510,7 +510,9 @@ impl Header {
         }
         if let Err(error) = std::str::from_utf8(text) {
             let column = error.valid_up_to() + 1;
-            return Err(malformed(format!("byte {column}: invalid UTF-8: save the file as UTF-8")));
+            return Err(malformed(format!(
+                "byte {column}: invalid UTF-8: save the file as UTF-8, or try --encoding windows-1252"
+            )));
         }
         let advice = || self.advice_on_quotes(text);
         let fields =
