@@ -24,8 +24,7 @@ const script = `
     const ledger = new Client(location.origin, { verify: true });
     for await (const record of ledger.history('visit')) said.push(record.text);
     const { size, origin } = await ledger.checkpoint();
-    const [place] = Object.keys(localStorage);
-    said.push(size, place === 'scribe/checkpoints/' + encodeURIComponent(origin) + '.json');
+    said.push(size, Object.keys(localStorage).includes('scribe/checkpoints/' + encodeURIComponent(origin) + '.json'));
   } catch (error) {
     said.push(String(error.stack));
   }
