@@ -1,8 +1,9 @@
-// Sends a batch of events with retries, and searches. docs/clients.md says how to run it.
+// Sends batches of events with retries, and searches. docs/clients.md says how to run it.
 import java.io.IOException;
 import java.net.*;
 import java.net.http.*;
 import java.nio.charset.StandardCharsets;
+import java.security.SecureRandom;
 import java.time.*;
 import java.util.*;
 
@@ -34,13 +35,29 @@ public class Audit {
         }
     }
 
+    /** Numbers its requests, so that the ledger keeps one row for all of them. Give each thread its own. */
+    static class Writer {
+        final byte[] id = new byte[16];
+        long number;
+
+        void append(String batch) throws IOException, InterruptedException {
+            if (number == 0) new SecureRandom().nextBytes(id);
+            long next = number + 1;
+            number = 0; // After a failure the batch may still be stored, so the next one needs a new writer.
+            call("/api/v1/events/audit", HttpRequest.newBuilder().POST(HttpRequest.BodyPublishers.ofString(batch))
+                .header("Content-Type", "application/x-ndjson")
+                .header("Idempotency-Key", "scribe-writer/" + HexFormat.of().formatHex(id) + "/" + next));
+            number = next;
+        }
+    }
+
     public static void main(String[] args) throws Exception {
-        var batch = """
+        var writer = new Writer();
+        writer.append("""
             {"user":"u17","action":"login"}
             {"user":"u42","action":"refund"}
-            """;
-        call("/api/v1/events/audit", HttpRequest.newBuilder().POST(HttpRequest.BodyPublishers.ofString(batch))
-            .header("Content-Type", "application/x-ndjson").header("Idempotency-Key", UUID.randomUUID().toString()));
+            """);
+        writer.append("{\"user\":\"u42\",\"action\":\"logout\"}");
 
         var query = URLEncoder.encode("{stream=\"audit\"} | json | user=\"u17\"", StandardCharsets.UTF_8);
         var since = Instant.now().minus(Duration.ofHours(1));

@@ -1,4 +1,4 @@
-// Sends a batch of events with retries, and searches. docs/clients.md says how to run it.
+// Sends batches of events with retries, and searches. docs/clients.md says how to run it.
 package main
 
 import (
@@ -55,16 +55,35 @@ func call(method, path, body string, header http.Header) ([]byte, error) {
 	}
 }
 
-func main() {
-	batch := `{"user":"u17","action":"login"}
-{"user":"u42","action":"refund"}`
-	key := make([]byte, 16)
-	if _, err := rand.Read(key); err != nil {
-		log.Fatal(err)
+// A Writer numbers its requests, so that the ledger keeps one row for all of them. Give each goroutine its own.
+type Writer struct {
+	id     [16]byte
+	number int
+}
+
+func (writer *Writer) Append(batch string) error {
+	if writer.number == 0 {
+		if _, err := rand.Read(writer.id[:]); err != nil {
+			return err
+		}
 	}
-	header := http.Header{"Content-Type": {"application/x-ndjson"}, "Idempotency-Key": {fmt.Sprintf("%x", key)}}
-	if _, err := call("POST", "/api/v1/events/audit", batch, header); err != nil {
-		log.Fatal(err)
+	writer.number++
+	key := fmt.Sprintf("scribe-writer/%x/%d", writer.id, writer.number)
+	header := http.Header{"Content-Type": {"application/x-ndjson"}, "Idempotency-Key": {key}}
+	_, err := call("POST", "/api/v1/events/audit", batch, header)
+	if err != nil {
+		writer.number = 0 // The batch may still be stored, so the next one needs a new writer.
+	}
+	return err
+}
+
+func main() {
+	var writer Writer
+	for _, batch := range []string{`{"user":"u17","action":"login"}
+{"user":"u42","action":"refund"}`, `{"user":"u42","action":"logout"}`} {
+		if err := writer.Append(batch); err != nil {
+			log.Fatal(err)
+		}
 	}
 
 	query := url.QueryEscape(`{stream="audit"} | json | user="u17"`)

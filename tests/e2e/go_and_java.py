@@ -21,7 +21,7 @@ from local_nodes import BIN, Connection, Node, background, running
 PAGE = (ROOT / "docs/clients.md").read_text("utf-8")
 EXAMPLES = dict(re.findall(r"^```\w+ (\S+)\n(.*?)^```", PAGE, re.M | re.S))
 COMMANDS = [["go", "run", "audit.go"], ["java", "Audit.java"]]
-BATCH = ['{"user":"u17","action":"login"}', '{"user":"u42","action":"refund"}']
+EVENTS = ['{"user":"u17","action":"login"}', '{"user":"u42","action":"refund"}', '{"user":"u42","action":"logout"}']
 
 
 class Fault(NamedTuple):
@@ -33,7 +33,7 @@ class Fault(NamedTuple):
 
 
 # The first wait is longer than the examples' default. The last fault meets the search.
-FAULTS = [Fault(False, 503, 2), Fault(True, 0), Fault(True, 504), Fault(False, 429), None, Fault(False, 502)]
+FAULTS = [Fault(False, 503, 2), Fault(True, 0), Fault(True, 504), Fault(False, 429), None, None, Fault(False, 502)]
 
 
 class Relay(HTTPServer):
@@ -73,7 +73,7 @@ class Handler(BaseHTTPRequestHandler):
 
 
 def check(command: list[str], home: Path) -> None:
-    """The example stores its batch once through all faults, finds its event, and does not retry a refusal."""
+    """The example stores its batches once through all faults, finds its event, and does not retry a refusal."""
     node, name = Node(home, 1), command[-1]
     environment = {key: value for key, value in os.environ.items() if not key.startswith("SCRIBE_")}
     environment.update(SCRIBE_SERVER=node.url, PATH=f"{BIN.resolve()}:{os.environ['PATH']}", XDG_CONFIG_HOME=str(home))
@@ -97,10 +97,12 @@ def check(command: list[str], home: Path) -> None:
 
         found = run(*command, key=key)
         stored = run("scribe", "search", "--stream=audit", "--format=json", key=admin)
-        assert values(stored) == BATCH, f"{name} has stored {stored}"
-        assert values(found) == BATCH[:1], f"{name} has found {found}"
+        assert values(stored) == EVENTS, f"{name} has stored {stored}"
+        assert values(found) == EVENTS[:1], f"{name} has found {found}"
         assert len(relay.requests) == len(FAULTS) + 1, f"{name} has sent {relay.requests}"
         (first, batch_key), (second, _) = relay.requests[:2]
+        writer = re.fullmatch(r"(scribe-writer/[0-9a-f]{32}/)1", batch_key or "")
+        assert writer and relay.requests[5][1] == f"{writer[1]}2", f"{name} does not number its batches"
         assert second - first >= 2, f"{name} has not waited as Retry-After says"
 
         relay.requests.clear()
