@@ -26,6 +26,8 @@ from senders import CHEAP, SENDERS, SHIPPERS, USERS, Kubernetes, Sender
 SECONDS_BETWEEN_EVENTS = 0.02
 # More than any recipe holds back for a batch.
 EVENTS_PER_PHASE = 60
+# More than the default queue and batch of an OpenTelemetry SDK hold.
+EVENTS_IN_FAILOVER = 3_000
 # Short enough to tell a sender's time from the arrival of its batch.
 BAR_MS = 20
 # Reaches back beyond the times within the lines.
@@ -39,9 +41,13 @@ def send(sender: Sender, count: int = EVENTS_PER_PHASE) -> None:
         sender.sent.append(sender.message(len(sender.sent)))
 
 
-def feed(sender: Sender, elected: Event) -> None:
+def feed(sender: Sender, killed: Event, elected: Event) -> None:
+    burst = EVENTS_IN_FAILOVER if sender.name.startswith("otel-") else 0
     while not elected.wait(SECONDS_BETWEEN_EVENTS):
         send(sender, 1)
+        if killed.is_set():
+            send(sender, burst)
+            burst = 0
     send(sender)
     sender.finish()
 
@@ -56,15 +62,16 @@ def await_event(sender: Sender, number: int) -> None:
 
 def deliver(cluster: SecureCluster, senders: list[Sender]) -> None:
     """Every sender delivers before the leader dies, goes on through the election, and delivers after it."""
-    elected = Event()
+    killed, elected = Event(), Event()
     with ThreadPoolExecutor(len(senders)) as pool:
         list(pool.map(send, senders))
         for sender in senders:
             await_event(sender, 0)
-        feeds = [pool.submit(feed, sender, elected) for sender in senders]
+        feeds = [pool.submit(feed, sender, killed, elected) for sender in senders]
         try:
             wait_for(lambda: all(len(sender.sent) > EVENTS_PER_PHASE + 25 for sender in senders))
             cluster.kill_leader()
+            killed.set()
             cluster.leader()
             print("killed the leader; another node leads", flush=True)
         finally:

@@ -26,6 +26,7 @@ SETTINGS = {
     "otel-grpc-python": "otel-grpc.env",
     "splunk-node": "node.env",
     "winston-loki": "node.env",
+    "pino-loki": "node.env",
 }
 # The recipes for a search that several senders share.
 SEARCHES = {
@@ -35,6 +36,7 @@ SEARCHES = {
     "elasticsearch-python": "bulk",
     "opensearch-python": "bulk",
     "promtail": "winston-loki",
+    "pino-loki": "winston-loki",
 }
 # The recipes' directories, which become the sender's own.
 DIRECTORIES = [
@@ -51,6 +53,10 @@ LONG_AGO = datetime(2024, 3, 1, 9, tzinfo=timezone.utc)
 RECIPES["otel-grpc-python.py"] = RECIPES["otel-python.py"].replace("proto.http.", "proto.grpc.")
 # winston-loki silently sends JSON if it cannot load snappy.
 RECIPES["winston-loki.mjs"] += "if (transport.batcher.options.json) throw new Error('protobuf was not sent');\n"
+# Each search is to find one sender's events. And a user who forgets the final slash loses none.
+RECIPES["pino-loki.mjs"] = (
+    RECIPES["pino-loki.mjs"].replace("job: 'app'", "job: 'pino-loki'").replace("audit/'", "audit'")
+)
 
 
 class Sender(ABC):
@@ -88,6 +94,8 @@ class Sender(ABC):
     def search_commands(self) -> list[list[str]]:
         """The arguments of `scribe` that change the settings, and those that search."""
         text = RECIPES[f"{SEARCHES.get(self.name, self.name)}.search"].replace("audit", self.name)
+        if self.name in SEARCHES:
+            text = text.replace('job="app"', f'job="{self.name}"')
         return [shlex.split(line)[1:] for line in text.splitlines()]
 
     def setting(self, flag: str) -> str:
@@ -244,9 +252,6 @@ class Promtail(FileShipper):
         )
         self.run(f"-config.file={self.save('promtail.yaml', source)}")
 
-    def search_commands(self) -> list[list[str]]:
-        return [[each.replace('"app"', '"promtail"') for each in command] for command in super().search_commands()]
-
 
 class FluentBit(FileShipper):
     """Fluent Bit with its HTTP output and its disk buffer."""
@@ -313,6 +318,7 @@ SENDERS: dict[str, tuple[type[Sender], str]] = {
     "splunk-node": (Library, "$.event.message"),
     "winston": (Library, "$.message"),
     "winston-loki": (Library, "$.line"),
+    "pino-loki": (Library, "$.line"),
     "cloudevents-python": (Library, "$.data.message"),
 }
 CHEAP = [name for name, (kind, _) in SENDERS.items() if kind in (Curl, Library)]

@@ -70,8 +70,8 @@ pub fn stream(scope: &Scope, headers: &HeaderMap) -> Result<StreamName> {
     }
     let granted = if let Scope::Of(identity) = scope { identity.grants.only_append_prefix() } else { None };
     granted.and_then(StreamName::of_prefix).ok_or_else(|| {
-        let why = "no stream specified: send the header or metadata \"Scribe-Stream: NAME\", or use an API key with exactly \
-             one append grant, append@NAME/";
+        let why = "no stream specified: give an HTTP sender the URL /api/v1/events/NAME/ with its final slash, send the \
+             header or metadata \"Scribe-Stream: NAME\", or use an API key with exactly one append grant, append@NAME/";
         Error::new(Code::Malformed, why)
     })
 }

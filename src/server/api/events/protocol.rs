@@ -49,6 +49,11 @@ impl<'a> Target<'a> {
         let Some(path) = path.strip_prefix(PATH_PREFIX) else {
             return Self { is_fixed: true, stream: "", suffix: path.trim_matches('/') };
         };
+        // A sender that resolves its own path against a URL without a final slash drops the stream, as pino-loki does.
+        if matches!(path, "loki/api/v1/push" | "v1/logs" | "services/collector" | "services/collector/event")
+        {
+            return Self { is_fixed: true, stream: "", suffix: path };
+        }
         let (stream, suffix) = path.split_once('/').unwrap_or((path, ""));
         Self { is_fixed: false, stream, suffix: suffix.trim_matches('/') }
     }
