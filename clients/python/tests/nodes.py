@@ -48,6 +48,11 @@ class Node:
         self._http = address.rsplit(":", 1)[1]
         return self
 
+    def admin_key(self) -> str:
+        """The first admin's API key. Its file is written before the ledger knows the key, and the log says so after."""
+        wait_for(lambda: "initial admin API key" in self._log.read_text())
+        return (self.data / "admin.key").read_text().strip()
+
     def _address(self) -> Optional[str]:
         log = self._log.read_text()
         assert self.process.poll() is None, log

@@ -43,7 +43,7 @@ class World:
         self.nodes: Dict[str, Node] = {}
         self._start("stranger", is_open=True)
         self.node = self._start("true").ready()
-        named = {"admin": wait_for((self.node.data / "admin.key").read_text).strip(), "home": str(self.home)}
+        named = {"admin": self.node.admin_key(), "home": str(self.home)}
         #: What ``$name`` stands for in the table.
         self.names: Dict[str, Any] = named
         self._ledger = stack.enter_context(
