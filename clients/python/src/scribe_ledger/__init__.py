@@ -9,10 +9,13 @@ hello
 
 from .asynchronous import AsyncClient
 from .client import Client
+from .consumer import AsyncConsumer, Consumer, EventBatch
 from .counts import Count, Results, Series
 from .errors import (
+    BatchRefused,
     Erased,
     Expired,
+    HistoryLost,
     NoAnswer,
     OpenRangeWarning,
     PreconditionFailed,
@@ -20,10 +23,13 @@ from .errors import (
     Removed,
     ScribeError,
     ServerError,
+    SpoolFull,
     Undecided,
     UnknownSigner,
     VerificationError,
 )
+from .producer import AsyncProducer, Producer
+from .producer.handler import LogHandler
 from .proof import Checkpoint, Quorum, Receipt, VerifierKey, WitnessKey
 from .records import Erasure, Record, Written
 from .search import AsyncSearch, Search, quote
@@ -31,16 +37,24 @@ from .streams import StreamInfo
 
 __all__ = [
     "AsyncClient",
+    "AsyncConsumer",
+    "AsyncProducer",
     "AsyncSearch",
+    "BatchRefused",
     "Checkpoint",
     "Client",
+    "Consumer",
     "Count",
     "Erased",
     "Erasure",
+    "EventBatch",
     "Expired",
+    "HistoryLost",
+    "LogHandler",
     "NoAnswer",
     "OpenRangeWarning",
     "PreconditionFailed",
+    "Producer",
     "QueryWarning",
     "Quorum",
     "Receipt",
@@ -51,6 +65,7 @@ __all__ = [
     "Search",
     "Series",
     "ServerError",
+    "SpoolFull",
     "StreamInfo",
     "Undecided",
     "UnknownSigner",

@@ -11,7 +11,7 @@ import sys
 import warnings
 from time import monotonic
 from types import FrameType
-from typing import Any, Awaitable, Callable, Dict, Iterable, List, Literal, Mapping, Optional
+from typing import Any, Awaitable, Callable, Dict, Iterable, List, Literal, Mapping, Optional, Type
 
 from .errors import QueryWarning, ScribeError, ServerError
 from .records import read_json
@@ -62,15 +62,15 @@ def kind_of(warning: str) -> str:
     return warning.partition(":")[0]
 
 
-def warn(texts: Iterable[str]) -> None:
-    """Issues a :class:`QueryWarning` for each, at the line of the program that has called this package."""
+def warn(texts: Iterable[str], category: Type[Warning] = QueryWarning) -> None:
+    """Issues a warning for each, at the line of the program that has called this package."""
     frame: Optional[FrameType] = sys._getframe()
     level = 1
     while frame and frame.f_globals.get("__package__") == __package__:
         frame, level = frame.f_back, level + 1
     for text in texts:
         # A warning can quote an event, whose sender must not steer a terminal.
-        warnings.warn("".join(c if c.isprintable() else ascii(c)[1:-1] for c in text), QueryWarning, level)
+        warnings.warn("".join(c if c.isprintable() else ascii(c)[1:-1] for c in text), category, level)
 
 
 class Defaults:

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 import ssl
-from itertools import count
+from copy import copy
+from functools import partial
 from os import PathLike
 from pathlib import Path
-from random import random
-from secrets import token_hex
-from socket import gaierror
-from time import monotonic
 from typing import (
     Any,
     AsyncGenerator,
@@ -27,11 +24,15 @@ from typing import (
 )
 
 from .advice import By, Defaults, View, warn
+from .blocking import BlockingTransport
 from .completeness import check_events, check_gaps
+from .consumer import AsyncConsumer
 from .counts import Count, Metric, Results, Series, read_counts, read_series
 from .digest_reads import read_by_digests
-from .errors import REMOVALS, Erased, NoAnswer, PreconditionFailed, ScribeError, ServerError, VerificationError
+from .errors import Erased, NoAnswer, ScribeError, ServerError
+from .failover import HUNG_SECONDS, PAUSE_SECONDS, Failover
 from .key_proofs import ProvenKeys
+from .producer import AsyncProducer, OnError, Producers
 from .proof import Checkpoint, Quorum, VerifierKey, WitnessKey
 from .records import (
     Bytes,
@@ -42,22 +43,22 @@ from .records import (
     frames,
     key_path,
     may_contain,
-    names_key,
     put_body,
     read_json,
-    read_number,
     read_record,
     vouch_for_sender,
     with_query,
 )
 from .removals import marked
 from .search import AsyncSearch, Order, Question
+from .seen import Seen
 from .stream_reads import Options, list_streams, read_events
 from .streaming import AsyncTransport
-from .streams import Selection, StreamInfo, check_name, event_frames, event_key, event_values
+from .streams import Selection, StreamInfo, event_values
 from .times import Duration, Time, to_ms
 from .transport import Answer, Request, Server, Stream, Transport, tls_context
 from .verifying import Verifier
+from .writes import Write, Writes, append_of, document_about
 
 #: What a write demands of its key: the seq of its newest version, or whether it has a value.
 Expected = Union[int, str, None]
@@ -70,15 +71,6 @@ _SILENCE_SECONDS = 15.0
 
 #: A warning is not worth a longer wait.
 _ADVICE_SECONDS_MAX = 5.0
-
-_PAUSE_SECONDS = 0.05
-_PAUSE_SECONDS_MAX = 1.0
-
-#: Failures to connect: the request has not left this machine.
-_NOT_SENT = (ConnectionRefusedError, gaierror, ssl.SSLCertVerificationError)
-
-#: Refusals that the ledger decides after it has looked up the idempotency key, so they hold for earlier attempts too.
-_FINAL_STATUSES = (412, 422)
 
 
 class AsyncClient:
@@ -157,23 +149,40 @@ class AsyncClient:
             ssl_context = tls_context(cacert, cert, cert_key)
 
         self._servers = [Server.parse(url, ssl_context) for url in urls]
-        self._server = 0
         self._timeout = timeout
         self._digests = digests
         self._max_age = max_age
-        self._transport = transport or AsyncTransport()
         self._headers = {} if api_key is None else {"Authorization": f"Bearer {api_key}"}
         self._defaults = Defaults(self._get_once)
-        self._verifier: Optional[Verifier] = None
+        self._producers = Producers(self._writes_for_thread, timeout)
+        self._verify: Optional[Callable[..., Verifier]] = None
+        self._receipt = "true"
         if verify:
             believed = [VerifierKey.parse(key) for key in keys]
             path = None if state is None else Path(state)
             policy = Quorum([WitnessKey.parse(key) for key in witnesses], quorum) if witnesses else None
-            self._verifier = Verifier(
-                self._get, self._turn, self._transport.work, believed, policy, path, self._servers, trust_erasures
+            self._verify = partial(
+                Verifier,
+                keys=believed,
+                quorum=policy,
+                state=path,
+                servers=self._servers,
+                trusts_erasures=trust_erasures,
             )
             self._receipt = f"witnesses={policy.count}" if policy else "true"
+        self._connect(transport or AsyncTransport(), timeout)
         self._proven = ProvenKeys(self._get, self._verifier, max_age) if self._verifier and complete else None
+
+    def _connect(self, transport: Transport, timeout: float) -> None:
+        self._failover = Failover(self._servers, self._headers, transport, timeout)
+        self._verifier = self._verify(self._get, self._failover.turn, transport.work) if self._verify else None
+        self._writes = Writes(self._failover, self._verifier, self._receipt)
+
+    def _writes_for_thread(self) -> Writes:
+        """The same ledger for a producer's thread, with connections of its own. Its checks leave a hung server soon."""
+        twin = copy(self)
+        twin._connect(BlockingTransport(), 3 * HUNG_SECONDS)
+        return twin._writes
 
     async def put(
         self, key: Bytes, value: Bytes, *, expect: Expected = None, idempotency_key: Optional[str] = None
@@ -187,13 +196,13 @@ class AsyncClient:
         key, value = as_bytes(key), as_bytes(value)
         headers = {"Content-Type": "application/json", **_condition(expect)}
         request = Request("PUT", key_path(key), headers, put_body(value))
-        return await self._write(request, lambda _: [(key, value)], idempotency_key, key, expect)
+        return await self._writes.send(Write(request, lambda _: [(key, value)], key, _after(expect)), idempotency_key)
 
     async def delete(self, key: Bytes, *, expect: Expected = None, idempotency_key: Optional[str] = None) -> Written:
         """Ends a key's value; its history stays. A key that was never written is no error."""
         key = as_bytes(key)
         request = Request("DELETE", key_path(key), _condition(expect))
-        return await self._write(request, lambda _: [(key, None)], idempotency_key, key, expect)
+        return await self._writes.send(Write(request, lambda _: [(key, None)], key, _after(expect)), idempotency_key)
 
     async def batch(
         self, operations: Iterable[Tuple[Bytes, Optional[Bytes]]], *, idempotency_key: Optional[str] = None
@@ -207,7 +216,7 @@ class AsyncClient:
             raise ValueError("a batch must have at least one operation")
         headers = {"Content-Type": "application/vnd.scribe.batch"}
         request = Request("POST", "/api/v1/batch", headers, frames(pairs))
-        return await self._write(request, lambda _: pairs, idempotency_key)
+        return await self._writes.send(Write(request, lambda _: pairs), idempotency_key)
 
     async def get(self, key: Bytes, *, at: Optional[int] = None, consistency: Optional[str] = None) -> Optional[Record]:
         """The newest version of a key, or the one as of record ``at``; None where it has no value.
@@ -223,7 +232,7 @@ class AsyncClient:
             if error.type == "not-found":
                 return None
             raise
-        record = read_record(await self._document_about(answer, key), key)
+        record = read_record(await document_about(answer, key, self._verifier), key)
         await self._check([record], record.value is not None and (at is None or record.seq <= at))
         return record
 
@@ -272,7 +281,7 @@ class AsyncClient:
                 if error.type == "not-found":
                     return
                 raise
-            document = await self._document_about(answer, key)
+            document = await document_about(answer, key, self._verifier)
             versions = [read_record(item, key) for item in _list(document, "versions")]
             seqs = [version.seq for version in versions]
             await self._check(versions, _ascend(seqs[::-1]) and (before is None or not seqs or seqs[0] < before))
@@ -289,6 +298,7 @@ class AsyncClient:
         """Every record whose key begins with ``prefix``, from record ``start`` on, or from now on, as they are written.
 
         It has no end, and goes on at another server where one breaks off; nothing is left out or given twice.
+        Raises :class:`~scribe_ledger.HistoryLost` if a restore has lost what it has seen.
         """
         within = as_bytes(prefix)
 
@@ -309,13 +319,37 @@ class AsyncClient:
 
     async def append(self, stream: str, events: Iterable[Bytes], *, idempotency_key: Optional[str] = None) -> Written:
         """Appends all of these events to a stream or none, in order. Each is stored byte for byte as one record."""
-        path, values = f"/api/v1/events/{check_name(stream)}", event_values(events)
-        request = Request("POST", path, {"Content-Type": "application/vnd.scribe.batch"}, event_frames(values))
+        return await self._writes.send(append_of(stream, event_values(events)), idempotency_key)
 
-        def pairs_at(first: int) -> List[Tuple[bytes, bytes]]:
-            return [(event_key(stream, seq), value) for seq, value in enumerate(values, first)]
+    def producer(
+        self,
+        stream: str,
+        *,
+        spool: Union[str, PathLike[str], None],
+        max_bytes: Optional[int] = None,
+        on_error: Optional[OnError] = None,
+    ) -> AsyncProducer:
+        """Takes a stream's events without waiting for the ledger, and stores each once, in the order of its process.
 
-        return await self._write(request, pairs_at, idempotency_key)
+        :param spool: the directory in which events wait, and outlive the process. Several processes may share it, and
+            each adopts what dead ones have left. With None they wait in memory, and a crash loses them.
+        :param max_bytes: how much may wait before ``send`` raises :class:`~scribe_ledger.SpoolFull`; 1 GiB with a
+            spool, and 64 MiB in memory.
+        :param on_error: gets each :class:`~scribe_ledger.ScribeError` that no call can raise, such as a lasting outage
+            or a refused batch. It runs in the producer's threads. By default each is a line on standard error.
+        """
+        return self._producers.open(AsyncProducer, stream, spool, max_bytes, on_error)
+
+    def consumer(
+        self, stream: str, *, cursor: Optional[str] = None, query: Optional[str] = None, limit: int = 1_000
+    ) -> AsyncConsumer:
+        """A stream's events in batches of at most ``limit``, after ``cursor`` or from the oldest kept event.
+
+        ``query`` is a LogQL pipeline without a selector, such as ``| json | action="refund"``. The consumer has no end,
+        and reconnects for ever. While nothing arrives, an empty batch comes every few seconds. It never skips: it
+        raises :class:`~scribe_ledger.HistoryLost` instead. With ``verify``, events are proven as by :meth:`search`.
+        """
+        return AsyncConsumer(self._failover, self._verifier, stream, cursor, query, limit)
 
     def streams(self, *, page: int = 100) -> AsyncGenerator[StreamInfo, None]:
         """The streams that this client may read. The list is not verified."""
@@ -353,11 +387,12 @@ class AsyncClient:
             raise ValueError("closed=True needs verify=True, and until or end")
         options = Options(as_bytes(contains), page, closed, self._max_age)
         may_surprise = by is None and (since is not None or until is not None)
+        seen = Seen()
 
         async def call(request: Request) -> Answer:
             nonlocal may_surprise
             # After the first answer, the server in use is one that works.
-            answer = await self._call(request)
+            answer = await seen.call(self._call, request)
             if may_surprise:
                 may_surprise = False
                 warn(await self._defaults.of_range(stream))
@@ -456,7 +491,8 @@ class AsyncClient:
             start = await self._verifier.start_of_now(self._max_age)
         events = Events(start)
         while True:
-            stream = await self._watch(with_query("/api/v1/watch", prefix=prefix or None, **{"from": events.next}))
+            path = with_query("/api/v1/watch", prefix=prefix or None, **{"from": events.next})
+            stream = await self._watch(events.seen.shown_in(Request("GET", path, {"Accept": "text/event-stream"})))
             events.begin()
             try:
                 while not events.removed and (piece := await _read(stream)):
@@ -467,19 +503,20 @@ class AsyncClient:
             finally:
                 stream.close()
             if events.removed is None:
-                await self._turn(_PAUSE_SECONDS)
+                await self._failover.turn(PAUSE_SECONDS)
                 continue
-            expected, erased = events.next, await self._erased_record(prefix, events.next, events.removed)
+            expected, erased = events.next, await self._erased_record(prefix, events.next, events.removed, events.seen)
             events.next = erased.seq + 1
             for record in await accept(expected, [erased], events.next):
                 yield record if self._verifier else vouch_for_sender(record)
 
-    async def _erased_record(self, prefix: bytes, start: Optional[int], refusal: ServerError) -> Record:
+    async def _erased_record(self, prefix: bytes, start: Optional[int], refusal: ServerError, seen: Seen) -> Record:
         """The erased record at which a watch has ended. A watch has no marks, so the record is read by itself."""
         if not isinstance(refusal, Erased) or start is None:
             raise refusal
         path = with_query("/api/v1/records", prefix=prefix or None, limit=1, erased="mark", **{"from": start})
-        records = [read_record(item, value_is_text=True) for item in _list(read_json(await self._get(path)), "records")]
+        document = read_json((await seen.call(self._call, Request("GET", path))).body)
+        records = [read_record(item, value_is_text=True) for item in _list(document, "records")]
         if not (records and records[0].erased and records[0].seq >= start):
             raise refusal
         return records[0]
@@ -491,67 +528,17 @@ class AsyncClient:
         return await self._verifier.check_growth()
 
     async def close(self) -> None:
-        """Closes all connections."""
-        await self._transport.close()
+        """Closes the client's producers, and all connections."""
+        try:
+            await self._producers.close()
+        finally:
+            await self._failover.transport.close()
 
     async def __aenter__(self) -> AsyncClient:
         return self
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()
-
-    async def _write(
-        self,
-        request: Request,
-        pairs_at: Callable[[int], Sequence[Tuple[Bytes, Optional[Bytes]]]],
-        idempotency_key: Optional[str],
-        key: Optional[bytes] = None,
-        expect: Expected = None,
-    ) -> Written:
-        """Sends a write and checks the response.
-
-        ``pairs_at`` gives the write's records from its first position. ``key`` is that of a single put or delete.
-        """
-        name = token_hex(16) if idempotency_key is None else idempotency_key
-        if not (1 <= len(name) <= 128 and name.isascii() and name.isprintable()):
-            raise ValueError("an idempotency key must be 1 to 128 characters of printable ASCII")
-        headers, size = {**request.headers, "Idempotency-Key": name}, 0
-        try:
-            if self._verifier:
-                size = await self._verifier.known_size()
-                headers["Scribe-Receipt"] = self._receipt
-            answer = await self._call(Request(request.method, request.path, headers, request.body))
-        except NoAnswer as error:
-            error.idempotency_key = name
-            raise
-        # From here on no error may say that nothing was written.
-        try:
-            document = await self._document_about(answer, key) if key else read_json(answer.body)
-            seq = read_number(document, "seq" if key else "first_seq")
-            pairs, given = pairs_at(seq), document.get("receipt") or []
-            receipts: Sequence[str] = [str(each) for each in (given if isinstance(given, list) else [given])]
-            replayed = answer.headers.get("idempotency-replayed") == "true"
-            if self._verifier:
-                # Only the caller's own idempotency key can name a write from before this call.
-                seq_min = max(0 if idempotency_key and replayed else size, expect + 1 if isinstance(expect, int) else 0)
-                written = [(as_bytes(key), None if value is None else as_bytes(value)) for key, value in pairs]
-                receipts = await self._verifier.check_write(written, seq, receipts, seq_min)
-            return Written(seq, len(pairs), replayed, tuple(receipts))
-        except VerificationError:
-            raise
-        except ScribeError as error:
-            unknown = NoAnswer(f"the response cannot be checked: {error}: the write may have happened")
-            unknown.idempotency_key = name
-            raise unknown from error
-
-    async def _document_about(self, answer: Answer, key: bytes) -> Dict[str, Any]:
-        document = read_json(answer.body)
-        if names_key(document, key):
-            return document
-        why = "the response is for a different key than requested"
-        if self._verifier:
-            await self._verifier.reject(why, {"response": document})
-        raise ScribeError(why)
 
     async def _check(self, records: Sequence[Record], are_asked_for: bool) -> None:
         if self._verifier:
@@ -563,82 +550,17 @@ class AsyncClient:
     async def _get_once(self, path: str) -> bytes:
         """Asks only the server in use, and only once."""
         seconds = min(self._timeout, _ADVICE_SECONDS_MAX)
-        answer = await self._transport.exchange(
-            self._servers[self._server], Request("GET", path, self._headers), seconds
-        )
-        if answer.status != 200:
-            raise _refusal(answer)
-        return answer.body
+        return (await self._failover.once(Request("GET", path), seconds)).body
 
     async def _call(self, request: Request) -> Answer:
-        answer, _ = await self._ask(request, is_stream=False)
+        answer, _ = await self._failover.ask(request)
         return answer
 
-    async def _watch(self, path: str) -> Stream:
-        _, stream = await self._ask(Request("GET", path, {"Accept": "text/event-stream"}), is_stream=True)
+    async def _watch(self, request: Request) -> Stream:
+        _, stream = await self._failover.ask(request, is_stream=True)
         if stream is None:
             raise ScribeError("the server did not return a stream")
         return stream
-
-    async def _ask(self, request: Request, is_stream: bool) -> Tuple[Answer, Optional[Stream]]:
-        """The first good answer of any server. Writes are named, and may be sent as often as it takes."""
-        request = Request(request.method, request.path, {**self._headers, **request.headers}, request.body)
-        deadline = monotonic() + self._timeout
-        # One that hangs leaves time for the others.
-        patience = self._timeout / (1 if len(self._servers) == 1 else 3)
-        may_be_written = may_have_arrived = False
-        refusal: Optional[ServerError] = None
-        for attempt in count():
-            server = self._server
-            # Each server is asked at once before one is asked again. A first failure may only be a connection that had
-            # been closed meanwhile.
-            wait = 0.0 if attempt < len(self._servers) else min(_PAUSE_SECONDS * 2**attempt, _PAUSE_SECONDS_MAX)
-            failure: Union[ServerError, NoAnswer]
-            try:
-                seconds = max(min(patience, deadline - monotonic()), 0.001)
-                if is_stream:
-                    answer, stream = await self._transport.open(self._servers[server], request, seconds)
-                else:
-                    answer, stream = await self._transport.exchange(self._servers[server], request, seconds), None
-                if 200 <= answer.status < 300:
-                    return answer, stream
-                failure = refusal = _refusal(answer)
-                if len(self._servers) == 1:
-                    wait = max(wait, failure.retry_after or 0.0)
-            except NoAnswer as error:
-                failure = error
-                # Nothing was sent, and waiting does not make the only server's certificate trusted.
-                is_untrusted = isinstance(error.__cause__, ssl.SSLCertVerificationError)
-                if is_untrusted and len(self._servers) == 1 and not may_be_written:
-                    raise
-            is_refused = isinstance(failure, ServerError) and not failure.is_passing
-            if (
-                isinstance(failure, ServerError)
-                and is_refused
-                and failure.status < 500
-                and (failure.status in _FINAL_STATUSES or not may_have_arrived)
-            ):
-                raise failure
-            is_unclear = isinstance(failure, NoAnswer) or failure.status in (500, 502, 504)
-            may_be_written |= is_unclear and request.method != "GET"
-            may_have_arrived |= is_unclear and not isinstance(failure.__cause__, _NOT_SENT)
-            # Partly by chance, so that many clients do not come at once.
-            wait *= 0.5 + random()
-            if is_refused or monotonic() + wait >= deadline:
-                if may_be_written:
-                    raise NoAnswer(f"{failure}: the write may have happened") from failure
-                # The last attempt had only what was left of the time, so an earlier answer says more.
-                raise refusal if refusal and monotonic() >= deadline else failure
-            if self._server == server:
-                self._server = (server + 1) % len(self._servers)
-            if wait:
-                await self._transport.sleep(wait)
-        raise AssertionError("the loop has no end of its own")
-
-    async def _turn(self, seconds: float) -> None:
-        """Turns to another server after a while."""
-        self._server = (self._server + 1) % len(self._servers)
-        await self._transport.sleep(seconds)
 
 
 async def _read(stream: Stream) -> bytes:
@@ -675,21 +597,8 @@ def _condition(expect: Expected) -> Dict[str, str]:
     raise ValueError(f'expect must be "absent", "present" or a seq, not {expect!r}')
 
 
-def _refusal(answer: Answer) -> ServerError:
-    """What a server, or whatever stands before it, says against a request."""
-    try:
-        problem = read_json(answer.body)
-    except ScribeError:
-        problem = {}
-    name = str(problem.get("type") or f"http-{answer.status}").rsplit("/", 1)[-1]
-    # Loki's routes explain a bad query in plain text.
-    text = answer.body[: 2_000 if answer.headers.get("content-type", "").startswith("text/plain") else 200]
-    detail = str(problem.get("detail") or problem.get("title") or text.decode(errors="replace").strip())
-    wait = problem.get("retry_after_ms")
-    header = answer.headers.get("retry-after", "")
-    seconds = wait / 1000 if isinstance(wait, (int, float)) else float(header) if header.isdigit() else None
-    kind = PreconditionFailed if answer.status == 412 else REMOVALS.get(name, ServerError)
-    return kind(answer.status, name, detail, seconds)
+def _after(expect: Expected) -> int:
+    return expect + 1 if isinstance(expect, int) else 0
 
 
 def _list(document: Dict[str, Any], field: str) -> List[Dict[str, Any]]:

@@ -9,7 +9,9 @@ from typing import AsyncGenerator, Generator, Iterable, Literal, Optional, Seque
 from .advice import By, View
 from .asynchronous import AsyncClient, Expected
 from .blocking import BlockingTransport, run
+from .consumer import Consumer
 from .counts import Count, Results, Series
+from .producer import OnError, Producer
 from .proof import Checkpoint
 from .records import Bytes, Record, Written
 from .search import Order, Search
@@ -99,6 +101,23 @@ class Client:
     def append(self, stream: str, events: Iterable[Bytes], *, idempotency_key: Optional[str] = None) -> Written:
         """Appends events to a stream; see :meth:`AsyncClient.append`."""
         return run(self._ledger.append(stream, events, idempotency_key=idempotency_key))
+
+    def producer(
+        self,
+        stream: str,
+        *,
+        spool: Union[str, PathLike[str], None],
+        max_bytes: Optional[int] = None,
+        on_error: Optional[OnError] = None,
+    ) -> Producer:
+        """Takes a stream's events without waiting for the ledger; see :meth:`AsyncClient.producer`."""
+        return self._ledger._producers.open(Producer, stream, spool, max_bytes, on_error)
+
+    def consumer(
+        self, stream: str, *, cursor: Optional[str] = None, query: Optional[str] = None, limit: int = 1_000
+    ) -> Consumer:
+        """A stream's events in batches with cursors; see :meth:`AsyncClient.consumer`."""
+        return Consumer(self._ledger.consumer(stream, cursor=cursor, query=query, limit=limit))
 
     def streams(self, *, page: int = 100) -> Generator[StreamInfo, None, None]:
         """The streams that this client may read; see :meth:`AsyncClient.streams`."""
@@ -209,7 +228,7 @@ class Client:
         return run(self._ledger.checkpoint())
 
     def close(self) -> None:
-        """Closes all connections."""
+        """Closes the client's producers, and all connections."""
         run(self._ledger.close())
 
     def __enter__(self) -> Client:

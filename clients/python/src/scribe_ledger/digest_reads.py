@@ -13,7 +13,7 @@ from typing import Any, AsyncGenerator, Deque, Dict, Optional, Tuple
 
 from .completeness import report_open
 from .erasures import prove_versions
-from .errors import Expired, ServerError, Undecided, VerificationError
+from .errors import Expired, HistoryLost, ServerError, Undecided, VerificationError
 from .proof.stream import StreamProof
 from .proof.stream_range import Bounds, StreamRange
 from .records import Record, leaf_of, may_contain, read_json, vouch_for_sender, with_query
@@ -174,7 +174,7 @@ async def _ask(call: Call, request: Request) -> Dict[str, Any]:
     try:
         return read_json((await call(request)).body)
     except ServerError as error:
-        if error.status in (400, 404, 405, 409):
+        if error.status in (400, 404, 405, 409) and not isinstance(error, HistoryLost):
             detail = f"digests=True needs stream digests, which the server lacks for this range: {error.detail}"
             raise ServerError(error.status, error.type, detail) from error
         raise

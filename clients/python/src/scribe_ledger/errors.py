@@ -59,6 +59,29 @@ class Erased(Removed):
 REMOVALS: Dict[str, Type[ServerError]] = {"expired": Expired, "erased": Erased}
 
 
+class HistoryLost(ServerError):
+    """The ledger lacks what a reader has already seen, or was to see next. Going on by position would skip events."""
+
+    #: ``"restored"``, ``"expired"`` or ``"other-ledger"``.
+    reason = ""
+    #: The position from which the ledger's history is not the reader's.
+    parts_at = 0
+    #: For a consumer: goes on from there, and skips nothing that is kept.
+    cursor = ""
+
+
+class BatchRefused(ServerError):
+    """The ledger will never take a producer's batch, so the producer has gone on without it."""
+
+    events: Sequence[bytes] = ()
+    #: The file in the spool that has the request's body. Without a spool, only ``events`` has them.
+    path: Optional[Path] = None
+
+
+class SpoolFull(ScribeError):
+    """A producer has not taken an event, because too much waits for the ledger already, or the disk is full."""
+
+
 class NoAnswer(ScribeError):
     """No server gave a clear answer in time. A write may or may not have happened."""
 

@@ -1,11 +1,14 @@
-"""State that a forked child must not share with its parent: connections and locks."""
+"""State that a forked child must not share with its parent: connections, locks and writers."""
 
 from __future__ import annotations
 
-from os import getpid
-from typing import Callable, Dict, Generic, TypeVar
+import os
+from typing import Callable, Dict, Generic, Tuple, TypeVar
 
 T = TypeVar("T")
+
+#: How many forks lie behind this process. A descendant can get the id of a process that has ended.
+_forks = 0
 
 
 class PerProcess(Generic[T]):
@@ -17,9 +20,23 @@ class PerProcess(Generic[T]):
 
     def __init__(self, make: Callable[[], T]) -> None:
         self._make = make
-        self._values: Dict[int, T] = {}
+        self._values: Dict[Tuple[int, int], T] = {}
 
     def get(self) -> T:
         """The value of the calling process."""
-        pid = getpid()
-        return self._values[pid] if pid in self._values else self._values.setdefault(pid, self._make())
+        own = os.getpid(), _forks
+        return self._values[own] if own in self._values else self._values.setdefault(own, self._make())
+
+
+def in_forked_children(call: Callable[[], None]) -> None:
+    """Has each child that Python forks make this call first."""
+    if hasattr(os, "register_at_fork"):
+        os.register_at_fork(after_in_child=call)
+
+
+def _count_fork() -> None:
+    global _forks
+    _forks += 1
+
+
+in_forked_children(_count_fork)

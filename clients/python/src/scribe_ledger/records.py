@@ -13,8 +13,9 @@ from struct import Struct
 from typing import Any, Dict, Iterable, Iterator, List, Optional, Tuple, Union
 from urllib.parse import quote_from_bytes
 
-from .errors import REMOVALS, ScribeError, ServerError
+from .errors import REMOVALS, HistoryLost, ScribeError, ServerError
 from .proof import Leaf
+from .seen import Seen
 
 #: Text stands for its UTF-8 bytes.
 Bytes = Union[str, bytes]
@@ -199,6 +200,16 @@ def read_record(document: Dict[str, Any], key: Optional[bytes] = None, value_is_
         raise ScribeError(f"the response has an invalid record: {error!r}") from error
 
 
+def read_loss(problem: Dict[str, Any]) -> Optional[HistoryLost]:
+    """The error of a problem document of the type ``history-lost``, if that says where the histories part."""
+    reason, parts_at, cursor = map(problem.get, ("reason", "parts_at", "cursor"))
+    if not (isinstance(reason, str) and type(parts_at) is int and isinstance(cursor, str)):
+        return None
+    loss = HistoryLost(409, "history-lost", str(problem.get("detail")))
+    loss.reason, loss.parts_at, loss.cursor = reason, parts_at, cursor
+    return loss
+
+
 def leaf_of(record: Record) -> Leaf:
     """The leaf that the ledger has to have for a record."""
     leaf = Leaf.of(record.seq, record.timestamp_ms, record.key, record.value)
@@ -223,6 +234,7 @@ class Events:
     def __init__(self, start: Optional[int]) -> None:
         #: Where to go on; None until that is known.
         self.next = start
+        self.seen = Seen()
         #: Set if the stream has ended at a removed record. The records before that one still count.
         self.removed: Optional[ServerError] = None
         self._rest = bytearray()
@@ -254,6 +266,8 @@ class Events:
             if not (comment[5:].isdigit() and len(comment[5:]) < 20):
                 raise ScribeError(f"the watch has an invalid position: {comment[:100]!r}")
             self.next = int(comment[5:])
+        if name == b"seen":
+            self.seen.keep(read_json(data).get("seen"))
         elif name == b"error":
             problem = read_json(data)
             name_of_type, why = str(problem.get("type")), f"the watch ended: {problem.get('detail')}"
@@ -261,6 +275,8 @@ class Events:
                 raise ScribeError(why)
             self.removed = REMOVALS[name_of_type](410, name_of_type, why)
         elif name in (b"put", b"delete"):
-            record = read_record(read_json(data), value_is_text=True)
+            document = read_json(data)
+            record = read_record(document, value_is_text=True)
             self.next = record.seq + 1
+            self.seen.keep(document.get("seen"))
             yield record

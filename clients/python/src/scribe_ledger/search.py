@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 from collections import deque
 from dataclasses import dataclass
+from functools import partial
 from typing import Deque, Dict, List, Literal, Optional, Sequence, Union
 
 from .advice import By, Defaults, check_choices, kind_of, read_warnings, warn
@@ -15,6 +16,7 @@ from .advice import View as View
 from .blocking import run
 from .errors import ScribeError
 from .records import Record, read_json, read_number, read_record, vouch_for_sender, with_query
+from .seen import Seen
 from .stream_reads import Call
 from .times import Time, format_ms, format_time, parse_time, to_ms
 from .transport import Request
@@ -78,7 +80,7 @@ class AsyncSearch:
         self.without_time = 0
         #: The advice so far, such as a field that the query may have misspelled. Each is also a ``QueryWarning``.
         self.warnings: List[str] = []
-        self._call = call
+        self._call = partial(Seen().call, call)
         self._verifier = verifier
         self._question = question
         self._defaults = defaults

@@ -72,6 +72,10 @@ class Request:
     headers: Mapping[str, str] = field(default_factory=dict)
     body: bytes = b""
 
+    def adding(self, headers: Mapping[str, str]) -> Request:
+        """The same request with these headers, too."""
+        return Request(self.method, self.path, {**self.headers, **headers}, self.body)
+
 
 @dataclass(frozen=True)
 class Answer:
