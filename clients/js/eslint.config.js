@@ -1,7 +1,7 @@
 import js from '@eslint/js';
 import globals from 'globals';
 
-const NODE_ONLY = ['src/node.js', 'eslint.config.js', 'test/**'];
+const NODE_ONLY = ['src/node.js', 'src/producer/node-host.js', 'src/spool/**', 'eslint.config.js', 'test/**', 'bench/**'];
 
 export default [
   { ignores: ['types/'] },

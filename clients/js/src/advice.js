@@ -28,6 +28,9 @@ const NAME_OR_PREFIX = /^[\w-]*(?:\.[*+])?$/;
 /** A warning without its example, which changes from page to page. @param {string} warning */
 export const kindOf = (warning) => warning.split(':')[0];
 
+/** A message can quote an event, whose sender must not steer a terminal. @param {string} text */
+export const printable = (text) => text.replace(/[\p{Cc}\p{Cf}]/gu, (character) => `\\u{${character.codePointAt(0)?.toString(16)}}`);
+
 /** The default of `onWarning`: writes each warning to the console once. */
 export function toConsole() {
   /** @type {Set<string>} */
@@ -36,8 +39,7 @@ export function toConsole() {
     if (shown.has(warning)) return;
     if (shown.size === SHOWN_MAX) shown.clear();
     shown.add(warning);
-    // A warning can quote an event, whose sender must not steer a terminal.
-    console.warn(`scribe-ledger: ${warning.replace(/[\p{Cc}\p{Cf}]/gu, (character) => `\\u{${character.codePointAt(0)?.toString(16)}}`)}`);
+    console.warn(`scribe-ledger: ${printable(warning)}`);
   };
 }
 

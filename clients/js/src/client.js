@@ -6,36 +6,47 @@
 
 import { Defaults, toConsole } from './advice.js';
 import { checkEvents, checkGaps } from './completeness.js';
+import { Consumer } from './consumer.js';
 import { readCounts, readSeries, windowEnd } from './counts.js';
 import { readByDigest } from './digest-reads.js';
 import { refuseClaim } from './erasures.js';
-import { Erased, NoAnswer, PreconditionFailed, REMOVALS, ScribeError, ServerError, Undecided, VerificationError } from './errors.js';
+import { Erased, refuse, ScribeError, ServerError, Undecided } from './errors.js';
 import { ProvenKeys } from './key-proofs.js';
-import { inBrowser, UnreadableState } from './memory.js';
+import { Link, PAUSE_MS } from './link.js';
+import { inBrowser } from './memory.js';
+import { browser } from './producer/host.js';
+import { Producer } from './producer/producer.js';
 import { Quorum, WitnessKey } from './proof/cosignature.js';
-import { toBase64, toHex } from './proof/hash.js';
-import { asBytes, Events, frames, isUnsigned, keyPath, marked, namesKey, readJson, readRecord, withQuery } from './records.js';
+import { toBase64 } from './proof/hash.js';
+import { asBytes, Events, frames, FRAMES, keyPath, marked, namesKey, readJson, readRecord, Seen, withQuery } from './records.js';
 import { Search } from './search.js';
 import { listStreams, readEvents, readVerifiedEvents } from './stream-reads.js';
-import { appendPath, containing, eventKey, eventValues, Selection } from './streams.js';
-import { exchange, open, sleep, wasNotSent } from './transport.js';
+import { appendPath, containing, eventsAt, eventValues, Selection } from './streams.js';
+import { sleep } from './transport.js';
 import { Verifier } from './verifying.js';
+import { sendWrite, WriterPool } from './writes.js';
 
-export { Erased, Expired, NoAnswer, PreconditionFailed, Removed, ScribeError, ServerError, Undecided, UnknownSigner, VerificationError } from './errors.js';
+export { Erased, Expired, HistoryLost, NoAnswer, PreconditionFailed, ProducerError, Removed, ScribeError, ServerError, SpoolFull, Undecided, UnknownSigner, VerificationError } from './errors.js';
 export { Checkpoint, Quorum, Receipt, VerifierKey, WitnessKey } from './proof/index.js';
 export { quote } from './logql.js';
 export { Record } from './records.js';
+export { Consumer, Producer };
 
+/** @import { ConsumerOptions } from './consumer.js' */
 /** @import { Count, Results, Series } from './counts.js' */
+/** @import { Doubt } from './link.js' */
 /** @import { Reading } from './logql.js' */
 /** @import { Storage } from './memory.js' */
+/** @import { Host } from './producer/host.js' */
+/** @import { ProducerOptions } from './producer/producer.js' */
 /** @import { Checkpoint } from './proof/note.js' */
 /** @import { Bytes, Record, Written } from './records.js' */
 /** @import { SearchOptions } from './search.js' */
-/** @import { StreamInfo } from './stream-reads.js' */
+/** @import { Get, StreamInfo } from './stream-reads.js' */
 /** @import { Bounds } from './streams.js' */
 /** @import { Time } from './times.js' */
-/** @import { Answer, Request, Stream } from './transport.js' */
+/** @import { Answer, Request } from './transport.js' */
+/** @import { Write } from './writes.js' */
 
 /**
  * @typedef {object} ClientOptions
@@ -60,7 +71,7 @@ export { Record } from './records.js';
  *   repeated write for `limits.idempotency_window_secs` (300): stay well below.
  * @property {string} [apiKey] Sent as `Authorization: Bearer …`.
  * @property {(warning: string) => void} [onWarning] Is told that a search, a count or a range of times may not give what was
- *   meant, as with a misspelt field. By default, each warning is written to the console once.
+ *   meant, as with a misspelt field, and that a consumer gets no answer. By default, each warning is written to the console once.
  *
  * @typedef {object} WriteOptions
  * @property {'absent' | 'present' | number} [expect] What the key has to be for the write, or else it is a
@@ -88,29 +99,21 @@ const SILENCE_MS = 15_000;
 /** A warning is not worth a longer wait. */
 const ADVICE_MS_MAX = 5_000;
 
-const PAUSE_MS = 50;
-const PAUSE_MS_MAX = 1_000;
-
-/** Refusals that the ledger decides after it has looked up the idempotency key, so they hold for earlier attempts too. */
-const FINAL_STATUSES = [412, 422];
-
 /** A ledger. */
 export class Client {
-  /** @type {string[]} */
-  #servers;
-  #server = 0;
-  #timeoutMs;
-  /** @type {{ [name: string]: string }} */
-  #headers = {};
+  #link;
+  #writers = new WriterPool();
+  #host;
+  /** @type {((link: Link, call: (request: Request) => Promise<Answer>) => Verifier) | undefined} */
+  #newVerifier;
   /** @type {Verifier | undefined} */
   #verifier;
   /** @type {ProvenKeys | undefined} */
   #proven;
-  #receipt = 'true';
   #digests;
   #maxAgeMs;
   #hasWarned = false;
-  #defaults = new Defaults((path) => this.#getOnce(path));
+  #defaults = new Defaults(async (path) => (await this.#link.once({ method: 'GET', path }, Math.min(this.#link.timeoutMs, ADVICE_MS_MAX))).body);
   #onWarning;
 
   /**
@@ -118,12 +121,13 @@ export class Client {
    *   between, or a list. Any of them takes any call, and the next one is asked when one does not answer.
    * @param {ClientOptions} [options]
    * @param {Storage} [storage] Where this kind of program remembers.
+   * @param {Host} [host] What this kind of program offers to a producer.
    */
-  constructor(servers = 'http://127.0.0.1:8001', options = {}, storage = inBrowser) {
+  constructor(servers = 'http://127.0.0.1:8001', options = {}, storage = inBrowser, host = browser) {
     const { verify = false, complete = false, digests = false, trustErasures = false, keys = [], witnesses = [], quorum, maxAgeMs, state, timeoutMs = 30_000, apiKey, onWarning = toConsole(), ...unknown } = options;
     refuse(unknown);
-    this.#servers = (typeof servers === 'string' ? servers.split(',') : servers).map(readUrl);
-    if (this.#servers.length === 0) throw new TypeError('at least one server is required');
+    const urls = (typeof servers === 'string' ? servers.split(',') : servers).map(readUrl);
+    if (urls.length === 0) throw new TypeError('at least one server is required');
     if (apiKey !== undefined && !/^[\x21-\x7e]+$/.test(apiKey.trim())) throw new TypeError('the API key must be printable ASCII');
     if (!(timeoutMs > 0)) throw new TypeError(`timeoutMs must be more than 0, not ${timeoutMs}`);
     if (!verify && (keys.length > 0 || witnesses.length > 0 || state !== undefined)) {
@@ -138,16 +142,16 @@ export class Client {
     if (quorum !== undefined && witnesses.length === 0) throw new TypeError('quorum needs a list of witnesses');
     if (typeof onWarning !== 'function') throw new TypeError('onWarning must be a function');
     this.#onWarning = onWarning;
-    this.#timeoutMs = timeoutMs;
+    this.#link = new Link(urls, apiKey === undefined ? {} : { authorization: `Bearer ${apiKey.trim()}` }, timeoutMs);
+    this.#host = host;
     this.#digests = digests;
     this.#maxAgeMs = maxAgeMs;
-    if (apiKey !== undefined) this.#headers.authorization = `Bearer ${apiKey.trim()}`;
     if (verify) {
-      const get = async (/** @type {string} */ path, headers = {}) => (await this.#call({ method: 'GET', path, headers })).body;
       const policy = witnesses.length > 0 ? new Quorum(witnesses.map(WitnessKey.parse), quorum) : undefined;
-      this.#verifier = new Verifier({ get, pause: (ms) => this.#turn(ms), keys, quorum: policy, storage, state, servers: this.#servers, onClaim: trustErasures ? () => {} : refuseClaim });
-      if (complete) this.#proven = new ProvenKeys(get, this.#verifier, maxAgeMs);
-      if (policy) this.#receipt = `witnesses=${policy.count}`;
+      const trust = { keys: [...keys], quorum: policy, storage, state, servers: urls, onClaim: trustErasures ? () => {} : refuseClaim };
+      this.#newVerifier = (link, call) => new Verifier({ ...trust, get: bodies(call), pause: (ms) => turn(link, ms) });
+      this.#verifier = this.#newVerifier(this.#link, (request) => this.#call(request));
+      if (complete) this.#proven = new ProvenKeys(bodies((request) => this.#call(request)), this.#verifier, maxAgeMs);
     }
   }
 
@@ -190,8 +194,8 @@ export class Client {
       return pair(asBytes(key), value === null ? null : asBytes(value));
     });
     if (pairs.length === 0) throw new TypeError('a batch must have at least one operation');
-    const headers = { 'content-type': 'application/vnd.scribe.batch' };
-    return this.#send({ method: 'POST', path: '/api/v1/batch', headers, body: frames(pairs) }, () => pairs, { idempotencyKey });
+    const request = { method: 'POST', path: '/api/v1/batch', headers: { 'content-type': FRAMES }, body: frames(pairs) };
+    return this.#send({ request, count: pairs.length, pairsAt: () => pairs }, idempotencyKey);
   }
 
   /**
@@ -225,8 +229,9 @@ export class Client {
     const [within, last] = [asBytes(prefix), end === undefined ? undefined : asBytes(end)];
     const query = { prefix: given(within), start: given(asBytes(start)), end: last, limit: page };
     let first = asBytes(start);
+    const get = this.#pages();
     for (let cursor; cursor !== null; ) {
-      const answer = await this.#call({ method: 'GET', path: withQuery('/api/v1/kv', { cursor, ...query }) });
+      const answer = await get(withQuery('/api/v1/kv', { cursor, ...query }));
       const document = readJson(answer.body);
       /** @type {Record[]} */
       const records = list(document, 'items').map((item) => readRecord(item));
@@ -258,8 +263,9 @@ export class Client {
 
   /** @param {Uint8Array} bytes */
   async *#history(bytes) {
+    const get = this.#pages();
     for (let before; ; ) {
-      const answer = await this.#find(marked(withQuery(`${keyPath(bytes)}/history`, { before })));
+      const answer = await this.#find(marked(withQuery(`${keyPath(bytes)}/history`, { before })), get);
       if (!answer) return;
       const document = await this.#documentAbout(answer, bytes);
       /** @type {Record[]} */
@@ -278,7 +284,8 @@ export class Client {
   /**
    * Every record whose key begins with `prefix`, from record `start` on, or from now on, as they are written.
    *
-   * It has no end, and goes on at another server where one breaks off; nothing is left out or given twice.
+   * It has no end, and goes on at another server where one breaks off; nothing is left out or given twice. If a restore
+   * has lost what the watch has seen, it throws {@link HistoryLost}.
    *
    * @param {Bytes} [prefix]
    * @param {WatchOptions} [options]
@@ -308,9 +315,32 @@ export class Client {
     refuse(unknown);
     const [path, values, noKey] = [appendPath(stream), eventValues(events), new Uint8Array()];
     const body = frames(values.map((value) => pair(noKey, value)), 0);
-    const headers = { 'content-type': 'application/vnd.scribe.batch' };
-    const pairsAt = (/** @type {number} */ first) => values.map((value, at) => pair(eventKey(stream, first + at), value));
-    return this.#send({ method: 'POST', path, headers, body }, pairsAt, { idempotencyKey });
+    const request = { method: 'POST', path, headers: { 'content-type': FRAMES }, body };
+    return this.#send({ request, count: values.length, pairsAt: (first) => eventsAt(stream, first, values) }, idempotencyKey);
+  }
+
+  /**
+   * Takes events without waiting for the ledger, and stores each of them once, in order. Making it asks no server.
+   *
+   * @param {string} stream
+   * @param {ProducerOptions} options
+   * @returns {Producer}
+   */
+  producer(stream, options) {
+    return new Producer({ link: this.#link.copy(), newVerifier: this.#newVerifier, host: this.#host }, stream, options);
+  }
+
+  /**
+   * A stream's events in batches, for `for await`. Each batch has a cursor, from which another consumer goes on.
+   *
+   * It has no end, and waits for as long as the ledger is away. With `verify`, events are proven as by {@link Client.search}.
+   *
+   * @param {string} stream
+   * @param {ConsumerOptions} [options]
+   * @returns {Consumer}
+   */
+  consumer(stream, options = {}) {
+    return new Consumer({ link: this.#link.copy(), verifier: this.#verifier, onWarning: this.#onWarning }, stream, options);
   }
 
   /**
@@ -341,9 +371,10 @@ export class Client {
     const wanted = new Selection(stream, { since, until, start, end });
     if (closed && !(this.#verifier && wanted.hasEnd)) throw new TypeError('closed: true needs verify: true, and until or end');
     let maySurprise = by === undefined && (since ?? until) !== undefined;
+    const getPage = this.#pages();
     const get = async (/** @type {string} */ path) => {
       // After the first answer, the server in use is one that works.
-      const answer = await this.#call({ method: 'GET', path });
+      const answer = await getPage(path);
       if (maySurprise) {
         maySurprise = false;
         for (const warning of await this.#defaults.ofRange(stream)) this.#onWarning(warning);
@@ -400,7 +431,7 @@ export class Client {
   search(query, { since, until, start, end, order, limit, timeField, timeZone, view, by, page, ...unknown } = {}) {
     refuse(unknown);
     const options = { since, until, start, end, order, limit, timeField, timeZone, view, by, page };
-    return new Search((path) => this.#call({ method: 'GET', path }), this.#verifier, query, options, { defaults: this.#defaults, onWarning: this.#onWarning });
+    return new Search(this.#pages(), this.#verifier, query, options, { defaults: this.#defaults, onWarning: this.#onWarning });
   }
 
   /**
@@ -456,7 +487,8 @@ export class Client {
     const events = new Events(start ?? (await this.#verifier?.startOfWatch(this.#maxAgeMs)));
     while (!signal?.aborted) {
       const path = withQuery('/api/v1/watch', { prefix: given(within), from: events.next });
-      const stream = await this.#watch(path);
+      const stream = await this.#link.open({ method: 'GET', path, headers: { accept: 'text/event-stream', ...events.seen.headers } });
+      if (!stream) throw new ScribeError('the server did not return a stream');
       const end = () => stream.close();
       signal?.addEventListener('abort', end);
       // It may have been ended on the way here.
@@ -475,10 +507,10 @@ export class Client {
       }
       if (signal?.aborted) return;
       if (events.removed) {
-        const [expected, erased] = [events.next, await this.#erasedRecord(within, events.next, events.removed)];
+        const [expected, erased] = [events.next, await this.#erasedRecord(within, events)];
         events.next = erased.seq + 1;
         yield* await accept(expected, [erased], events.next);
-      } else await this.#turn(PAUSE_MS);
+      } else await turn(this.#link, PAUSE_MS);
     }
   }
 
@@ -486,13 +518,12 @@ export class Client {
    * The erased record at which a watch has ended. A watch has no marks, so the record is read by itself.
    *
    * @param {Uint8Array} within
-   * @param {number | undefined} from
-   * @param {ServerError} refused
+   * @param {Events} events
    */
-  async #erasedRecord(within, from, refused) {
+  async #erasedRecord(within, { next: from, removed: refused, seen }) {
     if (!(refused instanceof Erased) || from === undefined) throw refused;
     const path = withQuery('/api/v1/records', { prefix: given(within), from, limit: 1, erased: 'mark' });
-    const items = list(readJson((await this.#call({ method: 'GET', path })).body), 'records');
+    const items = list(readJson((await this.#pages(seen)(path)).body), 'records');
     const [record] = items.map((item) => readRecord(item, { valueIsText: true }));
     if (!record?.erased || record.seq < from) throw refused;
     return record;
@@ -518,48 +549,22 @@ export class Client {
     refuse(unknown);
     const headers = { 'content-type': 'application/json', ...condition(expect) };
     const body = value ? JSON.stringify({ value: toBase64(value) }) : undefined;
-    return this.#send({ method, path: keyPath(key), headers, body }, () => [pair(key, value)], { idempotencyKey, key, expect });
+    const request = { method, path: keyPath(key), headers, body };
+    const seqMin = typeof expect === 'number' ? expect + 1 : 0;
+    return this.#send({ request, count: 1, pairsAt: () => [pair(key, value)], seqMin, readSingle: (answer) => this.#documentAbout(answer, key) }, idempotencyKey);
   }
 
   /**
-   * Sends a write and checks the response.
+   * Sends a write under the caller's idempotency key, or else under a writer's next number.
    *
-   * @param {Request} request
-   * @param {(first: number) => [Uint8Array, Uint8Array | null][]} pairsAt The write's records, from its first position.
-   * @param {WriteOptions & { key?: Uint8Array }} options `key` is that of a single put or delete.
+   * @param {Write} write
+   * @param {string} [idempotencyKey]
    * @returns {Promise<Written>}
    */
-  async #send(request, pairsAt, { idempotencyKey, key, expect }) {
-    const name = idempotencyKey ?? toHex(crypto.getRandomValues(new Uint8Array(16)));
-    if (!/^[\x20-\x7e]{1,128}$/.test(name)) throw new TypeError('an idempotency key must be 1 to 128 characters of printable ASCII');
-    /** @type {{ [name: string]: string }} */
-    const headers = { ...request.headers, 'idempotency-key': name };
-    if (this.#verifier) headers['scribe-receipt'] = this.#receipt;
-    let size, answer;
-    try {
-      size = this.#verifier ? await this.#verifier.knownSize() : 0;
-      answer = await this.#call({ ...request, headers });
-    } catch (error) {
-      if (error instanceof NoAnswer) error.idempotencyKey = name;
-      throw error;
-    }
-    // From here on no error may say that nothing was written.
-    try {
-      const field = key ? 'seq' : 'first_seq';
-      const { [field]: seq, receipt } = key ? await this.#documentAbout(answer, key) : readJson(answer.body);
-      if (!isUnsigned(seq)) throw new ScribeError(`the response has no valid ${field}`);
-      const [pairs, unchecked] = [pairsAt(seq), [receipt ?? []].flat().map(String)];
-      const replayed = answer.headers.get('idempotency-replayed') === 'true';
-      // Only the caller's own idempotency key can name a write from before this call.
-      const seqMin = Math.max(idempotencyKey && replayed ? 0 : size, typeof expect === 'number' ? expect + 1 : 0);
-      const receipts = this.#verifier ? await this.#verifier.checkWrite(pairs, seq, unchecked, seqMin) : unchecked;
-      return { seq, count: pairs.length, replayed, receipts };
-    } catch (cause) {
-      if ((cause instanceof VerificationError && !(cause instanceof UnreadableState)) || !(cause instanceof Error)) throw cause;
-      const unknown = new NoAnswer(`the response cannot be checked: ${cause.message}: the write may have happened`, { cause });
-      unknown.idempotencyKey = name;
-      throw unknown;
-    }
+  async #send(write, idempotencyKey) {
+    /** @type {(name: string, doubt?: Doubt) => Promise<Written>} */
+    const send = (name, doubt) => sendWrite((request) => this.#link.call(request, doubt), this.#verifier, write, { name, mayBeOld: name === idempotencyKey });
+    return (idempotencyKey ?? null) === null ? this.#writers.lend(send) : send(/** @type {string} */ (idempotencyKey));
   }
 
   /**
@@ -578,110 +583,53 @@ export class Client {
    * What there is at a path, if there is anything.
    *
    * @param {string} path
+   * @param {Get} [get]
    */
-  async #find(path) {
+  async #find(path, get = () => this.#call({ method: 'GET', path })) {
     try {
-      return await this.#call({ method: 'GET', path });
+      return await get(path);
     } catch (error) {
       if (error instanceof ServerError && error.type === 'not-found') return undefined;
       throw error;
     }
   }
 
-  /**
-   * Asks only the server in use, and only once.
-   *
-   * @param {string} path
-   */
-  async #getOnce(path) {
-    const request = { method: 'GET', path, headers: this.#headers };
-    const answer = await exchange(this.#servers[this.#server], request, Math.min(this.#timeoutMs, ADVICE_MS_MAX));
-    if (answer.status !== 200) throw refusal(answer);
-    return answer.body;
-  }
-
   /** @param {Request} request */
-  async #call(request) {
-    const [answer] = await this.#ask(request, async (...how) => [await exchange(...how), undefined]);
-    return answer;
-  }
-
-  /** @param {string} path */
-  async #watch(path) {
-    const [, stream] = await this.#ask({ method: 'GET', path, headers: { accept: 'text/event-stream' } }, open);
-    if (!stream) throw new ScribeError('the server did not return a stream');
-    return stream;
+  #call(request) {
+    return this.#link.call(request);
   }
 
   /**
-   * The first good answer of any server. Writes are named, and may be sent as often as it takes.
+   * Reads the pages of one range, and stops where a restore has lost what they have shown.
    *
-   * @param {Request} request
-   * @param {(server: string, request: Request, timeoutMs: number) => Promise<[Answer, Stream | undefined]>} send
-   * @returns {Promise<[Answer, Stream | undefined]>}
+   * @param {Seen} [seen]
+   * @returns {Get}
    */
-  async #ask(request, send) {
-    const sent = { ...request, headers: { ...this.#headers, ...request.headers } };
-    const deadline = performance.now() + this.#timeoutMs;
-    // One that hangs leaves time for the others.
-    const patience = this.#timeoutMs / (this.#servers.length === 1 ? 1 : 3);
-    let mayBeWritten = false;
-    let mayHaveArrived = false;
-    let refused;
-    for (let attempt = 0; ; attempt += 1) {
-      const server = this.#server;
-      // Each server is asked at once before one is asked again. A first failure may only be a connection that had been
-      // closed meanwhile.
-      let wait = attempt < this.#servers.length ? 0 : Math.min(PAUSE_MS * 2 ** attempt, PAUSE_MS_MAX);
-      let failure;
-      try {
-        const [answer, stream] = await send(this.#servers[server], sent, Math.max(Math.min(patience, deadline - performance.now()), 1));
-        if (answer.status >= 200 && answer.status < 300) return [answer, stream];
-        failure = refusal(answer);
-        refused = failure;
-        if (this.#servers.length === 1) wait = Math.max(wait, failure.retryAfterMs ?? 0);
-      } catch (error) {
-        if (!(error instanceof NoAnswer)) throw error;
-        failure = error;
-      }
-      const isUnclear = !(failure instanceof ServerError) || [500, 502, 504].includes(failure.status);
-      mayBeWritten ||= isUnclear && request.method !== 'GET';
-      mayHaveArrived ||= isUnclear && !wasNotSent(failure);
-      // Partly by chance, so that many clients do not come at once.
-      wait *= 0.5 + Math.random();
-      if (failure instanceof ServerError && failure.status < 500 && !failure.isPassing) {
-        if (FINAL_STATUSES.includes(failure.status) || !mayHaveArrived) throw failure;
-      }
-      if ((failure instanceof ServerError && !failure.isPassing) || performance.now() + wait >= deadline) {
-        if (mayBeWritten) throw new NoAnswer(`${failure.message}: the write may have happened`, { cause: failure });
-        // The last attempt had only what was left of the time, so an earlier answer says more. Timers may fire early.
-        throw refused && performance.now() + PAUSE_MS >= deadline ? refused : failure;
-      }
-      if (this.#server === server) this.#server = (server + 1) % this.#servers.length;
-      if (wait > 0) await sleep(wait);
-    }
-  }
-
-  /**
-   * Turns to another server after a while.
-   *
-   * @param {number} ms
-   */
-  async #turn(ms) {
-    this.#server = (this.#server + 1) % this.#servers.length;
-    await sleep(ms);
+  #pages(seen = new Seen()) {
+    return async (path) => {
+      const answer = await this.#call({ method: 'GET', path, headers: seen.headers });
+      seen.advance(answer.headers.get('scribe-seen'));
+      return answer;
+    };
   }
 }
 
 /**
- * An option that is misspelt and passed over would make another call than the one that was meant.
+ * Turns to another server, and waits a while.
  *
- * @param {object} unknown
+ * @param {Link} link
+ * @param {number} ms
  */
-function refuse(unknown) {
-  const [name] = Object.keys(unknown);
-  if (name !== undefined) throw new TypeError(`unknown option "${name}"`);
+async function turn(link, ms) {
+  link.turn();
+  await sleep(ms);
 }
+
+/**
+ * @param {(request: Request) => Promise<Answer>} call
+ * @returns {(path: string, headers?: Request['headers']) => Promise<Uint8Array>}
+ */
+const bodies = (call) => async (path, headers) => (await call({ method: 'GET', path, headers })).body;
 
 /** @param {string} text */
 function readUrl(text) {
@@ -750,27 +698,6 @@ function condition(expect) {
   if (expect === 'present') return { 'if-match': '*' };
   if (Number.isSafeInteger(expect)) return { 'if-match': `"${expect}"` };
   throw new TypeError(`expect must be "absent", "present" or a seq, not ${expect}`);
-}
-
-/**
- * What a server, or whatever stands before it, says against a request.
- *
- * @param {Answer} answer
- */
-function refusal({ status, headers, body }) {
-  let problem;
-  try {
-    problem = readJson(body);
-  } catch {
-    problem = {};
-  }
-  // Loki's routes explain a bad query in plain text.
-  const text = new TextDecoder().decode(body.subarray(0, headers.get('content-type')?.startsWith('text/plain') ? 2_000 : 200)).trim();
-  const name = String(problem.type ?? `http-${status}`).split('/').at(-1) ?? '';
-  const seconds = Number(headers.get('retry-after') ?? Number.NaN);
-  const waitMs = problem.retry_after_ms ?? (Number.isNaN(seconds) ? undefined : seconds * 1000);
-  const Kind = status === 412 ? PreconditionFailed : (REMOVALS.get(name) ?? ServerError);
-  return new Kind(status, name, String(problem.detail ?? problem.title ?? text), waitMs);
 }
 
 /**

@@ -42,6 +42,26 @@ export class PreconditionFailed extends ServerError {
   name = 'PreconditionFailed';
 }
 
+/** The ledger no longer has the history that a reader has seen, so reading on would skip events. */
+export class HistoryLost extends ServerError {
+  name = 'HistoryLost';
+
+  /**
+   * @param {string} detail
+   * @param {'restored' | 'expired' | 'other-ledger'} reason
+   * @param {number} partsAt
+   * @param {string} cursor
+   */
+  constructor(detail, reason, partsAt, cursor) {
+    super(409, 'history-lost', detail);
+    this.reason = reason;
+    /** The position at which the two histories part. */
+    this.partsAt = partsAt;
+    /** A consumer with this cursor goes on from there, and skips nothing that is kept. */
+    this.cursor = cursor;
+  }
+}
+
 /** The server says that retention has removed what the call needs. That is no sign of tampering, and only its word unless `isProven`. */
 export class Removed extends ServerError {
   name = 'Removed';
@@ -79,6 +99,33 @@ export class NoAnswer extends ScribeError {
   idempotencyKey;
 }
 
+/** A producer has no room for an event, which it has therefore not taken. */
+export class SpoolFull extends ScribeError {
+  name = 'SpoolFull';
+}
+
+/** What a producer reports to `onError`. */
+export class ProducerError extends ScribeError {
+  name = 'ProducerError';
+  /**
+   * Without a spool: the events of a refused batch.
+   *
+   * @type {Uint8Array[] | undefined}
+   */
+  events;
+
+  /**
+   * @param {'stalled' | 'batch-refused' | 'may-be-doubled' | 'batches-lost' | 'events-lost' | 'spool-damaged' | 'spool-failed' | 'spool-left'} type
+   * @param {string} message
+   * @param {ErrorOptions} [options]
+   */
+  constructor(type, message, options) {
+    super(message, options);
+    /** The name of what is wrong, which never changes. */
+    this.type = type;
+  }
+}
+
 /** What was answered, or given to be checked, does not hold. */
 export class VerificationError extends ScribeError {
   name = 'VerificationError';
@@ -111,4 +158,14 @@ export class UnknownSigner extends Undecided {
    * @type {string[]}
    */
   signers = [];
+}
+
+/**
+ * An option that is misspelt and passed over would make another call than the one that was meant.
+ *
+ * @param {object} unknown
+ */
+export function refuse(unknown) {
+  const [name] = Object.keys(unknown);
+  if (name !== undefined) throw new TypeError(`unknown option "${name}"`);
 }

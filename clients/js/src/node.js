@@ -1,5 +1,5 @@
 /**
- * The client for Node.js: the same, and it remembers in files.
+ * The client for Node.js: the same, and it remembers and spools in files.
  *
  * @module
  */
@@ -11,6 +11,7 @@ import { homedir } from 'node:os';
 import { dirname, isAbsolute, join } from 'node:path';
 
 import { Client as BrowserClient } from './client.js';
+import { nodeJs } from './producer/node-host.js';
 
 export * from './client.js';
 
@@ -75,6 +76,6 @@ export class Client extends BrowserClient {
    * @param {ClientOptions} [options]
    */
   constructor(servers, options) {
-    super(servers, options, inFiles);
+    super(servers, options, inFiles, nodeJs);
   }
 }

@@ -17,7 +17,11 @@ const fromUtf8 = new TextDecoder('utf-8', { ignoreBOM: true });
 
 const [PUT, DELETE] = [1, 2];
 const KEY_BYTES_MAX = 1024;
-const VALUE_BYTES_MAX = 64 << 20;
+export const VALUE_BYTES_MAX = 64 << 20;
+
+/** The media type of {@link frames}, and the bytes that each has before its key. */
+export const FRAMES = 'application/vnd.scribe.batch';
+export const FRAME_HEAD_BYTES = 8;
 
 /** The key whose versions hold the policies and the requests to erase. */
 export const RETENTION_KEY = '\0scribe\0retention';
@@ -143,10 +147,16 @@ export const marked = (path) => `${path}${path.includes('?') ? '&' : '?'}erased=
  * @returns {Uint8Array}
  */
 export function asBytes(text) {
-  if (text instanceof Uint8Array) return text;
+  checkBytes(text);
+  return typeof text === 'string' ? toUtf8(text) : text;
+}
+
+/** @param {Bytes} text */
+export function checkBytes(text) {
+  if (text instanceof Uint8Array) return;
+  if (typeof text !== 'string') throw new TypeError(`a key or value must be text or a Uint8Array, not ${quote(text)}: use JSON.stringify() for an object`);
   // Half a character would become another text.
-  if (typeof text === 'string' && !/\p{Surrogate}/u.test(text)) return toUtf8(text);
-  throw new TypeError(`a key or value must be text or a Uint8Array, not ${quote(text)}: use JSON.stringify() for an object`);
+  if (/\p{Surrogate}/u.test(text)) throw new TypeError(`the text that begins with ${quote(text)} has a lone surrogate: use toWellFormed() or JSON.stringify()`);
 }
 
 /**
@@ -211,6 +221,34 @@ export function frames(operations, keyBytesMin = 1) {
     at += 8 + key.length + length;
   }
   return body;
+}
+
+/**
+ * Writes what stands before an event in {@link frames}.
+ *
+ * @param {DataView} body
+ * @param {number} at
+ * @param {number} length Of the event.
+ */
+export function putEventHead(body, at, length) {
+  body.setUint32(at, PUT, true);
+  body.setUint32(at + 4, length, true);
+}
+
+/**
+ * The events in {@link frames} that this client has made.
+ *
+ * @param {Uint8Array} body
+ */
+export function eventsIn(body) {
+  const view = new DataView(body.buffer, body.byteOffset, body.length);
+  const events = [];
+  for (let at = 0; at < body.length; ) {
+    const start = at + FRAME_HEAD_BYTES;
+    at = start + view.getUint32(at + 4, true);
+    events.push(body.subarray(start, at));
+  }
+  return events;
 }
 
 /**
@@ -282,12 +320,36 @@ function readErasure({ request, value_sha256: hash }) {
   return { request, valueSha256: Uint8Array.from(hash.match(/../g) ?? [], (pair) => Number.parseInt(pair, 16)), isProven: false };
 }
 
+/** The server's cursor for all that a reader has seen. With it, the server refuses to go on in another history. */
+export class Seen {
+  #cursor = 'none';
+
+  /** What each request of the reader has to carry. */
+  get headers() {
+    return { 'scribe-seen': this.#cursor };
+  }
+
+  /** @param {unknown} cursor An answer's, if it has one. */
+  advance(cursor) {
+    if (cursor === undefined || cursor === null) return;
+    if (!isCursor(cursor)) throw new ScribeError(`the response has an invalid cursor: ${quote(cursor)}`);
+    this.#cursor = cursor;
+  }
+}
+
+/**
+ * @param {unknown} text
+ * @returns {text is string}
+ */
+export const isCursor = (text) => typeof text === 'string' && /^[\x21-\x7e]+$/.test(text);
+
 /** The records of a watch, from server-sent events, however the stream is cut. */
 export class Events {
   /** @type {string[]} What has come of events whose end has not. */
   #rest = [];
   /** @type {Removed | undefined} Set if the stream has ended at a removed record. The records before that one still count. */
   removed;
+  seen = new Seen();
   #decoder = new TextDecoder('utf-8', { ignoreBOM: true });
 
   /** @param {number} [start] */
@@ -337,8 +399,11 @@ export class Events {
       if (!Kind) throw new ScribeError(`the watch ended: ${detail}`);
       this.removed = new Kind(410, type, `the watch ended: ${detail}`);
     }
+    if (kind === 'seen') this.seen.advance(readJson(data).seen);
     if (kind !== 'put' && kind !== 'delete') return [];
-    const record = readRecord(readJson(data), { valueIsText: true });
+    const document = readJson(data);
+    const record = readRecord(document, { valueIsText: true });
+    this.seen.advance(document.seen);
     this.next = record.seq + 1;
     return [record];
   }

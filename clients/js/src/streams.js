@@ -92,7 +92,7 @@ export function streamOf({ seq, keyText }) {
 }
 
 /** @param {string} stream */
-function checkName(stream) {
+export function checkName(stream) {
   if (typeof stream === 'string' && /^[\w.-]{1,128}$/.test(stream)) return stream;
   throw new TypeError(`a stream name must be 1 to 128 letters, digits, ".", "_" or "-", not ${quote(stream)}`);
 }
@@ -125,6 +125,16 @@ function inPath(stream) {
  * @param {number} seq
  */
 export const eventKey = (stream, seq) => toUtf8(`${stream}/${seq.toString(16).padStart(16, '0')}`);
+
+/**
+ * The records that these events become from position `first` on.
+ *
+ * @param {string} stream
+ * @param {number} first
+ * @param {Uint8Array[]} values
+ * @returns {[Uint8Array, Uint8Array][]}
+ */
+export const eventsAt = (stream, first, values) => values.map((value, at) => [eventKey(stream, first + at), value]);
 
 /**
  * The bytes of each event to append.

@@ -25,10 +25,11 @@ import { NoAnswer } from './errors.js';
  * @param {string} server
  * @param {Request} request
  * @param {number} timeoutMs
+ * @param {AbortSignal} [end] Ends the wait early.
  * @returns {Promise<Answer>}
  */
-export async function exchange(server, request, timeoutMs) {
-  return inTime(server, timeoutMs, async (signal) => whole(await send(server, request, signal)));
+export async function exchange(server, request, timeoutMs, end) {
+  return inTime(server, timeoutMs, async (signal) => whole(await send(server, request, signal)), end);
 }
 
 /**
@@ -90,19 +91,35 @@ export class Stream {
  */
 export const wasNotSent = (failure) => ['ECONNREFUSED', 'ENOTFOUND', 'EAI_AGAIN'].includes(Object(failure.cause).cause?.code);
 
-/** @param {number} ms */
-export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+/**
+ * @param {number} ms
+ * @param {AbortSignal} [end] Ends the sleep early.
+ * @returns {Promise<void>}
+ */
+export const sleep = (ms, end) => new Promise((resolve) => {
+  const wake = () => {
+    clearTimeout(timer);
+    end?.removeEventListener('abort', wake);
+    resolve();
+  };
+  const timer = setTimeout(wake, end?.aborted ? 0 : ms);
+  end?.addEventListener('abort', wake);
+});
 
 /**
  * @template T
  * @param {string} server
  * @param {number} timeoutMs
  * @param {(signal: AbortSignal) => Promise<T>} answer
+ * @param {AbortSignal} [end]
  * @returns {Promise<T>}
  */
-async function inTime(server, timeoutMs, answer) {
+async function inTime(server, timeoutMs, answer, end) {
   const late = new AbortController();
   const timer = setTimeout(() => late.abort(new Error(`timed out after ${Math.round(timeoutMs)} ms`)), timeoutMs);
+  const abort = () => late.abort(end?.reason);
+  end?.addEventListener('abort', abort);
+  if (end?.aborted) abort();
   try {
     return await answer(late.signal);
   } catch (error) {
@@ -111,6 +128,7 @@ async function inTime(server, timeoutMs, answer) {
     throw new NoAnswer(`no answer from ${server}: ${message || code}`, { cause: error });
   } finally {
     clearTimeout(timer);
+    end?.removeEventListener('abort', abort);
   }
 }
 

@@ -122,6 +122,11 @@ export class Verifier {
     return this.#memory?.place;
   }
 
+  /** The header `Scribe-Receipt` that asks for the receipts which this verifier accepts. */
+  get receiptWanted() {
+    return this.#quorum ? `witnesses=${this.#quorum.count}` : 'true';
+  }
+
   /** Whether the API key lacks the grant `proofs`. With `evidence` it still gets digests, and proofs between their checkpoints. */
   get lacksProofs() {
     return this.#lacksProofs;

@@ -151,7 +151,7 @@ test('a key that no URL can name is written by batch and read by scan', async ()
 
 test('a server that is not there is told in time', async () => {
   await assert.rejects(new Client(nobody, { timeoutMs: 300 }).put('key', 'value'), (error) => {
-    return error instanceof NoAnswer && /^[0-9a-f]{32}$/.test(error.idempotencyKey);
+    return error instanceof NoAnswer && /^scribe-writer\/[0-9a-f]{32}\/1$/.test(error.idempotencyKey);
   });
 });
 

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { pipeline } from 'node:stream/promises';
 
-const KEPT = ['content-type', 'idempotency-replayed', 'retry-after', 'scribe-start', 'scribe-end', 'scribe-expired-before', 'scribe-time-ms'];
+const KEPT = ['content-type', 'idempotency-replayed', 'retry-after', 'scribe-start', 'scribe-end', 'scribe-expired-before', 'scribe-time-ms', 'scribe-seen', 'scribe-writer'];
 
 /**
  * Starts one. `change(path, text)` gives what is said instead of `text`, or a status; `pages(path, body)` answers what is not the

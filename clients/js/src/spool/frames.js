@@ -1,0 +1,121 @@
+/**
+ * The bytes of a spool's file, which the clients of all languages share. No I/O.
+ *
+ * ```text
+ * u32 length | u32 ~length | u32 CRC-32 of the event | event          little-endian, one frame for each event
+ * ```
+ *
+ * The second length tells a frame that a crash has cut from one whose length is damaged.
+ *
+ * @module
+ */
+
+// Older versions of Node.js lack `crc32`, and would fail at a named import.
+import zlib from 'node:zlib';
+
+import { EVENT_HEAD_BYTES as HEAD } from '../producer/queue.js';
+import { checkBytes, FRAME_HEAD_BYTES, putEventHead } from '../records.js';
+
+/** @import { Content } from '../producer/queue.js' */
+/** @import { Bytes } from '../records.js' */
+
+/** Most frames are built here, which saves an allocation. */
+const scratch = Buffer.allocUnsafeSlow(64 << 10);
+
+/**
+ * An event's frame, which is valid until the next call.
+ *
+ * @param {Bytes} event
+ * @returns {Uint8Array}
+ */
+export function toFrame(event) {
+  checkBytes(event);
+  const isText = typeof event === 'string';
+  const frame = HEAD + event.length * (isText ? 3 : 1) <= scratch.length ? scratch : Buffer.allocUnsafeSlow(HEAD + Buffer.byteLength(event));
+  const length = isText ? frame.write(event, HEAD) : event.length;
+  if (!isText) frame.set(event, HEAD);
+  frame.writeUInt32LE(length, 0);
+  frame.writeInt32LE(~length, 4);
+  frame.writeUInt32LE(zlib.crc32(new Uint8Array(frame.buffer, HEAD, length)), 8);
+  return new Uint8Array(frame.buffer, 0, HEAD + length);
+}
+
+/**
+ * All intact events of a file, as the body of a request.
+ *
+ * @param {Uint8Array} file
+ * @returns {Content & { end: number, isDamaged: boolean }} `end` is where a torn tail begins, or else the file's length.
+ */
+export function readFrames(file) {
+  const view = new DataView(file.buffer, file.byteOffset, file.length);
+  // The body's frames are shorter, so they move up within one copy of the file.
+  const body = new Uint8Array(file);
+  const bodyView = new DataView(body.buffer);
+  let [at, used, count, isDamaged] = [0, 0, 0, false];
+  while (at < file.length) {
+    const end = intactEnd(view, at);
+    if (end > 0) {
+      putEventHead(bodyView, used, end - at - HEAD);
+      body.copyWithin(used + FRAME_HEAD_BYTES, at + HEAD, end);
+      used += FRAME_HEAD_BYTES + end - at - HEAD;
+      count += 1;
+      at = end;
+    } else if (isTorn(file, view, at)) {
+      break;
+    } else {
+      isDamaged = true;
+      at = nextIntact(view, at);
+    }
+  }
+  return { body: body.subarray(0, used), count, end: at, isDamaged };
+}
+
+/**
+ * Where a frame says that it ends; 0 if it has no valid head.
+ *
+ * @param {DataView} view
+ * @param {number} at
+ */
+function claimedEnd(view, at) {
+  if (at + HEAD > view.byteLength || view.getInt32(at, true) !== ~view.getInt32(at + 4, true)) return 0;
+  return at + HEAD + view.getUint32(at, true);
+}
+
+/**
+ * Where a frame ends; 0 unless it is intact.
+ *
+ * @param {DataView} view
+ * @param {number} at
+ */
+function intactEnd(view, at) {
+  const end = claimedEnd(view, at);
+  if (end === 0 || end > view.byteLength) return 0;
+  return zlib.crc32(new Uint8Array(view.buffer, view.byteOffset + at + HEAD, end - at - HEAD)) === view.getUint32(at + 8, true) ? end : 0;
+}
+
+/**
+ * Whether the rest of the file is the beginning of a frame, and then perhaps the zeros that a power cut leaves.
+ *
+ * @param {Uint8Array} file
+ * @param {DataView} view
+ * @param {number} at
+ */
+function isTorn(file, view, at) {
+  const written = file.findLastIndex((byte) => byte !== 0) + 1;
+  if (written >= at + HEAD) return claimedEnd(view, at) > written;
+  return file.subarray(at + 4, Math.min(at + 8, written)).every((byte, index) => (byte ^ file[at + index]) === 0xff);
+}
+
+/**
+ * The first intact frame behind a damaged one, or the end of the file.
+ *
+ * @param {DataView} view
+ * @param {number} at
+ */
+function nextIntact(view, at) {
+  // An event may contain what looks like frames, so its own length is tried first.
+  const claimed = claimedEnd(view, at);
+  if (claimed > 0 && (claimed === view.byteLength || claimedEnd(view, claimed) > 0)) return claimed;
+  for (let next = at + 1; next < view.byteLength; next += 1) if (intactEnd(view, next) > 0) return next;
+  return view.byteLength;
+}
