@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
+import mmap
 import os
-from typing import Callable, Dict, Generic, Tuple, TypeVar
+import sys
+from contextlib import suppress
+from typing import Callable, Dict, Generic, Optional, Tuple, TypeVar, Union
 
 T = TypeVar("T")
+
+#: Linux gives a child zeros in place of such memory. Python has no name for it.
+_MADV_WIPEONFORK = 18
 
 #: How many forks lie behind this process. A descendant can get the id of a process that has ended.
 _forks = 0
@@ -26,6 +32,30 @@ class PerProcess(Generic[T]):
         """The value of the calling process."""
         own = os.getpid(), _forks
         return self._values[own] if own in self._values else self._values.setdefault(own, self._make())
+
+
+class _FlagByPid:
+    def __init__(self) -> None:
+        self._pid: Optional[int] = None
+
+    def __getitem__(self, _: int) -> int:
+        return self._pid == os.getpid()
+
+    def __setitem__(self, _: int, is_set: int) -> None:
+        self._pid = os.getpid() if is_set else None
+
+
+def flag_until_fork() -> Union[mmap.mmap, _FlagByPid]:
+    """A flag, at index 0, that is clear in every child, also after a fork from C.
+
+    On Linux, reading it needs no system call, which would be a tenth of the cost of a producer's ``send``.
+    """
+    if sys.platform == "linux":
+        with suppress(OSError):
+            page = mmap.mmap(-1, mmap.PAGESIZE, mmap.MAP_PRIVATE)
+            page.madvise(_MADV_WIPEONFORK)
+            return page
+    return _FlagByPid()
 
 
 def in_forked_children(call: Callable[[], None]) -> None:

@@ -112,7 +112,12 @@ def event_values(events: Iterable[Bytes]) -> List[bytes]:
 
 def event_frames(values: Sequence[bytes]) -> bytes:
     """The body of an append: batch frames with empty keys."""
-    return b"".join(_FRAME.pack(_PUT, 0, 0, len(value)) + value for value in values)
+    # No step of Python for each event: this is a part of what a producer costs.
+    lengths = list(map(len, values))
+    heads = {length: _FRAME.pack(_PUT, 0, 0, length) for length in set(lengths)}
+    parts = [b""] * (2 * len(values))
+    parts[::2], parts[1::2] = map(heads.__getitem__, lengths), values
+    return b"".join(parts)
 
 
 def stream_of(record: Record) -> str:

@@ -21,7 +21,7 @@ from typing import Callable, ClassVar, Dict, List, Optional, Set, Type, TypeVar,
 
 from ..blocking import run
 from ..errors import ScribeError
-from ..forks import in_forked_children
+from ..forks import flag_until_fork, in_forked_children
 from ..records import Bytes, as_bytes
 from ..streams import check_name
 from ..writes import Writes
@@ -56,8 +56,9 @@ class BaseProducer:
         self._is_closed = False
         # Process ids also detect forks from C, which skip the hooks.
         self._openings: Dict[int, Opening] = {}
-        #: The backlogs whose threads run, and will be flushed at the end of the process.
-        self._running: Dict[int, Backlog] = {}
+        #: Set while ``_backlog`` is this process's, its threads run, and the last flush is still to come.
+        self._is_running = flag_until_fork()
+        self._backlog: Backlog
 
     def send(self, event: Bytes) -> None:
         """Takes an event, without waiting for the ledger or for a sync. Once this returns, the event is stored once.
@@ -65,13 +66,11 @@ class BaseProducer:
         Raises :class:`~scribe_ledger.SpoolFull`, or ``ValueError`` for an event that the ledger cannot store.
         """
         data = event.encode() if type(event) is str else as_bytes(event)
-        backlog = self._running.get(getpid())
-        if backlog is None:
+        if not self._is_running[0]:
             opening = self._open()
-            if opening.pid not in self._running:
+            if not self._is_running[0]:
                 return opening.append_late(data)
-            backlog = opening.backlog
-        return backlog.append(data)
+        return self._backlog.append(data)
 
     @property
     def pending(self) -> int:
@@ -112,13 +111,13 @@ class BaseProducer:
             made = Opening(backlog, self._client.connect(), self._report, self._client.timeout)
             opening = self._openings.setdefault(pid, made)
         if opening.start() and _ending_pid != pid:
-            self._running[pid] = opening.backlog
+            self._backlog = opening.backlog
+            self._is_running[0] = True
         return opening
 
     def _abandon(self, but: Optional[int]) -> None:
         """Lets go of what other processes have opened, so that their locks end with them."""
         for pid in self._openings.copy().keys() - {but}:
-            self._running.pop(pid, None)
             if opening := self._openings.pop(pid, None):
                 self._report.threads.clear()
                 opening.backlog.abandon()
@@ -227,7 +226,7 @@ def _finish_all() -> None:
     global _ending_pid
     _ending_pid, began = getpid(), monotonic()
     for producer in _unclosed.copy():
-        producer._running.clear()
+        producer._is_running[0] = False
         producer._report.flush()
         if opening := producer._openings.get(_ending_pid):
             opening.finish(began)
@@ -235,6 +234,7 @@ def _finish_all() -> None:
 
 def _abandon_all() -> None:
     for producer in _unclosed.copy():
+        producer._is_running[0] = False
         producer._abandon(but=None)
 
 

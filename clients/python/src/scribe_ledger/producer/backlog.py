@@ -27,6 +27,9 @@ from .frames import ALL_BITS, HEAD, HEAD_BYTES, Content, read_frames
 #: A batch stays below this size, unless it is one event.
 BATCH_BYTES = 1 << 20
 
+#: So many batches also keep their events as a list. That spares reading them, and survives the deletion of a spool.
+_LISTED_BATCHES_MAX = 8
+
 #: In the place of a part's name. It sorts after the names of adopted parts, which go first.
 OWN = "own"
 
@@ -57,6 +60,8 @@ class Batch:
         #: The wall clock when it got its number.
         self.numbered_at = 0.0
         self.data = b""
+        #: Its events, unless it is far back in the backlog, or their order is in doubt.
+        self.listed: Optional[List[bytes]] = None
 
     def measure(self) -> None:
         """Brings ``size`` up to date."""
@@ -103,17 +108,25 @@ class Backlog:
         length = len(event)
         if length > _VALUE_BYTES_MAX:
             raise ValueError(f"an event must be at most 64 MiB, not {length} bytes")
+        # As frame_of, without the cost of the call.
         frame = _pack_head(length, length ^ ALL_BITS, crc32(event)) + event
         size = length + HEAD_BYTES
         with self.lock:
             while True:
                 batch = self._newest
-                if batch.room < size:
+                room = batch.room - size
+                if room < 0:
                     self._make_room(size)
                     continue
-                batch.room -= size
+                batch.room = room
                 try:
                     if batch.file.write(frame) == size:
+                        listed = batch.listed
+                        if listed is not None:
+                            listed.append(event)
+                            # Another event has come in between.
+                            if batch.room != room:
+                                batch.listed = None
                         return
                 except ValueError:
                     if not batch.file.closed:
@@ -180,6 +193,7 @@ class Backlog:
                 batch = self._create((OWN, next(self._indexes)))
             except OSError as error:
                 self._fail(error)
+            batch.listed = [] if len(self.batches) < _LISTED_BATCHES_MAX else None
             self.batches[batch.place] = self._newest = batch
             self.bell.ring()
             # A call that has interrupted this one may have begun a later batch, or closed the producer.
@@ -197,9 +211,16 @@ class Backlog:
 
     def read(self, batch: Batch) -> Content:
         """What an ended batch holds. Raises ``FileNotFoundError`` if it is lost."""
+        events = list(batch.listed or ())
+        # An interrupted `send` may have written its event without listing it.
+        if events and sum(map(len, events)) + HEAD_BYTES * len(events) == batch.size:
+            return Content(events, batch.size, is_damaged=False)
+        return self._read(batch)
+
+    def _read(self, batch: Batch) -> Content:
         return read_frames(batch.data, batch.may_be_torn)
 
-    def number(self, batch: Batch, numbered: Numbered, now: float) -> Optional[ScribeError]:
+    def number(self, batch: Batch, numbered: Numbered, now: float, events: List[bytes]) -> Optional[ScribeError]:
         """Binds a batch to a number, for whoever sends it later. Returns what is to be reported."""
         batch.numbered, batch.numbered_at = numbered, now
         return None
@@ -211,7 +232,7 @@ class Backlog:
     def remove(self, batch: Batch) -> None:
         """Forgets a batch that needs no more attempts."""
         self.batches.pop(batch.place, None)
-        batch.data = b""
+        batch.data, batch.listed = b"", None
 
     def settle(self) -> None:
         """Makes the removals so far durable."""

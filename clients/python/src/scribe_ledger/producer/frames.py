@@ -32,6 +32,11 @@ class Content(NamedTuple):
     is_damaged: bool
 
 
+def frame_of(event: bytes) -> bytes:
+    """The frame of an event."""
+    return HEAD.pack(len(event), len(event) ^ ALL_BITS, crc32(event)) + event
+
+
 def read_frames(data: bytes, may_be_torn: bool) -> Content:
     """Reads a file. A torn tail, as a kill or a power cut leaves it, is no damage if the file ``may_be_torn``."""
     events: List[bytes] = []
@@ -47,7 +52,7 @@ def read_frames(data: bytes, may_be_torn: bool) -> Content:
 
 
 def _read_intact(data: bytes, at: int, before: int, events: List[bytes]) -> int:
-    """Adds the events of frames that begin ``before``, and gives where they end. This loop is a sender's cost."""
+    """Adds the events of frames that begin ``before``, and gives where they end."""
     head, add, last = HEAD.unpack_from, events.append, min(before - 1, len(data) - HEAD_BYTES)
     while at <= last:
         length, complement, crc = head(data, at)

@@ -55,14 +55,7 @@ class Owner:
     def forget(self) -> None:
         """Closes the descriptors. Unlocking in a forked child would unlock for the parent, too."""
         while self._held:
-            close_if_same(*self._held.popitem())
-
-
-def close_if_same(inode: int, descriptor: int) -> None:
-    """Closes a descriptor, unless a child has closed all that it inherited, and opened other files since."""
-    with suppress(OSError):
-        if os.fstat(descriptor).st_ino == inode:
-            os.close(descriptor)
+            os.close(self._held.popitem()[1])
 
 
 def is_dead(directory: str, owner: str) -> bool:

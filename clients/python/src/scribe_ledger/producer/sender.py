@@ -25,6 +25,9 @@ T = TypeVar("T")
 #: How long a batch gathers events while the sender is free.
 _LINGER_SECONDS = 0.05
 
+#: The least time between two batches that are neither full nor flushed. A batch costs as much as 200 events.
+_INTERVAL_SECONDS = 0.25
+
 #: How long the one attempt to close a writer may take.
 CLOSING_SECONDS = 1.0
 
@@ -52,6 +55,7 @@ class Sender:
         self._next: Optional[Numbered] = None
         self._numbered_at = 0.0
         self._last_seconds = 0.0
+        self._next_due = 0.0
         #: The wall clock at the current batch's first attempt that may have been stored.
         self._doubted_at: Optional[float] = None
 
@@ -71,9 +75,10 @@ class Sender:
             self._ring()
         elif batch is None:
             run(backlog.bell.wait(_IDLE_SECONDS))
-        elif not batch.is_ended and (young := batch.began + _LINGER_SECONDS - monotonic()) > 0:
+        elif not batch.is_ended and (young := max(batch.began + _LINGER_SECONDS, self._next_due) - monotonic()) > 0:
             run(backlog.bell.wait(young))
         elif backlog.end(batch, _LINGER_SECONDS):
+            self._next_due = monotonic() + _INTERVAL_SECONDS
             self._deliver(batch)
 
     def _deliver(self, batch: Batch) -> None:
@@ -118,7 +123,7 @@ class Sender:
         self._doubted_at = batch.numbered_at if found else None
         while True:
             numbered = found or self._take_number()
-            self._persist(partial(self._number, batch, numbered))
+            self._persist(partial(self._number, batch, numbered, events))
             named = self._writes.named(request, f"{numbered.key}/keep")
             # No other request can have the first number of a writer that was just drawn.
             may_be_taken = found is not None or numbered.number > 1
@@ -148,8 +153,8 @@ class Sender:
         numbered, self._next, self._numbered_at = self._next or Numbered.draw(), None, time()
         return numbered
 
-    def _number(self, batch: Batch, numbered: Numbered, _: Retries) -> None:
-        if report := self._backlog.number(batch, numbered, time()):
+    def _number(self, batch: Batch, numbered: Numbered, events: List[bytes], _: Retries) -> None:
+        if report := self._backlog.number(batch, numbered, time(), events):
             self._report(report)
 
     def _attempt(

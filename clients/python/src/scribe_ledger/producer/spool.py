@@ -27,16 +27,13 @@ from typing import BinaryIO, Dict, Iterator, List, Optional, Set
 from ..errors import ScribeError
 from ..writes import Numbered
 from .backlog import OWN, Backlog, Batch, Place, Released
-from .frames import Content, read_frames
-from .owners import Owner, close_if_same, is_dead, remove_if_dead
+from .frames import Content, frame_of
+from .owners import Owner, is_dead, remove_if_dead
 
 _PART = re.compile(r"v1@(?P<part>\d{13}-[0-9a-f]{8})@(?P<owner>[0-9a-f]{16})@(?P<stream>.+)")
 _ANY_PART = re.compile(r"v\d+@(?:.*@(?P<owner>[0-9a-f]{16})(?:@|$))?.*")
 _LOCK = re.compile(r"([0-9a-f]{16})\.lock")
 _FILE = re.compile(r"(\d{12})\.(?:events|([0-9a-f]{32})\.([1-9]\d*)\.(\d+)\.batch)")
-
-#: So many files stay open, which lets their events survive the deletion of the spool.
-_OPEN_FILES_MAX = 16
 
 #: The producer of another stream gets so long to start, before its parts are reported as left.
 _LEFT_SECONDS = 5.0
@@ -52,19 +49,9 @@ class _File(Batch):
         super().__init__(place, file)
         self.path = path
         self.synced_bytes = 0
-        #: The descriptor by its inode, while the file is open. Whoever pops it closes it.
-        self.opened: Dict[int, int] = {}
-        self.stays_open = False
-
-    def close_descriptor(self) -> None:
-        """Call it once ``file`` is closed."""
-        with suppress(KeyError):
-            close_if_same(*self.opened.popitem())
 
     def _close(self) -> None:
         self.file.close()
-        if not self.stays_open:
-            self.close_descriptor()
 
 
 class Spool(Backlog):
@@ -101,32 +88,24 @@ class Spool(Backlog):
 
     def _create(self, place: Place) -> Batch:
         path = os.path.join(self._own, f"{place[1]:012}.events")
-        flags = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_APPEND
         try:
-            descriptor = os.open(path, flags, 0o600)
+            return _File(place, path, FileIO(path, "x", opener=_open_private))
         except FileNotFoundError:
             self.open()
-            descriptor = os.open(path, flags, 0o600)
-        batch = _File(place, path, FileIO(descriptor, "w", closefd=False))
-        batch.opened[os.fstat(descriptor).st_ino] = descriptor
-        batch.stays_open = len(self.batches) < _OPEN_FILES_MAX
-        return batch
+            return _File(place, path, FileIO(path, "x", opener=_open_private))
 
-    def read(self, batch: Batch) -> Content:
+    def _read(self, batch: Batch) -> Content:
         assert isinstance(batch, _File)
-        with self._change(), self._opened(batch) as descriptor:
-            size = os.fstat(descriptor).st_size
-            batch.data = os.pread(descriptor, size, 0)
-            if len(batch.data) < size:
-                raise OSError(f"cannot read all of {batch.path}")
-            content = read_frames(batch.data, batch.may_be_torn)
+        with self._change():
+            batch.data = Path(batch.path).read_bytes()
+            content, size = super()._read(batch), len(batch.data)
             if content.size < size:
                 # In a file with a number, a torn tail would be damage.
-                os.ftruncate(descriptor, content.size)
+                os.truncate(batch.path, content.size)
                 batch.size, batch.synced_bytes = content.size, 0
             return content._replace(is_damaged=True) if size < batch.size else content
 
-    def number(self, batch: Batch, numbered: Numbered, now: float) -> Optional[ScribeError]:
+    def number(self, batch: Batch, numbered: Numbered, now: float, events: List[bytes]) -> Optional[ScribeError]:
         assert isinstance(batch, _File)
         name = f"{batch.place[1]:012}.{numbered.writer}.{numbered.number}.{int(now * 1000)}.batch"
         report = None
@@ -136,7 +115,8 @@ class Spool(Backlog):
             if self._unsettled != folder:
                 self.settle()
             try:
-                self._sync_file(batch)
+                _sync(batch.path)
+                batch.synced_bytes = batch.size
                 if batch.numbered != numbered:
                     os.rename(batch.path, os.path.join(folder, name))
             except FileNotFoundError:
@@ -146,11 +126,10 @@ class Spool(Backlog):
                 )
                 self.open()
                 os.makedirs(folder, 0o700, exist_ok=True)
-                _write(os.path.join(folder, name), batch.data)
-                batch.numbered = None
+                _write(os.path.join(folder, name), b"".join(map(frame_of, events)))
             if batch.numbered != numbered:
                 batch.path = os.path.join(folder, name)
-                super().number(batch, numbered, now)
+                super().number(batch, numbered, now, events)
             self._unsynced.add(folder)
             self._sync_folders()
             # From here on, whoever finds the batch sends it under this number.
@@ -179,7 +158,6 @@ class Spool(Backlog):
             with suppress(FileNotFoundError):
                 os.unlink(batch.path)
             self._unsettled = folder
-            batch.close_descriptor()
             super().remove(batch)
             if batch.place[0] != OWN and not self._has_batches_of(batch.place[0]):
                 self._remove_part(folder)
@@ -324,17 +302,10 @@ class Spool(Backlog):
 
     def _close_files(self) -> None:
         for batch in self.batches.copy().values():
-            assert isinstance(batch, _File)
             batch.file.close()
-            batch.close_descriptor()
 
     def _folder_of(self, part: str) -> str:
         return os.path.join(self.path, f"v1@{part}@{self._owner.name}@{self.stream}")
-
-    def _sync_file(self, batch: _File) -> None:
-        with self._opened(batch) as descriptor:
-            os.fsync(descriptor)
-        batch.synced_bytes = batch.size
 
     def _sync_folders(self) -> None:
         with self._changing:
@@ -347,14 +318,6 @@ class Spool(Backlog):
                 except OSError:
                     self._unsynced.add(folder)
                     raise
-
-    @contextmanager
-    def _opened(self, batch: _File) -> Iterator[int]:
-        for descriptor in batch.opened.copy().values():
-            yield descriptor
-            return
-        with open(batch.path, "r+b", buffering=0) as file:
-            yield file.fileno()
 
     @contextmanager
     def _change(self) -> Iterator[None]:
@@ -374,9 +337,13 @@ def _sync(path: str) -> None:
             os.close(descriptor)
 
 
+def _open_private(path: str, flags: int) -> int:
+    return os.open(path, flags, 0o600)
+
+
 def _write(path: str, data: bytes) -> None:
     try:
-        with open(path, "wb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
+        with open(path, "wb", opener=_open_private) as file:
             file.write(data)
             file.flush()
             os.fsync(file.fileno())
