@@ -26,7 +26,7 @@ import { sleep } from './transport.js';
 import { Verifier } from './verifying.js';
 import { sendWrite, WriterPool } from './writes.js';
 
-export { Erased, Expired, HistoryLost, NoAnswer, PreconditionFailed, ProducerError, Removed, ScribeError, ServerError, SpoolFull, Undecided, UnknownSigner, VerificationError } from './errors.js';
+export { BatchRefused, Erased, Expired, HistoryLost, NoAnswer, PreconditionFailed, ProducerError, Removed, ScribeError, ServerError, SpoolFull, Undecided, UnknownSigner, VerificationError } from './errors.js';
 export { Checkpoint, Quorum, Receipt, VerifierKey, WitnessKey } from './proof/index.js';
 export { quote } from './logql.js';
 export { Record } from './records.js';

@@ -99,23 +99,30 @@ export class NoAnswer extends ScribeError {
   idempotencyKey;
 }
 
+/** The ledger will never take a producer's batch, so the producer has gone on without it. */
+export class BatchRefused extends ServerError {
+  name = 'BatchRefused';
+  /** @type {Uint8Array[]} */
+  events = [];
+  /**
+   * The file in the spool that has the request's body. Without a spool, only `events` has them.
+   *
+   * @type {string | undefined}
+   */
+  path;
+}
+
 /** A producer has no room for an event, which it has therefore not taken. */
 export class SpoolFull extends ScribeError {
   name = 'SpoolFull';
 }
 
-/** What a producer reports to `onError`. */
+/** What a producer reports to `onError`, apart from {@link BatchRefused}. */
 export class ProducerError extends ScribeError {
   name = 'ProducerError';
-  /**
-   * Without a spool: the events of a refused batch.
-   *
-   * @type {Uint8Array[] | undefined}
-   */
-  events;
 
   /**
-   * @param {'stalled' | 'batch-refused' | 'may-be-doubled' | 'batches-lost' | 'events-lost' | 'spool-damaged' | 'spool-failed' | 'spool-left'} type
+   * @param {'stalled' | 'may-be-doubled' | 'batches-lost' | 'events-lost' | 'spool-damaged' | 'spool-failed' | 'spool-left'} type
    * @param {string} message
    * @param {ErrorOptions} [options]
    */

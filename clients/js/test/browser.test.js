@@ -25,6 +25,10 @@ const script = `
     for await (const record of ledger.history('visit')) said.push(record.text);
     const { size, origin } = await ledger.checkpoint();
     said.push(size, Object.keys(localStorage).includes('scribe/checkpoints/' + encodeURIComponent(origin) + '.json'));
+    const producer = ledger.producer('clicks', { spool: null });
+    producer.send('click');
+    await producer.close();
+    for await (const event of ledger.events('clicks')) said.push(event.text);
   } catch (error) {
     said.push(String(error.stack));
   }
@@ -58,6 +62,6 @@ test('a page verifies what it reads, and remembers it', { timeout: 120_000 }, as
     await ended;
   });
   const said = await Promise.race([told, ended]);
-  assert.deepEqual(said, ['first', 'second', 'second', 'first', 2, true]);
+  assert.deepEqual(said, ['first', 'second', 'second', 'first', 2, true, 'click']);
   return undefined;
 });

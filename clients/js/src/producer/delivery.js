@@ -12,7 +12,7 @@
  * @module
  */
 
-import { ProducerError, ServerError } from '../errors.js';
+import { BatchRefused, ProducerError, ServerError } from '../errors.js';
 import { mayHaveArrived } from '../link.js';
 import { eventsIn, FRAMES } from '../records.js';
 import { appendPath, eventsAt } from '../streams.js';
@@ -41,7 +41,7 @@ import { Writer } from './writer.js';
  */
 
 /** The ledger's own objections to a body. Its other answers with these statuses, such as `tls-required`, end with a change of settings. */
-const REFUSALS = ['malformed', 'invalid-key', 'too-large', 'unsupported-media-type'];
+const REFUSALS = ['malformed', 'too-large', 'unsupported-media-type'];
 
 /** A server has this long to answer, and a millisecond more for so many bytes. */
 export const PATIENCE_MS = 3_000;
@@ -182,11 +182,11 @@ export class Delivery {
    * @param {ServerError} cause
    */
   async #setAside(job, cause) {
-    const file = await this.#store.keepRefused(job.batch, job.body);
+    const path = await this.#store.keepRefused(job.batch, job.body);
     const doubt = job.mayBeStored ? ' An earlier attempt may have stored them.' : '';
-    const advice = file ? `Correct the cause, and post ${file} as ${FRAMES}` : 'They are in the field events of this error';
-    const error = new ProducerError('batch-refused', `the ledger has refused ${job.count} events: ${cause.message}.${doubt} ${advice}`, { cause });
-    if (!file) error.events = eventsIn(job.body);
+    const advice = path ? `Correct the cause, and post ${path} as ${FRAMES}` : 'Only the field events of this error has them';
+    const detail = `the ledger has refused ${job.count} events: ${cause.detail}.${doubt} ${advice}`;
+    const error = Object.assign(new BatchRefused(cause.status, cause.type, detail), { events: eventsIn(job.body), path });
     // The ledger would take the gap in this writer's numbers for a loss.
     if (job.writer === this.#writer) this.#writer = new Writer();
     this.#reports.fail(error);

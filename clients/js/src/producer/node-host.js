@@ -20,7 +20,7 @@ const onExit = () => endings.forEach((ending) => ending.onExit());
 /** @type {Host} */
 export const nodeJs = {
   // Each chunk of output waits for a turn of the event loop, which may be busy.
-  gzip: (body) => promisify(gzip)(body, { level: 1, chunkSize: body.length + 1024 }),
+  gzip: (body) => promisify(gzip)(body, { level: 1, chunkSize: 1024 + (body.length >> 2) }),
   // An application may have sent the global console to a logger, and that to a producer.
   print: (line) => new Console(process.stderr).error(line),
   later: (run, ms) => setTimeout(run, ms).unref(),

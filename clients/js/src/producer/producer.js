@@ -16,6 +16,7 @@ import { Destination } from './destination.js';
 import { inMemory } from './in-memory.js';
 import { Sender } from './sender.js';
 
+/** @import { BatchRefused } from '../errors.js' */
 /** @import { Bytes } from '../records.js' */
 /** @import { Ledger } from './delivery.js' */
 /** @import { Reports, Store } from './queue.js' */
@@ -25,7 +26,7 @@ import { Sender } from './sender.js';
  * @property {string | null} spool The directory in which events wait for the ledger, on a local disk. Processes may share it, and
  *   adopt what dead ones have left. It needs Node.js 20.15. With null, events wait in memory, and are lost with the program.
  * @property {number} [maxBytes] How much may wait, with 12 bytes for each event: 1 GiB with a spool, and 64 MiB without.
- * @property {(error: ProducerError) => void} [onError] Is told of a failure that lasts, and of events that are refused, lost or
+ * @property {(error: ProducerError | BatchRefused) => void} [onError] Is told of a failure that lasts, and of events that are refused, lost or
  *   perhaps doubled. By default, each report is a line on standard error.
  */
 
@@ -58,7 +59,7 @@ export class Producer {
   /** When the last farewell ended, and which batches it was for. */
   #farewell = { endedAt: -Infinity, mark: 0 };
   #reportDropped = () => {};
-  /** @type {{ count: number, thrown: number, last?: ProducerError }} Losses and refusals, and how many of them a `flush` has thrown. */
+  /** @type {{ count: number, thrown: number, last?: ScribeError }} Losses and refusals, and how many of them a `flush` has thrown. */
   #failures = { count: 0, thrown: 0 };
 
   /**
@@ -128,8 +129,8 @@ export class Producer {
 
   /**
    * Waits until the ledger has acknowledged all events so far, adopted ones included. After `timeoutMs`, by default the
-   * client's, it throws `NoAnswer`, and the producer keeps trying. It throws a `ProducerError` if events were refused or lost
-   * since the last flush.
+   * client's, it throws `NoAnswer`, and the producer keeps trying. If events were refused or lost since the last flush, it throws
+   * what `onError` got.
    *
    * @overload
    * @param {{ timeoutMs?: number }} [options]
@@ -253,7 +254,7 @@ export class Producer {
     return left;
   }
 
-  /** @param {ProducerError} error */
+  /** @param {ProducerError | BatchRefused} error */
   async #report(error) {
     try {
       if (this.#onError) await this.#onError(error);

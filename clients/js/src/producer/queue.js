@@ -7,7 +7,7 @@
 import { SpoolFull } from '../errors.js';
 import { VALUE_BYTES_MAX } from '../records.js';
 
-/** @import { ProducerError } from '../errors.js' */
+/** @import { BatchRefused, ProducerError } from '../errors.js' */
 /** @import { Bytes } from '../records.js' */
 
 /**
@@ -25,7 +25,7 @@ import { VALUE_BYTES_MAX } from '../records.js';
  *
  * @typedef {object} Reports
  * @property {(error: ProducerError) => void} tell Tells the application.
- * @property {(error: ProducerError) => void} fail Also fails the next `flush` or `close`: events are not stored, and will not be.
+ * @property {(error: ProducerError | BatchRefused) => void} fail Also fails the next `flush` or `close`: events are not stored, and will not be.
  * @property {() => void} onAdoption The queue has more batches.
  */
 

@@ -7,7 +7,7 @@
  */
 
 import { ProducerError } from '../errors.js';
-import { isTableFull } from '../link.js';
+import { isTableFull, PAUSE_MS } from '../link.js';
 import { Outage } from '../outage.js';
 import { Delivery, PATIENCE_MS } from './delivery.js';
 
@@ -166,7 +166,8 @@ export class Sender {
     this.#link.turn();
     const mayHaveEnded = !this.#hasNews && this.#waiters.size === 0;
     if (hasHung && outage.isTotal && mayHaveEnded) this.#sleep('resting', restMs(this.#delivery.patienceMs));
-    else this.#sleep('pausing', pauseMs);
+    // Closing an aborted connection takes a moment, in which the program cannot end.
+    else this.#sleep('pausing', hasHung ? Math.max(pauseMs, PAUSE_MS) : pauseMs);
     if (!outage.takeReport(isTableFull(cause))) return;
     const what = `nothing was stored for ${outage.seconds} s, and ${this.#queue.pending} bytes wait: ${cause.message}. The producer keeps trying`;
     this.#reports.tell(new ProducerError('stalled', what, { cause }));

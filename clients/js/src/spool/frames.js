@@ -16,7 +16,6 @@ import zlib from 'node:zlib';
 import { EVENT_HEAD_BYTES as HEAD } from '../producer/queue.js';
 import { checkBytes, FRAME_HEAD_BYTES, putEventHead } from '../records.js';
 
-/** @import { Content } from '../producer/queue.js' */
 /** @import { Bytes } from '../records.js' */
 
 /** Most frames are built here, which saves an allocation. */
@@ -41,33 +40,41 @@ export function toFrame(event) {
 }
 
 /**
- * All intact events of a file, as the body of a request.
+ * Finds the intact frames of a file.
  *
  * @param {Uint8Array} file
- * @returns {Content & { end: number, isDamaged: boolean }} `end` is where a torn tail begins, or else the file's length.
+ * @returns {{ starts: number[], end: number, isDamaged: boolean }} `end` is where a torn tail begins, or else the file's length.
  */
-export function readFrames(file) {
+export function findFrames(file) {
   const view = new DataView(file.buffer, file.byteOffset, file.length);
-  // The body's frames are shorter, so they move up within one copy of the file.
-  const body = new Uint8Array(file);
-  const bodyView = new DataView(body.buffer);
-  let [at, used, count, isDamaged] = [0, 0, 0, false];
+  const starts = [];
+  let [at, isDamaged] = [0, false];
   while (at < file.length) {
     const end = intactEnd(view, at);
-    if (end > 0) {
-      putEventHead(bodyView, used, end - at - HEAD);
-      body.copyWithin(used + FRAME_HEAD_BYTES, at + HEAD, end);
-      used += FRAME_HEAD_BYTES + end - at - HEAD;
-      count += 1;
-      at = end;
-    } else if (isTorn(file, view, at)) {
-      break;
-    } else {
-      isDamaged = true;
-      at = nextIntact(view, at);
-    }
+    if (end > 0) starts.push(at);
+    else if (isTorn(file, view, at)) break;
+    else isDamaged = true;
+    at = end || nextIntact(view, at);
   }
-  return { body: body.subarray(0, used), count, end: at, isDamaged };
+  return { starts, end: at, isDamaged };
+}
+
+/**
+ * Turns these frames into the body of a request. Its frames are shorter, so it overwrites the file's bytes.
+ *
+ * @param {Uint8Array} file
+ * @param {number[]} starts
+ */
+export function intoBody(file, starts) {
+  const view = new DataView(file.buffer, file.byteOffset, file.length);
+  let used = 0;
+  for (const at of starts) {
+    const length = view.getUint32(at, true);
+    putEventHead(view, used, length);
+    file.copyWithin(used + FRAME_HEAD_BYTES, at + HEAD, at + HEAD + length);
+    used += FRAME_HEAD_BYTES + length;
+  }
+  return file.subarray(0, used);
 }
 
 /**

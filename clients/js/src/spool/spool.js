@@ -15,7 +15,7 @@ import { ProducerError, ScribeError, SpoolFull } from '../errors.js';
 import { Queue } from '../producer/queue.js';
 import { adoptParts, removeIfEmpty } from './adoption.js';
 import { FILE_MODE, hasCode, isThere, makeFolder, sync, SYNC_MS, unlessGone, Unsynced, writeDurably } from './disk.js';
-import { readFrames, toFrame } from './frames.js';
+import { findFrames, intoBody, toFrame } from './frames.js';
 import { Lock } from './lock.js';
 import { batchName, newPart, partName, readBatchName, REFUSED, refusedName } from './names.js';
 
@@ -25,7 +25,7 @@ import { batchName, newPart, partName, readBatchName, REFUSED, refusedName } fro
 
 /**
  * @typedef {Part & { path: string }} Folder
- * @typedef {Batch & { part: Folder, index: number, path: string, held?: Uint8Array }} File `held` has its bytes once they are read.
+ * @typedef {Batch & { part: Folder, index: number, path: string, held?: Uint8Array }} File `held` has its bytes from when they are read.
  */
 
 const ADOPTION_MS = 2_000;
@@ -104,8 +104,8 @@ export class Spool {
     if (batch === this.queue.filling) this.#takeFilling();
     batch.held ??= unlessGone(() => readFileSync(batch.path));
     if (!batch.held) return this.#dropGone(batch);
-    const { body, count, end, isDamaged } = readFrames(batch.held);
-    const isTorn = end < batch.held.length;
+    const { starts, end, isDamaged } = findFrames(batch.held);
+    const [count, isTorn] = [starts.length, end < batch.held.length];
     // A batch was synced before it got its number, and this producer knows what it has written itself.
     if (isDamaged || (batch.ticket && (isTorn || count === 0)) || count < (batch.count ?? 0)) {
       const copy = await this.#keep(batch, 'damaged', batch.held);
@@ -114,7 +114,7 @@ export class Spool {
     } else if (isTorn) {
       unlessGone(() => truncateSync(batch.path, end));
     }
-    if (count > 0) return { body, count };
+    if (count > 0) return { body: intoBody(batch.held, starts), count };
     this.remove(batch);
     return undefined;
   }
@@ -311,8 +311,6 @@ export class Spool {
     }
     this.#parts.set(part.path, part);
     this.queue.adopt(batches);
-    // Their producer may have died before it synced them.
-    for (const path of [part.path, ...batches.map(([file]) => file).sort().slice(-1)]) this.#unsynced.add(path);
     this.#reports.onAdoption();
   }
 
