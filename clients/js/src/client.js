@@ -32,13 +32,11 @@ export { quote } from './logql.js';
 export { Record } from './records.js';
 export { Consumer, Producer };
 
-/** @import { ConsumerOptions } from './consumer.js' */
 /** @import { Count, Results, Series } from './counts.js' */
 /** @import { Doubt } from './link.js' */
 /** @import { Reading } from './logql.js' */
 /** @import { Storage } from './memory.js' */
 /** @import { Host } from './producer/host.js' */
-/** @import { ProducerOptions } from './producer/producer.js' */
 /** @import { Checkpoint } from './proof/note.js' */
 /** @import { Bytes, Record, Written } from './records.js' */
 /** @import { SearchOptions } from './search.js' */
@@ -47,6 +45,12 @@ export { Consumer, Producer };
 /** @import { Time } from './times.js' */
 /** @import { Answer, Request } from './transport.js' */
 /** @import { Write } from './writes.js' */
+
+/**
+ * @typedef {import('./consumer.js').ConsumerOptions} ConsumerOptions
+ * @typedef {import('./consumer.js').EventBatch} EventBatch
+ * @typedef {import('./producer/producer.js').ProducerOptions} ProducerOptions
+ */
 
 /**
  * @typedef {object} ClientOptions

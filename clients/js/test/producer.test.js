@@ -59,7 +59,7 @@ for (const kind of ['spool', 'memory']) {
       if (answers.length === 5) producer.send('second');
       return answers.shift();
     });
-    // With so many servers, no attempt waits.
+    // With so many servers, no pause grows.
     const { producer, reports } = await open(t, Array(11).fill(url));
     producer.send('first');
     await until(() => stored.length === 2);

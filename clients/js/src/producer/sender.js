@@ -167,7 +167,7 @@ export class Sender {
     const mayHaveEnded = !this.#hasNews && this.#waiters.size === 0;
     if (hasHung && outage.isTotal && mayHaveEnded) this.#sleep('resting', restMs(this.#delivery.patienceMs));
     // Closing an aborted connection takes a moment, in which the program cannot end.
-    else this.#sleep('pausing', hasHung ? Math.max(pauseMs, PAUSE_MS) : pauseMs);
+    else this.#sleep('pausing', Math.max(pauseMs, PAUSE_MS));
     if (!outage.takeReport(isTableFull(cause))) return;
     const what = `nothing was stored for ${outage.seconds} s, and ${this.#queue.pending} bytes wait: ${cause.message}. The producer keeps trying`;
     this.#reports.tell(new ProducerError('stalled', what, { cause }));
