@@ -34,7 +34,7 @@ function read(file) {
   return { events: eventsIn(intoBody(Buffer.from(file), starts)), end, isDamaged };
 }
 
-/** Events of any bytes. The last byte is never zero, because damage before it would then look like a power cut. */
+/** Events of any bytes. The last byte is never zero, so that zeros cannot complete a frame that is cut. */
 const drawEvents = (draw) => Array.from({ length: 2 + draw(5) }, () => Buffer.from([...Array.from({ length: draw(30) }, () => draw(3) && draw(256)), 1 + draw(255)]));
 
 /** Where each event's frame ends. */
@@ -75,7 +75,7 @@ test('a file that is cut anywhere, and perhaps filled with zeros, has its whole 
     const [file, ends] = [fileOf(events), endsOf(events)];
     for (let cut = 0; cut <= file.length; cut += 1) {
       const whole = ends.filter((end) => end <= cut).length;
-      for (const zeros of [0, 1 + draw(100), file.length - cut]) {
+      for (const zeros of [0, file.length - cut + 1 + draw(100)]) {
         const found = read(Buffer.concat([file.subarray(0, cut), Buffer.alloc(zeros)]));
         assert.deepEqual(found, { events: events.slice(0, whole), end: ends[whole - 1] ?? 0, isDamaged: false }, `seed ${seed}, cut at ${cut}, ${zeros} zeros`);
       }
@@ -99,6 +99,13 @@ test('damage at any byte is noticed, and costs only the events that it touches',
       }
     }
   }
+});
+
+test('damage that resembles a torn tail is noticed', () => {
+  const endsInZeros = fileOf(['a', Buffer.from('event\0\0')]).fill('!', 25, 26);
+  const claimsMuch = fileOf(['a', 'b', 'c']).fill(0xff, 13, 17).fill(0, 17, 21);
+  assert.deepEqual([endsInZeros, claimsMuch].map(read).map(({ events, isDamaged }) => [events.join(''), isDamaged]), [['a', true], ['ac', true]]);
+  assert.equal(read(fileOf(['x'.repeat(600)]).fill(0, 512)).isDamaged, false, 'a power cut has lost the second sector');
 });
 
 test('what dead producers have left goes first, oldest first, and a numbered batch under its own number', { timeout }, async (t) => {

@@ -14,9 +14,12 @@
 import zlib from 'node:zlib';
 
 import { EVENT_HEAD_BYTES as HEAD } from '../producer/queue.js';
-import { checkBytes, FRAME_HEAD_BYTES, putEventHead } from '../records.js';
+import { checkBytes, FRAME_HEAD_BYTES, putEventHead, VALUE_BYTES_MAX } from '../records.js';
 
 /** @import { Bytes } from '../records.js' */
+
+/** A disk writes this many bytes or none. */
+const SECTOR_BYTES = 512;
 
 /** Most frames are built here, which saves an allocation. */
 const scratch = Buffer.allocUnsafeSlow(64 << 10);
@@ -85,7 +88,9 @@ export function intoBody(file, starts) {
  */
 function claimedEnd(view, at) {
   if (at + HEAD > view.byteLength || view.getInt32(at, true) !== ~view.getInt32(at + 4, true)) return 0;
-  return at + HEAD + view.getUint32(at, true);
+  const length = view.getUint32(at, true);
+  // A run of 0xff before a run of zeros would pass for a frame that is cut off.
+  return length <= VALUE_BYTES_MAX ? at + HEAD + length : 0;
 }
 
 /**
@@ -109,8 +114,10 @@ function intactEnd(view, at) {
  */
 function isTorn(file, view, at) {
   const written = file.findLastIndex((byte) => byte !== 0) + 1;
-  if (written >= at + HEAD) return claimedEnd(view, at) > written;
-  return file.subarray(at + 4, Math.min(at + 8, written)).every((byte, index) => (byte ^ file[at + index]) === 0xff);
+  const end = claimedEnd(view, at) || at + HEAD;
+  if (end > file.length || written <= at) return true;
+  // An event may end in zeros of its own, which must not hide that it is damaged.
+  return written < end && (end < file.length || Math.ceil(written / SECTOR_BYTES) * SECTOR_BYTES < end);
 }
 
 /**
