@@ -4,30 +4,32 @@ import asyncio
 import inspect
 import socket
 from pathlib import Path
+from secrets import token_hex
 from typing import Any, Callable, Iterator, List, Union
 
 import pytest
+from lies.relay import Relay
 from nodes import Node
 
-from scribe_ledger import AsyncClient, AsyncSearch, Client
+from scribe_ledger import AsyncClient, AsyncConsumer, AsyncSearch, Client
 
 Connect = Callable[..., Client]
 
 
 class LoopedSearch:
-    """An :class:`AsyncSearch` that is iterated like a ``Search``."""
+    """An :class:`AsyncSearch` that is iterated like a ``Search``. An :class:`AsyncConsumer` works alike."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, search: AsyncSearch) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, search: Any) -> None:
         self._loop = loop
         self._search = search
 
     @property
     def without_time(self) -> int:
-        return self._search.without_time
+        return int(self._search.without_time)
 
     @property
     def warnings(self) -> List[str]:
-        return self._search.warnings
+        return list(self._search.warnings)
 
     def __iter__(self) -> Iterator[Any]:
         return self
@@ -49,7 +51,7 @@ class Looped:
     def __getattr__(self, name: str) -> Callable[..., Any]:
         def call(*arguments: Any, **options: Any) -> Any:
             result = getattr(self._client, name)(*arguments, **options)
-            if isinstance(result, AsyncSearch):
+            if isinstance(result, (AsyncSearch, AsyncConsumer)):
                 return LoopedSearch(self._loop, result)
             return self._each(result) if inspect.isasyncgen(result) else self._loop.run_until_complete(result)
 
@@ -94,6 +96,25 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
     node = Node(tmp_path_factory.mktemp("node"))
     yield node.ready()
     node.stop()
+
+
+@pytest.fixture
+def stream() -> str:
+    """A stream that no other test writes to."""
+    return f"stream-{token_hex(4)}"
+
+
+def texts(node: Node, stream: str) -> List[str]:
+    with Client(node.url) as ledger:
+        return [event.text for event in ledger.events(stream)]
+
+
+@pytest.fixture
+def relay() -> Iterator[Relay]:
+    with Relay() as relay:
+        yield relay
+        relay.shutdown()
+    assert not relay.has_failed
 
 
 @pytest.fixture

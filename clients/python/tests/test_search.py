@@ -4,7 +4,6 @@ import json
 import math
 import warnings
 from datetime import date, datetime, timedelta, timezone
-from secrets import token_hex
 from typing import Any, Callable, Dict, List
 from urllib import request as http
 
@@ -16,11 +15,6 @@ from scribe_ledger import AsyncClient, Count, QueryWarning, ScribeError, Search,
 from scribe_ledger.blocking import BlockingTransport, run
 from scribe_ledger.times import EPOCH, Time, parse_time
 from scribe_ledger.transport import Answer, Request, Server
-
-
-@pytest.fixture
-def stream() -> str:
-    return f"search-{token_hex(4)}"
 
 
 @pytest.mark.parametrize("verify", [False, True])

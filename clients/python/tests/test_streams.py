@@ -4,7 +4,6 @@ import pickle
 from dataclasses import astuple
 from datetime import datetime, timedelta, timezone
 from itertools import islice
-from secrets import token_hex
 from typing import List
 
 import pytest
@@ -13,11 +12,6 @@ from nodes import Node
 
 from scribe_ledger import Client, Record
 from scribe_ledger.records import read_record, vouch_for_sender
-
-
-@pytest.fixture
-def stream() -> str:
-    return f"stream-{token_hex(4)}"
 
 
 def _time(event: Record) -> datetime:

@@ -127,8 +127,8 @@ class Retries:
         self._factor = min(max(2 * last_seconds / HUNG_SECONDS, 1.0), _PATIENCE_FACTOR_MAX)
         self._began = monotonic()
         self._due = self._began + _TOLD_AFTER_SECONDS
-        self._has_timed_out = False
-        self.failures = 0
+        self._has_timed_out = self._was_told_at_once = False
+        self._failures = 0
 
     def patience(self, body_bytes: int = 0) -> float:
         """Seconds that the next attempt may take."""
@@ -136,18 +136,18 @@ class Retries:
 
     def fail(self, seconds: float) -> float:
         """Counts an attempt that has failed after ``seconds``, and gives the pause before the next."""
-        pause = _pause(self.failures, self._servers) * (0.5 + random())
-        self.failures += 1
+        pause = _pause(self._failures, self._servers) * (0.5 + random())
+        self._failures += 1
         self._has_timed_out |= seconds >= self.patience()
-        if self._has_timed_out and self.failures % self._servers == 0:
+        if self._has_timed_out and self._failures % self._servers == 0:
             self._factor, self._has_timed_out = min(2 * self._factor, _PATIENCE_FACTOR_MAX), False
         return pause
 
     def is_to_be_told(self, at_once: bool = False) -> bool:
         """Whether to tell the user of the failure now. ``at_once`` spares only the first wait."""
-        is_first = self._due <= self._began + _TOLD_AFTER_SECONDS
-        if monotonic() < self._due and not (at_once and is_first):
+        if monotonic() < self._due and (self._was_told_at_once or not at_once):
             return False
+        self._was_told_at_once |= at_once
         self._due = monotonic() + _TOLD_EVERY_SECONDS
         return True
 

@@ -12,7 +12,7 @@ from nodes import Node
 from .answers import Answer, kind_of
 from .signing import cosigned
 
-_HEADERS = ("idempotency-replayed", "scribe-start", "scribe-end")
+_HEADERS = ("idempotency-replayed", "scribe-start", "scribe-end", "scribe-seen", "scribe-writer")
 
 #: A watch has no end, so the relay cuts it after this many records, and players stop there.
 WATCHED = 3
@@ -41,7 +41,9 @@ class Request:
             is_watch = "event-stream" in content_type
             data = b"" if is_watch else response.read()
             while is_watch and data.count(b"}\n\n") < WATCHED:
-                data += next(response)
+                event = b"".join(iter(response.__next__, b"\n")) + b"\n"
+                # The table of lies counts a watch's events, and each record has a cursor of its own.
+                data += b"" if b"event: seen\n" in event else event
             headers = {name: response.headers[name] for name in _HEADERS if name in response.headers}
             return Answer.decode(self.kind, response.status, content_type, headers, data)
 

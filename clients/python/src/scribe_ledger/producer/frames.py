@@ -14,9 +14,14 @@ from struct import Struct
 from typing import List, NamedTuple, Optional
 from zlib import crc32
 
+from ..records import _VALUE_BYTES_MAX
+
 HEAD = Struct("<III")
 HEAD_BYTES = HEAD.size
 ALL_BITS = 0xFFFFFFFF
+
+#: A disk writes so many bytes, or none.
+_SECTOR_BYTES = 512
 
 #: The top bytes of a length of at most 64 MiB, and of its complement.
 _POSSIBLE_HEAD = re.compile(rb"(?=...[\x00-\x04]...[\xfb-\xff])", re.DOTALL)
@@ -43,12 +48,21 @@ def read_frames(data: bytes, may_be_torn: bool) -> Content:
     at, is_damaged = 0, False
     while (at := _read_intact(data, at, len(data), events)) < len(data):
         end = _end_of_frame(data, at)
-        if may_be_torn and len(data.rstrip(b"\0")) < (end or at + HEAD_BYTES):
+        if may_be_torn and _is_torn(data, at, end or at + HEAD_BYTES):
             return Content(events, at, is_damaged)
         is_damaged = True
         # An event may itself contain frames, so the search is only for a frame whose end is in doubt.
         at = end if end and (end == len(data) or _end_of_frame(data, end)) else _next_intact(data, at + 1)
     return Content(events, len(data), is_damaged)
+
+
+def _is_torn(data: bytes, at: int, end: int) -> bool:
+    """Whether the file ends within this frame, or in the zeros that a power cut leaves from there on."""
+    written = len(data.rstrip(b"\0"))
+    if end > len(data) or written <= at:
+        return True
+    # An event may end in zeros of its own, which must not hide that it is damaged.
+    return written < end and (end < len(data) or written + -written % _SECTOR_BYTES < end)
 
 
 def _read_intact(data: bytes, at: int, before: int, events: List[bytes]) -> int:
@@ -70,7 +84,7 @@ def _end_of_frame(data: bytes, at: int) -> Optional[int]:
     if at + HEAD_BYTES > len(data):
         return None
     length, complement, _ = HEAD.unpack_from(data, at)
-    return at + HEAD_BYTES + length if length ^ complement == ALL_BITS else None
+    return at + HEAD_BYTES + length if length ^ complement == ALL_BITS and length <= _VALUE_BYTES_MAX else None
 
 
 def _next_intact(data: bytes, start: int) -> int:

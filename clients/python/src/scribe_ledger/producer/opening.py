@@ -6,6 +6,7 @@ import os
 import sys
 import threading
 from contextlib import suppress
+from itertools import count
 from time import monotonic
 from typing import Callable, List, Optional, Set
 
@@ -55,6 +56,8 @@ class Opening:
             raise self.backlog.unusable(error) from error
         if sys.is_finalizing():
             return False
+        # The threads then begin by waiting: after a fork from C, Python hangs if a thread was running.
+        self._adopt()
         with suppress(RuntimeError):
             self._spawn("sender", self._sender.run)
             if self.backlog.path:
@@ -126,26 +129,30 @@ class Opening:
 
     def _keep(self) -> None:
         """Syncs and adopts, also while the sender waits for a hung server."""
-        rounds, has_failed = 0, False
-        while not self.backlog.is_released:
+        has_failed = False
+        for rounds in count(1):
+            run(self._keeper_bell.wait(_SYNC_SECONDS))
+            if self.backlog.is_released:
+                return
             try:
+                self.backlog.sync()
                 if rounds % _ADOPTING_ROUND == 0:
                     self._tell(self.backlog.adopt())
-                self.backlog.sync()
                 has_failed = False
             except OSError as error:
                 if not has_failed:
                     self._report(self.backlog.unusable(error))
                 has_failed = True
-            rounds += 1
-            run(self._keeper_bell.wait(_SYNC_SECONDS))
+
+    def _adopt(self, is_last: bool = False) -> None:
+        # The keeper reports a spool that cannot be listed.
+        with suppress(OSError):
+            self._tell(self.backlog.adopt(is_last))
 
     async def _drain(self, deadline: float, bell: Bell, is_last: bool) -> bool:
         """Adopts, and waits for the batches that are there then. Says whether they are gone."""
         backlog = self.backlog
-        # The keeper reports a spool that cannot be listed.
-        with suppress(OSError):
-            self._tell(backlog.adopt(is_last))
+        self._adopt(is_last)
         awaited = set(backlog.batches.copy())
 
         def is_done() -> bool:

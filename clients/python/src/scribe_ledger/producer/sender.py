@@ -199,15 +199,18 @@ class Sender:
 
     def _retire(self) -> None:
         numbered, self._next = self._next, None
-        if numbered:
-            self._close(numbered)
+        if numbered and (answer := self._close(numbered)):
+            age, what = time() - self._numbered_at, f"the producer of stream {self._backlog.stream} came to rest"
+            for text in doubts_of(answer.headers.get("scribe-writer"), numbered.number, age, None, what):
+                self._report(ScribeError(text))
 
-    def _close(self, numbered: Numbered) -> None:
+    def _close(self, numbered: Numbered) -> Optional[Answer]:
         """Lets the ledger forget a writer after the idempotency window. If that fails, it does so after seven days."""
         request = append_of(self._backlog.stream, []).request.adding({"Idempotency-Key": numbered.key})
         with suppress(OSError, ScribeError):
             self._backlog.settle()
-            run(self._writes.failover.once(request, CLOSING_SECONDS))
+            return run(self._writes.failover.once(request, CLOSING_SECONDS))
+        return None
 
     def _persist(self, attempt: Callable[[Retries], T]) -> T:
         """Repeats a step on the disk or the network until it works."""
