@@ -170,6 +170,24 @@ def test_signal_handlers_send_flush_and_close_in_the_middle_of_sends(
     assert _of("main ", stored) == [str(n) for n in range(len(stored) - 31)]
 
 
+def test_an_exception_of_a_signal_handler_leaves_the_producer_to_other_threads(run: Run) -> None:
+    program = """
+        signal.signal(signal.SIGALRM, signal.default_int_handler)
+        for n in range(300):
+            try:
+                signal.setitimer(signal.ITIMER_REAL, (20 + n % 50) / 1e6)
+                while True:
+                    producer.send("event")
+            except KeyboardInterrupt:
+                pass
+        other = threading.Thread(target=producer.send, args=["event"], daemon=True)
+        other.start()
+        other.join(30)
+        assert not other.is_alive()
+    """
+    assert run(program, spool="") == ""
+
+
 def test_a_full_disk_fails_the_send_and_leaves_no_trace(run: Run, node: Node, stream: str) -> None:
     program = """
         limits = resource.getrlimit(resource.RLIMIT_FSIZE)

@@ -8,13 +8,15 @@ fails on a batch that has been ended meanwhile. No count of events or bytes has 
 from __future__ import annotations
 
 import errno
+import sys
 import threading
+import traceback
 from contextlib import suppress
 from io import BytesIO
 from itertools import count
-from operator import attrgetter
 from pathlib import Path
 from time import monotonic
+from types import FrameType
 from typing import BinaryIO, Dict, List, NoReturn, Optional, Tuple
 from zlib import crc32
 
@@ -52,7 +54,7 @@ class Batch:
         self.began = monotonic()
         #: Bytes that ``append`` may write without looking at any limit.
         self.room = 0
-        #: Its bytes, as of the last :meth:`measure`.
+        #: Its bytes, once it is ended.
         self.size = 0
         self.is_ending = self.is_ended = False
         self.may_be_torn = False
@@ -63,15 +65,17 @@ class Batch:
         #: Its events, unless it is far back in the backlog, or their order is in doubt.
         self.listed: Optional[List[bytes]] = None
 
-    def measure(self) -> None:
-        """Brings ``size`` up to date."""
-        with suppress(ValueError):
-            self.size = self.file.tell()
+    def written(self) -> int:
+        """Its bytes so far."""
+        # Another thread may close the file meanwhile.
+        with suppress(ValueError, OSError):
+            return self.file.tell()
+        return self.size
 
     def end(self) -> None:
         """Call it under the backlog's lock. It may be interrupted, and repeated."""
         self.room, self.is_ending = 0, True
-        self.measure()
+        self.size = self.written()
         self._close()
         self.is_ended = True
 
@@ -111,40 +115,48 @@ class Backlog:
         # As frame_of, without the cost of the call.
         frame = _pack_head(length, length ^ ALL_BITS, crc32(event)) + event
         size = length + HEAD_BYTES
-        with self.lock:
-            while True:
-                batch = self._newest
-                room = batch.room - size
-                if room < 0:
-                    self._make_room(size)
-                    continue
-                batch.room = room
-                try:
-                    if batch.file.write(frame) == size:
-                        listed = batch.listed
-                        if listed is not None:
-                            listed.append(event)
-                            # Another event has come in between.
-                            if batch.room != room:
-                                batch.listed = None
-                        return
-                except ValueError:
-                    if not batch.file.closed:
-                        raise
-                    batch.room = 0
-                    continue
-                except OSError as error:
-                    self._fail(error)
-                # Nothing may follow half a frame. The sender cuts it off.
-                batch.may_be_torn = True
-                batch.end()
-                raise self.unusable(OSError(errno.ENOSPC, "it has taken only a part of the event"))
+        try:
+            with self.lock:
+                while True:
+                    batch = self._newest
+                    room = batch.room - size
+                    if room < 0:
+                        self._make_room(size)
+                        continue
+                    batch.room = room
+                    try:
+                        written = batch.file.write(frame)
+                    except ValueError:
+                        if not batch.file.closed:
+                            raise
+                        batch.room = 0
+                        continue
+                    except OSError as error:
+                        self._fail(error)
+                    if written != size:
+                        # Nothing may follow half a frame. The sender cuts it off.
+                        batch.may_be_torn = True
+                        batch.end()
+                        raise self.unusable(OSError(errno.ENOSPC, "it has taken only a part of the event"))
+                    listed = batch.listed
+                    if listed is not None:
+                        listed.append(event)
+                        # Another event has come in between.
+                        if batch.room != room:
+                            batch.listed = None
+                    return
+        except BaseException:
+            # In Python 3.9, the exception of a signal handler can come between the end of `with` and the unlocking.
+            if not _is_called_under_lock(sys._getframe()):
+                with suppress(RuntimeError):
+                    self.lock.release()
+            raise
 
     def pending(self) -> int:
         """Bytes that are not acknowledged."""
-        with self.lock:
-            self._newest.measure()
-            return sum(map(attrgetter("size"), self.batches.copy().values()))
+        batches, newest = self.batches.copy(), self._newest
+        newest_bytes = newest.written() if batches.pop(newest.place, None) else 0
+        return newest_bytes + sum(each.size for each in batches.values())
 
     def first(self) -> Optional[Batch]:
         """The batch to send next."""
@@ -182,13 +194,15 @@ class Backlog:
         if self.is_closed:
             raise ScribeError(f"the producer of stream {self.stream} is closed")
         batch, pending = self._newest, self.pending()
+        used = batch.written()
         if pending + size > self._bytes_max:
             raise SpoolFull(
                 f"{pending} bytes of stream {self.stream} wait for the ledger, and {size} more would exceed max_bytes "
                 f"({self._bytes_max}): check that the ledger takes events, or raise max_bytes"
             )
-        if batch.is_ending or (batch.size and batch.size + size >= BATCH_BYTES):
+        if batch.is_ending or (used and used + size >= BATCH_BYTES):
             batch.end()
+            used = 0
             try:
                 batch = self._create((OWN, next(self._indexes)))
             except OSError as error:
@@ -199,7 +213,7 @@ class Backlog:
             # A call that has interrupted this one may have begun a later batch, or closed the producer.
             if self.is_closed or max(self.batches.copy(), default=None) != batch.place:
                 batch.end()
-        batch.room = max(min(BATCH_BYTES - 1 - batch.size, self._bytes_max - pending), size)
+        batch.room = max(min(BATCH_BYTES - 1 - used, self._bytes_max - pending), size)
 
     # A spool does the rest on disk.
 
@@ -255,3 +269,9 @@ class Backlog:
     def abandon(self) -> None:
         """In a forked child: lets go of the parent's batches, without touching them or any lock."""
         self.is_closed = self.is_released = True
+
+
+def _is_called_under_lock(frame: FrameType) -> bool:
+    """Whether this call has interrupted another one of a backlog, which may hold its lock."""
+    callers = (caller for caller, _ in traceback.walk_stack(frame) if caller is not frame)
+    return any(caller.f_globals.get("__name__") in (__name__, f"{__package__}.spool") for caller in callers)
