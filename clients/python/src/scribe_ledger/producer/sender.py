@@ -125,9 +125,8 @@ class Sender:
             numbered = found or self._take_number()
             self._persist(partial(self._number, batch, numbered, events))
             named = self._writes.named(request, f"{numbered.key}/keep")
-            # No other request can have the first number of a writer that was just drawn.
-            may_be_taken = found is not None or numbered.number > 1
-            outcome = self._persist(partial(self._attempt, write, named, len(events), may_be_taken))
+            is_new_writer = found is None and numbered.number == 1
+            outcome = self._persist(partial(self._attempt, write, named, len(events), is_new_writer))
             if isinstance(outcome, Answer):
                 break
             if outcome.type not in NUMBER_TAKEN:
@@ -158,13 +157,16 @@ class Sender:
             self._report(report)
 
     def _attempt(
-        self, write: Write, request: Request, count: int, may_be_taken: bool, retries: Retries
+        self, write: Write, request: Request, count: int, is_new_writer: bool, retries: Retries
     ) -> Union[Answer, ServerError]:
         """The acknowledgement, or a refusal that no retry changes."""
         size, began = run(self._writes.known_size()), time()
         try:
             answer = run(self._writes.failover.once(request, retries.patience(len(write.request.body))))
         except ScribeError as error:
+            # A copy of the spool can take even a new writer's first number. The wait keeps a server that refuses all
+            # writers from causing a busy loop.
+            may_be_taken = not is_new_writer or retries.seconds > 0
             if isinstance(error, ServerError) and (
                 is_refused_for_good(error) or (may_be_taken and error.type in NUMBER_TAKEN)
             ):
