@@ -117,6 +117,15 @@ pub fn push_frame(out: &mut Vec<u8>, op: Op, key: &[u8], value: &[u8]) -> Result
 /// In an answer of `/api/v1/records`: expired events before this position are left out.
 pub const SCRIBE_EXPIRED_BEFORE: HeaderName = HeaderName::from_static("scribe-expired-before");
 
+/// In a read: a cursor for what the reader has seen so far, or `none`. In its answer: the cursor for the next request.
+pub const SCRIBE_SEEN: HeaderName = HeaderName::from_static("scribe-seen");
+/// With the problem `history-lost`, for gRPC, which has no document: its member `reason`.
+pub const SCRIBE_REASON: HeaderName = HeaderName::from_static("scribe-reason");
+/// As [`SCRIBE_REASON`], for `parts_at`.
+pub const SCRIBE_PARTS_AT: HeaderName = HeaderName::from_static("scribe-parts-at");
+/// As [`SCRIBE_REASON`], for `cursor`.
+pub const SCRIBE_CURSOR: HeaderName = HeaderName::from_static("scribe-cursor");
+
 /// The type of the problem of a read that needs an expired event.
 pub const EXPIRED: &str = types::error::Code::Expired.slug();
 /// The type of the problem of a read that needs an erased value.

@@ -203,6 +203,7 @@ pub(super) fn watch_request(from: Option<Seq>, prefix: &[u8]) -> Bytes {
         from: from.map(|from| from.0),
         prefix: Bytes::copy_from_slice(prefix),
         consistency: 0,
+        seen: None,
     })
 }
 
@@ -225,7 +226,7 @@ impl Received {
         }
         self.bytes.extend_from_slice(chunk);
         while let Some(message) = take_message(&mut self.bytes) {
-            let pb::WatchResponse { records, next } = decode(message)?;
+            let pb::WatchResponse { records, next, .. } = decode(message)?;
             self.records.extend(records.into_iter().map(Record::from));
             self.next = Some(Seq(next));
         }

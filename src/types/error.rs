@@ -60,6 +60,8 @@ pub enum Code {
     Expired,
     /// The call needs a value that was erased on request.
     Erased,
+    /// The ledger no longer has the history that a cursor has seen, or was to read next.
+    HistoryLost,
 }
 
 /// What the caller can do about an [`Error`].
@@ -100,6 +102,7 @@ impl Code {
         Self::Internal,
         Self::Expired,
         Self::Erased,
+        Self::HistoryLost,
     ];
 
     /// The name in `type` of a problem document; never changes once published.
@@ -130,6 +133,7 @@ impl Code {
             Self::Internal => "internal",
             Self::Expired => "expired",
             Self::Erased => "erased",
+            Self::HistoryLost => "history-lost",
         }
     }
 
@@ -157,6 +161,7 @@ impl Code {
             | Self::Forbidden
             | Self::InvalidConfig
             | Self::Expired
+            | Self::HistoryLost
             | Self::Erased => Advice::FixRequest,
             Self::Corrupt | Self::Io | Self::Internal => Advice::CallOperator,
         }

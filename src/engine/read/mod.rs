@@ -10,6 +10,7 @@
 pub mod digests;
 mod events;
 mod follow;
+mod history;
 mod key_proofs;
 mod leases;
 mod lineage;

@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    ops::{ControlFlow, Range},
+    ops::{ControlFlow, Range, RangeInclusive},
 };
 
 use base::{
@@ -147,6 +147,11 @@ impl ScopedReader {
         self.reader.events(stream, range, meter)
     }
 
+    pub fn has_expirable_events(&self, stream: &StreamName, range: Range<Seq>) -> Result<bool> {
+        self.scope.allow_below(stream.prefix())?;
+        self.reader.has_expirable_events(stream, range)
+    }
+
     pub fn walk(
         &self,
         wanted: Wanted<'_>,
@@ -220,6 +225,22 @@ impl ScopedReader {
 
     pub fn find_time(&self, time: TimestampMs, range: Range<Seq>, meter: Meter<'_>) -> Result<Range<Seq>> {
         self.reader.find_time(time, range, meter)
+    }
+
+    pub fn known_time(&self, seq: Seq) -> RangeInclusive<TimestampMs> {
+        self.reader.known_time(seq)
+    }
+
+    pub fn time(&self, seq: Seq) -> Result<Option<TimestampMs>> {
+        self.reader.time(seq)
+    }
+
+    pub fn epoch_start(&self, epoch: u32) -> Result<Option<Seq>> {
+        self.reader.epoch_start(epoch)
+    }
+
+    pub fn may_have_lasting_events(&self, seq: Seq) -> bool {
+        self.reader.may_have_lasting_events(seq)
     }
 
     pub fn remember_count(&self, range: RangeAt, count: u64) {

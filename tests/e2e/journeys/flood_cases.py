@@ -230,6 +230,11 @@ def search_cases() -> dict[str, Case]:
             [*packed, *(get(RECORDS, query=query, format=form) for query in slow for form in ("json", "ndjson"))],
             [export, *(get(RECORDS, query=NOISE, limit=10_000, by=by) for by in (None, "time"))],
         ),
+        "GET /api/v1/consume": Case(
+            get("/api/v1/consume", stream="bob-app"),
+            [get("/api/v1/consume", stream="bob-noise", query=query[query.index("}") + 1 :]) for query in slow],
+            [get("/api/v1/consume", stream="bob-noise", limit=10_000)],
+        ),
         "GET /api/v1/proofs/streams/{stream}": Case(get("/api/v1/proofs/streams/bob-app"), [get(proof, every=1)]),
         "POST /api/v1/proofs/streams/{stream}": Case(Call("POST", proof)),
     }

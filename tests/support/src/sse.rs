@@ -14,7 +14,13 @@ use crate::client::{Answer, Client};
 #[derive(Debug, PartialEq)]
 pub enum Sent {
     Comment(String),
-    Event { id: u64, event: String, data: Value },
+    Event {
+        id: u64,
+        event: String,
+        data: Value,
+    },
+    /// The cursor of an event `seen`.
+    Seen(String),
     End,
 }
 
@@ -83,7 +89,7 @@ impl Watcher {
     pub fn event(&mut self) -> (u64, String, Value) {
         loop {
             match self.next() {
-                Sent::Comment(_) => {}
+                Sent::Comment(_) | Sent::Seen(_) => {}
                 Sent::Event { id, event, data } => {
                     assert_eq!((data["seq"].as_u64(), data["op"].as_str()), (Some(id), Some(&*event)));
                     return (id, event, data);
@@ -102,6 +108,9 @@ impl Watcher {
 fn parse(message: &str) -> Sent {
     if let Some(comment) = message.strip_prefix(':') {
         return Sent::Comment(comment.trim().to_owned());
+    }
+    if let Some(data) = message.strip_prefix("event: seen\ndata: ") {
+        return Sent::Seen(serde_json::from_str::<Value>(data).unwrap()["seen"].as_str().unwrap().to_owned());
     }
     let mut lines = message.lines();
     let mut field = |name: &str| {

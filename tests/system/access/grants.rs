@@ -105,10 +105,10 @@ fn calls() -> Vec<Call> {
             ],
             _ => &[("", "", "")],
         };
-        let query = if matches!(path, "/api/v1/kv" | "/api/v1/records" | "/api/v1/watch") {
-            "?prefix=in/"
-        } else {
-            ""
+        let query = match path {
+            "/api/v1/kv" | "/api/v1/records" | "/api/v1/watch" => "?prefix=in/",
+            "/api/v1/consume" => "?stream=in",
+            _ => "",
         };
         let at = path
             .replace("{key}", "in%2Fk")

@@ -187,6 +187,23 @@ async fn watches_share_a_connection_and_end_as_unavailable_at_a_stop() {
 }
 
 #[tokio::test]
+async fn a_watch_gives_cursors_and_refuses_that_of_another_ledger() {
+    let nodes = [start(&[]), start(&[])];
+    let [first, second] = nodes.each_ref().map(|(_, node)| Channel::to(node.spec.http));
+    let watch = |seen: &str| WatchRequest { from: Some(1), seen: Some(seen.into()), ..Default::default() };
+    nodes[0].1.put("a", "1");
+    let seen =
+        next(&mut first.subscribe::<WatchResponse>(WATCH, watch("")).await.unwrap()).await.unwrap().seen;
+    first.subscribe::<WatchResponse>(WATCH, watch(&seen)).await.unwrap();
+    let refusal = second.refusal(WATCH, watch(&seen)).await;
+    assert_problem(&refusal, Code::FailedPrecondition, "history-lost");
+    let told = |name| refusal.metadata().get(name).unwrap().to_str().unwrap();
+    assert_eq!((told("scribe-reason"), told("scribe-parts-at")), ("other-ledger", "0"));
+    let onward = WatchRequest { from: Some(0), ..watch(told("scribe-cursor")) };
+    second.subscribe::<WatchResponse>(WATCH, onward).await.unwrap();
+}
+
+#[tokio::test]
 async fn grants_hold_as_over_http() {
     let (_home, node) = start(&WITH_KEYS);
     let stranger = Channel::to(node.spec.http);

@@ -165,6 +165,8 @@ pub struct WatchRequest {
     pub prefix: ::prost::bytes::Bytes,
     #[prost(enumeration = "Consistency", tag = "3")]
     pub consistency: i32,
+    #[prost(string, optional, tag = "4")]
+    pub seen: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WatchResponse {
@@ -172,6 +174,8 @@ pub struct WatchResponse {
     pub records: ::prost::alloc::vec::Vec<Record>,
     #[prost(uint64, tag = "2")]
     pub next: u64,
+    #[prost(string, tag = "3")]
+    pub seen: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetRecordRequest {

@@ -37,6 +37,7 @@ use types::{
     error::{Code, Error, Result},
 };
 
+use super::cursors::CursorMemo;
 use crate::api::guard::limit::digests::AskedDigests;
 
 /// Writes and reads, as the handlers use them.
@@ -155,6 +156,8 @@ pub struct Live {
     pub(crate) asked_digests: Arc<AskedDigests>,
     /// When a watch or tail last found this member current.
     pub(crate) current_at: Arc<Mutex<Option<Instant>>>,
+    /// What spares the check of a cursor its reads.
+    pub(crate) cursors: Arc<CursorMemo>,
 }
 
 impl Live {
@@ -172,6 +175,7 @@ impl Live {
             leases: node.leases(),
             asked_digests: Arc::default(),
             current_at: Arc::default(),
+            cursors: Arc::default(),
         }
     }
 

@@ -1,6 +1,7 @@
 //! What every handler is given: the backend, the guard, the view of the node and the limits.
 
 pub mod backend;
+pub(crate) mod cursors;
 pub mod live_limits;
 pub mod starting;
 

@@ -73,7 +73,7 @@ pub(crate) async fn audit(call: &Call, request: pb::AuditRequest) -> Result<pb::
         cursor: Some(request.cursor.as_bytes()),
         consistency: kv::consistency(request.consistency)?,
     };
-    let Events { events, next_cursor, more, recording } =
+    let Events { events, next_cursor, more, recording, .. } =
         read_events(&call.app, call.scope.clone(), wanted).await?;
     Ok(pb::AuditResponse {
         events: events.iter().map(ToString::to_string).collect(),

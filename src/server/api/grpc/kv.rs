@@ -21,6 +21,7 @@ use crate::api::{
         page::{PageSize, page_limit},
         receipt::Receipts,
         scan::{read_page, write_cursor},
+        seen::Seen,
         watch::{PrefixWait, start_of, stretch},
         write::{self, Done},
     },
@@ -167,13 +168,23 @@ pub(crate) async fn watch(mut call: Call, messages: Messages) -> Result<Answer> 
     let prefix = request.prefix;
     call.scope.allow_below(&prefix)?;
     let consistency = consistency(request.consistency)?;
+    let mut seen = match request.seen {
+        Some(cursor) => Some(Seen::resume(&call.app, &call.scope, cursor.as_bytes()).await?),
+        None => None,
+    };
     let mut next = start_of(&call.app, request.from.map(Seq), consistency).await?;
     let mut cut_off = CutOff::new(&call.app, consistency);
     Ok(Answer::stream(|client| async move {
         let (mut records, mut wait) = (Vec::new(), PrefixWait::new(&call.app, &prefix));
         loop {
-            let message =
-                pb::WatchResponse { records: to_messages(std::mem::take(&mut records), false), next: next.0 };
+            if let Some(seen) = &mut seen {
+                seen.pass_page(&call.app, &call.scope, &records, next).await?;
+            }
+            let message = pb::WatchResponse {
+                records: to_messages(std::mem::take(&mut records), false),
+                next: next.0,
+                seen: seen.as_ref().map(Seen::encode).unwrap_or_default(),
+            };
             client.send_reserved(&call, message).await;
             let heartbeat = Instant::now() + HEARTBEAT;
             while records.is_empty() && Instant::now() < heartbeat {

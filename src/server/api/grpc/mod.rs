@@ -117,10 +117,7 @@ impl Call {
 
     /// Resolves when the node begins to stop.
     pub async fn stopping(&self) {
-        match self.parts.extensions.get::<Arc<Signs>>() {
-            Some(signs) => signs.stopped().await,
-            None => std::future::pending().await,
-        }
+        Signs::stopped_for(&self.parts).await;
     }
 }
 

@@ -6,6 +6,7 @@ use axum::extract::State;
 use base::memory::{Share, attach};
 use hyper::{StatusCode, http::request::Parts};
 
+use super::seen;
 use crate::api::{
     app::{App, Reply},
     extensions::Scoped,
@@ -30,8 +31,11 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
         cursor: query.bytes("cursor"),
         consistency: query.consistency()?,
     };
+    let seen = seen::check(&app, &scope, &parts.headers).await?;
     let mut reservation = app.memory().reserve(scope.holder(), Share::Exports, PAGE_MEMORY_BYTES).await?;
-    let page = serde_json::json!(read_events(&app, scope, wanted).await?).to_string();
+    let events = read_events(&app, scope.clone(), wanted).await?;
+    let seen = seen::Header::new(&app, &scope, seen, &[], events.position).await?;
+    let page = serde_json::json!(events).to_string();
     let reservation = reservation.split(page.len());
-    Ok(json::reply(StatusCode::OK, attach(page.into(), reservation)))
+    Ok(seen.add_to(json::reply(StatusCode::OK, attach(page.into(), reservation))))
 }

@@ -7,7 +7,7 @@ use engine::read::Record;
 use hyper::http::request::Parts;
 use types::{Op, Seq};
 
-use super::kv::key_part;
+use super::{kv::key_part, seen};
 use crate::{
     api::{
         app::{App, Reply},
@@ -39,6 +39,7 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
         let before = query.number("before")?.map(Seq);
         let keys_only = query.flag("keys_only")?;
         let size = PageSize { limit, bytes_max: PAGE_BYTES_MAX };
+        let seen = seen::check(&app, &scope, &parts.headers).await?;
         let (versions, next_before) = history(
             &app,
             scope.clone(),
@@ -50,10 +51,10 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
         )
         .await?;
         let marks = marks_of(&app, &scope, &versions, query.on_erased()?).await?;
-        Ok(document::reply(
-            Page { key, versions, marks, next_before, keys_only, written: 0, open: false },
-            1 << 10,
-        ))
+        let end = versions.first().map_or(Seq(0), |newest| newest.seq.plus(1));
+        let seen = seen::Header::new(&app, &scope, seen, &[], end).await?;
+        let page = Page { key, versions, marks, next_before, keys_only, written: 0, open: false };
+        Ok(seen.add_to(document::reply(page, 1 << 10)))
     };
     app.timed(Operation::History, read).await
 }

@@ -19,6 +19,7 @@ pub mod reload;
 pub mod retention;
 pub mod scan;
 pub mod seal;
+mod seen;
 pub mod segment_file;
 pub mod segments;
 mod server_metrics;

@@ -3,6 +3,7 @@
 //! For whoever wants some of them and then no more; who wants all that come watches (`watch`), from the same stretches.
 
 mod compress;
+pub mod consume;
 mod ndjson;
 mod search;
 
@@ -20,11 +21,12 @@ use base::{
     },
 };
 use bytes::Bytes;
-use engine::read::Record;
+use engine::read::{Record, search::Order};
 use hyper::http::request::Parts;
 use types::{Op, Seq, error::Code, time::Iso};
 
 use self::{ndjson::Source, search::Search};
+use super::seen;
 use crate::{
     api::{
         app::{App, Reply},
@@ -88,6 +90,7 @@ async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
     let claimed = parts.headers.get(SCRIBE_PURPOSE).and_then(|name| Purpose::claimed(name.as_bytes()));
     let (stream, erased) = (query.stream("stream")?, query.on_erased()?);
     let holder = scope.holder();
+    let seen = seen::check(app, &scope, &parts.headers).await?;
     let source = if has_any(&search::PARAMETERS) {
         let purpose = claimed.unwrap_or(if page_limit.is_some() { Purpose::Search } else { Purpose::Export });
         Source::Search(Box::new(Search::open(app, scope.clone(), &query, purpose).await?))
@@ -111,16 +114,16 @@ async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
     let (range, page) = (source.left(), Page { keys_only, ..Page::default() });
     let mut response = match (page_limit, source) {
         (None, source) => {
-            ndjson::reply(app, holder, source, query.number("limit")?.unwrap_or(u64::MAX), &parts.headers)
-                .await?
+            let seen = seen::Header::new(app, &scope, seen, &[], range.end).await?;
+            let limit = query.number("limit")?.unwrap_or(u64::MAX);
+            seen.add_to(ndjson::reply(app, holder, source, limit, &parts.headers).await?)
         }
         (Some(limit), Source::Cursor(mut cursor)) => {
             let (records, senders) = cursor.page_with_senders(limit, PAGE_BYTES_MAX).await?;
             let (next, end) = (cursor.left.start, is_range.then_some(range.end));
-            document::reply(
-                Page { marks: cursor.marks_of(&records).await?, records, senders, next, end, ..page },
-                1 << 10,
-            )
+            let seen = seen::Header::new(app, &scope, seen, &records, next).await?;
+            let marks = cursor.marks_of(&records).await?;
+            seen.add_to(document::reply(Page { marks, records, senders, next, end, ..page }, 1 << 10))
         }
         (Some(limit), Source::Search(mut search)) => {
             let mut hits = search.page(limit, PAGE_BYTES_MAX).await?;
@@ -132,7 +135,11 @@ async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
             let (records, senders) = search::split(hits);
             let (next, end) = search.next_and_end();
             let without_time = search.has_time_field.then(|| search.hits.without_time());
-            document::reply(
+            let seen = match search.order == Order::Ascending && !search.is_by_time {
+                true => seen::Header::new(app, &scope, seen, &records, next).await?,
+                false => seen::Header::new(app, &scope, seen, &[], range.end).await?,
+            };
+            seen.add_to(document::reply(
                 Page {
                     records,
                     senders,
@@ -146,7 +153,7 @@ async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
                     ..page
                 },
                 1 << 10,
-            )
+            ))
         }
     };
     response.headers_mut().insert(SCRIBE_START, range.start.0.into());

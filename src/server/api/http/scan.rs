@@ -8,7 +8,7 @@ use bytes::Bytes;
 use engine::read::{Page, Scan};
 use hyper::http::request::Parts;
 
-use super::kv;
+use super::{kv, seen};
 use crate::{
     api::{
         app::{App, Reply},
@@ -60,9 +60,11 @@ async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
         ..Scan::default()
     };
     let cursor = query.bytes("cursor").unwrap_or_default();
-    let page = read_page(app, scope, scan.clone(), cursor, query.at()?, query.consistency()?).await?;
+    let seen = seen::check(app, &scope, &parts.headers).await?;
+    let page = read_page(app, scope.clone(), scan.clone(), cursor, query.at()?, query.consistency()?).await?;
+    let seen = seen::Header::new(app, &scope, seen, &[], page.position).await?;
     let bytes_guess = 64 + page.records.iter().map(|record| record.key.len() + 96).sum::<usize>();
-    Ok(document::reply(Items { scan, page, keys_only, written: 0, open: false }, bytes_guess))
+    Ok(seen.add_to(document::reply(Items { scan, page, keys_only, written: 0, open: false }, bytes_guess)))
 }
 
 /// The answer while it is being written.

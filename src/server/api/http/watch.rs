@@ -9,6 +9,10 @@
 //! : next <seq>                      at once, and every 5 s at least: everything before it has been sent
 //! id: <seq - 1>                     no event, but whoever is cut off before the first one goes on from here, too
 //! (an empty line)
+//!
+//! event: seen                       with `Scribe-Seen`, before each comment; each record's data then has "seen", too
+//! data: {"seen":"<cursor>"}
+//! (an empty line)
 //! ```
 //!
 //! Takes a position, gives an answer that has no end of its own. It is pulled: the next stretch of the ledger is read
@@ -31,11 +35,13 @@ use hyper::{
 use tokio::time::{Instant, sleep_until};
 use types::{Op, Seq, error::Code};
 
+use super::seen;
 use crate::api::{
     app::{App, Reply},
     extensions::{Endless, Scoped},
     ops::{
         cut_off::CutOff,
+        seen::Seen,
         watch::{PrefixWait, start_of, stretch},
     },
     request::query::{Query, parse_digits},
@@ -54,7 +60,7 @@ const COMMENT_EVERY: Duration = Duration::from_secs(4);
 /// `GET /api/v1/watch`
 ///
 /// # Errors
-/// 400 for a position beyond the end, and the barrier's refusals.
+/// 400 for a position beyond the end, 409 for a lost history, and the barrier's refusals.
 pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     let query = Query::parse(parts.uri.query(), &["from", "prefix", "prefix_b64", "consistency"])?;
     let prefix = query.text_or_b64("prefix")?.unwrap_or_default();
@@ -63,11 +69,24 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
         Some(last) => Some(last),
         None => query.number("from")?.map(Seq),
     };
+    let mut seen = seen::check(&app, &scope, &parts.headers).await?;
     let from = start_of(&app, from, query.consistency()?).await?;
+    if let Some(seen) = &mut seen {
+        seen.advance(&app, &scope, from).await?;
+    }
     let prefix: Bytes = prefix.into();
     let (wait, cut_off) = (PrefixWait::new(&app, &prefix), CutOff::new(&app, query.consistency()?));
-    let watch =
-        Watch { app, scope, prefix, wait, cut_off, next: from, events: None, comment_at: Instant::now() };
+    let watch = Watch {
+        app,
+        scope,
+        prefix,
+        wait,
+        cut_off,
+        next: from,
+        seen,
+        events: None,
+        comment_at: Instant::now(),
+    };
     let mut response = Response::new(Body::from_stream(futures_util::stream::unfold(Some(watch), piece)));
     response.extensions_mut().insert(Endless);
     let headers = response.headers_mut();
@@ -106,6 +125,8 @@ struct Watch {
     cut_off: CutOff,
     /// The first record that is not read yet.
     next: Seq,
+    /// What has been sent, if the client has asked for cursors. `events` has it while there are some.
+    seen: Option<Seen>,
     /// The events that have been read and are being sent.
     events: Option<Pieces<Events>>,
     /// When the next comment is due.
@@ -119,7 +140,9 @@ async fn piece(watch: Option<Watch>) -> Option<(Result<Bytes, Infallible>, Optio
         if let Some(piece) = watch.events.as_mut().and_then(Pieces::piece) {
             return Some((Ok(piece.into()), Some(watch)));
         }
-        watch.events = None;
+        if let Some(sent) = watch.events.take() {
+            watch.seen = sent.into_document().seen;
+        }
         // Keys are taken away while nothing is written, too.
         if let Err(error) = watch.admit() {
             return watch.end(&error.into()).map(|last| (Ok(last), None));
@@ -127,8 +150,10 @@ async fn piece(watch: Option<Watch>) -> Option<(Result<Bytes, Infallible>, Optio
         if Instant::now() >= watch.comment_at {
             watch.comment_at = Instant::now() + COMMENT_EVERY;
             watch.wait.skip(&mut watch.next);
-            let comment = format!(": next {0}\nid: {1}\n\n", watch.next, id_before(watch.next));
-            return Some((Ok(comment.into()), Some(watch)));
+            return match watch.heartbeat().await {
+                Ok(heartbeat) => Some((Ok(heartbeat.into()), Some(watch))),
+                Err(error) => watch.end(&error.into()).map(|last| (Ok(last), None)),
+            };
         }
         tokio::select! {
             biased;
@@ -141,7 +166,7 @@ async fn piece(watch: Option<Watch>) -> Option<(Result<Bytes, Infallible>, Optio
             // Much may be passed over: others have their turn.
             Ok(Stretch { records, .. }) if records.is_empty() => tokio::task::yield_now().await,
             Ok(Stretch { records, senders, .. }) => {
-                watch.events = Some(Pieces::new(Events::of(records, senders)))
+                watch.events = Some(Pieces::new(Events::of(records, senders, watch.seen.take())))
             }
             Err(problem) => return watch.end(&problem).map(|last| (Ok(last), None)),
         }
@@ -153,6 +178,14 @@ impl Watch {
     fn admit(&mut self) -> types::error::Result<()> {
         self.app.guard.renew(&mut self.scope);
         self.scope.allow_below(&self.prefix)
+    }
+
+    /// Says how far the watch has come. The cursor comes first, so that a client never has a position that its cursor lacks.
+    async fn heartbeat(&mut self) -> types::error::Result<String> {
+        let comment = format!(": next {0}\nid: {1}\n\n", self.next, id_before(self.next));
+        let Some(seen) = &mut self.seen else { return Ok(comment) };
+        seen.advance(&self.app, &self.scope, self.next).await?;
+        Ok(format!("event: seen\ndata: {{\"seen\":\"{}\"}}\n\n{comment}", seen.encode()))
     }
 
     /// The last event: why there are no others. None where the client only has to call again, as after a restart.
@@ -179,11 +212,12 @@ struct Events {
     senders: SenderRuns,
     /// The one that has had its value and not its end.
     open: Option<Record>,
+    seen: Option<Seen>,
 }
 
 impl Events {
-    fn of(records: Vec<Record>, senders: SenderRuns) -> Self {
-        Self { records: records.into_iter(), senders, open: None }
+    fn of(records: Vec<Record>, senders: SenderRuns, seen: Option<Seen>) -> Self {
+        Self { records: records.into_iter(), senders, open: None, seen }
     }
 }
 
@@ -194,6 +228,11 @@ impl Document for Events {
             let rest = format!(",\"op\":\"{op}\",\"seq\":{seq},\"timestamp_ms\":{timestamp_ms}");
             out.extend_from_slice(rest.as_bytes());
             self.senders.of(seq).write_field(out);
+            if let Some(seen) = &self.seen {
+                for text in [",\"seen\":\"", &seen.encode(), "\""] {
+                    out.extend_from_slice(text.as_bytes());
+                }
+            }
             out.extend_from_slice(b"}\n\n");
         }
         let Some(record) = self.records.next() else { return Next::End };
@@ -201,6 +240,9 @@ impl Document for Events {
             format!("id: {}\nevent: {}\ndata: {{", record.seq, record.op.name()).as_bytes(),
         );
         json::write_key(out, &record.key);
+        if let Some(seen) = &mut self.seen {
+            seen.pass(&record);
+        }
         let Record { op, value, .. } = self.open.insert(record);
         if *op == Op::Delete {
             out.extend_from_slice(b",\"value\":null");
@@ -229,7 +271,7 @@ mod tests {
             record(9, Op::Delete, b"\xff", b""),
             record(10, Op::Put, b"l", b"\xfe"),
         ];
-        let mut pieces = Pieces::new(Events::of(records, SenderRuns::default()));
+        let mut pieces = Pieces::new(Events::of(records, SenderRuns::default(), None));
         let text: Vec<u8> = std::iter::from_fn(|| pieces.piece()).flatten().collect();
         let expected = [
             "id: 7\nevent: put\ndata: {\"key\":\"k\",\"value\":\"line\\nline\\r\\n\\n\",\"op\":\"put\",\"seq\":7,\"timestamp_ms\":5}\n\n",

@@ -154,6 +154,9 @@ pub(super) async fn answer(
         etcd::paths::rewrite(request.uri_mut());
         request.extensions_mut().insert(port);
     }
+    if request.uri().path() == route::CONSUME {
+        request.extensions_mut().insert(Arc::clone(signs));
+    }
     let admitted = channel.admit(&shared.server.app.tls, peer, &mut request);
     // The rarer ways are boxed: plain requests do not carry them.
     if admitted.is_ok() && shared.server.app.backend.is_stand_in() {

@@ -31,6 +31,7 @@ struct Page {
     records: Vec<Record>,
     next_cursor: String,
     has_more: bool,
+    position: Seq,
 }
 
 /// Which events a page is to have.
@@ -49,6 +50,9 @@ pub(crate) struct Events {
     pub next_cursor: String,
     pub more: bool,
     pub recording: bool,
+    /// The position in `next_cursor`.
+    #[serde(skip)]
+    pub position: Seq,
 }
 
 pub(crate) async fn read_events(app: &Arc<App>, scope: Scope, wanted: Wanted<'_>) -> Result<Events, Problem> {
@@ -105,6 +109,7 @@ pub(crate) async fn read_events(app: &Arc<App>, scope: Scope, wanted: Wanted<'_>
         next_cursor: page.next_cursor,
         more: page.has_more,
         recording: app.guard.audit().goes_to_ledger(),
+        position: page.position,
     })
 }
 
@@ -114,7 +119,7 @@ async fn by_key(app: &Arc<App>, scope: Scope, scan: Scan) -> Result<Page, Proble
         Some(name) => format!("{}.{}", page.position, String::from_utf8_lossy(name)),
         None => page.position.to_string(),
     };
-    Ok(Page { records: page.records, next_cursor, has_more: page.next.is_some() })
+    Ok(Page { records: page.records, next_cursor, has_more: page.next.is_some(), position: page.position })
 }
 
 async fn as_written(app: &Arc<App>, scope: &Scope, mut next: Seq) -> Result<Page, Problem> {
@@ -128,5 +133,5 @@ async fn as_written(app: &Arc<App>, scope: &Scope, mut next: Seq) -> Result<Page
         (records, next) = (stretch.records, stretch.next);
         tokio::task::yield_now().await;
     }
-    Ok(Page { records, next_cursor: next.to_string(), has_more: next < end })
+    Ok(Page { records, next_cursor: next.to_string(), has_more: next < end, position: next })
 }

@@ -19,6 +19,7 @@ pub mod retention;
 pub(crate) mod retries;
 pub mod scan;
 pub mod search;
+pub mod seen;
 pub mod segments;
 pub mod status;
 pub mod stream_proofs;

@@ -102,6 +102,11 @@ impl<D: Document> Pieces<D> {
         (!self.over).then(|| self.next(PIECE_BYTES, PIECE_BYTES_GUESS))
     }
 
+    /// The document, as far as it is written.
+    pub fn into_document(self) -> D {
+        self.document
+    }
+
     /// Whether the last piece was given.
     pub fn is_over(&self) -> bool {
         self.over

@@ -30,6 +30,8 @@ struct Inner {
     detail: String,
     retry_after: Option<Duration>,
     headers: Vec<(HeaderName, HeaderValue)>,
+    /// The members of the document that only this type of problem has.
+    members: Vec<(&'static str, serde_json::Value)>,
     close: bool,
     /// What the problem was made from, unless it is one of HTTP alone.
     cause: Option<Error>,
@@ -57,6 +59,7 @@ impl Problem {
             detail,
             retry_after: None,
             headers: Vec::new(),
+            members: Vec::new(),
             close: false,
             cause: None,
         }))
@@ -186,6 +189,12 @@ impl Problem {
         self
     }
 
+    /// The same problem with one member more in its document.
+    pub(crate) fn with_member(mut self, name: &'static str, value: impl Into<serde_json::Value>) -> Self {
+        self.0.members.push((name, value.into()));
+        self
+    }
+
     /// The same problem; the connection ends with it, because the rest of the request was not read.
     #[must_use]
     pub fn closing(mut self) -> Self {
@@ -239,6 +248,9 @@ impl Problem {
             let ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
             document["retry_after_ms"] = ms.into();
         }
+        for (name, value) in &self.0.members {
+            document[*name] = value.clone();
+        }
         document.to_string()
     }
 }
@@ -271,6 +283,7 @@ const fn describe(code: Code) -> (StatusCode, &'static str) {
         Code::Io => (StatusCode::INTERNAL_SERVER_ERROR, "The disk or network failed"),
         Code::Expired => (StatusCode::GONE, "The event has expired"),
         Code::Erased => (StatusCode::GONE, "The value was erased"),
+        Code::HistoryLost => (StatusCode::CONFLICT, "The ledger has lost the cursor's history"),
         _ => (StatusCode::INTERNAL_SERVER_ERROR, "Internal error"),
     }
 }

@@ -44,6 +44,9 @@ use crate::api::{
 /// What the routes of a stream begin with. Each is a [`sender_row`].
 pub(crate) const STREAM: &str = "/api/v1/events/{stream}";
 
+/// The route whose requests may wait long for their answer.
+pub(crate) const CONSUME: &str = "/api/v1/consume";
+
 /// A path that takes events.
 fn sender_row(path: &'static str) -> Row {
     row(path).post(Need::Write, events::post).put(Need::Write, events::post)
@@ -97,6 +100,7 @@ pub(crate) fn table() -> Vec<Row> {
             .delete(Administer, retention::cancel_erasure),
         row("/api/v1/records").get(Read, records::get),
         row("/api/v1/records/{seq}").get(Read, kv::record),
+        row(CONSUME).get(Read, records::consume::get),
         row("/api/v1/watch").get(Read, watch::get),
         loki_row("/api/loki/api/v1/query_range", loki::again::range),
         loki_row("/api/loki/api/v1/query", loki::again::instant),
@@ -331,7 +335,7 @@ pub(crate) fn is_probe(method: &Method, path: &str) -> bool {
 
 /// Whether a request may scan for long, and has no effect that must outlive its client.
 pub(crate) fn is_search(path: &str) -> bool {
-    path == "/api/v1/records" || path.starts_with(loki::PATH_PREFIX)
+    path == "/api/v1/records" || path == CONSUME || path.starts_with(loki::PATH_PREFIX)
 }
 
 /// Turns hyper's body into axum's for the router.

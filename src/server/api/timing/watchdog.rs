@@ -18,6 +18,7 @@ use std::{
 };
 
 use axum::body::Body;
+use hyper::http::request::Parts;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -95,6 +96,14 @@ impl Signs {
     /// Whether a write waits for its answer.
     pub fn is_writing(&self) -> bool {
         self.is_write.load(Relaxed) && self.answering.load(Relaxed) > 0
+    }
+
+    /// Waits for [`Signs::stop`] on the signs among a request's extensions, or for ever if its connection has put none there.
+    pub async fn stopped_for(request: &Parts) {
+        match request.extensions.get::<Arc<Self>>() {
+            Some(signs) => signs.stopped().await,
+            None => std::future::pending().await,
+        }
     }
 
     /// Waits for [`Signs::stop`].

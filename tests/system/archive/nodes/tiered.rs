@@ -102,7 +102,7 @@ fn watch_all(node: &Node) {
                 assert_eq!((id, data["key"].as_str()), (next, Some(&*format!("key-{:05}", next % KEYS))));
                 next += 1;
             }
-            Sent::Comment(_) => {}
+            Sent::Comment(_) | Sent::Seen(_) => {}
             Sent::End => panic!("it ends at {next}"),
         }
     }

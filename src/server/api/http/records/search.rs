@@ -8,9 +8,10 @@ use base::{
     sender::{Sender, SenderRuns},
 };
 use engine::read::{
-    Record,
+    Consistency, Record,
     search::{Filter, Hit, Hits, Order, Searcher, TimeCursor},
 };
+use proof::stream_name::StreamName;
 use search::query::{self, Clock, Columns, LogQuery, Parsed, Selector, TimeField, View};
 use serde_json::json;
 use tokio::time::Instant;
@@ -62,10 +63,10 @@ pub struct Search {
     /// What cursors say of the time fields that they were made by.
     fingerprint: Option<u32>,
     /// The query, unless an earlier page has had its advice.
-    advised: Option<query::Query>,
+    pub advised: Option<query::Query>,
     /// The selector and the positions of an export, on its first page.
     exported: Option<(Selector, Range<Seq>)>,
-    searcher: Searcher,
+    pub searcher: Searcher,
     app: Arc<App>,
     scope: Scope,
     /// Of the query, and of the columns.
@@ -78,7 +79,7 @@ fn malformed(why: impl Into<String>) -> Error {
     Error::new(Code::Malformed, why.into())
 }
 
-fn text<'a>(query: &'a Query<'_>, name: &str) -> Result<Option<&'a str>> {
+pub fn text<'a>(query: &'a Query<'_>, name: &str) -> Result<Option<&'a str>> {
     let text = query.bytes(name).map(str::from_utf8).transpose();
     text.map_err(|_| malformed(format!("query parameter {name:?} is not UTF-8")))
 }
@@ -228,6 +229,25 @@ async fn place(searcher: &Searcher, times: Range<i64>, may_start_early: bool) ->
     }
 }
 
+/// Parses the stages of a query for one stream.
+async fn parse_pipeline(
+    admission: &Admission,
+    stream: &StreamName,
+    pipeline: &str,
+) -> Result<(LogQuery, Reservation)> {
+    if !pipeline.starts_with(['|', '!']) {
+        return Err(malformed(
+            r#"a consumer's query is a pipeline without a selector, such as |= "text" or | json | action="refund""#,
+        ));
+    }
+    let selector = Selector::text_of_stream(stream.as_str());
+    let parsed = admission.parse(Share::Queries, &format!("{selector} {pipeline}"), LogQuery::parse).await;
+    parsed.map_err(|error| match error.code() {
+        Code::Malformed => malformed(format!("{error} (the query begins with {selector})")),
+        _ => error,
+    })
+}
+
 impl Search {
     /// Checks the parameters and the caller's grants, passes the barrier, and turns times of arrival into positions.
     pub async fn open(
@@ -325,6 +345,43 @@ impl Search {
             app: Arc::clone(app),
             scope,
             _memory: [query_memory, columns_memory],
+            admission: Some(admission),
+        })
+    }
+
+    /// As [`Search::open`], for a stream's events from a position on that pass a pipeline. The caller has checked the grant.
+    pub async fn of_consumer(
+        app: &Arc<App>,
+        scope: Scope,
+        stream: &StreamName,
+        pipeline: Option<&str>,
+        from: Seq,
+        consistency: Consistency,
+    ) -> Result<Self, Problem> {
+        let admission = admit(app, &scope).await?;
+        let (log, memory) = match pipeline.map(str::trim).filter(|pipeline| !pipeline.is_empty()) {
+            Some(pipeline) => Some(parse_pipeline(&admission, stream, pipeline).await?).unzip(),
+            None => (None, None),
+        };
+        let searcher = admission.open(consistency, Purpose::Tail).await?;
+        ops::search::audit_named(app, &scope, &searcher, [stream.clone()].into()).await?;
+        let settings = searcher.settings_in(View::Stored).await?;
+        let log = log.map(|log| log.with_view(View::Stored));
+        let advised = log.clone().map(|log| query::Query::Log(log.with_settings(&settings)));
+        let log = log.unwrap_or_else(|| LogQuery::new(Selector::of_stream(stream.as_str())));
+        let filter = Filter::query(log.with_view(View::Stored)).with_senders().with_settings(&settings);
+        Ok(Self {
+            hits: searcher.hits(filter, check_start(from, searcher.end())?..searcher.end(), Order::Ascending),
+            order: Order::Ascending,
+            has_time_field: false,
+            is_by_time: false,
+            fingerprint: None,
+            advised,
+            exported: None,
+            searcher,
+            app: Arc::clone(app),
+            scope,
+            _memory: [memory, None],
             admission: Some(admission),
         })
     }
