@@ -8,6 +8,7 @@ import { ScribeError, ServerError } from '../src/errors.js';
 import { toBase64 } from '../src/proof/hash.js';
 import { Content, LINE } from './content.js';
 import { part, save, say } from './elements.js';
+import { HISTORY_LOST, inOneHistory, isHistoryLost } from './history.js';
 import { parsePath } from './paths.js';
 import { onlyStreamOf } from './query.js';
 import { BYTE_ORDER_MARK, csvRow } from './sheet.js';
@@ -69,7 +70,7 @@ async function download(server, format, range, columns) {
   part('download-cancel').hidden = false;
   say(part('download-said'), 'Downloading…');
   try {
-    for await (const { events } of readPages(withinRateLimit(server, signal), range, () => PAGE_EVENTS, Infinity)) {
+    for await (const { events } of readPages(withinRateLimit(inOneHistory(server), signal), range, () => PAGE_EVENTS, Infinity)) {
       for (let at = 0; at < events.length; at += SLICE_EVENTS) {
         const blob = new Blob([events.slice(at, at + SLICE_EVENTS).map(lineOf).join('')]);
         // Reading fails if the browser had no room for the blob.
@@ -84,7 +85,7 @@ async function download(server, format, range, columns) {
     say(part('download-said'), `Downloaded ${counted(total, 'event')}.`);
   } catch (error) {
     const why = error instanceof ScribeError ? error.message : 'the file is too large for the browser. Narrow the search, or use scribe export.';
-    say(part('download-said'), signal.aborted ? 'Cancelled.' : `Nothing was saved: ${why}`);
+    say(part('download-said'), signal.aborted ? 'Cancelled.' : `Nothing was saved: ${isHistoryLost(error) ? HISTORY_LOST : why}`);
     if (!(error instanceof ScribeError || error instanceof DOMException)) throw error;
   } finally {
     running = undefined;
@@ -92,11 +93,11 @@ async function download(server, format, range, columns) {
   }
 }
 
-/** @type {(server: Server, signal: AbortSignal) => Get} */
-const withinRateLimit = (server, signal) => async (path) => {
+/** @type {(get: Server['get'], signal: AbortSignal) => Get} */
+const withinRateLimit = (get, signal) => async (path) => {
   for (;;) {
     try {
-      return await server.get(path, { 'scribe-purpose': 'export' }, signal);
+      return await get(path, { 'scribe-purpose': 'export' }, signal);
     } catch (error) {
       if (!(error instanceof ServerError && error.status === 429)) throw error;
       await new Promise((resolve) => {

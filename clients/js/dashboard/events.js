@@ -21,6 +21,7 @@ import { showFilters } from './filter-controls.js';
 import { compile } from './filters.js';
 import { countGroups, groupingByField, groupingByLabels } from './groups.js';
 import { Histogram } from './histogram.js';
+import { inOneHistory, isHistoryLost, lostHistoryNotice } from './history.js';
 import { Lines } from './lines.js';
 import { pauseAfter, sleepVisibly } from './live.js';
 import { linkTo } from './place.js';
@@ -129,6 +130,11 @@ export async function showEvents(server, left) {
     if (signal.aborted) {
       say(part('events-said'), part('events-said').textContent.replace(/^(?:Searching|Live tail)(?:…$|(?=:))/, 'Stopped'));
       if (!countedRange) histogram.clear('Stopped before the events were counted.');
+    } else if (isHistoryLost(error)) {
+      fill(part('events-error'), ...lostHistoryNotice());
+      part('events-error').hidden = false;
+      say(part('events-said'), `Stopped: ${counted(rows.events.length, 'event')}`);
+      for (const name of ['pause', 'older']) link(name, false);
     } else {
       showError(error);
       say(part('events-said'), '');
@@ -174,13 +180,14 @@ function questionOf(search, settings) {
  * @param {Server} server
  */
 async function showMatches(run, server) {
-  const { search, question, times, get, rows, fields } = run;
+  const { search, question, times, rows, fields } = run;
+  const get = inOneHistory(server);
   const since = utc(times.sinceMs);
   const cursor = question.by === 'time' ? search.cursor : undefined;
   /** @type {Range} */
   const range = { ...question, order: search.order ?? 'desc', since, until: utc(times.untilMs) };
   let bound = 0;
-  const first = await findEvents(get, { ...range, from: search.from, to: search.to, cursor }, ROWS_MAX, (found) => {
+  const first = await findEvents((path) => get(path, {}, run.signal), { ...range, from: search.from, to: search.to, cursor }, ROWS_MAX, (found) => {
     const searched = found.end - found.start;
     part('events-progress').setAttribute('value', `${searched / (searched + found.left || 1)}`);
     bound = search.order === 'asc' ? found.end + found.left : found.start - found.left;
@@ -219,7 +226,7 @@ async function showMatches(run, server) {
       continue;
     }
     try {
-      const poll = (/** @type {string} */ path) => server.get(path, TAIL, AbortSignal.any([run.signal, server.timeout()]));
+      const poll = (/** @type {string} */ path) => get(path, TAIL, AbortSignal.any([run.signal, server.timeout()]));
       const newer = await findEvents(poll, { ...question, order: 'desc', since, from: tail.end }, question.by === 'time' ? 1 : ROWS_MAX);
       if (question.by === 'arrival') {
         // The advice was about an empty result.
@@ -231,7 +238,7 @@ async function showMatches(run, server) {
       } else {
         // New events can belong anywhere in the page, and only the server can give the cursor of its new end.
         const began = performance.now();
-        const page = await findEvents((path) => server.get(path, TAIL, run.signal), { ...question, order: 'desc', since }, ROWS_MAX);
+        const page = await findEvents((path) => get(path, TAIL, run.signal), { ...question, order: 'desc', since }, ROWS_MAX);
         [tail, rereadMs] = [page, performance.now() - began];
         showWarnings(page.warnings);
       }
@@ -243,7 +250,7 @@ async function showMatches(run, server) {
         [recountAt, hasNews] = [await recount(run, newer.nowMs), false];
       }
     } catch (error) {
-      if (run.signal.aborted || !(error instanceof ScribeError)) throw error;
+      if (run.signal.aborted || !(error instanceof ScribeError) || isHistoryLost(error)) throw error;
       // Asking again would only add to the audit log.
       if (error instanceof ServerError && [401, 403].includes(error.status)) throw error;
       showError(error);

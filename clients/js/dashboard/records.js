@@ -6,6 +6,7 @@
 
 import { readJson, withQuery } from '../src/records.js';
 import { fill, part, say } from './elements.js';
+import { inOneHistory, isHistoryLost, lostHistoryNotice } from './history.js';
 import { here, linkTo, numberOf } from './place.js';
 import { rowElement, rowOf } from './rows.js';
 import { count } from './units.js';
@@ -17,6 +18,8 @@ const PAGE = 30;
 
 /** What is shown or asked for: nothing is asked for twice, and an answer that comes late is of no use. */
 let wanted = '';
+/** The requests of the live tail. @type {Server['get'] | undefined} */
+let getLive;
 
 /** Takes what is typed. */
 export function beginRecords() {
@@ -32,12 +35,15 @@ export function beginRecords() {
  */
 export async function showRecords(server, end) {
   const at = numberOf(here().query, 'at');
+  if (at !== undefined) [getLive, part('records-lost').hidden] = [undefined, true];
+  if (!part('records-lost').hidden) return;
   const asked = at === undefined ? `newest of ${end}` : `from ${at}`;
   if (asked === wanted && (at !== undefined || end !== undefined)) return;
   wanted = asked;
   const range = at === undefined ? { limit: PAGE } : { from: Math.max(at - PAGE + 1, 0), to: at + 1, limit: PAGE };
+  const get = at === undefined ? (getLive ??= inOneHistory(server)) : server.get.bind(server);
   try {
-    const { headers, body } = await server.get(withQuery('/api/v1/records', { ...range, keys_only: 'true', erased: 'mark', consistency: 'stale' }));
+    const { headers, body } = await get(withQuery('/api/v1/records', { ...range, keys_only: 'true', erased: 'mark', consistency: 'stale' }));
     const page = readJson(body);
     if (wanted !== asked) return;
     /** @type {Row[]} */
@@ -51,7 +57,15 @@ export async function showRecords(server, end) {
     link('records-newest', at !== undefined, undefined);
     link('records-older', first > 0, first - 1);
   } catch (error) {
+    if (wanted !== asked) return;
     wanted = '';
+    if (isHistoryLost(error)) {
+      fill(part('records-lost'), ...lostHistoryNotice());
+      part('records-lost').hidden = false;
+      say(part('records-said'), '');
+      for (const id of ['records-hold', 'records-older']) part(id).hidden = true;
+      return;
+    }
     fill(part('records-rows'));
     say(part('records-said'), error instanceof Error ? error.message : String(error));
   }

@@ -58,6 +58,7 @@ const FILES: &[File] = files![
     "dashboard/filters.js",
     "dashboard/groups.js",
     "dashboard/histogram.js",
+    "dashboard/history.js",
     "dashboard/hour.js",
     "dashboard/icon.svg",
     "dashboard/indented.js",
