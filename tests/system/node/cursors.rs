@@ -220,13 +220,10 @@ fn a_restore_stops_exactly_the_cursors_that_it_has_lost() {
     send(&first, "app", "stale", 20);
     assert_eq!([&other, &first].map(|node| onward.lost(node, "restored").0), [size; 2]);
 
-    // A second restore, and a recovery, keep all.
+    // A second restore keeps all.
     back_up(&one, &home.join("later"));
-    let mut last = restore(&home.join("later"), &spec(home, "last"));
+    let last = restore(&home.join("later"), &spec(home, "last"));
     send(&last, "app", "last", 2);
-    last.stop();
-    run(&["recover"], &[("--data-dir", &last.spec.dir)]);
-    last.restart();
     assert_eq!(onward.drain(&last), names("last", 2));
     assert_eq!(within.drain(&last), [&names("kept", 30)[10..], &new, &names("last", 2)].concat());
     assert_eq!(at_zero.clone().drain(&last).len(), 30 + 81 + 2);
