@@ -62,8 +62,9 @@ class Sender:
     def run(self) -> None:
         """Sends until the backlog is released."""
         with suppress(Released):
-            while not self._backlog.is_released:
-                self._step()
+            while True:
+                # Not even a lack of memory ends this thread. A batch keeps its number, so a step may be repeated.
+                self._persist(lambda _: self._step())
         run(self._writes.failover.transport.close())
 
     def _step(self) -> None:
