@@ -47,8 +47,10 @@ export class Destination {
   /** @param {string} line */
   write(line) {
     try {
-      const end = line.endsWith('\n') ? line.length - (line.endsWith('\r\n') ? 2 : 1) : line.length;
-      this.#sink.send(line.slice(0, end).replace(/\p{Surrogate}/gu, escapeInJson));
+      const { length } = line;
+      const event = line[length - 1] === '\n' ? line.slice(0, line[length - 2] === '\r' ? -2 : -1) : line;
+      // The test is several times faster than a replacement that finds nothing.
+      this.#sink.send(/\p{Surrogate}/u.test(event) ? event.replace(/\p{Surrogate}/gu, escapeInJson) : event);
     } catch (error) {
       this.dropped += 1;
       this.#cause = error;

@@ -22,7 +22,7 @@ import { checkBytes, FRAME_HEAD_BYTES, putEventHead, VALUE_BYTES_MAX } from '../
 const SECTOR_BYTES = 512;
 
 /** Most frames are built here, which saves an allocation. */
-const scratch = Buffer.allocUnsafeSlow(64 << 10);
+const scratch = roomFor(64 << 10);
 
 /**
  * An event's frame, which is valid until the next call.
@@ -33,13 +33,19 @@ const scratch = Buffer.allocUnsafeSlow(64 << 10);
 export function toFrame(event) {
   checkBytes(event);
   const isText = typeof event === 'string';
-  const frame = HEAD + event.length * (isText ? 3 : 1) <= scratch.length ? scratch : Buffer.allocUnsafeSlow(HEAD + Buffer.byteLength(event));
-  const length = isText ? frame.write(event, HEAD) : event.length;
-  if (!isText) frame.set(event, HEAD);
-  frame.writeUInt32LE(length, 0);
-  frame.writeInt32LE(~length, 4);
-  frame.writeUInt32LE(zlib.crc32(new Uint8Array(frame.buffer, HEAD, length)), 8);
-  return new Uint8Array(frame.buffer, 0, HEAD + length);
+  const { memory, bytes, view } = HEAD + event.length * (isText ? 3 : 1) <= scratch.bytes.length ? scratch : roomFor(HEAD + Buffer.byteLength(event));
+  const length = isText ? bytes.write(event, HEAD) : event.length;
+  if (!isText) bytes.set(event, HEAD);
+  view.setUint32(0, length, true);
+  view.setInt32(4, ~length, true);
+  view.setUint32(8, zlib.crc32(new Uint8Array(memory, HEAD, length)), true);
+  return new Uint8Array(memory, 0, HEAD + length);
+}
+
+/** @param {number} length */
+function roomFor(length) {
+  const memory = new ArrayBuffer(length);
+  return { memory, bytes: Buffer.from(memory), view: new DataView(memory) };
 }
 
 /**
