@@ -1,8 +1,8 @@
 """Measures what a producer and a consumer cost: ``python3 bench/producer.py http://127.0.0.1:8001``.
 
 The cost is the CPU time of this whole process until the last acknowledgement, beside that of a logger call through
-``logging.FileHandler``. The runs of all ways are interleaved, and each figure is a median. Exits with 1 if a bound is
-missed.
+``logging.FileHandler``. The runs of all ways are interleaved, and each figure is a median of the rounds. Exits with 1
+if a bound is missed.
 """
 
 import argparse
@@ -86,7 +86,7 @@ def main() -> int:
     arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     arguments.add_argument("server")
     arguments.add_argument("--events", type=int, default=100_000, help="in a tight run; a steady one has a tenth")
-    arguments.add_argument("--runs", type=int, default=5)
+    arguments.add_argument("--runs", type=int, default=7)
     arguments.add_argument("--directory", default=".", help="for the spool and the log file, on a real disk")
     given = arguments.parse_args()
     events, stream, is_met = payments(given.events), f"bench-{uuid.uuid4().hex[:8]}", True
@@ -98,12 +98,12 @@ def main() -> int:
                     costs.append(microseconds(way, ledger, stream, some, rate, given.directory))
             # The loop and its sleeps are no cost of any way.
             loop = median(runs["loop"])
-            file = median(runs["FileHandler"]) - loop
-            print(f"{title}: FileHandler {file:.2f} µs, after {loop:.2f} µs for the loop")
+            files = [cost - loop for cost in runs["FileHandler"]]
+            print(f"{title}: FileHandler {median(files):.2f} µs, after {loop:.2f} µs for the loop")
             for way, bound in BOUNDS.items():
-                cost = median(runs[way]) - loop
-                print(f"{title}: {way} {cost:.2f} µs, {cost / file:.2f} of FileHandler (at most {bound})")
-                is_met &= cost / file <= bound
+                share = median((cost - loop) / file for cost, file in zip(runs[way], files))
+                print(f"{title}: {way} {median(runs[way]) - loop:.2f} µs, {share:.2f} of FileHandler (at most {bound})")
+                is_met &= share <= bound
         consume(ledger, stream, len(events) * given.runs)
     return 0 if is_met else 1
 

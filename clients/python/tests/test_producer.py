@@ -148,7 +148,7 @@ def test_a_batch_is_durable_with_its_number_before_it_is_sent(
         return "file" if stat.S_ISREG(status.st_mode) else "top" if status.st_ino == tmp_path.stat().st_ino else "part"
 
     monkeypatch.setattr("scribe_ledger.producer.opening._SYNC_SECONDS", 600)
-    monkeypatch.setattr("scribe_ledger.producer.spool.Spool.sync", lambda _: None)
+    monkeypatch.setattr("scribe_ledger.producer.spool.Spool.sync", lambda *_, **__: None)
     monkeypatch.setattr(os, "fsync", lambda descriptor: noted(kind_of(descriptor), fsync(descriptor)))
     monkeypatch.setattr(os, "rename", lambda old, new: noted("rename", rename(old, new)))
     monkeypatch.setattr(os, "unlink", lambda path: noted("unlink", unlink(path)))
@@ -159,6 +159,27 @@ def test_a_batch_is_durable_with_its_number_before_it_is_sent(
             producer.flush()
     first, second = "file rename (part top|top part) 1/keep unlink", "file rename part 2/keep unlink"
     assert re.fullmatch(f"{first} {second} part 3 unlink", " ".join(steps))
+
+
+def test_events_are_synced_while_the_sender_waits_for_a_server(
+    node: Node, relay: Relay, stream: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    is_asked, is_open, synced = Event(), Event(), []
+
+    def script(request: Request) -> Answer:
+        is_asked.set()
+        is_open.wait(100)
+        return request.send(node)
+
+    relay.script = script
+    with Client(relay.url).producer(stream, spool=tmp_path) as producer:
+        producer.send("in flight")
+        is_asked.wait(30)
+        monkeypatch.setattr(os, "fsync", lambda descriptor: synced.append(os.fstat(descriptor).st_ino))
+        producer.send("waits")
+        (file,) = tmp_path.glob("*/*.events")
+        wait_for(lambda: {file.stat().st_ino, file.parent.stat().st_ino} <= set(synced))
+        is_open.set()
 
 
 def test_a_refused_batch_is_kept_reported_and_raised_and_the_next_goes_on(
@@ -245,8 +266,9 @@ def test_a_ledger_that_starts_to_number_and_a_long_rest_cause_no_report(
 
 
 def test_a_deleted_spool_comes_back_and_loses_nothing_in_silence(
-    node: Node, relay: Relay, stream: str, tmp_path: Path, reports: List[ScribeError]
+    node: Node, relay: Relay, stream: str, tmp_path: Path, reports: List[ScribeError], monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("scribe_ledger.producer.backlog._LISTED_BATCHES_MAX", 3)
     is_asked, is_open, spool = Event(), Event(), tmp_path / "spool"
 
     def script(request: Request) -> Answer:
@@ -258,8 +280,8 @@ def test_a_deleted_spool_comes_back_and_loses_nothing_in_silence(
     with Client(relay.url).producer(stream, spool=spool, on_error=reports.append) as producer:
         producer.send("in flight")
         is_asked.wait(30)
-        # The backlog has seven of these in memory, too.
-        large = [f"{n:600000}" for n in range(8)]
+        # The backlog has two of these in memory, too.
+        large = [f"{n:600000}" for n in range(3)]
         for event in large:
             producer.send(event)
         shutil.rmtree(spool.rename(tmp_path / "deleted"))
@@ -268,8 +290,8 @@ def test_a_deleted_spool_comes_back_and_loses_nothing_in_silence(
             producer.flush()
         producer.send("afterwards")
         assert len(list(spool.glob("*.lock"))) == 1
-    assert texts(node, stream) == ["in flight", *large[:7], "afterwards"]
-    assert ["vanished" in str(reports.pop(0)) for _ in range(8)] == [True] * 7 + [False]
+    assert texts(node, stream) == ["in flight", *large[:2], "afterwards"]
+    assert ["vanished" in str(reports.pop(0)) for _ in range(3)] == [True, True, False]
 
 
 def test_a_handler_sends_what_a_file_would_get(node: Node, stream: str) -> None:

@@ -30,7 +30,7 @@ from .frames import ALL_BITS, HEAD, HEAD_BYTES, Content, read_frames
 BATCH_BYTES = 1 << 20
 
 #: So many batches also keep their events as a list. That spares reading them, and survives the deletion of a spool.
-_LISTED_BATCHES_MAX = 8
+_LISTED_BATCHES_MAX = 16
 
 #: In the place of a part's name. It sorts after the names of adopted parts, which go first.
 OWN = "own"
@@ -93,6 +93,8 @@ class Backlog:
 
     #: The directory of the spool.
     path: Optional[str] = None
+    #: The least time between two batches that are neither full nor flushed.
+    interval_seconds = 0.0
 
     def __init__(self, stream: str, bytes_max: int) -> None:
         self.stream = stream
@@ -115,8 +117,11 @@ class Backlog:
         # As frame_of, without the cost of the call.
         frame = _pack_head(length, length ^ ALL_BITS, crc32(event)) + event
         size = length + HEAD_BYTES
+        lock = self.lock
         try:
-            with self.lock:
+            # `with` would add a twentieth to the cost of an event.
+            lock.acquire()
+            try:
                 while True:
                     batch = self._newest
                     room = batch.room - size
@@ -145,11 +150,13 @@ class Backlog:
                         if batch.room != room:
                             batch.listed = None
                     return
+            finally:
+                lock.release()
         except BaseException:
-            # In Python 3.9, the exception of a signal handler can come between the end of `with` and the unlocking.
+            # The exception of a signal handler can come just after the locking, or just before the unlocking.
             if not _is_called_under_lock(sys._getframe()):
                 with suppress(RuntimeError):
-                    self.lock.release()
+                    lock.release()
             raise
 
     def pending(self) -> int:
@@ -255,8 +262,8 @@ class Backlog:
         """Takes over what dead processes have left. Returns what is to be reported."""
         return []
 
-    def sync(self) -> None:
-        """Makes the events so far durable."""
+    def sync(self, spares_young: bool = False) -> None:
+        """Makes the events so far durable. The sender is about to sync a young batch, unless it hangs."""
 
     def vacate(self) -> None:
         """Leaves nothing behind, if nothing waits. A later event is still taken."""

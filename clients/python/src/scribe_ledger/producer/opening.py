@@ -18,7 +18,7 @@ from .bells import Bell, ThreadBell
 from .reports import Reports
 from .sender import CLOSING_SECONDS, Sender
 
-#: How often a spool is synced, and at which of those times it adopts.
+#: How often a spool is synced, and at which of those times it adopts. With a spared batch, that makes under a second.
 _SYNC_SECONDS = 0.5
 _ADOPTING_ROUND = 4
 
@@ -135,7 +135,7 @@ class Opening:
             if self.backlog.is_released:
                 return
             try:
-                self.backlog.sync()
+                self.backlog.sync(spares_young=True)
                 if rounds % _ADOPTING_ROUND == 0:
                     self._tell(self.backlog.adopt())
                 has_failed = False

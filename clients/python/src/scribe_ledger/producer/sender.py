@@ -25,8 +25,6 @@ T = TypeVar("T")
 #: How long a batch gathers events while the sender is free.
 _LINGER_SECONDS = 0.05
 
-#: The least time between two batches that are neither full nor flushed. A batch costs as much as 200 events.
-_INTERVAL_SECONDS = 0.25
 
 #: How long the one attempt to close a writer may take.
 CLOSING_SECONDS = 1.0
@@ -79,7 +77,7 @@ class Sender:
         elif not batch.is_ended and (young := max(batch.began + _LINGER_SECONDS, self._next_due) - monotonic()) > 0:
             run(backlog.bell.wait(young))
         elif backlog.end(batch, _LINGER_SECONDS):
-            self._next_due = monotonic() + _INTERVAL_SECONDS
+            self._next_due = monotonic() + backlog.interval_seconds
             self._deliver(batch)
 
     def _deliver(self, batch: Batch) -> None:

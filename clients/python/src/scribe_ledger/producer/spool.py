@@ -58,6 +58,8 @@ class Spool(Backlog):
     """The batches of one producer in one process, and those that it has adopted."""
 
     path: str
+    # The syncs and the request of a batch cost as much CPU time as 300 events.
+    interval_seconds = 0.4
 
     def __init__(self, stream: str, bytes_max: int, path: str) -> None:
         super().__init__(stream, bytes_max)
@@ -168,7 +170,7 @@ class Spool(Backlog):
                 _sync(self._unsettled)
                 self._unsettled = None
 
-    def sync(self) -> None:
+    def sync(self, spares_young: bool = False) -> None:
         if not self.batches:
             return
         with self._adopting:
@@ -178,6 +180,8 @@ class Spool(Backlog):
             self.end(self._newest, _RELEASE_SECONDS)
         for batch in self.batches.copy().values():
             assert isinstance(batch, _File)
+            if spares_young and monotonic() - batch.began < self.interval_seconds:
+                continue
             # The size is read before the sync, and the newest batch may grow at any time.
             with suppress(FileNotFoundError):
                 if batch.synced_bytes != (size := batch.size if batch.is_ended else os.stat(batch.path).st_size):
