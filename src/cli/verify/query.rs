@@ -269,8 +269,11 @@ impl<'a> Events<'a> {
         if let (Some(Late { period_ns, .. }), Some((start, end))) = (&mut self.late, start_ns.zip(end_ns)) {
             *period_ns = period_ns.start.max(start)..period_ns.end.min(end);
         }
-        let (mut outside, mut without_time) = (0, 0);
+        let (mut outside, mut without_time, mut first_ns, mut last_ns) = (0, 0, i64::MAX, 0);
         self.visit(|event, time_ns, _| {
+            if let Some(time_ns) = time_ns {
+                (first_ns, last_ns) = (first_ns.min(time_ns), last_ns.max(time_ns));
+            }
             match time_ns {
                 None => without_time += 1,
                 Some(time_ns) if !windows.iter().any(|window| window.contains(&time_ns)) => outside += 1,
@@ -286,6 +289,9 @@ impl<'a> Events<'a> {
             series.sort_by(|a, b| answer::value_of(b).total_cmp(&answer::value_of(a)));
         }
         let to_ms = |ns: Option<i64>| ns.map_or(at, |ns| (ns.max(0) / NS_PER_MS) as u64);
+        let has_offset = windows.iter().any(|window| window.end != to_ns(at));
+        self.tally.window_of_all =
+            (outside > 0 && !has_offset).then(|| to_ms(Some(first_ns))..to_ms(Some(last_ns)) + 1);
         Ok(Found::Counts { series, window: to_ms(start_ns)..to_ms(end_ns) })
     }
 

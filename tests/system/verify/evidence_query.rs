@@ -321,6 +321,28 @@ fn late_events_are_found_or_named_in_the_first_line() {
     );
 }
 
+/// The advice used to be that the window goes by arrival.
+#[test]
+fn the_advice_on_a_window_of_own_times_counts_all_events() {
+    let site = Site::new();
+    let node = site.spec("node").start_ready();
+    let events = ["2020-01-01T00:00:00Z", "2020-03-02T00:00:00.0005Z", "2020-03-20T00:00:00Z", "2090-01-01T00:00:00Z"];
+    let events = events.map(|time| json!({ "time": time }).to_string()).join("\n");
+    node.call("POST", "/api/v1/events/audit", &[], events.as_bytes()).is(200);
+    export(&site, &node, "--stream audit --evidence bundle");
+    let count = |flags: &str, range: &str| {
+        let query = format!(r#"sum(count_over_time({{stream="audit"}} {range}))"#);
+        verify(&site, &format!("bundle --time-field time --since 2020-03-01 {flags}"), &query, 0)
+    };
+    let said = count("", "[31d]");
+    says(&said, "the window ends with the evidence");
+    let advice = said.split_once("all events of the range, use ").unwrap().1.lines().next().unwrap();
+    let (at, range) = advice.split_once(" and ").unwrap();
+    says(&count(at, range), "Values:\n  3\n");
+    says(&count("--until 2020-04-01", "[31d]"), "Values:\n  2\n");
+    assert!(!count("", "[31d] offset 1d").contains("all events of the range"));
+}
+
 #[test]
 fn the_advice_of_an_export_that_finds_only_own_times_works() {
     let site = Site::new();

@@ -42,6 +42,8 @@ pub(super) struct Tally {
     pub late: u64,
     /// Those that are left out for a time outside a metric query's window, or for having none.
     pub outside: u64,
+    /// Of a metric query without an offset: the shortest window that has all events of the range.
+    pub window_of_all: Option<Range<TimestampMs>>,
     pub without_time: u64,
     pub unreadable: Option<search::query::UnreadableNumber>,
     /// Why the answer may not be the one that was meant.
@@ -220,11 +222,7 @@ impl Answer {
                 "event",
                 "without a readable time did not count: check --time-field, --time-zone, --date-order and --infer-year",
             ),
-            (
-                tally.outside,
-                "event",
-                "outside the window did not count: lengthen the range in brackets, or set --at. The window goes by arrival, unless --time-field is given",
-            ),
+            (tally.outside, "event", &format!("outside the window did not count: {}", reach.window_advice(tally))),
         ];
         summary.extend(
             left_out

@@ -101,6 +101,25 @@ impl Reach<'_> {
         early.into_iter().chain(late).collect()
     }
 
+    /// How to count the events that lie outside a metric query's window.
+    pub fn window_advice(&self, tally: &Tally) -> String {
+        let Self { question, asked, .. } = self;
+        if question.settings.time_field.is_none() {
+            return "lengthen the range in brackets, or set --at. The window goes by arrival, unless --time-field is given"
+                .to_owned();
+        }
+        // Own times can lie long before the end of the evidence, and after it.
+        let advice = match question.at.or(time_of(asked.until)) {
+            None => "the window ends with the evidence, whatever --since says. Choose its end with --until or --at",
+            Some(_) => "choose the window's end with --at",
+        };
+        let for_all = tally.window_of_all.as_ref().map_or_else(String::new, |all| {
+            let secs = (all.end - all.start).div_ceil(1_000);
+            format!(". To count all events of the range, use --at {} and [{secs}s]", Iso(all.end))
+        });
+        format!("{advice}, and its length with the range in brackets{for_all}")
+    }
+
     /// What the answer leaves out of the question, besides the gaps of the evidence. Only a metric query has a `window`.
     pub fn exceptions(&self, window: Option<&Range<TimestampMs>>, tally: &Tally) -> Vec<String> {
         let events =
