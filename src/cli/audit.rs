@@ -8,7 +8,7 @@ use client::Client;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use tokio::time::sleep;
-use types::{Seq, TimestampMs};
+use types::{Seq, TimestampMs, time::Iso};
 
 use super::{
     Failure,
@@ -59,7 +59,11 @@ pub(super) async fn run<W: Write>(
             path += &format!("&{name}={}", utf8_percent_encode(value, NON_ALPHANUMERIC));
         }
     }
-    let (mut cursor, mut has_printed) = (String::new(), false);
+    // Events are found by their times, so only the same start is sure to skip none.
+    let since = args.since.map(|since| format!(" with --since {}", Iso(since))).unwrap_or_default();
+    let start_over =
+        |_: &_| format!("to list the events that the ledger has now, run the command again{since}");
+    let (client, mut cursor, mut has_printed) = (client.in_one_history(None), String::new(), false);
     loop {
         let page = match client.get_json(&format!("{path}&cursor={cursor}")).await {
             Err(error)
@@ -69,7 +73,7 @@ pub(super) async fn run<W: Write>(
                 sleep(error.retry_after().unwrap_or(POLL_EVERY)).await;
                 continue;
             }
-            page => page?,
+            page => page.map_err(|error| Failure::from(error).if_history_lost(start_over))?,
         };
         for event in page["events"].as_array().into_iter().flatten() {
             has_printed = true;

@@ -288,7 +288,8 @@ fn export<W: Write>(
     }
     runtime()?.block_on(warn_of_defaults(args, selection, &client));
     if let Some(dir) = &args.evidence {
-        return evidence::run(dir, args, &client, clock_warning.as_deref(), printer);
+        return evidence::run(dir, args, &client.in_one_history(None), clock_warning.as_deref(), printer)
+            .map_err(Failure::or_start_over);
     }
     if args.file == Path::new("-") {
         return to_pipe(args, &client, format, &mut |bytes| printer.data(bytes));
@@ -339,7 +340,8 @@ fn to_pipe(
         return Err(Failure::Usage("--split needs a file name, such as parts/events.parquet".to_owned()));
     }
     let mut output = Output::new(Target::Pipe(write), format, args.table()?);
-    each_batch(args, client, format.layout, None, |batch, cursor| output.add(batch, cursor))?;
+    each_batch(args, client, format.layout, None, |batch, cursor| output.add(batch, cursor))
+        .map_err(Failure::or_start_over)?;
     output.finish(|| Ok(())).map(|()| output.records())
 }
 

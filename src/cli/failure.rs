@@ -6,7 +6,7 @@
 use std::io;
 
 use client::{
-    ClientError,
+    ClientError, HistoryLost, LossReason,
     error::{BAD_ANSWER, BAD_CALL, OUTCOME_UNKNOWN},
 };
 use proof::evidence::Rejection;
@@ -19,7 +19,7 @@ Exit codes:
   0  success
   1  negative result: not found, condition failed, unhealthy, or verification failed
   2  usage error: invalid arguments or a malformed request
-  3  inconclusive or incomplete
+  3  inconclusive or incomplete, or the ledger has lost what the command had read
   4  timeout, or no server available
   5  refused: invalid credentials, missing permission, or limit exceeded
 
@@ -47,11 +47,25 @@ pub(super) enum Failure {
 
 impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Self {
+        // The server's words are about cursors, which no command takes.
+        if let Some(detail) = error.history_lost().map(describe_loss) {
+            return Self::Call(error.with_detail(detail));
+        }
         match error.slug() {
             BAD_CALL => Self::Usage(error.to_string()),
             _ => Self::Call(error),
         }
     }
+}
+
+fn describe_loss(HistoryLost { reason, parts_at, .. }: &HistoryLost) -> String {
+    let what = match reason {
+        LossReason::OtherLedger => {
+            "the server has another ledger than the one that this command has read (check --server)"
+        }
+        _ => "the ledger was restored or rolled back, and has lost records that this command has read",
+    };
+    format!("{what}: the histories part at position {parts_at}")
 }
 
 impl From<Rejection> for Failure {
@@ -138,6 +152,23 @@ impl Failure {
         }
     }
 
+    /// Appends how to go on, if the ledger has lost what the command had read.
+    pub(super) fn if_history_lost(self, advice: impl FnOnce(&HistoryLost) -> String) -> Self {
+        match self.history_lost().map(advice) {
+            Some(advice) => self.and(&advice),
+            None => self,
+        }
+    }
+
+    /// [`Failure::if_history_lost`] for a command that has an end.
+    pub(super) fn or_start_over(self) -> Self {
+        self.if_history_lost(|_| "discard any output, and run the command again".to_owned())
+    }
+
+    pub(super) fn history_lost(&self) -> Option<&HistoryLost> {
+        if let Self::Call(error) = self { error.history_lost() } else { None }
+    }
+
     /// The failure as a problem document: the server's, where there is one.
     pub(super) fn problem(&self) -> Option<Json> {
         let exit_code = self.exit_code();
@@ -149,6 +180,10 @@ impl Failure {
                 }
                 if let Some(after) = error.retry_after() {
                     problem["retry_after_ms"] = u64::try_from(after.as_millis()).unwrap_or(u64::MAX).into();
+                }
+                if let Some(lost) = error.history_lost() {
+                    problem["reason"] = lost.reason.to_string().into();
+                    problem["parts_at"] = lost.parts_at.0.into();
                 }
                 problem
             }
@@ -182,7 +217,7 @@ fn code_of(error: &ClientError) -> u8 {
     match error.status() {
         None if error.slug() == BAD_ANSWER => 3,
         None => 4,
-        Some(_) if error.slug() == OUTCOME_UNKNOWN => 3,
+        Some(_) if error.slug() == OUTCOME_UNKNOWN || error.code() == Some(Code::HistoryLost) => 3,
         // A missing route says nothing about the ledger.
         Some(_) if error.code() == Some(Code::NoSuchRoute) => 2,
         Some(400 | 405 | 406 | 411 | 414 | 415 | 416) => 2,
@@ -213,6 +248,7 @@ mod tests {
             (400, "malformed", 2),
             (415, "unsupported-media-type", 2),
             (504, "outcome-unknown", 3),
+            (409, "history-lost", 3),
             (500, "internal", 3),
             (503, "no-quorum", 4),
             (502, "http-502", 4),

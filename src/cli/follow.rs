@@ -19,7 +19,8 @@ pub(super) const POLL_EVERY: Duration = Duration::from_secs(1);
 const QUIET_MAX: Duration = Duration::from_secs(5);
 
 /// Hands one search after another to `read`, which returns the end of its range, or `None` to stop. `stream` is the only one
-/// that can match, if the query has such a stream.
+/// that can match, if the query has such a stream. `client` has to be [in one history](Client::in_one_history), so that each
+/// search is checked against those before it.
 pub(super) async fn follow(
     client: &Client,
     mut query: SearchQuery,
@@ -38,6 +39,8 @@ pub(super) async fn follow(
 async fn wait_for_more(client: &Client, watched: &mut Option<StreamName>, from: Seq) {
     let Some(stream) = watched else { return sleep(POLL_EVERY).await };
     sleep(PAUSE).await;
+    // The search has not seen what the watch shows.
+    let client = client.in_one_history(None);
     let woken = async { client.watch(Some(from), stream.prefix()).await?.next().await };
     if let Ok(Err(error)) = timeout(QUIET_MAX, woken).await {
         // A refused watch would be refused, and audited, every time.

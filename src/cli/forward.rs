@@ -125,16 +125,28 @@ pub(super) fn run(args: &ForwardArgs, asking: &Asking) -> Result<(), Failure> {
     let runtime = runtime_beside()?;
     let metrics = Arc::new(Metrics::new());
     let (positions, to_save) = std::sync::mpsc::channel::<Position>();
-    let source = Source { client, query, selector, saved, args };
+    let source = Source { client, query, selector, saved: saved.clone(), args };
     let receiver = Receiver::new(endpoint, args.to.clone(), headers, positions, Arc::clone(&metrics));
     let outcome = thread::scope(|scope| {
         let saving = scope.spawn(|| file.keep_saving(to_save));
         let forwarded = runtime.block_on(forward(source, receiver, &metrics, asking.timeout));
-        saving.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)).and(forwarded)
+        let last = saving.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+        forwarded.map_err(|failure| explain_rollback(failure, last.or(saved)))
     });
     // A lookup of a host's name must not delay the exit.
     runtime.shutdown_background();
     outcome.inspect(|()| bar::say(&metrics.summary()))
+}
+
+/// A rollback keeps the cluster's id, so only the server's check of the cursor shows it.
+fn explain_rollback(failure: Failure, saved: Option<Position>) -> Failure {
+    let Some(lost) = failure.history_lost() else { return failure };
+    // The forwarder reads further than it has sent.
+    let since = saved.map_or(0, |saved| saved.next.min(lost.parts_at.0));
+    Failure::Usage(format!(
+        "the ledger was rolled back, and has lost records that the forwarder has read: use a new --state file with --since \
+         {since}. New events can have the ids of lost ones, so the receiver must not drop them as repeats"
+    ))
 }
 
 async fn forward(
@@ -223,10 +235,11 @@ async fn read_and_send(
         start = source.start() => start?,
         _ = stopped.wait_for(|is_set| *is_set) => return Ok(()),
     };
+    let client = source.client.in_one_history(from.seen.clone());
     loop {
         let ((pages, queued), mut read) = (mpsc::channel(1), Ok(()));
         let reading = async {
-            read = source.read_into(from.clone(), pages).await;
+            read = source.read_into(&client, from.clone(), pages).await;
             if read.is_err() {
                 stop.send_replace(true);
             }

@@ -289,20 +289,25 @@ impl<'a> EtcdKeys<'a> {
 }
 
 /// All keys that clients have written to the ledger, in order.
-struct LedgerKeys<'a> {
-    client: &'a Client,
+struct LedgerKeys {
+    client: Client,
     page: VecDeque<Item>,
     next_page: Option<ScanQuery>,
 }
 
-impl<'a> LedgerKeys<'a> {
-    fn new(client: &'a Client) -> Self {
-        Self { client, page: VecDeque::new(), next_page: Some(ScanQuery::default()) }
+impl LedgerKeys {
+    fn new(client: &Client) -> Self {
+        Self {
+            client: client.in_one_history(None),
+            page: VecDeque::new(),
+            next_page: Some(ScanQuery::default()),
+        }
     }
 
     async fn next(&mut self) -> Result<Option<Item>, Failure> {
         while let Some(query) = self.next_page.take_if(|_| self.page.is_empty()) {
-            let page = until_answered(async || self.client.scan(&query).await).await?;
+            let page = until_answered(async || self.client.scan(&query).await).await;
+            let page = page.map_err(|error| Failure::from(error).or_start_over())?;
             self.next_page = page.next_cursor.map(|cursor| ScanQuery { cursor: Some(cursor), ..query });
             self.page
                 .extend(page.items.into_iter().filter(|item| !item.key.starts_with(RESERVED_KEY_PREFIX)));

@@ -84,7 +84,7 @@ pub(super) async fn list<W: Write>(
     printer: &mut Printer<W>,
     args: ListArgs,
 ) -> Result<(), Failure> {
-    let client = args.consistency.of(client);
+    let client = args.consistency.of(client).in_one_history(None);
     let at = match args.at {
         None => None,
         Some(moment) => Some(
@@ -107,7 +107,7 @@ pub(super) async fn list<W: Write>(
     loop {
         let limit = shorter.take().unwrap_or(if args.no_events { PAGE_MAX } else { left.min(PAGE_MAX) });
         query.limit = Some(limit);
-        let page = client.scan(&query).await?;
+        let page = client.scan(&query).await.map_err(|error| Failure::from(error).or_start_over())?;
         let wanted =
             page.items.iter().take(limit).enumerate().filter(|(_, item)| !(args.no_events && is_event(item)));
         // The cursor has to point at the first key that is not shown.
@@ -149,6 +149,7 @@ pub(super) async fn history<W: Write>(
     };
     let (limit, key) = (args.limit(), args.key.into_vec());
     let mut versions = Vec::new();
+    let client = client.in_one_history(None);
     // A page ends early before an erased value.
     while versions.len() < limit {
         match client.history(&key, Some((limit - versions.len()).min(PAGE_MAX)), before).await {
@@ -161,7 +162,7 @@ pub(super) async fn history<W: Write>(
                 before = Some(client.erased_version(&key, before).await?);
                 bar::say(&format!("warning: {error}"));
             }
-            Err(error) => return Err(error.into()),
+            Err(error) => return Err(Failure::from(error).or_start_over()),
         }
     }
     versions.truncate(limit);

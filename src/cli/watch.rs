@@ -41,6 +41,18 @@ pub(super) async fn run<W: Write>(
     printer: &mut Printer<W>,
     args: WatchArgs,
 ) -> Result<(), Failure> {
+    print_records(client, printer, args).await.map_err(|failure| {
+        failure.if_history_lost(|lost| {
+            format!("to go on from there, run the command with --from {}", lost.parts_at)
+        })
+    })
+}
+
+async fn print_records<W: Write>(
+    client: &Client,
+    printer: &mut Printer<W>,
+    args: WatchArgs,
+) -> Result<(), Failure> {
     let prefix = match &args.stream {
         Some(stream) => stream.prefix().to_vec(),
         None => args.prefix.map(OsString::into_vec).unwrap_or_default(),

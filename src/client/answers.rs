@@ -99,6 +99,8 @@ pub(super) struct RawItem {
     sender: Option<String>,
     /// In a search by time.
     pub time: Option<String>,
+    /// In a watch.
+    pub seen: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -179,12 +181,13 @@ impl RawItem {
 
 /// A record of a watch: a `value` is text there.
 pub(super) fn read_record(body: &[u8]) -> Result<Record, ClientError> {
-    Ok(read_sent_record(body)?.0)
+    Ok(read_watched_record(body)?.0)
 }
 
-/// As [`read_record`], with the record's sender.
-pub(super) fn read_sent_record(body: &[u8]) -> Result<(Record, Option<String>), ClientError> {
-    parse::<RawItem>("a watch", body)?.take_sent_record()
+/// As [`read_record`], with the cursor behind the record.
+pub(super) fn read_watched_record(body: &[u8]) -> Result<(Record, Option<String>), ClientError> {
+    let mut item: RawItem = parse("a watch", body)?;
+    Ok((item.take_sent_record()?.0, item.seen))
 }
 
 pub(super) fn read_item(body: &[u8]) -> Result<Item, ClientError> {

@@ -8,6 +8,8 @@ use std::{fmt, time::Duration};
 use serde_json::Value;
 use types::error::Code;
 
+use super::HistoryLost;
+
 /// Slug: no connection could be made. The request was not sent.
 pub const UNREACHABLE: &str = "unreachable";
 /// Slug: no whole answer within the client's own timeout. A write may or may not have happened.
@@ -31,13 +33,20 @@ pub struct ClientError {
     slug: String,
     detail: String,
     retry_after: Option<Duration>,
+    history_lost: Option<Box<HistoryLost>>,
 }
 
 impl ClientError {
     /// An error without an answer; `slug` is one of this module's constants.
     #[doc(hidden)]
     pub fn local(slug: &'static str, detail: impl Into<String>) -> Self {
-        Self { status: None, slug: slug.to_owned(), detail: detail.into(), retry_after: None }
+        Self {
+            status: None,
+            slug: slug.to_owned(),
+            detail: detail.into(),
+            retry_after: None,
+            history_lost: None,
+        }
     }
 
     /// Reads an error answer. Anything is accepted: a proxy between us and the server may not speak
@@ -51,7 +60,8 @@ impl ClientError {
         let detail = if detail.is_empty() { format!("the server answered {status}") } else { detail };
         let precise = problem.get("retry_after_ms").and_then(Value::as_u64).map(Duration::from_millis);
         let coarse = || retry_after_header.and_then(|s| s.trim().parse().ok()).map(Duration::from_secs);
-        Self { status: Some(status), slug, detail, retry_after: precise.or_else(coarse) }
+        let history_lost = HistoryLost::of_problem(&problem).map(Box::new);
+        Self { status: Some(status), slug, detail, retry_after: precise.or_else(coarse), history_lost }
     }
 
     /// The HTTP status, when the server answered.
@@ -85,6 +95,12 @@ impl ClientError {
         self.retry_after
     }
 
+    /// Why a consumer, a watch or a search cannot go on without skipping, and where it could. No retry changes that.
+    #[must_use]
+    pub fn history_lost(&self) -> Option<&HistoryLost> {
+        self.history_lost.as_deref()
+    }
+
     /// What became of a call that several servers have failed to answer; there is at least one.
     pub(crate) fn of_all(failures: &[Self]) -> Self {
         // An answer says more than silence; and a write that may have happened is told of.
@@ -107,6 +123,12 @@ impl ClientError {
             format!("{MAYBE_WRITTEN}: the response was lost, and the retry failed: {}", self.detail);
         self.slug = if self.status.is_some() { OUTCOME_UNKNOWN } else { BROKEN }.to_owned();
         self
+    }
+
+    /// The same error in other words.
+    #[doc(hidden)]
+    pub fn with_detail(self, detail: String) -> Self {
+        Self { detail, ..self }
     }
 
     /// Appends advice to the error.

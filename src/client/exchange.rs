@@ -70,6 +70,7 @@ impl Client {
             return Err(error);
         }
         if parts.status.is_success() {
+            self.note_seen_in(&parts.headers);
             return Ok(Answer { headers: parts.headers, body });
         }
         let retry_after = parts.headers.get(header::RETRY_AFTER).and_then(|value| value.to_str().ok());
@@ -94,6 +95,7 @@ impl Client {
         *request.uri_mut() = uri;
         *request.headers_mut() = headers;
         request.headers_mut().extend(self.headers.iter().cloned());
+        self.show_seen(request.headers_mut());
         if let Some(authorization) = &self.authorization {
             request.headers_mut().insert(header::AUTHORIZATION, authorization.clone());
         }

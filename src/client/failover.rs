@@ -18,7 +18,7 @@ use super::{Answer, Client, ClientError};
 /// Chooses among several servers.
 #[derive(Clone, Debug)]
 pub(super) struct Failover {
-    servers: Arc<[Client]>,
+    pub servers: Arc<[Client]>,
     /// Which one is asked first; shared by all clones.
     first: Arc<AtomicUsize>,
 }

@@ -4,10 +4,13 @@ use std::collections::VecDeque;
 
 use base::{
     options::{Condition, Consistency},
-    wire::grpc::{
-        MEDIA_TYPE, Message, PREFIX_BYTES, SCRIBE_PROBLEM, SCRIBE_STATUS, frame,
-        scribe::{self as pb, condition::Kind},
-        take_message,
+    wire::{
+        SCRIBE_CURSOR, SCRIBE_PARTS_AT, SCRIBE_REASON,
+        grpc::{
+            MEDIA_TYPE, Message, PREFIX_BYTES, SCRIBE_PROBLEM, SCRIBE_STATUS, frame,
+            scribe::{self as pb, condition::Kind},
+            take_message,
+        },
     },
 };
 use bytes::{Bytes, BytesMut};
@@ -40,7 +43,13 @@ impl ClientError {
     pub fn from_trailers(trailers: &HeaderMap) -> Option<Self> {
         let status = Status::from_header_map(trailers).filter(|status| status.code() != Code::Ok)?;
         let text = |name| trailers.get(name).and_then(|value| value.to_str().ok());
-        let document = json!({ "type": text(SCRIBE_PROBLEM), "detail": status.message() });
+        let document = json!({
+            "type": text(SCRIBE_PROBLEM),
+            "detail": status.message(),
+            "reason": text(SCRIBE_REASON),
+            "parts_at": text(SCRIBE_PARTS_AT).and_then(|seq| seq.parse::<u64>().ok()),
+            "cursor": text(SCRIBE_CURSOR),
+        });
         // Without the ledger's trailers the error is a proxy's, and the outcome of a write is unknown.
         let http = text(SCRIBE_STATUS).and_then(|status| status.parse().ok()).unwrap_or(502);
         Some(Self::from_answer(http, text(RETRY_AFTER), document.to_string().as_bytes()))
@@ -132,8 +141,11 @@ pub(super) async fn scan(client: &Client, query: &ScanQuery, at: Option<Seq>) ->
         keys_only: query.keys_only,
         consistency: consistency(client.consistency),
         at: at.map(|at| at.0),
+        seen: client.seen_to_send(),
     };
-    let pb::ScanResponse { items, next_cursor } = call(client, "/scribe.v1.Kv/Scan", frame(&request)).await?;
+    let pb::ScanResponse { items, next_cursor, seen } =
+        call(client, "/scribe.v1.Kv/Scan", frame(&request)).await?;
+    client.note_seen(Some(seen));
     let items = items.into_iter().map(|record| item(record, query.keys_only)).collect();
     Ok(Page { items, next_cursor: Some(next_cursor).filter(|cursor| !cursor.is_empty()) })
 }
@@ -144,12 +156,14 @@ pub(super) async fn history(
     at_most: Option<usize>,
     before: Option<Seq>,
 ) -> Result<Vec<Version>, ClientError> {
+    let client = &client.for_reader();
     let mut request = pb::HistoryRequest {
         key: Bytes::copy_from_slice(key),
         limit: limit(at_most.or(Some(HISTORY_LIMIT_DEFAULT))),
         before: before.map(|before| before.0),
         keys_only: false,
         consistency: consistency(client.consistency),
+        seen: client.seen_to_send(),
     };
     let (mut versions, mut bytes) = (Vec::new(), 0);
     loop {
@@ -161,6 +175,8 @@ pub(super) async fn history(
         bytes += page.encoded_len();
         request.limit = request.limit.saturating_sub(limit(Some(page.versions.len())));
         request.before = page.next_before;
+        client.note_seen(Some(page.seen));
+        request.seen = client.seen_to_send();
         versions.extend(page.versions);
         if request.before.is_none() || request.limit == 0 || bytes >= HISTORY_BYTES_MAX {
             break;
@@ -198,12 +214,12 @@ pub(super) async fn status(client: &Client) -> Result<Json, ClientError> {
     answers::read_json(json.as_bytes())
 }
 
-pub(super) fn watch_request(from: Option<Seq>, prefix: &[u8]) -> Bytes {
+pub(super) fn watch_request(from: Option<Seq>, prefix: &[u8], seen: Option<String>) -> Bytes {
     frame(&pb::WatchRequest {
         from: from.map(|from| from.0),
         prefix: Bytes::copy_from_slice(prefix),
         consistency: 0,
-        seen: None,
+        seen,
     })
 }
 
@@ -217,7 +233,8 @@ pub(super) struct Received {
 }
 
 impl Received {
-    pub fn feed(&mut self, chunk: &[u8]) -> Result<(), ClientError> {
+    /// Gives the cursor behind the last whole message.
+    pub fn feed(&mut self, chunk: &[u8]) -> Result<Option<String>, ClientError> {
         if self.bytes.len() > ANSWER_BYTES_MAX {
             return Err(ClientError::local(
                 BAD_ANSWER,
@@ -225,11 +242,12 @@ impl Received {
             ));
         }
         self.bytes.extend_from_slice(chunk);
+        let mut newest = None;
         while let Some(message) = take_message(&mut self.bytes) {
-            let pb::WatchResponse { records, next, .. } = decode(message)?;
+            let pb::WatchResponse { records, next, seen } = decode(message)?;
             self.records.extend(records.into_iter().map(Record::from));
-            self.next = Some(Seq(next));
+            (self.next, newest) = (Some(Seq(next)), Some(seen));
         }
-        Ok(())
+        Ok(newest)
     }
 }

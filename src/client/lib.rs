@@ -19,6 +19,7 @@
 
 mod answers;
 mod connector;
+mod consumer;
 mod count;
 mod credentials;
 mod defaults;
@@ -31,6 +32,7 @@ pub mod etcd;
 mod exchange;
 mod failover;
 mod grpc;
+mod history;
 mod key_proofs;
 mod keys;
 mod matching;
@@ -72,9 +74,11 @@ use types::Seq;
 
 pub use self::{
     answers::{BatchWritten, Frames, Head, Item, Page, Value, Version, Written},
+    consumer::{Consumer, EventBatch},
     count::{CountQuery, Counts, Series},
     credentials::{API_KEY_VARIABLE, find_api_key},
     error::ClientError,
+    history::{HistoryLost, LossReason},
     keys::{BatchBody, ReadOptions, ScanQuery, WriteOptions},
     path::{KeyPath, is_reserved, kv_path},
     search::{Search, SearchQuery},
@@ -120,6 +124,8 @@ pub struct Client {
     is_grpc: bool,
     /// What every request carries.
     headers: Vec<(header::HeaderName, HeaderValue)>,
+    /// What its reads have seen, if they are [in one history](Client::in_one_history).
+    seen: Option<history::Seen>,
     /// The last `Scribe-Lost-Records` that an answer had.
     lost_records: Arc<AtomicU64>,
     settings: defaults::SettingsCache,
@@ -176,6 +182,7 @@ impl Client {
             failover: None,
             is_grpc: false,
             headers: Vec::new(),
+            seen: None,
             lost_records: Arc::default(),
             settings: defaults::SettingsCache::default(),
         })

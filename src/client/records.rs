@@ -45,7 +45,7 @@ pub struct RecordFilter {
 #[derive(Debug)]
 #[doc(hidden)]
 pub struct RecordLines<'a> {
-    client: &'a Client,
+    client: Client,
     filter: &'a RecordFilter,
     remaining: Range<u64>,
     window: u64,
@@ -119,7 +119,7 @@ impl Client {
     #[doc(hidden)]
     pub fn record_lines<'a>(&'a self, filter: &'a RecordFilter, range: Range<u64>) -> RecordLines<'a> {
         RecordLines {
-            client: self,
+            client: self.for_reader(),
             filter,
             remaining: range,
             window: WINDOW_MAX,
@@ -173,6 +173,7 @@ impl Client {
         let response = self.exchange(self.dispatch(request), false).await?;
         let response = response.map_err(|error| self.no_answer(&error, false))?;
         if response.status().is_success() {
+            self.note_seen_in(response.headers());
             return Ok(response);
         }
         let (parts, body) = response.into_parts();

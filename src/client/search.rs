@@ -1,13 +1,14 @@
 //! Searches events with a LogQL log query, page by page from `/api/v1/records`. Uses HTTP, also in a gRPC client.
 
 pub(super) mod rows;
-mod usual_page;
+pub(super) mod usual_page;
 
 use std::ops::Range;
 
 use base::{
+    options::Consistency,
     sender::{Sender, SenderRuns},
-    wire::{SCRIBE_CLUSTER_ID, SCRIBE_END, SCRIBE_EXPIRED_BEFORE},
+    wire::{SCRIBE_CLUSTER_ID, SCRIBE_END, SCRIBE_EXPIRED_BEFORE, SCRIBE_SEEN},
 };
 use search::query::Columns;
 use serde::Deserialize;
@@ -25,10 +26,19 @@ use super::{
 };
 
 /// The server's own maximum.
-const PAGE_EVENTS_MAX: usize = 10_000;
+pub(super) const PAGE_EVENTS_MAX: usize = 10_000;
 
 /// The records of a page, and their senders.
 type Events = (Vec<Record>, SenderRuns);
+
+/// The events of a page that the JSON parser has read.
+pub(super) fn take_events(records: &mut [RawItem]) -> Result<Events, ClientError> {
+    let events = records.iter_mut().map(RawItem::take_sent_record);
+    let (events, names): (Vec<_>, Vec<_>) = events.collect::<Result<_, _>>()?;
+    let senders = names.iter().map(|name| Sender::named(name.as_deref().unwrap_or_default().as_bytes()));
+    let senders = events.iter().map(|event| event.seq).zip(senders).collect();
+    Ok((events, senders))
+}
 
 /// What a search looks for. `from` and `since_ms` are inclusive, `to` and `until_ms` exclusive.
 #[derive(Clone, Debug)]
@@ -124,7 +134,7 @@ impl Client {
     #[must_use]
     pub fn search(&self, query: SearchQuery) -> Search {
         Search {
-            client: self.clone(),
+            client: self.for_reader(),
             query,
             remaining: None,
             senders: SenderRuns::default(),
@@ -157,7 +167,8 @@ impl Search {
     /// one is asked. After an error, or a dropped call, the next call goes on without a gap or a repeat.
     ///
     /// # Errors
-    /// 400 for a query that the server does not support; otherwise as [`ClientError`] says.
+    /// 400 for a query that the server does not support; [`ClientError::history_lost`] if a restore has lost what earlier pages
+    /// have shown or passed over; otherwise as [`ClientError`] says.
     pub async fn next(&mut self, limit: usize) -> Result<Option<Vec<Record>>, ClientError> {
         if self.is_done() {
             return Ok(None);
@@ -168,7 +179,7 @@ impl Search {
         self.check_end(&answer)?;
         let own_warnings = self.check_defaults().await;
         let positions = |events: &[Record]| Vec::from_iter(events.iter().map(|event| event.seq));
-        let usual = usual_page::split(&answer.body).filter(|_| !self.query.by_time);
+        let usual = usual_page::split::<RawPage<()>>(&answer.body).filter(|_| !self.query.by_time);
         if let Some((_, page)) = &usual {
             self.request_ahead(Seq(page.next)..Seq(page.end), limit);
         }
@@ -178,12 +189,8 @@ impl Search {
             Some((read, page)) => self.advance(page, limit, |()| None, &positions(&read.0)).map(|()| read)?,
             None => {
                 let mut page: RawPage<RawItem> = answers::parse("a search", &answer.body)?;
-                let events = page.records.iter_mut().map(RawItem::take_sent_record);
-                let (events, names): (Vec<_>, Vec<_>) = events.collect::<Result<_, _>>()?;
+                let (events, senders) = take_events(&mut page.records)?;
                 self.advance(page, limit, |record| parse_time(record.time.as_deref()?), &positions(&events))?;
-                let senders =
-                    names.iter().map(|name| Sender::named(name.as_deref().unwrap_or_default().as_bytes()));
-                let senders = events.iter().map(|event| event.seq).zip(senders).collect();
                 (events, senders)
             }
         };
@@ -353,7 +360,10 @@ impl Search {
     /// A member that lags, which a stale read allows, would shorten the range.
     fn check_end(&self, answer: &Answer) -> Result<(), ClientError> {
         let Some(Range { end, .. }) = self.remaining else { return Ok(()) };
-        if answer.header(&SCRIBE_END) == Some(&end.to_string()) {
+        // So does a restore. It has kept all that the search has seen, or the server would have refused.
+        let is_checked =
+            answer.header(&SCRIBE_SEEN).is_some() && self.client.consistency != Some(Consistency::Stale);
+        if is_checked || answer.header(&SCRIBE_END) == Some(&end.to_string()) {
             return Ok(());
         }
         let why = format!("{} has fewer than {end} records", self.client.authority());

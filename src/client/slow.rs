@@ -36,7 +36,8 @@ impl Client {
         }
     }
 
-    async fn until_silent(&self) -> ClientError {
+    /// Returns when a probe gets no answer.
+    pub(super) async fn until_silent(&self) -> ClientError {
         loop {
             tokio::time::sleep(PROBE_EVERY.min(self.timeout)).await;
             match self.send_alone(Method::GET, "/livez", HeaderMap::new(), Bytes::new()).await {

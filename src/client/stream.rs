@@ -164,7 +164,7 @@ impl Client {
     }
 
     /// Reads up to `limit` (1 to 10,000) events of a stream, starting at position `from`. To find events by their
-    /// content, use [`Client::search`].
+    /// content, use [`Client::search`]. A restore reuses positions, so to read on for long, use [`Client::consumer`].
     ///
     /// # Errors
     /// As [`ClientError`] says.

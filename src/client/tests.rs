@@ -14,7 +14,7 @@ use super::{
 };
 
 /// Serves one canned answer for each request, on one connection after another, and hands the requests out.
-async fn stub(answers: Vec<&'static str>) -> (Client, mpsc::Receiver<String>) {
+pub(crate) async fn stub(answers: Vec<&'static str>) -> (Client, mpsc::Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let (requests, seen) = mpsc::channel();

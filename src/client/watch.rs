@@ -23,7 +23,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(15);
 /// Most bytes of one event: in JSON, a byte takes six at most.
 const EVENT_BYTES_MAX: usize = 7 * VALUE_BYTES_MAX;
 
-/// A watch of the ledger, begun by [`Client::watch`].
+/// A watch of the ledger, begun by [`Client::watch`]. It never resumes in a ledger that has lost what it has seen.
 #[derive(Debug)]
 pub struct Watch {
     client: Client,
@@ -44,7 +44,7 @@ impl Client {
     /// 400 when `from` is beyond the end of the ledger; no connection.
     pub async fn watch(&self, from: Option<Seq>, prefix: &[u8]) -> Result<Watch, ClientError> {
         let mut watch = Watch {
-            client: self.clone(),
+            client: self.for_reader(),
             prefix: prefix.to_vec(),
             next: from,
             stream: None,
@@ -60,7 +60,8 @@ impl Watch {
     /// Connects again, behind the last record.
     ///
     /// # Errors
-    /// As [`Client::watch`].
+    /// [`ClientError::history_lost`] if the ledger has lost records that the watch has shown or passed over: a new watch from its
+    /// `parts_at` goes on. Otherwise as [`Client::watch`].
     pub async fn resume(&mut self) -> Result<(), ClientError> {
         let Some(servers) = self.client.failover.clone() else {
             return self.connect(&self.client.clone()).await;
@@ -93,7 +94,7 @@ impl Watch {
                 Method::POST,
                 grpc::WATCH,
                 grpc::headers(),
-                grpc::watch_request(self.next, &self.prefix),
+                grpc::watch_request(self.next, &self.prefix, self.client.seen_to_send()),
             )?,
             false => server.request(Method::GET, &path.text, headers, Bytes::new())?,
         };
@@ -138,16 +139,18 @@ impl Watch {
             self.next = self.received.next.or(self.next);
             while let Some(event) = self.events.next() {
                 match read_event(&event)? {
-                    Event::Record(record) => {
+                    Event::Record(record, seen) => {
+                        self.client.note_seen(seen);
                         return matching::record(record, &self.prefix, &mut self.next);
                     }
+                    Event::Seen(seen) => self.client.note_seen(seen),
                     Event::Next(seq) => self.next = Some(seq),
                     Event::Other => {}
                 }
             }
             let chunk = self.chunk().await.inspect_err(|_| self.stream = None)?;
             match self.client.is_grpc {
-                true => self.received.feed(&chunk)?,
+                true => self.client.note_seen(self.received.feed(&chunk)?),
                 false => self.events.feed(&chunk)?,
             }
         }
@@ -174,7 +177,10 @@ impl Watch {
 }
 
 enum Event {
-    Record(Record),
+    /// With the cursor behind it.
+    Record(Record, Option<String>),
+    /// The cursor for the position that the next comment names.
+    Seen(Option<String>),
     /// Where the server goes on.
     Next(Seq),
     Other,
@@ -201,7 +207,12 @@ fn read_event(event: &[u8]) -> Result<Event, ClientError> {
         }
     }
     match (name, data) {
-        ("put" | "delete", Some(data)) => answers::read_record(data.as_bytes()).map(Event::Record),
+        ("put" | "delete", Some(data)) => {
+            answers::read_watched_record(data.as_bytes()).map(|(record, seen)| Event::Record(record, seen))
+        }
+        ("seen", Some(data)) => {
+            Ok(Event::Seen(answers::read_json(data.as_bytes())?["seen"].as_str().map(str::to_owned)))
+        }
         ("error", Some(data)) => {
             let problem: serde_json::Value = serde_json::from_str(data).unwrap_or_default();
             let status = problem["status"].as_u64().and_then(|status| u16::try_from(status).ok());
@@ -236,8 +247,11 @@ impl Events {
         memchr::memmem::find(&self.bytes[from..], b"\n\n").map(|at| from + at + 2)
     }
 
+    /// Whether a whole record has come. Only records begin with an id, and a heartbeat may be all that follows the last one.
     fn has_more(&self) -> bool {
-        self.end().is_some()
+        let mut start = 0;
+        memchr::memmem::find_iter(&self.bytes, b"\n\n")
+            .any(|end| self.bytes[std::mem::replace(&mut start, end + 2)..].starts_with(b"id:"))
     }
 
     fn next(&mut self) -> Option<BytesMut> {
@@ -273,7 +287,7 @@ mod tests {
                 events.feed(chunk).unwrap();
                 rest = later;
                 while let Some(event) = events.next() {
-                    if let Event::Record(record) = read_event(&event).unwrap() {
+                    if let Event::Record(record, _) = read_event(&event).unwrap() {
                         records.push((record.seq.0, record.op, record.key.to_vec(), record.value.to_vec()));
                     }
                 }
@@ -284,6 +298,20 @@ mod tests {
         #[test]
         fn any_event_is_read_or_refused(text in "([a-z]{0,5}:? ?[ -~]{0,20}\n){0,5}") {
             let _ = read_event(text.as_bytes()).is_ok();
+        }
+    }
+
+    /// A caller that took a heartbeat for a record would wait with its output unflushed.
+    #[test]
+    fn only_a_whole_record_counts_as_more() {
+        let mut events = Events::default();
+        for (text, has_more) in [
+            ("event: seen\ndata: {\"seen\":\"c\"}\n\n: next 4\nid: 3\n\n", false),
+            ("id: 4\nevent: put\ndata: {}\n", false),
+            ("\n", true),
+        ] {
+            events.feed(text.as_bytes()).unwrap();
+            assert_eq!(events.has_more(), has_more, "{text}");
         }
     }
 

@@ -80,8 +80,10 @@ pub(super) async fn run<W: Write>(
         (false, false) => Form::Selector,
     };
     let question = args.criteria.with_case(question)?;
-    let found =
-        find(client, &question, &args.criteria).await.map_err(|failure| failure.and(NOTHING_FILED))?;
+    let client = &client.in_one_history(None);
+    let found = find(client, &question, &args.criteria)
+        .await
+        .map_err(|failure| failure.and(NOTHING_FILED).or_start_over())?;
     let status = within_rate_limit(|| client.get_json(retention::PATH)).await?;
     if status["coverage"].is_null() {
         let why = "this server does not search JSON within a string, so it would miss matches: upgrade it";
@@ -223,6 +225,11 @@ async fn file(
     if !is_confirmed {
         confirm(seqs.len()).map_err(|failure| failure.and(NOTHING_FILED))?;
     }
+    // After a restore, the positions that were found could name other events.
+    let filter = any_readable();
+    within_rate_limit(|| client.ledger_end(&filter))
+        .await
+        .map_err(|error| Failure::from(error).and(NOTHING_FILED).or_start_over())?;
     for chunk in seqs.chunks(POSITIONS_MAX) {
         let body = json!({ "seqs": chunk, "reason": reason });
         let mut request = within_rate_limit(|| client.post_json(PATH, &body)).await.map_err(|error| {

@@ -17,7 +17,7 @@ use super::{
     job::Job,
     lines::Lines,
     parse::split_lines,
-    part::Part,
+    part::{Part, Place},
     source::Batch,
 };
 use crate::{Failure, bar, table::Table};
@@ -32,7 +32,7 @@ const DIRECT_BYTES_MIN: usize = 32 << 10;
 const COMPRESSORS_MAX: usize = 8;
 
 /// How many records the output has up to some byte, and the cursor behind them; none if it cannot resume there.
-type Progress = Option<(u64, String)>;
+type Progress = Option<(u64, Place)>;
 
 pub(super) enum Target<'a> {
     Pipe(&'a mut dyn FnMut(&[u8]) -> io::Result<()>),
@@ -154,8 +154,8 @@ impl<'a> Output<'a> {
     }
 
     /// Where a run of the same command resumes.
-    pub(super) fn cursor(&self) -> Option<String> {
-        if let Target::File(part) = &self.target { part.saved().cursor.clone() } else { None }
+    pub(super) fn cursor(&self) -> Option<Place> {
+        if let Target::File(part) = &self.target { part.saved().place() } else { None }
     }
 
     /// The finished files of a split export.
@@ -164,7 +164,7 @@ impl<'a> Output<'a> {
     }
 
     /// Adds records, behind which the export continues at `cursor`.
-    pub(super) fn add(&mut self, batch: &Batch, cursor: Option<String>) -> Result<(), Failure> {
+    pub(super) fn add(&mut self, batch: &Batch, cursor: Option<Place>) -> Result<(), Failure> {
         // Parquet cannot be resumed: the footer of the file is only in memory.
         let cursor = cursor.filter(|_| self.columns.is_none());
         match batch {
@@ -324,9 +324,16 @@ impl<'a> Output<'a> {
         for path in self.parts() {
             let _ = fs::remove_file(path);
         }
-        match self.cursor() {
-            Some(_) => failure.and("the partial export is kept: run the same command again to resume"),
-            None => failure,
+        match &self.target {
+            // The partial export may be the only copy of the lost records.
+            Target::File(part) if self.cursor().is_some() => match failure.history_lost() {
+                Some(_) => failure.and(&format!(
+                    "the partial export is kept, and cannot be resumed: move {} away, and run the command again",
+                    part.draft().display()
+                )),
+                None => failure.and("the partial export is kept: run the same command again to resume"),
+            },
+            _ => failure.or_start_over(),
         }
     }
 }

@@ -21,6 +21,14 @@ use super::job::Job;
 /// Progress is saved in steps of this size. A step is synced while the next one is written.
 const SAVED_EVERY_BYTES: u64 = 64 << 20;
 
+/// Where an export goes on.
+#[derive(Clone, Debug)]
+pub(super) struct Place {
+    pub(super) cursor: String,
+    /// Lets the server check that the ledger still has the history that was exported.
+    pub(super) seen: Option<String>,
+}
+
 /// Where a later run resumes.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Saved {
@@ -28,7 +36,14 @@ pub(super) struct Saved {
     asked: String,
     bytes: u64,
     pub(super) records: u64,
-    pub(super) cursor: Option<String>,
+    cursor: Option<String>,
+    seen: Option<String>,
+}
+
+impl Saved {
+    pub(super) fn place(&self) -> Option<Place> {
+        Some(Place { cursor: self.cursor.clone()?, seen: self.seen.clone() })
+    }
 }
 
 /// An unfinished file. Dropping it removes the file, unless a later run can resume it.
@@ -99,15 +114,15 @@ impl Part {
         self.file.write_all(bytes)
     }
 
-    /// Notes, now and then, that the file holds `records` records and continues at `cursor`.
-    pub(super) fn save(&mut self, records: u64, cursor: String) -> io::Result<()> {
+    /// Notes, now and then, that the file holds `records` records and continues at a place.
+    pub(super) fn save(&mut self, records: u64, Place { cursor, seen }: Place) -> io::Result<()> {
         if self.bytes - self.saving.as_ref().map_or(self.saved.bytes, |(_, bytes)| *bytes) < SAVED_EVERY_BYTES
         {
             return Ok(());
         }
         self.wait_until_saved()?;
         let saved =
-            Saved { asked: self.saved.asked.clone(), bytes: self.bytes, records, cursor: Some(cursor) };
+            Saved { asked: self.saved.asked.clone(), bytes: self.bytes, records, cursor: Some(cursor), seen };
         let (file, path) = (self.file.try_clone()?, self.path.clone());
         let job = Job::start(move || {
             file.sync_data()?;

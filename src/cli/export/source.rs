@@ -9,7 +9,7 @@ use proof::evidence::Bound;
 use serde::de::DeserializeOwned;
 use types::{Op, RESERVED_KEY_PREFIX, Record};
 
-use super::{ExportArgs, format::Layout, listed, matches::fetch_matches, parse::parse_records};
+use super::{ExportArgs, format::Layout, listed, matches::fetch_matches, parse::parse_records, part::Place};
 use crate::{Failure, bar, patience::until_answered, runtime, streams};
 
 /// The server's own maximum.
@@ -32,14 +32,16 @@ pub(super) enum Batch {
 /// Takes each batch with the cursor behind it.
 pub(super) type Sender = mpsc::SyncSender<(Batch, Option<String>)>;
 
-/// Hands `write` every batch from `cursor` on, each with the cursor behind it.
+/// Hands `write` every batch from `start` on, each with the place behind it.
 pub(super) fn each_batch(
     args: &ExportArgs,
     client: &Client,
     layout: Layout,
-    cursor: Option<String>,
-    mut write: impl FnMut(&Batch, Option<String>) -> Result<(), Failure>,
+    start: Option<Place>,
+    mut write: impl FnMut(&Batch, Option<Place>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
+    let (cursor, seen) = start.map(|place| (place.cursor, place.seen)).unzip();
+    let client = &client.in_one_history(seen.flatten());
     thread::scope(|scope| {
         let (sender, batches) =
             mpsc::sync_channel(if args.is_records() { BATCHES_AHEAD } else { PAGES_AHEAD });
@@ -49,7 +51,9 @@ pub(super) fn each_batch(
             false => runtime()?.block_on(fetch_keys(args, client, cursor, &sender)),
         });
         // Dropping the receiver after a failed write stops the other thread.
-        let written = batches.into_iter().try_for_each(|(batch, cursor)| write(&batch, cursor));
+        let written = batches.into_iter().try_for_each(|(batch, cursor)| {
+            write(&batch, cursor.map(|cursor| Place { cursor, seen: client.seen() }))
+        });
         let fetched = fetching
             .join()
             .unwrap_or_else(|_| Err(Failure::Undecided("the export was interrupted".to_owned())));

@@ -42,6 +42,8 @@ const RUN_PAUSE: Duration = Duration::from_millis(100);
 pub(super) struct Page {
     pub envelopes: Envelopes,
     pub range: Range<u64>,
+    /// The cursor for the history up to the range's end.
+    pub seen: Option<String>,
     pub read_at: Instant,
     /// When the range's end was the end of the ledger, if it was.
     pub caught_up_at: Option<Instant>,
@@ -281,7 +283,7 @@ impl<D: Destination> Receiver<D> {
 
     fn save(&self, page: &Page, next: u64) -> Result<(), Ended> {
         self.positions
-            .send(Position::new(page.envelopes.cluster_id.clone(), next))
+            .send(Position { cluster_id: page.envelopes.cluster_id.clone(), next, seen: page.seen.clone() })
             .map_err(|_| Ended::Finally)
     }
 }
@@ -379,7 +381,7 @@ mod tests {
                 let mut envelopes = envelopes(Layout::Ndjson, &[], &values);
                 envelopes.events.retain(|event| event.seq.0 >= from);
                 let (range, read_at) = (from..32 + values.len() as u64, Instant::now());
-                let page = Page { envelopes, range, read_at, caught_up_at: None };
+                let page = Page { envelopes, range, seen: None, read_at, caught_up_at: None };
                 let Err(Ended::Stale(next)) = receiver.send_page(&page, &mut stopped).await else { break };
                 (from, reads) = (next, reads + 1);
             }
@@ -431,7 +433,7 @@ mod tests {
         let ((positions, _saved), (_stop, mut stopped)) = (std::sync::mpsc::channel(), watch::channel(false));
         let mut receiver = Receiver::of(Slow, positions, Arc::new(Metrics::new()));
         let envelopes = envelopes(Layout::Ndjson, &[], &vec![vec![b'x'; 300 << 10]; 12]);
-        let page = Page { envelopes, range: 32..44, read_at: Instant::now(), caught_up_at: None };
+        let page = Page { envelopes, range: 32..44, seen: None, read_at: Instant::now(), caught_up_at: None };
         assert_eq!(receiver.send_page(&page, &mut stopped).await, Err(Ended::Stale(40)));
         assert_eq!(receiver.send_page(&page, &mut stopped).await, Err(Ended::Stale(33)));
     }

@@ -43,7 +43,12 @@ async fn answered<T>(mut call: impl AsyncFnMut() -> Result<T, ClientError>) -> R
     let mut retry = Retry::new("the ledger");
     loop {
         match call().await {
-            Err(error) if matches!(error.status(), Some(400 | 401 | 403 | 414)) => return Err(error.into()),
+            Err(error)
+                if matches!(error.status(), Some(400 | 401 | 403 | 414))
+                    || error.history_lost().is_some() =>
+            {
+                return Err(error.into());
+            }
             Err(error) => sleep(retry.failed(error.to_string(), error.retry_after())).await,
             Ok(answer) => {
                 retry.succeeded();
@@ -61,8 +66,13 @@ fn without_cluster_id() -> Failure {
 }
 
 impl Source<'_> {
-    /// Reads until `pages` is closed, or with `--once` up to the present end.
-    pub async fn read_into(&self, from: Position, pages: mpsc::Sender<Page>) -> Result<(), Failure> {
+    /// Reads until `pages` is closed, or with `--once` up to the present end. `client` has seen the history before `from`.
+    pub async fn read_into(
+        &self,
+        client: &Client,
+        from: Position,
+        pages: mpsc::Sender<Page>,
+    ) -> Result<(), Failure> {
         let Position { cluster_id, mut next, .. } = from;
         let mut query = self.query.clone();
         query.from = Some(Seq(next));
@@ -91,13 +101,19 @@ impl Source<'_> {
                 let (cluster_id, senders) = (cluster_id.clone(), search.senders().clone());
                 let envelopes = Envelopes { layout, cluster_id, gaps: missing, events, senders };
                 next = range.end;
-                let page = Page { envelopes, range, read_at, caught_up_at: rest.is_empty().then_some(began) };
+                let page = Page {
+                    envelopes,
+                    range,
+                    seen: client.seen(),
+                    read_at,
+                    caught_up_at: rest.is_empty().then_some(began),
+                };
                 if pages.send(page).await.is_err() {
                     return Ok(None);
                 }
             }
         };
-        follow(&self.client, query, self.selector.only_stream(), read).await
+        follow(client, query, self.selector.only_stream(), read).await
     }
 
     /// The saved position, or else the one of `--since`.
@@ -123,7 +139,7 @@ impl Source<'_> {
                 format!("resuming at position {next}; --since applies only to a new state file")
             }
         });
-        Ok(Position::new(cluster_id, next))
+        Ok(Position { cluster_id, next, seen: self.saved.as_ref().and_then(|saved| saved.seen.clone()) })
     }
 
     /// A mistyped selector would forward nothing, and move the position all the same.
@@ -153,9 +169,9 @@ impl Source<'_> {
         )))
     }
 
-    /// A restored ledger is shorter, and refuses the position with 400.
+    /// A restored ledger refuses the cursor with 409, or without one a position beyond its end with 400.
     async fn explain(&self, failure: Failure, cluster_id: &str) -> Failure {
-        if !matches!(&failure, Failure::Call(error) if error.status() == Some(400)) {
+        if !matches!(&failure, Failure::Call(error) if matches!(error.status(), Some(400 | 409))) {
             return failure;
         }
         let found = self.cluster_id().await;

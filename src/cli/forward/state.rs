@@ -1,4 +1,4 @@
-//! The forwarder's state file: a cluster's id, and the first position that the receiver may lack.
+//! The forwarder's state file: a cluster's id, the first position that the receiver may lack, and a cursor for the history before it.
 
 use std::{
     io::ErrorKind,
@@ -27,12 +27,9 @@ pub(super) const START_OVER: &str = "use a new --state file, and choose where to
 pub(super) struct Position {
     pub cluster_id: String,
     pub next: u64,
-}
-
-impl Position {
-    pub const fn new(cluster_id: String, next: u64) -> Self {
-        Self { cluster_id, next }
-    }
+    /// Lets the server notice a rollback, which keeps the cluster's id. A server of 0.1.6 gives none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub seen: Option<String>,
 }
 
 /// The content of the file.
@@ -92,8 +89,8 @@ impl StateFile {
     }
 
     /// Saves positions until their sender is dropped. Of those that came during a save and its pause only the last is saved, so the
-    /// disk never slows the requests. Dropping the sender ends the pause.
-    pub fn keep_saving(mut self, positions: Receiver<Position>) -> Result<(), Failure> {
+    /// disk never slows the requests. Dropping the sender ends the pause. Returns the last position that it has saved.
+    pub fn keep_saving(mut self, positions: Receiver<Position>) -> Result<Option<Position>, Failure> {
         let mut due = Instant::now();
         while let Ok(mut newest) = positions.recv() {
             while let Ok(next) = positions.recv_timeout(due.saturating_duration_since(Instant::now())) {
@@ -112,7 +109,7 @@ impl StateFile {
             })?;
             (self.saved, due) = (Some(saved.position), Instant::now() + SAVE_PAUSE);
         }
-        Ok(())
+        Ok(self.saved)
     }
 }
 
@@ -138,16 +135,17 @@ mod tests {
         assert_eq!(saved, None);
         assert!(StateFile::open(&path, "{}").err().unwrap().message().unwrap().contains("in use"));
         let (positions, to_save) = channel();
-        (1..=3).for_each(|next| positions.send(Position::new("c".into(), next)).unwrap());
+        let position = |next| Position { cluster_id: "c".into(), next, seen: Some("s".into()) };
+        (1..=3).for_each(|next| positions.send(position(next)).unwrap());
         drop(positions);
         file.keep_saving(to_save).unwrap();
-        assert_eq!(StateFile::open(&path, "{}").unwrap().1, Some(Position::new("c".into(), 3)));
+        assert_eq!(StateFile::open(&path, "{}").unwrap().1, Some(position(3)));
     }
 
     #[test]
     fn version_1_is_read_and_no_part_of_it() {
         let text = br#"{"version":1,"cluster_id":"c","next":32,"query_digest":"00"}"#;
-        assert_eq!(decode(text).unwrap().position, Position::new("c".into(), 32));
+        assert_eq!(decode(text).unwrap().position, Position { cluster_id: "c".into(), next: 32, seen: None });
         assert!((0..text.len()).all(|end| decode(&text[..end]).is_err()));
     }
 }

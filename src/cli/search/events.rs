@@ -71,7 +71,7 @@ pub(super) async fn run<W: Write>(
     if args.follow {
         return run.follow(query, selection.selector.as_ref().and_then(Selector::only_stream)).await;
     }
-    let search = run.print_all(client.search(query)).await?;
+    let search = run.print_all(client.search(query)).await.map_err(Failure::or_start_over)?;
     run.table.iter().filter_map(Table::warning).for_each(|warning| bar::say(&warning));
     if run.left == limit {
         return Err(Failure::Failed(empty::explain(client, selection, Some(question)).await?));
@@ -181,8 +181,9 @@ impl<W: Write> Run<'_, W> {
     }
 
     async fn follow(&mut self, mut query: SearchQuery, stream: Option<&str>) -> Result<(), Failure> {
+        let client = self.client.in_one_history(None);
         if self.args.criteria.since.is_none() {
-            let end = self.client.ledger_end(&any_readable()).await?;
+            let end = client.ledger_end(&any_readable()).await?;
             bar::say(&format!("following from position {end}; use --since to include earlier events"));
             (query.from, self.has_begun) = (Some(end), true);
         }
@@ -190,11 +191,19 @@ impl<W: Write> Run<'_, W> {
             streams::check_grant(self.client, name).await?;
             streams::warn_if_missing(self.client, name).await;
         }
-        let client = self.client;
+        // --time-field needs a time in --since.
+        let without = match self.args.criteria.time_field {
+            Some(_) => ", and without --time-field and --time-zone",
+            None => "",
+        };
         let read = async |search| {
             let search = self.print_all(search).await?;
             Ok(search.remaining().filter(|_| self.left > 0).map(|rest| rest.end))
         };
-        follow(client, query, stream, read).await
+        follow(&client, query, stream, read).await.map_err(|failure| {
+            failure.if_history_lost(|lost| {
+                format!("to go on from there, run the command with --since {}{without}", lost.parts_at)
+            })
+        })
     }
 }

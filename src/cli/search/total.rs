@@ -32,7 +32,7 @@ pub(super) async fn run<W: Write>(
                 let until = until.unwrap_or(END_OF_TIMES_MS).min(END_OF_TIMES_MS);
                 in_period(client, question, selection, (since.unwrap_or(0), until)).await?
             }
-            _ => by_listing(client, question, selection).await?,
+            _ => by_listing(client, question, selection).await.map_err(Failure::or_start_over)?,
         };
     match printer.format() {
         Format::Json => printer.document(&json!({ "count": count }))?,

@@ -70,6 +70,10 @@ impl From<ClientError> for Trouble {
                 "cannot tell: the server reports a removal without proof: {error}"
             )));
         }
+        // The next run compares the checkpoints, which is evidence where this answer is none.
+        if error.history_lost().is_some() {
+            return Self::Failure(Failure::from(error).or_start_over());
+        }
         // A missing key or grant says nothing about the ledger.
         let refused =
             error.status().is_some_and(|status| (400..500).contains(&status) && !matches!(status, 401 | 403));

@@ -4,10 +4,10 @@
 
 use base::{sender::Sender, wire::unescape::unescape};
 use bytes::{Bytes, BytesMut};
+use serde::de::DeserializeOwned;
 use types::{Op, Record, Seq};
 
 use super::Events;
-use crate::stream::RawPage;
 
 const BEGIN: &[u8] = br#"{"records":["#;
 /// No string has this, because its quotes would be escaped.
@@ -17,14 +17,14 @@ const END: &[u8] = br#"],"next":"#;
 const BUFFER_BYTES: usize = 32 << 10;
 
 /// The text of a page's records, and its other members. `None` for any other spelling, which is the parser's.
-pub(super) fn split(body: &[u8]) -> Option<(&[u8], RawPage<()>)> {
+pub(crate) fn split<P: DeserializeOwned>(body: &[u8]) -> Option<(&[u8], P)> {
     let body = body.strip_prefix(BEGIN)?;
     let (records, rest) = body.split_at(memchr::memmem::rfind(body, END)?);
     Some((records, serde_json::from_slice(&[BEGIN, rest].concat()).ok()?))
 }
 
 /// `None` if any record is spelled otherwise.
-pub(super) fn read(records: &[u8]) -> Option<Events> {
+pub(crate) fn read(records: &[u8]) -> Option<Events> {
     let mut reader = Reader { rest: records, scratch: vec![0; BUFFER_BYTES], buffer: BytesMut::new() };
     let (mut events, mut senders) = (Vec::new(), Vec::new());
     while !reader.rest.is_empty() {
@@ -92,7 +92,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::answers::RawItem;
+    use crate::{answers::RawItem, stream::RawPage};
 
     proptest! {
         #[test]
@@ -108,7 +108,7 @@ mod tests {
                 record
             });
             let body = json!({"records": Vec::from_iter(records), "next": 3, "end": 9, "warnings": ["w"]}).to_string();
-            let (text, page) = split(body.as_bytes()).unwrap();
+            let (text, page) = split::<RawPage<()>>(body.as_bytes()).unwrap();
             let (events, senders) = read(text).unwrap();
             let found = events.into_iter().map(|event| {
                 let sender = senders.of(event.seq).text().map(Into::into);
@@ -117,7 +117,7 @@ mod tests {
             let mut parsed: RawPage<RawItem> = serde_json::from_str(&body).unwrap();
             prop_assert!(found.eq(parsed.records.iter_mut().map(|item| item.take_sent_record().unwrap())));
             prop_assert_eq!((page.next, page.end, page.warnings), (3, 9, parsed.warnings));
-            prop_assert!(split(&body.as_bytes()[..cut.index(body.len())]).is_none());
+            prop_assert!(split::<RawPage<()>>(&body.as_bytes()[..cut.index(body.len())]).is_none());
         }
     }
 }

@@ -1,6 +1,7 @@
 //! When `scribe forward` has to stop, so that its position passes no event. The journey has its faults and its oracle.
 
 use std::{
+    fs,
     io::{BufRead, BufReader},
     net::TcpListener,
     path::Path,
@@ -126,6 +127,33 @@ fn a_second_signal_stops_the_forwarder_while_the_receiver_holds_a_request() {
     assert_eq!(wait_for("the forwarder exits", || waiting.try_wait().unwrap()).code(), Some(3));
     exits_with(&forward(&node, home.path(), &format!("{}/in", siem.url)).arg("--once").output().unwrap(), 0);
     assert_eq!(received.lock().lines().count(), 1);
+}
+
+/// A rollback keeps the cluster's id, so the forwarder used to go on at its old position.
+#[test]
+fn a_rollback_stops_the_forwarder_and_its_advice_skips_nothing() {
+    let (home, (siem, received)) = (tempfile::tempdir().unwrap(), receiver());
+    let mut node = configured(home.path(), &settings("read-only@app/")).start_ready();
+    let (to, snapshot) = (format!("{}/in", siem.url), home.path().join("snapshot"));
+    let once = |node: &Node, flags: &[&str], code| {
+        exits_with(&forward(node, home.path(), &to).arg("--once").args(flags).output().unwrap(), code)
+    };
+    call(&node, ROOT, "POST", "/api/v1/events/app", "kept").is(200);
+    node.stop();
+    assert!(Command::new("cp").arg("-a").arg(&node.spec.dir).arg(&snapshot).status().unwrap().success());
+    node.restart();
+    call(&node, ROOT, "POST", "/api/v1/events/app", "lost\nlost").is(200);
+    once(&node, &[], 0);
+    node.stop();
+    fs::remove_dir_all(&node.spec.dir).unwrap();
+    fs::rename(snapshot, &node.spec.dir).unwrap();
+    node.restart();
+    call(&node, ROOT, "POST", "/api/v1/events/app", &"fresh\n".repeat(20)).is(200);
+    let said = once(&node, &[], 2);
+    let since = said.split_once("new --state file with --since ").expect(&said).1.split_once('.').unwrap().0;
+    fs::remove_file(home.path().join("siem.state")).unwrap();
+    once(&node, &["--since", since], 0);
+    assert_eq!(received.lock().matches("fresh").count(), 20);
 }
 
 #[test]

@@ -7,5 +7,6 @@ mod examples;
 mod help;
 mod inodes;
 mod kill;
+mod lost_history;
 mod process;
 mod watchers;

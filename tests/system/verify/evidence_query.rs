@@ -326,7 +326,8 @@ fn late_events_are_found_or_named_in_the_first_line() {
 fn the_advice_on_a_window_of_own_times_counts_all_events() {
     let site = Site::new();
     let node = site.spec("node").start_ready();
-    let events = ["2020-01-01T00:00:00Z", "2020-03-02T00:00:00.0005Z", "2020-03-20T00:00:00Z", "2090-01-01T00:00:00Z"];
+    let events =
+        ["2020-01-01T00:00:00Z", "2020-03-02T00:00:00.0005Z", "2020-03-20T00:00:00Z", "2090-01-01T00:00:00Z"];
     let events = events.map(|time| json!({ "time": time }).to_string()).join("\n");
     node.call("POST", "/api/v1/events/audit", &[], events.as_bytes()).is(200);
     export(&site, &node, "--stream audit --evidence bundle");

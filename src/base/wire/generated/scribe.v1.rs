@@ -94,6 +94,8 @@ pub struct ScanRequest {
     pub consistency: i32,
     #[prost(uint64, optional, tag = "8")]
     pub at: ::core::option::Option<u64>,
+    #[prost(string, optional, tag = "9")]
+    pub seen: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ScanResponse {
@@ -101,6 +103,8 @@ pub struct ScanResponse {
     pub items: ::prost::alloc::vec::Vec<Record>,
     #[prost(string, tag = "2")]
     pub next_cursor: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub seen: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HistoryRequest {
@@ -114,6 +118,8 @@ pub struct HistoryRequest {
     pub keys_only: bool,
     #[prost(enumeration = "Consistency", tag = "5")]
     pub consistency: i32,
+    #[prost(string, optional, tag = "6")]
+    pub seen: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HistoryResponse {
@@ -121,6 +127,8 @@ pub struct HistoryResponse {
     pub versions: ::prost::alloc::vec::Vec<Record>,
     #[prost(uint64, optional, tag = "2")]
     pub next_before: ::core::option::Option<u64>,
+    #[prost(string, tag = "3")]
+    pub seen: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Operation {

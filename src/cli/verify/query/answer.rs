@@ -222,7 +222,11 @@ impl Answer {
                 "event",
                 "without a readable time did not count: check --time-field, --time-zone, --date-order and --infer-year",
             ),
-            (tally.outside, "event", &format!("outside the window did not count: {}", reach.window_advice(tally))),
+            (
+                tally.outside,
+                "event",
+                &format!("outside the window did not count: {}", reach.window_advice(tally)),
+            ),
         ];
         summary.extend(
             left_out

@@ -110,7 +110,9 @@ impl Reach<'_> {
         }
         // Own times can lie long before the end of the evidence, and after it.
         let advice = match question.at.or(time_of(asked.until)) {
-            None => "the window ends with the evidence, whatever --since says. Choose its end with --until or --at",
+            None => {
+                "the window ends with the evidence, whatever --since says. Choose its end with --until or --at"
+            }
             Some(_) => "choose the window's end with --at",
         };
         let for_all = tally.window_of_all.as_ref().map_or_else(String::new, |all| {

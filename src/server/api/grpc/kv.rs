@@ -125,6 +125,19 @@ pub(crate) fn to_messages(records: Vec<Record>, keys_only: bool) -> Vec<pb::Reco
     records.into_iter().map(to_message).collect()
 }
 
+/// Checks a request's field `seen`. None if the request does not ask for cursors.
+async fn check_seen(call: &Call, cursor: Option<String>) -> Result<Option<Seen>> {
+    let Some(cursor) = cursor else { return Ok(None) };
+    Box::pin(Seen::resume(&call.app, &call.scope, cursor.as_bytes())).await.map(Some)
+}
+
+/// The field `seen` of a page that rests on the ledger before `end`.
+async fn issue_seen(call: &Call, seen: Option<Seen>, end: Seq) -> Result<String> {
+    let Some(mut seen) = seen else { return Ok(String::new()) };
+    Box::pin(seen.advance(&call.app, &call.scope, end)).await?;
+    Ok(seen.issue(&call.app))
+}
+
 pub(crate) async fn scan(call: &Call, request: pb::ScanRequest) -> Result<pb::ScanResponse> {
     let pb::ScanRequest { prefix, start, end, cursor, at, .. } = request;
     let scan = Scan {
@@ -136,8 +149,10 @@ pub(crate) async fn scan(call: &Call, request: pb::ScanRequest) -> Result<pb::Sc
         ..Scan::default()
     };
     let (scope, consistency) = (call.scope.clone(), consistency(request.consistency)?);
+    let seen = check_seen(call, request.seen).await?;
     let page = read_page(&call.app, scope, scan.clone(), cursor.as_bytes(), at.map(Seq), consistency).await?;
     Ok(pb::ScanResponse {
+        seen: issue_seen(call, seen, page.position).await?,
         next_cursor: page.next.map(|key| write_cursor(page.position, &key, &scan)).unwrap_or_default(),
         items: to_messages(page.records, request.keys_only),
     })
@@ -149,6 +164,7 @@ pub(crate) async fn history(call: &Call, request: pb::HistoryRequest) -> Result<
     // Each version repeats the key.
     let limit = limit(request.limit)?.min(PAGE_BYTES_MAX / key.len());
     let size = PageSize { limit, bytes_max: PAGE_BYTES_MAX };
+    let seen = check_seen(call, request.seen).await?;
     let (versions, next_before) = keys::history(
         &call.app,
         call.scope.clone(),
@@ -160,7 +176,8 @@ pub(crate) async fn history(call: &Call, request: pb::HistoryRequest) -> Result<
     )
     .await?;
     let next_before = next_before.map(|seq| seq.0);
-    Ok(pb::HistoryResponse { versions: to_messages(versions, request.keys_only), next_before })
+    let seen = issue_seen(call, seen, versions.first().map_or(Seq(0), |newest| newest.seq.plus(1))).await?;
+    Ok(pb::HistoryResponse { versions: to_messages(versions, request.keys_only), next_before, seen })
 }
 
 pub(crate) async fn watch(mut call: Call, messages: Messages) -> Result<Answer> {
@@ -168,10 +185,7 @@ pub(crate) async fn watch(mut call: Call, messages: Messages) -> Result<Answer> 
     let prefix = request.prefix;
     call.scope.allow_below(&prefix)?;
     let consistency = consistency(request.consistency)?;
-    let mut seen = match request.seen {
-        Some(cursor) => Some(Seen::resume(&call.app, &call.scope, cursor.as_bytes()).await?),
-        None => None,
-    };
+    let mut seen = check_seen(&call, request.seen).await?;
     let mut next = start_of(&call.app, request.from.map(Seq), consistency).await?;
     let mut cut_off = CutOff::new(&call.app, consistency);
     Ok(Answer::stream(|client| async move {
