@@ -22,7 +22,7 @@ import { sleep } from './transport.js';
  * @property {string | null} [cursor] That of the last batch which the application has handled. Without it, the consumer begins at
  *   the oldest kept event.
  * @property {string} [query] Keeps the events that match a LogQL pipeline, such as `| json | action="refund"`.
- * @property {number} [limit] The most events of a batch; 1,000 unless set.
+ * @property {number} [limit] The most events of a batch; 10,000 unless set. A batch also ends at about 8 MiB.
  * @property {AbortSignal} [signal] Ends the consumer.
  *
  * @typedef {object} EventBatch
@@ -33,6 +33,9 @@ import { sleep } from './transport.js';
 
 /** How long a server waits for events before it answers with none. */
 const WAIT_MS = 2_000;
+
+/** The most that a server allows. A consumer that lags catches up more slowly with smaller batches. */
+const LIMIT = 10_000;
 
 /** The batches of a stream, for `for await`. After a `break` or an error, another loop begins with the next batch. */
 export class Consumer {
@@ -57,11 +60,11 @@ export class Consumer {
    * @param {string} stream
    * @param {ConsumerOptions} options
    */
-  constructor({ link, verifier, onWarning }, stream, { cursor = null, query, limit, signal, ...unknown }) {
+  constructor({ link, verifier, onWarning }, stream, { cursor = null, query, limit = LIMIT, signal, ...unknown }) {
     refuse(unknown);
     if (cursor !== null && !isCursor(cursor)) throw new TypeError(`cursor must be that of a batch, or null to begin at the oldest event, not ${quote(cursor)}`);
     if (typeof (query ?? '') !== 'string') throw new TypeError('the query must be a LogQL pipeline such as | json | user="ann"');
-    if (limit !== undefined && !(isUnsigned(limit) && limit > 0)) throw new TypeError(`limit must be at least 1, not ${limit}`);
+    if (!(isUnsigned(limit) && limit > 0)) throw new TypeError(`limit must be at least 1, not ${limit}`);
     this.#link = link;
     this.#verifier = verifier;
     this.#onWarning = onWarning;
