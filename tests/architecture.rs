@@ -447,6 +447,7 @@ fn tasks_and_threads_are_watched() {
         ("wal", "a panic poisons the log, and is noted"),
         ("verify", "no node"),
         ("cli/import", "no node, and a reader that panics fails the import"),
+        ("client/producer.rs", "no node, and a thread that ends makes the producer's calls fail"),
         ("sim", "no node: what is around some"),
     ];
     let starts = ["tokio::spawn(", "thread::Builder::new()", "thread::spawn(", "spawn_blocking("];

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use client::ClientError;
 use tokio::time::{Instant, sleep};
+use types::error::Code;
 
 use super::bar;
 
@@ -20,16 +21,18 @@ const PAUSE: Duration = Duration::from_millis(200);
 pub(super) async fn until_answered<T>(
     mut call: impl AsyncFnMut() -> Result<T, ClientError>,
 ) -> Result<T, ClientError> {
-    let mut failing_since = None;
+    let (mut failing_since, mut has_said_full) = (None, false);
     loop {
         let error = match call().await {
             Err(error) if error.is_retryable() => error,
             answered => return answered,
         };
-        let since = *failing_since.get_or_insert_with(|| {
+        let is_newly_full =
+            error.code() == Some(Code::IdempotencyFull) && !std::mem::replace(&mut has_said_full, true);
+        if failing_since.is_none() || is_newly_full {
             bar::say(&format!("{error} (retrying for up to {} s)", PATIENCE.as_secs()));
-            Instant::now()
-        });
+        }
+        let since = *failing_since.get_or_insert_with(Instant::now);
         if since.elapsed() >= PATIENCE {
             return Err(error);
         }

@@ -5,6 +5,7 @@
 
 use std::{fmt, time::Duration};
 
+use bytes::Bytes;
 use serde_json::Value;
 use types::error::Code;
 
@@ -24,6 +25,21 @@ pub const BAD_CALL: &str = "bad-call";
 /// Slug: a write may or may not have happened. Also given when an answer was lost and the retry was refused.
 pub const OUTCOME_UNKNOWN: &str = "outcome-unknown";
 
+/// Slug: a producer's spool is at its limit, or its disk is full. The event was not taken.
+pub const SPOOL_FULL: &str = "spool-full";
+/// Slug: a producer cannot read or write its spool.
+pub const SPOOL_FAILED: &str = "spool-failed";
+/// Slug: a file in a spool is damaged. Its intact events are sent, and `refused/` has a copy.
+pub const SPOOL_DAMAGED: &str = "spool-damaged";
+/// Slug: events stay in a spool for another producer.
+pub const SPOOL_LEFT: &str = "spool-left";
+/// Slug: the ledger will never take a producer's batch. It is in the spool's `refused/`, or in [`ClientError::events`].
+pub const BATCH_REFUSED: &str = "batch-refused";
+/// Slug: the ledger lacks batches that it had acknowledged to a producer, as after a restore.
+pub const BATCHES_LOST: &str = "batches-lost";
+/// Slug: a producer had to send a batch that the ledger may have stored already.
+pub const MAY_BE_DOUBLED: &str = "may-be-doubled";
+
 pub(super) const MAYBE_WRITTEN: &str = "the write may have happened";
 
 /// A failed call. [`fmt::Display`] gives one sentence for a person; scripts match [`ClientError::slug`].
@@ -34,6 +50,7 @@ pub struct ClientError {
     detail: String,
     retry_after: Option<Duration>,
     history_lost: Option<Box<HistoryLost>>,
+    events: Box<[Bytes]>,
 }
 
 impl ClientError {
@@ -46,6 +63,7 @@ impl ClientError {
             detail: detail.into(),
             retry_after: None,
             history_lost: None,
+            events: Box::default(),
         }
     }
 
@@ -61,7 +79,14 @@ impl ClientError {
         let precise = problem.get("retry_after_ms").and_then(Value::as_u64).map(Duration::from_millis);
         let coarse = || retry_after_header.and_then(|s| s.trim().parse().ok()).map(Duration::from_secs);
         let history_lost = HistoryLost::of_problem(&problem).map(Box::new);
-        Self { status: Some(status), slug, detail, retry_after: precise.or_else(coarse), history_lost }
+        Self {
+            status: Some(status),
+            slug,
+            detail,
+            retry_after: precise.or_else(coarse),
+            history_lost,
+            events: Box::default(),
+        }
     }
 
     /// The HTTP status, when the server answered.
@@ -99,6 +124,16 @@ impl ClientError {
     #[must_use]
     pub fn history_lost(&self) -> Option<&HistoryLost> {
         self.history_lost.as_deref()
+    }
+
+    /// The events of a batch that was refused, if its producer has no directory to keep them in.
+    #[must_use]
+    pub fn events(&self) -> &[Bytes] {
+        &self.events
+    }
+
+    pub(crate) fn with_events(self, events: Vec<Bytes>) -> Self {
+        Self { events: events.into(), ..self }
     }
 
     /// What became of a call that several servers have failed to answer; there is at least one.

@@ -2,7 +2,10 @@
 
 use std::{error::Error as _, pin::Pin, sync::atomic::Ordering::Relaxed};
 
-use base::{tls::explain_to_client, wire::SCRIBE_LOST_RECORDS};
+use base::{
+    tls::explain_to_client,
+    wire::{IDEMPOTENCY_KEY, SCRIBE_LOST_RECORDS},
+};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{HeaderMap, Method, Request, Uri, body::Incoming, header};
@@ -25,9 +28,14 @@ impl Client {
         headers: HeaderMap,
         body: Bytes,
     ) -> Pin<Box<dyn Future<Output = Result<Answer, ClientError>> + Send + 'a>> {
+        if writes_records(&method, path) && !headers.contains_key(IDEMPOTENCY_KEY) {
+            return Box::pin(self.send_numbered(method, path, headers, body));
+        }
         match &self.failover {
             None => Box::pin(self.send_alone(method, path, headers, body)),
-            Some(servers) => Box::pin(servers.send(method, path, headers, body)),
+            Some(servers) => {
+                Box::pin(async move { servers.send(method, path, headers, body, &mut Vec::new()).await })
+            }
         }
     }
 

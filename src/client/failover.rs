@@ -4,14 +4,17 @@
 //! share of the time, or says that it cannot do it now. A write has an idempotency key before it is sent anywhere, so that
 //! two servers do not write it twice.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicUsize, Ordering},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
 };
 
-use base::{env::real::real_env, wire::IDEMPOTENCY_KEY};
 use bytes::Bytes;
 use hyper::{HeaderMap, Method, header::HeaderValue};
+use types::error::Code;
 
 use super::{Answer, Client, ClientError};
 
@@ -54,6 +57,16 @@ impl Client {
         }
     }
 
+    /// A client of each server, with new HTTP/1.1 connections and no timeout: a connection belongs to the runtime that made it.
+    pub(super) fn separate_servers(&self) -> Result<Vec<Self>, ClientError> {
+        let servers = self.failover.as_ref().map_or(std::slice::from_ref(self), |failover| &failover.servers);
+        let separate = |server: &Self| {
+            Self { is_grpc: false, failover: None, timeout: Duration::MAX, ..server.clone() }
+                .with_tls(&server.tls)
+        };
+        servers.iter().map(separate).collect()
+    }
+
     /// A client that sends this header with every request, unless no header can have the value.
     #[doc(hidden)]
     #[must_use]
@@ -86,27 +99,28 @@ impl Failover {
         let _ = self.first.compare_exchange(failed, next, Ordering::Relaxed, Ordering::Relaxed);
     }
 
-    /// Asks one after the other, once each.
+    /// Asks one after the other, once each, and notes in `failures` why it went on.
     pub(super) async fn send(
         &self,
         method: Method,
         path: &str,
-        mut headers: HeaderMap,
+        headers: HeaderMap,
         body: Bytes,
+        failures: &mut Vec<ClientError>,
     ) -> Result<Answer, ClientError> {
         let writes = super::exchange::writes_records(&method, path);
-        if writes && !headers.contains_key(&IDEMPOTENCY_KEY) {
-            let rng = real_env().rng;
-            let name = format!("{:016x}{:016x}", rng.next_u64(), rng.next_u64());
-            headers.extend(HeaderValue::try_from(name).ok().map(|name| (IDEMPOTENCY_KEY, name)));
-        }
         let (mut number, _) = self.first();
-        let mut failures = Vec::new();
         loop {
             let server = &self.servers[number];
             let failed = match server.send_alone(method.clone(), path, headers.clone(), body.clone()).await {
-                // The limit is one of this client's, wherever it asks.
-                Err(error) if error.is_retryable() && error.status() != Some(429) => error,
+                // A rate limit is this client's, wherever it asks, and all servers share the table of retries.
+                Err(error)
+                    if error.is_retryable()
+                        && error.status() != Some(429)
+                        && error.code() != Some(Code::IdempotencyFull) =>
+                {
+                    error
+                }
                 Err(error) if writes && failures.iter().any(ClientError::is_outcome_unknown) => {
                     return Err(error.after_lost_answer());
                 }
@@ -114,7 +128,7 @@ impl Failover {
             };
             failures.push(failed);
             if failures.len() == self.servers.len() {
-                return Err(ClientError::of_all(&failures));
+                return Err(ClientError::of_all(failures));
             }
             self.pass_over(number);
             number = (number + 1) % self.servers.len();

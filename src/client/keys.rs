@@ -23,7 +23,8 @@ use super::{
 pub struct WriteOptions {
     /// What must hold of the key's newest version, or the write fails with 412.
     pub condition: Option<Condition>,
-    /// 1 to 128 bytes that name the request: sent again with the same content, it gets the first answer.
+    /// 1 to 128 bytes that name the request: sent again with the same content, it gets the first answer. Without one, the
+    /// client numbers the write, so that no failover stores it twice.
     pub idempotency_key: Option<String>,
 }
 

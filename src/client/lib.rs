@@ -3,7 +3,7 @@
 //! Takes keys and values as bytes and speaks the public contract, nothing else. Of the server it borrows words only
 //! (positions, conditions, consistencies, the spellings of `wire`), no code that runs there. This module does not
 //! retry: whether a write may be sent twice is the caller's knowledge (see [`ClientError::is_outcome_unknown`] and
-//! [`WriteOptions::idempotency_key`]).
+//! [`WriteOptions::idempotency_key`]). A [`Producer`] batches an application's events, and retries until each is stored.
 //!
 //! ```no_run
 //! # mod scribe_ledger { pub use scribe_ledger_client as client; }
@@ -39,6 +39,7 @@ mod matching;
 #[doc(hidden)]
 pub mod oidc;
 mod path;
+mod producer;
 mod records;
 mod retention;
 mod search;
@@ -47,6 +48,7 @@ mod stream;
 mod stream_settings;
 mod url;
 mod watch;
+mod writers;
 
 use std::{
     io::Read,
@@ -81,6 +83,7 @@ pub use self::{
     history::{HistoryLost, LossReason},
     keys::{BatchBody, ReadOptions, ScanQuery, WriteOptions},
     path::{KeyPath, is_reserved, kv_path},
+    producer::{Producer, ProducerOptions, Spool},
     search::{Search, SearchQuery},
     stream::{EventPage, StreamInfo},
     url::{authority_of, is_https, split_url},
@@ -95,6 +98,7 @@ use self::{
 pub use self::{
     digests::ProofQuery,
     key_proofs::{heads_path, read_heads},
+    producer::Totals,
     records::RecordFilter,
     retention::Remains,
     search::rows::Row,
@@ -129,6 +133,8 @@ pub struct Client {
     /// The last `Scribe-Lost-Records` that an answer had.
     lost_records: Arc<AtomicU64>,
     settings: defaults::SettingsCache,
+    /// Number the writes that have no idempotency key.
+    writers: Arc<writers::Writers>,
 }
 
 /// The result of [`Client::fetch_or_redirect`].
@@ -185,6 +191,7 @@ impl Client {
             seen: None,
             lost_records: Arc::default(),
             settings: defaults::SettingsCache::default(),
+            writers: Arc::default(),
         })
     }
 

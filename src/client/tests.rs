@@ -264,3 +264,31 @@ async fn a_refused_retry_does_not_hide_a_lost_answer() {
         assert!(seen.recv().unwrap().contains("idempotency-key: "));
     }
 }
+
+#[tokio::test]
+async fn a_writer_is_used_again_only_while_the_outcomes_of_its_calls_are_known() {
+    const STORED: &str = "201 Created\r\nscribe-seq: 7|{}";
+    let (client, seen) =
+        stub(vec![STORED, "412 Precondition Failed", "504 Gateway Timeout", STORED, "hang"]).await;
+    let options = WriteOptions::default();
+    for _ in 0..4 {
+        let _ = client.clone().put(b"k", Bytes::new(), &options).await;
+    }
+    let _ = tokio::time::timeout(Duration::ZERO, client.put(b"k", Bytes::new(), &options)).await;
+    let keys = Vec::from_iter(seen.try_iter().take(4).map(|request| {
+        let key =
+            request.lines().find_map(|line| line.strip_prefix("idempotency-key: scribe-writer/")).unwrap();
+        (key[..32].to_owned(), key[32..].to_owned())
+    }));
+    assert_eq!(Vec::from_iter(keys.iter().map(|key| &key.1)), ["/1", "/2", "/3", "/1"]);
+    assert!(keys[0].0 == keys[2].0 && keys[2].0 != keys[3].0, "{keys:?}");
+    assert_eq!(client.writers.take(std::process::id()).number, 1, "the cancelled call has kept its writer");
+}
+
+#[tokio::test]
+async fn a_full_table_of_retries_is_told_at_once() {
+    let (one, _seen) = stub(vec![r#"503 Service Unavailable|{"type":"idempotency-full"}"#]).await;
+    let (other, asked) = stub(vec![]).await;
+    let error = one.or_any_of(vec![other]).delete(b"k", &WriteOptions::default()).await.unwrap_err();
+    assert_eq!((error.slug(), asked.try_iter().count()), ("idempotency-full", 0));
+}
