@@ -7,7 +7,8 @@
 //! ```
 //!
 //! Nothing is sent of a file that has a bad line, because a ledger forgets nothing. Chunks go one after the other, because a
-//! key may stand in several; the next is read meanwhile. Files and folders of events take another way, [`backfill`].
+//! key may stand in several; the next is read meanwhile. Files and folders of events take another way, [`backfill`],
+//! and so does a pipe with a spool, [`spooled`].
 
 mod args;
 mod backfill;
@@ -24,6 +25,7 @@ mod header_row;
 mod inseparable;
 mod journal;
 mod parts;
+mod spooled;
 mod xml;
 
 use std::{
@@ -78,6 +80,9 @@ pub(super) fn run<W: Write>(
 ) -> Result<(), Failure> {
     if args.has_pipe() && !(args.id_field.is_empty() && args.exclude.is_empty()) {
         return Err(Failure::Usage("--id-field and --exclude need files or folders, not a pipe".to_owned()));
+    }
+    if let Some((stream, spool)) = args.stream.as_ref().zip(args.spool.as_deref()) {
+        return spooled::run(args, stream, spool, asking, printer);
     }
     if args.dry_run {
         return backfill::dry_run::run(args, printer);

@@ -406,6 +406,9 @@ mod tests {
             &["watch", "--from", "-1"],
             &["watch", "--limit", "0"],
             &["watch", "--stream", "a", "--prefix", "a/"],
+            &["import", "--spool", "d", "-"],
+            &["import", "--stream", "a", "--spool", "d", "--state", "f", "-"],
+            &["import", "--stream", "a", "--spool-limit", "1MiB", "-"],
             &["search"],
             &["search", "a", "--follow", "--newest-first"],
             &["search", "a", "--step", "1h"],
@@ -414,6 +417,7 @@ mod tests {
         }
         for arguments in [
             &["--server", "ftp://h", "health"][..],
+            &["import", "--stream", "a", "--spool", "/nowhere/at/all", "file"],
             &["get", ""],
             &["get", "", "--prove"],
             &["verify", "--key-map"],

@@ -2,7 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use base::wire::text::{Encoding, parse_encoding};
+use base::{
+    config::value::parse_size,
+    wire::text::{Encoding, parse_encoding},
+};
 use clap::Args;
 use input::{events::split::Options, files::Pattern};
 use proof::stream_name::StreamName;
@@ -85,6 +88,15 @@ pub(crate) struct ImportArgs {
     #[arg(long, value_name = "PATTERN", requires = "stream", value_parser = Pattern::parse)]
     #[arg(help_heading = "Events (with --stream)")]
     pub(super) exclude: Vec<Pattern>,
+    /// Keep the events of standard input in this directory until they are stored, so that the pipe never waits for the
+    /// ledger. Also sends what earlier runs have left there.
+    #[arg(long, value_name = "DIR", requires = "stream", help_heading = "Events (with --stream)")]
+    #[arg(conflicts_with_all = ["state", "again", "id_field", "exclude", "dry_run", "key_column", "value_column", "whole_row"])]
+    pub(super) spool: Option<PathBuf>,
+    /// Stop reading while the spool holds this much that is not stored.
+    #[arg(long, value_name = "SIZE", requires = "spool", default_value = "1GiB", value_parser = size)]
+    #[arg(help_heading = "Events (with --stream)")]
+    pub(super) spool_limit: u64,
     /// State file that tracks what has been imported; defaults to a file in ~/.config/scribe/imports.
     #[arg(long, value_name = "FILE")]
     pub(super) state: Option<PathBuf>,
@@ -180,6 +192,12 @@ impl ImportArgs {
     pub(super) fn unreadable(&self, error: &dyn std::fmt::Display) -> Failure {
         Failure::Usage(format!("{}: {error}", self.name()))
     }
+}
+
+fn size(text: &str) -> Result<u64, String> {
+    parse_size(text)
+        .filter(|&bytes| bytes > 0)
+        .ok_or_else(|| "expected a size above 0, such as 500MiB".to_owned())
 }
 
 /// Whether the input can be read only once.

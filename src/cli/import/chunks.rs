@@ -32,6 +32,7 @@ use super::{
     backfill::Warnings,
     csv::malformed,
     decoder::{Decoder, Findings},
+    doubt::Doubt,
 };
 
 /// A chunk ends with the piece of the file that makes it this large. A value may be larger still.
@@ -271,13 +272,12 @@ impl Chunks {
         member_name(&self.path, self.member.as_deref())
     }
 
-    /// A refusal would end a running program and lose its output, so only what comes from a file is refused.
     fn report(&mut self, findings: Findings) -> Result<()> {
         if let Some(doubt) = findings
             .doubt
             .as_ref()
             .filter(|_| !self.is_resumed && self.warnings.is_some() && self.records == 0)
-            && (doubt.is_of_file || !is_pipe(&self.path) || self.path == Path::new("-") && is_stdin_a_file())
+            && is_refused(doubt, &self.path)
         {
             return Err(malformed(doubt.advice()));
         }
@@ -289,6 +289,11 @@ impl Chunks {
         }
         Ok(())
     }
+}
+
+/// A refusal would end a running program and lose its output, so only what comes from a file is refused.
+pub(super) fn is_refused(doubt: &Doubt, path: &Path) -> bool {
+    doubt.is_of_file || !is_pipe(path) || path == Path::new("-") && is_stdin_a_file()
 }
 
 fn is_stdin_a_file() -> bool {

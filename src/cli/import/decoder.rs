@@ -180,7 +180,7 @@ impl Decoder {
         Ok(())
     }
 
-    fn held_bytes(&self) -> usize {
+    pub(super) fn held_bytes(&self) -> usize {
         match self {
             Self::Ndjson(ndjson) => ndjson.held_bytes(),
             Self::Csv(csv) => csv.held_bytes(),

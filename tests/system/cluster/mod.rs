@@ -29,6 +29,7 @@ mod rolling;
 mod rotten;
 mod sealing;
 mod segment_size;
+mod spooling;
 mod strangers;
 mod taken_back;
 mod told;
