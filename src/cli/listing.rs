@@ -12,6 +12,7 @@ use super::{
     bar,
     failure::Failure,
     moment::{Moment, under, warn_if_beyond_end},
+    patience::until_answered,
     positive,
     print::{Format, Printer},
     records::ConsistencyArg,
@@ -103,11 +104,16 @@ pub(super) async fn list<W: Write>(
     };
     printer.begin_items(args.keys_only)?;
     let is_event = |item: &Item| is_event(Op::Put, &item.key, item.seq);
-    let (mut has_events, mut shorter) = (false, None);
+    let (mut has_events, mut has_begun, mut shorter) = (false, false, None);
     loop {
         let limit = shorter.take().unwrap_or(if args.no_events { PAGE_MAX } else { left.min(PAGE_MAX) });
         query.limit = Some(limit);
-        let page = client.scan(&query).await.map_err(|error| Failure::from(error).or_start_over())?;
+        let page = match std::mem::replace(&mut has_begun, true) {
+            // A slow reader of the output can outlast a server.
+            true => until_answered(async || client.scan(&query).await).await,
+            false => client.scan(&query).await,
+        };
+        let page = page.map_err(|error| Failure::from(error).or_start_over())?;
         let wanted =
             page.items.iter().take(limit).enumerate().filter(|(_, item)| !(args.no_events && is_event(item)));
         // The cursor has to point at the first key that is not shown.

@@ -227,7 +227,7 @@ async fn file(
     }
     // After a restore, the positions that were found could name other events.
     let filter = any_readable();
-    within_rate_limit(|| client.ledger_end(&filter))
+    until_answered(async || client.ledger_end(&filter).await)
         .await
         .map_err(|error| Failure::from(error).and(NOTHING_FILED).or_start_over())?;
     for chunk in seqs.chunks(POSITIONS_MAX) {
