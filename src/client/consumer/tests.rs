@@ -8,7 +8,7 @@ use types::Seq;
 use super::*;
 use crate::{LossReason, tests::stub};
 
-const FIRST: &str = r#"200 OK|{"records":[{"key":"a/00000000000000000004","value":"x","op":"put","seq":4,"timestamp_ms":1}],"next":5,"from":0,"cursor":"c5","lag":2,"stream_exists":true}"#;
+const FIRST: &str = r#"200 OK|{"records":[{"key":"a/0000000000000004","value":"x","op":"put","seq":4,"timestamp_ms":1}],"next":5,"from":0,"cursor":"c5","lag":2,"stream_exists":true}"#;
 const MISSING: &str =
     r#"200 OK|{"records":[],"from":0,"next":0,"cursor":"c0","lag":0,"stream_exists":false,"warnings":["w"]}"#;
 
@@ -26,7 +26,7 @@ async fn failures_are_retried_or_raised_and_none_moves_the_cursor() {
         MISSING,
         "500 Internal Server Error|{}",
         FIRST,
-        r#"200 OK|{"records":[{"key":"b/00000000000000000005","value":"x","seq":5}],"from":5,"next":6,"cursor":"c6","lag":0,"stream_exists":true}"#,
+        r#"200 OK|{"records":[{"key":"b/0000000000000005","value":"x","seq":5}],"from":5,"next":6,"cursor":"c6","lag":0,"stream_exists":true}"#,
         r#"409 Conflict|{"type":"history-lost","reason":"other-ledger","parts_at":3,"cursor":"c3"}"#,
         MISSING,
     ])
