@@ -279,6 +279,30 @@ fn a_member_that_lags_raises_no_alarm() {
 }
 
 #[test]
+fn a_recovery_stops_only_the_cursors_beyond_the_member_that_is_left() {
+    let mut trio = Trio::start(&[]);
+    let (leader, left) = (trio.leader(), trio.followers()[0]);
+    send(&trio.nodes[leader], "app", "kept", 30);
+    let mut kept = Consumer::default();
+    kept.drain(&trio.nodes[left]);
+    let size = trio.wait_same_trees();
+    trio.nodes[left].stop();
+    send(&trio.nodes[leader], "app", "lost", 5);
+    let mut beyond = kept.clone();
+    assert_eq!(beyond.drain(&trio.nodes[leader]), names("lost", 5));
+    (0..3).filter(|at| *at != left).for_each(|at| trio.nodes[at].kill());
+
+    run(&["recover"], &[("--data-dir", &trio.nodes[left].spec.dir)]);
+    let node = trio.nodes[left].spec.start_ready();
+    send(&node, "app", "new", 9);
+    let (parts_at, onward) = beyond.lost(&node, "restored");
+    assert_eq!(parts_at, size);
+    for mut consumer in [kept, onward] {
+        assert_eq!(consumer.drain(&node), names("new", 9));
+    }
+}
+
+#[test]
 fn only_the_expiry_of_unread_events_stops_a_consumer() {
     let home = tempfile::tempdir().unwrap();
     let settings = [
