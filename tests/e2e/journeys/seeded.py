@@ -8,6 +8,7 @@ from contextlib import ExitStack, contextmanager
 from functools import partial
 
 from journeys import damage, readers, tails
+from journeys.applications import Application
 from journeys.cluster import Cluster, Member, Run
 from journeys.costly import store_noise
 from journeys.crew import Crew
@@ -92,6 +93,7 @@ class Journey:
             Forwarder(cluster, "forward-ann", self.ann.key, '{stream=~".+"}'),
             Forwarder(cluster, "forward-logs", cluster.admin, f'{{stream="{LOGS}"}}'),
         ]
+        self.application = Application(cluster, self.streams[1], seed)
         cluster.bucket.delay = BUCKET_DELAY
         self.callers, self.followers = Crew(self.report), Crew(self.report)
         self.connected: list[tails.Connected] = []
@@ -112,7 +114,8 @@ class Journey:
         for tenant in self.tenants:
             for stream, is_careful in zip(tenant.streams, [True, False]):
                 sender = Sender(self.run, self.excuses, tenant, stream, self.seed, is_careful)
-                self.callers.repeat(f"the sender of {stream.name}", sender.send, 0.25)
+                send = self.application.send if stream is self.application.stream else sender.send
+                self.callers.repeat(f"the sender of {stream.name}", send, 0.25)
             for name, kinds, is_careful, pause in [
                 ("careful reader", readers.CALLS, True, 0.25),
                 ("reader", readers.CALLS, False, 0.5),
@@ -124,6 +127,7 @@ class Journey:
     def start_tails(self) -> None:
         """Start each kind of tail at each member."""
         members = self.cluster.members
+        self.followers.once(self.application.name, self.application.follow)
         for first in range(len(members)):
             servers = members[first:] + members[:first]
             for kind in tails.CONNECTED:
@@ -138,6 +142,7 @@ class Journey:
 
     def stop_tails(self) -> None:
         self.followers.is_over.set()
+        self.application.stop()
         for tail in self.connected:
             tail.stop()
         for command in self.commands:
@@ -181,7 +186,7 @@ class Journey:
         for member in cluster.members:
             for stream in self.streams:
                 store(member, stream, draw_events(self.run.samples, self.draw, 1))
-        all_tails = [*self.connected, *self.commands]
+        all_tails = [*self.connected, *self.commands, self.application]
 
         def incomplete() -> dict[str, str]:
             return {tail.name: tail.progress() for tail in all_tails if not tail.is_complete()}
