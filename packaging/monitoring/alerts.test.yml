@@ -533,6 +533,17 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="ScribeWritesWait", alertstate="firing", instance="a", job="scribe-ledger", severity="warning"}', value: 1}
 
+  - name: the table of retries fills beyond what optional keys take
+    interval: 1m
+    input_series:
+      - {series: 'scribe_storage_idempotency_used_ratio{job="scribe-ledger", instance="a"}', values: '0.75x9 0.9x9'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeRetryTableFilling", alertstate="firing"}', eval_time: 9m}
+      - expr: 'ALERTS{alertname="ScribeRetryTableFilling", alertstate="firing"}'
+        eval_time: 12m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeRetryTableFilling", alertstate="firing", instance="a", job="scribe-ledger", severity="warning"}', value: 1}
+
   - name: a sender is refused once
     interval: 1m
     input_series:

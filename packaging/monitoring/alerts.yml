@@ -207,6 +207,15 @@ groups:
           summary: "Writes on {{ $labels.instance }} are waiting for the disk or for other members"
           runbook: "`scribe status` shows the stage with the oldest item. seal, prove: the disk or the processors are too slow for this load. batch, replicate: look at the disks and the network of all members."
 
+      - alert: ScribeRetryTableFilling
+        expr: scribe_storage_idempotency_used_ratio{job="scribe-ledger"} > 0.8
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The table of idempotency keys and writers on {{ $labels.instance }}, or one identity's share of it, is {{ $value | humanizePercentage }} full"
+          runbook: "Once it is full, writes with a new key or writer get 503. `idempotency` in /api/v1/status shows which of the two fill it. Send larger batches, use numbered writes, or raise limits.idempotency_keys_max on every member."
+
       - alert: ScribeErrors
         expr: sum by (job, instance, type) (rate(scribe_errors_total{job="scribe-ledger", type=~"corrupt|internal|io|outcome-unknown|overloaded|timeout|unavailable"}[5m])) > 0.1
         for: 5m

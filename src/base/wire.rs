@@ -48,6 +48,8 @@ pub const SCRIBE_RECEIPT: HeaderName = HeaderName::from_static("scribe-receipt")
 pub const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 /// Marks an answer that was given before.
 pub const IDEMPOTENCY_REPLAYED: HeaderName = HeaderName::from_static("idempotency-replayed");
+/// On the answer to a numbered write: `next`, `unknown` or `unseen=N`.
+pub const SCRIBE_WRITER: HeaderName = HeaderName::from_static("scribe-writer");
 
 /// Media type of a bulk body with a JSON object on each line.
 pub const NDJSON: &str = "application/x-ndjson";

@@ -308,6 +308,7 @@ impl Client {
         readiness["writes"] = ready["writes"].take();
         // "ok", or what is wrong and refuses nothing.
         readiness["clock"] = ready["checks"]["clock"].take();
+        readiness["idempotency"] = ready["checks"]["idempotency"].take();
         readiness["integrity"] = ready["checks"]["integrity"].take();
         readiness["archive"] = ready["checks"]["archive"].take();
         Ok(readiness)

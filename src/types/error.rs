@@ -6,7 +6,7 @@
 
 use std::{fmt, time::Duration};
 
-use crate::{ColdBlock, SegmentId};
+use crate::{ColdBlock, SegmentId, WriterStatus};
 
 /// What happened, as a stable name. [`Code::slug`] is what clients see and match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -28,6 +28,8 @@ pub enum Code {
     PreconditionFailed,
     /// The idempotency key was used before, with other content.
     IdempotencyMismatch,
+    /// The writer that the idempotency key names has sent a higher number; nothing was written.
+    StaleNumber,
     /// Credentials are missing or wrong.
     Unauthorized,
     /// The caller lacks the grant for this.
@@ -86,6 +88,7 @@ impl Code {
         Self::Conflict,
         Self::PreconditionFailed,
         Self::IdempotencyMismatch,
+        Self::StaleNumber,
         Self::Unauthorized,
         Self::Forbidden,
         Self::RateLimited,
@@ -117,6 +120,7 @@ impl Code {
             Self::Conflict => "conflict",
             Self::PreconditionFailed => "precondition-failed",
             Self::IdempotencyMismatch => "idempotency-mismatch",
+            Self::StaleNumber => "stale-number",
             Self::Unauthorized => "unauthorized",
             Self::Forbidden => "forbidden",
             Self::RateLimited => "rate-limited",
@@ -157,6 +161,7 @@ impl Code {
             | Self::Conflict
             | Self::PreconditionFailed
             | Self::IdempotencyMismatch
+            | Self::StaleNumber
             | Self::Unauthorized
             | Self::Forbidden
             | Self::InvalidConfig
@@ -175,6 +180,7 @@ pub struct Error {
     message: String,
     retry_after: Option<Duration>,
     replayed: bool,
+    writer: Option<WriterStatus>,
     damaged: Option<SegmentId>,
     cold: Vec<ColdBlock>,
     lost: Option<Lost>,
@@ -219,6 +225,7 @@ impl Error {
             message: message.into(),
             retry_after: None,
             replayed: false,
+            writer: None,
             damaged: None,
             cold: Vec::new(),
             lost: None,
@@ -289,6 +296,21 @@ impl Error {
     pub fn replayed(mut self, replayed: bool) -> Self {
         self.replayed = replayed;
         self
+    }
+
+    /// The same error, as the answer to a numbered request that has taken its number.
+    #[must_use]
+    #[doc(hidden)]
+    pub const fn of_writer(mut self, writer: Option<WriterStatus>) -> Self {
+        self.writer = writer;
+        self
+    }
+
+    /// What [`Error::of_writer`] was given.
+    #[must_use]
+    #[doc(hidden)]
+    pub const fn writer(&self) -> Option<WriterStatus> {
+        self.writer
     }
 
     /// The same error, as one of a sealed segment whose file does not give back what was written.

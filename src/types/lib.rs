@@ -26,6 +26,28 @@ pub const VALUE_BYTES_MAX: usize = 64 << 20;
 /// Longest `Idempotency-Key`, in bytes.
 pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 128;
 
+/// What the ledger knew of the writer when it took a numbered request. It is the text of the header `Scribe-Writer`.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WriterStatus {
+    /// The request had the writer's next number.
+    Next,
+    /// The ledger had no row of the writer.
+    Unknown,
+    /// So many numbers lay between the writer's last one and the request's.
+    Unseen(u64),
+}
+
+impl fmt::Display for WriterStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Next => f.write_str("next"),
+            Self::Unknown => f.write_str("unknown"),
+            Self::Unseen(count) => write!(f, "unseen={count}"),
+        }
+    }
+}
+
 /// Keys that begin with these bytes belong to the ledger itself; clients may not write them.
 pub const RESERVED_KEY_PREFIX: &[u8] = b"\0scribe\0";
 

@@ -65,6 +65,10 @@ pub struct Sabotage {
     pub forget_answers: Planted,
     /// A start takes idempotency outcomes that were dropped for none.
     pub ignore_dropped_answers: Planted,
+    /// A start remembers writers only for the idempotency window.
+    pub start_forgets_carried_writers: Planted,
+    /// A closing request deletes its writer's row.
+    pub closing_deletes_the_writer: Planted,
     /// A leader reads the whole manifest before it archives anything.
     pub read_whole_manifest: Planted,
     /// A new ledger takes an archive that fails for an empty one, as 0.1.6 did.

@@ -42,12 +42,12 @@ impl<W: Write> Printer<W> {
         self.members(status)
     }
 
-    /// A node whose archive is in trouble serves, but a table does not call it ok.
+    /// A node with trouble in its archive or its table of retries serves, but a table does not call it ok.
     pub(crate) fn health(&mut self, mut health: Json) -> io::Result<()> {
-        let trouble =
-            health["archive"].as_str().filter(|archive| !["ok", "off", "starting"].contains(archive));
+        let mut checks = ["archive", "idempotency"].into_iter().filter_map(|name| health[name].as_str());
+        let trouble = checks.find(|check| !["ok", "off", "starting"].contains(check));
         if let Some(trouble) = trouble.filter(|_| self.format() == Format::Table) {
-            // The row of the archive has the details.
+            // Its own row has the details.
             let headline = trouble.split_once(": ").map_or(trouble, |(headline, _)| headline);
             let serves = if health["writes"]["reason"] == "other-ledger" { "running" } else { "serving" };
             health["status"] = format!("{serves}, but {headline}").into();
@@ -90,6 +90,13 @@ impl<W: Write> Printer<W> {
             let how = if is_shedding { "accepted, but shed while senders time out" } else { "accepted" };
             let why = warning("/writes/detail").unwrap_or_else(|| how.to_owned());
             conditions.push(("writes", accepted && !is_shedding, why));
+        }
+        if let Some(ratio) = status["idempotency"]["used_ratio"].as_f64().filter(|ratio| *ratio >= 0.5) {
+            let full = warning("/idempotency/warning");
+            let filling = || {
+                format!("the table of idempotency keys and writers is {:.0} % full", (ratio * 100.0).floor())
+            };
+            conditions.push(("retries", full.is_none(), full.unwrap_or_else(filling)));
         }
         let archive = &status["archive"];
         let holder = warning("/archive/held_by").map_or_else(String::new, |id| format!(" of member {id}"));

@@ -187,6 +187,12 @@ impl NodeInfo {
         self.state.sizes()
     }
 
+    /// How full a write would find the table of retries now.
+    #[must_use]
+    pub fn table_use(&self) -> store::state::TableUse {
+        self.state.table_use(self.ledger_time().now_ms)
+    }
+
     /// Tells whether anything of the node is still in use, without keeping it so.
     pub fn watch_use(&self) -> impl Fn() -> bool + use<> {
         let state = Arc::downgrade(&self.state);

@@ -104,20 +104,31 @@ pub(super) fn start_ms(
     last: SegmentId,
     boundary: &Boundary,
 ) -> Result<TimestampMs> {
-    let (io, settings) = (&*env.io, boundary.settings.unwrap_or(Settings::BUILT_IN));
+    let window_ms = boundary.settings.unwrap_or(Settings::BUILT_IN).idempotency_window_ms;
     let now_ms = env.clock.now_ms().max(boundary.last_time_ms);
+    let dropped_ms = last_dropped_ms(env, data_dir, last, now_ms.saturating_sub(window_ms))?;
+    Ok(dropped_ms.map_or(now_ms, |end_ms| end_ms.saturating_add(window_ms).saturating_add(1)))
+}
+
+/// The end of the newest segment up to `last` that has dropped its idempotency outcomes, unless that is before `since_ms`.
+fn last_dropped_ms(
+    env: &Env,
+    data_dir: &Path,
+    last: SegmentId,
+    since_ms: TimestampMs,
+) -> Result<Option<TimestampMs>> {
     for id in (0..=last.0).rev().map(SegmentId) {
-        let segment = Segment::open_ends_in(io, &data_dir.join(SEGMENTS_DIR), id, BlockCache::scratch())?;
+        let segment =
+            Segment::open_ends_in(&*env.io, &data_dir.join(SEGMENTS_DIR), id, BlockCache::scratch())?;
         let end_ms = Boundary::decode(&segment.summary().boundary)?.last_time_ms;
-        let kept_until_ms = end_ms.saturating_add(settings.idempotency_window_ms);
-        if kept_until_ms < now_ms {
+        if end_ms < since_ms {
             break;
         }
         if segment.has_dropped_idempotency() {
-            return Ok(kept_until_ms.saturating_add(1));
+            return Ok(Some(end_ms));
         }
     }
-    Ok(now_ms)
+    Ok(None)
 }
 
 /// What is made of a directory whose segments are all in place, and nothing is behind them.
@@ -183,6 +194,12 @@ impl NextEpoch<'_> {
         }
         let timestamp_ms = start_ms(env, data_dir, summary.id(), boundary)?;
         boundary.last_time_ms = timestamp_ms;
+        // Kept writers outlast that time. Those that a dropped block may have had are unknown from here on, on all members.
+        if let Some(since_ms) = &mut boundary.writers.since_ms
+            && let Some(end_ms) = last_dropped_ms(env, data_dir, summary.id(), *since_ms)?
+        {
+            *since_ms = end_ms.saturating_add(1);
+        }
         let mut records = vec![(Link::key(link.epoch), link.encode()?)];
         if *revokes_access {
             records.push((REVOKE_ALL_KEY.to_vec(), b"{}".to_vec()));

@@ -317,6 +317,10 @@ impl Start<'_> {
         if is_planted(options.sabotage.ignore_dropped_answers) {
             state.ignore_dropped_answers();
         }
+        if is_planted(options.sabotage.start_forgets_carried_writers) {
+            state.forget_carried_writers();
+        }
+        state.delete_closed_writers(options.sabotage.closing_deletes_the_writer);
         state.forget_forwarded(options.sabotage.forget_forwarded);
         let wal = log.begin()?;
         let mark = HighWaterMark::new(Arc::new(self.disk.clone()), data_dir.clone(), wal.clone());

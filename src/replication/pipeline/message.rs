@@ -14,7 +14,7 @@ use tokio::{
     time::Instant,
 };
 use types::{
-    Seq,
+    Seq, WriterStatus,
     error::{Code, Error, Result},
 };
 
@@ -103,6 +103,8 @@ pub struct Written {
     pub count: u64,
     /// Whether this is the first answer given again to a retry with the same idempotency key.
     pub replayed: bool,
+    /// What the ledger knew of its writer; none unless its key was taken as a numbered one.
+    pub writer: Option<WriterStatus>,
     /// When its entry was on its way.
     pub proposed: Instant,
 }
@@ -227,9 +229,11 @@ fn answer(waiting: Vec<Waiting>, proposed: Instant, result: Result<Outcome>) {
     match result {
         Ok(outcome) => {
             let requests = waiting.iter().map(|w| (w.first_op, w.op_count)).collect::<Vec<_>>();
-            for (waiting, told) in waiting.into_iter().zip(outcome.of_requests(requests.into_iter())) {
+            let writers = outcome.of_writers(requests.iter().map(|(first_op, _)| *first_op));
+            let answers = outcome.of_requests(requests.iter().copied()).zip(writers);
+            for (waiting, (told, writer)) in waiting.into_iter().zip(answers) {
                 // A caller that stopped waiting is not told; its write stands.
-                let _ = waiting.reply.send(to_answer(told, proposed));
+                let _ = waiting.reply.send(to_answer(told, writer, proposed));
             }
         }
         Err(error) => refuse(waiting, &error),
@@ -243,6 +247,7 @@ pub(super) fn sole_answer(outcome: &Outcome, op_count: u32, proposed: Instant) -
         told.ok_or_else(|| {
             Error::new(Code::Internal, "internal error: the write may or may not have been stored")
         })?,
+        None,
         proposed,
     )
 }
@@ -254,16 +259,20 @@ pub fn refuse(waiting: Vec<Waiting>, error: &Error) {
     }
 }
 
-fn to_answer((outcome, replayed): (RequestOutcome, bool), proposed: Instant) -> Result<Written> {
+fn to_answer(
+    (outcome, replayed): (RequestOutcome, bool),
+    writer: Option<WriterStatus>,
+    proposed: Instant,
+) -> Result<Written> {
     let precondition = |newest: Option<Seq>| {
         let now = newest
             .map_or("the key does not exist".into(), |seq| format!("the key's newest version is {seq}"));
         Error::new(Code::PreconditionFailed, format!("the condition did not hold: {now}"))
     };
     match outcome {
-        Ok(Answer::Written { first_seq, count }) => Ok(Written { first_seq, count, replayed, proposed }),
+        Ok(Answer::Written { first_seq, count }) => Ok(Written { first_seq, count, replayed, writer, proposed }),
         Ok(Answer::PreconditionFailed { newest }) | Err(Why::PreconditionFailed { newest }) => {
-            Err(precondition(newest).replayed(replayed))
+            Err(precondition(newest).replayed(replayed).of_writer(writer))
         }
         Err(Why::IdempotencyMismatch) => Err(Error::new(
             Code::IdempotencyMismatch,
@@ -275,8 +284,13 @@ fn to_answer((outcome, replayed): (RequestOutcome, bool), proposed: Instant) -> 
              nothing was written; retry when older keys have expired, or raise that setting on every member",
         )
         .retry_after(Duration::from_secs(5))),
-        Err(Why::Replayed(answer)) => to_answer((Ok(answer), true), proposed),
-        Err(Why::Expanded { .. }) => Err(Error::new(Code::Internal, "a transaction has no positions")),
+        Err(Why::Replayed(answer)) => to_answer((Ok(answer), true), writer, proposed),
+        Err(Why::StaleNumber) => Err(Error::new(
+            Code::StaleNumber,
+            "the writer in this Idempotency-Key has already sent a higher number, so nothing was written now: \
+             use its next number, or a new writer",
+        )),
+        Err(Why::Expanded { .. } | Why::Writers(_)) => Err(Error::new(Code::Internal, "a transaction has no positions")),
         Err(Why::Forgotten) => Err(Error::new(
             Code::OutcomeUnknown,
             "the write reached two leaders, and its outcome is unknown: retry it with the same Idempotency-Key",

@@ -92,7 +92,9 @@ pub(crate) async fn append_events(
         .await?;
     drop(events);
     let (done, _) = timed(&app, Operation::Batch, append.commit("member", options, Dedup::Off)).await?;
-    done.map(|done| done.written).ok_or_else(|| Error::new(Code::Malformed, "there are no events to append"))
+    done.map(|done| done.written)
+        .filter(|written| written.count > 0)
+        .ok_or_else(|| Error::new(Code::Malformed, "there are no events to append"))
 }
 
 pub(crate) async fn get(app: Arc<App>, key: Bytes, consistency: Consistency) -> Result<Option<Bytes>> {

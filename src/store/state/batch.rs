@@ -14,11 +14,12 @@
 //! The heads stand apart from the blob so that apply walks 12-byte rows without touching values, and
 //! a slot is found by its number without walking at all. Conditions and idempotency groups are rare,
 //! so they are side tables that name the operation they belong to instead of a field in every head. A group without
-//! operations has, in place of its key hash, the [`Owner`](super::shares::Owner) of the next group.
+//! operations has, in place of its hashes, the [`Owner`](super::shares::Owner) and the [writer](Numbered) of the next group.
 
 mod blob;
 mod draft;
 mod events;
+mod numbered;
 pub mod packed;
 mod senders;
 mod view;
@@ -31,11 +32,15 @@ use types::{
     error::{Code, Error, Result},
 };
 
-pub(super) use self::draft::key_hash;
 use self::{blob::Blob, senders::SenderTable};
+pub(super) use self::{
+    draft::key_hash,
+    numbered::{KeyedRequest, WriterId},
+};
 pub use self::{
     draft::{Draft, check_client_key, check_key},
     events::EventDraft,
+    numbered::Numbered,
     view::{BatchView, OpView},
 };
 use crate::state::entry::{self, KIND_BATCH};
@@ -101,11 +106,7 @@ impl Batch {
     pub fn append(&mut self, draft: Draft) -> u32 {
         let first_op = u32::try_from(self.ops.len()).unwrap_or(u32::MAX);
         if let Some(group) = draft.group(first_op) {
-            if let Some(owner) = draft.owner {
-                let mut key_hash = [0; 16];
-                key_hash[..8].copy_from_slice(&owner.to_bytes());
-                self.groups.push(IdempotencyGroup { first_op, op_count: 0, key_hash, content_hash: [0; 16] });
-            }
+            self.groups.extend(KeyedRequest { group, owner: draft.owner, numbered: draft.numbered }.prefix());
             self.groups.push(group);
         }
         if let Some(condition) = draft.condition {

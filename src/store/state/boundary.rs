@@ -8,6 +8,7 @@
 //! level 1    rkyv archive
 //! level 2    rkyv archive | attested_end u64 | archived 20 B | signers | their bytes u32 | 0xffff_ffff   little-endian
 //! level 3    level 2 | forwarded | its bytes u32 | 0xffff_fffe
+//! level 15   level 3 | since_ms u64 | echo_until_ms u64 | 0xffff_fffd         only with either; each plus 1, or 0 for none
 //! ```
 //!
 //! Signers are the rows of [`signers`](super::signers), what was forwarded those of [`forwarded`](super::forwarded); what is archived has the fields of [`Archived`] in their order. An archive ends with the length of the membership, which is never that long, so the end tells them apart.
@@ -47,6 +48,42 @@ pub struct Boundary {
     /// What became of entries that members have forwarded lately; nothing in a ledger below feature level 3.
     #[rkyv(with = rkyv::with::Skip)]
     pub forwarded: Forwarded,
+    /// What a start needs to know of numbered writes; nothing in a ledger below feature level 15.
+    #[rkyv(with = rkyv::with::Skip)]
+    pub writers: WritersBoundary,
+}
+
+/// What a boundary says of [writers](super::writers). Their rows lie with the idempotency outcomes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct WritersBoundary {
+    /// The end of the oldest segment that has the newest copy of a kept row.
+    pub since_ms: Option<TimestampMs>,
+    /// For one window after the raise to level 15, a numbered request is also remembered by its whole key, while there is spare
+    /// room. A member of 0.1.6 may have forwarded an earlier attempt, which names no writer and can still arrive.
+    pub echo_until_ms: Option<TimestampMs>,
+}
+
+impl WritersBoundary {
+    fn put(self, out: &mut Vec<u8>) {
+        if self != Self::default() {
+            for time in [self.since_ms, self.echo_until_ms] {
+                out.extend_from_slice(&time.map_or(0, |time| time.saturating_add(1)).to_le_bytes());
+            }
+            out.extend_from_slice(&LEVEL_15);
+        }
+    }
+
+    /// Takes it off the end of a boundary.
+    fn split(bytes: &[u8]) -> Option<(&[u8], Self)> {
+        let Some(bytes) = bytes.strip_suffix(&LEVEL_15) else { return Some((bytes, Self::default())) };
+        let time = |bytes: &[u8; 8]| match u64::from_le_bytes(*bytes) {
+            u64::MAX => Some(u64::MAX),
+            word => word.checked_sub(1),
+        };
+        let (bytes, echo_until) = bytes.split_last_chunk()?;
+        let (bytes, since) = bytes.split_last_chunk()?;
+        Some((bytes, Self { since_ms: time(since), echo_until_ms: time(echo_until) }))
+    }
 }
 
 /// Ends a boundary of level 2.
@@ -54,6 +91,9 @@ const LEVEL_2: [u8; 4] = [0xff; 4];
 
 /// Ends a boundary of level 3.
 const LEVEL_3: [u8; 4] = [0xfe, 0xff, 0xff, 0xff];
+
+/// Ends a boundary that says something of writers.
+const LEVEL_15: [u8; 4] = [0xfd, 0xff, 0xff, 0xff];
 
 impl Boundary {
     /// Its bytes.
@@ -82,6 +122,7 @@ impl Boundary {
             bytes.extend_from_slice(&(forwarded.len() as u32).to_le_bytes());
             bytes.extend_from_slice(&LEVEL_3);
         }
+        self.writers.put(&mut bytes);
         Ok(bytes)
     }
 
@@ -94,6 +135,7 @@ impl Boundary {
             Error::new(Code::Corrupt, format!("invalid cluster state in a segment's metadata: {what}"))
         };
         let no_end = || corrupt("malformed trailer");
+        let (bytes, writers) = WritersBoundary::split(bytes).ok_or_else(no_end)?;
         let (bytes, forwarded) = match bytes.strip_suffix(&LEVEL_3) {
             Some(level_3) => split_forwarded(level_3).ok_or_else(no_end)?,
             None => (bytes, Forwarded::default()),
@@ -105,7 +147,7 @@ impl Boundary {
         let boundary =
             rkyv::from_bytes::<Self, rancor::Error>(archive).map_err(|error| corrupt(&error.to_string()))?;
         let Level2 { attested_end, archived, signers } = level_2;
-        Ok(Self { attested_end, archived, signers, forwarded, ..boundary })
+        Ok(Self { attested_end, archived, signers, forwarded, writers, ..boundary })
     }
 }
 
@@ -177,6 +219,7 @@ mod tests {
         fn boundaries_read_back_and_damage_does_not_panic(
             last_time_ms: u64, level in 0u32..4, membership in prop::collection::vec(any::<u8>(), 0..100), attested: u64,
             archived: (u32, u64, u64), signer_count in 0u8..4, forwarded_count in 0u64..5,
+            since_ms in prop::option::of(0u64..3), echo_until_ms in prop::option::of(prop_oneof![0u64..3, Just(u64::MAX)]),
             at in any::<prop::sample::Index>(), bit in 0u8..8,
         ) {
             let settings = (level > 0).then_some(Settings { feature_level: level, ..Settings::BUILT_IN });
@@ -185,7 +228,8 @@ mod tests {
             let (epoch, end, end_seq) = if level > 1 { archived } else { (0, 0, 0) };
             let archived = Archived { epoch, end, end_seq };
             let forwarded = if level > 2 { forwarded(forwarded_count) } else { Forwarded::default() };
-            let boundary = Boundary { last_time_ms, settings, membership, attested_end, archived, signers, forwarded };
+            let writers = WritersBoundary { since_ms, echo_until_ms };
+            let boundary = Boundary { last_time_ms, settings, membership, attested_end, archived, signers, forwarded, writers };
             let mut bytes = boundary.encode().unwrap();
             prop_assert_eq!(Boundary::decode(&bytes).unwrap(), boundary);
             let at = at.index(bytes.len());
@@ -212,6 +256,7 @@ mod tests {
                 },
                 signers: if level > 1 { signers(3) } else { Vec::new() },
                 forwarded: if level > 2 { forwarded(4) } else { Forwarded::default() },
+                writers: WritersBoundary::default(),
             };
             let bytes = boundary.encode().unwrap();
             let golden = format!("{}/../../tests/golden/boundary-v{level}.bin", env!("CARGO_MANIFEST_DIR"));

@@ -1,4 +1,5 @@
-//! First answers by idempotency key: replicated, bounded in number, expired by entry time.
+//! The table of retries: first answers by idempotency key, and the rows of [writers](super::writers). It is replicated, bounded in
+//! number, and expired by entry time.
 //!
 //! This module knows no clock: time is the entry's.
 //!
@@ -11,35 +12,47 @@
 //! ```
 //!
 //! kind 1: written, from seq, this many. kind 2: the condition did not hold, seq was the newest. kind 3: the same,
-//! and there was no version. With 128 added to the kind, the eight bytes of the answer's owner follow.
+//! and there was no version. With 128 added to the kind, the eight bytes of the answer's owner follow. With 64 added, it is a
+//! writer's row: its name stands for the key hash, and its number and status follow, each a u64.
 
 use std::collections::VecDeque;
 
+use base::planted::Planted;
 use hashbrown::HashMap;
 use types::{
-    Seq, TimestampMs,
+    Seq, TimestampMs, WriterStatus,
     error::{Code, Error, Result},
 };
 
 use super::{
-    outcome::Answer,
+    batch::{KeyedRequest, Numbered},
+    boundary::WritersBoundary,
+    outcome::{Answer, status_from_word, status_to_word, take, word},
     shares::{Owner, Shares},
+    writers::{Last, Writers},
 };
 use crate::state::{batch::IdempotencyGroup, settings::Settings};
 
 type KeyHash = [u8; 16];
 
 #[derive(Clone, Copy, Debug)]
-struct Remembered {
+pub(super) struct Remembered {
     content_hash: [u8; 16],
     answer: Answer,
-    owner: Option<Owner>,
+    pub owner: Option<Owner>,
+}
+
+impl Remembered {
+    /// What becomes of a request with the same key and this content.
+    pub fn compare(&self, content_hash: &[u8; 16]) -> Lookup {
+        if self.content_hash == *content_hash { Lookup::Seen(self.answer) } else { Lookup::Mismatch }
+    }
 }
 
 /// What the table knows about a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lookup {
-    /// Not seen within the window: apply it, then [`Table::remember`].
+    /// Not seen within the window: apply it, then [`Table::record`].
     New,
     /// Seen with the same content.
     Seen(Answer),
@@ -47,6 +60,29 @@ pub enum Lookup {
     Mismatch,
     /// Not seen, and no room to remember it in the table or in its owner's share.
     Full,
+    /// Its writer has sent a higher number.
+    Stale,
+}
+
+/// How full the table is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TableUse {
+    /// The ordinary keys that have not expired.
+    pub keys: u64,
+    /// The writers that have not.
+    pub writers: u64,
+    /// The rows of both kinds that one owner holds at most.
+    pub largest_share: u64,
+    /// `limits.idempotency_keys_max`, as the ledger has it.
+    pub rows_max: u64,
+}
+
+impl TableUse {
+    /// From 0 to 1, at which some new key or writer is refused. An owner may hold only as many rows as are free.
+    #[must_use]
+    pub fn ratio(&self) -> f64 {
+        ((self.keys + self.writers + self.largest_share) as f64 / self.rows_max.max(1) as f64).min(1.0)
+    }
 }
 
 /// The table, with its expiry order.
@@ -54,66 +90,158 @@ pub enum Lookup {
 pub struct Table {
     answers: HashMap<KeyHash, Remembered>,
     by_age: VecDeque<(TimestampMs, KeyHash)>,
+    writers: Writers,
+    /// Of both keys and writers.
     shares: Shares,
+    /// See [`WritersBoundary::echo_until_ms`].
+    echo_until_ms: Option<TimestampMs>,
     /// The table lacks answers that were given up to this time, and that have not expired.
     missing_up_to: Option<TimestampMs>,
+    lacks_kept_writers: bool,
+}
+
+/// The echoes of a raise that no batch has followed yet. The time of the last batch may be long past.
+const FROM_NEXT_BATCH: TimestampMs = TimestampMs::MAX;
+
+/// The key under which a numbered request is echoed. Only a request without a writer looks there.
+fn echo_of(key_hash: &KeyHash) -> KeyHash {
+    key_hash.map(|byte| !byte)
 }
 
 impl Table {
     /// Forgets what is older than the window. Never early: an answer given at `t` is kept through
     /// `t + window`.
     pub fn expire(&mut self, now: TimestampMs, settings: &Settings) {
-        self.missing_up_to.take_if(|time| time.saturating_add(settings.idempotency_window_ms) < now);
+        let has_passed = |time: TimestampMs| time.saturating_add(settings.idempotency_window_ms) < now;
+        self.missing_up_to.take_if(|time| has_passed(*time));
+        self.echo_until_ms.take_if(|time| has_passed(*time));
         while let Some((time, key)) = self.by_age.front()
-            && time.saturating_add(settings.idempotency_window_ms) < now
+            && has_passed(*time)
         {
             self.shares.release(self.answers.remove(key).and_then(|expired| expired.owner));
             self.by_age.pop_front();
         }
+        self.writers.expire(now, settings, &mut self.shares);
     }
 
-    /// Notes that a segment which ended at this time has dropped its answers.
-    pub fn note_missing_up_to(&mut self, time: TimestampMs) {
+    /// Comes before a batch of this time.
+    pub fn begin_batch(&mut self, now: TimestampMs, settings: &Settings) {
+        if self.echo_until_ms == Some(FROM_NEXT_BATCH) {
+            self.echo_until_ms = Some(now.saturating_add(settings.idempotency_window_ms));
+        }
+        self.expire(now, settings);
+    }
+
+    /// Notes that the ledger has been raised to the level of numbered writes.
+    pub const fn begin_echoes(&mut self) {
+        self.echo_until_ms = Some(FROM_NEXT_BATCH);
+    }
+
+    /// Notes that a segment which ended at this time has dropped its answers, and whether kept writers may be among them.
+    pub fn note_missing_up_to(&mut self, time: TimestampMs, has_kept_writers: bool) {
         self.missing_up_to = Some(time);
+        self.lacks_kept_writers |= has_kept_writers;
+        // The segment may have replaced any older row.
+        self.forget_writers_before(TimestampMs::MAX);
+    }
+
+    /// Forgets the writers whose last request came before this time.
+    pub fn forget_writers_before(&mut self, time: TimestampMs) {
+        self.writers.forget_before(time, &mut self.shares);
     }
 
     /// Whether the table lacks answers that other members have. It can decide nothing then.
     pub const fn is_incomplete(&self) -> bool {
-        self.missing_up_to.is_some()
+        self.missing_up_to.is_some() || self.lacks_kept_writers
     }
 
     /// The planted bug of a start that takes dropped answers for none.
     pub const fn assume_complete(&mut self) {
-        self.missing_up_to = None;
+        (self.missing_up_to, self.lacks_kept_writers) = (None, false);
     }
 
-    /// Whether a request was seen.
-    pub fn look_up(&self, group: &IdempotencyGroup, owner: Option<Owner>, settings: &Settings) -> Lookup {
+    /// The planted bug of a closing request that deletes its writer's row.
+    pub const fn delete_closed_writers(&mut self, bug: Planted) {
+        self.writers.deletes_closed = bug;
+    }
+
+    /// What becomes of a request, and what it is told of its writer. The whole key comes first, because the first attempt of a
+    /// numbered request may have been taken as an ordinary one.
+    pub(super) fn decide(
+        &self,
+        request: &KeyedRequest,
+        settings: &Settings,
+    ) -> (Lookup, Option<WriterStatus>) {
+        let KeyedRequest { group, owner, numbered } = request;
+        match (self.look_up(group, *owner, settings), numbered) {
+            (by_key @ (Lookup::Seen(_) | Lookup::Mismatch), _) => (by_key, None),
+            (by_key, Some(numbered)) => self
+                .writers
+                .look_up(numbered, &group.content_hash)
+                .unwrap_or((by_key, Some(WriterStatus::Unknown))),
+            (by_key, None) => {
+                let echo = self.echo_until_ms.and_then(|_| self.answers.get(&echo_of(&group.key_hash)));
+                (echo.map_or(by_key, |echo| echo.compare(&group.content_hash)), None)
+            }
+        }
+    }
+
+    fn look_up(&self, group: &IdempotencyGroup, owner: Option<Owner>, settings: &Settings) -> Lookup {
         match self.answers.get(&group.key_hash) {
-            Some(seen) if seen.content_hash == group.content_hash => Lookup::Seen(seen.answer),
-            Some(_) => Lookup::Mismatch,
+            Some(seen) => seen.compare(&group.content_hash),
             None if !self.shares.admits(owner, self.free(settings)) => Lookup::Full,
             None => Lookup::New,
         }
     }
 
+    fn used(&self) -> usize {
+        self.answers.len() + self.writers.len()
+    }
+
     fn free(&self, settings: &Settings) -> usize {
-        usize::try_from(settings.idempotency_keys_max).unwrap_or(usize::MAX).saturating_sub(self.len())
+        usize::try_from(settings.idempotency_keys_max).unwrap_or(usize::MAX).saturating_sub(self.used())
     }
 
     /// Whether a key is known, or both the table and the owner's share of it are less than half used.
     pub fn admits_optional(&self, key: &KeyHash, owner: Option<Owner>, settings: &Settings) -> bool {
+        self.answers.contains_key(key) || self.has_spare_row(owner, settings)
+    }
+
+    fn has_spare_row(&self, owner: Option<Owner>, settings: &Settings) -> bool {
         let free = self.free(settings);
-        self.answers.contains_key(key) || self.len() < free && self.shares.admits(owner, free / 2)
+        self.used() < free && self.shares.admits(owner, free / 2)
     }
 
     /// Whether [`Table::admits_optional`] holds for every key and owner.
     pub fn has_few(&self, settings: &Settings) -> bool {
-        self.len() < self.free(settings) / 2
+        self.used() < self.free(settings) / 2
     }
 
-    /// Keeps the answer to a request that [`Table::look_up`] called new, and adds it to `stored`.
-    pub fn remember(
+    /// Keeps the answer to a request that [`Table::decide`] called new, with that `status`. An ordinary one is added to `stored`.
+    pub(super) fn record(
+        &mut self,
+        KeyedRequest { group, owner, numbered }: &KeyedRequest,
+        (answer, status): (Answer, Option<WriterStatus>),
+        now: TimestampMs,
+        settings: &Settings,
+        stored: &mut Vec<u8>,
+    ) {
+        let Some((numbered, status)) = numbered.zip(status) else {
+            return self.remember(group, *owner, answer, now, stored);
+        };
+        let remembered = Remembered { content_hash: group.content_hash, answer, owner: *owner };
+        self.writers.remember(
+            Last { time_ms: now, numbered, status, remembered },
+            settings,
+            &mut self.shares,
+        );
+        if self.echo_until_ms >= Some(now) && self.has_spare_row(*owner, settings) {
+            let echo = IdempotencyGroup { key_hash: echo_of(&group.key_hash), ..*group };
+            self.remember(&echo, *owner, answer, now, stored);
+        }
+    }
+
+    fn remember(
         &mut self,
         group: &IdempotencyGroup,
         owner: Option<Owner>,
@@ -122,7 +250,7 @@ impl Table {
         stored: &mut Vec<u8>,
     ) {
         let remembered = Remembered { content_hash: group.content_hash, answer, owner };
-        store(now, &group.key_hash, &remembered, stored);
+        Stored::Key(now, group.key_hash, remembered).put(stored);
         self.insert(now, group.key_hash, remembered);
     }
 
@@ -136,23 +264,66 @@ impl Table {
         self.by_age.push_back((time, key_hash));
     }
 
-    /// Takes in what a segment has stored, oldest segment first.
+    /// Adds the writers to the `stored` answers of a segment that ends now, with so many records.
+    pub fn end_segment(
+        &mut self,
+        now: TimestampMs,
+        records: u64,
+        settings: &Settings,
+        stored: &mut Vec<u8>,
+    ) -> WritersBoundary {
+        let since_ms = self.writers.end_segment(now, records, settings, stored);
+        WritersBoundary { since_ms, echo_until_ms: self.echo_until_ms }
+    }
+
+    /// Takes in what a segment that ended at `end_ms` has stored, oldest segment first.
     ///
     /// # Errors
     /// [`Code::Corrupt`] when these are not stored answers.
-    pub fn restore(&mut self, mut stored: &[u8], settings: &Settings) -> Result<()> {
+    pub fn restore(&mut self, mut stored: &[u8], end_ms: TimestampMs, settings: &Settings) -> Result<()> {
         while !stored.is_empty() {
-            let (time, key_hash, remembered) = load(&mut stored)
-                .ok_or_else(|| Error::new(Code::Corrupt, "cannot decode a segment's idempotency results"))?;
-            self.expire(time, settings);
-            self.insert(time, key_hash, remembered);
+            match Stored::take(&mut stored) {
+                Some(Stored::Key(time, key_hash, remembered)) => {
+                    self.expire(time, settings);
+                    self.insert(time, key_hash, remembered);
+                }
+                Some(Stored::Writer(last)) => self.writers.restore(last, end_ms, settings, &mut self.shares),
+                None => {
+                    return Err(Error::new(Code::Corrupt, "cannot decode a segment's idempotency results"));
+                }
+            }
         }
+        self.expire(end_ms, settings);
         Ok(())
     }
 
-    /// How many answers the table holds.
+    /// Comes after the last [`Table::restore`], with the time and the boundary of the newest segment.
+    pub fn resume(&mut self, end_ms: TimestampMs, boundary: WritersBoundary, settings: &Settings) {
+        (self.writers.sealed_ms, self.echo_until_ms) = (end_ms, boundary.echo_until_ms);
+        self.expire(end_ms, settings);
+    }
+
+    /// How many answers to ordinary keys the table holds.
     pub fn len(&self) -> usize {
         self.answers.len()
+    }
+
+    /// How many writers it holds.
+    pub fn writers(&self) -> usize {
+        self.writers.len()
+    }
+
+    /// How full a batch would find it now. Rows leave only at a batch, so the table of an idle ledger holds expired ones.
+    pub fn use_at(&self, now: TimestampMs, settings: &Settings) -> TableUse {
+        let start_ms = now.saturating_sub(settings.idempotency_window_ms);
+        let (old_keys, old_writers) =
+            (self.by_age.partition_point(|(time, _)| *time < start_ms), self.writers.expired(now, settings));
+        TableUse {
+            keys: self.len().saturating_sub(old_keys) as u64,
+            writers: (self.writers() - old_writers) as u64,
+            largest_share: self.shares.largest().saturating_sub(old_keys + old_writers) as u64,
+            rows_max: settings.idempotency_keys_max,
+        }
     }
 
     /// Feeds everything it holds to `hasher`, oldest first.
@@ -165,41 +336,62 @@ impl Table {
                     .update(format!("{:?}{:?}", seen.answer, seen.owner).as_bytes());
             }
         }
+        hasher.update(format!("{:?}{:?}", self.shares, self.echo_until_ms).as_bytes());
+        self.writers.digest(hasher);
     }
 }
 
-/// Size of a stored answer without its owner.
-const STORED_BYTES: usize = 57;
 const HAS_OWNER: u8 = 128;
+const IS_WRITER: u8 = 64;
 
-fn store(time: TimestampMs, key_hash: &KeyHash, remembered: &Remembered, out: &mut Vec<u8>) {
-    let (kind, seq, count) = match remembered.answer {
-        Answer::Written { first_seq, count } => (1, first_seq.0, count),
-        Answer::PreconditionFailed { newest: Some(seq) } => (2, seq.0, 0),
-        Answer::PreconditionFailed { newest: None } => (3, 0, 0),
-    };
-    out.extend_from_slice(&time.to_le_bytes());
-    out.extend_from_slice(key_hash);
-    out.extend_from_slice(&remembered.content_hash);
-    out.push(if remembered.owner.is_some() { kind | HAS_OWNER } else { kind });
-    out.extend_from_slice(&seq.to_le_bytes());
-    out.extend_from_slice(&count.to_le_bytes());
-    out.extend(remembered.owner.into_iter().flat_map(Owner::to_bytes));
+/// A row at rest.
+pub(super) enum Stored {
+    Key(TimestampMs, KeyHash, Remembered),
+    Writer(Last),
 }
 
-/// Takes one answer off the front.
-fn load(stored: &mut &[u8]) -> Option<(TimestampMs, KeyHash, Remembered)> {
-    let row = stored.split_off(..STORED_BYTES)?;
-    let owner = if row[40] & HAS_OWNER == 0 { None } else { Some(Owner::read(stored.split_off(..8)?)?) };
-    let word = |at: usize| u64::from_le_bytes(std::array::from_fn(|n| row[at + n]));
-    let hash = |at: usize| std::array::from_fn(|n| row[at + n]);
-    let answer = match row[40] & !HAS_OWNER {
-        1 => Answer::Written { first_seq: Seq(word(41)), count: word(49) },
-        2 => Answer::PreconditionFailed { newest: Some(Seq(word(41))) },
-        3 => Answer::PreconditionFailed { newest: None },
-        _ => return None,
-    };
-    Some((word(0), hash(8), Remembered { content_hash: hash(24), answer, owner }))
+impl Stored {
+    pub fn put(self, out: &mut Vec<u8>) {
+        let (time, name, remembered, flag) = match self {
+            Self::Key(time, key_hash, remembered) => (time, key_hash, remembered, 0),
+            Self::Writer(last) => (last.time_ms, last.numbered.name(), last.remembered, IS_WRITER),
+        };
+        let (kind, seq, count) = match remembered.answer {
+            Answer::Written { first_seq, count } => (1, first_seq.0, count),
+            Answer::PreconditionFailed { newest: Some(seq) } => (2, seq.0, 0),
+            Answer::PreconditionFailed { newest: None } => (3, 0, 0),
+        };
+        out.extend_from_slice(&time.to_le_bytes());
+        out.extend_from_slice(&name);
+        out.extend_from_slice(&remembered.content_hash);
+        out.push(kind | flag | if remembered.owner.is_some() { HAS_OWNER } else { 0 });
+        out.extend_from_slice(&seq.to_le_bytes());
+        out.extend_from_slice(&count.to_le_bytes());
+        out.extend(remembered.owner.into_iter().flat_map(Owner::to_bytes));
+        if let Self::Writer(Last { numbered, status, .. }) = self {
+            out.extend_from_slice(&numbered.number.to_le_bytes());
+            out.extend_from_slice(&status_to_word(status).to_le_bytes());
+        }
+    }
+
+    /// Takes one row off the front.
+    fn take(rest: &mut &[u8]) -> Option<Self> {
+        let (time_ms, name, content_hash, [kind]) = (word(rest)?, take(rest)?, take(rest)?, take(rest)?);
+        let (seq, count) = (Seq(word(rest)?), word(rest)?);
+        let owner = if kind & HAS_OWNER == 0 { None } else { Some(Owner::read(&take::<8>(rest)?)?) };
+        let answer = match kind & !(HAS_OWNER | IS_WRITER) {
+            1 => Answer::Written { first_seq: seq, count },
+            2 => Answer::PreconditionFailed { newest: Some(seq) },
+            3 => Answer::PreconditionFailed { newest: None },
+            _ => return None,
+        };
+        let remembered = Remembered { content_hash, answer, owner };
+        if kind & IS_WRITER == 0 {
+            return Some(Self::Key(time_ms, name, remembered));
+        }
+        let (numbered, status) = (Numbered::named(name, word(rest)?)?, status_from_word(word(rest)?));
+        Some(Self::Writer(Last { time_ms, numbered, status, remembered }))
+    }
 }
 
 #[cfg(test)]
@@ -224,10 +416,10 @@ mod tests {
                 table.remember(&group, (seq % 3 == 1).then(|| Owner::named("app")), answer, time, &mut stored);
             }
             let mut restored = Table::default();
-            restored.restore(&stored, &Settings::BUILT_IN).unwrap();
+            restored.restore(&stored, 20, &Settings::BUILT_IN).unwrap();
             let digest = |table: &Table| { let mut hasher = blake3::Hasher::new(); table.digest(&mut hasher); hasher.finalize() };
             prop_assert_eq!(digest(&restored), digest(&table));
-            prop_assert!(stored.is_empty() || Table::default().restore(&stored[..stored.len() - 1], &Settings::BUILT_IN).is_err());
+            prop_assert!(stored.is_empty() || Table::default().restore(&stored[..stored.len() - 1], 20, &Settings::BUILT_IN).is_err());
         }
     }
 

@@ -5,6 +5,8 @@
 //!                        ├──── window ─────┤     stubs and editions of 5 and 6 may drop their outcomes
 //! ```
 //!
+//! While there are kept [writers](super::writers), the window reaches back to the oldest segment that has one's newest row.
+//!
 //! The table is replicated state: a member that lacks one outcome would store a retry that the others replay, and fork the
 //! ledger. A member drops outcomes only where its own newest segment ended a whole window later. But copies travel, and a member
 //! whose catch-up was interrupted ends at an earlier segment. That member applies nothing until it has fetched later segments.
@@ -69,9 +71,8 @@ impl IdempotencyWindow {
 }
 
 fn start_ms(boundary: &Boundary) -> TimestampMs {
-    boundary
-        .last_time_ms
-        .saturating_sub(boundary.settings.unwrap_or(Settings::BUILT_IN).idempotency_window_ms)
+    let window_ms = boundary.settings.unwrap_or(Settings::BUILT_IN).idempotency_window_ms;
+    boundary.last_time_ms.saturating_sub(window_ms).min(boundary.writers.since_ms.unwrap_or(TimestampMs::MAX))
 }
 
 fn begins_before(listed: &ListedSegment, time_ms: TimestampMs) -> bool {
@@ -97,10 +98,15 @@ pub(super) fn remembered(segments: &[Arc<ListedSegment>], boundary: &Boundary) -
     let mut table = Table::default();
     for (listed, end_ms) in young.into_iter().rev() {
         match listed.open()? {
-            segment if segment.has_dropped_idempotency() => table.note_missing_up_to(end_ms),
-            segment => table.restore(&segment.idempotency()?, &settings)?,
+            segment if segment.has_dropped_idempotency() => {
+                table.note_missing_up_to(
+                    end_ms,
+                    boundary.writers.since_ms.is_some_and(|since_ms| since_ms <= end_ms),
+                );
+            }
+            segment => table.restore(&segment.idempotency()?, end_ms, &settings)?,
         }
     }
-    table.expire(boundary.last_time_ms, &settings);
+    table.resume(boundary.last_time_ms, boundary.writers, &settings);
     Ok(table)
 }

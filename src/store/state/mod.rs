@@ -56,6 +56,7 @@ mod span;
 pub mod txn;
 mod values;
 mod view;
+mod writers;
 
 use std::{
     ops::Range,
@@ -92,12 +93,13 @@ use self::{
     outcome::{Outcome, Skipped, Why},
     run::Run,
     segment::{Filling, RECORD_OVERHEAD_BYTES},
-    settings::{FEATURE_LEVEL_FLOOR, LEVEL_SPACERS, Settings},
+    settings::{FEATURE_LEVEL_FLOOR, LEVEL_SPACERS, LEVEL_WRITERS, Settings},
     signers::{Enrolment, encode_rows, enrol},
     view::View,
 };
 pub use self::{
     dispatch::{Subscriber, Subscription},
+    idempotency::TableUse,
     segment::ClosedSegment,
     span::{Span, SpanRun},
     values::Values,
@@ -165,6 +167,8 @@ pub struct Sizes {
     pub unsealed_bytes: u64,
     /// Idempotency answers remembered.
     pub idempotency_answers: u64,
+    /// Writers remembered.
+    pub writers: u64,
 }
 
 impl State {
@@ -236,6 +240,21 @@ impl State {
         self.writer.lock().idempotency = Table::default();
     }
 
+    /// The planted bug of a start that remembers writers only for the window.
+    #[doc(hidden)]
+    pub fn forget_carried_writers(&self) {
+        let mut writer = self.writer.lock();
+        let window_ms = writer.settings.unwrap_or(Settings::BUILT_IN).idempotency_window_ms;
+        let start_ms = writer.last_time_ms.saturating_sub(window_ms);
+        writer.idempotency.forget_writers_before(start_ms);
+    }
+
+    /// The planted bug of a closing request that deletes its writer's row.
+    #[doc(hidden)]
+    pub fn delete_closed_writers(&self, bug: Planted) {
+        self.writer.lock().idempotency.delete_closed_writers(bug);
+    }
+
     /// The planted bug of a ledger that does not know what was forwarded to it.
     #[doc(hidden)]
     pub fn forget_forwarded(&self, bug: Planted) {
@@ -245,7 +264,12 @@ impl State {
     /// Applies a settings entry.
     pub fn apply_settings(&self, settings: Settings) {
         let mut writer = self.writer.lock();
-        writer.settings = Some(settings);
+        let has_writers = |settings: Settings| settings.feature_level >= LEVEL_WRITERS;
+        if writer.settings.replace(settings).is_some_and(|before| !has_writers(before))
+            && has_writers(settings)
+        {
+            writer.idempotency.begin_echoes();
+        }
         self.feature_level.store(settings.feature_level, Ordering::Release);
     }
 
@@ -394,8 +418,8 @@ impl State {
         let settings = settings.unwrap_or(Settings::BUILT_IN);
         *last_time_ms = batch.timestamp_ms().max(*last_time_ms);
         let now = *last_time_ms;
-        idempotency.expire(now, &settings);
-        if idempotency.is_incomplete() && batch.groups_with_owners().next().is_some() {
+        idempotency.begin_batch(now, &settings);
+        if idempotency.is_incomplete() && batch.groups().next().is_some() {
             return Err(Error::new(
                 Code::Corrupt,
                 "cannot tell whether a write is a retry: this node's segments have dropped idempotency keys, and the \
@@ -426,20 +450,27 @@ impl State {
             spacers: 0,
         };
         let mut conditions = batch.conditions().peekable();
-        let mut next_op = 0;
-        for (group, owner) in batch.groups_with_owners() {
+        let (mut next_op, mut told) = (0, None);
+        for mut request in batch.keyed_requests() {
+            request.numbered.take_if(|_| settings.feature_level < LEVEL_WRITERS);
+            let group = request.group;
             run.append(next_op..group.first_op, &mut conditions)?;
             next_op = group.first_op + group.op_count;
             let skip = |why| Skipped { first_op: group.first_op, op_count: group.op_count, why };
-            match idempotency.look_up(&group, owner, &settings) {
+            let (lookup, status) = idempotency.decide(&request, &settings);
+            if request.numbered.is_some() && std::mem::replace(&mut told, status) != status {
+                run.skipped.push(Skipped { op_count: 0, ..skip(Why::Writers(status)) });
+            }
+            match lookup {
                 Lookup::New => {
                     let answer = run.append(group.first_op..next_op, &mut conditions)?;
-                    idempotency.remember(&group, owner, answer, now, &mut filling.answers);
+                    idempotency.record(&request, (answer, status), now, &settings, &mut filling.answers);
                     continue;
                 }
                 Lookup::Seen(answer) => run.skipped.push(skip(Why::Replayed(answer))),
                 Lookup::Mismatch => run.skipped.push(skip(Why::IdempotencyMismatch)),
                 Lookup::Full => run.skipped.push(skip(Why::IdempotencyFull)),
+                Lookup::Stale => run.skipped.push(skip(Why::StaleNumber)),
             }
             while conditions.next_if(|c| c.op < next_op).is_some() {}
         }
@@ -505,6 +536,14 @@ impl State {
 
     fn close(&self, writer: &mut Writer, log: LogId, membership: Vec<u8>) -> Result<()> {
         let View { open, closed, recent } = &**self.view.load();
+        let (settings, records) =
+            (writer.settings.unwrap_or(Settings::BUILT_IN), self.applied().0 - open.first_seq().0);
+        let writers = writer.idempotency.end_segment(
+            writer.last_time_ms,
+            records,
+            &settings,
+            &mut writer.filling.answers,
+        );
         let boundary = Boundary {
             last_time_ms: writer.last_time_ms,
             settings: writer.settings,
@@ -513,6 +552,7 @@ impl State {
             archived: writer.archived,
             signers: writer.signers.to_vec(),
             forwarded: writer.forwarded.clone(),
+            writers,
         };
         let next = Filling::new(SegmentId(writer.filling.id.0 + 1));
         let Filling { id, first_log, answers, first_level, .. } =
@@ -521,7 +561,7 @@ impl State {
             id,
             first_log: first_log.unwrap_or(log),
             last_log: log,
-            settings: writer.settings.unwrap_or(Settings::BUILT_IN),
+            settings,
             boundary: boundary.encode()?,
             answers,
             first_level,
@@ -651,8 +691,20 @@ impl State {
     /// Sizes, gathered without stopping anyone for long.
     #[must_use]
     pub fn sizes(&self) -> Sizes {
-        let idempotency_answers = self.writer.lock().idempotency.len() as u64;
-        Sizes { records: self.applied().0, unsealed_bytes: self.unsealed_bytes(), idempotency_answers }
+        let table = &self.writer.lock().idempotency;
+        Sizes {
+            records: self.applied().0,
+            unsealed_bytes: self.unsealed_bytes(),
+            idempotency_answers: table.len() as u64,
+            writers: table.writers() as u64,
+        }
+    }
+
+    /// How full a write would find the table of retries at this ledger time.
+    #[must_use]
+    pub fn table_use(&self, now_ms: TimestampMs) -> TableUse {
+        let writer = self.writer.lock();
+        writer.idempotency.use_at(now_ms, &writer.settings.unwrap_or(Settings::BUILT_IN))
     }
 
     /// A digest of everything that replicas must hold in common: equal logs give equal digests.

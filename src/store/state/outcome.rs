@@ -3,7 +3,7 @@
 use std::fmt;
 
 use bytes::BufMut;
-use types::Seq;
+use types::{Seq, WriterStatus};
 
 /// What became of a batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -47,6 +47,11 @@ pub enum Why {
         /// How many records, which may be none.
         count: u64,
     },
+    /// The request's writer has sent a higher number.
+    StaleNumber,
+    /// A run of no operations: what the numbered requests from `first_op` on are told of their writers, until the next such run.
+    /// Before the first one, and with none, their keys were taken as ordinary ones.
+    Writers(Option<WriterStatus>),
 }
 
 /// The first answer to a request with an idempotency key.
@@ -103,6 +108,39 @@ impl Outcome {
             }
         })
     }
+
+    /// What each request is told of its writer, if it has a numbered key. Takes their first operations, in batch order.
+    pub fn of_writers<'a>(
+        &'a self,
+        first_ops: impl Iterator<Item = u32> + 'a,
+    ) -> impl Iterator<Item = Option<WriterStatus>> + 'a {
+        let (mut skipped, mut told) = (self.skipped.iter().peekable(), None);
+        first_ops.map(move |first_op| {
+            while let Some(passed) = skipped.next_if(|s| s.first_op <= first_op) {
+                if let Why::Writers(status) = passed.why {
+                    told = status;
+                }
+            }
+            told
+        })
+    }
+}
+
+/// A writer's status at rest: how many numbers were not seen, or max for an unknown writer.
+pub(super) const fn status_to_word(status: WriterStatus) -> u64 {
+    match status {
+        WriterStatus::Next => 0,
+        WriterStatus::Unseen(count) => count,
+        WriterStatus::Unknown => NONE,
+    }
+}
+
+pub(super) const fn status_from_word(word: u64) -> WriterStatus {
+    match word {
+        0 => WriterStatus::Next,
+        NONE => WriterStatus::Unknown,
+        count => WriterStatus::Unseen(count),
+    }
 }
 
 /// "None" for positions.
@@ -112,8 +150,8 @@ const NONE: u64 = u64::MAX;
 ///
 /// ```text
 /// outcome  first_seq u64 | skipped u32 | of each: first_op u32, op_count u32, why
-/// why      0 newest | 1 first_seq u64 count u64 | 2 newest | 3 | 4 | 5 | 6 count u64
-///          condition, replayed: written, replayed: condition, mismatch, full, forgotten, expanded
+/// why      0 newest | 1 first_seq u64 count u64 | 2 newest | 3 | 4 | 5 | 6 count u64 | 7 | 8 | 9 status u64
+///          condition, replayed: written, replayed: condition, mismatch, full, forgotten, expanded, stale, writers: none, writers
 /// newest   u64, max = none
 /// ```
 impl Outcome {
@@ -147,6 +185,9 @@ impl Skipped {
             Why::IdempotencyFull => (4, Vec::new()),
             Why::Forgotten => (5, Vec::new()),
             Why::Expanded { count } => (6, vec![count]),
+            Why::StaleNumber => (7, Vec::new()),
+            Why::Writers(None) => (8, Vec::new()),
+            Why::Writers(Some(status)) => (9, vec![status_to_word(status)]),
         };
         out.put_u8(kind);
         words.into_iter().for_each(|word| out.put_u64_le(word));
@@ -164,6 +205,9 @@ impl Skipped {
             4 => Why::IdempotencyFull,
             5 => Why::Forgotten,
             6 => Why::Expanded { count: word(rest)? },
+            7 => Why::StaleNumber,
+            8 => Why::Writers(None),
+            9 => Why::Writers(Some(status_from_word(word(rest)?))),
             _ => return None,
         };
         Some(Self { first_op, op_count, why })

@@ -11,6 +11,9 @@ use crate::state::entry::{self, KIND_SETTINGS};
 /// From this level on no plain put becomes an event, because apply appends [spacers](super::spacers) before it.
 pub const LEVEL_SPACERS: u32 = 15;
 
+/// From this level on an idempotency key may name a [writer](super::writers) and a number.
+pub const LEVEL_WRITERS: u32 = 15;
+
 /// Segments below this level have no events.
 pub const LEVEL_EVENTS: u32 = 6;
 

@@ -38,6 +38,11 @@ impl Shares {
         owner.and_then(|owner| self.0.get(&owner).copied()).unwrap_or(0) < free
     }
 
+    /// The most rows that one owner holds.
+    pub fn largest(&self) -> usize {
+        self.0.values().copied().max().unwrap_or(0)
+    }
+
     pub fn take(&mut self, owner: Option<Owner>) {
         if let Some(owner) = owner {
             *self.0.entry(owner).or_default() += 1;

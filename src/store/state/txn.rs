@@ -134,6 +134,16 @@ impl Bounds {
     }
 }
 
+impl Draft {
+    /// A request that appends nothing, and only takes its writer's next number.
+    ///
+    /// # Errors
+    /// [`Code::Internal`](types::error::Code::Internal) when memory is short.
+    pub fn without_records() -> Result<Self> {
+        Txn { position: 0, guards: Vec::new(), action: Action::Write(Vec::new()) }.to_draft()
+    }
+}
+
 impl Txn {
     /// The request that carries the transaction. It is answered with the records that were appended, which may be none, or
     /// with `PreconditionFailed`.

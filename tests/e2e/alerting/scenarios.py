@@ -625,6 +625,15 @@ def few_descriptors(site: Site, watch: Watch) -> None:
         connection.close()
 
 
+@causes("ScribeRetryTableFilling")
+def retry_table_full(site: Site, watch: Watch) -> None:
+    node = site.single({"limits.idempotency_keys_max": 4})
+    with watch.fault():
+        for key in ("a", "b", f"scribe-writer/{1:032x}/1", f"scribe-writer/{2:032x}/1/keep"):
+            node.scribe("put", "--idempotency-key", key, "key", "value")
+    node.restart(settings={"limits.idempotency_keys_max": 100})
+
+
 @causes("ScribeEventsRefused")
 def sender_key_expired(site: Site, watch: Watch) -> None:
     node = site.single(CLOSED)

@@ -64,6 +64,7 @@ fn status_and_health(server: &mut dyn Server) {
         "/writes/accepted",
         "/writes/shedding",
         "/writes/reason",
+        "/idempotency/used_ratio",
         "/stages",
         "/version",
         "/profile",

@@ -2,6 +2,7 @@
 
 mod backfill;
 mod busy;
+mod numbered;
 mod protocols;
 mod quirks;
 mod reads;

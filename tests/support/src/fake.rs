@@ -101,6 +101,7 @@ impl Ledger {
             first_seq,
             count: self.records.len() as u64 - first_seq.0,
             replayed: false,
+            writer: None,
             proposed: Instant::now(),
         })
     }

@@ -416,8 +416,8 @@ impl Permit {
     /// takes the request back only while it is in no entry.
     ///
     /// # Errors
-    /// [`Code::PreconditionFailed`], [`Code::IdempotencyMismatch`], [`Code::IdempotencyFull`]; the refusals
-    /// of [`Ingest::permit`] while it is provably not in the log; [`Code::OutcomeUnknown`] otherwise.
+    /// [`Code::PreconditionFailed`], [`Code::IdempotencyMismatch`], [`Code::IdempotencyFull`], [`Code::StaleNumber`];
+    /// the refusals of [`Ingest::permit`] while it is provably not in the log; [`Code::OutcomeUnknown`] otherwise.
     pub async fn submit(mut self, mut draft: Draft) -> Result<Written> {
         if draft.is_empty() {
             return Err(Error::new(Code::Malformed, "the request holds no operations"));
@@ -445,6 +445,7 @@ impl Permit {
         }
         let (reply, answer) = oneshot::channel();
         let since = steps::are_noted().then(Instant::now);
+        let is_numbered = draft.is_numbered();
         let write = Write { draft, reply, room: self.room, deadline, stay: self.stay };
         if self.admission.batch.send(ToBatch::Write(write)).is_err() {
             return Err(Error::new(Code::Unavailable, "the node is stopping; nothing was written")
@@ -464,9 +465,16 @@ impl Permit {
             }
             _ => error,
         });
+        // An outcome has one status for a run of requests, among which some have no writer.
+        let answer = match is_numbered {
+            true => answer,
+            false => {
+                answer.map(|written| Written { writer: None, ..written }).map_err(|it| it.of_writer(None))
+            }
+        };
         if let Some(since) = since {
             match answer {
-                Ok(Written { first_seq, count, replayed, proposed }) => {
+                Ok(Written { first_seq, count, replayed, proposed, .. }) => {
                     steps::add("batch", since, proposed);
                     steps::add("replicate", proposed, Instant::now());
                     if !replayed {

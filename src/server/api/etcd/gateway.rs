@@ -116,12 +116,12 @@ fn to_line(output: &MessageDescriptor, frame: Bytes) -> Bytes {
 pub fn respond(path: &str, answer: Answer) -> Reply {
     let output = describe(path)?.output();
     let frames = match answer {
-        Answer::One(frame) if frame.len() <= WHOLE_BYTES_MAX => {
+        Answer::One(frame, _) if frame.len() <= WHOLE_BYTES_MAX => {
             let json = whole(output, frame.slice(PREFIX_BYTES..))
                 .ok_or_else(|| internal("failed to encode the response as JSON"))?;
             return Ok(reply(StatusCode::OK, json));
         }
-        Answer::One(frame) => {
+        Answer::One(frame, _) => {
             return Ok(document::reply(Json::new(output, frame.slice(PREFIX_BYTES..)), frame.len()));
         }
         Answer::Stream(frames) => frames,

@@ -27,7 +27,7 @@ use crate::{
 
 pub const PROTOBUF: HeaderValue = HeaderValue::from_static("application/x-protobuf");
 
-/// The answer to a request whose events are durable; `done` is none if it had no events.
+/// The answer to a request whose events are durable; `done` is none if it had neither events nor a number.
 pub fn success(
     protocol: Protocol,
     stream: &StreamName,
@@ -40,7 +40,7 @@ pub fn success(
         // Knative takes an answer that is neither empty nor a CloudEvent for a failure.
         Protocol::Plain if !params::wants_reply(uri, stream) => Response::new(Body::empty()),
         Protocol::Plain => json::reply(StatusCode::OK, positions(done.as_ref(), counts, hidden_files)),
-        Protocol::OtlpJson if is_not_otlp && done.is_some() => {
+        Protocol::OtlpJson if is_not_otlp && counts.events > 0 => {
             let warning = "the body is not valid OTLP JSON, so it was stored as it is, and not as one event for each log record";
             json::reply(
                 StatusCode::OK,
@@ -90,7 +90,7 @@ fn positions(
     EventCounts { events, not_json, .. }: EventCounts,
     hidden_files: u64,
 ) -> Vec<u8> {
-    let first_seq = done.map(|done| done.written.first_seq.0);
+    let first_seq = done.filter(|_| events > 0).map(|done| done.written.first_seq.0);
     let last_seq = first_seq.map(|first| first + events - 1);
     let hidden_files = NonZeroU64::new(hidden_files);
     // Numbers cannot fail to serialize.

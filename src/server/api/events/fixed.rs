@@ -99,7 +99,7 @@ pub async fn otlp_export(call: Call, messages: Messages) -> Result<Answer, Probl
     drop(room);
     append.identity.read_times_by(otlp::times_of);
     append.push_measured(held, move |emit| otlp::split_protobuf(&message, emit)).await?;
-    append.commit("otlp", options, Dedup::IfEvident).await?;
+    let (done, _) = append.commit("otlp", options, Dedup::IfEvident).await?;
     // An empty `ExportLogsServiceResponse` says that no record was rejected.
-    Ok(Answer::one(&()))
+    Ok(Answer::one(&()).of_writer(done.and_then(|done| done.written.writer)))
 }

@@ -13,6 +13,7 @@ use futures_util::future::{Either, select};
 use hyper::header::{HeaderName, HeaderValue};
 use store::state::batch::Draft;
 use tokio::time::Instant;
+use types::WriterStatus;
 
 use super::{
     Call, Result,
@@ -62,8 +63,8 @@ async fn admit(call: &Call, messages: &mut Messages, mut room: Room) -> Result<A
     Ok(Admitted { permit: room.take_permit(draft.bytes()).await?, draft, options })
 }
 
-async fn commit(call: &Call, Admitted { draft, permit, options }: Admitted) -> Result<pb::BatchResponse> {
-    write::submit(&call.app, &call.scope, permit, draft, options).await.map(to_response)
+async fn commit(call: &Call, Admitted { draft, permit, options }: Admitted) -> Result<Done> {
+    write::submit(&call.app, &call.scope, permit, draft, options).await
 }
 
 pub(crate) fn to_response(Done { written, receipts }: Done) -> pb::BatchResponse {
@@ -86,7 +87,9 @@ pub(crate) async fn batch(call: Call, mut messages: Messages) -> Result<Answer> 
     messages.expect_message().await?;
     let batch = admit(&call, &mut messages, Room::new(&call, Duration::ZERO)).await?;
     messages.expect_end().await?;
-    Ok(Answer::one(&commit(&call, batch).await?))
+    let done = commit(&call, batch).await?;
+    let writer = done.written.writer;
+    Ok(Answer::one(&to_response(done)).of_writer(writer))
 }
 
 /// Says how many batches of a failed stream are durable. A client's retry policy would write those a second time.
@@ -121,11 +124,11 @@ pub(crate) async fn append(mut call: Call, mut messages: Messages) -> Result<Ans
         return Err(malformed("set idempotency_key on each batch of an Append, not on the call"));
     }
     let mut total = pb::BatchResponse::default();
-    let mut durable = 0_u64;
+    let (mut durable, mut writer) = (0_u64, None);
     let mut next = next_batch(&call, &mut messages).await;
     loop {
         let failed = move |problem| with_progress(problem, durable);
-        let Some(batch) = next.map_err(failed)? else { return Ok(Answer::one(&total)) };
+        let Some(batch) = next.map_err(failed)? else { return Ok(Answer::one(&total).of_writer(writer)) };
         call.renew();
         if durable > 0 {
             call.charge().map_err(failed)?;
@@ -137,7 +140,11 @@ pub(crate) async fn append(mut call: Call, mut messages: Messages) -> Result<Ans
             Either::Right((read, committing)) => (committing.await, Either::Right(std::future::ready(read))),
         };
         call.app.metrics.observe(Operation::Batch, began.elapsed());
-        let committed = committed.map_err(failed)?;
+        let done = committed.map_err(failed)?;
+        // The call has one status for all batches, and `next` must not hide another.
+        writer =
+            done.written.writer.filter(|it| *it != WriterStatus::Next).or(writer).or(done.written.writer);
+        let committed = to_response(done);
         if durable == 0 {
             total = committed;
         } else {

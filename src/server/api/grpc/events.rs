@@ -59,7 +59,9 @@ pub(crate) async fn append(call: Call, messages: Messages) -> Result<Answer> {
         })
         .await?;
     let (done, _) = append.commit("grpc", options, Dedup::Off).await?;
-    Ok(Answer::one(&done.map(bulk::to_response).unwrap_or_default()))
+    let writer = done.as_ref().and_then(|done| done.written.writer);
+    let response = done.filter(|done| done.written.count > 0).map(bulk::to_response);
+    Ok(Answer::one(&response.unwrap_or_default()).of_writer(writer))
 }
 
 pub(crate) async fn read(call: &Call, request: pb::ReadEventsRequest) -> Result<pb::ReadEventsResponse> {

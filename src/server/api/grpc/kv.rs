@@ -75,12 +75,7 @@ pub(crate) fn write_options(
     Ok(options)
 }
 
-async fn submit(
-    call: &Call,
-    mut room: Room,
-    draft: Draft,
-    options: WriteOptions,
-) -> Result<pb::WriteResponse> {
+async fn submit(call: &Call, mut room: Room, draft: Draft, options: WriteOptions) -> Result<Answer> {
     let permit = room.take_permit(draft.bytes()).await?;
     let Done { written, receipts } = write::submit(&call.app, &call.scope, permit, draft, options).await?;
     let mut response =
@@ -90,10 +85,10 @@ async fn submit(
         Some(Receipts::None(why)) => response.receipt_error = why,
         None => {}
     }
-    Ok(response)
+    Ok(Answer::of_write(call, response).await?.of_writer(written.writer))
 }
 
-pub(crate) async fn put(call: &Call, request: pb::PutRequest, room: Room) -> Result<pb::WriteResponse> {
+pub(crate) async fn put(call: &Call, request: pb::PutRequest, room: Room) -> Result<Answer> {
     let pb::PutRequest { key, value, condition, idempotency_key, receipt } = request;
     let mut draft = Draft::with_capacity(1, key.len() + value.len());
     draft.put(&key, &value)?;
@@ -102,7 +97,7 @@ pub(crate) async fn put(call: &Call, request: pb::PutRequest, room: Room) -> Res
     submit(call, room, draft, write_options(call, condition, idempotency_key, receipt)?).await
 }
 
-pub(crate) async fn delete(call: &Call, request: pb::DeleteRequest, room: Room) -> Result<pb::WriteResponse> {
+pub(crate) async fn delete(call: &Call, request: pb::DeleteRequest, room: Room) -> Result<Answer> {
     let pb::DeleteRequest { key, condition, idempotency_key, receipt } = request;
     let mut draft = Draft::with_capacity(1, key.len());
     draft.delete(&key)?;

@@ -21,17 +21,18 @@ use hyper::{
 };
 use tokio::sync::mpsc;
 use tonic::Status;
-use types::error::Code;
+use types::{WriterStatus, error::Code};
 
 use super::{Call, Dialect, Result, status::Failure, stopped};
 use crate::api::{
     extensions::{Endless, StopTrailers},
-    response::problem::Problem,
+    response::problem::{Problem, writer_header},
 };
 
 /// Framed messages.
 pub enum Answer {
-    One(Bytes),
+    /// With the status of its writer, if it answers a numbered write.
+    One(Bytes, Option<WriterStatus>),
     /// A stream that its client can resume elsewhere; it ends at its first error.
     Stream(BoxStream<'static, Result<Bytes>>),
 }
@@ -72,7 +73,7 @@ async fn reserved_frame(call: &Call, message: &impl Message, copies: usize) -> R
 impl Answer {
     /// The answer of a read, within the memory budget.
     pub async fn of_read(call: &Call, message: impl Message) -> Result<Self> {
-        reserved_frame(call, &message, 1).await.map(Self::One)
+        reserved_frame(call, &message, 1).await.map(|message| Self::One(message, None))
     }
 
     /// The answer of a write, within the memory budget. Its refusal must not say that nothing was written.
@@ -87,7 +88,15 @@ impl Answer {
 
     /// An answer that is always small.
     pub fn one(message: &impl Message) -> Self {
-        Self::One(frame(message))
+        Self::One(frame(message), None)
+    }
+
+    /// The same answer with `scribe-writer` in its metadata.
+    pub fn of_writer(mut self, status: Option<WriterStatus>) -> Self {
+        if let Self::One(_, writer) = &mut self {
+            *writer = status;
+        }
+        self
     }
 
     /// The messages that `produce` sends. The body drives it, so it waits for a slow client and ends with the call.
@@ -110,9 +119,11 @@ impl Answer {
         let success =
             || Frame::trailers(HeaderMap::from_iter([(Status::GRPC_STATUS, HeaderValue::from_static("0"))]));
         let mut response = match self {
-            Self::One(message) => {
+            Self::One(message, writer) => {
                 let frames = [Frame::data(message), success()].map(Ok::<_, Infallible>);
-                Response::new(Body::new(StreamBody::new(stream::iter(frames))))
+                let mut response = Response::new(Body::new(StreamBody::new(stream::iter(frames))));
+                response.headers_mut().extend(writer_header(writer));
+                response
             }
             Self::Stream(messages) => {
                 let frames = stream::unfold(Some(messages), move |messages| async move {

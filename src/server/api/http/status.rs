@@ -81,6 +81,7 @@ pub async fn readyz(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: P
             "committed": status.log.committed,
             "applied": status.log.applied,
             "clock": status.clock.warning.as_deref().unwrap_or("ok"),
+            "idempotency": status.idempotency.warning.unwrap_or("ok"),
             "integrity": status.integrity.summary,
             "archive": status.archive.summary(),
         },

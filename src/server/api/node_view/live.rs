@@ -54,6 +54,7 @@ impl NodeView for NodeInfo {
             },
             tree: TreeStatus { size: size.0, root: root.to_string() },
             writes: WritesStatus { shedding: self.is_shedding(), ..self.writes().into() },
+            idempotency: self.table_use().into(),
             stages: stages.collect::<BTreeMap<_, _>>(),
             archive: archive::status(self),
             integrity: super::integrity::status(self),

@@ -142,6 +142,8 @@ pub struct Status {
     pub tree: TreeStatus,
     /// Whether it takes writes now. A node whose disk is full is healthy and takes none.
     pub writes: WritesStatus,
+    /// How full the table of retries is.
+    pub idempotency: IdempotencyStatus,
     /// The stages of the pipeline by name.
     pub stages: BTreeMap<&'static str, StageStatus>,
     /// Where segments are archived, and whether they can be.
@@ -248,6 +250,31 @@ impl From<Result<(), NoWrites>> for WritesStatus {
 impl Default for WritesStatus {
     fn default() -> Self {
         Err(NoWrites::new(Reason::Starting, "the node is not ready yet")).into()
+    }
+}
+
+/// How full the table of retries is.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+pub struct IdempotencyStatus {
+    /// The ordinary idempotency keys in it.
+    pub keys: u64,
+    /// The writers in it.
+    pub writers: u64,
+    /// How many of both it takes.
+    pub keys_max: u64,
+    /// From 0 to 1, at which the table or one identity's share of it is full.
+    pub used_ratio: f64,
+    /// What is refused, while that is so.
+    pub warning: Option<&'static str>,
+}
+
+impl From<store::state::TableUse> for IdempotencyStatus {
+    fn from(table: store::state::TableUse) -> Self {
+        let full = "writes with new idempotency keys or writers are refused: the table of retries, or one identity's share \
+                    of it, is full. Raise limits.idempotency_keys_max on every member";
+        let (keys, writers, keys_max, used_ratio) =
+            (table.keys, table.writers, table.rows_max, table.ratio());
+        Self { keys, writers, keys_max, used_ratio, warning: (used_ratio >= 1.0).then_some(full) }
     }
 }
 

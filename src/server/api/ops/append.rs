@@ -12,7 +12,7 @@ use replication::pipeline::{
     ingest::waiting_room::{Patience, Seat},
     message::Size,
 };
-use store::state::batch::{Draft, EventDraft};
+use store::state::batch::{Draft, EventDraft, Numbered};
 use tokio::time::Instant;
 use types::error::{Code, Result};
 
@@ -210,7 +210,7 @@ impl<'a> Append<'a> {
         self.cover(held_bytes + bytes).await
     }
 
-    /// Waits until the events are durable. Nothing is written for a request without events.
+    /// Waits until the events are durable. A request without events only takes its number, if it has one.
     pub async fn commit(
         self,
         protocol: &'static str,
@@ -229,7 +229,12 @@ impl<'a> Append<'a> {
             ));
         }
         if draft.is_empty() {
-            return Ok((None, counts));
+            let Some(key) = options.idempotency_key.filter(|key| Numbered::of_key(key).is_some()) else {
+                return Ok((None, counts));
+            };
+            let permit = Box::new(seat.take_permit(0).await?);
+            // Boxed, so that the future of an ordinary request stays small.
+            return Ok((Some(Box::pin(write::take_number(app, scope, permit, key)).await?), counts));
         }
         // A full idempotency table refuses the draft, and only a copy can then be submitted without its key.
         let has_room_for_copy = draft.bytes() <= seat.bytes_max() / 2;

@@ -8,14 +8,14 @@ use hyper::{Response, header::HeaderValue};
 use replication::pipeline::message::Written;
 use store::state::batch::Draft;
 use tokio::time::timeout;
-use types::error::Code;
+use types::error::{Code, Error};
 
 use super::receipt::Receipts;
 use crate::api::{
     app::{App, backend::Permit},
     guard::check_draft,
     request::headers::WriteOptions,
-    response::problem::Problem,
+    response::problem::{Problem, writer_header},
 };
 
 /// What became of a request.
@@ -44,8 +44,7 @@ pub async fn submit(
     }
     check_draft(scope, &mut draft, options.condition)?;
     if let Some(key) = options.idempotency_key {
-        draft.set_idempotency_key(scope.idempotency_key(key));
-        draft.set_owner(app.backend.live().ok().and_then(|live| live.owner(scope)));
+        set_key(app, scope, &mut draft, key);
     }
     if scope.name().is_some() && draft.may_have_events() {
         draft.set_sender(scope.sender());
@@ -62,16 +61,7 @@ pub async fn submit(
             }
             outcome?
         }
-        Err(_) => {
-            return Err(Problem::new(
-                Code::OutcomeUnknown,
-                format!(
-                    "the write timed out after {:?} and may still be committed; it is safe to retry with the same \
-                     Idempotency-Key",
-                    app.limits.write_timeout()
-                ),
-            ));
-        }
+        Err(_) => return Err(timed_out(app).into()),
     };
     let receipts = match options.receipt {
         // Boxed: the common write does not carry it.
@@ -81,8 +71,35 @@ pub async fn submit(
     Ok(Done { written, receipts })
 }
 
-/// Says so when this is the first answer given again.
+/// Takes the number of a numbered request without records, such as a writer's closing request. The caller has checked that
+/// `scope` may write.
+///
+/// # Errors
+/// As [`submit`].
+pub async fn take_number(app: &App, scope: &Scope, permit: Permit, key: String) -> Result<Done, Problem> {
+    let mut draft = Draft::without_records()?;
+    set_key(app, scope, &mut draft, key);
+    let written =
+        timeout(app.limits.write_timeout(), permit.submit(draft)).await.map_err(|_| timed_out(app))??;
+    Ok(Done { written, receipts: None })
+}
+
+fn set_key(app: &App, scope: &Scope, draft: &mut Draft, key: String) {
+    draft.set_idempotency_key(scope.idempotency_key(key));
+    draft.set_owner(app.backend.live().ok().and_then(|live| live.owner(scope)));
+}
+
+fn timed_out(app: &App) -> Error {
+    let why = format!(
+        "the write timed out after {:?} and may still be committed; it is safe to retry with the same Idempotency-Key",
+        app.limits.write_timeout()
+    );
+    Error::new(Code::OutcomeUnknown, why)
+}
+
+/// Says whether this is the first answer given again, and what the ledger knew of the writer.
 pub fn mark_replay(response: &mut Response<Body>, written: Written) {
+    response.headers_mut().extend(writer_header(written.writer));
     if written.replayed {
         response.headers_mut().insert(IDEMPOTENCY_REPLAYED, HeaderValue::from_static("true"));
     }

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use axum::{body::Body, response::IntoResponse};
-use base::wire::IDEMPOTENCY_REPLAYED;
+use base::wire::{IDEMPOTENCY_REPLAYED, SCRIBE_WRITER};
 use hyper::{
     Response, StatusCode,
     header::{
@@ -14,7 +14,10 @@ use hyper::{
         RETRY_AFTER,
     },
 };
-use types::error::{Code, Error};
+use types::{
+    WriterStatus,
+    error::{Code, Error},
+};
 
 /// A response that is not a success.
 ///
@@ -269,6 +272,7 @@ const fn describe(code: Code) -> (StatusCode, &'static str) {
         Code::IdempotencyMismatch => {
             (StatusCode::UNPROCESSABLE_ENTITY, "The idempotency key was already used with different content")
         }
+        Code::StaleNumber => (StatusCode::CONFLICT, "The writer has already sent a higher number"),
         Code::Unauthorized => (StatusCode::UNAUTHORIZED, "Credentials are missing or invalid"),
         Code::Forbidden => (StatusCode::FORBIDDEN, "Permission denied"),
         Code::RateLimited => (StatusCode::TOO_MANY_REQUESTS, "Rate limit exceeded"),
@@ -288,6 +292,15 @@ const fn describe(code: Code) -> (StatusCode, &'static str) {
     }
 }
 
+/// `Scribe-Writer`, which the answer to a numbered write has whether its condition has held or not.
+pub(crate) fn writer_header(status: Option<WriterStatus>) -> Option<(HeaderName, HeaderValue)> {
+    let value = match status? {
+        WriterStatus::Next => HeaderValue::from_static("next"),
+        other => other.to_string().try_into().ok()?,
+    };
+    Some((SCRIBE_WRITER, value))
+}
+
 impl From<Error> for Problem {
     fn from(error: Error) -> Self {
         let (status, title) = describe(error.code());
@@ -297,6 +310,7 @@ impl From<Error> for Problem {
         if error.is_replayed() {
             problem.0.headers.push((IDEMPOTENCY_REPLAYED, HeaderValue::from_static("true")));
         }
+        problem.0.headers.extend(writer_header(error.writer()));
         problem.0.cause = Some(error);
         problem
     }

@@ -89,7 +89,17 @@ macro_rules! unary {
 }
 
 /// Adapts `async fn(&Call, Request, Room) -> Result<Response>`, after a check of the encoded request.
+/// A handler that is marked `answers` makes its `Answer` itself.
 macro_rules! writing {
+    (answers $handler:path) => {
+        |call, messages| {
+            Box::pin(async move {
+                let mut room = Room::new(&call, Duration::ZERO);
+                let request = decode(messages.only(&mut room).await?)?;
+                $handler(&call, request, room).await
+            })
+        }
+    };
     ($handler:path $(, $check:path)?) => {
         |call, messages| {
             Box::pin(async move {
@@ -115,9 +125,11 @@ const ONE_VALUE: Option<usize> = Some(VALUE_BYTES_MAX + SMALL_BYTES_MAX);
 const ONE_TXN: Option<usize> = Some(2 << 20);
 
 static METHODS: &[Method] = &[
-    method("/scribe.v1.Kv/Put", Need::Write, writing!(kv::put)).timed(Operation::Put).up_to(ONE_VALUE),
+    method("/scribe.v1.Kv/Put", Need::Write, writing!(answers kv::put))
+        .timed(Operation::Put)
+        .up_to(ONE_VALUE),
     method("/scribe.v1.Kv/Get", Need::Read, unary!(kv::get)).timed(Operation::Get),
-    method("/scribe.v1.Kv/Delete", Need::Delete, writing!(kv::delete)).timed(Operation::Delete),
+    method("/scribe.v1.Kv/Delete", Need::Delete, writing!(answers kv::delete)).timed(Operation::Delete),
     method("/scribe.v1.Kv/Scan", Need::Read, unary!(kv::scan)).timed(Operation::Scan),
     method("/scribe.v1.Kv/History", Need::Read, unary!(kv::history)).timed(Operation::History),
     method("/scribe.v1.Kv/Batch", Need::Change, raw!(bulk::batch)).timed(Operation::Batch).up_to(None),

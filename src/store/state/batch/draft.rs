@@ -8,7 +8,7 @@ use types::{
 };
 
 use super::{
-    Condition, IdempotencyGroup, OpHead, REQUEST_BYTES_MAX,
+    Condition, IdempotencyGroup, Numbered, OpHead, REQUEST_BYTES_MAX,
     blob::{self, Blob},
 };
 use crate::state::shares::Owner;
@@ -20,6 +20,7 @@ pub struct Draft {
     pub(super) blob: Blob,
     pub(super) condition: Option<Condition>,
     idempotency_key: Option<String>,
+    pub(super) numbered: Option<Numbered>,
     pub(super) owner: Option<Owner>,
     pub(super) sender: Option<Box<str>>,
     /// From [`Draft::keep_content_hash`], until the content changes.
@@ -146,7 +147,14 @@ impl Draft {
 
     /// Names the request, so that a retry with the same content gets the first answer again.
     pub fn set_idempotency_key(&mut self, key: String) {
+        self.numbered = Numbered::of_key(&key);
         self.idempotency_key = Some(key);
+    }
+
+    /// Whether its idempotency key names a writer and a number.
+    #[must_use]
+    pub const fn is_numbered(&self) -> bool {
+        self.numbered.is_some()
     }
 
     /// Says whose share of the idempotency table the request takes.

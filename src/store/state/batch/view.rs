@@ -11,14 +11,13 @@ use types::{
 };
 
 use super::{
-    ArchivedBatch, ArchivedCondition, Condition, IdempotencyGroup, OpCondition, OpHead,
+    ArchivedBatch, ArchivedCondition, Condition, IdempotencyGroup, KeyedRequest, OpCondition, OpHead,
     events::{EVENT, EventKeys},
     packed, senders,
 };
 use crate::state::{
     entry::{KIND_BATCH, KIND_PACKED},
     prefetch::prefetch,
-    shares::Owner,
 };
 
 /// What one comparison of keys reads at once.
@@ -262,25 +261,23 @@ impl BatchView {
 
     /// The idempotency groups, in operation order, never overlapping.
     pub fn groups(&self) -> impl Iterator<Item = IdempotencyGroup> + '_ {
-        self.groups_with_owners().map(|(group, _)| group)
+        self.keyed_requests().map(|request| request.group)
     }
 
-    pub(in crate::state) fn groups_with_owners(
-        &self,
-    ) -> impl Iterator<Item = (IdempotencyGroup, Option<Owner>)> + '_ {
-        let mut owner = None;
+    pub(in crate::state) fn keyed_requests(&self) -> impl Iterator<Item = KeyedRequest> + '_ {
+        let mut prefix = None;
         self.archived().groups.iter().filter_map(move |g| {
-            if g.op_count == 0 {
-                owner = Owner::read(&g.key_hash);
-                return None;
-            }
             let group = IdempotencyGroup {
                 first_op: g.first_op.into(),
                 op_count: g.op_count.into(),
                 key_hash: g.key_hash,
                 content_hash: g.content_hash,
             };
-            Some((group, owner.take()))
+            if group.op_count == 0 {
+                prefix = Some(group);
+                return None;
+            }
+            Some(KeyedRequest::behind(prefix.take(), group))
         })
     }
 }

@@ -127,6 +127,7 @@ pub fn of_footer() -> Vec<Field<Parts>> {
         last_time_ms: Named("the ledger's clock") => it.boundary(|state| state.last_time_ms += 1_800_000),
         settings: Named("settings") => it.boundary(|state| state.settings = None),
         membership: Ignored => it.boundary(|state| state.membership.reverse()),
+        writers: Named("idempotency keys") => it.boundary(|state| state.writers.since_ms = Some(0)),
         attested_end: Ignored => it.boundary(|state| state.attested_end = u64::MAX),
         archived: Ignored => it.boundary(|state| state.archived.end += 1_000),
         signers: Ignored => it.boundary(|state| state.signers.resize(SIGNERS_MAX, foreign(1))),

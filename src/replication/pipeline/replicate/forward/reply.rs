@@ -137,6 +137,13 @@ mod tests {
             Just(Why::IdempotencyMismatch),
             Just(Why::IdempotencyFull),
             Just(Why::Forgotten),
+            Just(Why::StaleNumber),
+            prop::option::of(prop_oneof![
+                Just(types::WriterStatus::Next),
+                Just(types::WriterStatus::Unknown),
+                (1..u64::MAX).prop_map(types::WriterStatus::Unseen)
+            ])
+            .prop_map(Why::Writers),
             any::<u64>().prop_map(|count| Why::Expanded { count }),
         ]
     }

@@ -94,7 +94,7 @@ fn backup(node: &NodeInfo) -> Vec<Stat> {
 }
 
 fn storage(node: &NodeInfo) -> Vec<Stat> {
-    let (sizes, sealed) = (node.sizes(), node.sealed_sizes());
+    let (sizes, sealed, table) = (node.sizes(), node.sealed_sizes(), node.table_use());
     plain(
         "storage",
         [
@@ -103,7 +103,17 @@ fn storage(node: &NodeInfo) -> Vec<Stat> {
                 "Approximate memory used by unsealed records, in bytes.",
                 sizes.unsealed_bytes as f64,
             ),
-            ("idempotency_answers", "Number of idempotency keys retained.", sizes.idempotency_answers as f64),
+            ("idempotency_answers", "Number of idempotency keys retained.", table.keys as f64),
+            (
+                "idempotency_writers",
+                "Number of writers whose last numbered request is retained.",
+                table.writers as f64,
+            ),
+            (
+                "idempotency_used_ratio",
+                "How full the table of idempotency keys and writers is, or the largest share of it; at 1, new ones are refused.",
+                table.ratio(),
+            ),
             ("segments", "Number of sealed segments.", sealed.segments as f64),
             (
                 "segment_bytes",
