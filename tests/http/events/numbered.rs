@@ -2,7 +2,7 @@
 
 use scribe_ledger::wire::FRAMES;
 use serde_json::json;
-use support::{Server, process::Node};
+use support::process::Node;
 
 use super::{STREAM, start, values};
 
@@ -39,7 +39,8 @@ fn a_writers_number_decides_what_becomes_of_its_request() {
             let expected = (status, writer.to_owned(), is_replay);
             assert_eq!(send(&node, path, number, &[], body), expected, "{path} {number}");
         }
-        let versions = || node.get("/api/v1/kv/k/history").is(200).json()["versions"].as_array().unwrap().len();
+        let versions =
+            || node.get("/api/v1/kv/k/history").is(200).json()["versions"].as_array().unwrap().len();
         assert_eq!(if path == "/k" { versions() } else { values(&node).len() }, 4);
         node.call("PUT", "/k", &[("Idempotency-Key", &key("4"))], b"").is_problem(409, "stale-number");
     }
