@@ -499,4 +499,10 @@ impl NodeInfo {
     pub fn state_digest(&self) -> Result<[u8; 32]> {
         self.state.digest()
     }
+
+    /// The part of [`NodeInfo::state_digest`] that needs no records.
+    #[must_use]
+    pub fn tables_digest(&self) -> [u8; 32] {
+        self.state.tables_digest()
+    }
 }

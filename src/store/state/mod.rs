@@ -722,14 +722,27 @@ impl State {
             let Note { before, after, lease, .. } = self.note(record.seq)?;
             hasher.update([before.into(), after.into(), lease].map(i64::to_le_bytes).as_flattened());
         }
-        hasher.update(format!("{:?} {}", writer.settings, writer.last_time_ms).as_bytes());
-        hasher.update(&writer.attested.end().0.to_le_bytes());
-        hasher.update(&writer.archived.to_bytes());
-        hasher.update(&encode_rows(&writer.signers));
-        hasher.update(&writer.forwarded.encode());
-        hasher.update(format!("{:?}", writer.leases).as_bytes());
-        writer.idempotency.digest(&mut hasher);
-        Ok(*hasher.finalize().as_bytes())
+        Ok(*hasher.update(&writer.digest()).finalize().as_bytes())
+    }
+
+    /// The part of [`State::digest`] that needs no records, which may be cold or removed.
+    #[must_use]
+    pub fn tables_digest(&self) -> [u8; 32] {
+        self.writer.lock().digest()
+    }
+}
+
+impl Writer {
+    fn digest(&self) -> [u8; 32] {
+        let mut hasher = blake3::Hasher::new();
+        hasher.update(format!("{:?} {}", self.settings, self.last_time_ms).as_bytes());
+        hasher.update(&self.attested.end().0.to_le_bytes());
+        hasher.update(&self.archived.to_bytes());
+        hasher.update(&encode_rows(&self.signers));
+        hasher.update(&self.forwarded.encode());
+        hasher.update(format!("{:?}", self.leases).as_bytes());
+        self.idempotency.digest(&mut hasher);
+        *hasher.finalize().as_bytes()
     }
 }
 

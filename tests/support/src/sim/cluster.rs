@@ -160,6 +160,14 @@ impl Cluster {
         stopped
     }
 
+    /// Kills a member's process. What it has written stays, synced or not.
+    pub async fn kill(&mut self, at: usize) {
+        self.machines[at].disk.kill();
+        self.machines[at].end_life();
+        // Nothing reaches the disk any more; this only ends the node's tasks.
+        let _ = self.stop(at).await;
+    }
+
     /// Cuts a member's power, and gives it back a second later. The member is not started.
     pub async fn power_cut(&mut self, at: usize) {
         self.machines[at].power_off();

@@ -21,6 +21,7 @@ use scribe_ledger::{
 };
 use support::{
     sim::{Cluster, Machine, address, for_each_seed},
+    wait::STEP,
     way::Behind,
 };
 use tokio::time::{Instant, sleep};
@@ -148,7 +149,7 @@ impl Group {
 
     /// Adds a learner with an empty disk. [`Cluster::tend`] starts it.
     pub async fn add_member(&mut self) -> usize {
-        let (at, id) = (self.machines.len(), self.machines.len() as u64 + 1);
+        let (at, id) = (self.machines.len(), self.machines.iter().map(|it| it.id).max().unwrap() + 1);
         let give_up = Instant::now() + PATIENCE;
         loop {
             self.tend_until_settled().await;
@@ -169,16 +170,44 @@ impl Group {
         at
     }
 
-    /// Loses all members, and restores one from the shared archive as `scribe restore` does. [`Cluster::tend`] starts it.
-    pub async fn restore(&mut self) {
+    /// Makes the members that run the voters, and takes all others out.
+    pub async fn make_all_voters(&mut self) {
+        let change = Change::Replace(self.machines.iter().map(|machine| machine.id).collect());
+        let give_up = Instant::now() + PATIENCE;
+        loop {
+            self.tend_until_settled().await;
+            let consensus = self[self.leader().unwrap()].info().consensus().clone();
+            let Err(refusal) = consensus.change(change.clone()).await else { return };
+            assert!(Instant::now() < give_up, "the voters do not change: {refusal:?}");
+            sleep(STEP).await;
+        }
+    }
+
+    /// Loses a member for good. A new voter takes its place, under another id.
+    pub async fn replace_member(&mut self, at: usize) {
+        self.add_member().await;
+        self.power_cut(at).await;
+        self.disks.swap_remove(at);
+        self.machines.swap_remove(at);
+        self.nodes.swap_remove(at);
+        self.restarts.swap_remove(at);
+        self.seen.clear();
+        self.make_all_voters().await;
+    }
+
+    /// Loses all members, and restores one from the shared archive as `scribe restore` does. [`Cluster::tend`] starts it. Gives
+    /// the number of restored records.
+    pub async fn restore(&mut self) -> Seq {
         for at in 0..self.nodes.len() {
             self.stop(at).await.unwrap();
         }
         let local_bytes_max = self.machines[0].config.storage.tiering.local_bytes_max;
         let (archive, source) =
             (self.disks[0].archive.clone(), Source { dir: ARCHIVE, is_backup: false, local_bytes_max });
-        self.cluster_id = replace_with_restored(self, archive, source).identity.cluster_id;
+        let restored = replace_with_restored(self, archive, source);
+        self.cluster_id = restored.identity.cluster_id;
         self.seen.clear();
+        Seq(restored.link.size)
     }
 
     /// What is in the archive that this member has: a ledger, whose segments are those of every member, and no member

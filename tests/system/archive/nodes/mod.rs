@@ -27,6 +27,7 @@ mod handover;
 mod hands;
 mod incidents;
 mod leaving;
+mod numbered;
 mod older_backup;
 mod outgrown;
 mod real;
