@@ -120,7 +120,7 @@ impl Rewriter {
         let (id, positions) = (own.summary().id(), own.summary().head.first_seq..own.summary().end_seq);
         // Before the lock, because a read may wait for a repair.
         let pins = self.retainer.read(|| self.retainer.reader.pins(&positions)).await?;
-        let window = self.retainer.read(|| IdempotencyWindow::behind(&self.sealed().segments())).await?;
+        let window = self.retainer.read(|| self.window()).await?;
         let idempotency = window.of(own.summary())?;
         let _alone = self.sealed().lock_file(id).await;
         let listed = self.listed(id)?;
@@ -128,6 +128,13 @@ impl Rewriter {
             return self.rewrite_by_archive(listed, demand, uploads.then_some(pins), idempotency).await;
         }
         self.rewrite_file(listed, demand, pins, idempotency).await
+    }
+
+    /// An edition replaces its object, so it keeps the outcomes that a restore needs while the archive lacks the newest segments.
+    fn window(&self) -> Result<IdempotencyWindow> {
+        let (node, segments) = (&self.retainer.node, self.sealed().segments());
+        let archived = if node.archive.is_on() { node.state.archived().end as usize } else { usize::MAX };
+        IdempotencyWindow::behind(&segments[..archived.min(segments.len())])
     }
 
     fn files_wait_for_archive(&self) -> bool {
