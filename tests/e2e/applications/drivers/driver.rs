@@ -11,7 +11,8 @@ use std::{
 };
 
 use client::{
-    API_KEY_VARIABLE, Client, ClientError, Consumer, Producer, ProducerOptions, Spool, Watch, error::SPOOL_FULL,
+    API_KEY_VARIABLE, Client, ClientError, Consumer, Producer, ProducerOptions, Spool, Watch,
+    error::SPOOL_FULL,
 };
 use proof::stream_name::StreamName;
 use serde_json::{Value, json};
