@@ -102,7 +102,8 @@ impl Consensus {
         let (lag, absence) = (self.lag(), *self.absence.lock());
         let why = if self.decides_alone() || is_planted(self.sabotage.ready_while_behind) {
             return Ok(());
-        } else if lag > self.lag_max() {
+        } else if lag + SAMPLE_EVERY > self.lag_max() {
+            // The true lag can be greater by one interval of the samples, and reads fail by the true one.
             format!(
                 "this member is at least {} s behind the cluster and cannot answer linearizable reads; check its disk and its \
                  link to the leader",

@@ -281,6 +281,9 @@ fn a_member_that_is_ready_answers_and_no_quorum_is_left_to_a_slow_one() {
     for_each_seed(10, |seed| {
         sim::runtime(seed).block_on(answers_if_ready(seed, Sabotage::default())).unwrap()
     });
+    // With this seed the samples understated the lag, and the member stayed ready after a read had failed.
+    const SEED: u64 = 15_439_240;
+    sim::runtime(SEED).block_on(answers_if_ready(SEED, Sabotage::default())).unwrap();
     let planted = Sabotage { ready_while_behind: true, ..Sabotage::default() };
     sim::runtime(1).block_on(answers_if_ready(1, planted)).unwrap_err();
 }
