@@ -3,7 +3,9 @@
 use std::{io::ErrorKind, time::Duration};
 
 use futures_util::future::join_all;
-use scribe_ledger::{node::Node, pipeline::message::Written, raft::Sabotage, sim, state::batch::EventDraft};
+use scribe_ledger::{
+    node::Node, pipeline::message::Written, raft::Sabotage, sim, state::batch::EventDraft, types::SegmentId,
+};
 use support::wait::wait_until_async;
 use tokio::time::sleep;
 
@@ -30,6 +32,12 @@ async fn send_all(node: &Node) -> Vec<Written> {
     join_all((0..WRITERS).map(send)).await
 }
 
+/// From now on the archive refuses only the objects of this segment, or those of all segments.
+fn refuse(world: &World, segment: Option<SegmentId>) {
+    let name = segment.map(|id| format!("{:020}-", id.0)).unwrap_or_default();
+    *world.group.disks[0].route.refuses.lock() = Some((format!("/segments/{name}"), ErrorKind::TimedOut));
+}
+
 /// An edition once dropped rows that only segments outside the archive had carried on, and their requests were stored again.
 #[test]
 fn an_edition_keeps_its_writers_until_the_archive_has_them_in_a_later_segment() {
@@ -42,25 +50,25 @@ fn an_edition_keeps_its_writers_until_the_archive_has_them_in_a_later_segment() 
         world.group.settle().await;
         let seq = send_all(&world.group[0]).await[0].first_seq;
         sleep(2 * AGE).await;
-        world.group.stop(0).await.unwrap();
-        world.group.machines[0].config.storage.tiering.age_threshold_secs = 3_600;
-        world.group.tend_until_settled().await;
-
-        // The removal is archived at once, but its edition has to wait.
+        world.append("audit").await;
         let segment = |node: &Node| {
             node.proofs().segments().iter().find(|it| seq < it.summary().end_seq).cloned().unwrap()
         };
-        let object = format!("/segments/{:020}-", segment(&world.group[0]).summary().id().0);
-        *world.group.disks[0].route.refuses.lock() = Some((object, ErrorKind::TimedOut));
+        wait_until_async("the segment is evicted", || segment(&world.group[0]).stub().is_some()).await;
+
+        // The removal is archived at once, but its edition has to wait.
+        refuse(&world, Some(segment(&world.group[0]).summary().id()));
         world.set_policy(false).await;
         sleep(2 * AGE).await;
+        // Segments that do not reach the archive carry all rows on.
+        refuse(&world, None);
         for _ in 0..WRITERS / 2 {
             world.append("audit").await;
             world.group[0].ingest().end_segment().await.unwrap();
             sleep(Duration::from_millis(10)).await;
         }
-        *world.group.disks[0].route.refuses.lock() = None;
         let node = &world.group[0];
+        refuse(&world, Some(node.proofs().archived_end()));
         wait_until_async("the events have expired", || segment(node).edition() > 0).await;
         assert!(node.info().archived() < node.info().sealed(), "the archive does not lag");
 

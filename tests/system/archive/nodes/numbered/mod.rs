@@ -63,25 +63,23 @@ fn each_numbered_request_is_stored_once_and_all_members_decide_alike() {
     assert!(seeds < MIXES || counts.len() == Case::RowsBeforeWindow as usize + 1, "a case is missing");
 }
 
+/// With either bug, a member that restarts knows other writers than the rest. That can show before any wrong answer.
 #[track_caller]
-fn is_found(sabotage: Sabotage, signs: &[&str]) {
+fn is_found(sabotage: Sabotage) {
     let first = seed_range(SEEDS).start;
     let finds = |seed| {
         let why = catch_unwind(|| play(seed, sabotage)).err().and_then(|why| why.downcast::<String>().ok());
-        why.is_some_and(|why| signs.iter().any(|sign| why.contains(sign)))
+        why.is_some_and(|why| why.contains(UNEXPLAINED) || why.contains(DIVERGED))
     };
     assert!((first..first + 2 * MIXES).any(finds));
 }
 
 #[test]
 fn a_closing_that_deletes_the_row_is_found() {
-    is_found(Sabotage { closing_deletes_the_writer: true, ..Sabotage::default() }, &[UNEXPLAINED]);
+    is_found(Sabotage { closing_deletes_the_writer: true, ..Sabotage::default() });
 }
 
 #[test]
 fn a_start_that_forgets_idle_writers_is_found() {
-    is_found(
-        Sabotage { start_forgets_carried_writers: true, ..Sabotage::default() },
-        &[UNEXPLAINED, DIVERGED],
-    );
+    is_found(Sabotage { start_forgets_carried_writers: true, ..Sabotage::default() });
 }

@@ -14,7 +14,7 @@ use scribe_ledger::{
         shares::Owner,
     },
 };
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::{
     super::{group::Group, retention::World},
@@ -24,7 +24,8 @@ use super::{
     writers::{Writers, key},
 };
 
-pub const DIVERGED: &str = "the members have diverged";
+/// In the words of the check that compares the members, and of a member that stops because its segment is not the quorum's.
+pub const DIVERGED: &str = "copy has diverged";
 
 /// More than the writers ever need, so only a flood fills the table.
 const ROWS_MAX: u64 = 600;
@@ -187,16 +188,19 @@ impl Scene {
 
     /// A member misses more than the log and the window hold, and may lose its power again while it fetches segments.
     async fn catch_up(&mut self, at: usize) {
+        let end = self.world.group[at].info().positions().proposed;
         self.world.group.power_cut(at).await;
         self.work(150).await;
-        let restarts = self.world.group.restarts[at];
+        // The member fetches the segments inside its start, so only the others' logs show that it needs them.
+        let lacks_entries =
+            |node: &Node| node.info().positions().proposed > end + 1 + node.info().wal().1.entries;
+        self.cases.extend(self.world.group.running().all(lacks_entries).then_some(Case::CatchUpBySegments));
         if self.world.any(2) == 0 {
-            self.world.group.start_missing().await;
-            sleep(self.any_ms(600)).await;
+            let started = timeout(self.any_ms(1_500), self.world.group.boot(at)).await;
+            self.world.group.nodes[at] = started.ok().flatten().map(Result::unwrap);
             self.world.group.power_cut(at).await;
         }
         self.world.group.tend_until_settled().await;
-        self.cases.extend((self.world.group.restarts[at] > restarts).then_some(Case::CatchUpBySegments));
     }
 
     fn jump(&mut self, ms: u64) {
@@ -296,11 +300,15 @@ impl Scene {
         let first = &self.world.group[0];
         for node in self.world.group.running() {
             let [one, other] = [first, node].map(|node| (node.info().applied(), node.info().tables_digest()));
-            assert!(one == other, "{DIVERGED}: {:?}", [first, node].map(|node| node.info().sizes()));
+            assert!(
+                one == other,
+                "a member's {DIVERGED}: {:?}",
+                [first, node].map(|node| node.info().sizes())
+            );
             for (one, other) in first.proofs().segments().iter().zip(node.proofs().segments().iter()) {
                 assert!(
                     one.summary().digest == other.summary().digest,
-                    "{DIVERGED} in {}",
+                    "a member's {DIVERGED} in {}",
                     one.summary().id()
                 );
             }
