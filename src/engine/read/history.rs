@@ -61,6 +61,17 @@ impl Reader {
         Ok(false)
     }
 
+    /// The first `count_max` ranges of positions that a salvage has lost, and that end behind `from`.
+    pub(super) fn lost_ranges(&self, from: Seq, count_max: usize) -> Result<Vec<Range<Seq>>> {
+        let (segments, mut ranges) = (self.state.sealed().segments(), Vec::new());
+        for listed in segments.iter().filter(|it| it.flags().is_salvaged && from < it.summary().end_seq) {
+            let lost = listed.open()?.loss()?.map(|loss| loss.records).unwrap_or_default();
+            ranges.extend(lost.into_iter().filter(|range| from < range.end));
+        }
+        ranges.truncate(count_max);
+        Ok(ranges)
+    }
+
     /// Whether segments of version 1, whose events never expire, may have events from `seq` on.
     pub(super) fn may_have_lasting_events(&self, seq: Seq) -> bool {
         let segments = self.state.sealed().segments();

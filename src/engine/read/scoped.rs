@@ -239,6 +239,10 @@ impl ScopedReader {
         self.reader.epoch_start(epoch)
     }
 
+    pub fn lost_ranges(&self, from: Seq, count_max: usize) -> Result<Vec<Range<Seq>>> {
+        self.reader.lost_ranges(from, count_max)
+    }
+
     pub fn may_have_lasting_events(&self, seq: Seq) -> bool {
         self.reader.may_have_lasting_events(seq)
     }

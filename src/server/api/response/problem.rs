@@ -223,6 +223,11 @@ impl Problem {
         &self.0.detail
     }
 
+    /// Whether a read has needed something of which there is no good copy.
+    pub(crate) fn is_loss(&self) -> bool {
+        self.0.cause.as_ref().is_some_and(|cause| cause.loss().is_some())
+    }
+
     /// The error, for a caller in this process.
     pub(crate) fn into_error(self) -> Error {
         let Inner { cause, detail, .. } = *self.0;

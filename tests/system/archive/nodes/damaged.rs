@@ -116,6 +116,33 @@ pub(super) fn check_records(node: &Node, lost: &[RangeInclusive<u64>], end: u64)
     node.get(&format!("/api/v1/proofs/inclusion/{}", end - 1)).is(200);
 }
 
+/// A consumer once got 500 for ever at lost events. It gets all the others, and is told of each gap before it passes.
+#[track_caller]
+fn check_consumer(node: &Node, lost: &[RangeInclusive<u64>]) {
+    let is_lost = |seq: &u64| lost.iter().any(|lost| lost.contains(seq));
+    let mut events = (0..RECORDS).filter(|seq| seq % SEGMENT_RECORDS < 300).peekable();
+    let mut cursor = String::new();
+    for _ in 0..100 {
+        let answer = node.get(&format!("/api/v1/consume?stream=audit&limit=250{cursor}"));
+        let page = answer.json();
+        if answer.status == 200 {
+            for record in page["records"].as_array().unwrap() {
+                assert_eq!(record["seq"].as_u64(), events.next());
+            }
+        } else {
+            assert_eq!(answer.is_problem(409, "history-lost")["reason"], "restored");
+            let parts_at = page["parts_at"].as_u64().unwrap();
+            let passed = Vec::from_iter(std::iter::from_fn(|| events.next_if(|seq| *seq < parts_at)));
+            assert!(!passed.is_empty() && passed.iter().all(is_lost), "{page}");
+        }
+        if events.peek().is_none() {
+            return;
+        }
+        cursor = format!("&cursor={}", page["cursor"].as_str().unwrap());
+    }
+    panic!("the consumer does not get to {:?}", events.peek());
+}
+
 #[test]
 fn a_ledger_with_damaged_objects_is_backed_up_joined_and_restored() {
     let home = tempfile::tempdir().unwrap();
@@ -166,6 +193,7 @@ fn a_ledger_with_damaged_objects_is_backed_up_joined_and_restored() {
     for (id, first) in [(3, spec(home, "of-copy", 1).with(&elsewhere)), (4, spec(home, "of-archive", 1))] {
         let restored = first.start_ready();
         check_records(&restored, &lost, RECORDS);
+        check_consumer(&restored, &lost);
         let of_stream = restored.get("/api/v1/records?stream=audit&from=1800");
         assert!(of_stream.json()["detail"].to_string().contains("1800"), "no stream is read across the gap");
         let (url, again) = (restored.url(), path(&format!("again-{id}")));

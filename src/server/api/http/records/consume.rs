@@ -21,6 +21,7 @@ use crate::api::{
     app::{App, Reply},
     extensions::Scoped,
     ops::{
+        blocking::blocking,
         page::{PAGE_BYTES_MAX, page_limit},
         seen::Seen,
         watch::PrefixWait,
@@ -34,6 +35,9 @@ const WAIT_MS_MAX: u64 = 30_000;
 
 /// The pause after new events of which none has matched, so that a busy stream is not searched once for each write.
 const PAUSE: Duration = Duration::from_millis(200);
+
+/// The most ranges of lost records that one request passes. Each takes two searches.
+const LOST_RANGES_MAX: usize = 1_000;
 
 /// `GET /api/v1/consume`
 ///
@@ -117,9 +121,56 @@ struct Found {
 impl Consumer<'_> {
     /// Searches a page from the cursor on, and moves the cursor behind it.
     async fn search(&mut self, consistency: Consistency, wants_advice: bool) -> Result<Found, Problem> {
+        match self.search_before(None, consistency, wants_advice).await {
+            // Boxed, so that the future of an ordinary request stays small.
+            Err(failed) if failed.is_loss() => Box::pin(self.search_around_losses(failed)).await,
+            found => found,
+        }
+    }
+
+    /// After a search has `failed` for a loss: gives the events before the records that a salvage has lost, or else refuses with
+    /// a cursor behind those records. No cursor passes any other loss, because an object may come back.
+    async fn search_around_losses(&mut self, failed: Problem) -> Result<Found, Problem> {
+        let (reader, from) = (self.app.backend.live()?.reader(&self.scope), self.seen.position());
+        let ranges =
+            blocking(&self.app, self.scope.holder(), move |_| reader.lost_ranges(from, LOST_RANGES_MAX))
+                .await?;
+        let (mut first_lost, mut found) = (None, Err(failed));
+        for lost in ranges {
+            let before = self.seen.clone();
+            let kept = self.search_before(Some(lost.start), Consistency::Stale, false).await?;
+            if !kept.page.records.is_empty() || self.seen.position() < lost.start {
+                if first_lost.is_none() {
+                    return Ok(kept);
+                }
+                self.seen = before;
+                break;
+            }
+            match self.search_before(Some(lost.end), Consistency::Stale, false).await {
+                Err(problem) if problem.is_loss() => {
+                    first_lost = first_lost.or(Some(self.seen.position()));
+                    self.seen.advance(&self.app, &self.scope, lost.end).await?;
+                }
+                of_others => found = Ok(of_others?),
+            }
+        }
+        match first_lost {
+            Some(start) => Err(self.seen.refusal_of_salvage(&self.app, &self.stream, start)),
+            None => found,
+        }
+    }
+
+    /// One search, up to `end` or the ledger's end.
+    async fn search_before(
+        &mut self,
+        end: Option<Seq>,
+        consistency: Consistency,
+        wants_advice: bool,
+    ) -> Result<Found, Problem> {
         let Self { app, scope, stream, pipeline, limit, seen, warnings } = self;
+        let positions = seen.position()..end.unwrap_or(Seq(u64::MAX));
         let mut search =
-            Search::of_consumer(app, scope.clone(), stream, *pipeline, seen.position(), consistency).await?;
+            Search::of_consumer(app, scope.clone(), stream, *pipeline, positions, consistency).await?;
         if !wants_advice {
             search.advised = None;
         }
@@ -128,7 +179,8 @@ impl Consumer<'_> {
             *warnings = search.page_end(hits.is_empty()).await;
         }
         let stream_exists = !hits.is_empty() || search.searcher.stream_exists(stream).await?;
-        let (next, is_idle) = (search.hits.left().start, hits.is_empty() && search.hits.is_done());
+        let (next, is_idle) =
+            (search.hits.left().start, end.is_none() && hits.is_empty() && search.hits.is_done());
         drop(search);
         seen.check_expiry(app, scope, stream).await?;
         let (records, senders) = search::split(hits);

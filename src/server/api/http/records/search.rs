@@ -349,13 +349,13 @@ impl Search {
         })
     }
 
-    /// As [`Search::open`], for a stream's events from a position on that pass a pipeline. The caller has checked the grant.
+    /// As [`Search::open`], for a stream's events within `positions` that pass a pipeline. The caller has checked the grant.
     pub async fn of_consumer(
         app: &Arc<App>,
         scope: Scope,
         stream: &StreamName,
         pipeline: Option<&str>,
-        from: Seq,
+        positions: Range<Seq>,
         consistency: Consistency,
     ) -> Result<Self, Problem> {
         let admission = admit(app, &scope).await?;
@@ -370,8 +370,9 @@ impl Search {
         let advised = log.clone().map(|log| query::Query::Log(log.with_settings(&settings)));
         let log = log.unwrap_or_else(|| LogQuery::new(Selector::of_stream(stream.as_str())));
         let filter = Filter::query(log.with_view(View::Stored)).with_senders().with_settings(&settings);
+        check_start(positions.start, searcher.end())?;
         Ok(Self {
-            hits: searcher.hits(filter, check_start(from, searcher.end())?..searcher.end(), Order::Ascending),
+            hits: searcher.hits(filter, positions, Order::Ascending),
             order: Order::Ascending,
             has_time_field: false,
             is_by_time: false,

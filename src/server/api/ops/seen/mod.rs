@@ -209,6 +209,16 @@ impl Seen {
         Err(onward.refusal(app, "expired", horizon, &what))
     }
 
+    /// The answer to a consumer that has met records which a salvage has lost, from `start` up to this cursor.
+    pub fn refusal_of_salvage(&self, app: &App, stream: &StreamName, start: Seq) -> Problem {
+        let end = self.position();
+        let what = format!(
+            "the ledger was restored from damaged data, and has lost records between the positions {start} and {end} that may \
+             be events of the stream {stream}"
+        );
+        self.refusal(app, "restored", end, &what)
+    }
+
     /// Accepts the expiry before `horizon`.
     async fn skip_expired(&mut self, app: &App, scope: &Scope, horizon: Seq) -> Result<()> {
         self.expired_before = horizon;
