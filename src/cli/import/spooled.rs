@@ -140,7 +140,7 @@ fn faults(totals: &Totals, spool: &Path) -> Vec<String> {
         ),
         (
             totals.lost_batches > 0,
-            format!("the ledger has lost {}", counted(totals.lost_batches, "acknowledged batch")),
+            format!("the ledger has lost up to {}", counted(totals.lost_batches, "acknowledged batch")),
         ),
     ];
     faults.into_iter().filter_map(|(holds, fault)| holds.then_some(fault)).collect()

@@ -3,7 +3,7 @@
 //! ```text
 //! OWNER.lock
 //! v1@CREATED-ID@OWNER@STREAM/INDEX.events
-//!                            INDEX.WRITER.NUMBER.SENT.batch
+//!                            INDEX.WRITER.NUMBER.SENT.KNOWN.batch
 //! refused/SENT-STREAM-ID-INDEX.batch
 //! ```
 
@@ -58,6 +58,8 @@ pub(super) fn is_owner(text: &str) -> bool {
 pub(super) struct Numbered {
     pub turn: Turn,
     pub sent_ms: u64,
+    /// When the ledger last showed that it keeps the writer, or 0 if it never has.
+    pub known_ms: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,10 +72,10 @@ impl FileName {
     pub fn parse(name: &str) -> Option<Self> {
         let (index, numbered) = match name.split('.').collect::<Vec<_>>()[..] {
             [index, "events"] => (index, None),
-            [index, writer, number, sent, "batch"] => {
+            [index, writer, number, sent, known, "batch"] => {
                 let turn =
                     Turn { writer: u128::from_str_radix(writer, 16).ok()?, number: number.parse().ok()? };
-                (index, Some(Numbered { turn, sent_ms: sent.parse().ok()? }))
+                (index, Some(Numbered { turn, sent_ms: sent.parse().ok()?, known_ms: known.parse().ok()? }))
             }
             _ => return None,
         };
@@ -85,8 +87,12 @@ impl fmt::Display for FileName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.numbered {
             None => write!(f, "{:012}.events", self.index),
-            Some(Numbered { turn, sent_ms }) => {
-                write!(f, "{:012}.{:032x}.{}.{sent_ms}.batch", self.index, turn.writer, turn.number)
+            Some(Numbered { turn, sent_ms, known_ms }) => {
+                write!(
+                    f,
+                    "{:012}.{:032x}.{}.{sent_ms}.{known_ms}.batch",
+                    self.index, turn.writer, turn.number
+                )
             }
         }
     }
@@ -103,11 +109,11 @@ mod tests {
         assert_eq!((parsed.id, parsed.owner, parsed.stream), ("0a1b2c3d", "00112233aabbccdd", "app.pay-1"));
         assert_eq!(parsed.to_string(), part);
         for file in
-            ["000000000007.events", "000000000007.0000000000000000000000000000002a.3.1767225600000.batch"]
+            ["000000000007.events", "000000000007.0000000000000000000000000000002a.3.1767225600000.0.batch"]
         {
             assert_eq!(FileName::parse(file).unwrap().to_string(), file);
         }
-        for other in ["", "refused", "v1@1-a@../../x@app", "7.events.bak", "7.x.3.1.batch", "x.events"] {
+        for other in ["", "refused", "v1@1-a@../../x@app", "7.events.bak", "7.x.3.1.0.batch", "x.events"] {
             assert!(PartName::parse(other).is_none() && FileName::parse(other).is_none(), "{other}");
         }
     }

@@ -1,7 +1,7 @@
 //! The thread that never waits for the ledger: it prepares the next batch while one is in flight, syncs the spool, adopts what
 //! dead producers have left, and reports failures that last.
 
-use std::{collections::BTreeSet, io::Write, path::PathBuf};
+use std::{collections::BTreeMap, io::Write, path::PathBuf, time::Duration};
 
 use bytes::Bytes;
 use lz4_flex::frame::{BlockSize, FrameEncoder, FrameInfo};
@@ -16,8 +16,35 @@ use super::{
 };
 use crate::error::{ClientError, SPOOL_DAMAGED, SPOOL_FAILED, SPOOL_LEFT};
 
+/// How long a part waits for another producer before it is reported. The program may be about to open that producer.
+const LEFT_PATIENCE: Duration = Duration::from_secs(5);
+
+/// The sentences of the last look about parts for other producers. Each has the time of its report, until that is made.
+#[derive(Default)]
+struct Left(BTreeMap<String, Option<Instant>>);
+
+impl Left {
+    fn note(&mut self, sentences: Vec<String>, now: Instant) {
+        let before = std::mem::take(&mut self.0);
+        for sentence in sentences {
+            let due_at = before.get(&sentence).copied().unwrap_or(Some(now + LEFT_PATIENCE));
+            self.0.insert(sentence, due_at);
+        }
+    }
+
+    fn take_due(&mut self, now: Instant) -> Vec<ClientError> {
+        let mut reports = Vec::new();
+        for (sentence, due_at) in &mut self.0 {
+            if due_at.take_if(|at| *at <= now).is_some() {
+                reports.push(ClientError::local(SPOOL_LEFT, sentence.as_str()));
+            }
+        }
+        reports
+    }
+}
+
 pub(super) fn run(shared: &Shared) {
-    let mut told = BTreeSet::new();
+    let mut left = Left::default();
     loop {
         let mut queue = shared.queue.lock();
         let job = queue.next_job(Instant::now());
@@ -35,10 +62,14 @@ pub(super) fn run(shared: &Shared) {
             },
             Job::Sync(files) => sync(shared, &files),
             Job::Look(look) => {
-                let Found { files, foreign, failures } =
+                end_deleted_batch(shared);
+                let Found { files, foreign, strays, failures } =
                     shared.directory.as_ref().map(Directory::look).unwrap_or_default();
-                for sentence in foreign.into_iter().filter(|sentence| told.insert(sentence.clone())) {
-                    shared.report(&ClientError::local(SPOOL_LEFT, sentence));
+                left.note(foreign, Instant::now());
+                left.take_due(Instant::now()).iter().for_each(|report| shared.report(report));
+                for path in strays {
+                    let what = format!("{} is no batch, and is left alone", path.display());
+                    shared.report(&ClientError::local(SPOOL_LEFT, what));
                 }
                 failures.iter().for_each(|failure| shared.report_spool(failure));
                 shared.change(|queue| {
@@ -52,8 +83,18 @@ pub(super) fn run(shared: &Shared) {
                 lasted.as_secs()
             ))),
             Job::Wait(_) => {}
-            Job::Stop => return,
+            Job::Stop => break,
         }
+    }
+    left.take_due(Instant::now() + LEFT_PATIENCE).iter().for_each(|report| shared.report(report));
+}
+
+/// Keeps later events out of a file that somebody has deleted. During an outage, the open batch could take them for hours.
+fn end_deleted_batch(shared: &Shared) {
+    let path =
+        shared.queue.lock().open.as_ref().and_then(|open| Some(open.batch.file.as_ref()?.path.clone()));
+    if path.is_some_and(|path| !path.exists()) {
+        shared.change(|queue| queue.end_open());
     }
 }
 
@@ -131,4 +172,21 @@ fn compress(body: &[u8]) -> Result<Bytes, lz4_flex::frame::Error> {
     let mut encoder = FrameEncoder::with_frame_info(info, Vec::with_capacity(body.len() / 2));
     encoder.write_all(body)?;
     encoder.finish().map(Bytes::from)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_part_is_reported_once_and_only_if_nobody_adopts_it_soon() {
+        let (start, mut left, mut reported) = (Instant::now(), Left::default(), Vec::new());
+        for second in 0..20 {
+            let now = start + Duration::from_secs(second);
+            let parts = if second < 2 { vec!["adopted", "left"] } else { vec!["left"] };
+            left.note(parts.into_iter().map(str::to_owned).collect(), now);
+            reported.extend(left.take_due(now).iter().map(|report| (second, report.detail().to_owned())));
+        }
+        assert_eq!(reported, [(5, "left".to_owned())]);
+    }
 }

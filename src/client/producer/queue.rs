@@ -35,7 +35,7 @@ pub struct Totals {
     /// Events that may be in the ledger twice.
     pub doubtful: u64,
     pub damaged_files: u64,
-    /// Acknowledged batches that the ledger no longer has.
+    /// Acknowledged batches that the ledger no longer has, at most.
     pub lost_batches: u64,
     /// What is not acknowledged: all bytes, and the producer's own events.
     pub pending_bytes: u64,

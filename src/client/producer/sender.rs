@@ -21,7 +21,7 @@ use super::{
     queue::{Packed, SPOOL_PAUSE},
     shared::Shared,
     spool::{BatchFile, Directory},
-    verdict::{Sending, Standing, Verdict, is_remembered, judge, patience},
+    verdict::{Sending, Standing, Verdict, judge, patience},
 };
 use crate::{
     Client,
@@ -37,17 +37,25 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(10);
 const CLOSING_PATIENCE: Duration = Duration::from_millis(500);
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
+/// The request that closes a writer.
+#[derive(Clone, Copy)]
+struct Closing {
+    numbered: Numbered,
+    /// Whether the ledger has refused the number before this one, so that the gap is no loss.
+    follows_refusal: bool,
+}
+
 pub(super) struct Sender<'a> {
     shared: &'a Shared,
     path: String,
     servers: Vec<Client>,
     /// The server that is asked first.
     current: usize,
-    /// The last batch of this producer's writer, if the ledger has acknowledged it as such. Otherwise the next batch draws a
-    /// new writer.
-    last: Option<Numbered>,
-    /// The last request of a dead producer's writer that is still to be closed.
-    finished: Option<Numbered>,
+    /// The next request of this producer's writer, if the ledger has acknowledged the last one. Otherwise the next batch draws
+    /// a new writer.
+    next: Option<Numbered>,
+    /// A writer that has no more batches, and is still to be closed.
+    finished: Option<Closing>,
     /// How long the last answer took.
     took: Duration,
 }
@@ -55,7 +63,7 @@ pub(super) struct Sender<'a> {
 impl<'a> Sender<'a> {
     pub fn new(shared: &'a Shared, servers: Vec<Client>, current: usize) -> Self {
         let path = format!("/api/v1/events/{}", shared.stream);
-        Self { shared, path, servers, current, last: None, finished: None, took: Duration::ZERO }
+        Self { shared, path, servers, current, next: None, finished: None, took: Duration::ZERO }
     }
 
     pub async fn run(mut self) {
@@ -66,10 +74,7 @@ impl<'a> Sender<'a> {
             () = self.send_all() => {}
         }
         self.close(self.finished).await;
-        // A batch that comes back after a power cut must still be its writer's last.
-        if self.last.is_some() && shared.directory.iter().all(|directory| directory.sync(&[]).is_ok()) {
-            self.close(self.last).await;
-        }
+        self.close(self.next.map(|numbered| Closing { numbered, follows_refusal: false })).await;
     }
 
     async fn send_all(&mut self) {
@@ -89,11 +94,17 @@ impl<'a> Sender<'a> {
         loop {
             let mut sending =
                 match batch.file.as_ref().and_then(|file| file.name.numbered).filter(|_| batch.was_found) {
-                    Some(numbered) => Sending { numbered, active_ms: numbered.sent_ms, is_repeated: true },
+                    Some(numbered) => Sending { numbered, is_repeated: true },
                     None => self.next_number(),
                 };
             let numbered = sending.numbered;
-            self.on_disk(batch, |directory, file| directory.number(file, numbered)).await;
+            let is_there = self.on_disk(batch, |directory, file| directory.number(file, numbered)).await;
+            if is_there == Some(false) {
+                self.report_doubt(
+                    batch,
+                    "their file has left the spool, and another producer may have adopted it",
+                );
+            }
             if let Some(outcome) = self.post_until_decided(batch, &mut sending).await {
                 return (sending, outcome);
             }
@@ -109,11 +120,9 @@ impl<'a> Sender<'a> {
     }
 
     fn next_number(&mut self) -> Sending {
-        let now_ms = SystemClock.now_ms();
-        let last = self.last.take().filter(|last| is_remembered(last.sent_ms, now_ms));
-        let (turn, active_ms) =
-            last.map_or_else(|| (Turn::first(), now_ms), |last| (last.turn.next(), last.sent_ms));
-        Sending { numbered: Numbered { turn, sent_ms: now_ms }, active_ms, is_repeated: false }
+        let (turn, known_ms) =
+            self.next.take().map_or_else(|| (Turn::first(), 0), |next| (next.turn, next.known_ms));
+        Sending { numbered: Numbered { turn, sent_ms: SystemClock.now_ms(), known_ms }, is_repeated: false }
     }
 
     /// Asks one server after the other. `None` if the batch needs another number.
@@ -173,21 +182,25 @@ impl<'a> Sender<'a> {
 
     /// Reports what the outcome calls for, and then deletes the batch, so that a kill loses no report.
     async fn settle(&mut self, mut batch: Packed, outcome: Option<(Sending, Result<Standing, ClientError>)>) {
-        let (mut stored, mut last) = (0, None);
-        match outcome {
+        let mut stored = 0;
+        match &outcome {
             Some((sending, Ok(standing))) => {
-                self.report_standing(&batch, &sending, standing);
+                self.report_standing(&batch, sending, *standing);
                 stored = batch.events;
-                last = (standing != Standing::Unnumbered).then_some(sending.numbered);
             }
-            Some((sending, Err(error))) => self.set_aside(&mut batch, &sending, &error).await,
+            Some((sending, Err(error))) => self.set_aside(&mut batch, sending, error).await,
             None => {}
         }
         self.on_disk(&mut batch, |directory, file| directory.remove(file)).await;
-        match last {
-            Some(last) if batch.was_found => self.finished = Some(last),
-            Some(last) => self.last = Some(last),
-            None => {}
+        if let Some((sending, answer)) = outcome {
+            let follows_refusal = answer.is_err();
+            let numbered = sending.following(answer.ok(), SystemClock.now_ms());
+            let is_followed = batch.was_found && batch.file.as_ref().is_some_and(|file| file.is_followed);
+            if !batch.was_found && !follows_refusal {
+                self.next = Some(numbered);
+            } else if !is_followed {
+                self.finished = Some(Closing { numbered, follows_refusal });
+            }
         }
         // An adopted part goes with its last batch, before a flush returns.
         let size = batch.size;
@@ -206,17 +219,16 @@ impl<'a> Sender<'a> {
                 "an earlier attempt got no answer, and the ledger no longer remembers it",
             );
         }
-        self.report_loss(sending, standing);
+        self.report_loss(sending.lost_batches(standing, SystemClock.now_ms()));
     }
 
-    fn report_loss(&self, sending: &Sending, standing: Standing) {
-        let lost = sending.lost_batches(standing, SystemClock.now_ms());
+    fn report_loss(&self, lost: u64) {
         if lost > 0 {
             let mut queue = self.shared.queue.lock();
             queue.totals.lost_batches = queue.totals.lost_batches.saturating_add(lost);
             drop(queue);
             let what = format!(
-                "the ledger lacks {} of events for {} that it had acknowledged: it was restored, or is another ledger",
+                "the ledger has lost up to {} of events for {} that it had acknowledged: it was restored, or is another ledger",
                 counted(lost, "batch"),
                 self.shared.stream
             );
@@ -270,18 +282,22 @@ impl<'a> Sender<'a> {
         }
     }
 
-    /// Lets the ledger forget a writer after its usual window. The deletion of the writer's `last` batch must be durable.
-    async fn close(&self, last: Option<Numbered>) {
-        let Some(last) = last else { return };
-        let (server, turn) = (&self.servers[self.current], last.turn.next());
-        let closing =
+    /// Lets the ledger forget a writer after its usual window.
+    async fn close(&self, closing: Option<Closing>) {
+        let Some(Closing { numbered, follows_refusal }) = closing else { return };
+        // A batch that comes back after a power cut must still be its writer's last.
+        if self.shared.directory.iter().any(|directory| directory.sync(&[]).is_err()) {
+            return;
+        }
+        let (server, turn) = (&self.servers[self.current], numbered.turn);
+        let answer =
             server.ask(Method::POST, &self.path, headers(turn, false), Bytes::new(), ANSWER_BYTES_MAX);
         // A writer that stays open is forgotten after seven days.
-        if let Ok(Ok((parts, _))) = timeout(CLOSING_PATIENCE, closing).await {
+        if let Ok(Ok((parts, _))) = timeout(CLOSING_PATIENCE, answer).await {
             // Only this answer can show a restore that came after the last batch.
-            let sending =
-                Sending { numbered: Numbered { turn, ..last }, active_ms: last.sent_ms, is_repeated: false };
-            self.report_loss(&sending, Standing::of(&parts.headers));
+            let sending = Sending { numbered, is_repeated: false };
+            let lost = sending.lost_batches(Standing::of(&parts.headers), SystemClock.now_ms());
+            self.report_loss(lost.saturating_sub(u64::from(follows_refusal)));
         }
     }
 }

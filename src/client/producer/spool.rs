@@ -55,6 +55,8 @@ pub(super) struct BatchFile {
     part: Arc<Part>,
     pub name: FileName,
     pub path: PathBuf,
+    /// Whether it was found with a later batch of its writer, as after a power cut.
+    pub is_followed: bool,
 }
 
 /// What a look at the spool has found.
@@ -64,6 +66,8 @@ pub(super) struct Found {
     pub files: Vec<(BatchFile, u64)>,
     /// Sentences about what dead producers have left for somebody else.
     pub foreign: Vec<String>,
+    /// The files in the adopted parts that are no batches.
+    pub strays: Vec<PathBuf>,
     pub failures: Vec<ClientError>,
 }
 
@@ -118,7 +122,7 @@ impl Directory {
             created => created,
         };
         let file = file.map_err(failed("create", &path))?;
-        Ok((BatchFile { part: Arc::clone(&self.own), name, path }, file))
+        Ok((BatchFile { part: Arc::clone(&self.own), name, path, is_followed: false }, file))
     }
 
     /// Makes these files durable, and the names in this producer's own part.
@@ -131,8 +135,9 @@ impl Directory {
         synced.collect::<Vec<_>>().into_iter().collect()
     }
 
-    /// Gives a synced batch its number. From here on, every adopter sends the batch under this number.
-    pub fn number(&self, file: &mut BatchFile, numbered: Numbered) -> Result<(), ClientError> {
+    /// Gives a synced batch its number. From here on, every adopter sends the batch under this number. False if
+    /// somebody has deleted or moved the file.
+    pub fn number(&self, file: &mut BatchFile, numbered: Numbered) -> Result<bool, ClientError> {
         if !Arc::ptr_eq(&file.part, &self.own) {
             // The writer's last batch must not come back once this one is stored.
             self.sync(&[])?;
@@ -141,13 +146,13 @@ impl Directory {
             let name = FileName { numbered: Some(numbered), ..file.name };
             let path = file.part.path.join(name.to_string());
             match fs::rename(&file.path, &path) {
-                // Somebody has deleted the file, whose events are in memory.
-                Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+                Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
                 renamed => renamed.map_err(failed("rename", &file.path))?,
             }
             (file.name, file.path) = (name, path);
         }
-        unless_missing(sync(&file.part.path)).map_err(failed("sync", &file.part.path))
+        unless_missing(sync(&file.part.path)).map_err(failed("sync", &file.part.path))?;
+        Ok(true)
     }
 
     /// Deletes a batch that is settled. In the producer's own part, the next [`Directory::number`] makes that durable.
@@ -233,24 +238,30 @@ impl Directory {
         let part = Arc::new(Part { path, id: name.id.to_owned() });
         let read = || {
             sync(&self.root)?;
-            let (mut files, mut foreign) = (Vec::new(), Vec::new());
+            let (mut files, mut strays) = (Vec::new(), Vec::new());
             for entry in list(&part.path)? {
                 let path = part.path.join(&entry);
                 let about = fs::metadata(&path)?;
                 match FileName::parse(&entry).filter(|_| about.is_file()) {
-                    Some(name) => {
-                        files.push((BatchFile { part: Arc::clone(&part), name, path }, about.len()))
-                    }
-                    None => foreign.push(format!("{} is no batch, and is left alone", path.display())),
+                    Some(name) => files.push((
+                        BatchFile { part: Arc::clone(&part), name, path, is_followed: false },
+                        about.len(),
+                    )),
+                    None => strays.push(path),
                 }
             }
-            io::Result::Ok((files, foreign))
+            io::Result::Ok((files, strays))
         };
         // Under its old name, the part is tried again.
-        let (files, foreign) =
+        let (mut files, strays) =
             read().inspect_err(|_| drop(fs::rename(&part.path, old))).map_err(io::Error::other)?;
+        let mut writers = BTreeSet::new();
+        for (file, _) in files.iter_mut().rev() {
+            file.is_followed =
+                file.name.numbered.is_some_and(|numbered| !writers.insert(numbered.turn.writer));
+        }
         found.files.extend(files);
-        found.foreign.extend(foreign);
+        found.strays.extend(strays);
         Ok(())
     }
 }

@@ -9,7 +9,10 @@ use std::{
     path::Path,
 };
 
-use base::env::{Clock, real::SystemClock};
+use base::{
+    env::{Clock, real::SystemClock},
+    wire::SCRIBE_WRITER,
+};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::{Request, Response, body::Incoming, server::conn::http1, service::service_fn};
@@ -41,6 +44,8 @@ struct Model {
     writers: BTreeMap<String, (u64, Vec<Bytes>, bool)>,
     /// What becomes of the next requests.
     faults: VecDeque<Fault>,
+    /// As behind a proxy that strips `Scribe-Writer`.
+    hides_standing: bool,
 }
 
 impl Model {
@@ -73,7 +78,8 @@ impl Model {
         let body = format!(r#"{{"first_seq":0,"last_seq":0,"count":{count}}}"#);
         match fault {
             Some(_) => problem(504, "timeout"),
-            None => Response::builder().header("scribe-writer", standing).body(body.into()).unwrap(),
+            None if self.hides_standing => Response::new(body.into()),
+            None => Response::builder().header(SCRIBE_WRITER, standing).body(body.into()).unwrap(),
         }
     }
 }
@@ -137,6 +143,11 @@ impl Site {
         self.reports.lock().iter().map(|report| report.slug().to_owned()).collect()
     }
 
+    /// Whether each writer is still to be kept for seven days.
+    fn kept(&self) -> Vec<bool> {
+        self.model.lock().writers.values().map(|(.., is_kept)| *is_kept).collect()
+    }
+
     fn events(&self) -> Vec<String> {
         self.model.lock().events.iter().map(|event| String::from_utf8(event.to_vec()).unwrap()).collect()
     }
@@ -147,7 +158,23 @@ fn entries(folder: &Path) -> Vec<PathBuf> {
 }
 
 fn numbered(writer: usize, number: u64) -> String {
-    format!("000000000000.{writer:032x}.{number}.{}.batch", SystemClock.now_ms())
+    numbered_at(0, writer, number, SystemClock.now_ms())
+}
+
+fn numbered_at(index: u64, writer: usize, number: u64, known_ms: u64) -> String {
+    format!("{index:012}.{writer:032x}.{number}.{}.{known_ms}.batch", SystemClock.now_ms())
+}
+
+async fn store(producer: &Producer, event: &str) {
+    producer.send(event).unwrap();
+    producer.flush(PATIENCE).await.unwrap();
+}
+
+/// Blocks the test's thread, so the model answers nothing meanwhile.
+fn block_until(producer: &Producer, mut holds: impl FnMut(&queue::Queue) -> bool) {
+    let mut queue = producer.shared.queue.lock();
+    producer.shared.wake.wait_while_for(&mut queue, |queue| !holds(queue), PATIENCE);
+    assert!(holds(&queue));
 }
 
 fn nobody() -> Client {
@@ -343,4 +370,108 @@ async fn a_producer_outlives_its_directory_and_tells_of_a_restore_after_its_last
     site.model.lock().writers.clear();
     producer.close().await.unwrap();
     assert_eq!(site.slugs(), [BATCHES_LOST]);
+    assert!(site.reports.lock()[0].detail().starts_with("the ledger has lost up to 1 batch "));
+}
+
+#[tokio::test]
+async fn a_deleted_file_takes_no_more_events_during_an_outage() {
+    let site = Site::new().await;
+    let producer = site.producer();
+    producer.send("in flight").unwrap();
+    block_until(&producer, |queue| queue.open.is_none());
+    producer.send("deleted").unwrap();
+    fs::remove_file(
+        entries(&site.path()).iter().find(|path| path.is_dir()).unwrap().join("000000000001.events"),
+    )
+    .unwrap();
+    block_until(&producer, |queue| queue.open.is_none());
+    producer.send("later").unwrap();
+    assert_eq!(producer.close().await.unwrap_err().slug(), SPOOL_DAMAGED);
+    assert_eq!(site.events(), ["in flight", "later"]);
+}
+
+#[tokio::test]
+async fn a_batch_whose_file_is_taken_away_after_it_was_read_may_be_doubled() {
+    let site = Site::new().await;
+    let producer = site.producer();
+    for bytes in [600_000, 700_000, 600_000] {
+        producer.send(vec![b'x'; bytes]).unwrap();
+    }
+    block_until(&producer, |queue| queue.packed.as_ref().is_some_and(|packed| packed.size.bytes > 700_000));
+    let file = producer.shared.queue.lock().packed.as_ref().and_then(|packed| packed.file.clone());
+    fs::remove_file(file.unwrap().path).unwrap();
+    producer.close().await.unwrap();
+    assert_eq!((site.events().len(), site.slugs()), (3, vec![MAY_BE_DOUBLED.to_owned()]));
+}
+
+#[tokio::test]
+async fn a_found_writer_is_closed_only_after_its_last_batch() {
+    let site = Site::new().await;
+    // A power cut has brought the first batch back, beside the next one.
+    site.model.lock().answer(&format!("/{:032x}/1/keep", 7), vec![Bytes::from("a")]);
+    site.leave(0, "app", &numbered_at(0, 7, 1, 0), &file_of(&["a"]));
+    site.leave(0, "app", &numbered_at(1, 7, 2, SystemClock.now_ms()), &file_of(&["b"]));
+    site.producer().close().await.unwrap();
+    assert_eq!(site.events(), ["a", "b"]);
+    assert_eq!((site.slugs(), site.kept()), (vec![], vec![false]));
+}
+
+#[tokio::test]
+async fn answers_without_the_header_cost_one_writer_and_no_report() {
+    let site = Site::new().await;
+    site.model.lock().hides_standing = true;
+    let producer = site.producer();
+    store(&producer, "a").await;
+    store(&producer, "b").await;
+    producer.close().await.unwrap();
+    assert_eq!((site.slugs(), site.kept()), (vec![], vec![false]));
+}
+
+#[tokio::test]
+async fn an_adopter_takes_an_unknown_writer_for_a_loss_only_if_the_ledger_has_shown_that_it_keeps_it() {
+    for (hides_standing, expected) in [(true, vec![]), (false, vec![MAY_BE_DOUBLED, BATCHES_LOST])] {
+        let site = Site::new().await;
+        site.model.lock().hides_standing = hides_standing;
+        let producer = site.producer();
+        store(&producer, "a").await;
+        site.model.lock().faults.extend([Fault::Refuse(503, "no-quorum"); 100]);
+        producer.send("b").unwrap();
+        producer.shared.until(|queue| queue.trouble().map(|_| ())).await;
+        producer.end_within(Duration::ZERO).await;
+        let later = Site::new().await;
+        let adopter = later.open(&later.client, Spool::Directory(site.path()), ProducerOptions::default());
+        adopter.close().await.unwrap();
+        assert_eq!(later.events(), ["b"]);
+        assert_eq!(later.slugs(), expected);
+    }
+}
+
+#[tokio::test]
+async fn a_refusal_closes_its_writer_and_hides_no_restore() {
+    for (is_restored, expected) in [(false, vec![BATCH_REFUSED]), (true, vec![BATCH_REFUSED, BATCHES_LOST])] {
+        let site = Site::new().await;
+        let producer = site.producer();
+        store(&producer, "a").await;
+        site.model.lock().writers.retain(|_, _| !is_restored);
+        site.model.lock().faults.push_back(Fault::Refuse(413, "too-large"));
+        producer.send("refused").unwrap();
+        assert_eq!(producer.close().await.unwrap_err().slug(), BATCH_REFUSED);
+        assert_eq!(site.slugs(), expected);
+        assert_eq!(site.kept(), [false]);
+    }
+}
+
+#[tokio::test]
+async fn a_live_producer_whose_number_a_copy_has_taken_goes_on_under_a_new_writer() {
+    // The copy has got as far as the producer's next number, or beyond it.
+    for taken in [2, 3] {
+        let site = Site::new().await;
+        let producer = site.producer();
+        store(&producer, "a").await;
+        site.model.lock().writers.values_mut().for_each(|(number, ..)| *number = taken);
+        store(&producer, "b").await;
+        producer.close().await.unwrap();
+        assert_eq!(site.events(), ["a", "b"]);
+        assert_eq!(site.slugs(), [MAY_BE_DOUBLED]);
+    }
 }

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use base::wire::SCRIBE_WRITER;
 use hyper::{HeaderMap, header::RETRY_AFTER};
+use types::error::Code;
 
 use super::names::Numbered;
 use crate::{
@@ -40,13 +42,13 @@ pub(super) enum Standing {
     Unknown,
     /// It has not seen so many numbers before this one.
     Unseen(u64),
-    /// It has no numbered writes yet, and has taken the number as an ordinary idempotency key.
+    /// It has taken the number as an ordinary idempotency key, or a proxy has stripped the header.
     Unnumbered,
 }
 
 impl Standing {
     pub fn of(headers: &HeaderMap) -> Self {
-        match headers.get("scribe-writer").and_then(|value| value.to_str().ok()) {
+        match headers.get(SCRIBE_WRITER).and_then(|value| value.to_str().ok()) {
             None => Self::Unnumbered,
             Some("unknown") => Self::Unknown,
             Some(other) => other
@@ -72,10 +74,11 @@ pub(super) fn judge(status: u16, headers: &HeaderMap, body: &[u8], events: u64) 
         headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()),
         body,
     );
-    match (status, error.slug()) {
-        (409, "stale-number") | (422, "idempotency-mismatch") => Verdict::Overtaken,
+    match (status, error.code()) {
+        (409, Some(Code::StaleNumber)) | (422, Some(Code::IdempotencyMismatch)) => Verdict::Overtaken,
         // A proxy's limit, or `tls-required`, says nothing about the batch.
-        (400, "malformed") | (413, "too-large") | (415, "unsupported-media-type") => Verdict::Refused(error),
+        (400, Some(Code::Malformed)) | (413, Some(Code::TooLarge)) => Verdict::Refused(error),
+        (415, _) if error.slug() == "unsupported-media-type" => Verdict::Refused(error),
         _ => Verdict::Retry(error),
     }
 }
@@ -84,8 +87,6 @@ pub(super) fn judge(status: u16, headers: &HeaderMap, body: &[u8], events: u64) 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sending {
     pub numbered: Numbered,
-    /// When the writer's previous batch got its number, as far as that is known.
-    pub active_ms: u64,
     /// Whether an earlier attempt may have been stored.
     pub is_repeated: bool,
 }
@@ -93,29 +94,45 @@ pub(super) struct Sending {
 impl Sending {
     /// Whether the ledger may have stored an earlier attempt, and forgotten it.
     pub fn may_be_doubled(&self, standing: Standing, now_ms: u64) -> bool {
-        let age_ms = now_ms.saturating_sub(self.numbered.sent_ms);
+        let Numbered { turn, sent_ms, known_ms } = self.numbered;
         self.is_repeated
             && match standing {
-                Standing::Unknown => self.numbered.turn.number > 1 || age_ms > KEPT_MS,
-                Standing::Unnumbered => age_ms > WINDOW_MS,
+                Standing::Unknown if self.must_be_known(now_ms) => true,
+                Standing::Unknown if known_ms > 0 || turn.number == 1 => !is_remembered(sent_ms, now_ms),
+                // The earlier attempt may have come before the ledger began to number writes.
+                Standing::Unknown | Standing::Unnumbered => now_ms.saturating_sub(sent_ms) > WINDOW_MS,
                 Standing::Next | Standing::Unseen(_) => false,
             }
     }
 
-    /// How many acknowledged batches of the writer the ledger lacks.
+    /// How many acknowledged batches of the writer the ledger lacks, at most.
     pub fn lost_batches(&self, standing: Standing, now_ms: u64) -> u64 {
         match standing {
             Standing::Unseen(count) => count,
-            Standing::Unknown if is_remembered(self.active_ms, now_ms) => {
-                self.numbered.turn.number.saturating_sub(1)
-            }
+            Standing::Unknown if self.must_be_known(now_ms) => self.numbered.turn.number.saturating_sub(1),
             _ => 0,
         }
+    }
+
+    /// The writer's next request. `standing` is `None` if the ledger has refused this one.
+    pub fn following(&self, standing: Option<Standing>, now_ms: u64) -> Numbered {
+        let known_ms = match standing {
+            None | Some(Standing::Unnumbered) => self.numbered.known_ms,
+            // A repeated answer does not prolong the writer's row.
+            Some(_) if self.is_repeated => self.numbered.sent_ms,
+            Some(_) => now_ms,
+        };
+        Numbered { turn: self.numbered.turn.next(), sent_ms: now_ms, known_ms }
+    }
+
+    /// Whether only a loss can explain that the ledger does not know the writer.
+    fn must_be_known(&self, now_ms: u64) -> bool {
+        self.numbered.known_ms > 0 && is_remembered(self.numbered.known_ms, now_ms)
     }
 }
 
 /// Whether the ledger still knows a writer that was last active then, even if the clocks differ.
-pub(super) fn is_remembered(active_ms: u64, now_ms: u64) -> bool {
+fn is_remembered(active_ms: u64, now_ms: u64) -> bool {
     now_ms.saturating_sub(active_ms) < KEPT_MS - HOUR_MS
 }
 
@@ -134,7 +151,7 @@ mod tests {
     #[test]
     fn only_the_ledger_can_acknowledge_or_refuse() {
         let of = |status, writer: Option<&str>, body: &str| {
-            let headers = writer.map(|writer| ("scribe-writer".parse().unwrap(), writer.parse().unwrap()));
+            let headers = writer.map(|writer| (SCRIBE_WRITER, writer.parse().unwrap()));
             judge(status, &HeaderMap::from_iter(headers), body.as_bytes(), 2)
         };
         let stored = r#"{"first_seq":4,"last_seq":5,"count":2}"#;
@@ -166,21 +183,29 @@ mod tests {
 
     #[test]
     fn doubles_and_losses_are_told_where_the_ledger_has_forgotten() {
-        let (recent, old) = (WINDOW_MS - 1, KEPT_MS + 1);
-        for (standing, number, is_repeated, now_ms, expected) in [
-            (Standing::Next, 5, true, old, (false, 0)),
-            (Standing::Unknown, 1, true, recent, (false, 0)),
-            (Standing::Unknown, 1, true, old, (true, 0)),
-            (Standing::Unknown, 5, false, recent, (false, 4)),
-            (Standing::Unknown, 5, true, recent, (true, 4)),
-            (Standing::Unknown, 5, false, old, (false, 0)),
-            (Standing::Unseen(2), 5, true, old, (false, 2)),
-            (Standing::Unnumbered, 1, true, recent, (false, 0)),
-            (Standing::Unnumbered, 1, true, WINDOW_MS + 1, (true, 0)),
-            (Standing::Unnumbered, 1, false, old, (false, 0)),
+        const SENT_MS: u64 = 100 * KEPT_MS;
+        let (recent, late, old) = (WINDOW_MS - 1, WINDOW_MS + 1, KEPT_MS + 1);
+        let (never, just, days_ago) = (0, SENT_MS, SENT_MS - KEPT_MS / 2);
+        for (standing, number, known_ms, is_repeated, age_ms, expected) in [
+            (Standing::Next, 5, just, true, old, (false, 0)),
+            (Standing::Unknown, 1, never, true, late, (false, 0)),
+            (Standing::Unknown, 1, never, true, old, (true, 0)),
+            (Standing::Unknown, 5, just, false, recent, (false, 4)),
+            (Standing::Unknown, 5, just, true, recent, (true, 4)),
+            (Standing::Unknown, 5, just, false, old, (false, 0)),
+            (Standing::Unknown, 5, just, true, old, (true, 0)),
+            // A rest and an outage have together outlasted the writer's row.
+            (Standing::Unknown, 5, days_ago, true, KEPT_MS / 2, (false, 0)),
+            // The ledger has begun to number writes.
+            (Standing::Unknown, 5, never, true, recent, (false, 0)),
+            (Standing::Unknown, 5, never, true, late, (true, 0)),
+            (Standing::Unseen(2), 5, just, true, old, (false, 2)),
+            (Standing::Unnumbered, 1, never, true, recent, (false, 0)),
+            (Standing::Unnumbered, 1, never, true, late, (true, 0)),
+            (Standing::Unnumbered, 1, never, false, old, (false, 0)),
         ] {
-            let numbered = Numbered { turn: Turn { writer: 1, number }, sent_ms: 0 };
-            let sending = Sending { numbered, active_ms: 0, is_repeated };
+            let numbered = Numbered { turn: Turn { writer: 1, number }, sent_ms: SENT_MS, known_ms };
+            let (sending, now_ms) = (Sending { numbered, is_repeated }, SENT_MS + age_ms);
             let told = (sending.may_be_doubled(standing, now_ms), sending.lost_batches(standing, now_ms));
             assert_eq!(told, expected, "{standing:?} {sending:?} at {now_ms}");
         }
