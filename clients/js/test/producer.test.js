@@ -54,17 +54,17 @@ for (const kind of ['spool', 'memory']) {
 
   test(`a batch is sent again unchanged after every answer that is not the ledger's verdict on it: ${kind}`, { timeout }, async (t) => {
     const answers = [problem(401, 'unauthorized'), problem(403, 'forbidden'), problem(404, 'no-such-route'), problem(429, 'rate-limited'), problem(500, 'io'), 'break',
-      problem(400, 'tls-required'), { status: 413, json: 'a proxy' }, { status: 302, json: 'sign in' }, { status: 200, json: { a: 'sign-in page' } }];
+      problem(400, 'tls-required'), problem(400, 'of-a-gateway'), { status: 413, json: 'a proxy' }, { status: 302, json: 'sign in' }, { status: 200, json: { a: 'sign-in page' } }];
     const { url, requests, stored } = await startScripted(t, () => {
       if (answers.length === 5) producer.send('second');
       return answers.shift();
     });
     // With so many servers, no pause grows.
-    const { producer, reports } = await open(t, Array(11).fill(url));
+    const { producer, reports } = await open(t, Array(12).fill(url));
     producer.send('first');
     await until(() => stored.length === 2);
     await producer.close();
-    assert.deepEqual(requests.slice(0, 11).map(({ key, events }) => [key, events]), Array(11).fill([requests[0].key, ['first']]));
+    assert.deepEqual(requests.slice(0, 12).map(({ key, events }) => [key, events]), Array(12).fill([requests[0].key, ['first']]));
     assert.deepEqual([stored, reports], [['first', 'second'], []]);
   });
 
@@ -78,7 +78,7 @@ for (const kind of ['spool', 'memory']) {
     producer.send('bad');
     await assert.rejects(producer.close(), BatchRefused);
     assert.deepEqual([stored, reports.map(({ events }) => events.map((event) => String(Buffer.from(event))))], [['good'], [['with it', 'bad'], ['bad']]]);
-    assert.deepEqual(requests.map(({ number }) => number), [1, 1, 2], 'a gap in the numbers would look like a loss');
+    assert.deepEqual(requests.map(({ number }) => number), [1, 2, 1, 2, 3], 'each refusal closes its writer');
     if (spool) assert.deepEqual([readFileSync(reports[0].path), readdirSync(spool)], [requests[0].body, ['refused']]);
   });
 
@@ -119,7 +119,7 @@ test('a producer whose number is taken goes on under a new writer, and says so',
 });
 
 test('a forgotten writer is a loss only if the ledger had to remember it', () => {
-  const [minute, day] = [60_000, 86_400_000];
+  const [minute, day, start] = [60_000, 86_400_000, Date.UTC(2026, 0)];
   for (const [first, idleMs, retriedAfterMs, second, lost, mayBeDoubled] of [
     ['unknown', minute, undefined, 'unknown', 'some', false],
     ['unknown', minute, 1, 'unknown', 'some', true],
@@ -134,8 +134,8 @@ test('a forgotten writer is a loss only if the ledger had to remember it', () =>
     [null, minute, 6 * minute, null, 0, true],
   ]) {
     const writer = new Writer();
-    assert.deepEqual(writer.judge(first, { ticket: writer.nextTicket(0), mayBeStored: true }, 0), { lost: 0, mayBeDoubled: false });
-    const verdict = writer.judge(second, { ticket: writer.nextTicket(idleMs), mayBeStored: retriedAfterMs !== undefined }, idleMs + (retriedAfterMs ?? 0));
+    assert.deepEqual(writer.judge(first, { ticket: writer.nextTicket(start), mayBeStored: true }, start), { lost: 0, mayBeDoubled: false });
+    const verdict = writer.judge(second, { ticket: writer.nextTicket(start + idleMs), mayBeStored: retriedAfterMs !== undefined }, start + idleMs + (retriedAfterMs ?? 0));
     assert.deepEqual(verdict, { lost, mayBeDoubled }, JSON.stringify([first, idleMs, retriedAfterMs, second]));
   }
 });

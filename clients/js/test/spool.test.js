@@ -49,7 +49,10 @@ function leave(spool, files, { stream = 'shop', created = 1, owner = DEAD, versi
 }
 
 const waiting = (index) => `${String(index).padStart(12, '0')}.events`;
-const numbered = (index, number, ageMs = 0) => waiting(index).replace('events', `${OLD_WRITER}.${number}.${Date.now() - ageMs}.batch`);
+/** The ledger has shown `knownAgeMs` ago that it keeps the writer, or never if that is null. */
+function numbered(index, number, ageMs = 0, knownAgeMs = number > 1 ? ageMs : null) {
+  return waiting(index).replace('events', `${OLD_WRITER}.${number}.${Date.now() - ageMs}.${knownAgeMs === null ? 0 : Date.now() - knownAgeMs}.batch`);
+}
 
 async function begin(t, script) {
   const [ledger, spool, reports] = [await startScripted(t, script), join(await temporary(t), 'spool'), []];
@@ -122,6 +125,48 @@ test('what dead producers have left goes first, oldest first, and a numbered bat
   assert.deepEqual([reports, readdirSync(spool)], [[], []]);
 });
 
+test('a found writer is closed only after its last batch, even if another batch comes between', { timeout }, async (t) => {
+  const { spool, open, requests, reports } = await begin(t);
+  leave(spool, { [numbered(0, 5)]: fileOf(['a']), [numbered(2, 6)]: fileOf(['c']), [waiting(1)]: fileOf(['b']) });
+  await open().close();
+  assert.deepEqual(requests.filter(({ writer }) => writer === OLD_WRITER).map(({ number, keep }) => [number, keep]), [[5, true], [6, true], [7, false]]);
+  assert.deepEqual(reports, []);
+});
+
+test('an adopter takes an unknown writer for a loss only if the ledger has shown that it keeps it', { timeout }, async (t) => {
+  for (const [writer, expected] of [[null, []], ['unknown', ['batches-lost', 'may-be-doubled']]]) {
+    const { spool, open, requests } = await begin(t, ({ number }) => (number === 1 ? { writer } : problem(503, 'no-quorum')));
+    const producer = open({}, 1);
+    producer.send('a');
+    await producer.flush({ timeoutMs: timeout });
+    producer.send('b');
+    await until(() => requests.length > 1);
+    await producer.close();
+    assert.equal(requests[1].writer, requests[0].writer);
+    const later = await begin(t, ({ keep }) => (keep ? { writer: 'unknown' } : undefined));
+    await later.open({ spool }).close();
+    assert.deepEqual([later.stored, later.types()], [['b'], expected]);
+  }
+});
+
+test('a writer is closed also after a refusal, and the answer shows a restore', { timeout }, async (t) => {
+  for (const [last, writer, expected] of [
+    ['good', 'unseen=1', ['batches-lost']],
+    ['good', 'unknown', ['batches-lost']],
+    ['bad', 'unseen=1', ['too-large']],
+    ['bad', 'unseen=2', ['too-large', 'batches-lost']],
+    ['bad', 'unknown', ['too-large', 'batches-lost']],
+  ]) {
+    const { open, requests, types } = await begin(t, ({ events, keep }) => (events.includes('bad') ? problem(413, 'too-large') : keep ? undefined : { writer }));
+    const producer = open();
+    producer.send('first');
+    await producer.flush();
+    producer.send(last);
+    await producer.close().catch(() => undefined);
+    assert.deepEqual([requests.map(({ keep }) => keep), types()], [[true, true, false], expected], `${last} ${writer}`);
+  }
+});
+
 test('a torn tail stays silent after its file has got a number', { timeout }, async (t) => {
   let isDown = true;
   const { spool, open, requests, stored, types } = await begin(t, () => (isDown ? problem(503, 'no-quorum') : undefined));
@@ -145,24 +190,29 @@ test('a damaged file is kept and reported, and its intact events are sent', { ti
 });
 
 test('a found batch is reported if the ledger cannot tell whether it has it', { timeout }, async (t) => {
-  for (const [number, ageMs, answer, expected] of [
+  for (const [number, ageMs, answer, expected, knownAgeMs] of [
     [1, DAY_MS, { writer: 'unknown' }, []],
     [1, 8 * DAY_MS, { writer: 'unknown' }, ['may-be-doubled']],
     [3, 8 * DAY_MS, { writer: 'unknown' }, ['may-be-doubled']],
     [3, 8 * DAY_MS, { writer: 'next' }, []],
     [3, DAY_MS, { writer: 'unknown' }, ['batches-lost', 'may-be-doubled']],
     [3, DAY_MS, { writer: 'unseen=1' }, ['batches-lost']],
+    // A rest and an outage have together outlasted the writer's row.
+    [3, 4 * DAY_MS, { writer: 'unknown' }, [], 8 * DAY_MS],
+    // The ledger has begun to number writes.
+    [3, 0, { writer: 'unknown' }, [], null],
+    [3, 600_000, { writer: 'unknown' }, ['may-be-doubled'], null],
     [3, 0, { writer: null }, []],
     [3, 600_000, { writer: null }, ['may-be-doubled']],
     [3, 0, problem(409, 'stale-number'), ['may-be-doubled']],
     [3, 0, problem(422, 'idempotency-mismatch'), ['may-be-doubled']],
   ]) {
     const { spool, open, requests, stored, types } = await begin(t, ({ writer, keep }) => (writer === OLD_WRITER && keep ? answer : undefined));
-    leave(spool, { [numbered(0, number, ageMs)]: fileOf(['a']) });
+    leave(spool, { [numbered(0, number, ageMs, knownAgeMs)]: fileOf(['a']) });
     await open().close();
     assert.deepEqual([stored, types()], [['a'], expected], JSON.stringify([number, ageMs, answer]));
     // Whoever has taken the number may still use the writer.
-    assert.equal(requests.some(({ writer, keep }) => writer === OLD_WRITER && !keep), Boolean(answer.writer));
+    assert.equal(requests.some(({ writer, keep }) => writer === OLD_WRITER && !keep), !answer.status);
   }
 });
 

@@ -8,7 +8,9 @@ import re
 import shutil
 import stat
 import time
+from contextlib import suppress
 from pathlib import Path
+from secrets import token_hex
 from threading import Event, Thread
 from typing import Any, Iterator, List, Optional
 
@@ -27,6 +29,7 @@ from scribe_ledger import (
     ScribeError,
     SpoolFull,
 )
+from scribe_ledger.producer.frames import frame_of
 
 
 @pytest.fixture(params=["spool", "memory"])
@@ -206,6 +209,7 @@ def test_any_other_failure_is_retried_under_the_same_number(
     monkeypatch.setattr("scribe_ledger.failover._TOLD_AFTER_SECONDS", 600)
     pages = [Answer(status, "text/html", {"headers": {}, "body": "<html>"}) for status in (200, 302, 400, 413)]
     types = [(400, "tls-required"), (401, ""), (403, ""), (404, ""), (429, ""), (500, ""), (503, "idempotency-full")]
+    pages += [Answer.problem(status, "of-a-gateway") for status in (400, 413, 415)]
     failures, keys = [None, *pages, *(Answer.problem(*each) for each in types * 2)], []
 
     def script(request: Request) -> Optional[Answer]:
@@ -217,7 +221,7 @@ def test_any_other_failure_is_retried_under_the_same_number(
     with Client(relay.url).producer(stream, spool=None, on_error=reports.append) as producer:
         producer.send("once")
         producer.flush()
-        assert (len(keys), len(set(keys))) == (20, 1)
+        assert (len(keys), len(set(keys))) == (23, 1)
     assert "idempotency-full" in str(reports.pop())
     assert texts(node, stream) == ["once"]
 
@@ -243,6 +247,11 @@ def test_a_lasting_failure_is_reported_whatever_on_error_does(
     assert f"keeps its events: no answer from {nobody}" in capfd.readouterr().err
 
 
+def _as_unknown(answer: Answer) -> Answer:
+    answer.tree["headers"]["scribe-writer"] = "unknown"
+    return answer
+
+
 def test_a_ledger_that_starts_to_number_and_a_long_rest_cause_no_report(
     node: Node, relay: Relay, stream: str, monkeypatch: pytest.MonkeyPatch, reports: List[ScribeError]
 ) -> None:
@@ -252,6 +261,8 @@ def test_a_ledger_that_starts_to_number_and_a_long_rest_cause_no_report(
         keys.append(request.headers["idempotency-key"].split("/", 2)[2])
         if len(keys) <= 2:
             request.headers["idempotency-key"] += "/as an ordinary key"
+        if len(keys) == 5:
+            return _as_unknown(request.send(node))
         return request.send(node)
 
     relay.script = script
@@ -261,8 +272,72 @@ def test_a_ledger_that_starts_to_number_and_a_long_rest_cause_no_report(
                 monkeypatch.setattr("scribe_ledger.producer.sender.time", lambda: time.time() + 8 * 86_400)
             producer.send(event)
             producer.flush()
-    assert keys == ["1/keep", "1/keep", "1/keep", "2/keep", "3", "1/keep", "2"]
+    assert keys == ["1/keep", "2/keep", "3/keep", "4/keep", "5/keep", "6"]
     assert texts(node, stream) == list("abcde")
+
+
+@pytest.mark.parametrize("has_header", [False, True])
+def test_an_adopter_takes_an_unknown_writer_for_a_loss_only_if_the_ledger_has_shown_that_it_keeps_it(
+    node: Node, relay: Relay, stream: str, tmp_path: Path, has_header: bool
+) -> None:
+    def script(request: Request) -> Answer:
+        if not request.headers["idempotency-key"].endswith("/1/keep"):
+            return Answer.problem(503, "no-quorum")
+        request.headers["idempotency-key"] = f"scribe-writer/{token_hex(16)}/1" if has_header else token_hex(16)
+        return request.send(node)
+
+    relay.script = script
+    with Client(relay.url, timeout=0).producer(stream, spool=tmp_path, on_error=lambda _: None) as producer:
+        producer.send("a")
+        producer.flush(timeout=60)
+        producer.send("b")
+        wait_for(lambda: any(tmp_path.glob("*/*.batch")))
+    said: List[ScribeError] = []
+    Client(node.url).producer(stream, spool=tmp_path, on_error=said.append).close()
+    assert texts(node, stream) == ["a", "b"]
+    assert ["has lost" in str(each) for each in said] == ([False, True] if has_header else [])
+
+
+def test_a_found_writer_is_closed_only_after_its_last_batch(
+    node: Node, relay: Relay, stream: str, tmp_path: Path, reports: List[ScribeError]
+) -> None:
+    part, writer, keys = tmp_path / f"v1@{1:013}-{1:08}@{1:016}@{stream}", token_hex(16), []
+    part.mkdir()
+    for number in 1, 2:
+        (part / f"{number:012}.{writer}.{number}.{int(time.time() * 1000)}.0.batch").write_bytes(frame_of(b"event"))
+
+    def script(request: Request) -> Answer:
+        keys.append(request.headers["idempotency-key"].split("/", 2)[2])
+        return request.send(node) if request.body else _as_unknown(request.send(node))
+
+    relay.script = script
+    Client(relay.url).producer(stream, spool=tmp_path, on_error=reports.append).close()
+    assert keys == ["1/keep", "2/keep", "3"]
+    assert "has lost up to 2 " in str(reports.pop())
+
+
+@pytest.mark.parametrize("is_refused", [False, True])
+@pytest.mark.parametrize("is_restored", [False, True])
+def test_a_writer_is_closed_also_after_a_refusal_and_the_answer_shows_a_restore(
+    node: Node, relay: Relay, stream: str, is_refused: bool, is_restored: bool, reports: List[ScribeError]
+) -> None:
+    keys = []
+
+    def script(request: Request) -> Answer:
+        keys.append(request.headers["idempotency-key"].split("/", 2)[2])
+        if is_refused and len(keys) == 2:
+            return Answer.problem(413, "too-large")
+        return _as_unknown(request.send(node)) if is_restored and not request.body else request.send(node)
+
+    relay.script = script
+    with Client(relay.url).producer(stream, spool=None, on_error=reports.append) as producer:
+        for event in "ab":
+            producer.send(event)
+            with suppress(BatchRefused):
+                producer.flush()
+    assert keys == ["1/keep", "2/keep", "3"]
+    assert not is_restored or f"has lost up to {2 - is_refused} " in str(reports.pop())
+    assert not is_refused or isinstance(reports.pop(), BatchRefused)
 
 
 def test_a_deleted_spool_comes_back_and_loses_nothing_in_silence(

@@ -219,25 +219,30 @@ def test_an_owner_in_node_lives_while_its_socket_listens(tmp_path: Path, monkeyp
 
 
 @pytest.mark.parametrize(
-    ("writer", "number", "age", "was_sent", "says"),
+    ("writer", "number", "known_age", "doubt_age", "says"),
     [
-        ("unknown", 1, 0, False, []),
-        ("unknown", 1, 6 * DAY, True, []),
-        ("next", 5, 30 * DAY, True, []),
-        ("unknown", 1, 8 * DAY, True, ["doubled"]),
-        ("unknown", 5, 8 * DAY, True, ["doubled"]),
-        ("unknown", 5, 8 * DAY, False, []),
-        ("unknown", 5, 0, False, ["lost 4 "]),
-        ("unknown", 5, 0, True, ["doubled", "lost 4 "]),
-        ("unseen=2", 5, 0, True, ["lost 2 "]),
-        (None, 1, 290, True, []),
-        (None, 1, 310, True, ["doubled"]),
-        (None, 1, 310, False, []),
+        ("unknown", 1, None, None, []),
+        ("unknown", 1, None, 6 * DAY, []),
+        ("next", 5, 30 * DAY, 30 * DAY, []),
+        ("unknown", 1, None, 8 * DAY, ["doubled"]),
+        ("unknown", 5, 8 * DAY, 8 * DAY, ["doubled"]),
+        ("unknown", 5, 8 * DAY, None, []),
+        ("unknown", 5, 0, None, ["lost up to 4 "]),
+        ("unknown", 5, 0, 0, ["doubled", "lost up to 4 "]),
+        # A rest and an outage have together outlasted the writer's row.
+        ("unknown", 5, 8 * DAY, 4 * DAY, []),
+        # The ledger has begun to number writes.
+        ("unknown", 5, None, 290, []),
+        ("unknown", 5, None, 310, ["doubled"]),
+        ("unseen=2", 5, 0, 0, ["lost up to 2 "]),
+        (None, 1, None, 290, []),
+        (None, 1, None, 310, ["doubled"]),
+        (None, 1, None, None, []),
     ],
 )
 def test_an_acknowledgement_is_doubted_only_with_a_reason(
-    writer: Optional[str], number: int, age: int, was_sent: bool, says: List[str]
+    writer: Optional[str], number: int, known_age: Optional[int], doubt_age: Optional[int], says: List[str]
 ) -> None:
-    reports = doubts_of(writer, number, age, age if was_sent else None, "3 events")
+    reports = doubts_of(writer, number, known_age, doubt_age, "3 events")
     assert len(reports) == len(says)
     assert all(word in report for word, report in zip(says, reports))

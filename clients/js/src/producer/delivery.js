@@ -3,7 +3,7 @@
  *
  * ```text
  * read ─► number ─► send ─┬─► acknowledged ──────► remove
- *           ▲             ├─► refused for good ──► keep the body, remove, draw a new writer
+ *           ▲             ├─► refused for good ──► keep the body, remove, close the writer
  *           └─────────────┴─► number taken
  * ```
  *
@@ -41,7 +41,7 @@ import { Writer } from './writer.js';
  */
 
 /** The ledger's own objections to a body. Its other answers with these statuses, such as `tls-required`, end with a change of settings. */
-const REFUSALS = ['malformed', 'too-large', 'unsupported-media-type'];
+const REFUSALS = ['400 malformed', '413 too-large', '415 unsupported-media-type'];
 
 /** A server has this long to answer, and a millisecond more for so many bytes. */
 export const PATIENCE_MS = 3_000;
@@ -94,7 +94,7 @@ export class Delivery {
     try {
       await this.#send(job);
     } catch (error) {
-      if (error instanceof ServerError && REFUSALS.includes(error.type)) {
+      if (error instanceof ServerError && REFUSALS.includes(`${error.status} ${error.type}`)) {
         await this.#setAside(job, error);
         return;
       }
@@ -102,8 +102,7 @@ export class Delivery {
       throw error;
     }
     this.#remove(job);
-    const isLastOfWriter = job.writer !== this.#writer && this.#store.queue.first?.ticket?.writer !== job.writer.id;
-    if (isLastOfWriter) await this.#close(job.writer);
+    if (job.writer !== this.#writer) await this.#close(job.writer);
   }
 
   /** Ends the attempt that is under way. */
@@ -191,6 +190,7 @@ export class Delivery {
     if (job.writer === this.#writer) this.#writer = new Writer();
     this.#reports.fail(error);
     this.#remove(job);
+    await this.#close(job.writer, true);
   }
 
   /** @param {Job} job */
@@ -200,19 +200,21 @@ export class Delivery {
   }
 
   /**
-   * Lets the ledger forget a writer after minutes instead of days. Nothing depends on it.
+   * Lets the ledger forget a writer after minutes instead of days. Only the answer can show a restore after the last batch.
    *
    * @param {Writer} writer
+   * @param {boolean} [followsRefusal]
    */
-  async #close(writer) {
-    if (!writer.hasRow) return;
+  async #close(writer, followsRefusal) {
+    // After a power cut, the writer's next batch may be there with its number, too.
+    if (writer.number === 0 || this.#store.queue.batches.some(({ ticket }) => ticket?.writer === writer.id)) return;
     try {
       // A batch that came back after a power cut would find its number taken.
       await this.#store.settle();
       const ticket = writer.nextTicket(Date.now());
       const headers = { 'content-type': FRAMES, 'idempotency-key': numberedKey(writer.id, ticket.number) };
       const answer = await this.#link.once({ method: 'POST', path: appendPath(this.#stream), headers, body: new Uint8Array() }, CLOSING_MS);
-      this.#reportLoss(writer.judge(answer.headers.get('scribe-writer'), { ticket, mayBeStored: false }, Date.now()).lost);
+      this.#reportLoss(writer.judge(answer.headers.get('scribe-writer'), { ticket, mayBeStored: false, followsRefusal }, Date.now()).lost);
     } catch {
       // The writer's row then lasts for its seven days.
     }

@@ -15,6 +15,7 @@ import { VALUE_BYTES_MAX } from '../records.js';
  * @property {string} writer
  * @property {number} number
  * @property {number} sentMs When the batch got it.
+ * @property {number} knownMs When the ledger had last shown that it keeps the writer, or 0 if it never had.
  *
  * @typedef {object} Batch
  * @property {number} bytes Of its events, and {@link EVENT_HEAD_BYTES} for each.

@@ -5,7 +5,8 @@
  * OWNER.lock                          held for as long as a producer lives
  * v1@CREATED-ID@OWNER@STREAM/         a part: the batches of one producer, which is renamed to its adopter
  *     INDEX.events                    a batch that is being filled, or waits
- *     INDEX.WRITER.NUMBER.SENT.batch  the same file once it has a number; it never changes again
+ *     INDEX.WRITER.NUMBER.SENT.KNOWN.batch
+ *                                     the same file once it has a number; it never changes again
  * refused/SENT-STREAM-ID-INDEX.batch  the body of a refused request; with `.damaged`, a file as it was found
  * ```
  *
@@ -57,16 +58,16 @@ export function readPartName(name) {
 const indexName = (index) => String(index).padStart(12, '0');
 
 /** @param {{ index: number, ticket?: Ticket }} batch */
-export const batchName = ({ index, ticket }) => `${indexName(index)}.${ticket ? `${ticket.writer}.${ticket.number}.${timeName(ticket.sentMs)}.batch` : 'events'}`;
+export const batchName = ({ index, ticket }) => `${indexName(index)}.${ticket ? `${ticket.writer}.${ticket.number}.${timeName(ticket.sentMs)}.${ticket.knownMs}.batch` : 'events'}`;
 
 /**
  * @param {string} name
  * @returns {{ index: number, ticket?: Ticket } | undefined}
  */
 export function readBatchName(name) {
-  const [, index, writer, number, sent] = /^(\d{12})\.(?:events|([0-9a-f]{32})\.([1-9]\d{0,14})\.(\d{1,15})\.batch)$/.exec(name) ?? [];
+  const [, index, writer, number, sent, known] = /^(\d{12})\.(?:events|([0-9a-f]{32})\.([1-9]\d{0,14})\.(\d{1,15})\.(\d{1,15})\.batch)$/.exec(name) ?? [];
   if (!index) return undefined;
-  return { index: Number(index), ticket: writer ? { writer, number: Number(number), sentMs: Number(sent) } : undefined };
+  return { index: Number(index), ticket: writer ? { writer, number: Number(number), sentMs: Number(sent), knownMs: Number(known) } : undefined };
 }
 
 /**

@@ -31,7 +31,7 @@ import { batchName, newPart, partName, readBatchName, REFUSED, refusedName } fro
 const ADOPTION_MS = 2_000;
 
 /** The program may be about to open a producer for the part that this one leaves. */
-const LEFT_REPORT_MS = 1_000;
+const LEFT_REPORT_MS = 5_000;
 
 const FAILURE_REPORT_MS = 60_000;
 

@@ -2,43 +2,53 @@
 
 from __future__ import annotations
 
+import re
 from typing import List, Optional
 
 from ..errors import ServerError
 
-#: How long the ledger keeps the row of a writer with ``/keep``, and an ordinary idempotency key by default.
-_KEPT_SECONDS = 7 * 86_400
+#: How long the ledger keeps the row of a writer with ``/keep``, less an hour for clocks that differ.
+_KEPT_SECONDS = 7 * 86_400 - 3_600
+
+#: How long it keeps an ordinary idempotency key by default.
 _WINDOW_SECONDS = 300
 
-#: A writer that was idle for so long is replaced, so the age of a batch bounds that of its writer's row.
-IDLE_SECONDS_MAX = 86_400
+_REFUSALS = ((400, "malformed"), (413, "too-large"), (415, "unsupported-media-type"))
 
 
 def is_refused_for_good(error: ServerError) -> bool:
-    """Whether the batch itself is at fault. A proxy's page says nothing of it, and neither does a wrong URL."""
-    return error.status in (400, 413, 415) and not error.type.startswith("http-") and error.type != "tls-required"
+    """Whether the batch itself is at fault. A gateway's answer says nothing of it, and neither does a wrong URL."""
+    return (error.status, error.type) in _REFUSALS
 
 
-def doubts_of(writer: Optional[str], number: int, age: float, doubt_age: Optional[float], what: str) -> List[str]:
-    """The reports for an acknowledged batch, of which ``what`` speaks.
+def doubts_of(
+    writer: Optional[str],
+    number: int,
+    known_age: Optional[float],
+    doubt_age: Optional[float],
+    what: str,
+    follows_refusal: bool = False,
+) -> List[str]:
+    """The reports for an acknowledged request, of which ``what`` speaks.
 
-    ``writer`` is the header ``Scribe-Writer``. The batch got its number ``age`` seconds ago. ``doubt_age`` is the age
-    of its first attempt that may have been stored, if there was one before the acknowledged attempt.
+    ``writer`` is the header ``Scribe-Writer``. An answer to the writer last had it ``known_age`` seconds ago, if ever.
+    ``doubt_age`` is the age of the first attempt that may have been stored, if there was one before the acknowledged
+    attempt. With ``follows_refusal``, the ledger has refused the number before this one, so that gap is no loss.
     """
     reports = []
+    is_forgotten = writer == "unknown" and known_age is not None and known_age < _KEPT_SECONDS
     if doubt_age is not None:
-        if writer == "unknown" and (number > 1 or doubt_age > _KEPT_SECONDS):
+        if is_forgotten or (writer == "unknown" and doubt_age > _KEPT_SECONDS):
             reports.append(f"{what} may be doubled: they were sent again, and the ledger has forgotten their writer")
-        elif writer is None and doubt_age > _WINDOW_SECONDS:
+        elif doubt_age > _WINDOW_SECONDS and (
+            writer is None or (writer == "unknown" and known_age is None and number > 1)
+        ):
             reports.append(
                 f"{what} may be doubled: they were sent again after {doubt_age:.0f} s, and the ledger does not "
                 "number writes until all its members are upgraded"
             )
-    lost = ""
-    if writer and writer.startswith("unseen="):
-        lost = writer.partition("=")[2]
-    elif writer == "unknown" and number > 1 and age < _KEPT_SECONDS - IDLE_SECONDS_MAX:
-        lost = str(number - 1)
-    if lost:
-        reports.append(f"the ledger has lost {lost} acknowledged batches before {what}, as after a restore")
+    unseen = re.fullmatch(r"unseen=([0-9]+)", writer or "")
+    lost = (int(unseen[1]) if unseen else number - 1 if is_forgotten else 0) - follows_refusal
+    if lost > 0:
+        reports.append(f"the ledger has lost up to {lost} acknowledged batches before {what}, as after a restore")
     return reports

@@ -61,6 +61,8 @@ class Batch:
         self.numbered: Optional[Numbered] = None
         #: The wall clock when it got its number.
         self.numbered_at = 0.0
+        #: The wall clock when the ledger had last shown that it keeps the writer, or 0 if it never had.
+        self.known_at = 0.0
         self.data = b""
         #: Its events, unless it is far back in the backlog, or their order is in doubt.
         self.listed: Optional[List[bytes]] = None
@@ -241,9 +243,11 @@ class Backlog:
     def _read(self, batch: Batch) -> Content:
         return read_frames(batch.data, batch.may_be_torn)
 
-    def number(self, batch: Batch, numbered: Numbered, now: float, events: List[bytes]) -> Optional[ScribeError]:
+    def number(
+        self, batch: Batch, numbered: Numbered, now: float, known_at: float, events: List[bytes]
+    ) -> Optional[ScribeError]:
         """Binds a batch to a number, for whoever sends it later. Returns what is to be reported."""
-        batch.numbered, batch.numbered_at = numbered, now
+        batch.numbered, batch.numbered_at, batch.known_at = numbered, now, known_at
         return None
 
     def set_aside(self, batch: Batch, kind: str, data: bytes) -> Optional[Path]:

@@ -6,7 +6,7 @@ import zlib
 from contextlib import suppress
 from functools import partial
 from time import monotonic, time
-from typing import Callable, List, Optional, Set, TypeVar, Union
+from typing import Callable, List, NamedTuple, Optional, Set, TypeVar, Union
 
 from ..blocking import run
 from ..errors import BatchRefused, ScribeError, ServerError
@@ -14,7 +14,7 @@ from ..failover import TABLE_FULL, Retries, leaves_doubt
 from ..records import read_json, read_number
 from ..transport import Answer, Request
 from ..writes import NUMBER_TAKEN, Numbered, Write, Writes, append_of
-from .answers import IDLE_SECONDS_MAX, doubts_of, is_refused_for_good
+from .answers import doubts_of, is_refused_for_good
 from .backlog import OWN, Backlog, Batch, Released
 from .bells import Bell
 from .frames import Content
@@ -33,6 +33,15 @@ CLOSING_SECONDS = 1.0
 _IDLE_SECONDS = 1.0
 
 
+class _Turn(NamedTuple):
+    """A writer's request."""
+
+    numbered: Numbered
+    #: The wall clock when the ledger last showed that it keeps the writer, or 0 if it never has.
+    known_at: float = 0.0
+    follows_refusal: bool = False
+
+
 class Sender:
     """Numbers, sends and removes batches. Other threads only use the public attributes."""
 
@@ -49,9 +58,8 @@ class Sender:
         self._backlog = backlog
         self._writes = writes
         self._report = report
-        #: The writer's next number. None unless the ledger has a row for the writer.
-        self._next: Optional[Numbered] = None
-        self._numbered_at = 0.0
+        #: The writer's next request, if the ledger has acknowledged its last one.
+        self._next: Optional[_Turn] = None
         self._last_seconds = 0.0
         self._next_due = 0.0
         #: The wall clock at the current batch's first attempt that may have been stored.
@@ -69,7 +77,8 @@ class Sender:
         backlog = self._backlog
         batch = backlog.first()
         if batch is None and self.is_to_rest:
-            self._retire()
+            turn, self._next = self._next, None
+            self._close(turn)
             self.is_to_rest = False
             self._ring()
         elif batch is None:
@@ -81,16 +90,11 @@ class Sender:
             self._deliver(batch)
 
     def _deliver(self, batch: Batch) -> None:
-        backlog, found = self._backlog, batch.numbered
         events = self._read(batch)
-        is_stored = bool(events) and self._send(batch, events)
-        self._persist(lambda _: backlog.remove(batch))
+        closing = self._send(batch, events) if events else None
+        self._persist(lambda _: self._backlog.remove(batch))
         self._ring()
-        if found and is_stored and batch.numbered == found:
-            # After a power cut, the batch that follows may be there with its number, too.
-            others = (each.numbered for each in backlog.batches.copy().values())
-            if all(other is None or other.writer != found.writer for other in others):
-                self._close(found.following())
+        self._close(closing)
 
     def _read(self, batch: Batch) -> List[bytes]:
         def read(_: Retries) -> Optional[Content]:
@@ -111,18 +115,19 @@ class Sender:
             (self._lose if batch.place[0] == OWN else self._report)(damage)
         return content.events
 
-    def _send(self, batch: Batch, events: List[bytes]) -> bool:
-        """Says whether the ledger has stored the events."""
+    def _send(self, batch: Batch, events: List[bytes]) -> Optional[_Turn]:
+        """Sends until the ledger has stored or refused the events. Returns what closes a writer that is done."""
         write = append_of(self._backlog.stream, events)
         what = f"{len(events)} events of stream {self._backlog.stream}"
         packer = zlib.compressobj(1, wbits=31)
         headers = {**write.request.headers, "Content-Encoding": "gzip"}
         request = Request("POST", write.request.path, headers, packer.compress(write.request.body) + packer.flush())
-        found = batch.numbered
+        found = _Turn(batch.numbered, batch.known_at) if batch.numbered else None
         self._doubted_at = batch.numbered_at if found else None
         while True:
-            numbered = found or self._take_number()
-            self._persist(partial(self._number, batch, numbered, events))
+            turn = found or self._take_turn()
+            numbered = turn.numbered
+            self._persist(partial(self._number, batch, turn, events))
             named = self._writes.named(request, f"{numbered.key}/keep")
             is_new_writer = found is None and numbered.number == 1
             outcome = self._persist(partial(self._attempt, write, named, len(events), is_new_writer))
@@ -130,29 +135,32 @@ class Sender:
                 break
             if outcome.type not in NUMBER_TAKEN:
                 self._refuse(batch, events, write.request.body, outcome)
-                self._close(numbered.following())
-                return False
+                return _Turn(numbered.following(), turn.known_at, follows_refusal=True)
             why = "the ledger has other requests of their writer, as after a copy of the spool has run"
             self._report(ScribeError(f"{what} may be doubled: {why}"))
             found = self._doubted_at = None
-        writer, now = outcome.headers.get("scribe-writer"), time()
-        doubt_age = None if self._doubted_at is None else now - self._doubted_at
-        for text in doubts_of(writer, numbered.number, now - batch.numbered_at, doubt_age, what):
+        self._judge(outcome, turn, self._doubted_at, what)
+        # A repeated answer does not prolong the writer's row.
+        known_at = (self._doubted_at or time()) if outcome.headers.get("scribe-writer") else turn.known_at
+        following = _Turn(numbered.following(), known_at)
+        if found:
+            return following
+        self._next = following
+        return None
+
+    def _judge(self, answer: Answer, turn: _Turn, doubted_at: Optional[float], what: str) -> None:
+        known_age, doubt_age = (time() - at if at else None for at in (turn.known_at, doubted_at))
+        writer = answer.headers.get("scribe-writer")
+        for text in doubts_of(writer, turn.numbered.number, known_age, doubt_age, what, turn.follows_refusal):
             self._report(ScribeError(text))
-        # A ledger that took the key as an ordinary one would later call the writer unknown, as after a restore.
-        if writer and not found:
-            self._next = numbered.following()
-        return True
 
-    def _take_number(self) -> Numbered:
+    def _take_turn(self) -> _Turn:
         """Only an acknowledgement gives the writer back."""
-        if time() - self._numbered_at > IDLE_SECONDS_MAX:
-            self._retire()
-        numbered, self._next, self._numbered_at = self._next or Numbered.draw(), None, time()
-        return numbered
+        turn, self._next = self._next or _Turn(Numbered.draw()), None
+        return turn
 
-    def _number(self, batch: Batch, numbered: Numbered, events: List[bytes], _: Retries) -> None:
-        if report := self._backlog.number(batch, numbered, time(), events):
+    def _number(self, batch: Batch, turn: _Turn, events: List[bytes], _: Retries) -> None:
+        if report := self._backlog.number(batch, turn.numbered, time(), turn.known_at, events):
             self._report(report)
 
     def _attempt(
@@ -194,24 +202,20 @@ class Sender:
         refusal = BatchRefused(error.status, error.type, f"{what}: {error.detail}")
         refusal.events, refusal.path = events, path
         self._lose(refusal)
-        # The writer may only be closed once the batch is gone.
-        self._persist(lambda _: self._backlog.remove(batch))
-        self._ring()
 
-    def _retire(self) -> None:
-        numbered, self._next = self._next, None
-        if numbered and (answer := self._close(numbered)):
-            age, what = time() - self._numbered_at, f"the producer of stream {self._backlog.stream} came to rest"
-            for text in doubts_of(answer.headers.get("scribe-writer"), numbered.number, age, None, what):
-                self._report(ScribeError(text))
-
-    def _close(self, numbered: Numbered) -> Optional[Answer]:
+    def _close(self, turn: Optional[_Turn]) -> None:
         """Lets the ledger forget a writer after the idempotency window. If that fails, it does so after seven days."""
-        request = append_of(self._backlog.stream, []).request.adding({"Idempotency-Key": numbered.key})
+        backlog = self._backlog
+        # After a power cut, the writer's next batch may be there with its number, too.
+        waiting = {each.numbered.writer for each in backlog.batches.copy().values() if each.numbered}
+        if turn is None or turn.numbered.writer in waiting:
+            return
+        request = append_of(backlog.stream, []).request.adding({"Idempotency-Key": turn.numbered.key})
         with suppress(OSError, ScribeError):
-            self._backlog.settle()
-            return run(self._writes.failover.once(request, CLOSING_SECONDS))
-        return None
+            backlog.settle()
+            answer = run(self._writes.failover.once(request, CLOSING_SECONDS))
+            # Only this answer can show a restore that came after the last batch.
+            self._judge(answer, turn, None, f"a writer of stream {backlog.stream} was closed")
 
     def _persist(self, attempt: Callable[[Retries], T]) -> T:
         """Repeats a step on the disk or the network until it works."""

@@ -5,7 +5,8 @@
     OWNER.lock                              held while the owner lives
     v1@CREATED-ID@OWNER@STREAM/             a part: the batches of one process. Adopting it renames it
         INDEX.events                        a batch that is being filled, or waits
-        INDEX.WRITER.NUMBER.SENT.batch      the same file once it has a number, and may have been sent
+        INDEX.WRITER.NUMBER.SENT.KNOWN.batch
+                                            the same file once it has a number, and may have been sent
     refused/SENT-STREAM-ID-INDEX.batch      the body of a request that the ledger has refused for good
     refused/SENT-STREAM-ID-INDEX.damaged    a file as it was found
 
@@ -33,7 +34,7 @@ from .owners import Owner, is_dead, remove_if_dead
 _PART = re.compile(r"v1@(?P<part>\d{13}-[0-9a-f]{8})@(?P<owner>[0-9a-f]{16})@(?P<stream>.+)")
 _ANY_PART = re.compile(r"v\d+@(?:.*@(?P<owner>[0-9a-f]{16})(?:@|$))?.*")
 _LOCK = re.compile(r"([0-9a-f]{16})\.lock")
-_FILE = re.compile(r"(\d{12})\.(?:events|([0-9a-f]{32})\.([1-9]\d*)\.(\d+)\.batch)")
+_FILE = re.compile(r"(\d{12})\.(?:events|([0-9a-f]{32})\.([1-9]\d*)\.(\d+)\.(\d+)\.batch)")
 
 #: The producer of another stream gets so long to start, before its parts are reported as left.
 _LEFT_SECONDS = 5.0
@@ -107,9 +108,12 @@ class Spool(Backlog):
                 batch.size, batch.synced_bytes = content.size, 0
             return content._replace(is_damaged=True) if size < batch.size else content
 
-    def number(self, batch: Batch, numbered: Numbered, now: float, events: List[bytes]) -> Optional[ScribeError]:
+    def number(
+        self, batch: Batch, numbered: Numbered, now: float, known_at: float, events: List[bytes]
+    ) -> Optional[ScribeError]:
         assert isinstance(batch, _File)
-        name = f"{batch.place[1]:012}.{numbered.writer}.{numbered.number}.{int(now * 1000)}.batch"
+        times = f"{int(now * 1000)}.{int(known_at * 1000)}"
+        name = f"{batch.place[1]:012}.{numbered.writer}.{numbered.number}.{times}.batch"
         report = None
         with self._change():
             folder = os.path.dirname(batch.path)
@@ -131,7 +135,7 @@ class Spool(Backlog):
                 _write(os.path.join(folder, name), b"".join(map(frame_of, events)))
             if batch.numbered != numbered:
                 batch.path = os.path.join(folder, name)
-                super().number(batch, numbered, now, events)
+                super().number(batch, numbered, now, known_at, events)
             self._unsynced.add(folder)
             self._sync_folders()
             # From here on, whoever finds the batch sends it under this number.
@@ -275,7 +279,8 @@ class Spool(Backlog):
                 batch.end()
                 batch.size, batch.may_be_torn = os.stat(batch.path).st_size, not found[2]
                 if found[2]:
-                    batch.numbered, batch.numbered_at = Numbered(found[2], int(found[3])), int(found[4]) / 1000
+                    batch.numbered = Numbered(found[2], int(found[3]))
+                    batch.numbered_at, batch.known_at = int(found[4]) / 1000, int(found[5]) / 1000
                 batches[batch.place] = batch
             self._unsynced.add(self.path)
             self.batches.update(batches)
