@@ -352,6 +352,8 @@ def planted_bugs(stage: Stage) -> None:
         return answers[-1] if any(answer and answer.status == 200 for answer in answers[:-1]) else None
 
     def misdirect(proxy: Proxy, request: Request) -> Answer | None:
+        # A pipe's events count as taken once they are seen in the spool or in their stream, where these never arrive.
+        stage.ledger.wait("send has returned", lambda: all(each.returned for each in stage.producers))
         return deliver(proxy, replace(request, path=request.path.replace(stage.stream, "elsewhere")))
 
     for rule, finding in (strip_key, "twice"), (misdirect, "missing"):
