@@ -19,7 +19,7 @@ pub use self::{
     pattern::Pattern,
 };
 use crate::events::{
-    container::{DEPTH_MAX, Kind, recognise, recognise_strictly, tar::Headers},
+    container::{BATCH_ADVICE, DEPTH_MAX, Kind, SPOOL_ADVICE, recognise, recognise_strictly, tar::Headers},
     split::Layout,
 };
 
@@ -196,6 +196,8 @@ fn not_text(kind: Kind) -> io::Error {
     let advice = match kind {
         Kind::Tar => "unpack it, or import its events with --stream",
         Kind::Otlp => "post it to /api/v1/events/STREAM/v1/logs",
+        Kind::Batch => BATCH_ADVICE,
+        Kind::Spool => SPOOL_ADVICE,
         _ => "convert it to text (plain, gzip, zstd or lz4)",
     };
     io::Error::new(io::ErrorKind::InvalidData, format!("the file looks like {}: {advice}", kind.name()))

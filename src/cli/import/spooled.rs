@@ -17,6 +17,7 @@ use std::{
 };
 
 use client::{Producer, ProducerOptions, Spool, Totals};
+use input::events::container::BATCH_ADVICE;
 use proof::stream_name::StreamName;
 use serde_json::json;
 use tokio::{sync::oneshot, time::Instant};
@@ -132,7 +133,11 @@ fn faults(totals: &Totals, spool: &Path) -> Vec<String> {
         (totals.has_unadopted, format!("what an earlier run has left in {spool} could not be read")),
         (
             totals.refused > 0,
-            format!("the ledger refused {}, now in {}", counted(totals.refused, "event"), refused.display()),
+            format!(
+                "the ledger refused {}, now in {} (once the ledger can take such a file, {BATCH_ADVICE})",
+                counted(totals.refused, "event"),
+                refused.display()
+            ),
         ),
         (
             totals.damaged_files > 0,

@@ -253,7 +253,14 @@ impl<'a> Sender<'a> {
         );
         let mut report = match kept {
             Some(path) => {
+                let Client { scheme, authority, .. } = &self.servers[self.current];
+                let advice = format!(
+                    "once the ledger can take that file, send it with `curl --data-binary @FILE -H 'Content-Type: {FRAMES}' \
+                     {scheme}://{authority}{}`",
+                    self.path
+                );
                 ClientError::local(BATCH_REFUSED, format!("{what}; the batch is kept as {}", path.display()))
+                    .with_advice(&advice)
             }
             None => ClientError::local(BATCH_REFUSED, what).with_events(events_of_body(&body)),
         };

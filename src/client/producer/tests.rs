@@ -328,6 +328,8 @@ async fn a_refused_batch_is_kept_and_fails_one_flush() {
             false => error.events().to_vec(),
         };
         assert_eq!((error.slug(), kept), (BATCH_REFUSED, vec![Bytes::from("refused")]));
+        let command = format!("vnd.scribe.batch' http://{}/api/v1/events/app`", site.client.authority);
+        assert_eq!(error.detail().contains(&command), is_spooled, "{error}");
         producer.send("next").unwrap();
         producer.close().await.unwrap();
         assert_eq!(site.events(), ["next"]);

@@ -6,8 +6,16 @@ pub mod tar;
 #[cfg(test)]
 pub(crate) mod testing;
 
+use types::VALUE_BYTES_MAX;
+
 /// The most compressions and archives around one text. A compressed file can contain itself.
 pub const DEPTH_MAX: usize = 6;
+
+/// What to do with a [`Kind::Batch`].
+pub const BATCH_ADVICE: &str = "send it with `curl --data-binary @FILE -H 'Content-Type: application/vnd.scribe.batch' URL/api/v1/events/STREAM`";
+/// What to do with a [`Kind::Spool`].
+pub const SPOOL_ADVICE: &str =
+    "only a producer on its spool can send it, and has already taken the intact events of a .damaged file";
 
 /// What some bytes are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +29,10 @@ pub enum Kind {
     Otlp,
     /// `._NAME` or `.DS_Store`, which macOS puts into archives.
     MacMetadata,
+    /// Events in the frames of `application/vnd.scribe.batch`, as a producer keeps a batch that the ledger has refused.
+    Batch,
+    /// Events in the frames of a producer's spool.
+    Spool,
     /// Another format, with its name.
     Binary(&'static str),
 }
@@ -36,6 +48,8 @@ impl Kind {
             Self::Tar => "a tar archive",
             Self::Otlp => "OTLP protobuf",
             Self::MacMetadata => "macOS metadata",
+            Self::Batch => "a batch of events in binary frames",
+            Self::Spool => "a file of a producer's spool",
             Self::Binary(name) => name,
         }
     }
@@ -48,6 +62,8 @@ const MAGIC_NUMBERS: &[(Kind, &[&[u8]])] = &[
     (Kind::Zstd, &[b"\x28\xb5\x2f\xfd", b"\x50\x2a\x4d\x18"]),
     (Kind::Lz4, &[b"\x04\x22\x4d\x18"]),
     (Kind::MacMetadata, &[b"\0\x05\x16\x07", b"\0\0\0\x01Bud1"]),
+    // A put without a key, and the length of its value.
+    (Kind::Batch, &[b"\x01\0\0\0???~"]),
     (Kind::Binary("a Windows event log (evtx)"), &[b"ElfFile\0", b"0\0\0\0LfLe"]),
     (Kind::Binary("a systemd journal"), &[b"LPKSHHRH?\0\0\0"]),
     (Kind::Binary("a ZIP archive or a spreadsheet"), &[b"PK\x03\x04", b"PK\x05\x06"]),
@@ -86,6 +102,10 @@ const MAGIC_NUMBERS: &[(Kind, &[&[u8]])] = &[
 /// Recognises magic numbers; all else is text. None if `start` is too short to tell and more can come. A first line of
 /// text is enough, because a pipe may pause after it.
 pub fn recognise(start: &[u8], is_whole: bool) -> Option<Kind> {
+    // A length can look like the start of any other kind.
+    if is_spool(start) {
+        return Some(Kind::Spool);
+    }
     if start.starts_with(b"{\"") {
         return Some(Kind::Text);
     }
@@ -119,6 +139,12 @@ fn matches(pattern: &[u8], start: &[u8]) -> Option<bool> {
         _ => expected == byte,
     });
     (!agrees || start.len() >= pattern.len()).then_some(agrees)
+}
+
+/// A spool's frame begins with a length and its inverse. These eight bytes are not awaited, because a line can be shorter.
+fn is_spool(start: &[u8]) -> bool {
+    let word = |at: usize| start.get(at..)?.first_chunk().copied().map(u32::from_le_bytes);
+    word(0).is_some_and(|length| length as usize <= VALUE_BYTES_MAX && word(4) == Some(!length))
 }
 
 /// OTLP has no magic number, but begins with messages inside each other: the request's first entry, its resource, an

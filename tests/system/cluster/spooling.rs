@@ -3,7 +3,7 @@
 use std::{
     fs,
     io::{BufRead, BufReader, Write},
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::{Child, Command, Stdio},
 };
 
@@ -123,9 +123,49 @@ fn events_that_are_too_large_are_told_of_and_stop_no_others() {
         write(&mut import, text);
     }
     let said = exits_with(&import.wait_with_output().unwrap(), 3);
-    for part in ["1 over-long line left out", "the ledger refused 1 event", "3 events added"] {
+    for part in [
+        "1 over-long line left out",
+        "the ledger refused 1 event",
+        "curl --data-binary @FILE",
+        "3 events added",
+    ] {
         assert!(said.lines().last().unwrap().contains(part), "{said}");
     }
     assert_eq!(events(&node), ["first line", "second", "third"]);
     assert_eq!(fs::read_dir(site.spool().join("refused")).unwrap().count(), 1);
+}
+
+#[test]
+fn a_producers_files_are_not_taken_for_text() {
+    let site = Site::new();
+    let node = site.spec.start_ready();
+    let batch = b"\x01\0\0\0\x07\0\0\0one\ntwo";
+    let damaged = b"\x07\0\0\0\xf8\xff\xff\xff\0\0\0\0one\ntwo";
+    for (name, bytes, advice) in [
+        ("1.batch", &batch[..], "-H 'Content-Type: application/vnd.scribe.batch' URL/api/v1/events/STREAM"),
+        ("1.damaged", &damaged[..], "a producer's spool"),
+    ] {
+        let refused = tempfile::tempdir().unwrap();
+        let file = refused.path().join(name);
+        fs::write(&file, bytes).unwrap();
+        let mut imports = vec![site.command("")];
+        for input in [file.as_path(), refused.path(), Path::new("-")] {
+            let mut import = programs::scribe();
+            import.args(["--server", &node.url(), "import", "--stream", "app"]).arg(input);
+            import.env("HOME", site.home.path());
+            imports.push(import);
+        }
+        for mut import in imports {
+            let said = exits_with(&import.stdin(fs::File::open(&file).unwrap()).output().unwrap(), 2);
+            assert!(said.contains(advice), "{said}");
+        }
+        let as_curl = [("Content-Type", "application/x-www-form-urlencoded")];
+        let problem = node
+            .call("POST", "/api/v1/events/app", &as_curl, bytes)
+            .is_problem(415, "unsupported-media-type");
+        assert!(problem["detail"].as_str().unwrap().contains(advice), "{problem}");
+    }
+    node.call("POST", "/api/v1/events/app", &[("Content-Type", "application/vnd.scribe.batch")], batch)
+        .is(200);
+    assert_eq!(events(&node), ["one\ntwo"]);
 }

@@ -70,6 +70,16 @@ fn unknown_binary_data_is_found_only_strictly() {
 }
 
 #[test]
+fn the_frames_of_producers_are_no_text_whatever_their_length() {
+    // 0x227b is written as `{"`.
+    for length in [0, 10, 0x227b, VALUE_BYTES_MAX as u32] {
+        let head = |first: u32, second: u32| [first.to_le_bytes(), second.to_le_bytes()].concat();
+        assert_eq!(recognise(&head(1, length), false), Some(Kind::Batch), "{length}");
+        assert_eq!(recognise(&head(length, !length), false), Some(Kind::Spool), "{length}");
+    }
+}
+
+#[test]
 fn otlp_is_recognised_with_and_without_a_resource() {
     let field = |tag: u8, content: &[u8]| {
         let mut bytes = vec![tag];

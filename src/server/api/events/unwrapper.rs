@@ -11,7 +11,7 @@ use futures_util::future::BoxFuture;
 use input::{
     decode::coding::{Coding, Decoder},
     events::container::{
-        DEPTH_MAX, Kind, declared, recognise, recognise_strictly,
+        BATCH_ADVICE, DEPTH_MAX, Kind, SPOOL_ADVICE, declared, recognise, recognise_strictly,
         tar::{self, Headers, Hidden},
     },
 };
@@ -270,6 +270,8 @@ fn not_text(finding: &str, kind: Kind) -> Problem {
     let advice = match kind {
         Kind::Otlp => "post OTLP logs to /api/v1/events/{stream}/v1/logs, and other events as JSON or text",
         Kind::Tar => "post it to /api/v1/events/{stream} without a suffix, or use `scribe import`",
+        Kind::Batch => BATCH_ADVICE,
+        Kind::Spool => SPOOL_ADVICE,
         _ => "send JSON or text, which may be in gzip, zstd, lz4 or tar",
     };
     Problem::unsupported_media(format!("{finding}: {advice}"), ACCEPTED)
