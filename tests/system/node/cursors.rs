@@ -92,6 +92,7 @@ impl Consumer {
     fn lost(&self, node: &Node, reason: &str) -> (u64, Self) {
         let problem = self.ask(node, "").is_problem(409, "history-lost");
         assert_eq!(problem["reason"], reason, "{problem}");
+        assert!(text(&problem["detail"]).ends_with("use the cursor of this error"), "{problem}");
         (problem["parts_at"].as_u64().unwrap(), Self(Some(text(&problem["cursor"]))))
     }
 }
@@ -203,6 +204,11 @@ fn a_restore_stops_exactly_the_cursors_that_it_has_lost() {
             for cursor in [&seen, &first_lost] {
                 let problem = read(&one, &format!("/api/v1/{path}"), cursor).is_problem(409, "history-lost");
                 assert_eq!(problem["parts_at"], size, "{path}");
+                let detail = text(&problem["detail"]);
+                assert!(
+                    detail.ends_with(&format!("from position {size}")) && !detail.contains("cursor"),
+                    "{detail}"
+                );
                 read(&one, "/api/v1/records", &text(&problem["cursor"])).is(200);
             }
         }

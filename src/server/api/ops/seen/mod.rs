@@ -167,17 +167,19 @@ impl Seen {
             app.backend.barrier(Consistency::Linearizable).await?;
             verdict = Applied::now(app, scope).await?.judge(app, scope, &self).await?;
         }
-        let position = self.position();
+        // A watch or a paged read keeps its cursor out of its caller's sight.
+        let (position, follower) =
+            (self.position(), if self.stream.is_some() { "the cursor" } else { "the read" });
         let (reason, parts_at, what) = match verdict {
             Verdict::Kept => return Ok(self),
             Verdict::OtherLedger => (
                 "other-ledger",
                 Seq(0),
-                "the cursor is of another ledger: check the server's address".to_owned(),
+                format!("{follower} is of another ledger: check the server's address"),
             ),
             Verdict::PartsAt(at) => {
                 let what = format!(
-                    "the ledger was restored or rolled back, and has lost records that the cursor has passed: the cursor is at \
+                    "the ledger was restored or rolled back, and has lost records that {follower} has passed: {follower} is at \
                      position {position}, and only the history before position {at} is known to be the same"
                 );
                 ("restored", at, what)
@@ -273,9 +275,11 @@ impl Seen {
     /// The answer to a lost history, which offers this cursor.
     fn refusal(&self, app: &App, reason: &'static str, parts_at: Seq, what: &str) -> Problem {
         let cursor = self.issue(app);
-        let detail = format!(
-            "{what}. To accept that and go on from position {parts_at}, use the cursor of this error"
-        );
+        let detail = if self.stream.is_some() {
+            format!("{what}. To accept that and go on from position {parts_at}, use the cursor of this error")
+        } else {
+            format!("{what}. To accept that, go on from position {parts_at}")
+        };
         let header = HeaderValue::from_str(&cursor).ok().map(|cursor| (SCRIBE_CURSOR, cursor));
         let problem = Problem::new(Code::HistoryLost, detail)
             .with_member("reason", reason)
