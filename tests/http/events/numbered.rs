@@ -34,14 +34,18 @@ fn a_writers_number_decides_what_becomes_of_its_request() {
             ("1", "a", 409, "", false),
             ("5", "c", stored, "unseen=2", false),
             ("5", "c", stored, "unseen=2", true),
-            ("06", "ordinary", stored, "", false),
+            ("0", "malformed", 400, "", false),
+            ("06", "malformed", 400, "", false),
+            ("6/kep", "malformed", 400, "", false),
         ] {
             let expected = (status, writer.to_owned(), is_replay);
             assert_eq!(send(&node, path, number, &[], body), expected, "{path} {number}");
         }
         let versions =
             || node.get("/api/v1/kv/k/history").is(200).json()["versions"].as_array().unwrap().len();
-        assert_eq!(if path == "/k" { versions() } else { values(&node).len() }, 4);
+        assert_eq!(if path == "/k" { versions() } else { values(&node).len() }, 3);
+        let upper_case = format!("scribe-writer/{}/6", BITS.to_uppercase());
+        node.call("PUT", "/k", &[("Idempotency-Key", &upper_case)], b"").is_problem(400, "malformed");
         node.call("PUT", "/k", &[("Idempotency-Key", &key("4"))], b"").is_problem(409, "stale-number");
     }
 }

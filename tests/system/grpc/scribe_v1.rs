@@ -66,6 +66,8 @@ async fn both_ports_serve_the_records_that_http_serves() {
         assert_eq!((written.seq, written.replayed), (0, replayed));
         assert!(written.receipt.contains("tlog-proof"), "{written:?}");
     }
+    let misnumbered = PutRequest { idempotency_key: format!("scribe-writer/{:032x}/07", 1), ..put("a", "x") };
+    assert_problem(&first.refusal(PUT, misnumbered).await, Code::InvalidArgument, "malformed");
     assert_problem(&first.refusal(PUT, create).await, Code::FailedPrecondition, "precondition-failed");
     assert_eq!(node.get("/a").body, b"1");
     node.put("a", "2");

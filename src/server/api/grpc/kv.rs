@@ -25,7 +25,7 @@ use crate::api::{
         watch::{PrefixWait, start_of, stretch},
         write::{self, Done},
     },
-    request::headers::WriteOptions,
+    request::headers::{WriteOptions, check_numbered},
 };
 
 /// A page ends behind this many bytes, well below the 4 MiB that clients accept by default.
@@ -65,6 +65,7 @@ pub(crate) fn write_options(
             "idempotency_key must be text of at most {IDEMPOTENCY_KEY_BYTES_MAX} bytes"
         )));
     }
+    check_numbered(&idempotency_key)?;
     if !idempotency_key.is_empty() {
         options.idempotency_key = Some(idempotency_key);
     }

@@ -14,7 +14,7 @@ use hyper::{
     },
 };
 use proof::cosignature::WITNESSES_MAX;
-use store::state::batch::Condition;
+use store::state::batch::{Condition, Numbered};
 use types::{
     IDEMPOTENCY_KEY_BYTES_MAX, Seq,
     error::{Code, Error, Result},
@@ -174,11 +174,24 @@ fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>> {
 pub(crate) fn read_idempotency_key(value: &[u8]) -> Result<String> {
     let length_ok = (1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&value.len());
     match std::str::from_utf8(value) {
-        Ok(text) if length_ok && !text.chars().any(char::is_control) => Ok(text.to_owned()),
+        Ok(text) if length_ok && !text.chars().any(char::is_control) => {
+            check_numbered(text).map(|()| text.to_owned())
+        }
         _ => {
             Err(malformed(format!("Idempotency-Key must be text of 1 to {IDEMPOTENCY_KEY_BYTES_MAX} bytes")))
         }
     }
+}
+
+/// Refuses a key that is meant to be numbered and is not. As an ordinary key, it would be forgotten within minutes.
+pub(crate) fn check_numbered(key: &str) -> Result<()> {
+    if key.starts_with("scribe-writer/") && Numbered::of_key(key).is_none() {
+        return Err(malformed(
+            "an idempotency key that begins with scribe-writer/ must be scribe-writer/WRITER/NUMBER or \
+             scribe-writer/WRITER/NUMBER/keep: WRITER is 32 lower-case hex digits, and NUMBER counts from 1, without leading zeros",
+        ));
+    }
+    Ok(())
 }
 
 fn wanted_receipt(headers: &HeaderMap) -> Result<Option<usize>> {
