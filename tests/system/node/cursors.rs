@@ -116,6 +116,17 @@ fn a_consumer_with_a_key_for_one_stream_reads_filters_and_waits() {
     send(&node, "app", "a", 20);
     send(&node, "other", "o", 5);
     assert_eq!(values(&consumer.clone().page(&node, "&query=%7C%3D%22a-7%22")), ["a-7"]);
+    let formatted = Consumer::default().page(&node, "&limit=1&query=%7Cline_format%22x%22");
+    assert_eq!(values(&formatted), ["a-0"]);
+    assert!(formatted["warnings"].to_string().contains("as they are stored: line_format"), "{formatted}");
+    for (query, place) in [
+        ("%7C%20%29", "at column 3:"),
+        ("%20%7C%20%29", "at column 4:"),
+        ("%0A%7C%20%29", "at line 2, column 3:"),
+    ] {
+        let problem = consumer.ask(&node, &format!("&query={query}")).is_problem(400, "malformed");
+        assert!(text(&problem["detail"]).contains(place), "{problem}");
+    }
     assert_eq!(consumer.drain(&node), names("a", 20));
 
     let end = send(&node, "other", "o", 5);

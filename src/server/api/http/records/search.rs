@@ -64,6 +64,8 @@ pub struct Search {
     fingerprint: Option<u32>,
     /// The query, unless an earlier page has had its advice.
     pub advised: Option<query::Query>,
+    /// A stage of a consumer's query that seems to shorten the events. It is part of the advice.
+    trimming_stage: Option<&'static str>,
     /// The selector and the positions of an export, on its first page.
     exported: Option<(Selector, Range<Seq>)>,
     pub searcher: Searcher,
@@ -235,17 +237,21 @@ async fn parse_pipeline(
     stream: &StreamName,
     pipeline: &str,
 ) -> Result<(LogQuery, Reservation)> {
-    if !pipeline.starts_with(['|', '!']) {
+    if !pipeline.trim_start().starts_with(['|', '!']) {
         return Err(malformed(
             r#"a consumer's query is a pipeline without a selector, such as |= "text" or | json | action="refund""#,
         ));
     }
     let selector = Selector::text_of_stream(stream.as_str());
     let parsed = admission.parse(Share::Queries, &format!("{selector} {pipeline}"), LogQuery::parse).await;
-    parsed.map_err(|error| match error.code() {
-        Code::Malformed => malformed(format!("{error} (the query begins with {selector})")),
-        _ => error,
-    })
+    parsed.map_err(|error| without_columns(&error, selector.chars().count() + 1).unwrap_or(error))
+}
+
+/// The parser's error as if the query lacked its first `columns`. `None` if the error names no column of the first line.
+fn without_columns(error: &Error, columns: usize) -> Option<Error> {
+    const START: &str = "invalid query at column ";
+    let (column, why) = error.message().strip_prefix(START)?.split_once(':')?;
+    Some(malformed(format!("{START}{}:{why}", column.parse::<usize>().ok()?.checked_sub(columns)?)))
 }
 
 impl Search {
@@ -340,6 +346,7 @@ impl Search {
             is_by_time,
             fingerprint,
             advised,
+            trimming_stage: None,
             exported,
             searcher,
             app: Arc::clone(app),
@@ -359,7 +366,7 @@ impl Search {
         consistency: Consistency,
     ) -> Result<Self, Problem> {
         let admission = admit(app, &scope).await?;
-        let (log, memory) = match pipeline.map(str::trim).filter(|pipeline| !pipeline.is_empty()) {
+        let (log, memory) = match pipeline.filter(|pipeline| !pipeline.trim().is_empty()) {
             Some(pipeline) => Some(parse_pipeline(&admission, stream, pipeline).await?).unzip(),
             None => (None, None),
         };
@@ -367,6 +374,7 @@ impl Search {
         ops::search::audit_named(app, &scope, &searcher, [stream.clone()].into()).await?;
         let settings = searcher.settings_in(View::Stored).await?;
         let log = log.map(|log| log.with_view(View::Stored));
+        let trimming_stage = log.as_ref().and_then(LogQuery::trimming_stage);
         let advised = log.clone().map(|log| query::Query::Log(log.with_settings(&settings)));
         let log = log.unwrap_or_else(|| LogQuery::new(Selector::of_stream(stream.as_str())));
         let filter = Filter::query(log.with_view(View::Stored)).with_senders().with_settings(&settings);
@@ -378,6 +386,7 @@ impl Search {
             is_by_time: false,
             fingerprint: None,
             advised,
+            trimming_stage,
             exported: None,
             searcher,
             app: Arc::clone(app),
@@ -393,6 +402,11 @@ impl Search {
             Some(query) => self.searcher.advice(query, is_empty).await,
             None => Vec::new(),
         };
+        if let Some(stage) = self.trimming_stage.filter(|_| self.advised.is_some()) {
+            warnings.push(format!(
+                "a consumer gets whole events as they are stored: {stage} changes only what later stages of the query see"
+            ));
+        }
         warnings.extend(self.hits.warnings());
         if let Some((selector, positions)) = &self.exported {
             warnings.extend(self.searcher.erasure_warning(selector, positions.clone()).await);
