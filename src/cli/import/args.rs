@@ -56,7 +56,8 @@ pub(crate) struct ImportArgs {
     /// of a longer event.
     #[arg(long, requires = "stream", conflicts_with_all = ["envelope", "xml_element"], help_heading = "Events (with --stream)")]
     keep_whole: bool,
-    /// Join lines into multi-line events: each line that matches REGEX starts a new event.
+    /// Join lines into multi-line events: each line that matches REGEX starts a new event. In a pipe, the last event waits
+    /// for the next such line or the end of the input, also with --spool.
     #[arg(long, value_name = "REGEX", requires = "stream", conflicts_with = "csv", value_parser = Regex::new)]
     #[arg(help_heading = "Events (with --stream)")]
     multiline: Option<Regex>,
