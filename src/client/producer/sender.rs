@@ -13,7 +13,7 @@ use hyper::{
     header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderValue},
 };
 use tokio::time::{Instant, sleep, timeout};
-use types::{error::Code, plural::counted};
+use types::{error::Code, plural::counted, time::Iso};
 
 use super::{
     frames::events_of_body,
@@ -219,10 +219,11 @@ impl<'a> Sender<'a> {
                 "an earlier attempt got no answer, and the ledger no longer remembers it",
             );
         }
-        self.report_loss(sending.lost_batches(standing, SystemClock.now_ms()));
+        self.report_loss(sending.lost_batches(standing, SystemClock.now_ms()), sending.numbered.known_ms);
     }
 
-    fn report_loss(&self, lost: u64) {
+    /// `known_ms` is when the ledger last showed that it had the writer's batches, or 0.
+    fn report_loss(&self, lost: u64, known_ms: u64) {
         if lost > 0 {
             let mut queue = self.shared.queue.lock();
             queue.totals.lost_batches = queue.totals.lost_batches.saturating_add(lost);
@@ -232,7 +233,14 @@ impl<'a> Sender<'a> {
                 counted(lost, "batch"),
                 self.shared.stream
             );
-            self.shared.report(&ClientError::local(BATCHES_LOST, what));
+            let mut report = ClientError::local(BATCHES_LOST, what);
+            if known_ms > 0 {
+                report = report.with_advice(&format!(
+                    "the lost events are the last ones that were sent up to {}",
+                    Iso(known_ms)
+                ));
+            }
+            self.shared.report(&report);
         }
     }
 
@@ -296,16 +304,28 @@ impl<'a> Sender<'a> {
         if self.shared.directory.iter().any(|directory| directory.sync(&[]).is_err()) {
             return;
         }
-        let (server, turn) = (&self.servers[self.current], numbered.turn);
-        let answer =
-            server.ask(Method::POST, &self.path, headers(turn, false), Bytes::new(), ANSWER_BYTES_MAX);
         // A writer that stays open is forgotten after seven days.
-        if let Ok(Ok((parts, _))) = timeout(CLOSING_PATIENCE, answer).await {
+        if let Ok(Some(standing)) = timeout(CLOSING_PATIENCE, self.post_closing(numbered.turn)).await {
             // Only this answer can show a restore that came after the last batch.
             let sending = Sending { numbered, is_repeated: false };
-            let lost = sending.lost_batches(Standing::of(&parts.headers), SystemClock.now_ms());
-            self.report_loss(lost.saturating_sub(u64::from(follows_refusal)));
+            let lost = sending.lost_batches(standing, SystemClock.now_ms());
+            self.report_loss(lost.saturating_sub(u64::from(follows_refusal)), numbered.known_ms);
         }
+    }
+
+    /// Asks the current server twice, because its kept connection may be to an earlier process, and then the others.
+    async fn post_closing(&self, turn: Turn) -> Option<Standing> {
+        for step in [0].into_iter().chain(0..self.servers.len()) {
+            let server = &self.servers[(self.current + step) % self.servers.len()];
+            let answer =
+                server.ask(Method::POST, &self.path, headers(turn, false), Bytes::new(), ANSWER_BYTES_MAX);
+            if let Ok((parts, _)) = answer.await
+                && parts.status.is_success()
+            {
+                return Some(Standing::of(&parts.headers));
+            }
+        }
+        None
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    convert::Infallible,
     fs,
     io::Read,
     os::unix::{fs::PermissionsExt, net::UnixListener},
@@ -46,6 +45,8 @@ struct Model {
     faults: VecDeque<Fault>,
     /// As behind a proxy that strips `Scribe-Writer`.
     hides_standing: bool,
+    /// The next request meets a connection to a process that is gone.
+    hangs_up: bool,
 }
 
 impl Model {
@@ -106,7 +107,10 @@ impl Site {
                     (request.headers()["idempotency-key"].to_str().unwrap().to_owned(), Vec::new());
                 let compressed = request.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
                 lz4_flex::frame::FrameDecoder::new(&compressed[..]).read_to_end(&mut body).unwrap();
-                Ok::<_, Infallible>(model.lock().answer(&key, events_of_body(&body.into())))
+                if std::mem::take(&mut model.lock().hangs_up) {
+                    return Err(io::Error::other("the server hangs up"));
+                }
+                Ok(model.lock().answer(&key, events_of_body(&body.into())))
             }
         });
         tokio::spawn(async move {
@@ -373,6 +377,20 @@ async fn a_producer_outlives_its_directory_and_tells_of_a_restore_after_its_last
     producer.close().await.unwrap();
     assert_eq!(site.slugs(), [BATCHES_LOST]);
     assert!(site.reports.lock()[0].detail().starts_with("the ledger has lost up to 1 batch "));
+}
+
+#[tokio::test]
+async fn a_dead_connection_hides_no_restore_and_the_report_has_the_time_of_the_last_batch() {
+    let site = Site::new().await;
+    let (producer, before_ms) = (site.producer(), SystemClock.now_ms());
+    store(&producer, "a").await;
+    let stored_ms = before_ms..=SystemClock.now_ms();
+    *site.model.lock() = Model { hangs_up: true, ..Model::default() };
+    producer.close().await.unwrap();
+    assert_eq!(site.slugs(), [BATCHES_LOST]);
+    let report = site.reports.lock()[0].clone();
+    let told_ms = report.detail().rsplit(' ').next().and_then(types::time::parse_time).unwrap();
+    assert!(stored_ms.contains(&told_ms), "{report}");
 }
 
 #[tokio::test]
