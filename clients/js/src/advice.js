@@ -166,3 +166,18 @@ function settingsOf(settings, streams) {
   if (streams === start) return winner ? [{ ...winner, pattern: streams }] : [];
   return [...settings.filter(({ pattern }) => pattern.startsWith(start)), ...(winner ? [winner] : [])];
 }
+
+/**
+ * A number with its noun.
+ *
+ * @param {number} count
+ * @param {string} one
+ */
+export const counted = (count, one, many = `${one}s`) => `${count} ${count === 1 ? one : many}`;
+
+/**
+ * One word of a shell command.
+ *
+ * @param {string} text
+ */
+export const forShell = (text) => `'${text.replaceAll("'", "'\\''")}'`;

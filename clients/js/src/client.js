@@ -10,7 +10,7 @@ import { Consumer } from './consumer.js';
 import { readCounts, readSeries, windowEnd } from './counts.js';
 import { readByDigest } from './digest-reads.js';
 import { refuseClaim } from './erasures.js';
-import { Erased, refuse, ScribeError, ServerError, Undecided } from './errors.js';
+import { advising, Erased, GO_ON, refuse, ScribeError, ServerError, Undecided } from './errors.js';
 import { ProvenKeys } from './key-proofs.js';
 import { Link, PAUSE_MS } from './link.js';
 import { inBrowser } from './memory.js';
@@ -108,7 +108,7 @@ export class Client {
   #link;
   #writers = new WriterPool();
   #host;
-  /** @type {((link: Link, call: (request: Request) => Promise<Answer>) => Verifier) | undefined} */
+  /** @type {((link: Link, call: (request: Request) => Promise<Answer>, pause?: (ms: number) => Promise<void>) => Verifier) | undefined} */
   #newVerifier;
   /** @type {Verifier | undefined} */
   #verifier;
@@ -153,7 +153,7 @@ export class Client {
     if (verify) {
       const policy = witnesses.length > 0 ? new Quorum(witnesses.map(WitnessKey.parse), quorum) : undefined;
       const trust = { keys: [...keys], quorum: policy, storage, state, servers: urls, onClaim: trustErasures ? () => {} : refuseClaim };
-      this.#newVerifier = (link, call) => new Verifier({ ...trust, get: bodies(call), pause: (ms) => turn(link, ms) });
+      this.#newVerifier = (link, call, pause = (ms) => turn(link, ms)) => new Verifier({ ...trust, get: bodies(call), pause });
       this.#verifier = this.#newVerifier(this.#link, (request) => this.#call(request));
       if (complete) this.#proven = new ProvenKeys(bodies((request) => this.#call(request)), this.#verifier, maxAgeMs);
     }
@@ -233,7 +233,7 @@ export class Client {
     const [within, last] = [asBytes(prefix), end === undefined ? undefined : asBytes(end)];
     const query = { prefix: given(within), start: given(asBytes(start)), end: last, limit: page };
     let first = asBytes(start);
-    const get = this.#pages();
+    const get = this.#pages(GO_ON.anew);
     for (let cursor; cursor !== null; ) {
       const answer = await get(withQuery('/api/v1/kv', { cursor, ...query }));
       const document = readJson(answer.body);
@@ -267,7 +267,7 @@ export class Client {
 
   /** @param {Uint8Array} bytes */
   async *#history(bytes) {
-    const get = this.#pages();
+    const get = this.#pages(GO_ON.anew);
     for (let before; ; ) {
       const answer = await this.#find(marked(withQuery(`${keyPath(bytes)}/history`, { before })), get);
       if (!answer) return;
@@ -344,7 +344,7 @@ export class Client {
    * @returns {Consumer}
    */
   consumer(stream, options = {}) {
-    return new Consumer({ link: this.#link.copy(), verifier: this.#verifier, onWarning: this.#onWarning }, stream, options);
+    return new Consumer({ link: this.#link.copy(), newVerifier: this.#newVerifier, onWarning: this.#onWarning }, stream, options);
   }
 
   /**
@@ -375,7 +375,7 @@ export class Client {
     const wanted = new Selection(stream, { since, until, start, end });
     if (closed && !(this.#verifier && wanted.hasEnd)) throw new TypeError('closed: true needs verify: true, and until or end');
     let maySurprise = by === undefined && (since ?? until) !== undefined;
-    const getPage = this.#pages();
+    const getPage = this.#pages(GO_ON.fromPosition);
     const get = async (/** @type {string} */ path) => {
       // After the first answer, the server in use is one that works.
       const answer = await getPage(path);
@@ -435,7 +435,8 @@ export class Client {
   search(query, { since, until, start, end, order, limit, timeField, timeZone, view, by, page, ...unknown } = {}) {
     refuse(unknown);
     const options = { since, until, start, end, order, limit, timeField, timeZone, view, by, page };
-    return new Search(this.#pages(), this.#verifier, query, options, { defaults: this.#defaults, onWarning: this.#onWarning });
+    const get = this.#pages(order === 'desc' || by === 'time' ? GO_ON.anew : GO_ON.fromPosition);
+    return new Search(get, this.#verifier, query, options, { defaults: this.#defaults, onWarning: this.#onWarning });
   }
 
   /**
@@ -491,7 +492,8 @@ export class Client {
     const events = new Events(start ?? (await this.#verifier?.startOfWatch(this.#maxAgeMs)));
     while (!signal?.aborted) {
       const path = withQuery('/api/v1/watch', { prefix: given(within), from: events.next });
-      const stream = await this.#link.open({ method: 'GET', path, headers: { accept: 'text/event-stream', ...events.seen.headers } });
+      const stream = await this.#link.open({ method: 'GET', path, headers: { accept: 'text/event-stream', ...events.seen.headers } })
+        .catch(advising(GO_ON.fromPosition, Boolean(this.#verifier)));
       if (!stream) throw new ScribeError('the server did not return a stream');
       const end = () => stream.close();
       signal?.addEventListener('abort', end);
@@ -527,7 +529,7 @@ export class Client {
   async #erasedRecord(within, { next: from, removed: refused, seen }) {
     if (!(refused instanceof Erased) || from === undefined) throw refused;
     const path = withQuery('/api/v1/records', { prefix: given(within), from, limit: 1, erased: 'mark' });
-    const items = list(readJson((await this.#pages(seen)(path)).body), 'records');
+    const items = list(readJson((await this.#pages(GO_ON.fromPosition, seen)(path)).body), 'records');
     const [record] = items.map((item) => readRecord(item, { valueIsText: true }));
     if (!record?.erased || record.seq < from) throw refused;
     return record;
@@ -606,12 +608,13 @@ export class Client {
   /**
    * Reads the pages of one range, and stops where a restore has lost what they have shown.
    *
+   * @param {string} howToGoOn
    * @param {Seen} [seen]
    * @returns {Get}
    */
-  #pages(seen = new Seen()) {
+  #pages(howToGoOn, seen = new Seen()) {
     return async (path) => {
-      const answer = await this.#call({ method: 'GET', path, headers: seen.headers });
+      const answer = await this.#call({ method: 'GET', path, headers: seen.headers }).catch(advising(howToGoOn, Boolean(this.#verifier)));
       seen.advance(answer.headers.get('scribe-seen'));
       return answer;
     };

@@ -5,7 +5,7 @@
  */
 
 import { kindOf } from './advice.js';
-import { NoAnswer, refuse, ScribeError, ServerError } from './errors.js';
+import { advising, GO_ON, NoAnswer, refuse, ScribeError, ServerError } from './errors.js';
 import { readWarnings } from './logql.js';
 import { Outage } from './outage.js';
 import { quote } from './proof/hash.js';
@@ -15,6 +15,7 @@ import { sleep } from './transport.js';
 
 /** @import { Link } from './link.js' */
 /** @import { Record } from './records.js' */
+/** @import { Answer, Request } from './transport.js' */
 /** @import { Verifier } from './verifying.js' */
 
 /**
@@ -34,6 +35,13 @@ import { sleep } from './transport.js';
 /** How long a server waits for events before it answers with none. */
 const WAIT_MS = 2_000;
 
+/** A hung server is left so long after that wait. Each round in which all servers fail doubles that, up to the maximum or the client's timeout. */
+const PATIENCE_MS = 3_000;
+const PATIENCE_MS_MAX = 16 * PATIENCE_MS;
+
+/** How long the checks wait for the checkpoint of the server that gave a batch, before they ask others, which may hang. */
+const STAY_MS = 1_000;
+
 /** The most that a server allows. A consumer that lags catches up more slowly with smaller batches. */
 const LIMIT = 10_000;
 
@@ -48,6 +56,9 @@ export class Consumer {
   #cursor;
   /** Where the last batch has ended. */
   #position = 0;
+  #patienceMs = PATIENCE_MS;
+  /** When the last batch came. */
+  #answeredAt = 0;
   /** @type {Set<string>} */
   #warned = new Set();
   /** @type {Promise<unknown>} */
@@ -56,17 +67,21 @@ export class Consumer {
   /**
    * Applications call `client.consumer`.
    *
-   * @param {{ link: Link, verifier: Verifier | undefined, onWarning: (warning: string) => void }} client
+   * @param {object} client
+   * @param {Link} client.link The consumer's own.
+   * @param {(link: Link, call: (request: Request) => Promise<Answer>, pause: (ms: number) => Promise<void>) => Verifier} [client.newVerifier]
+   * @param {(warning: string) => void} client.onWarning
    * @param {string} stream
    * @param {ConsumerOptions} options
    */
-  constructor({ link, verifier, onWarning }, stream, { cursor = null, query, limit = LIMIT, signal, ...unknown }) {
+  constructor({ link, newVerifier, onWarning }, stream, { cursor = null, query, limit = LIMIT, signal, ...unknown }) {
     refuse(unknown);
     if (cursor !== null && !isCursor(cursor)) throw new TypeError(`cursor must be that of a batch, or null to begin at the oldest event, not ${quote(cursor)}`);
     if (typeof (query ?? '') !== 'string') throw new TypeError('the query must be a LogQL pipeline such as | json | user="ann"');
     if (!(isUnsigned(limit) && limit > 0)) throw new TypeError(`limit must be at least 1, not ${limit}`);
     this.#link = link;
-    this.#verifier = verifier;
+    // The client's own verifier would ask the client's server, which may hang.
+    this.#verifier = newVerifier?.(link, (request) => link.callWithin(request, this.#patienceMs), (ms) => this.#pause(ms));
     this.#onWarning = onWarning;
     this.#stream = checkName(stream);
     this.#asked = { stream, query: query || undefined, limit, wait_ms: WAIT_MS };
@@ -94,9 +109,11 @@ export class Consumer {
   /** @returns {Promise<IteratorResult<EventBatch, undefined>>} */
   async #next() {
     let outage;
+    let hasTimedOut = false;
     while (!this.#signal?.aborted) {
+      const startedAt = performance.now();
       try {
-        return { done: false, value: await this.#readBatch() };
+        return { done: false, value: await this.#readBatch().catch(advising(GO_ON.fromCursor, Boolean(this.#verifier))) };
       } catch (error) {
         if (!isPassing(error)) throw error;
         if (this.#signal?.aborted) break;
@@ -107,7 +124,13 @@ export class Consumer {
           this.#onWarning(`the consumer of stream ${this.#stream} has failed for ${outage.seconds} s, and keeps trying: ${error.message}`);
         }
         this.#link.turn();
-        await sleep(outage.add(error), this.#signal);
+        const pauseMs = outage.add(error);
+        hasTimedOut ||= performance.now() - startedAt >= this.#patienceMs;
+        if (hasTimedOut && outage.endsRound) {
+          hasTimedOut = false;
+          this.#setPatience(2 * this.#patienceMs);
+        }
+        await sleep(pauseMs, this.#signal);
       }
     }
     return { done: true, value: undefined };
@@ -116,7 +139,10 @@ export class Consumer {
   /** @returns {Promise<EventBatch>} */
   async #readBatch() {
     const path = withQuery('/api/v1/consume', { ...this.#asked, cursor: this.#cursor });
-    const document = readJson((await this.#link.once({ method: 'GET', path }, WAIT_MS + this.#link.patienceMs, this.#signal)).body);
+    const startedAt = performance.now();
+    const { body } = await this.#link.once({ method: 'GET', path }, WAIT_MS + this.#patienceMs, this.#signal);
+    this.#answeredAt = performance.now();
+    const document = readJson(body);
     const { records, from, next, cursor, lag } = document;
     if (!Array.isArray(records) || ![from, next, lag].every(isUnsigned) || !isCursor(cursor)) throw new ScribeError('the response is not a batch of events');
     const events = records.map((item) => readRecord(item, { valueIsText: true }));
@@ -125,7 +151,20 @@ export class Consumer {
     if (document.stream_exists === false) this.#warnOnce(`stream ${this.#stream} does not exist: the consumer waits for its first event`);
     for (const warning of readWarnings(document)) this.#warnOnce(warning);
     [this.#cursor, this.#position] = [cursor, next];
+    // On a slow link, the next batch takes as long.
+    this.#setPatience(2 * (this.#answeredAt - startedAt - WAIT_MS));
     return { events: this.#verifier ? events : events.map(withSender), cursor, lag };
+  }
+
+  /** @param {number} ms */
+  #setPatience(ms) {
+    this.#patienceMs = Math.min(Math.max(ms, PATIENCE_MS), Math.max(PATIENCE_MS_MAX, this.#link.timeoutMs));
+  }
+
+  /** @param {number} ms */
+  #pause(ms) {
+    if (performance.now() >= this.#answeredAt + STAY_MS) this.#link.turn();
+    return sleep(ms);
   }
 
   /**

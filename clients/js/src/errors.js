@@ -62,6 +62,32 @@ export class HistoryLost extends ServerError {
   }
 }
 
+/** How a reader goes on after a loss. Only a read by ascending positions can begin where the histories part. */
+export const GO_ON = {
+  fromPosition: 'read on with { start: error.partsAt }',
+  fromCursor: 'make a consumer with { cursor: error.cursor }',
+  anew: 'repeat the call',
+};
+
+const NEW_TRUST = '. A client with verify refuses a ledger that has lost its remembered checkpoint, so first keep its state as evidence, and make a new client '
+  + 'with a new state, and in keys only the new ones: see "When keys change" in docs/clients.md';
+
+/**
+ * For `catch`: adds to a {@link HistoryLost} how its reader goes on.
+ *
+ * @param {string} how
+ * @param {boolean} verifies
+ * @returns {(error: unknown) => never}
+ */
+export const advising = (how, verifies) => (error) => {
+  if (!(error instanceof HistoryLost)) throw error;
+  const { message, stack } = error;
+  error.message += `. To go on, ${how}${verifies && error.reason !== 'expired' ? NEW_TRUST : ''}`;
+  // Node.js prints the stack of an uncaught error, which has the message as it was.
+  error.stack = stack?.replace(message, () => error.message);
+  throw error;
+};
+
 /** The server says that retention has removed what the call needs. That is no sign of tampering, and only its word unless `isProven`. */
 export class Removed extends ServerError {
   name = 'Removed';

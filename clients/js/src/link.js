@@ -42,6 +42,11 @@ export class Link {
     return this.timeoutMs / (this.servers.length === 1 ? 1 : 3);
   }
 
+  /** That of the server in use. It never has a password. */
+  get url() {
+    return this.servers[this.#server];
+  }
+
   /** A link that begins at the same server, and then changes servers by itself. */
   copy() {
     const copy = new Link(this.servers, this.#headers, this.timeoutMs);
@@ -54,7 +59,18 @@ export class Link {
    * @param {Doubt} [doubt] Is filled in.
    */
   async call(request, doubt) {
-    const [answer] = await this.#ask(request, async (...how) => [await exchange(...how), undefined], doubt);
+    const [answer] = await this.#ask(request, whole, doubt);
+    return answer;
+  }
+
+  /**
+   * As {@link Link.call}, where each server has so long, whatever the client's timeout is.
+   *
+   * @param {Request} request
+   * @param {number} patienceMs
+   */
+  async callWithin(request, patienceMs) {
+    const [answer] = await this.#ask(request, whole, undefined, { patienceMs, timeoutMs: patienceMs * this.servers.length });
     return answer;
   }
 
@@ -97,11 +113,12 @@ export class Link {
    * @param {Request} request
    * @param {(server: string, request: Request, timeoutMs: number) => Promise<[Answer, Stream | undefined]>} send
    * @param {Doubt} [doubt]
+   * @param {{ patienceMs: number, timeoutMs: number }} [limits]
    * @returns {Promise<[Answer, Stream | undefined]>}
    */
-  async #ask(request, send, doubt = { mayHaveArrived: false }) {
+  async #ask(request, send, doubt = { mayHaveArrived: false }, { patienceMs, timeoutMs } = this) {
     const sent = this.#withHeaders(request);
-    const deadline = performance.now() + this.timeoutMs;
+    const deadline = performance.now() + timeoutMs;
     let mayBeWritten = false;
     let refused;
     for (let attempt = 0; ; attempt += 1) {
@@ -111,7 +128,7 @@ export class Link {
       let wait = attempt < this.servers.length ? 0 : Math.min(PAUSE_MS * 2 ** attempt, PAUSE_MS_MAX);
       let failure;
       try {
-        const [answer, stream] = await send(this.servers[server], sent, Math.max(Math.min(this.patienceMs, deadline - performance.now()), 1));
+        const [answer, stream] = await send(this.servers[server], sent, Math.max(Math.min(patienceMs, deadline - performance.now()), 1));
         if (isSuccess(answer)) return [answer, stream];
         failure = refusal(answer);
         refused = failure;
@@ -136,6 +153,9 @@ export class Link {
     }
   }
 }
+
+/** @type {typeof open} */
+const whole = async (...how) => [await exchange(...how), undefined];
 
 /** @param {Answer} answer */
 const isSuccess = ({ status }) => status >= 200 && status < 300;

@@ -10,6 +10,7 @@ import { mkdir, open, readFile, rm } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import { dirname, isAbsolute, join } from 'node:path';
 
+import { forShell } from './advice.js';
 import { Client as BrowserClient } from './client.js';
 import { nodeJs } from './producer/node-host.js';
 
@@ -48,7 +49,7 @@ const inFiles = {
     }
   },
 
-  removal: (paths) => `rm ${paths.map((path) => `'${path.replaceAll("'", "'\\''")}'`).join(' ')}`,
+  removal: (paths) => `rm ${paths.map(forShell).join(' ')}`,
 };
 
 /** @param {string} path */

@@ -36,6 +36,11 @@ export class Outage {
     return this.#failures >= this.#serverCount;
   }
 
+  /** Whether each server has failed equally often. */
+  get endsRound() {
+    return this.#failures % this.#serverCount === 0;
+  }
+
   /**
    * Counts a failure, and returns the pause before the next attempt. Each server is asked before one is asked again.
    *
@@ -43,7 +48,7 @@ export class Outage {
    */
   add(failure) {
     this.#failures += 1;
-    if (this.#failures % this.#serverCount !== 0) return 0;
+    if (!this.endsRound) return 0;
     const asked = (failure instanceof ServerError && Number(failure.retryAfterMs)) || 0;
     const pause = Math.min(PAUSE_MS * 2 ** (this.#failures / this.#serverCount), PAUSE_MS_MAX);
     // Partly by chance, so that many clients do not come at once.

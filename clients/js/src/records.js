@@ -146,15 +146,32 @@ export const marked = (path) => `${path}${path.includes('?') ? '&' : '?'}erased=
  * @param {Bytes} text
  * @returns {Uint8Array}
  */
-export function asBytes(text) {
-  checkBytes(text);
+export const asBytes = (text) => bytesOf(text, 'a key or value');
+
+/**
+ * As {@link asBytes}, for an event.
+ *
+ * @param {Bytes} event
+ */
+export const eventBytes = (event) => bytesOf(event, 'an event');
+
+/**
+ * @param {Bytes} text
+ * @param {string} what
+ * @returns {Uint8Array}
+ */
+function bytesOf(text, what) {
+  checkBytes(text, what);
   return typeof text === 'string' ? toUtf8(text) : text;
 }
 
-/** @param {Bytes} text */
-export function checkBytes(text) {
+/**
+ * @param {Bytes} text
+ * @param {string} what Names it in the error.
+ */
+export function checkBytes(text, what) {
   if (text instanceof Uint8Array) return;
-  if (typeof text !== 'string') throw new TypeError(`a key or value must be text or a Uint8Array, not ${quote(text)}: use JSON.stringify() for an object`);
+  if (typeof text !== 'string') throw new TypeError(`${what} must be text or a Uint8Array, not ${quote(text)}: use JSON.stringify() for an object`);
   // Half a character would become another text.
   if (/\p{Surrogate}/u.test(text)) throw new TypeError(`the text that begins with ${quote(text)} has a lone surrogate: use toWellFormed() or JSON.stringify()`);
 }

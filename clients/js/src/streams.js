@@ -6,7 +6,7 @@
 
 import { Expired } from './errors.js';
 import { isSame, quote, toUtf8 } from './proof/hash.js';
-import { asBytes, withQuery } from './records.js';
+import { eventBytes, withQuery } from './records.js';
 import { toMs } from './times.js';
 
 /** @import { Bytes, Record } from './records.js' */
@@ -143,7 +143,7 @@ export const eventsAt = (stream, first, values) => values.map((value, at) => [ev
  */
 export function eventValues(events) {
   // Iterating over a string would append each of its characters.
-  const values = typeof events === 'string' || events instanceof Uint8Array ? [] : Array.from(events, asBytes);
+  const values = typeof events === 'string' || events instanceof Uint8Array ? [] : Array.from(events, eventBytes);
   if (values.length === 0) throw new TypeError('an append needs a list of at least one event: [text or bytes, …]');
   return values;
 }

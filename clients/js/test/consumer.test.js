@@ -4,7 +4,8 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 
-import { Client, VerificationError } from '../src/node.js';
+import { Client, NoAnswer, VerificationError } from '../src/node.js';
+import { Link } from '../src/link.js';
 import { startNode, temporary } from './nodes.js';
 import { startProxy } from './proxy.js';
 import { problem, startScripted, until } from './scripted.js';
@@ -90,6 +91,28 @@ test('with verify, a batch has only unchanged events of its stream, each once', 
   }
   lie = undefined;
   assert.deepEqual(textsOf(await next(consumer)), ['c', 'd']);
+});
+
+test('a consumer leaves a hung server, and asks the next one for the proofs, too', { timeout }, async (t) => {
+  await new Client(node.url).append('left', ['event']);
+  const hung = await startScripted(t, () => 'hang');
+  const ledger = new Client([hung.url, node.url], { verify: true, state: join(await temporary(t), 'state.json'), timeoutMs: 10 * timeout });
+  assert.deepEqual([textsOf(await next(ledger.consumer('left'))), hung.requests.length], [['event'], 1]);
+});
+
+test('the patience of a consumer grows until a slow page gets through, and shrinks after a fast one', { timeout }, async (t) => {
+  let [now, pageMs] = [0, 12_000];
+  const waits = [];
+  t.mock.method(performance, 'now', () => now);
+  t.mock.method(Link.prototype, 'once', async (_, timeoutMs) => {
+    waits.push(timeoutMs / 1000);
+    now += Math.min(timeoutMs, pageMs);
+    if (timeoutMs < pageMs) throw new NoAnswer('timed out');
+    return { body: Buffer.from(JSON.stringify({ records: [], from: 0, next: 0, cursor: 'A', lag: 0 })) };
+  });
+  const consumer = new Client([node.url, node.url], { onWarning() {} }).consumer('shop');
+  for (pageMs of [12_000, 12_000, 2_000, 2_000]) await consumer.next();
+  assert.deepEqual(waits, [5, 5, 8, 8, 14, 22, 22, 5]);
 });
 
 test('a consumer that makes no sense is refused', async () => {

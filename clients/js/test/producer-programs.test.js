@@ -61,7 +61,7 @@ describe('a program with a producer', { concurrency: true, timeout: 120_000 }, (
       const { errors, end } = await ended;
       assert.equal(end, 0);
       assert.match(errors, /17 bytes .* stay in the spool/);
-      assert.match(errors, /1 events .* may be lost/);
+      assert.match(errors, /1 event is .* may be lost/);
       assert.deepEqual(await adopted(t, spool), ['event']);
     });
   }
@@ -76,7 +76,7 @@ describe('a program with a producer', { concurrency: true, timeout: 120_000 }, (
       process.exit(7);`);
     const { errors, end } = await ended;
     assert.equal(end, 7);
-    assert.match(errors, /1 events .* may be lost[^]*dropped.*is exiting/);
+    assert.match(errors, /1 event is .* may be lost[^]*dropped.*is exiting/);
     assert.deepEqual((await adopted(t, spool)).sort(), ['at exit', 'at exit', 'before']);
   });
 

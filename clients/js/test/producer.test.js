@@ -1,6 +1,7 @@
 // What a producer does with each answer, and what pino gets from it.
 
 import assert from 'node:assert/strict';
+import { exec } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
@@ -34,6 +35,7 @@ for (const kind of ['spool', 'memory']) {
     for (const event of events) producer.send(event);
     for (const byte of [1, 2]) producer.send(reused.fill(byte));
     for (const event of [undefined, 7, { order: 1 }, 'half \ud83d', new Uint8Array((64 << 20) + 1)]) assert.throws(() => producer.send(event), TypeError);
+    assert.throws(() => producer.send({ order: 1 }), /: an event must be text/);
     await producer.flush();
     assert.equal(producer.pending, 0);
     await producer.close();
@@ -89,7 +91,7 @@ for (const kind of ['spool', 'memory']) {
     assert.throws(() => producer.send(''), SpoolFull);
     await until(() => reports.length > 0);
     assert.equal(reports[0].cause.type, 'idempotency-full');
-    await assert.rejects(producer.flush({ timeoutMs: 0 }), (error) => error instanceof NoAnswer && /40 bytes.*idempotency-full/.test(error.message));
+    await assert.rejects(producer.flush({ timeoutMs: 0 }), (error) => error instanceof NoAnswer && /40 bytes.*12 of framing.*idempotency-full/.test(error.message));
     await (spool ? producer.close() : assert.rejects(producer.close(), /2 events are not acknowledged/));
     assert.deepEqual(types(), ['stalled', spool ? 'spool-left' : 'events-lost']);
     await assert.rejects(producer.flush(), NoAnswer);
@@ -118,11 +120,33 @@ test('a producer whose number is taken goes on under a new writer, and says so',
   assert.notEqual(requests[0].writer, requests[1].writer);
 });
 
+test('the command in the report of a refused batch stores it', { timeout }, async (t) => {
+  const refusals = [problem(413, 'too-large')];
+  const { url, requests, stored } = await startScripted(t, () => refusals.pop());
+  const producer = new Client(url).producer('shop', { spool: join(await temporary(t), "ann's $spool"), onError() {} });
+  producer.send('refused');
+  const { message } = await producer.close().catch((error) => error);
+  assert.match(message, /with 1 event of stream shop/);
+  await promisify(exec)(`${message.split('`')[1]} --noproxy '*'`);
+  assert.deepEqual([stored, requests.at(-1).url.pathname], [['refused'], '/api/v1/events/shop']);
+});
+
+test('a restore shows at close although it has broken the connections', { timeout }, async (t) => {
+  for (const serverCount of [1, 3]) {
+    const answers = [undefined, ...Array(serverCount).fill('break'), { writer: 'unknown' }];
+    const [{ url }, reports] = [await startScripted(t, () => answers.shift()), []];
+    const producer = new Client(Array(serverCount).fill(url)).producer('shop', { spool: null, onError: ({ message }) => reports.push(message) });
+    producer.send('lost');
+    await producer.close();
+    assert.match(reports.join('\n'), /^the ledger has lost up to 1 acknowledged batch of stream shop,.* at about [\dT:-]{19}Z\..*$/);
+  }
+});
+
 test('a forgotten writer is a loss only if the ledger had to remember it', () => {
   const [minute, day, start] = [60_000, 86_400_000, Date.UTC(2026, 0)];
   for (const [first, idleMs, retriedAfterMs, second, lost, mayBeDoubled] of [
-    ['unknown', minute, undefined, 'unknown', 'some', false],
-    ['unknown', minute, 1, 'unknown', 'some', true],
+    ['unknown', minute, undefined, 'unknown', 1, false],
+    ['unknown', minute, 1, 'unknown', 1, true],
     ['unknown', minute, undefined, 'unseen=3', 3, false],
     ['unknown', minute, 6 * day, 'next', 0, false],
     ['unknown', minute, 8 * day, 'unknown', 0, true],

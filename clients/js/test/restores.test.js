@@ -65,13 +65,24 @@ for (const kind of ['restore', 'rollback']) {
     await new Client(regrown.url).append('shop', REGROWN);
     await node.stop('SIGKILL');
     node = regrown;
-    for (const [name, reader] of Object.entries(readers)) await assert.rejects(reader.next(), HistoryLost, name);
+    for (const [name, reader] of Object.entries(readers)) {
+      const error = await reader.next().catch((thrown) => thrown);
+      assert.ok(error instanceof HistoryLost, name);
+      assert.match(error.stack, name.startsWith('scan') ? /repeat the call/ : /start: error\.partsAt/);
+      assert.equal(error.message.includes('When keys change'), name.endsWith('true'));
+      if (name !== 'follow, verify: true') continue;
+      const goOn = (trust) => all(new Client(url, { verify: true, ...trust }).follow('shop', { start: error.partsAt }), REGROWN.length);
+      await assert.rejects(goOn({ state: join(states, 'follow') }), VerificationError);
+      const [origin] = (await (await fetch(`${url}/checkpoint`)).text()).split('\n');
+      const keys = (await (await fetch(`${url}/api/v1/keys`)).json()).keys.filter((key) => key.startsWith(`${origin}+`));
+      assert.ok((await goOn({ keys, state: join(states, 'new') })).some(({ text }) => text === REGROWN[0]));
+    }
     assert.deepEqual(await take(early, 2), KEPT.slice(2));
 
     const lost = await consumer.next().catch((error) => error);
     assert.ok(lost instanceof HistoryLost && !(lost instanceof VerificationError), lost);
     assert.ok(lost.reason === 'restored' && lost.partsAt <= KEPT.length, lost);
-    await assert.rejects(consumer.next(), HistoryLost);
+    await assert.rejects(consumer.next(), /cursor: error\.cursor/);
     for (const cursor of [kept, lost.cursor]) {
       const [{ events }] = await all(ledger.consumer('shop', { cursor }), 1);
       assert.deepEqual(events.filter(({ seq }) => seq >= KEPT.length).map(({ text }) => text), REGROWN);
@@ -79,6 +90,6 @@ for (const kind of ['restore', 'rollback']) {
 
     await produce(['after']);
     await producer.close();
-    assert.match(reports.join('\n'), /^the ledger has lost 1 of the batches.*$/);
+    assert.match(reports.join('\n'), /^the ledger has lost up to 1 acknowledged batch of stream shop.*$/);
   });
 }

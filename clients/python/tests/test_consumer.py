@@ -3,6 +3,8 @@
 import subprocess
 import warnings
 from itertools import islice
+from pathlib import Path
+from threading import Event
 from typing import Any, Dict, Iterator, List, Optional, Tuple
 
 import pytest
@@ -102,6 +104,36 @@ def test_a_verified_consumer_takes_no_false_batch(
     assert _texts(next(consumer)) == ["c", "d"]
 
 
+def test_a_verified_consumer_leaves_a_server_that_hangs_at_a_proof(
+    connect: Connect, node: Node, relay: Relay, stream: str
+) -> None:
+    connect(node.url).append(stream, ["a"])
+    has_ended, hung = Event(), []
+
+    def script(request: Request) -> Optional[Answer]:
+        if "/consume" in request.path:
+            return request.send(node)
+        hung.append(has_ended.wait(100))
+        return None
+
+    relay.script = script
+    # The client's own patience would outlast the relay's.
+    assert _texts(next(connect([relay.url, node.url], verify=True, timeout=3_000).consumer(stream))) == ["a"]
+    assert hung == []
+    has_ended.set()
+
+
+def test_a_verified_consumer_waits_for_the_checkpoint_of_the_server_that_has_answered(
+    connect: Connect, node: Node, relay: Relay, stream: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("scribe_ledger.consumer._STAY_SECONDS", 600)
+    stale = [Request("GET", "/checkpoint", {}, b"").send(node)] * 3
+    connect(node.url).append(stream, ["a"])
+    relay.script = lambda request: stale.pop() if stale and request.path == "/checkpoint" else request.send(node)
+    assert _texts(next(connect([relay.url, node.url], verify=True).consumer(stream))) == ["a"]
+    assert stale == []
+
+
 @pytest.fixture(scope="module")
 def histories(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Tuple[Node, Node, int]]:
     """A ledger, its restore, and the position where they part. Both have grown since the backup."""
@@ -127,18 +159,20 @@ def histories(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Tuple[Node, 
 
 
 _READERS: Dict[str, Any] = {
-    "follow": lambda ledger: ledger.follow("s", start=0),
-    "watch": lambda ledger: ledger.watch("s/", start=0),
-    "events": lambda ledger: ledger.events("s", page=3),
-    "search": lambda ledger: ledger.search('{stream="s"}', page=3),
-    "consumer": lambda ledger: (event for batch in ledger.consumer("s", limit=3) for event in batch.events),
+    "follow": lambda ledger, start=0: ledger.follow("s", start=start),
+    "watch": lambda ledger, start=0: ledger.watch("s/", start=start),
+    "events": lambda ledger, **place: ledger.events("s", page=3, **place),
+    "search": lambda ledger, **place: ledger.search('{stream="s"}', page=3, **place),
+    "consumer": lambda ledger, **place: (
+        event for batch in ledger.consumer("s", limit=3, **place) for event in batch.events
+    ),
 }
 
 
 @pytest.mark.parametrize("verify", [False, True], ids=["plain", "verified"])
 @pytest.mark.parametrize("reader", _READERS)
 def test_no_reader_goes_on_after_a_restore_has_lost_what_it_has_seen(
-    connect: Connect, relay: Relay, histories: Tuple[Node, Node, int], reader: str, verify: bool
+    connect: Connect, relay: Relay, histories: Tuple[Node, Node, int], reader: str, verify: bool, tmp_path: Path
 ) -> None:
     original, restored, end_of_backup = histories
     # The relay cuts a watch after three records.
@@ -149,8 +183,35 @@ def test_no_reader_goes_on_after_a_restore_has_lost_what_it_has_seen(
     with pytest.raises(HistoryLost) as loss:
         next(events)
     assert (loss.value.reason, loss.value.parts_at) == ("restored", end_of_backup)
-    if reader == "consumer":
-        assert _texts(next(connect(restored.url).consumer("s", cursor=loss.value.cursor))) == ["new"] * 20
+    assert ("cursor=error.cursor" if reader == "consumer" else "start=error.parts_at") in str(loss.value)
+    assert ("When keys change" in str(loss.value)) == verify
+
+    def go_on(ledger: Client) -> List[str]:
+        place = {"cursor": loss.value.cursor} if reader == "consumer" else {"start": loss.value.parts_at}
+        return [event.text for event in islice(_READERS[reader](ledger, **place), 3)]
+
+    trust: Dict[str, Any] = {}
+    if verify:
+        with pytest.raises(VerificationError):
+            go_on(connect(relay.url, verify=True))
+        origin = connect(restored.url, verify=True, state=tmp_path / "other").checkpoint().origin
+        keys = [key for key in restored.json("/api/v1/keys")["keys"] if key.startswith(f"{origin}+")]
+        trust = {"verify": True, "keys": keys, "state": tmp_path / "new"}
+    assert go_on(connect(relay.url, **trust)) == ["new"] * 3
+
+
+@pytest.mark.parametrize("reader", ["scan", "search"])
+def test_a_read_that_cannot_begin_at_a_position_is_to_be_repeated(
+    connect: Connect, relay: Relay, histories: Tuple[Node, Node, int], reader: str
+) -> None:
+    original, restored, _ = histories
+    relay.script = lambda request: request.send(original)
+    ledger = connect(relay.url)
+    records = ledger.scan("s/", page=6) if reader == "scan" else ledger.search('{stream="s"}', order="desc", page=6)
+    assert len(list(islice(records, 6))) == 6
+    relay.script = lambda request: request.send(restored)
+    with pytest.raises(HistoryLost, match="repeat the call"):
+        next(records)
 
 
 @pytest.mark.parametrize("reader", _READERS)

@@ -5,8 +5,10 @@ import io
 import logging
 import os
 import re
+import shlex
 import shutil
 import stat
+import subprocess
 import time
 from contextlib import suppress
 from pathlib import Path
@@ -104,7 +106,7 @@ def test_what_close_cannot_send_stays_in_the_spool_or_raises(
         producer.send("two")
         with pytest.raises(SpoolFull, match="max_bytes"):
             producer.send("three")
-        with pytest.raises(NoAnswer, match="30 bytes"):
+        with pytest.raises(NoAnswer, match=r"30 bytes .*12 of framing"):
             producer.flush(timeout=0)
     kept.close()
     assert "stay in the spool" in str(reports.pop())
@@ -130,6 +132,8 @@ def test_an_event_that_the_ledger_cannot_store_fails_its_own_send(nobody: str, t
         for event in events:
             with pytest.raises(ValueError, match=r"."):
                 producer.send(event)
+        with pytest.raises(ValueError, match=r"^an event must be text"):
+            producer.send(events[0])
         assert producer.pending == 0
     (tmp_path / "file").touch()
     with pytest.raises(ScribeError, match="cannot use the spool"):
@@ -200,6 +204,20 @@ def test_a_refused_batch_is_kept_reported_and_raised_and_the_next_goes_on(
     if spool:
         assert list(spool.glob("*/*")) == [refusal.value.path]
         assert refusal.value.path.read_bytes() == b"\1\0\0\0\7\0\0\0refused"
+
+
+@pytest.mark.skipif(not shutil.which("curl"), reason="needs curl")
+def test_the_command_in_the_report_of_a_refused_batch_stores_it(
+    node: Node, relay: Relay, stream: str, tmp_path: Path
+) -> None:
+    refusals = [Answer.problem(413, "too-large")]
+    relay.script = lambda request: refusals.pop() if refusals else request.send(node)
+    producer = Client(relay.url).producer(stream, spool=tmp_path / "ann's spool", on_error=lambda _: None)
+    producer.send("refused")
+    with pytest.raises(BatchRefused, match="with 1 event of") as refusal:
+        producer.close()
+    subprocess.run([*shlex.split(str(refusal.value).split("`")[1]), "--noproxy", "*"], check=True, capture_output=True)
+    assert texts(node, stream) == ["refused"]
 
 
 def test_any_other_failure_is_retried_under_the_same_number(
@@ -340,6 +358,30 @@ def test_a_writer_is_closed_also_after_a_refusal_and_the_answer_shows_a_restore(
     assert not is_refused or isinstance(reports.pop(), BatchRefused)
 
 
+@pytest.mark.parametrize("servers", [1, 3])
+def test_a_restore_shows_at_close_although_it_has_broken_the_connection(
+    node: Node,
+    relay: Relay,
+    nobody: str,
+    stream: str,
+    servers: int,
+    reports: List[ScribeError],
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    for name in "sender.CLOSING_SECONDS", "sender._CLOSING_ATTEMPT_SECONDS", "opening.CLOSING_SECONDS":
+        monkeypatch.setattr(f"scribe_ledger.producer.{name}", 60)
+    monkeypatch.setattr("scribe_ledger.producer.sender.time", lambda: 86_400.0)
+    relay.script = lambda request: request.send(node)
+    with Client([relay.url, nobody, nobody][:servers]).producer(
+        stream, spool=None, on_error=reports.append
+    ) as producer:
+        producer.send("lost")
+        producer.flush()
+        breaks = [None]
+        relay.script = lambda request: breaks.pop() if breaks else _as_unknown(request.send(node))
+    assert re.search(f"lost up to 1 acknowledged batch of stream {stream},.* 1970-01-02T00:00:00Z", str(reports.pop()))
+
+
 def test_a_deleted_spool_comes_back_and_loses_nothing_in_silence(
     node: Node, relay: Relay, stream: str, tmp_path: Path, reports: List[ScribeError], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -397,5 +439,5 @@ def test_a_handler_counts_and_reports_what_it_drops_and_never_logs_through_itsel
         logger.info("fits")
     assert (handler.dropped, texts(node, stream)) == (4, ["fits"])
     first, rest = capfd.readouterr().err.splitlines()
-    assert "dropped 1 records, 1 in all: TypeError" in first
+    assert "dropped 1 record, 1 in all: TypeError" in first
     assert re.search("dropped 3 records, 4 in all: .* max_bytes", rest)

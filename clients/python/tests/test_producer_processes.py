@@ -40,6 +40,10 @@ def run(node: Node, stream: str, tmp_path: Path) -> Run:
     return ran
 
 
+def _are_warnings_of_forks(said: str, count: int) -> bool:
+    return ["the events of forked process" in line for line in said.splitlines()] == [True] * count
+
+
 def _of(prefix: str, stored: List[str]) -> List[str]:
     return [text.removeprefix(prefix) for text in stored if text.startswith(prefix)]
 
@@ -72,7 +76,7 @@ def test_a_fork_while_other_threads_hold_the_locks_doubles_and_blocks_nothing(
         assert [os.waitpid(pid, 0)[1] for pid in children] == [0, 0]
         producer.send("parent 2")
     """
-    assert run(program, spool, before=before) == ""
+    assert _are_warnings_of_forks(run(program, spool, before=before), 0 if spool else 2)
     stored = texts(node, stream)
     assert [_of(f"{name} ", stored) for name in ("parent", "a", "b")] == [list("012")] * 3
     assert sorted(_of("direct ", stored)) == list("aaabbb")
@@ -121,7 +125,7 @@ def test_the_end_of_a_program_or_of_a_child_of_multiprocessing_loses_nothing(
         at_exit = lambda: producer.send("by atexit")
         producer.send("last line")
     """
-    assert run(program, spool) == ""
+    assert _are_warnings_of_forks(run(program, spool), 0 if spool else 1)
     assert texts(node, stream) == ["child", "last line", "by atexit", "by logging.shutdown"]
     assert list(tmp_path.glob("spool/*")) == []
 

@@ -243,6 +243,6 @@ def test_an_owner_in_node_lives_while_its_socket_listens(tmp_path: Path, monkeyp
 def test_an_acknowledgement_is_doubted_only_with_a_reason(
     writer: Optional[str], number: int, known_age: Optional[int], doubt_age: Optional[int], says: List[str]
 ) -> None:
-    reports = doubts_of(writer, number, known_age, doubt_age, "3 events")
+    reports = doubts_of(writer, number, known_age, doubt_age, "3 events", "s")
     assert len(reports) == len(says)
     assert all(word in report for word, report in zip(says, reports))

@@ -12,6 +12,7 @@
  * @module
  */
 
+import { counted, forShell } from '../advice.js';
 import { BatchRefused, ProducerError, ServerError } from '../errors.js';
 import { mayHaveArrived } from '../link.js';
 import { eventsIn, FRAMES } from '../records.js';
@@ -47,7 +48,9 @@ const REFUSALS = ['400 malformed', '413 too-large', '415 unsupported-media-type'
 export const PATIENCE_MS = 3_000;
 const BYTES_PER_MS = 500;
 
-const CLOSING_MS = 1_000;
+/** How long the attempts to close a writer may take: all of them, and one. */
+const CLOSING_MS = 1_500;
+const CLOSING_ATTEMPT_MS = 1_000;
 
 export class Delivery {
   /** What the patience is multiplied by. */
@@ -155,23 +158,27 @@ export class Delivery {
     const write = { request, count, pairsAt: (/** @type {number} */ first) => eventsAt(this.#stream, first, eventsIn(job.body)) };
     const { seq } = await sendWrite(call, this.#verifier, write, { name: `${numberedKey(writer.id, ticket.number)}/keep`, mayBeOld: mayBeStored });
     const { lost, mayBeDoubled } = writer.judge(status, { ticket, mayBeStored }, Date.now());
-    this.#reportLoss(lost);
+    this.#reportLoss(lost, ticket);
     if (!mayBeDoubled) return;
     const why = `they were sent before, at ${new Date(ticket.sentMs).toISOString()}, and the ledger no longer remembers whether it stored them`;
-    this.#reports.tell(new ProducerError('may-be-doubled', `the ${count} events from position ${seq} on may be doubled: ${why}`));
+    this.#reports.tell(new ProducerError('may-be-doubled', `the ${counted(count, 'event')} from position ${seq} on may be doubled: ${why}`));
   }
 
-  /** @param {number | 'some'} lost */
-  #reportLoss(lost) {
+  /**
+   * @param {number} lost
+   * @param {Ticket} ticket Of the request whose answer shows the loss.
+   */
+  #reportLoss(lost, { knownMs }) {
     if (lost === 0) return;
-    const what = lost === 'some' ? 'does not know a writer whose batches it has acknowledged' : `has lost ${lost} of the batches that it has acknowledged`;
-    this.#reports.tell(new ProducerError('batches-lost', `the ledger ${what}: it was restored or replaced. Send the lost events again from your own records`));
+    const when = knownMs > 0 ? `: the newest was acknowledged at about ${new Date(knownMs).toISOString().slice(0, 19)}Z` : '';
+    const what = `has lost up to ${counted(lost, 'acknowledged batch', 'acknowledged batches')} of stream ${this.#stream}, as after a restore${when}`;
+    this.#reports.tell(new ProducerError('batches-lost', `the ledger ${what}. Send the lost events again from your own records`));
   }
 
   /** @param {Job} job */
   #renumber(job) {
     const why = 'another request has taken their number, as when a spool is copied or restored. They are sent under a new number';
-    this.#reports.tell(new ProducerError('may-be-doubled', `${job.count} events may be doubled: ${why}`));
+    this.#reports.tell(new ProducerError('may-be-doubled', `${counted(job.count, 'event')} may be doubled: ${why}`));
     if (job.writer === this.#writer) this.#writer = new Writer();
     Object.assign(job, this.#nextName());
   }
@@ -182,9 +189,10 @@ export class Delivery {
    */
   async #setAside(job, cause) {
     const path = await this.#store.keepRefused(job.batch, job.body);
-    const doubt = job.mayBeStored ? ' An earlier attempt may have stored them.' : '';
-    const advice = path ? `Correct the cause, and post ${path} as ${FRAMES}` : 'Only the field events of this error has them';
-    const detail = `the ledger has refused ${job.count} events: ${cause.detail}.${doubt} ${advice}`;
+    const doubt = job.mayBeStored ? ' An earlier attempt may have stored it.' : '';
+    const command = path && `curl --data-binary @${forShell(path)} -H 'Content-Type: ${FRAMES}' ${forShell(this.#link.url + appendPath(this.#stream))}`;
+    const advice = command ? `Correct the cause, and send it again, with your credentials if needed: \`${command}\`` : 'It is dropped: only the field events of this error has it';
+    const detail = `the ledger has refused a batch with ${counted(job.count, 'event')} of stream ${this.#stream}: ${cause.detail}.${doubt} ${advice}`;
     const error = Object.assign(new BatchRefused(cause.status, cause.type, detail), { events: eventsIn(job.body), path });
     // The ledger would take the gap in this writer's numbers for a loss.
     if (job.writer === this.#writer) this.#writer = new Writer();
@@ -213,10 +221,27 @@ export class Delivery {
       await this.#store.settle();
       const ticket = writer.nextTicket(Date.now());
       const headers = { 'content-type': FRAMES, 'idempotency-key': numberedKey(writer.id, ticket.number) };
-      const answer = await this.#link.once({ method: 'POST', path: appendPath(this.#stream), headers, body: new Uint8Array() }, CLOSING_MS);
-      this.#reportLoss(writer.judge(answer.headers.get('scribe-writer'), { ticket, mayBeStored: false, followsRefusal }, Date.now()).lost);
+      const answer = await this.#askBriefly({ method: 'POST', path: appendPath(this.#stream), headers, body: new Uint8Array() });
+      this.#reportLoss(writer.judge(answer.headers.get('scribe-writer'), { ticket, mayBeStored: false, followsRefusal }, Date.now()).lost, ticket);
     } catch {
       // The writer's row then lasts for its seven days.
+    }
+  }
+
+  /**
+   * Asks each server, and the first one again: its failure may only be a connection that a restart has closed.
+   *
+   * @param {Request} request
+   */
+  async #askBriefly(request) {
+    const deadline = performance.now() + CLOSING_MS;
+    for (let turns = this.#link.servers.length; ; turns -= 1) {
+      try {
+        return await this.#link.once(request, Math.min(CLOSING_ATTEMPT_MS, deadline - performance.now()));
+      } catch (error) {
+        if (turns === 0 || performance.now() >= deadline) throw error;
+        this.#link.turn();
+      }
     }
   }
 }

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { asBytes, FRAME_HEAD_BYTES, putEventHead } from '../records.js';
+import { eventBytes, FRAME_HEAD_BYTES, putEventHead } from '../records.js';
 import { EVENT_HEAD_BYTES, Queue } from './queue.js';
 
 /** @import { Bytes } from '../records.js' */
@@ -24,7 +24,7 @@ export function inMemory(maxBytes) {
     queue,
 
     append(/** @type {Bytes} */ event) {
-      const value = asBytes(event);
+      const value = eventBytes(event);
       const bytes = EVENT_HEAD_BYTES + value.length;
       const batch = queue.roomFor(bytes) ?? queue.begin({ bytes: 0, count: 0, used: 0, ...roomOf(new Uint8Array(), 0) });
       const end = batch.used + FRAME_HEAD_BYTES + value.length;

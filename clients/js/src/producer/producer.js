@@ -9,11 +9,12 @@
  * @module
  */
 
-import { printable } from '../advice.js';
+import { counted, printable } from '../advice.js';
 import { NoAnswer, ProducerError, refuse, ScribeError } from '../errors.js';
 import { appendPath } from '../streams.js';
 import { Destination } from './destination.js';
 import { inMemory } from './in-memory.js';
+import { framed } from './queue.js';
 import { Sender } from './sender.js';
 
 /** @import { BatchRefused } from '../errors.js' */
@@ -194,7 +195,7 @@ export class Producer {
     await this.#store.adopt();
     if (!(await this.#sender.drain(timeoutMs))) {
       const fate = this.#closing ? 'the producer is closed' : 'the producer keeps trying, so do not send them again';
-      throw new NoAnswer(`${this.pending} bytes are not acknowledged after ${timeoutMs} ms${this.#why}: ${fate}`, { cause: this.#sender.failure });
+      throw new NoAnswer(`${framed(this.pending)} are not acknowledged after ${timeoutMs} ms${this.#why}: ${fate}`, { cause: this.#sender.failure });
     }
     this.#throwFailure(thrown);
   }
@@ -248,8 +249,8 @@ export class Producer {
     if (this.pending === 0) return undefined;
     const count = this.#store.queue.batches.reduce((sum, batch) => sum + (batch.count ?? 0), 0);
     const left = this.#hasSpool
-      ? new ProducerError('spool-left', `${this.pending} bytes are not acknowledged${why}, and stay in the spool: the next producer of this stream sends them`)
-      : new ProducerError('events-lost', `${count} events are not acknowledged${why}, and may be lost: a producer with a spool would keep them`);
+      ? new ProducerError('spool-left', `${framed(this.pending)} are not acknowledged${why}, and stay in the spool: the next producer of this stream sends them`)
+      : new ProducerError('events-lost', `${counted(count, 'event is', 'events are')} not acknowledged${why}, and may be lost: a producer with a spool would keep them`);
     this.#report(left);
     return left;
   }

@@ -52,6 +52,13 @@ import { VALUE_BYTES_MAX } from '../records.js';
 /** What a spool has before each event. Memory counts the same, so that empty events have a limit too. */
 export const EVENT_HEAD_BYTES = 12;
 
+/**
+ * Names bytes as a queue counts them.
+ *
+ * @param {number} bytes
+ */
+export const framed = (bytes) => `${bytes} bytes (with ${EVENT_HEAD_BYTES} of framing for each event)`;
+
 /** A batch stays below this size, unless one event is larger. */
 const BATCH_BYTES = 1 << 20;
 
@@ -113,7 +120,7 @@ export class Queue {
   roomFor(bytes) {
     if (bytes - EVENT_HEAD_BYTES > VALUE_BYTES_MAX) throw new TypeError(`an event must be 64 MiB at most, not ${bytes - EVENT_HEAD_BYTES} bytes`);
     if (this.pending + bytes > this.#maxBytes) {
-      const why = `${this.pending} bytes wait for the ledger, and ${bytes} more would exceed maxBytes (${this.#maxBytes})`;
+      const why = `${framed(this.pending)} wait for the ledger, and ${bytes} more would exceed maxBytes (${this.#maxBytes})`;
       throw new SpoolFull(`the producer is full: ${why}. Wait for flush(), or raise maxBytes`);
     }
     return this.filling && this.filling.bytes + bytes < BATCH_BYTES ? this.filling : undefined;

@@ -10,6 +10,7 @@ import { ProducerError } from '../errors.js';
 import { isTableFull, PAUSE_MS } from '../link.js';
 import { Outage } from '../outage.js';
 import { Delivery, PATIENCE_MS } from './delivery.js';
+import { framed } from './queue.js';
 
 /** @import { Ledger } from './delivery.js' */
 /** @import { Reports, Store } from './queue.js' */
@@ -169,7 +170,7 @@ export class Sender {
     // Closing an aborted connection takes a moment, in which the program cannot end.
     else this.#sleep('pausing', Math.max(pauseMs, PAUSE_MS));
     if (!outage.takeReport(isTableFull(cause))) return;
-    const what = `nothing was stored for ${outage.seconds} s, and ${this.#queue.pending} bytes wait: ${cause.message}. The producer keeps trying`;
+    const what = `nothing was stored for ${outage.seconds} s, and ${framed(this.#queue.pending)} wait: ${cause.message}. The producer keeps trying`;
     this.#reports.tell(new ProducerError('stalled', what, { cause }));
   }
 }

@@ -40,7 +40,7 @@ export class Writer {
    * @param {{ ticket: Ticket, mayBeStored: boolean, followsRefusal?: boolean }} request `mayBeStored`: an earlier attempt may have arrived.
    *   `followsRefusal`: the ledger has refused the number before this one, so that gap is no loss.
    * @param {number} nowMs
-   * @returns {{ lost: number | 'some', mayBeDoubled: boolean }} `lost` counts acknowledged batches that the ledger lacks.
+   * @returns {{ lost: number, mayBeDoubled: boolean }} The ledger lacks up to `lost` acknowledged batches.
    */
   judge(status, { ticket, mayBeStored, followsRefusal = false }, nowMs) {
     const isForgotten = status === 'unknown' && ticket.knownMs > 0 && nowMs - ticket.knownMs < KEPT_MS;
@@ -50,6 +50,6 @@ export class Writer {
     // A replayed answer does not prolong the row, so the first attempt counts.
     if (status !== null) this.#knownMs = mayBeStored ? ticket.sentMs : nowMs;
     const unseen = Number(/^unseen=(\d+)$/.exec(status ?? '')?.[1] ?? 0);
-    return { lost: isForgotten ? 'some' : Math.max(unseen - Number(followsRefusal), 0), mayBeDoubled: mayBeStored && (isForgotten || isTooOld) };
+    return { lost: Math.max((isForgotten ? ticket.number - 1 : unseen) - Number(followsRefusal), 0), mayBeDoubled: mayBeStored && (isForgotten || isTooOld) };
   }
 }

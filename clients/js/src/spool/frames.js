@@ -31,7 +31,7 @@ const scratch = roomFor(64 << 10);
  * @returns {Uint8Array}
  */
 export function toFrame(event) {
-  checkBytes(event);
+  checkBytes(event, 'an event');
   const isText = typeof event === 'string';
   const { memory, bytes, view } = HEAD + event.length * (isText ? 3 : 1) <= scratch.bytes.length ? scratch : roomFor(HEAD + Buffer.byteLength(event));
   const length = isText ? bytes.write(event, HEAD) : event.length;

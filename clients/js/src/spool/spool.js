@@ -11,8 +11,9 @@ import { closeSync, ftruncateSync, openSync, readdirSync, readFileSync, renameSy
 import { join, resolve } from 'node:path';
 import zlib from 'node:zlib';
 
+import { counted } from '../advice.js';
 import { ProducerError, ScribeError, SpoolFull } from '../errors.js';
-import { Queue } from '../producer/queue.js';
+import { framed, Queue } from '../producer/queue.js';
 import { adoptParts, removeIfEmpty } from './adoption.js';
 import { FILE_MODE, hasCode, isThere, makeFolder, sync, SYNC_MS, unlessGone, Unsynced, writeDurably } from './disk.js';
 import { findFrames, intoBody, toFrame } from './frames.js';
@@ -109,7 +110,7 @@ export class Spool {
     // A batch was synced before it got its number, and this producer knows what it has written itself.
     if (isDamaged || (batch.ticket && (isTorn || count === 0)) || count < (batch.count ?? 0)) {
       const copy = await this.#keep(batch, 'damaged', batch.held);
-      const error = new ProducerError('spool-damaged', `${batch.path} is damaged, so events may be lost: its ${count} intact events are sent, and ${copy} keeps its bytes`);
+      const error = new ProducerError('spool-damaged', `${batch.path} is damaged, so events may be lost: its ${counted(count, 'intact event is', 'intact events are')} sent, and ${copy} keeps its bytes`);
       this.#reports[batch.count === undefined ? 'tell' : 'fail'](error);
     } else if (isTorn) {
       unlessGone(() => truncateSync(batch.path, end));
@@ -281,7 +282,7 @@ export class Spool {
     const gone = this.queue.batches.filter((batch) => batch === first || (batch !== this.queue.filling && !batch.held && !isThere(batch.path)));
     for (const batch of gone) this.queue.remove(batch);
     const bytes = gone.reduce((sum, batch) => sum + batch.bytes, 0);
-    this.#reports.fail(new ProducerError('events-lost', `${bytes} bytes of events are lost: another program has removed them from ${this.#directory}`));
+    this.#reports.fail(new ProducerError('events-lost', `${framed(bytes)} are lost: another program has removed them from ${this.#directory}`));
     return undefined;
   }
 

@@ -51,7 +51,7 @@ from .records import (
 )
 from .removals import marked
 from .search import AsyncSearch, Order, Question
-from .seen import Seen
+from .seen import ANEW, FROM_POSITION, Seen, advising
 from .stream_reads import Options, list_streams, read_events
 from .streaming import AsyncTransport
 from .streams import Selection, StreamInfo, event_values
@@ -244,9 +244,10 @@ class AsyncClient:
         prefix, first, last = as_bytes(prefix), as_bytes(start or b""), None if end is None else as_bytes(end)
         query = {"prefix": prefix or None, "start": first or None, "end": last, "limit": page}
         cursor: Optional[str] = None
+        seen = Seen()
         while True:
             path = with_query("/api/v1/kv", cursor=cursor, **query)
-            document = read_json((await self._call(Request("GET", path))).body)
+            document = read_json((await self._page(seen, ANEW, Request("GET", path))).body)
             records = [read_record(item) for item in _list(document, "items")]
             keys = [record.key for record in records]
             is_within = not keys or (first <= keys[0] and (last is None or keys[-1] < last))
@@ -273,10 +274,11 @@ class AsyncClient:
 
     async def _history(self, key: bytes) -> AsyncGenerator[Record, None]:
         before: Optional[int] = None
+        seen = Seen()
         while True:
             try:
                 path = with_query(f"{key_path(key)}/history", before=before)
-                answer = await self._call(Request("GET", marked(path)))
+                answer = await self._page(seen, ANEW, Request("GET", marked(path)))
             except ServerError as error:
                 if error.type == "not-found":
                     return
@@ -349,7 +351,7 @@ class AsyncClient:
         and reconnects for ever. While nothing arrives, an empty batch comes every few seconds. It never skips: it
         raises :class:`~scribe_ledger.HistoryLost` instead. With ``verify``, events are proven as by :meth:`search`.
         """
-        return AsyncConsumer(self._failover, self._verifier, stream, cursor, query, limit)
+        return AsyncConsumer(self._failover, self._verify, stream, cursor, query, limit)
 
     def streams(self, *, page: int = 100) -> AsyncGenerator[StreamInfo, None]:
         """The streams that this client may read. The list is not verified."""
@@ -392,7 +394,7 @@ class AsyncClient:
         async def call(request: Request) -> Answer:
             nonlocal may_surprise
             # After the first answer, the server in use is one that works.
-            answer = await seen.call(self._call, request)
+            answer = await self._page(seen, FROM_POSITION, request)
             if may_surprise:
                 may_surprise = False
                 warn(await self._defaults.of_range(stream))
@@ -515,7 +517,7 @@ class AsyncClient:
         if not isinstance(refusal, Erased) or start is None:
             raise refusal
         path = with_query("/api/v1/records", prefix=prefix or None, limit=1, erased="mark", **{"from": start})
-        document = read_json((await seen.call(self._call, Request("GET", path))).body)
+        document = read_json((await self._page(seen, FROM_POSITION, Request("GET", path))).body)
         records = [read_record(item, value_is_text=True) for item in _list(document, "records")]
         if not (records and records[0].erased and records[0].seq >= start):
             raise refusal
@@ -556,8 +558,13 @@ class AsyncClient:
         answer, _ = await self._failover.ask(request)
         return answer
 
+    async def _page(self, seen: Seen, how_to_go_on: str, request: Request) -> Answer:
+        with advising(how_to_go_on, bool(self._verifier)):
+            return await seen.call(self._call, request)
+
     async def _watch(self, request: Request) -> Stream:
-        _, stream = await self._failover.ask(request, is_stream=True)
+        with advising(FROM_POSITION, bool(self._verifier)):
+            _, stream = await self._failover.ask(request, is_stream=True)
         if stream is None:
             raise ScribeError("the server did not return a stream")
         return stream

@@ -4,20 +4,23 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from time import monotonic
-from typing import Any, Dict, List, Optional, Set, Tuple
+from typing import Any, Callable, Dict, List, Mapping, Optional, Set, Tuple
 
 from .advice import kind_of, read_warnings, warn
 from .blocking import run
 from .errors import NoAnswer, ScribeError, ServerError
-from .failover import Failover, Retries
+from .failover import HUNG_SECONDS, Failover, Retries
 from .records import Record, read_json, read_number, read_record, vouch_for_sender, with_query
-from .seen import is_cursor
+from .seen import FROM_CURSOR, advising, is_cursor
 from .streams import check_name, event_key
 from .transport import Request
 from .verifying import Verifier
 
 #: How long a server waits for events before it answers without any.
 _WAIT_MS = 2_000
+
+#: How long the checks wait for the checkpoint of the server that gave a batch, before they ask others, which may hang.
+_STAY_SECONDS = 1.0
 
 
 @dataclass(frozen=True)
@@ -37,7 +40,7 @@ class AsyncConsumer:
     def __init__(
         self,
         failover: Failover,
-        verifier: Optional[Verifier],
+        verify: Optional[Callable[..., Verifier]],
         stream: str,
         cursor: Optional[str],
         query: Optional[str],
@@ -50,7 +53,11 @@ class AsyncConsumer:
         if not (type(limit) is int and limit > 0):
             raise ValueError(f"limit must be at least 1, not {limit!r}")
         self._failover = failover
-        self._verifier = verifier
+        # The client's own verifier would wait for a hung server for a third of the client's timeout.
+        self._verifier = verify(self._get, self._pause, failover.transport.work) if verify else None
+        self._patience = HUNG_SECONDS
+        #: When the last batch came, and how much longer than the server's wait it took.
+        self._answered_at = self._last_seconds = 0.0
         self._stream = check_name(stream)
         self._cursor = cursor or None
         self._query = query or None
@@ -62,11 +69,12 @@ class AsyncConsumer:
         return self
 
     async def __anext__(self) -> EventBatch:
-        retries = Retries(len(self._failover.servers))
+        retries = Retries(len(self._failover.servers), self._last_seconds)
         while True:
-            began = monotonic()
+            began, self._patience = monotonic(), retries.patience()
             try:
-                batch, following = await self._read(retries.patience() + _WAIT_MS / 1000)
+                with advising(FROM_CURSOR, bool(self._verifier)):
+                    batch, following = await self._read()
             except (NoAnswer, ServerError) as error:
                 if isinstance(error, ServerError) and error.status == 404:
                     self._warn_once(f"a server cannot serve consumers, so upgrade it, or check its URL: {error}")
@@ -81,11 +89,14 @@ class AsyncConsumer:
                 self._cursor, self._next = batch.cursor, following
                 return batch
 
-    async def _read(self, seconds: float) -> Tuple[EventBatch, int]:
+    async def _read(self) -> Tuple[EventBatch, int]:
         """The next batch, and the position after it."""
         query: Dict[str, Any] = {"stream": self._stream, "query": self._query, "cursor": self._cursor}
         path = with_query("/api/v1/consume", **query, limit=self._limit, wait_ms=_WAIT_MS)
-        document = read_json((await self._failover.once(Request("GET", path), seconds)).body)
+        began, wait = monotonic(), _WAIT_MS / 1000
+        document = read_json((await self._failover.once(Request("GET", path), wait + self._patience)).body)
+        self._answered_at = monotonic()
+        self._last_seconds = self._answered_at - began - wait
         if not (isinstance(document.get("records"), list) and is_cursor(document.get("cursor"))):
             raise ScribeError("the response is not a batch of events with a cursor")
         events = [read_record(item, value_is_text=True) for item in document["records"]]
@@ -99,6 +110,14 @@ class AsyncConsumer:
         for warning in read_warnings(document):
             self._warn_once(warning)
         return EventBatch(events, document["cursor"], lag), following
+
+    async def _get(self, path: str, headers: Optional[Mapping[str, str]] = None) -> bytes:
+        answer, _ = await self._failover.ask(Request("GET", path, headers or {}), patience=self._patience)
+        return answer.body
+
+    async def _pause(self, seconds: float) -> None:
+        stays = monotonic() < self._answered_at + _STAY_SECONDS
+        await (self._failover.transport.sleep if stays else self._failover.turn)(seconds)
 
     def _are_asked_for(self, events: List[Record], start: int, end: int) -> bool:
         """Whether these are new events of the stream, in order. Whether they match the query is not checked."""

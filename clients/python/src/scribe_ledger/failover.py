@@ -46,6 +46,11 @@ class Failover:
         self._timeout = timeout
         self._server = 0
 
+    @property
+    def url(self) -> str:
+        """That of the server in use. It never has a password."""
+        return self.servers[self._server].url
+
     async def once(self, request: Request, seconds: float) -> Answer:
         """Asks only the server in use, and only once."""
         answer = await self.transport.exchange(self.servers[self._server], request.adding(self._headers), seconds)
@@ -54,16 +59,21 @@ class Failover:
         return answer
 
     async def ask(
-        self, request: Request, is_stream: bool = False, on_doubt: Optional[Callable[[], None]] = None
+        self,
+        request: Request,
+        is_stream: bool = False,
+        on_doubt: Optional[Callable[[], None]] = None,
+        patience: Optional[float] = None,
     ) -> Tuple[Answer, Optional[Stream]]:
         """The first good answer of any server. Writes are named, and may be sent as often as it takes.
 
-        ``on_doubt`` is called after each attempt that a server may still carry out.
+        ``on_doubt`` is called after each attempt that a server may still carry out. With ``patience``, each server has
+        so many seconds, whatever the client's timeout is.
         """
         request = request.adding(self._headers)
-        deadline = monotonic() + self._timeout
+        deadline = monotonic() + (patience * len(self.servers) if patience else self._timeout)
         # One that hangs leaves time for the others.
-        patience = self._timeout / (1 if len(self.servers) == 1 else 3)
+        patience = patience or self._timeout / (1 if len(self.servers) == 1 else 3)
         may_be_written = may_have_arrived = False
         refusal: Optional[ServerError] = None
         for attempt in count():

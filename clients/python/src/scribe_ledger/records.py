@@ -93,13 +93,13 @@ class Written:
     receipts: Tuple[str, ...] = ()
 
 
-def as_bytes(text: Bytes) -> bytes:
+def as_bytes(text: Bytes, what: str = "a key or value") -> bytes:
     """UTF-8 of text, and bytes as they are."""
     if isinstance(text, str):
         return text.encode()
     # bytes(5) would be five zeros.
     if not isinstance(text, (bytes, bytearray, memoryview)):
-        raise ValueError(f"a key or value must be text or bytes, not {type(text).__name__}: use str() or json.dumps()")
+        raise ValueError(f"{what} must be text or bytes, not {type(text).__name__}: use str() or json.dumps()")
     return bytes(text)
 
 

@@ -16,7 +16,7 @@ from .advice import View as View
 from .blocking import run
 from .errors import ScribeError
 from .records import Record, read_json, read_number, read_record, vouch_for_sender, with_query
-from .seen import Seen
+from .seen import ANEW, FROM_POSITION, Seen, advising
 from .stream_reads import Call
 from .times import Time, format_ms, format_time, parse_time, to_ms
 from .transport import Request
@@ -101,7 +101,9 @@ class AsyncSearch:
         while not self._events:
             if self._is_done or self._wanted == 0:
                 raise StopAsyncIteration
-            await self._read_page()
+            is_by_position = self._question.order == "asc" and self._question.by != "time"
+            with advising(FROM_POSITION if is_by_position else ANEW, bool(self._verifier)):
+                await self._read_page()
         return self._events.popleft()
 
     async def _read_page(self) -> None:

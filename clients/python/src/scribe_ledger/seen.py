@@ -2,9 +2,22 @@
 
 from __future__ import annotations
 
-from typing import Awaitable, Callable
+from contextlib import contextmanager
+from typing import Awaitable, Callable, Iterator
 
+from .errors import HistoryLost
 from .transport import Answer, Request
+
+#: How a reader goes on after a loss. Only a read by ascending positions can begin where the histories part.
+FROM_POSITION = "read on with start=error.parts_at"
+FROM_CURSOR = "make a consumer with cursor=error.cursor"
+ANEW = "repeat the call"
+
+_NEW_TRUST = (
+    ". A client with verify refuses a ledger that has lost its remembered checkpoint, so first keep its state file as "
+    'evidence, and make a new client with a new state, and in keys only the new ones: see "When keys change" in '
+    "docs/clients.md"
+)
 
 
 class Seen:
@@ -27,6 +40,16 @@ class Seen:
         answer = await call(self.shown_in(request))
         self.keep(answer.headers.get("scribe-seen"))
         return answer
+
+
+@contextmanager
+def advising(how: str, verifies: bool) -> Iterator[None]:
+    """Adds to a :class:`HistoryLost` how its reader goes on."""
+    try:
+        yield
+    except HistoryLost as loss:
+        loss.args = (f"{loss}. To go on, {how}{_NEW_TRUST if verifies and loss.reason != 'expired' else ''}",)
+        raise
 
 
 def is_cursor(text: object) -> bool:

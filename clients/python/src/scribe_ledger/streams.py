@@ -102,7 +102,7 @@ def event_values(events: Iterable[Bytes]) -> List[bytes]:
     # Iterating would append each character of a string, or each key of a dict.
     if isinstance(events, (str, bytes, bytearray, Mapping)):
         raise ValueError("events must be a list of text or bytes: pass [event] for a single one")
-    values = [as_bytes(event) for event in events]
+    values = [as_bytes(event, "an event") for event in events]
     if not values:
         raise ValueError("an append needs at least one event")
     if max(map(len, values)) > _VALUE_BYTES_MAX:

@@ -54,6 +54,7 @@ class BaseProducer:
         self._bytes_max = bytes_max
         self._report = report
         self._is_closed = False
+        self._maker_pid = getpid()
         # Process ids also detect forks from C, which skip the hooks.
         self._openings: Dict[int, Opening] = {}
         #: Set while ``_backlog`` is this process's, its threads run, and the last flush is still to come.
@@ -65,7 +66,7 @@ class BaseProducer:
 
         Raises :class:`~scribe_ledger.SpoolFull`, or ``ValueError`` for an event that the ledger cannot store.
         """
-        data = event.encode() if type(event) is str else as_bytes(event)
+        data = event.encode() if type(event) is str else as_bytes(event, "an event")
         if not self._is_running[0]:
             opening = self._open()
             if not self._is_running[0]:
@@ -102,7 +103,7 @@ class BaseProducer:
         pid = getpid()
         if self._is_closed:
             raise ScribeError(f"the producer of stream {self._stream} is closed")
-        opening = self._openings.get(pid)
+        opening, made = self._openings.get(pid), None
         if opening is None:
             for producer in _unclosed.copy():
                 producer._abandon(but=pid)
@@ -113,6 +114,13 @@ class BaseProducer:
         if opening.start() and _ending_pid != pid:
             self._backlog = opening.backlog
             self._is_running[0] = True
+        if opening is made and not self._path and pid != self._maker_pid:
+            what = (
+                f"the producer of stream {self._stream} has no spool, so the events of forked process {pid} end with it"
+            )
+            self._report(
+                ScribeError(f"{what} if it is killed, as by multiprocessing.Pool: flush there, or use a spool")
+            )
         return opening
 
     def _abandon(self, but: Optional[int]) -> None:

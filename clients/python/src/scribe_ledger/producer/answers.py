@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import re
+from time import gmtime, strftime
 from typing import List, Optional
 
 from ..errors import ServerError
+from .reports import counted
 
 #: How long the ledger keeps the row of a writer with ``/keep``, less an hour for clocks that differ.
 _KEPT_SECONDS = 7 * 86_400 - 3_600
@@ -27,11 +29,14 @@ def doubts_of(
     known_age: Optional[float],
     doubt_age: Optional[float],
     what: str,
+    stream: str,
+    known_at: float = 0.0,
     follows_refusal: bool = False,
 ) -> List[str]:
     """The reports for an acknowledged request, of which ``what`` speaks.
 
-    ``writer`` is the header ``Scribe-Writer``. An answer to the writer last had it ``known_age`` seconds ago, if ever.
+    ``writer`` is the header ``Scribe-Writer``. An answer to the writer last had it ``known_age`` seconds ago, if ever,
+    which was at ``known_at`` on the wall clock.
     ``doubt_age`` is the age of the first attempt that may have been stored, if there was one before the acknowledged
     attempt. With ``follows_refusal``, the ledger has refused the number before this one, so that gap is no loss.
     """
@@ -50,5 +55,10 @@ def doubts_of(
     unseen = re.fullmatch(r"unseen=([0-9]+)", writer or "")
     lost = (int(unseen[1]) if unseen else number - 1 if is_forgotten else 0) - follows_refusal
     if lost > 0:
-        reports.append(f"the ledger has lost up to {lost} acknowledged batches before {what}, as after a restore")
+        batches = counted(lost, "acknowledged batch", "acknowledged batches")
+        when = (
+            strftime(": the newest was acknowledged at about %Y-%m-%dT%H:%M:%SZ", gmtime(known_at)) if known_at else ""
+        )
+        loss = f"the ledger has lost up to {batches} of stream {stream}, as after a restore{when}"
+        reports.append(f"{loss}. Send the lost events again from your own records")
     return reports

@@ -25,6 +25,7 @@ from ..records import _VALUE_BYTES_MAX
 from ..writes import Numbered
 from .bells import ThreadBell
 from .frames import ALL_BITS, HEAD, HEAD_BYTES, Content, read_frames
+from .reports import framed
 
 #: A batch stays below this size, unless it is one event.
 BATCH_BYTES = 1 << 20
@@ -206,7 +207,7 @@ class Backlog:
         used = batch.written()
         if pending + size > self._bytes_max:
             raise SpoolFull(
-                f"{pending} bytes of stream {self.stream} wait for the ledger, and {size} more would exceed max_bytes "
+                f"{framed(pending, self.stream)} wait for the ledger, and {size} more would exceed max_bytes "
                 f"({self._bytes_max}): check that the ledger takes events, or raise max_bytes"
             )
         if batch.is_ending or (used and used + size >= BATCH_BYTES):

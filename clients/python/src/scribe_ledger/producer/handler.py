@@ -10,7 +10,7 @@ from typing import Optional, Union
 from ..errors import ScribeError
 from ..forks import PerProcess
 from . import BaseProducer
-from .reports import print_line
+from .reports import counted, print_line
 
 #: The first dropped record is reported at once, and later ones together.
 _REPORT_SECONDS = 10.0
@@ -74,7 +74,7 @@ class LogHandler(logging.Handler):
         if cause is not None:
             self._next_report = monotonic() + _REPORT_SECONDS
             why = cause if isinstance(cause, ScribeError) else repr(cause)
-            error = ScribeError(f"a log handler has dropped {count} records, {self.dropped} in all: {why}")
+            error = ScribeError(f"a log handler has dropped {counted(count, 'record')}, {self.dropped} in all: {why}")
             error.__cause__ = cause
             self._report(error)
 

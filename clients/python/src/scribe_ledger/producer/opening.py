@@ -15,7 +15,7 @@ from ..errors import NoAnswer, ScribeError
 from ..writes import Writes
 from .backlog import Backlog
 from .bells import Bell, ThreadBell
-from .reports import Reports
+from .reports import Reports, framed
 from .sender import CLOSING_SECONDS, Sender
 
 #: How often a spool is synced, and at which of those times it adopts. With a spared batch, that makes under a second.
@@ -168,7 +168,7 @@ class Opening:
     async def _let_rest(self, bell: Bell) -> None:
         self._sender.is_to_rest = True
         self.backlog.bell.ring()
-        await self._wait(lambda: not self._sender.is_to_rest, monotonic() + 2 * CLOSING_SECONDS, bell)
+        await self._wait(lambda: not self._sender.is_to_rest, monotonic() + CLOSING_SECONDS + _WAIT_SECONDS_MAX, bell)
 
     async def _wait(self, is_done: Callable[[], bool], deadline: float, bell: Bell) -> bool:
         try:
@@ -200,7 +200,7 @@ class Opening:
 
     def _rest(self) -> str:
         why = self._sender.failure or "no answer in time"
-        return f"{self.backlog.pending()} bytes of events of stream {self.backlog.stream} are not acknowledged ({why})"
+        return f"{framed(self.backlog.pending(), self.backlog.stream)} are not acknowledged ({why})"
 
     def _raise_loss(self, losses: int) -> None:
         """Each flush that was waiting learns of a loss, or else the next one does."""

@@ -9,6 +9,7 @@ from contextlib import suppress
 from typing import Callable, Optional, Set
 
 from ..errors import ScribeError
+from .frames import HEAD_BYTES
 
 OnError = Callable[[ScribeError], object]
 
@@ -44,6 +45,16 @@ class Reports:
         """Makes the reports that were held back."""
         for report in self.postponed.copy():
             report()
+
+
+def counted(count: int, one: str, many: str = "") -> str:
+    """A number with its noun."""
+    return f"{count} {one if count == 1 else many or one + 's'}"
+
+
+def framed(size: int, stream: str) -> str:
+    """Names bytes as a backlog counts them."""
+    return f"{size} bytes of stream {stream} (with {HEAD_BYTES} of framing for each event)"
 
 
 def print_line(text: str) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import zlib
 from contextlib import suppress
 from functools import partial
+from shlex import quote
 from time import monotonic, time
 from typing import Callable, List, NamedTuple, Optional, Set, TypeVar, Union
 
@@ -18,16 +19,16 @@ from .answers import doubts_of, is_refused_for_good
 from .backlog import OWN, Backlog, Batch, Released
 from .bells import Bell
 from .frames import Content
-from .reports import Reports
+from .reports import Reports, counted, framed
 
 T = TypeVar("T")
 
 #: How long a batch gathers events while the sender is free.
 _LINGER_SECONDS = 0.05
 
-
-#: How long the one attempt to close a writer may take.
-CLOSING_SECONDS = 1.0
+#: How long the attempts to close a writer may take: all of them, and one.
+CLOSING_SECONDS = 1.5
+_CLOSING_ATTEMPT_SECONDS = 1.0
 
 #: An idle sender looks at its backlog so often, in case an interrupted ``send`` has not rung.
 _IDLE_SECONDS = 1.0
@@ -105,11 +106,12 @@ class Sender:
         content, stream = self._persist(read), self._backlog.stream
         if content is None:
             why = f"their file was deleted or moved from the spool {self._backlog.path}"
-            self._lose(ScribeError(f"{batch.size} bytes of events of stream {stream} are lost: {why}"))
+            self._lose(ScribeError(f"{framed(batch.size, stream)} are lost: {why}"))
             return []
         if content.is_damaged:
             path = self._persist(lambda _: self._backlog.set_aside(batch, "damaged", batch.data))
-            what = f"its {len(content.events)} intact events are sent, and the others are lost. A copy is in {path}"
+            intact = counted(len(content.events), "intact event")
+            what = f"the producer sends its {intact}, and the others are lost. A copy is in {path}"
             damage = ScribeError(f"a batch of stream {stream} is damaged in the spool: {what}")
             # A flush answers for the events of its own process.
             (self._lose if batch.place[0] == OWN else self._report)(damage)
@@ -118,7 +120,7 @@ class Sender:
     def _send(self, batch: Batch, events: List[bytes]) -> Optional[_Turn]:
         """Sends until the ledger has stored or refused the events. Returns what closes a writer that is done."""
         write = append_of(self._backlog.stream, events)
-        what = f"{len(events)} events of stream {self._backlog.stream}"
+        what = f"{counted(len(events), 'event')} of stream {self._backlog.stream}"
         packer = zlib.compressobj(1, wbits=31)
         headers = {**write.request.headers, "Content-Encoding": "gzip"}
         request = Request("POST", write.request.path, headers, packer.compress(write.request.body) + packer.flush())
@@ -134,7 +136,7 @@ class Sender:
             if isinstance(outcome, Answer):
                 break
             if outcome.type not in NUMBER_TAKEN:
-                self._refuse(batch, events, write.request.body, outcome)
+                self._refuse(batch, events, write.request, outcome)
                 return _Turn(numbered.following(), turn.known_at, follows_refusal=True)
             why = "the ledger has other requests of their writer, as after a copy of the spool has run"
             self._report(ScribeError(f"{what} may be doubled: {why}"))
@@ -151,7 +153,8 @@ class Sender:
     def _judge(self, answer: Answer, turn: _Turn, doubted_at: Optional[float], what: str) -> None:
         known_age, doubt_age = (time() - at if at else None for at in (turn.known_at, doubted_at))
         writer = answer.headers.get("scribe-writer")
-        for text in doubts_of(writer, turn.numbered.number, known_age, doubt_age, what, turn.follows_refusal):
+        number, stream = turn.numbered.number, self._backlog.stream
+        for text in doubts_of(writer, number, known_age, doubt_age, what, stream, turn.known_at, turn.follows_refusal):
             self._report(ScribeError(text))
 
     def _take_turn(self) -> _Turn:
@@ -193,13 +196,16 @@ class Sender:
             raise
         return answer
 
-    def _refuse(self, batch: Batch, events: List[bytes], body: bytes, error: ServerError) -> None:
-        path = self._persist(lambda _: self._backlog.set_aside(batch, "batch", body))
-        fate = f"are kept in {path}" if path else "are dropped"
-        if self._doubted_at is not None:
-            fate += ", though an earlier attempt may have stored them"
-        what = f"the ledger has refused {len(events)} events of stream {self._backlog.stream}, which {fate}"
-        refusal = BatchRefused(error.status, error.type, f"{what}: {error.detail}")
+    def _refuse(self, batch: Batch, events: List[bytes], request: Request, error: ServerError) -> None:
+        path = self._persist(lambda _: self._backlog.set_aside(batch, "batch", request.body))
+        what = f"the ledger has refused a batch with {counted(len(events), 'event')} of stream {self._backlog.stream}"
+        doubt = "" if self._doubted_at is None else " An earlier attempt may have stored it."
+        advice = "It is dropped: only the attribute events of this error has it"
+        if path:
+            header, url = f"Content-Type: {request.headers['Content-Type']}", self._writes.failover.url + request.path
+            command = f"curl --data-binary @{quote(str(path))} -H {quote(header)} {quote(url)}"
+            advice = f"Correct the cause, and send it again, with your credentials if needed: `{command}`"
+        refusal = BatchRefused(error.status, error.type, f"{what}: {error.detail}.{doubt} {advice}")
         refusal.events, refusal.path = events, path
         self._lose(refusal)
 
@@ -213,9 +219,22 @@ class Sender:
         request = append_of(backlog.stream, []).request.adding({"Idempotency-Key": turn.numbered.key})
         with suppress(OSError, ScribeError):
             backlog.settle()
-            answer = run(self._writes.failover.once(request, CLOSING_SECONDS))
+            answer = self._ask_briefly(request)
             # Only this answer can show a restore that came after the last batch.
             self._judge(answer, turn, None, f"a writer of stream {backlog.stream} was closed")
+
+    def _ask_briefly(self, request: Request) -> Answer:
+        """Asks each server, and the first one again: its failure may only be a connection that a restart has closed."""
+        failover, deadline = self._writes.failover, monotonic() + CLOSING_SECONDS
+        seconds, turns = _CLOSING_ATTEMPT_SECONDS, len(failover.servers)
+        while True:
+            try:
+                return run(failover.once(request, seconds))
+            except ScribeError:
+                seconds, turns = min(seconds, deadline - monotonic()), turns - 1
+                if seconds <= 0 or turns < 0:
+                    raise
+                run(failover.turn(0))
 
     def _persist(self, attempt: Callable[[Retries], T]) -> T:
         """Repeats a step on the disk or the network until it works."""
