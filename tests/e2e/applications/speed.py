@@ -32,10 +32,11 @@ def with_producer(file: Path, count: int, spool: Path) -> float:
         # The node has no authentication, and ignores the key.
         driver = Program([*DRIVERS["rust"], node.url, "speed", PATIENCE_SECS], file.with_suffix(".log"), "x" * 32)
         stack.callback(driver.kill)
+        before = node.seal()
         driver.call("producer", spool=str(spool))
         secs = float(driver.call("replay", path=str(file), secs=PATIENCE_SECS)["secs"])
         began = time.monotonic()
-        same(node.seal(), count, "the number of sealed records")
+        same(node.seal() - before, count, "the number of sealed events")
         secs += time.monotonic() - began
         driver.call("close")
         return count / secs
