@@ -41,6 +41,8 @@ struct Model {
     events: Vec<Bytes>,
     /// Each writer's last number and events, and whether it is to be kept.
     writers: BTreeMap<String, (u64, Vec<Bytes>, bool)>,
+    /// The first answer to each writer's last request, which a retry gets again.
+    standings: BTreeMap<String, String>,
     /// What becomes of the next requests.
     faults: VecDeque<Fault>,
     /// As behind a proxy that strips `Scribe-Writer`.
@@ -66,9 +68,11 @@ impl Model {
             Some((last, stored, _)) if number == *last && *stored != events => {
                 return problem(422, "idempotency-mismatch");
             }
-            Some((last, ..)) if number <= last + 1 => "next".to_owned(),
+            Some((last, ..)) if number == *last => self.standings[&writer].clone(),
+            Some((last, ..)) if number == last + 1 => "next".to_owned(),
             Some((last, ..)) => format!("unseen={}", number - last - 1),
         };
+        self.standings.insert(writer.clone(), standing.clone());
         if self
             .writers
             .insert(writer, (number, events.clone(), key.ends_with("/keep")))
