@@ -100,6 +100,18 @@ fn what_killed_and_interrupted_imports_have_read_is_stored_by_the_next() {
 }
 
 #[test]
+fn a_short_first_line_is_spooled_at_once() {
+    for line in ["a", "ok", "done", "hello world!"] {
+        let site = Site::new();
+        let mut import = site.start("");
+        write(&mut import, &format!("{line}\n"));
+        site.wait_spooled(line);
+        import.kill().unwrap();
+        import.wait().unwrap();
+    }
+}
+
+#[test]
 fn a_full_spool_makes_the_input_wait() {
     let site = Site::new();
     let mut import = site.start("--spool-limit 10");

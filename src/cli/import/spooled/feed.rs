@@ -9,6 +9,7 @@ use std::{
     },
 };
 
+use base::wire::text::UTF_8;
 use client::{ClientError, Producer, error::SPOOL_FULL};
 use input::{
     events::split::Options,
@@ -104,12 +105,16 @@ impl Feed<'_> {
     }
 
     fn read(&mut self, member: Option<&str>, source: &mut dyn BufRead) -> io::Result<()> {
-        if source.fill_buf()?.is_empty() {
+        let first = source.fill_buf()?;
+        if first.is_empty() {
             return Ok(());
         }
+        // The decoder would hold a short line back, since a next byte could make it UTF-16. No program writes half a character.
+        let is_plain = first.ends_with(b"\n") && first.iter().all(|byte| (1..0x80).contains(byte));
+        let encoding = self.args.encoding.or(is_plain.then_some(UTF_8));
         let form = self.args.form(Path::new("-"), member, self.args.rules);
         let is_multiline = matches!(form, Form::Events(Options { multiline: Some(_), .. }, _));
-        let decoder = Decoder::new(form.clone(), self.args.encoding);
+        let decoder = Decoder::new(form.clone(), encoding);
         let mut text = Text { form, decoder, line_bytes: 0, is_skipping: false };
         self.name = member_name(Path::new("-"), member);
         // An event of several lines can only be ended after a signal if the decoder has no part of a further line.
