@@ -278,7 +278,7 @@ def test_a_ledger_that_starts_to_number_and_a_long_rest_cause_no_report(
     def script(request: Request) -> Answer:
         keys.append(request.headers["idempotency-key"].split("/", 2)[2])
         if len(keys) <= 2:
-            request.headers["idempotency-key"] += "/as an ordinary key"
+            request.headers["idempotency-key"] = "ordinary " + request.headers["idempotency-key"]
         if len(keys) == 5:
             return _as_unknown(request.send(node))
         return request.send(node)
