@@ -9,7 +9,7 @@
 //!                    └ the oldest segment with the newest copy of a kept row: a start reads from here
 //! ```
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base::planted::{Planted, is_planted};
 use hashbrown::{HashMap, hash_map::Entry};
@@ -77,7 +77,8 @@ pub(super) struct Writers {
     /// The rows that have changed in the open segment. Some may have expired since.
     changed: Vec<WriterId>,
     /// Closed rows that have expired in the open segment. Without them a start would bring their kept copies back.
-    closed: Vec<Last>,
+    /// They are sorted by writer, because the order in which rows expire depends on when this member started.
+    closed: BTreeMap<WriterId, Last>,
     /// When the last segment ended.
     pub sealed_ms: TimestampMs,
     pub deletes_closed: Planted,
@@ -156,7 +157,7 @@ impl Writers {
         self.by_check.remove(&(check_ms, *writer));
         if let Some(copy_ms) = copy_ms {
             self.by_copy.remove(&(copy_ms, *writer));
-            self.closed.extend(is_changed.then_some(last));
+            self.closed.extend(is_changed.then_some((*writer, last)));
         }
     }
 
@@ -204,7 +205,7 @@ impl Writers {
             .max(block.len() as u64 / OUTCOME_BYTES_PER_CARRIED)
             .max(elapsed_ms.saturating_mul(self.by_copy.len() as u64).div_ceil(ROUND_MS))
             .clamp(CARRIED_MIN, CARRIED_MAX);
-        std::mem::take(&mut self.closed).into_iter().for_each(|last| Stored::Writer(last).put(block));
+        std::mem::take(&mut self.closed).into_values().for_each(|last| Stored::Writer(last).put(block));
         for writer in std::mem::take(&mut self.changed) {
             if self.rows.get(&writer).is_some_and(|row| row.is_changed) {
                 self.copy(writer, now, block);

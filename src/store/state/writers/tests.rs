@@ -128,6 +128,28 @@ proptest! {
     }
 }
 
+/// A member that has restarted looks at its rows in another order than one that has run on.
+#[test]
+fn rows_that_expire_together_are_sealed_alike_after_a_restart() {
+    for (first, second) in [(7, 12), (12, 7)] {
+        let digests = [false, true].map(|restarts| {
+            let mut state = new_state(Settings::BUILT_IN);
+            apply(&state, 1_000, [first, second].map(|writer| request(key(writer, 1, true), 2)));
+            apply(&state, 1_001, [request(key(first, 2, true), 2)]);
+            if restarts {
+                state = restarted(&state);
+            } else {
+                Then::Seal.happen(&state);
+            }
+            apply(&state, 1_001, [request(key(first, 3, true), 2), request(key(second, 2, true), 2)]);
+            apply(&state, 1_002 + KEPT_MS, [request(key(0, 1, false), 2)]);
+            Then::Seal.happen(&state);
+            state.sealed().segments().last().unwrap().summary().digest
+        });
+        assert_eq!(digests[0], digests[1]);
+    }
+}
+
 #[test]
 fn a_retry_is_recognised_across_the_raise_whichever_attempt_is_late() {
     let state = new_state(Settings { feature_level: 14, ..Settings::BUILT_IN });
