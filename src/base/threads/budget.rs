@@ -90,7 +90,7 @@ pub fn pause() {
 #[must_use]
 pub fn disk_piece(bytes: usize) -> usize {
     match is_behind_others().then(Load::now) {
-        Some(load) if load.has_many_answers || load.has_many_commits => bytes.min(DISK_PIECE_BYTES),
+        Some(load) if load.has_many_clients() => bytes.min(DISK_PIECE_BYTES),
         _ => bytes,
     }
 }

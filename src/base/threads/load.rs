@@ -76,6 +76,12 @@ impl Load {
         LAST.lock().map_or_else(Self::default, |(.., load)| load)
     }
 
+    /// Whether many clients wait for single answers or small writes, which other work would delay.
+    #[must_use]
+    pub const fn has_many_clients(self) -> bool {
+        self.has_many_answers || self.has_many_commits
+    }
+
     /// From the growth of the [`counters`] in a second.
     fn of([answers, small_entries, bytes, large_writes_us, cpu_us]: [f64; 5], processors: usize) -> Self {
         let cores_max = (processors as f64 - 1.0).max(0.5);

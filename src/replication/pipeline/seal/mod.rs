@@ -4,7 +4,7 @@
 //! which then gives up the log before them. This module does not own where a segment ends (`state`), its format
 //! (`segment`), nor the index, which it wakes.
 //!
-//! With many processors two files are written at once, but they are named and installed in order, so a crash leaves no gap.
+//! Two files may be written at once, but they are named and installed in order, so a crash leaves no gap.
 //!
 //! A crash at any moment leaves a segment whole or not at all; the one that was lost is cut again, the same, when
 //! the log is replayed. A segment never ends behind what this member's own log has on disk, although a follower may
@@ -29,7 +29,7 @@ use std::{
 use base::{
     config::Compression,
     planted::{NOT_PLANTED, Planted, is_planted},
-    threads::{MANY_PROCESSORS, Priority},
+    threads::{MANY_PROCESSORS, Priority, load::Load},
 };
 use proof::Hash;
 use store::{
@@ -59,13 +59,18 @@ use crate::raft::Boundary;
 /// Segments that a machine with many processors writes at once.
 pub(super) const OVERLAPPED: usize = 2;
 
-/// From this backlog on, a smaller machine does the same: one writer would leave a core idle while the backlog drains. The default
-/// bound on unsealed records never allows that much.
+/// A smaller machine does the same, because one writer leaves a core idle during a bulk load. Beside many clients with small
+/// requests, which need that core, it does so only from this backlog on. The default bound on unsealed records never allows that much.
 const OVERLAP_BACKLOG_BYTES: u64 = 384 << 20;
 
 /// Segments that a machine writes at once, whatever its backlog.
 pub(super) const fn at_once(processors: usize) -> usize {
     if processors >= MANY_PROCESSORS { OVERLAPPED } else { 1 }
+}
+
+/// Whether a machine with few processors writes [`OVERLAPPED`] segments at once.
+const fn overlaps(unsealed_bytes: u64, load: Load) -> bool {
+    unsealed_bytes >= OVERLAP_BACKLOG_BYTES || !load.has_many_clients()
 }
 
 /// Records wait for the seal in memory, up to a bound; whoever sends some waits for an answer.
@@ -254,7 +259,8 @@ impl Worker for Seal {
         }
         let at_once = match self.state.unsealed_bytes() {
             _ if self.disk_is_full.load(Ordering::Relaxed) => 1,
-            OVERLAP_BACKLOG_BYTES.. if self.writers.has_threads() => OVERLAPPED,
+            // A simulation has no threads, and so never asks for the load.
+            bytes if self.writers.has_threads() && overlaps(bytes, Load::now()) => OVERLAPPED,
             _ => self.at_once,
         };
         let next = self.start_jobs(at_once);
@@ -295,5 +301,19 @@ impl Worker for Seal {
         self.install(&closed, end, root).inspect_err(|_| self.give_up_jobs())?;
         self.started.pop_front();
         Ok(Next::Now)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_second_writer_leaves_its_core_to_many_clients_unless_the_backlog_is_large() {
+        let bulk = Load { is_saturated: true, ..Load::default() };
+        assert!(overlaps(0, bulk));
+        for load in [Load { has_many_answers: true, ..bulk }, Load { has_many_commits: true, ..bulk }] {
+            assert!(!overlaps(OVERLAP_BACKLOG_BYTES - 1, load) && overlaps(OVERLAP_BACKLOG_BYTES, load));
+        }
     }
 }
