@@ -50,6 +50,7 @@ pub(super) fn parts(container: &[u8]) -> impl Iterator<Item = (&[u8], bool)> {
 }
 
 /// A position in a text.
+#[derive(Clone)]
 pub(super) struct Scanner<'a> {
     text: &'a [u8],
     pub at: usize,
@@ -62,6 +63,11 @@ pub(super) struct Scanner<'a> {
 impl<'a> Scanner<'a> {
     pub fn new(text: &'a [u8], is_whole: bool) -> Self {
         Self { text, at: 0, depth_max: DEPTH_MAX, is_whole, has_bad_string: false }
+    }
+
+    /// The text from here on.
+    pub fn rest(&self) -> &'a [u8] {
+        &self.text[self.at..]
     }
 
     /// Skips white space and looks at the next byte.
