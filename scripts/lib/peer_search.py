@@ -134,22 +134,26 @@ def ask_ledger(node: AskedNode, events: Events, name: str, query: str) -> tuple[
     return lines, node.cpu_seconds() - began
 
 
-class ClickHouse:
+def audit_tables(file: Path) -> list[str]:
     """A table of the lines with their times and a text index, and one of the columns, each merged into one part."""
+    own_time = f"parseDateTime64BestEffort(JSONExtractString(line, '{TIME_FIELD}'), 6, 'UTC')"
+    return [
+        LINES_TABLE,
+        f"INSERT INTO events SELECT rowNumberInAllBlocks(), {own_time}, line"
+        f" FROM file('{quoted(file)}', LineAsString) SETTINGS max_threads = 1, input_format_parallel_parsing = 0",
+        "OPTIMIZE TABLE events FINAL",
+        COLUMNS_TABLE,
+        f"INSERT INTO fields {PARSED} SELECT seq, time, {PARSED_COLUMNS} FROM events",
+        "OPTIMIZE TABLE fields FINAL",
+    ]
 
-    def __init__(self, data: Path, file: Path) -> None:
+
+class ClickHouse:
+    """The tables that some statements make."""
+
+    def __init__(self, data: Path, statements: list[str]) -> None:
         self._connection = importlib.import_module("chdb").connect(str(data))
-        own_time = f"parseDateTime64BestEffort(JSONExtractString(line, '{TIME_FIELD}'), 6, 'UTC')"
-        for statement in (
-            LINES_TABLE,
-            f"INSERT INTO events SELECT rowNumberInAllBlocks(), {own_time}, line"
-            f" FROM file('{quoted(file)}', LineAsString) SETTINGS max_threads = 1, input_format_parallel_parsing = 0",
-            "OPTIMIZE TABLE events FINAL",
-            COLUMNS_TABLE,
-            f"INSERT INTO fields {PARSED} SELECT seq, time, {PARSED_COLUMNS} FROM events",
-            "OPTIMIZE TABLE fields FINAL",
-            "SET use_query_condition_cache = 0",
-        ):
+        for statement in (*statements, "SET use_query_condition_cache = 0"):
             self._connection.query(statement)
 
     def close(self) -> None:
@@ -209,7 +213,7 @@ def compare(file: Path, megabytes: int, rounds: int, data: Path) -> dict[str, An
         node.set_stream(STREAM, time_field=TIME_FIELD, columns=COLUMNS)
         # One connection keeps the order, and --storage seals.
         output_of(*send, events.file, "--stream", STREAM, "--connections", 1, "--storage", "--url", url)
-        with closing(ClickHouse(Path(scratch, "clickhouse"), events.file)) as peer:
+        with closing(ClickHouse(Path(scratch, "clickhouse"), audit_tables(events.file))) as peer:
             os.sync()
             node.wait_for_filters()
             ours = partial(ask_ledger, node, events)

@@ -19,6 +19,7 @@ from measurements.comparing import Figures
 EVENTS, BATCH, LABEL_SETS, SMALL_STREAMS = 160_000, 500, 100, 500
 # Too short for the search filters to skip anything.
 FRAGMENT = "9f3c1d7"
+KEPT = "KiB of segments and filters"
 Request = tuple[str, bytes]
 Question = Callable[[AskedNode], object]
 
@@ -109,18 +110,19 @@ SETS: dict[str, tuple[Callable[[list[bytes]], Iterator[Request]], dict[str, Ques
 }
 
 
-def fill(node: Node, requests: list[Request]) -> dict[str, float]:
+def fill(node: Node, requests: list[Request], content_type: str = "") -> dict[str, float]:
     """Send and seal the events, and wait until the node is idle. Returns the bytes that they take."""
     asked = AskedNode(node.url, node.process.pid)
     with closing(Connection(node.host, node.port, 120)) as connection:
         for path, body in requests:
-            connection.json("POST", path, body, "application/json" if path.endswith("push") else "text/plain")
+            usual_type = "application/json" if path.endswith("push") else "text/plain"
+            connection.json("POST", path, body, content_type or usual_type)
 
     node.archive_all()
     asked.wait_for_filters()
 
     return {
-        "KiB of segments and filters": bytes_in(node.data, "segments/*.seg", "search/*") / 1024,
+        KEPT: bytes_in(node.data, "segments/*.seg", "search/*") / 1024,
         "KiB in the archive": bytes_in(node.data, "archive/*/segments/*") / 1024,
     }
 
