@@ -10,10 +10,15 @@
 mod gaps;
 mod judge;
 mod reader;
+mod records;
+mod rows;
+#[cfg(test)]
+mod tests;
 
 pub(crate) use self::{
     judge::{Binding, Judge, Verdict},
-    reader::{CellReader, Rows},
+    reader::CellReader,
+    rows::Rows,
 };
 use super::{
     fields::{DETECTED_LEVEL, LEVEL, Path},
@@ -42,6 +47,12 @@ const SEPARATOR: u8 = 0xff;
 const UNKNOWN: u8 = 0xfe;
 /// A part that equals the one before it.
 const SAME: u8 = 0xfd;
+
+/// Begins the names under which the values of paths are extracted.
+const PATH_NAME: &str = "__column_";
+
+/// A larger buffer is not kept between events.
+const KEPT_BUFFER_BYTES: usize = 16 << 10;
 
 /// Grafana groups each histogram by these, so every stream with columns has them.
 const USUAL_COLUMNS: [&str; 2] = [LEVEL, DETECTED_LEVEL];

@@ -1,79 +1,26 @@
 //! Makes the cells of events, and reads their own times on the way.
 //!
 //! Three matchers define the cells. For an ordinary event one walk gives the same, and what its labels give is kept from the event
-//! before.
+//! before. `records` has that walk for OpenTelemetry's events.
 
 use std::{collections::BTreeMap, ptr, sync::Arc};
 
 use types::TimestampMs;
 
-use super::{Column, FIRST_COLUMN, OTHER, PLAIN, PUSHED, SAME, SEPARATOR, UNKNOWN, columns_of};
+use super::{
+    Column, FIRST_COLUMN, KEPT_BUFFER_BYTES, OTHER, PATH_NAME, PLAIN, PUSHED, UNKNOWN, columns_of,
+    records::RecordReader,
+    rows::{Rows, fields_of, part_of, short, write_names},
+};
 use crate::query::{
-    Event, LabelSet, LogQuery, Matcher, Pushed, Selector, SettingsTable, StreamSettings, TimeField,
-    fields::{Fields, Targets, Walked, is_of_envelope, value_of},
-    log::{ERROR, Format, Stage, is_reserved},
+    LabelSet, LogQuery, Matcher, Pushed, Selector, SettingsTable, StreamSettings, TimeField,
+    fields::{Targets, Walked, is_of_envelope, is_otlp, value_of},
+    log::{ERROR, Format, Stage},
     plan::Output,
 };
 
-/// An event that is larger, or has more fields, may take a query past its limits. Only reading it tells.
+/// An event that is larger may take a query past its limits. Only reading it tells.
 const EVENT_BYTES_MAX: usize = 128 << 10;
-const FIELDS_MAX: usize = 1 << 10;
-
-/// Longer values, and longer lists of labels or names, are unknown.
-const VALUE_BYTES_MAX: usize = 256;
-const LIST_BYTES_MAX: usize = 4 << 10;
-
-/// A larger buffer is not kept between events.
-const KEPT_BUFFER_BYTES: usize = 16 << 10;
-
-/// Begins the names under which the values of paths are extracted.
-const PATH_NAME: &str = "__column_";
-
-const JSON_ERROR: &[u8] = b"JSONParserErr";
-
-/// The times and cells of some events of one stream.
-#[derive(Debug, Default)]
-pub(crate) struct Rows {
-    /// Each event's own time, if it is readable. Empty without a time field.
-    pub times: Vec<Option<i64>>,
-    bytes: Vec<u8>,
-    /// Where each cell begins in `bytes`, and where the last ends.
-    bounds: Vec<usize>,
-    row_cells: usize,
-}
-
-impl Rows {
-    #[inline]
-    pub fn cells(&self, row: usize) -> impl Iterator<Item = &[u8]> {
-        self.bounds[row * self.row_cells..][..=self.row_cells]
-            .windows(2)
-            .map(|cell| &self.bytes[cell[0]..cell[1]])
-    }
-
-    #[inline]
-    fn push(&mut self, cell: &[u8]) {
-        self.bytes.extend_from_slice(cell);
-        self.bounds.push(self.bytes.len());
-    }
-
-    /// Adds a column's cell.
-    #[inline]
-    fn push_parts(&mut self, bare: &[u8], by_name: &[u8], by_path: &[u8]) {
-        self.bytes.extend_from_slice(bare);
-        for (before, part) in [(bare, by_name), (by_name, by_path)] {
-            match part {
-                [] => self.bytes.push(SEPARATOR),
-                _ if part.len() > VALUE_BYTES_MAX => self.bytes.extend([SEPARATOR, UNKNOWN]),
-                _ if ptr::eq(part, before) || part == before => self.bytes.extend([SEPARATOR, SAME]),
-                _ => {
-                    self.bytes.push(SEPARATOR);
-                    self.bytes.extend_from_slice(part);
-                }
-            }
-        }
-        self.bounds.push(self.bytes.len());
-    }
-}
 
 /// What an event has before any parser.
 #[derive(Clone, Debug, Default)]
@@ -104,6 +51,8 @@ pub(crate) struct CellReader {
     by_name: Matcher,
     by_path: Matcher,
     path_names: Vec<String>,
+    /// None if the settings leave OpenTelemetry's events to the matchers.
+    pub(super) records: Option<RecordReader>,
     bare: Bare,
     line: Vec<u8>,
 }
@@ -132,6 +81,7 @@ impl CellReader {
             by_name: extracting(Format::Json, &names),
             by_path: extracting(Format::JsonPaths { names: path_names.clone(), paths }, &path_names),
             path_names,
+            records: RecordReader::new(settings, &columns, time.as_ref().and_then(TimeField::path)),
             bare: Bare { values: vec![Default::default(); columns.len()], ..Bare::default() },
             line: Vec::new(),
             columns,
@@ -149,10 +99,7 @@ impl CellReader {
         &mut self,
         events: impl ExactSizeIterator<Item = (&'a [u8], TimestampMs, Option<&'a LabelSet<'a>>)>,
     ) -> Rows {
-        let row_cells = FIRST_COLUMN + self.columns.len();
-        let mut rows = Rows { row_cells, ..Rows::default() };
-        rows.bounds.reserve(events.len() * row_cells + 1);
-        rows.bounds.push(0);
+        let mut rows = Rows::new(FIRST_COLUMN + self.columns.len(), events.len());
         for (event, arrival_ms, labels) in events {
             let own_ns = self.add_cells(event, arrival_ms, labels, &mut rows);
             if let Some(field) = &mut self.time {
@@ -160,6 +107,7 @@ impl CellReader {
             }
         }
         [&mut self.of_bare, &mut self.by_name, &mut self.by_path].into_iter().for_each(Matcher::end_step);
+        self.records.iter_mut().for_each(RecordReader::end_step);
         for buffer in [&mut self.line, &mut self.bare.names, &mut self.bare.labels] {
             buffer.shrink_to(KEPT_BUFFER_BYTES);
         }
@@ -174,20 +122,27 @@ impl CellReader {
         labels: Option<&LabelSet<'_>>,
         rows: &mut Rows,
     ) -> Option<i64> {
+        let is_large = event.len() > EVENT_BYTES_MAX;
+        if let (Some(records), Some(LabelSet(set))) = (&mut self.records, labels)
+            && !is_large
+            && is_otlp(event)
+            && let Some(time) = records.add(event, set, (&mut self.of_bare, &self.targets), rows)
+        {
+            return self.time.as_mut()?.read_text(time, arrival_ms)?.usable_ns();
+        }
         let pushed = labels.and_then(|_| Pushed::of(event));
         let kind = match (pushed, labels) {
             (Some(_), _) => PUSHED,
             (None, None) if !self.has_line_field => PLAIN,
             _ => OTHER,
         };
-        let is_large = event.len() > EVENT_BYTES_MAX;
         let has_only_labels = pushed.map_or(!self.has_line_field, |pushed| pushed.metadata.0.is_empty());
         if is_large && kind != PLAIN || self.read_bare(event, kind, labels, has_only_labels).is_none() {
-            (0..rows.row_cells).for_each(|_| rows.push(&[UNKNOWN]));
+            (0..FIRST_COLUMN + self.columns.len()).for_each(|_| rows.push(&[UNKNOWN]));
             return None;
         }
         for list in [&self.bare.names, &self.bare.labels] {
-            rows.push(if list.len() <= LIST_BYTES_MAX { &list[..] } else { &[UNKNOWN][..] });
+            rows.push_list(list, &[]);
         }
         let walked = match pushed {
             None if kind == PLAIN && !is_large => self.targets.walk(event),
@@ -224,25 +179,14 @@ impl CellReader {
         }
         bare.is_reusable = false;
         let fields = fields_of(&mut self.of_bare, event)?;
-        fields.names().all(|(name, _)| !name.starts_with(PATH_NAME.as_bytes())).then_some(())?;
+        write_names(kind, fields, &mut bare.names)?;
         bare.labels.clear();
         bare.labels.extend(labels.iter().flat_map(|(kind, set)| std::iter::once(*kind).chain(*set)));
-        bare.names.clear();
-        for (mark, wants_labels) in [(kind, true), (b'|', false)] {
-            bare.names.push(mark);
-            for (name, _) in
-                fields.names().filter(|(name, is_label)| *is_label == wants_labels && !is_reserved(name))
-            {
-                bare.names.extend_from_slice(name);
-                bare.names.push(b',');
-            }
-        }
         for (column, (value, is_set)) in self.columns.iter().zip(&mut bare.values) {
             let Some(name) = &column.name else { continue };
-            *is_set = fields.names().any(|(own, _)| own == name.as_bytes());
-            let found = part_of(fields, name);
+            *is_set = fields.has(name);
             value.clear();
-            value.extend_from_slice(if found.len() <= VALUE_BYTES_MAX { found } else { &[UNKNOWN][..] });
+            value.extend_from_slice(short(part_of(fields, name)));
         }
         bare.is_reusable = has_only_labels;
         Some(())
@@ -264,20 +208,10 @@ impl CellReader {
     }
 }
 
-/// A field as a part of a cell, which cannot tell the elements of an array apart.
-fn part_of<'a>(fields: &'a Fields, name: &str) -> &'a [u8] {
-    if fields.is_array(name) { &[UNKNOWN] } else { fields.get(name) }
-}
-
-fn fields_of<'a>(matcher: &'a mut Matcher, line: &[u8]) -> Option<&'a Fields> {
-    let (fields, _) = matcher.fields(&Event { stream: "", seq: 0, sender: b"", line }).ok()??;
-    (fields.count() <= FIELDS_MAX).then_some(&*fields)
-}
-
 /// Adds the cells that parsers decide, of a plain event or a pushed line.
 #[inline]
 fn add_walked(walked: &Walked<'_>, bare: &Bare, rows: &mut Rows) {
-    rows.push(if walked.is_json { &[][..] } else { JSON_ERROR });
+    rows.push_error(walked.is_json);
     for (found, (bare, is_set)) in walked.found.iter().zip(&bare.values) {
         let by_path = value_of(found.by_path);
         match found.by_name {

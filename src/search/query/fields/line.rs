@@ -5,8 +5,6 @@ use crate::query::{StreamSettings, escapes::push_densely_unescaped};
 
 /// Docker leaves the line's end in the field of this name.
 const DOCKER_LOG: &str = "log";
-/// In an OpenTelemetry event, this name stands for the record's body.
-const OTLP_BODY: &str = "body";
 
 /// Where the events of a stream have their line.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,13 +27,23 @@ impl LineField {
     /// Whether `| json` on the stored event may give this name to the line, a part of it, or the time.
     pub fn owns(&self, name: &str) -> bool {
         let is_of_line = matches!(name.as_bytes().strip_prefix(&self.name[..]), Some([] | [b'_', ..]));
-        is_of_line && !name.ends_with(EXTRACTED) || self.time_name.as_deref() == Some(name.as_bytes())
+        is_of_line && !name.ends_with(EXTRACTED) || self.is_time(name.as_bytes())
+    }
+
+    /// Whether `| json` on the stored event gives this name to the time.
+    pub fn is_time(&self, name: &[u8]) -> bool {
+        self.time_name.as_deref() == Some(name)
+    }
+
+    /// Whether the line of an OpenTelemetry event is its record's body.
+    pub fn is_otlp_body(&self) -> bool {
+        self.is(otlp::BODY)
     }
 
     /// Replaces `line` with the event's line, and returns the text that it was made of. None if the event lacks the field.
     pub fn read<'a>(&self, event: &'a [u8], line: &mut Vec<u8>) -> Option<&'a [u8]> {
         line.clear();
-        if self.is(OTLP_BODY)
+        if self.is_otlp_body()
             && let Some(body) = otlp::body(event)
         {
             return otlp::push_line(body, line).map(|()| body);

@@ -16,8 +16,8 @@ pub(super) use self::{
     level::{DETECTED_LEVEL, LEVEL, detect_level},
     line::LineField,
     otlp::{
-        OTLP_TIME, SEVERITY_NUMBER, is_new_in_version_4, is_otlp, is_same_in_version_4, otlp_time,
-        resource_labels,
+        OTLP_TIME, OtlpHead, SEVERITY_NUMBER, TimeSource, field_at, is_new_in_version_4, is_of_request,
+        is_otlp, is_same_in_version_4, otlp_time, resource_labels,
     },
     path::PATHS_MAX,
     shape::Shape,

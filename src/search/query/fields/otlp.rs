@@ -5,6 +5,9 @@
 //! PAIRS = [{"key":"service.name","value":VALUE}]        VALUE = {"stringValue":"a"} or {"kvlistValue":{"values":PAIRS}}
 //! ```
 
+mod parts;
+
+pub(in crate::query) use self::parts::{OtlpHead, is_of_request};
 use super::{DETECTED_LEVEL, Fields, LEVEL, Path, Raw, Wanted, cursor::Cursor, json, path::Step};
 use crate::query::{escapes::push_densely_unescaped, work::fields_bytes_max};
 
@@ -43,6 +46,9 @@ pub(in crate::query) const SEVERITY_NUMBER: &str = "severity_number";
 pub(in crate::query) const OTLP_TIME: &str = "timeUnixNano";
 const OBSERVED_TIME: &str = "observedTimeUnixNano";
 
+/// The name of the record's body as a field, and as a line field.
+pub(super) const BODY: &str = "body";
+
 /// The record's `eventName`, unless it has an attribute `event.name`.
 const EVENT_NAME: &str = "event_name";
 
@@ -52,14 +58,79 @@ const RECORD_NUMBERS: [&str; 3] = [SEVERITY_NUMBER, "flags", "dropped_attributes
 /// Each has this prefix as a field.
 const SCOPE: &str = "scope_";
 const SCOPE_FIELDS: [&str; 3] = ["name", "version", "dropped_attributes_count"];
-const SCALARS: [&str; 5] = ["string_value", "int_value", "bool_value", "double_value", "bytes_value"];
+const SCALARS: [&str; 5] = ["stringValue", "intValue", "boolValue", "doubleValue", "bytesValue"];
+
+/// What a member of a record is. A text and a number have the name of their field, and a time its rank.
+#[derive(Clone, Copy)]
+enum Member {
+    Time(usize),
+    Text(&'static str),
+    Number(&'static str),
+    Body,
+    Attributes,
+    EventName,
+}
+
+const MEMBERS: [(&str, Member); 11] = [
+    (OTLP_TIME, Member::Time(0)),
+    (OBSERVED_TIME, Member::Time(1)),
+    ("severityText", Member::Text(RECORD_TEXTS[0])),
+    ("traceId", Member::Text(RECORD_TEXTS[1])),
+    ("spanId", Member::Text(RECORD_TEXTS[2])),
+    ("severityNumber", Member::Number(RECORD_NUMBERS[0])),
+    ("flags", Member::Number(RECORD_NUMBERS[1])),
+    ("droppedAttributesCount", Member::Number(RECORD_NUMBERS[2])),
+    ("body", Member::Body),
+    ("attributes", Member::Attributes),
+    ("eventName", Member::EventName),
+];
+
+impl Member {
+    #[inline]
+    fn of(key: Raw<'_>) -> Option<Self> {
+        let usual = MEMBERS.iter().find(|(name, _)| name.as_bytes() == key.bytes());
+        usual.or_else(|| MEMBERS.iter().find(|(name, _)| is(key, name))).map(|(_, member)| *member)
+    }
+}
+
+/// The key of a VALUE's content, and that content.
+type Content<'a> = (Raw<'a>, &'a [u8]);
+
+/// What a record has beside its fields.
+#[derive(Default)]
+pub(in crate::query) struct Record<'a> {
+    /// The digits of its timestamp and of its observed time.
+    times: [Option<&'a [u8]>; 2],
+    /// The bodies that were kept apart from the fields, and the last one's VALUE.
+    bodies: usize,
+    body: Option<(&'a [u8], Content<'a>)>,
+}
+
+/// Where a record has the time that a time field names.
+#[derive(Clone, Debug)]
+pub(in crate::query) enum TimeSource {
+    /// The first of its times that is set, from this rank on.
+    Stamp(usize),
+    Field(String),
+}
+
+impl TimeSource {
+    pub fn of(path: &Path) -> Option<Self> {
+        let Some(Step::Key(last)) = path.steps().last() else { return None };
+        match Member::of(Raw::Plain(last)) {
+            Some(Member::Time(rank)) => Some(Self::Stamp(rank)),
+            _ => field_at(path).map(Self::Field),
+        }
+    }
+}
 
 /// Whether a key is this name, in camel case or, as collectors also accept, in snake case.
+#[inline]
 fn is(key: Raw<'_>, name: &str) -> bool {
     fn letters(text: &[u8]) -> impl Iterator<Item = u8> {
         text.iter().filter(|byte| **byte != b'_').map(u8::to_ascii_lowercase)
     }
-    letters(key.bytes()).eq(letters(name.as_bytes()))
+    key.bytes() == name.as_bytes() || letters(key.bytes()).eq(letters(name.as_bytes()))
 }
 
 /// Calls `take` for one member of an object, and skips the others.
@@ -76,11 +147,11 @@ pub(super) fn resource_logs(cursor: &mut Cursor<'_>, wanted: &Wanted, fields: &m
         cursor.members(|cursor, key| {
             if is(key, "resource") {
                 member(cursor, "attributes", |cursor| pairs(cursor, 0, &[], wanted, fields))
-            } else if is(key, "scope_logs") {
+            } else if is(key, "scopeLogs") {
                 cursor.elements(|cursor| {
                     cursor.members(|cursor, key| match key {
-                        _ if is(key, "log_records") => {
-                            cursor.elements(|cursor| record(cursor, wanted, fields))
+                        _ if is(key, "logRecords") => {
+                            cursor.elements(|cursor| record(cursor, false, wanted, fields).map(drop))
                         }
                         _ if is(key, "scope") => scope(cursor, wanted, fields),
                         _ => cursor.skip(),
@@ -123,30 +194,47 @@ fn severity_named(text: &[u8]) -> Option<u8> {
     firsts.find(|(_, own)| own.as_bytes() == name).map(|(before, _)| before + step)
 }
 
-fn record(cursor: &mut Cursor<'_>, wanted: &Wanted, fields: &mut Fields) -> Option<()> {
-    let mut event_name = None;
+/// Sets the fields of a record. Its body gives none if that `is_line`.
+fn record<'a>(
+    cursor: &mut Cursor<'a>,
+    is_line: bool,
+    wanted: &Wanted,
+    fields: &mut Fields,
+) -> Option<Record<'a>> {
+    let (mut record, mut event_name) = (Record::default(), None);
     cursor.members(|cursor, key| {
-        if is(key, "attributes") {
-            pairs(cursor, 0, &[], wanted, fields)?;
-        } else if is(key, "body") {
-            fields.extend_name(Raw::Plain(b"body"));
-            any_value(cursor, 0, wanted, fields)?;
-        } else if let Some(name) = RECORD_TEXTS.iter().find(|name| is(key, name)) {
-            fields.name.extend_from_slice(name.as_bytes());
-            scalar(cursor, wanted, fields)?;
-        } else if let Some(name) = RECORD_NUMBERS.iter().find(|name| is(key, name)) {
-            let (mut digits, value) = (itoa::Buffer::new(), Raw::of_json(cursor.text_of(Cursor::skip)?));
-            let named =
-                value.filter(|_| *name == SEVERITY_NUMBER).and_then(|value| severity_named(value.bytes()));
-            let value = named.map(|number| Raw::Plain(digits.format(number).as_bytes())).or(value);
-            if let Some(value) = value.filter(|value| value.bytes() != b"0") {
-                fields.name.extend_from_slice(name.as_bytes());
-                fields.set_named(value, wanted);
+        match Member::of(key) {
+            Some(Member::Attributes) => pairs(cursor, 0, &[], wanted, fields)?,
+            Some(Member::Body) if is_line => {
+                let mut found = None;
+                let value = cursor.text_of(|cursor| take_content(cursor, &mut found))?;
+                record.body = found.map(|found| (value, found));
+                record.bodies += 1;
             }
-        } else if is(key, EVENT_NAME) {
-            event_name = Raw::of_json(cursor.text_of(Cursor::skip)?).filter(|name| !name.bytes().is_empty());
-        } else {
-            cursor.skip()?;
+            Some(Member::Body) => {
+                fields.extend_name(Raw::Plain(BODY.as_bytes()));
+                any_value(cursor, 0, wanted, fields)?;
+            }
+            Some(Member::Text(name)) => {
+                fields.name.extend_from_slice(name.as_bytes());
+                scalar(cursor, wanted, fields)?;
+            }
+            Some(Member::Number(name)) => {
+                let (mut digits, value) = (itoa::Buffer::new(), Raw::of_json(cursor.text_of(Cursor::skip)?));
+                let named =
+                    value.filter(|_| name == SEVERITY_NUMBER).and_then(|value| severity_named(value.bytes()));
+                let value = named.map(|number| Raw::Plain(digits.format(number).as_bytes())).or(value);
+                if let Some(value) = value.filter(|value| value.bytes() != b"0") {
+                    fields.name.extend_from_slice(name.as_bytes());
+                    fields.set_named(value, wanted);
+                }
+            }
+            Some(Member::EventName) => {
+                event_name =
+                    Raw::of_json(cursor.text_of(Cursor::skip)?).filter(|name| !name.bytes().is_empty());
+            }
+            Some(Member::Time(rank)) => record.times[rank] = time_digits(cursor.text_of(Cursor::skip)?),
+            None => cursor.skip()?,
         }
         fields.name.clear();
         Some(())
@@ -155,11 +243,16 @@ fn record(cursor: &mut Cursor<'_>, wanted: &Wanted, fields: &mut Fields) -> Opti
         fields.set_key(Raw::Plain(EVENT_NAME.as_bytes()), name, wanted);
         fields.name.clear();
     }
-    Some(())
+    Some(record)
+}
+
+/// None for zero, which stands for no time.
+fn time_digits(text: &[u8]) -> Option<&[u8]> {
+    Raw::of_json(text).map(Raw::bytes).filter(|digits| *digits != b"0")
 }
 
 /// The field that stands in for a path which the event lacks.
-pub(super) fn field_at(path: &Path) -> Option<String> {
+pub(in crate::query) fn field_at(path: &Path) -> Option<String> {
     path.name().filter(|name| name != SEVERITY_NUMBER)
 }
 
@@ -175,21 +268,20 @@ pub(super) fn fields_of<'a>(event: &[u8], names: impl Iterator<Item = &'a str>) 
 /// Replaces `out` with the text of an event's time, where the path of the time field leads to none.
 pub(in crate::query) fn otlp_time(event: &[u8], path: &Path, out: &mut Vec<u8>) -> Option<()> {
     is_otlp(event).then_some(())?;
-    let names = [OTLP_TIME, OBSERVED_TIME];
-    let place_of = |key: Raw<'_>| names.iter().position(|name| is(key, name));
-    let Some(Step::Key(last)) = path.steps().last() else { return None };
-    let Some(first) = place_of(Raw::Plain(last)) else {
-        let name = field_at(path)?;
-        fields_of(event, [name.as_str()].into_iter())?.get(&name).clone_into(out);
-        return (!out.is_empty()).then_some(());
+    let first = match TimeSource::of(path)? {
+        TimeSource::Stamp(rank) => rank,
+        TimeSource::Field(name) => {
+            fields_of(event, [name.as_str()].into_iter())?.get(&name).clone_into(out);
+            return (!out.is_empty()).then_some(());
+        }
     };
     let mut times = [None; 2];
-    within(&mut Cursor::new(&event[START.len() - 1..]), &["scope_logs", "log_records"], &mut |cursor| {
+    within(&mut Cursor::new(&event[START.len() - 1..]), &["scopeLogs", "logRecords"], &mut |cursor| {
         cursor.elements(|cursor| {
             cursor.members(|cursor, key| {
                 let text = cursor.text_of(Cursor::skip)?;
-                if let Some(at) = place_of(key) {
-                    times[at] = Raw::of_json(text).map(Raw::bytes).filter(|digits| *digits != b"0");
+                if let Some(Member::Time(rank)) = Member::of(key) {
+                    times[rank] = time_digits(text);
                 }
                 Some(())
             });
@@ -297,9 +389,9 @@ fn any_value(cursor: &mut Cursor<'_>, depth: usize, wanted: &Wanted, fields: &mu
     cursor.members(|cursor, key| {
         if SCALARS.iter().any(|name| is(key, name)) {
             scalar(cursor, wanted, fields)?;
-        } else if is(key, "kvlist_value") && depth < DEPTH_MAX && fields.nest(wanted) {
+        } else if is(key, "kvlistValue") && depth < DEPTH_MAX && fields.nest(wanted) {
             member(cursor, "values", |cursor| pairs(cursor, depth + 1, &[], wanted, fields))?;
-        } else if is(key, "array_value")
+        } else if is(key, "arrayValue")
             && fields.is_of_otlp
             && !str::from_utf8(&fields.name).is_ok_and(is_same_in_version_4)
         {
@@ -346,7 +438,7 @@ pub(super) fn body(event: &[u8]) -> Option<&[u8]> {
         if key.bytes() != b"resourceLogs" {
             return cursor.skip();
         }
-        within(cursor, &["scope_logs", "log_records", "body"], &mut |cursor| {
+        within(cursor, &["scopeLogs", "logRecords", "body"], &mut |cursor| {
             (found, count) = (cursor.text_of(Cursor::skip), count + 1);
             found.map(drop)
         })
@@ -364,23 +456,31 @@ fn within<'a>(
     cursor.elements(|cursor| member(cursor, name, |cursor| within(cursor, inner, take)))
 }
 
-/// The key of a VALUE's content, and that content.
-fn content(value: &[u8]) -> Option<(Raw<'_>, &[u8])> {
+fn content(value: &[u8]) -> Option<Content<'_>> {
     let mut found = None;
-    Cursor::new(value).members(|cursor, key| {
+    take_content(&mut Cursor::new(value), &mut found);
+    found
+}
+
+/// Takes a VALUE. What is `found` before a flaw stays.
+fn take_content<'a>(cursor: &mut Cursor<'a>, found: &mut Option<Content<'a>>) -> Option<()> {
+    cursor.members(|cursor, key| {
         let text = cursor.text_of(Cursor::skip)?;
-        if text != b"null" && SCALARS.iter().chain(&["kvlist_value", "array_value"]).any(|name| is(key, name))
-        {
-            found = Some((key, text));
+        if text != b"null" && SCALARS.iter().chain(&["kvlistValue", "arrayValue"]).any(|name| is(key, name)) {
+            *found = Some((key, text));
         }
         Some(())
-    });
-    found
+    })
 }
 
 /// Appends a body as a line: a string as it is, and as in Loki, a map or an array as plain JSON.
 pub(super) fn push_line(body: &[u8], out: &mut Vec<u8>) -> Option<()> {
-    match Raw::of_json(content(body)?.1)? {
+    push_content(body, content(body)?, out)
+}
+
+/// As [`push_line`], given the body's content.
+fn push_content(body: &[u8], (_, text): Content<'_>, out: &mut Vec<u8>) -> Option<()> {
+    match Raw::of_json(text)? {
         Raw::Escaped(text) => push_densely_unescaped(text, out),
         _ => push_json(body, 0, out),
     }
@@ -390,12 +490,12 @@ pub(super) fn push_line(body: &[u8], out: &mut Vec<u8>) -> Option<()> {
 /// Appends a VALUE as plain JSON. This adds nothing but punctuation, so that the line has no word which the filters lack.
 fn push_json(value: &[u8], depth: usize, out: &mut Vec<u8>) {
     let Some((key, text)) = content(value) else { return out.extend_from_slice(br#""""#) };
-    let is_map = is(key, "kvlist_value");
-    if depth == DEPTH_MAX || !is_map && !is(key, "array_value") {
+    let is_map = is(key, "kvlistValue");
+    if depth == DEPTH_MAX || !is_map && !is(key, "arrayValue") {
         // OTLP quotes its integers.
         let digits = Raw::of_json(text)
             .map(Raw::bytes)
-            .filter(|digits| is(key, "int_value") && serde_json::from_slice::<i64>(digits).is_ok());
+            .filter(|digits| is(key, "intValue") && serde_json::from_slice::<i64>(digits).is_ok());
         return out.extend_from_slice(digits.unwrap_or(text));
     }
     out.push(if is_map { b'{' } else { b'[' });

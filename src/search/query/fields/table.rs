@@ -223,6 +223,11 @@ impl Fields {
         &self.text[self.find(name)]
     }
 
+    /// Whether a label is set, if only to an empty value.
+    pub fn has(&self, name: &str) -> bool {
+        self.names().any(|(own, _)| own == name.as_bytes())
+    }
+
     /// As [`Fields::get`], among the shipper's labels.
     pub(super) fn label(&self, name: &str) -> &[u8] {
         let value = self.find(name);

@@ -85,6 +85,19 @@ impl Targets {
         self.by_edge[0][first] & self.by_edge[1][last]
     }
 
+    /// Whether a line only begins like a string or an array, as `[INFO] ready` does. The parsers find as little in it as in an empty one.
+    pub fn is_text(&self, line: &[u8]) -> bool {
+        let mut cursor = Cursor::new(line);
+        match cursor.peek() {
+            Some(b'"') => true,
+            Some(b'[') => {
+                self.paths.iter().all(|path| matches!(path.steps(), [Step::Key(_), ..]))
+                    && (cursor.skip().is_none() || cursor.end().is_none())
+            }
+            _ => false,
+        }
+    }
+
     /// None if the line is not ordinary.
     pub fn walk<'a>(&self, line: &'a [u8]) -> Option<Walked<'a>> {
         let (mut cursor, found) = (Cursor::new(line), smallvec![Found::default(); self.paths.len()]);
