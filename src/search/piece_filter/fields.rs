@@ -19,16 +19,23 @@ pub(super) struct SeenFields<'a> {
     /// Padded with zeros, which belong to no word.
     short: Box<[[u64; 4]; SHORT_SLOTS]>,
     long: Box<[&'a [u8]; LONG_SLOTS]>,
+    last_line: &'a [u8],
     new: Vec<u8>,
 }
 
 impl<'a> SeenFields<'a> {
     pub(super) fn new() -> Self {
-        Self { short: Box::new([[0; 4]; SHORT_SLOTS]), long: Box::new([&[]; LONG_SLOTS]), new: Vec::new() }
+        Self {
+            short: Box::new([[0; 4]; SHORT_SLOTS]),
+            long: Box::new([&[]; LONG_SLOTS]),
+            last_line: &[],
+            new: Vec::new(),
+        }
     }
 
     /// The fields of a line, except for some that were given before.
     pub(super) fn new_part(&mut self, line: &'a [u8]) -> &[u8] {
+        let line = &line[shared_fields_bytes(std::mem::replace(&mut self.last_line, line), line)..];
         if self.new.len() < line.len() {
             self.new.resize(line.len(), 0);
         }
@@ -58,6 +65,14 @@ impl<'a> SeenFields<'a> {
         len += copy_if_new(long, &line[start..], &mut new[len..]);
         &new[..len]
     }
+}
+
+/// The size of some whole fields with which both lines begin, such as the resource of OpenTelemetry's events.
+#[inline]
+fn shared_fields_bytes(before: &[u8], line: &[u8]) -> usize {
+    let chunks = before.as_chunks::<SHORT_BYTES>().0.iter().zip(line.as_chunks::<SHORT_BYTES>().0);
+    let same_bytes = SHORT_BYTES * chunks.take_while(|(before, own)| before == own).count();
+    line[..same_bytes].iter().rposition(|byte| *byte == b',').map_or(0, |comma| comma + 1)
 }
 
 /// Notes the field that takes the first `len` bytes of a window.

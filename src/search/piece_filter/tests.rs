@@ -68,9 +68,9 @@ proptest! {
 
     #[test]
     fn a_block_has_the_pieces_of_its_lines_in_the_order_in_which_they_first_come(
-        fields in vec(line(), 1..8), picks in vec(vec(any::<Index>(), 0..8), 0..12),
+        fields in vec(line(), 1..8), picks in vec(vec(any::<Index>(), 0..8), 0..12), start in vec(any::<Index>(), 0..3),
     ) {
-        let join = |picks: &Vec<Index>| picks.iter().map(|pick| &pick.get(&fields)[..]).collect::<Vec<_>>().join(&b',');
+        let join = |picks: &Vec<Index>| start.iter().chain(picks).map(|pick| &pick.get(&fields)[..]).collect::<Vec<_>>().join(&b',');
         let lines: Vec<_> = picks.iter().map(join).collect();
         let (mut expected, mut decoded) = (Vec::new(), Vec::new());
         for line in &lines {
