@@ -18,7 +18,7 @@
 /// | 12 | search filters of version 5 in the archive; date orders and inferred years |
 /// | 13 | tables in members' segment files |
 /// | 14 | tables of the wide form; the time field `FIELD.__line__` |
-/// | 15 | apply moves a plain put off the position that its key names: `LEVEL_SPACERS`; numbered writes: `LEVEL_WRITERS` |
+/// | 15 | apply moves a plain put off the position that its key names: `LEVEL_SPACERS`; numbered writes: `LEVEL_WRITERS`; tables that cut OpenTelemetry records: `LEVEL_RECORD_TABLES` |
 pub const FEATURE_LEVEL: u32 = 15;
 
 /// The level of [`FLOOR_RELEASE`], the oldest release that may be a member beside this one.

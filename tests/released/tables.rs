@@ -40,8 +40,12 @@ fn written(path: &Path, write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
 
 #[test]
 fn the_objects_of_each_release_are_made_again_from_converted_files() {
-    let conversion =
-        Conversion { packing: Packing::Fast, is_eager: true, is_cancelled: &AtomicBool::new(false) };
+    let conversion = Conversion {
+        packing: Packing::Fast,
+        cuts_records: true,
+        is_eager: true,
+        is_cancelled: &AtomicBool::new(false),
+    };
     let mut without_tables = Vec::new();
     for (commit, name) in [
         (V0_1_1, "events"),

@@ -68,9 +68,9 @@ impl Conversion {
         if source.has_tables() && source.stored_bytes() != listed.stored_bytes() {
             return sealed.replace(id);
         }
-        let events = source.event_bytes()?;
-        if events.in_tables == events.all {
-            sealed.skip_conversion(listed, events);
+        let (events, cuts_records) = (source.event_bytes()?, self.follow_level());
+        if events.in_tables == events.all && !cuts_records {
+            sealed.skip_conversion(listed, events, cuts_records);
             return Ok(());
         }
         check_space(&**sealed.io(), sealed.dir(), id, source.stored_bytes(), self.options.free_bytes_min)?;
@@ -86,18 +86,19 @@ impl Conversion {
         let (packing, is_eager) = (self.options.packing, self.options.is_eager());
         let work = move || {
             let (began, mut out) = (cpu_time(), Output(out));
-            let conversion = segment::Conversion { packing, is_eager, is_cancelled: &is_cancelled };
+            let conversion =
+                segment::Conversion { packing, cuts_records, is_eager, is_cancelled: &is_cancelled };
             let written = write_checked(&source, conversion, &mut out, &incoming);
             totals.add(cpu_time().saturating_sub(began), out.0.len());
             written
         };
         if at_priority(Priority::Spare, work).await?? {
             without_blocking_others(HEAVY_BYTES, || {
-                sealed.install_converted(listed, &attempt.incoming.path)
+                sealed.install_converted(listed, &attempt.incoming.path, cuts_records)
             })?;
             base::debug!(segment = %id, "segment converted to tables");
         } else {
-            sealed.skip_conversion(listed, events);
+            sealed.skip_conversion(listed, events, cuts_records);
         }
         Ok(())
     }

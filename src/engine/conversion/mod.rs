@@ -24,7 +24,7 @@ use replication::raft::Consensus;
 use store::{
     sealed::Backlog,
     segment::{EventBytes, Packing},
-    state::State,
+    state::{State, settings::LEVEL_RECORD_TABLES},
 };
 use tokio::{sync::OwnedMutexGuard, time::sleep};
 use types::{
@@ -159,6 +159,7 @@ impl Conversion {
     /// How far it is.
     #[must_use]
     pub fn progress(&self) -> Progress {
+        self.follow_level();
         let (sealed, is_enabled) = (self.state.sealed(), self.options.packing != Packing::None);
         let (first, mut events) = (self.first_staying(), sealed.converted_bytes());
         let backlog = sealed.unconverted_from(first);
@@ -188,6 +189,15 @@ impl Conversion {
         self.options.packing != Packing::None && self.state.has_reached_floor()
     }
 
+    /// Says whether OpenTelemetry records are cut. If so, the files that were converted below that level become due.
+    fn follow_level(&self) -> bool {
+        let cuts_records = self.state.has_level(LEVEL_RECORD_TABLES);
+        if cuts_records {
+            self.state.sealed().begin_cutting_records();
+        }
+        cuts_records
+    }
+
     /// The segments before this one are about to be evicted.
     fn first_staying(&self) -> SegmentId {
         let Some((bytes_max, age_min)) = self.options.tiering.filter(|_| !self.options.is_eager()) else {
@@ -214,6 +224,7 @@ impl Conversion {
     }
 
     fn next(&self, failed: &Failed) -> Option<SegmentId> {
+        self.follow_level();
         let sealed = self.state.sealed();
         sealed.unconverted_before(sealed.next_id()).filter(|_| self.is_on())?;
         let end = self.safe_end().min(sealed.next_id());

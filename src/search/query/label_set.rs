@@ -15,7 +15,7 @@ pub(super) const SERVICE_NAME: &str = "service_name";
 pub(super) const UNKNOWN_SERVICE: &str = "unknown_service";
 
 /// The labels that stand in for a missing `service_name`, best first: the default of Loki's `discover_service_name`.
-const SERVICE_LABELS: [&str; 13] = [
+pub(super) const SERVICE_LABELS: [&str; 13] = [
     "service",
     "app",
     "application",

@@ -80,6 +80,7 @@ pub use self::{
 };
 pub(crate) use self::{
     escapes::{find_pair, has_needless_escape, is_inner_escape},
+    fields::Part,
     label_set::LabelReader,
     seen::{LineTest, LineTests, Sight, TableTests},
 };

@@ -6,11 +6,14 @@
 
 use super::{
     Clock, FieldPath, LogQuery, Matcher, Prefilter, Selector, SettingsTable, View,
-    fields::{DETECTED_LEVEL, EXTRACTED, is_name},
-    label_set::SERVICE_NAME,
+    fields::{BODY, DETECTED_LEVEL, EXTRACTED, Part, is_name, is_otlp_label, push_attributes, push_shared},
+    label_set::{SERVICE_LABELS, SERVICE_NAME},
     log::{Format, LineFilter, Needle, SENDER, SEQ, Stage, is_reserved},
     pushed::Pairs,
 };
+
+/// The member that has all of an OpenTelemetry event.
+const RESOURCE_LOGS: &str = "resourceLogs";
 
 /// How much of a member is seen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,6 +31,8 @@ pub struct Seen {
     names: Vec<String>,
     /// Whether the names are also those of a pushed line's members.
     reads_line: bool,
+    /// Whether a time field is read. Many paths stand for the times of an OpenTelemetry record.
+    reads_time: bool,
     /// The members within which names begin anew.
     line_fields: Vec<String>,
     /// The labels that the selector reads. None if any label may matter.
@@ -70,6 +75,7 @@ impl Seen {
         Self {
             names: sorted(read.chain(output.iter().cloned()).chain(paths.map(name_of))),
             reads_line,
+            reads_time: false,
             line_fields: sorted(line_fields.map(|path| name_of(&path))),
             selected: None,
         }
@@ -77,9 +83,33 @@ impl Seen {
 
     /// Whether the query may read any label of a push. `service_name` can come from many.
     pub(crate) fn has_all_labels(&self) -> bool {
-        self.selected.as_ref().is_none_or(|selected| selected.iter().any(|name| name == SERVICE_NAME))
-            || self.sight_of(SERVICE_NAME) != Sight::Nothing
-            || self.sight_of("labels") != Sight::Nothing
+        self.has_label(SERVICE_NAME) || self.sight_of("labels") != Sight::Nothing
+    }
+
+    /// Whether the query may read this label.
+    fn has_label(&self, label: &str) -> bool {
+        self.selected.as_ref().is_none_or(|selected| selected.iter().any(|name| name == label))
+            || self.sight_of(label) != Sight::Nothing
+    }
+
+    /// Replaces `out` with a resource, a scope or a list of attributes, without the attributes that give neither a field nor a label
+    /// that is read.
+    pub(crate) fn write_attributes(&self, part: Part, value: &[u8], out: &mut Vec<u8>) {
+        let (has_service, mut name) = (self.has_label(SERVICE_NAME), String::new());
+        let is_kept = |key: &[u8]| {
+            let Some(key) = str::from_utf8(key).ok().filter(|key| !key.contains('\\')) else { return true };
+            self.sight(None, key, false, &mut name) != Sight::Nothing
+                || (self.has_label(&name) || has_service && SERVICE_LABELS.contains(&name.as_str()))
+                    && is_otlp_label(&name)
+        };
+        out.clear();
+        let written = match part {
+            Part::Shared => push_shared(value, self.sight_of("scope") != Sight::Nothing, is_kept, out),
+            _ => push_attributes(value, is_kept, out),
+        };
+        if written.is_none() {
+            value.clone_into(out);
+        }
     }
 
     /// Replaces `out` with the object of a push's labels, without those that can neither be read nor rename a field that is read.
@@ -111,7 +141,7 @@ impl Seen {
             if let Err(at) = self.names.binary_search(&name) {
                 self.names.insert(at, name);
             }
-            self.reads_line = true;
+            (self.reads_line, self.reads_time) = (true, true);
         }
         Some(self)
     }
@@ -122,12 +152,35 @@ impl Seen {
         name.extend(parent.into_iter().flat_map(|parent| [parent, "_"]));
         push_key(name, key);
         // OpenTelemetry's arrays can give any name.
-        if key == "resourceLogs" {
+        if key == RESOURCE_LOGS {
             return Sight::All;
         }
         let of_push = ["metadata"].into_iter().chain(self.reads_line.then_some("line")).filter(|_| is_pushed);
         let roots = of_push.chain(self.line_fields.iter().map(String::as_str).filter(|_| !is_pushed));
         roots.map(|root| self.sight_from(root, name)).fold(self.sight_of(name), Sight::max)
+    }
+
+    /// Whether a path leads into the lists of an OpenTelemetry event, and so may read any part of it.
+    pub(crate) fn has_whole_records(&self) -> bool {
+        self.sight_of(RESOURCE_LOGS) != Sight::Nothing
+            || self.line_fields.iter().any(|field| field.starts_with(RESOURCE_LOGS))
+    }
+
+    /// As [`Seen::sight`], for a part of an OpenTelemetry event that has this key.
+    pub(crate) fn sight_of_part(&self, part: Part, key: &str, name: &mut String) -> Sight {
+        match part {
+            Part::Resources if self.has_whole_records() => Sight::All,
+            Part::Resources | Part::Scopes | Part::Records | Part::Shared | Part::Attributes => Sight::Part,
+            Part::Attribute => self.sight(None, key, false, name),
+            Part::Body | Part::BodyText | Part::BodyMap | Part::BodyPairs => {
+                self.sight(None, BODY, false, name)
+            }
+            Part::BodyMember => self.sight(Some(BODY), key, false, name),
+            Part::Field(field) => self.sight_of(field),
+            Part::Time if self.reads_time => Sight::All,
+            Part::Time | Part::Ignored => Sight::Nothing,
+            Part::Other => Sight::All,
+        }
     }
 
     /// The sight of a name, where names begin anew within the member `root`.

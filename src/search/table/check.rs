@@ -36,6 +36,7 @@ impl Table<'_> {
     fn has_prefix<const IN_STRING: bool>(&self, column: &Column<'_>) -> bool {
         let (prefix, kind) = match column.kind {
             Kind::OpenString => (column.prefix.strip_suffix(b"\"").filter(|_| !IN_STRING), Kind::Value),
+            Kind::OpenList | Kind::OpenPairs => (column.prefix.strip_suffix(b"["), Kind::Value),
             Kind::Close => (Some(column.prefix), Kind::Close),
             Kind::Value | Kind::Open => (Some(column.prefix), Kind::Value),
         };
@@ -59,7 +60,7 @@ impl Table<'_> {
             has_member = !column.kind.opens();
             parent = match column.kind {
                 Kind::Value => parent,
-                Kind::Open | Kind::OpenString => Some(number),
+                Kind::Open | Kind::OpenString | Kind::OpenList | Kind::OpenPairs => Some(number),
                 Kind::Close if parent == root => None,
                 Kind::Close => Some(self.columns[usize::from(column.parent)].parent),
             };

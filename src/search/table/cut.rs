@@ -5,10 +5,10 @@ use std::{hash::BuildHasher, mem::replace};
 use hashbrown::{DefaultHashBuilder, HashTable, hash_table::Entry};
 
 use super::{
-    FIRST_MEMBER, Kind, NARROW_COLUMNS_MAX, NARROW_SHAPES_MAX, Number, PLAIN, PUSHED, ROWS_MAX, SHAPES,
-    WHOLE, WIDE_COLUMNS_MAX, WIDE_ROWS_MAX, json,
+    FIRST_MEMBER, Kind, NARROW_COLUMNS_MAX, NARROW_SHAPES_MAX, Number, OTLP_PREFIX, PLAIN, PUSHED, ROWS_MAX,
+    SHAPES, WHOLE, WIDE_COLUMNS_MAX, WIDE_ROWS_MAX, json, part_within,
 };
-use crate::query::Pushed;
+use crate::query::{Part, Pushed};
 
 /// How many objects within each other get columns, below the event.
 const OPENED_DEPTH_MAX: u32 = 2;
@@ -44,6 +44,8 @@ pub struct Column<'a> {
     pub prefix: &'a [u8],
     pub values: Vec<&'a [u8]>,
     pub codes: Vec<u16>,
+    /// What it is in an OpenTelemetry event.
+    part: Option<Part>,
     /// The columns that have lately followed this one; for an object, its first ones.
     next: [Number; 3],
     /// The column that stands for this one where its value is opened.
@@ -68,6 +70,7 @@ pub struct Cut<'a> {
     pub columns: Vec<Column<'a>>,
     pub shapes: Vec<Vec<Number>>,
     pub is_wide: bool,
+    cuts_records: bool,
     /// The numbers of the columns and the codes of the shapes, by their hashes.
     known_columns: HashTable<Number>,
     known_shapes: HashTable<u16>,
@@ -102,12 +105,13 @@ fn begins_with_value(text: &[u8], value: &[u8]) -> bool {
 
 impl<'a> Cut<'a> {
     /// None where a table is not worth it, as for text, or keys that never repeat. An event that finds no free column stays whole.
-    pub fn of(events: impl ExactSizeIterator<Item = &'a [u8]>) -> Option<Self> {
+    pub fn of(events: impl ExactSizeIterator<Item = &'a [u8]>, cuts_records: bool) -> Option<Self> {
         let rows = Some(events.len()).filter(|rows| (1..=ROWS_MAX).contains(rows))?;
         let mut cut = Self {
             columns: (0..FIRST_MEMBER).map(|_| Column::default()).collect(),
             shapes: Vec::new(),
             is_wide: false,
+            cuts_records,
             known_columns: HashTable::new(),
             known_shapes: HashTable::new(),
             known: HashTable::with_capacity(4 * rows),
@@ -189,7 +193,7 @@ impl<'a> Cut<'a> {
 
     /// Finds or adds a column.
     fn column(&mut self, parent: Number, kind: Kind, prefix: &'a [u8]) -> Option<Number> {
-        let Self { columns, known_columns, hasher, .. } = self;
+        let Self { columns, known_columns, hasher, cuts_records, .. } = self;
         let key = (parent, kind as u8, prefix);
         let key_of = |number: &Number| {
             let column = &columns[usize::from(*number)];
@@ -201,7 +205,16 @@ impl<'a> Cut<'a> {
             Entry::Vacant(_) if columns.len() == WIDE_COLUMNS_MAX => None,
             Entry::Vacant(place) => {
                 let codes = Vec::with_capacity(if columns.len() < RESERVING_COLUMNS { 512 } else { 0 });
-                columns.push(Column { parent, kind, prefix, codes, ..Column::default() });
+                let of_parent = &columns[usize::from(parent)];
+                let part = match parent {
+                    PLAIN
+                        if *cuts_records && matches!(prefix.strip_prefix(OTLP_PREFIX), Some(b"" | b"[")) =>
+                    {
+                        Some(Part::Resources)
+                    }
+                    _ => part_within((of_parent.part, of_parent.kind), prefix),
+                };
+                columns.push(Column { parent, kind, prefix, codes, part, ..Column::default() });
                 Some(*place.insert(columns.len() as Number - 1).get())
             }
         }
@@ -269,13 +282,15 @@ impl<'a> Cut<'a> {
                 self.cells.push(cell(code, at));
                 continue;
             }
-            // The first value decides whether a column's objects are opened. An object in a string always is.
-            let may_open =
-                column.values.is_empty() || column.opened != 0 || begins(&event[start..], b"\"{\\\"");
-            if may_open
-                && depth < OPENED_DEPTH_MAX
-                && let Some(end) = self.open::<IN_STRING>(event, at, number, depth)
-            {
+            let may_open = match column.part {
+                Some(part) => Kind::opening(part).is_some(),
+                // The first value decides whether a column's objects are opened. An object in a string always is.
+                None => {
+                    (column.values.is_empty() || column.opened != 0 || begins(&event[start..], b"\"{\\\""))
+                        && depth < OPENED_DEPTH_MAX
+                }
+            };
+            if may_open && let Some(end) = self.open::<IN_STRING>(event, at, number, depth) {
                 at = end;
             } else {
                 at = json::value::<IN_STRING>(event, start)?;
@@ -284,7 +299,8 @@ impl<'a> Cut<'a> {
         }
     }
 
-    /// Adds the members of a value as cells: of an object in a string, of a push's metadata, or of an object that is most of its event.
+    /// Adds the members of a value as cells: of an object in a string, of a push's metadata, of an object that is most of its event,
+    /// or of a part of an OpenTelemetry event.
     fn open<const IN_STRING: bool>(
         &mut self,
         event: &'a [u8],
@@ -292,15 +308,19 @@ impl<'a> Cut<'a> {
         number: Number,
         depth: u32,
     ) -> Option<usize> {
-        let Column { parent, prefix, mut opened, .. } = self.columns[usize::from(number)];
+        let Column { parent, prefix, part, mut opened, .. } = self.columns[usize::from(number)];
         let start = at + prefix.len();
         let is_large = |end: usize| end - start >= OPENED_BYTES_MIN.max(event.len() / 2);
-        let (kind, start) = match &event[start..] {
-            [b'"', b'{', b'\\', ..] if !IN_STRING => (Kind::OpenString, start + 1),
-            [b'{', ..] if parent == PUSHED => {
+        let (kind, start) = match (&event[start..], part.and_then(Kind::opening)) {
+            ([b'"', b'{', b'\\', ..], None | Some(Kind::OpenString)) if !IN_STRING => {
+                (Kind::OpenString, start + 1)
+            }
+            ([b'[', ..], Some(kind @ (Kind::OpenList | Kind::OpenPairs))) => (kind, start + 1),
+            ([b'{', ..], Some(Kind::Open)) => (Kind::Open, start),
+            ([b'{', ..], None) if parent == PUSHED => {
                 (prefix == br#","metadata":"#).then_some((Kind::Open, start))?
             }
-            [b'{', ..] if opened != 0 || is_large(json::value::<IN_STRING>(event, start)?) => {
+            ([b'{', ..], None) if opened != 0 || is_large(json::value::<IN_STRING>(event, start)?) => {
                 (Kind::Open, start)
             }
             _ => return None,
@@ -313,7 +333,8 @@ impl<'a> Cut<'a> {
         self.cells.push(Cell { column: opened, code: 0, start: 0, end: 0 });
         let end = match kind {
             Kind::OpenString => self.object::<true>(event, start, opened, depth + 1),
-            _ => self.object::<IN_STRING>(event, start, opened, depth + 1),
+            // The parts of a record end by themselves, so they take none of the depth.
+            _ => self.object::<IN_STRING>(event, start, opened, depth + u32::from(part.is_none())),
         };
         if end.is_none() {
             self.cells.truncate(cells);

@@ -25,6 +25,9 @@ pub fn prefix<const IN_STRING: bool>(
     is_first: bool,
     parent: Kind,
 ) -> Option<(Kind, usize)> {
+    if parent == Kind::OpenPairs {
+        return between_pairs(text, at, is_first);
+    }
     let token = space::<IN_STRING>(text, at);
     match (*text.get(token)?, is_first) {
         (b'{', true) | (b',', false) => Some((Kind::Value, key::<IN_STRING>(text, token + 1)?)),
@@ -34,9 +37,38 @@ pub fn prefix<const IN_STRING: bool>(
             Some((Kind::Close, token + end.len()))
         }
         (b'}', false) if parent == Kind::Open => Some((Kind::Close, token + 1)),
+        (b'}', false) if parent == Kind::OpenList => Some((Kind::Close, tokens(text, token + 1, &["]"])?)),
         (b'}', false) => Some((Kind::Close, space::<IN_STRING>(text, token + 1))),
         _ => None,
     }
+}
+
+/// Passes the text between the contents of two pairs: `}},{"key":"a","value":{"intValue":`, or `}}]` behind the last.
+fn between_pairs(text: &[u8], mut at: usize, is_first: bool) -> Option<(Kind, usize)> {
+    if !is_first {
+        at = tokens(text, at, &["}", "}"])?;
+        if let Some(end) = tokens(text, at, &["]"]) {
+            return Some((Kind::Close, end));
+        }
+        at = tokens(text, at, &[","])?;
+    }
+    at = string::<false>(text, space::<false>(text, tokens(text, at, &["{", r#""key""#, ":"])?))?;
+    Some((Kind::Value, key::<false>(text, tokens(text, at, &[",", r#""value""#, ":", "{"])?)?))
+}
+
+/// Passes these tokens, and the space before each.
+fn tokens(text: &[u8], at: usize, tokens: &[&str]) -> Option<usize> {
+    tokens.iter().try_fold(at, |at, token| {
+        let at = space::<false>(text, at);
+        text.get(at..)?.starts_with(token.as_bytes()).then_some(at + token.len())
+    })
+}
+
+/// The key of the member or the pair that a prefix begins. None for a key with escapes or invalid bytes.
+pub fn key_in(prefix: &[u8], parent: Kind, is_in_string: bool) -> Option<&str> {
+    let key = prefix.split(|byte| *byte == b'"').nth(if parent == Kind::OpenPairs { 3 } else { 1 })?;
+    let key = if is_in_string { key.strip_suffix(b"\\")? } else { key };
+    str::from_utf8(key).ok().filter(|key| !key.contains('\\'))
 }
 
 #[inline(always)]

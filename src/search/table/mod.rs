@@ -11,6 +11,9 @@
 //! it. A *shape* lists the columns of an event in order. Joining their texts gives the event back: nothing is normalized, and values
 //! have no types.
 //!
+//! An OpenTelemetry record lies within three lists of one object each. Those are opened like objects, and so are its body and its
+//! attributes, whose keys become prefixes. The resource and the scope repeat, so each stays one value.
+//!
 //! A block of many kinds of events gets the *wide* form, which has room for more columns and shapes, and compresses their list.
 //!
 //! `cut` makes columns of events, and `write` stores them. `read` opens a table and `decode` gives the block back. `check` proves
@@ -38,6 +41,7 @@ pub use self::{
     slim::Slim,
     write::{encode, is_wide},
 };
+use crate::query::Part;
 
 /// The largest block that can be a table. This bounds the memory of a reader.
 pub const BLOCK_BYTES_MAX: usize = 512 << 10;
@@ -72,6 +76,12 @@ const FIRST_MEMBER: usize = 2;
 const PLAIN: Number = 0;
 const PUSHED: Number = 1;
 
+/// One frame for each large column and for the head, and those that columns share.
+const FRAMES_MAX: usize = NARROW_COLUMNS_MAX + 4;
+
+/// How the server begins an event of OpenTelemetry, up to its first list.
+const OTLP_PREFIX: &[u8] = br#"{"resourceLogs":"#;
+
 /// What follows the prefix of a column.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Kind {
@@ -84,12 +94,34 @@ enum Kind {
     OpenString = 2,
     /// Nothing: the prefix ends an object.
     Close = 3,
+    /// The columns of the only object in a list of OpenTelemetry. The prefix ends with the list's bracket.
+    OpenList = 4,
+    /// A column for each pair in such a list, with a prefix like `}},{"key":"a","value":{"intValue":`.
+    OpenPairs = 5,
 }
 
 impl Kind {
-    const ALL: [Self; 4] = [Self::Value, Self::Open, Self::OpenString, Self::Close];
+    const ALL: [Self; 6] =
+        [Self::Value, Self::Open, Self::OpenString, Self::Close, Self::OpenList, Self::OpenPairs];
 
     const fn opens(self) -> bool {
-        matches!(self, Self::Open | Self::OpenString)
+        !matches!(self, Self::Value | Self::Close)
     }
+
+    /// The only way in which a part of an OpenTelemetry event is opened.
+    const fn opening(part: Part) -> Option<Self> {
+        match part {
+            Part::Resources | Part::Scopes | Part::Records => Some(Self::OpenList),
+            Part::Attributes | Part::BodyPairs => Some(Self::OpenPairs),
+            Part::Body | Part::BodyMap => Some(Self::Open),
+            Part::BodyText => Some(Self::OpenString),
+            _ => None,
+        }
+    }
+}
+
+/// The part of an OpenTelemetry event that a column is, given those of its parent. The JSON in a body's text has no parts.
+fn part_within((part, kind): (Option<Part>, Kind), prefix: &[u8]) -> Option<Part> {
+    let part = part.filter(|_| kind != Kind::OpenString)?;
+    Some(json::key_in(prefix, kind, false).map_or(Part::Other, |key| part.member(key)))
 }

@@ -10,18 +10,15 @@
 use std::{cell::OnceCell, ops::Range};
 
 use super::{
-    BLOCK_BYTES_MAX, FIRST_MEMBER, Kind, LENGTH_BYTES, NARROW_COLUMNS_MAX, Number, PUSHED, ROWS_MAX, SHAPES,
-    WIDE_BASE, WIDE_COLUMNS_MAX, WIDE_ROWS_MAX,
+    BLOCK_BYTES_MAX, FIRST_MEMBER, FRAMES_MAX, Kind, LENGTH_BYTES, NARROW_COLUMNS_MAX, Number, OTLP_PREFIX,
+    PLAIN, PUSHED, ROWS_MAX, SHAPES, WIDE_BASE, WIDE_COLUMNS_MAX, WIDE_ROWS_MAX,
     codes::{self, Guess},
-    is_wide,
+    is_wide, part_within,
 };
-use crate::bits::places_of;
+use crate::{bits::places_of, query::Part};
 
 /// Decompresses a frame of the given size, and allocates no more than that.
 pub type Decompress = fn(&[u8], usize) -> Option<Vec<u8>>;
-
-/// One for each large column and for the head, and those that columns share.
-const FRAMES_MAX: usize = NARROW_COLUMNS_MAX + 4;
 
 /// Holds the decompressed front of one wide table, which the open table borrows.
 #[derive(Debug, Default)]
@@ -49,6 +46,8 @@ pub(super) struct Column<'a> {
     /// Whether it lies in a string, and whether in a push.
     pub is_in_string: bool,
     pub is_pushed: bool,
+    /// What it is in an OpenTelemetry event whose lists are opened.
+    pub part: Option<Part>,
     /// How many events have it, and how many distinct values.
     pub rows: usize,
     pub values: usize,
@@ -168,6 +167,13 @@ impl<'a> Table<'a> {
         self.shape_of.len()
     }
 
+    /// Whether it has OpenTelemetry events and has opened none of them, as before feature level 15.
+    #[must_use]
+    pub fn has_uncut_records(&self) -> bool {
+        self.columns.iter().any(|column| (column.parent, column.prefix) == (PLAIN, OTLP_PREFIX))
+            && self.columns.iter().all(|column| column.part.is_none())
+    }
+
     /// The size of all its events.
     #[must_use]
     pub fn event_bytes(&self) -> usize {
@@ -250,7 +256,15 @@ fn take_column<'a>(
         let parent = earlier.get(usize::from(parent)).filter(|parent| parent.kind.opens())?;
         column.is_in_string = parent.is_in_string || parent.kind == Kind::OpenString;
         column.is_pushed = parent.is_pushed;
+        column.part = part_within((parent.part, parent.kind), prefix);
+    } else if (parent, kind) == (PLAIN, Kind::OpenList) && prefix.strip_suffix(b"[") == Some(OTLP_PREFIX) {
+        column.part = Some(Part::Resources);
     }
+    let is_allowed = match column.part {
+        Some(part) => !kind.opens() || Kind::opening(part) == Some(kind),
+        None => !matches!(kind, Kind::OpenList | Kind::OpenPairs),
+    };
+    is_allowed.then_some(())?;
     if kind == Kind::Value {
         (column.text, column.values) = (take_text(rest, frames)?, take(rest)?);
         (column.guess, column.codes) = (*Guess::ALL.get(take(rest)?)?, take_bytes(rest)?);

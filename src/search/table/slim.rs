@@ -5,8 +5,10 @@ use std::{borrow::Cow, ops::Range};
 
 use hashbrown::HashMap;
 
-use super::{FIRST_MEMBER, Kind, Number, PLAIN, PUSHED, SHAPES, Table, WHOLE, read::Column};
-use crate::query::{Seen, Sight};
+use super::{
+    FIRST_MEMBER, Kind, Number, OTLP_PREFIX, PLAIN, PUSHED, SHAPES, Table, WHOLE, json, read::Column,
+};
+use crate::query::{Part, Seen, Sight};
 
 /// What a push has in place of a member that is not seen, so that it stays a push.
 const ANY_TIME: &[u8] = br#"{"time":"2000-01-01T00:00:00.000000000Z""#;
@@ -14,9 +16,6 @@ const ANY_LINE: &[u8] = br#","line":"""#;
 
 /// The prefix of a push's labels.
 const LABELS: &[u8] = br#","labels":"#;
-
-/// How the server begins an event of OpenTelemetry. Any other start of a plain event gets a space, so that it never becomes a push.
-const OTLP_PREFIX: &[u8] = br#"{"resourceLogs":"#;
 
 /// Where splitting the groups by a column would take a larger table for each row, every row becomes a group.
 const SPLIT_SLOTS_MAX: usize = 32;
@@ -53,12 +52,12 @@ pub struct Slim<'a> {
 }
 
 impl Cells<'_> {
-    /// Leaves out the labels that the query cannot see. Label sets that become equal get one code.
-    fn drop_labels(&mut self, seen: &Seen) {
+    /// Replaces each value by what `write` leaves of it. Values that become equal get one code.
+    fn shorten(&mut self, write: impl Fn(&[u8], &mut Vec<u8>)) {
         let (mut text, mut places, mut known) = (Vec::new(), Vec::new(), HashMap::<Vec<u8>, u16>::new());
         let (mut set, mut new_codes) = (Vec::new(), Vec::with_capacity(self.places.len()));
         for place in &self.places {
-            seen.write_labels(&self.text[place.clone()], &mut set);
+            write(&self.text[place.clone()], &mut set);
             new_codes.push(*known.entry_ref(&set[..]).or_insert_with(|| {
                 places.push(text.len()..text.len() + set.len());
                 text.extend_from_slice(&set);
@@ -71,20 +70,11 @@ impl Cells<'_> {
     }
 }
 
-impl Column<'_> {
-    /// None for a key with escapes or invalid bytes.
-    fn key(&self) -> Option<&str> {
-        let key = self.prefix.split(|byte| *byte == b'"').nth(1)?;
-        let key = if self.is_in_string { key.strip_suffix(b"\\")? } else { key };
-        str::from_utf8(key).ok().filter(|key| !key.contains('\\'))
-    }
-}
-
 impl Table<'_> {
     /// None if the table is malformed.
     #[must_use]
     pub fn slim(&self, seen: &Seen) -> Option<Slim<'_>> {
-        let keeps = self.keeps(seen);
+        let (keeps, has_whole_records) = (self.keeps(seen), seen.has_whole_records());
         let (mut shapes, mut known) = (Vec::new(), HashMap::<Vec<Number>, u16>::new());
         let mut kept = Vec::with_capacity(keeps.len());
         let slim_shapes = Vec::from_iter(self.shapes().map(|shape| {
@@ -105,7 +95,11 @@ impl Table<'_> {
             }
             let mut cells = slim.read_cells(number)?;
             if (column.parent, column.prefix) == (PUSHED, LABELS) && !seen.has_all_labels() {
-                cells.drop_labels(seen);
+                cells.shorten(|labels, out| seen.write_labels(labels, out));
+            } else if let Some(part @ (Part::Shared | Part::Attributes)) = column.part
+                && !has_whole_records
+            {
+                cells.shorten(|value, out| seen.write_attributes(part, value, out));
             }
             slim.split_groups(&cells);
             slim.cells.push(Some(Box::new(cells)));
@@ -119,12 +113,14 @@ impl Table<'_> {
         let mut sights = vec![(Sight::Part, None::<String>); self.columns.len()];
         for (number, column) in self.columns.iter().enumerate().skip(FIRST_MEMBER) {
             let (of_parent, parent_name) = &sights[usize::from(column.parent)];
-            let (is_envelope, key) = (column.parent == PUSHED, column.key());
+            let is_envelope = column.parent == PUSHED;
+            let key = json::key_in(column.prefix, self.kind_around(column), column.is_in_string);
             let sight = match key {
                 _ if *of_parent != Sight::Part || column.kind == Kind::Close => *of_parent,
                 None => Sight::All,
                 // Labels can hide or rename any field.
                 Some("labels") if is_envelope => Sight::All,
+                Some(key) if let Some(part) = column.part => seen.sight_of_part(part, key, &mut name),
                 Some(key) => seen.sight(parent_name.as_deref(), key, column.is_pushed, &mut name),
             };
             sights[number] = (sight, (sight == Sight::Part && column.kind.opens()).then(|| name.clone()));
@@ -136,6 +132,10 @@ impl Table<'_> {
             };
         }
         keeps
+    }
+
+    fn kind_around(&self, column: &Column<'_>) -> Kind {
+        self.columns[usize::from(column.parent)].kind
     }
 }
 
@@ -179,13 +179,18 @@ impl<'a> Slim<'a> {
         out.reserve(256);
         for number in &self.shapes[usize::from(self.shape_of[row])] {
             let (is_whole, number) = (*number == WHOLE, usize::from(*number));
-            let Column { parent, kind, mut prefix, .. } = self.table.columns[number];
+            let column = &self.table.columns[number];
+            let Column { parent, kind, mut prefix, .. } = *column;
             if let Keep::Instead(text) = self.keeps[number] {
                 out.extend_from_slice(text);
                 has_member = true;
                 continue;
             }
-            if !has_member && !is_whole && prefix != OTLP_PREFIX {
+            if !has_member && self.table.kind_around(column) == Kind::OpenPairs {
+                // No pair is left to be ended.
+                prefix = &prefix[prefix.iter().take_while(|byte| !b"{]".contains(byte)).count()..];
+            } else if !has_member && !is_whole && !prefix.starts_with(OTLP_PREFIX) {
+                // The space keeps a plain event from becoming a push, or an event of OpenTelemetry.
                 out.extend_from_slice(if parent == PLAIN { b"{ " } else { b"{" });
                 prefix =
                     prefix.trim_ascii_start().get(usize::from(kind != Kind::Close)..).unwrap_or_default();

@@ -8,7 +8,8 @@
 //! In the row of an edition, the length has its top bit set, and the archive begins with the edition as a `u32`. The next bit
 //! is set where a stub or an edition has dropped its idempotency outcomes, and the third where the conversion is done with a file.
 //! Such a row has its two [`EventBytes`] as `u64` right before the rkyv archive, where 0.1.5 passes over them. A row of 0.1.5 lacks
-//! them, and its file is due once more: that release gave up on blocks that can be tables now.
+//! them, and its file is due once more: that release gave up on blocks that can be tables now. The fourth bit is set where the
+//! conversion could cut OpenTelemetry records. That takes feature level 15, so 0.1.6 never meets the bit.
 //!
 //! Rows are appended without a sync, and the last one of a segment counts. The file is derived and in no backup: a start reads
 //! the footer of every segment whose row is missing or stale, and then writes the file anew. So no failure in here is an error.
@@ -28,7 +29,7 @@ use rkyv::{Archive, Deserialize, Serialize, rancor};
 use types::{LogId, LogIndex, SegmentId, Seq};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::listed::{Flags, Row};
+use super::listed::{Converted, Flags, Row};
 use crate::segment::{EventBytes, SegmentHead, SegmentSummary, StubObject};
 
 const HEAD: &[u8; 12] = b"SCRIBCAT\x01\0\0\0";
@@ -41,6 +42,8 @@ const PIECE_BYTES: usize = 256 << 10;
 const HAS_EDITION: u32 = 1 << 31;
 const HAS_DROPPED_IDEMPOTENCY: u32 = 1 << 30;
 const IS_CONVERTED: u32 = 1 << 29;
+const CUTS_RECORDS: u32 = 1 << 28;
+const FLAGS: u32 = HAS_EDITION | HAS_DROPPED_IDEMPOTENCY | IS_CONVERTED | CUTS_RECORDS;
 /// The edition in a row that only cancels the earlier ones of its segment.
 pub(super) const UNKNOWN_EDITION: u32 = u32::MAX;
 
@@ -142,8 +145,10 @@ fn encode(row: &Row, out: &mut Vec<u8>) -> io::Result<()> {
         if row.edition > 0 { (HAS_EDITION, &row.edition.to_le_bytes()[..]) } else { (0, &[][..]) };
     let flag = flag | if row.flags.has_dropped_idempotency { HAS_DROPPED_IDEMPOTENCY } else { 0 };
     let flag = flag | if row.converted.is_some() { IS_CONVERTED } else { 0 };
-    let converted =
-        Vec::from_iter(row.converted.iter().flat_map(|it| [it.all, it.in_tables]).flat_map(u64::to_le_bytes));
+    let flag = flag | if row.converted.is_some_and(|it| it.cuts_records) { CUTS_RECORDS } else { 0 };
+    let converted = Vec::from_iter(
+        row.converted.iter().flat_map(|it| [it.bytes.all, it.bytes.in_tables]).flat_map(u64::to_le_bytes),
+    );
     let archive = [edition, &converted, &archive].concat();
     out.extend((archive.len() as u32 | flag).to_le_bytes());
     out.extend_from_slice(&archive);
@@ -155,8 +160,7 @@ fn encode(row: &Row, out: &mut Vec<u8>) -> io::Result<()> {
 fn decode(bytes: &mut &[u8]) -> Option<Row> {
     let (length, rest) = bytes.split_first_chunk()?;
     let length = u32::from_le_bytes(*length);
-    let (archive, rest) =
-        rest.split_at_checked((length & !(HAS_EDITION | HAS_DROPPED_IDEMPOTENCY | IS_CONVERTED)) as usize)?;
+    let (archive, rest) = rest.split_at_checked((length & !FLAGS) as usize)?;
     let (checksum, rest) = rest.split_first_chunk()?;
     let archive = Some(archive).filter(|archive| xxh3_64(archive) == u64::from_le_bytes(*checksum))?;
     let stored = rkyv::from_bytes::<Stored, rancor::Error>(archive).ok()?;
@@ -166,7 +170,8 @@ fn decode(bytes: &mut &[u8]) -> Option<Row> {
         archive.len().checked_sub(size_of::<ArchivedStored>() + size_of_val(&stored.high_subtrees[..]))?;
     let converted = archive[..front].last_chunk::<16>().filter(|_| length & IS_CONVERTED != 0).map(|bytes| {
         let bytes = u128::from_le_bytes(*bytes);
-        EventBytes { all: bytes as u64, in_tables: (bytes >> u64::BITS) as u64 }
+        let bytes = EventBytes { all: bytes as u64, in_tables: (bytes >> u64::BITS) as u64 };
+        Converted { bytes, cuts_records: length & CUTS_RECORDS != 0 }
     });
     let mut row = Row { edition, converted, ..stored.into() };
     row.flags.has_dropped_idempotency = length & HAS_DROPPED_IDEMPOTENCY != 0;
@@ -298,7 +303,8 @@ mod tests {
             object: (n % 3 == 1).then_some((1, n, [4; 32])),
         });
         row.flags.has_dropped_idempotency = n % 5 == 1;
-        row.converted = (n % 7 == 1).then_some(EventBytes { all: n + 16, in_tables: n + 17 });
+        let bytes = EventBytes { all: n + 16, in_tables: n + 17 };
+        row.converted = (n % 7 == 1).then_some(Converted { bytes, cuts_records: n % 2 == 1 });
         row
     }
 

@@ -53,13 +53,22 @@ pub(super) struct Row {
     pub stub: Option<StubObject>,
     pub edition: u32,
     /// None until the conversion is done with its file, which may not have been worth any tables.
-    pub converted: Option<EventBytes>,
+    pub converted: Option<Converted>,
+}
+
+/// What the conversion has made of a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Converted {
+    pub bytes: EventBytes,
+    /// Whether it was allowed to cut OpenTelemetry records.
+    pub cuts_records: bool,
 }
 
 impl Row {
-    /// Whether the conversion has yet to look at its file.
-    pub(super) const fn awaits_conversion(&self) -> bool {
-        self.keyless > 0 && self.converted.is_none() && self.stub.is_none() && !self.flags.is_salvaged
+    /// Whether a conversion that `cuts_records`, or one that does not, has yet to look at its file.
+    pub(super) fn awaits_conversion(&self, cuts_records: bool) -> bool {
+        let is_done = self.converted.is_some_and(|converted| converted.cuts_records || !cuts_records);
+        self.keyless > 0 && !is_done && self.stub.is_none() && !self.flags.is_salvaged
     }
 
     pub(super) fn of(segment: &Segment) -> Self {

@@ -157,6 +157,14 @@ impl Codec {
         let is_checked = self == Self::Zstd && frame.len() < stored.len() && has_checksum(stored, hash);
         is_checked.then(|| decompress(frame, bytes)).flatten().filter(|block| block.len() == bytes)
     }
+
+    /// The checksum of the zstd frame that a block was sealed as. A table keeps it, however often the block is cut.
+    pub(super) fn frame_checksum(self, stored: &[u8]) -> Option<&[u8; 8]> {
+        match self {
+            Self::Table => stored.last_chunk::<TABLE_END_BYTES>()?.first_chunk(),
+            _ => stored.last_chunk(),
+        }
+    }
 }
 
 fn decompress(frame: &[u8], bytes: usize) -> Option<Vec<u8>> {
@@ -208,13 +216,21 @@ impl Packing {
         (stored.len() < block.len()).then_some((codec, stored))
     }
 
-    /// The bytes to store for a block of events as a table, in place of the `sealed` ones. None where a table is not worth it.
-    pub(super) fn encode_table(self, block: &EventBlock, sealed: &[u8], hash: &[u8; 32]) -> Option<Vec<u8>> {
+    /// The bytes to store for a block of events as a table, in place of the frame with this checksum. None where a table is not
+    /// worth it.
+    pub(super) fn encode_table(
+        self,
+        block: &EventBlock,
+        frame_checksum: &[u8; 8],
+        hash: &[u8; 32],
+        cuts_records: bool,
+    ) -> Option<Vec<u8>> {
         let (level, hash_log) =
             if self == Self::Best { (BEST_LEVEL, 0) } else { (FAST_EVENTS_LEVEL, FAST_EVENTS_HASH_LOG) };
-        let mut stored =
-            table::encode(block.head(), block.lines(), |frame| compress(frame, level, hash_log))?;
-        stored.extend(sealed.last_chunk::<8>()?);
+        let mut stored = table::encode(block.head(), block.lines(), cuts_records, |frame| {
+            compress(frame, level, hash_log)
+        })?;
+        stored.extend(frame_checksum);
         push_checksum(&mut stored, hash);
         Some(stored)
     }
@@ -222,7 +238,7 @@ impl Packing {
     /// The bytes that the block had before it became this `table`, so that no copy depends on a conversion. Where no packing gives
     /// them any more, as after a change in zstd, those of [`Packing::Fast`].
     pub(super) fn restore(table: &[u8], block: &[u8], hash: &[u8; 32]) -> Option<(Codec, Vec<u8>)> {
-        let checksum = &table.last_chunk::<TABLE_END_BYTES>()?[..8];
+        let checksum = Codec::Table.frame_checksum(table)?;
         let encode = |packing: Self| packing.encode(Kind::Events, block, hash);
         let mut candidates = [Self::Fast, Self::Best, Self::FormerFast].into_iter().filter_map(encode);
         candidates.find(|(_, stored)| stored.ends_with(checksum)).or_else(|| encode(Self::Fast))

@@ -1,4 +1,5 @@
-//! The same segment, with its blocks of events stored as [tables](search::table). All other blocks are copied as they are stored.
+//! The same segment, with its blocks of events stored as [tables](search::table). All other blocks are copied as they are stored,
+//! and so are tables, unless their OpenTelemetry records are yet to be cut.
 
 use std::{
     collections::BTreeMap,
@@ -7,13 +8,13 @@ use std::{
 };
 
 use base::threads::{budget, parallel};
-use search::table::is_wide;
+use search::table::{Scratch, is_wide};
 use types::error::{Code, Error, Result};
 
 use super::{
     EventBlock, Packing, Segment,
     block_index::Block,
-    codec::{Codec, has_checksum},
+    codec::{Codec, has_checksum, open_table},
     contents::Kind,
     events::StoredTable,
     pack::Packer,
@@ -40,6 +41,8 @@ pub struct EventBytes {
 pub struct Conversion<'a> {
     /// How the tables' frames are compressed.
     pub packing: Packing,
+    /// Whether OpenTelemetry records get columns, also those in the file's tables. All members have to be able to read that.
+    pub cuts_records: bool,
     /// In a test: makes tables also where they are not worth it, so that small segments have some.
     pub is_eager: bool,
     /// Once this is set, the work ends with [`Code::Unavailable`].
@@ -106,11 +109,11 @@ impl Segment {
         if self.event_bytes()?.all * EVENT_PARTS < self.summary().file_bytes && !conversion.is_eager {
             return Ok(false);
         }
-        let (entries, is_due) =
-            (self.entries()?, |at: &Block| (at.kind, at.codec) == (Kind::Events, Codec::Zstd));
+        let entries = self.entries()?;
         let events = self.events_by_offset(&entries)?;
-        let tables = conversion
-            .map((self, &entries), is_due, |at, sealed| to_table(at, sealed, events[&at.offset], conversion));
+        let tables = conversion.map((self, &entries), may_be_table, |at, stored| {
+            to_table(at, stored, events[&at.offset], conversion)
+        });
         let mut tables = (0..).zip(tables).map(|(number, table)| match table? {
             Some(Err(Unchecked)) => self.load(number).map(|_| None),
             table => Ok(table.and_then(Result::ok).flatten()),
@@ -133,9 +136,7 @@ impl Segment {
 
     /// The number of events in each block of events. Helpers get it from here, so that only the caller reads the file.
     fn events_by_offset(&self, entries: &[Block]) -> Result<BTreeMap<u64, usize>> {
-        let blocks = entries
-            .iter()
-            .filter(|at| at.kind == Kind::Events && matches!(at.codec, Codec::Zstd | Codec::Table));
+        let blocks = entries.iter().filter(|at| may_be_table(at));
         blocks.map(|at| Ok((at.offset, self.event_block_of(at.first)?.1.len()))).collect()
     }
 
@@ -182,21 +183,36 @@ impl Segment {
     }
 }
 
+fn may_be_table(at: &Block) -> bool {
+    at.kind == Kind::Events && matches!(at.codec, Codec::Zstd | Codec::Table)
+}
+
 /// A block that is damaged, or has no checksum and so could not be restored from a table.
 struct Unchecked;
 
 /// The block's hash is checked only on the table, which covers both.
 fn to_table(
     at: &Block,
-    sealed: &[u8],
+    stored: &[u8],
     events: usize,
     conversion: Conversion<'_>,
 ) -> Result<Option<Vec<u8>>, Unchecked> {
-    let block = at.codec.decode_by_checksum(sealed, at.bytes as usize, &at.hash).ok_or(Unchecked)?;
-    let block = EventBlock::decode(block.into(), events).map_err(|_| Unchecked)?;
-    Ok(conversion.packing.encode_table(&block, sealed, &at.hash).filter(|table| {
+    let Conversion { packing, cuts_records, is_eager, .. } = conversion;
+    let block = if at.codec == Codec::Table {
+        let scratch = Scratch::default();
+        let table = open_table(stored, at.bytes as usize, &at.hash, &scratch).ok_or(Unchecked)?;
+        if !(cuts_records && table.has_uncut_records()) {
+            return Ok(None);
+        }
+        table.decode()
+    } else {
+        at.codec.decode_by_checksum(stored, at.bytes as usize, &at.hash)
+    };
+    let block = EventBlock::decode(block.ok_or(Unchecked)?.into(), events).map_err(|_| Unchecked)?;
+    let frame_checksum = at.codec.frame_checksum(stored).ok_or(Unchecked)?;
+    Ok(packing.encode_table(&block, frame_checksum, &at.hash, cuts_records).filter(|table| {
         let parts = if is_wide(table) { WIDE_GROWTH_PARTS } else { GROWTH_PARTS };
-        table.len() <= sealed.len() + sealed.len() / parts || conversion.is_eager
+        (table.len() <= stored.len() + stored.len() / parts || is_eager) && table[..] != *stored
     }))
 }
 
@@ -219,19 +235,24 @@ mod tests {
 
     /// JSON events among keyed records and large events.
     fn file(packing: Packing, is_text: impl Fn(u64) -> bool) -> Vec<u8> {
+        file_of(packing, |row, json| if is_text(row) { json[1..].to_owned() } else { json })
+    }
+
+    /// The same, with what `event` makes of each row and its JSON.
+    fn file_of(packing: Packing, event: impl Fn(u64, String) -> String) -> Vec<u8> {
         let mut records = draw(5, 4_000, 3, 100);
         for record in records.iter_mut().filter(|it| it.op == Op::Put && it.value.len() < 100) {
             let (seq, id) = (record.seq.0, blake3::hash(&record.key).to_hex());
             let json =
                 format!(r#"{{"id":"{}","verb":"v{}","note":"{}"}}"#, &id[..16], seq % 5, "n".repeat(150));
-            record.value = if is_text(seq - FIRST) { json[1..].to_owned() } else { json }.into();
+            record.value = event(seq - FIRST, json).into();
         }
         write(&records, packing)
     }
 
     fn conversion(packing: Packing) -> Conversion<'static> {
         static GOES_ON: AtomicBool = AtomicBool::new(false);
-        Conversion { packing, is_eager: false, is_cancelled: &GOES_ON }
+        Conversion { packing, cuts_records: true, is_eager: false, is_cancelled: &GOES_ON }
     }
 
     fn converted(file: &[u8], packing: Packing) -> Option<Vec<u8>> {
@@ -258,6 +279,28 @@ mod tests {
             let (old, new) = (open(&file).unwrap(), open(&converted(&file, packing).unwrap()).unwrap());
             new.check_converted(&old, conversion(packing)).and_then(|()| new.verify(|_| ())).unwrap();
             assert!(new.has_tables() && new.summary() == old.summary() && copies(&new) == copies(&old));
+        }
+    }
+
+    #[test]
+    fn a_table_with_uncut_records_is_cut_again_once_and_no_copy_shows_that() {
+        for packing in [Packing::Fast, Packing::FormerFast, Packing::Best] {
+            let sealed = file_of(packing, |_, json| {
+                let record = format!(r#"{{"body":{{"stringValue":{json:?}}}}}"#);
+                format!(r#"{{"resourceLogs":[{{"scopeLogs":[{{"logRecords":[{record}]}}]}}]}}"#)
+            });
+            let convert = |file: &[u8], cuts_records| {
+                let (conversion, mut out) =
+                    (Conversion { cuts_records, is_eager: true, ..conversion(packing) }, Vec::new());
+                open(file).unwrap().convert(conversion, &mut out).unwrap().then_some(out)
+            };
+            let uncut = convert(&sealed, false).unwrap();
+            let cut = convert(&uncut, true).unwrap();
+            assert!(convert(&uncut, false).is_none() && convert(&cut, true).is_none());
+            assert!(convert(&sealed, true).is_some_and(|at_once| at_once == cut));
+            let (old, new) = (open(&sealed).unwrap(), open(&cut).unwrap());
+            new.check_converted(&old, conversion(packing)).and_then(|()| new.verify(|_| ())).unwrap();
+            assert!(copies(&new) == copies(&old));
         }
     }
 

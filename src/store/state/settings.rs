@@ -14,6 +14,9 @@ pub const LEVEL_SPACERS: u32 = 15;
 /// From this level on an idempotency key may name a [writer](super::writers) and a number.
 pub const LEVEL_WRITERS: u32 = 15;
 
+/// From this level on a member's tables may have columns for the parts of OpenTelemetry records.
+pub const LEVEL_RECORD_TABLES: u32 = 15;
+
 /// Segments below this level have no events.
 pub const LEVEL_EVENTS: u32 = 6;
 

@@ -11,6 +11,11 @@ mod shape;
 mod table;
 mod walk;
 
+pub(crate) use self::otlp::slim::Part;
+pub(super) use self::otlp::{
+    BODY,
+    slim::{push_attributes, push_shared},
+};
 pub(super) use self::{
     json::unpack,
     level::{DETECTED_LEVEL, LEVEL, detect_level},

@@ -6,6 +6,7 @@
 //! ```
 
 mod parts;
+pub(super) mod slim;
 
 pub(in crate::query) use self::parts::{OtlpHead, is_of_request};
 use super::{DETECTED_LEVEL, Fields, LEVEL, Path, Raw, Wanted, cursor::Cursor, json, path::Step};
@@ -47,7 +48,7 @@ pub(in crate::query) const OTLP_TIME: &str = "timeUnixNano";
 const OBSERVED_TIME: &str = "observedTimeUnixNano";
 
 /// The name of the record's body as a field, and as a line field.
-pub(super) const BODY: &str = "body";
+pub(in crate::query) const BODY: &str = "body";
 
 /// The record's `eventName`, unless it has an attribute `event.name`.
 const EVENT_NAME: &str = "event_name";

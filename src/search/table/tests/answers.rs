@@ -4,13 +4,10 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 
-use super::{
-    events::{self, Dice},
-    lines, open, stored,
-};
+use super::{events::Dice, lines, open, records, stored, stored_as};
 use crate::{
     query::{Clock, Counter, Event, MetricQuery, Query, SettingsTable, Steps, View},
-    table::{Sieve, SlimCount, Table},
+    table::{Kind, Sieve, SlimCount, Table},
 };
 
 const NAMES: [&str; 24] = [
@@ -53,13 +50,81 @@ const SELECTORS: [&str; 6] = [
 const LITERALS: [&str; 12] =
     ["x", "x y", "7", " 7", "\":7", "say \"x\"", "a/b", "\"k7\": ", "n", "line", "\\\"", "é"];
 
-fn stage(dice: &Dice) -> String {
-    let name = dice.pick(&NAMES);
+/// What queries and settings are made of.
+struct Words {
+    names: &'static [&'static str],
+    paths: &'static [&'static str],
+    selectors: &'static [&'static str],
+    line_fields: &'static [&'static str],
+    time_fields: &'static [&'static str],
+}
+
+const OF_ANY_EVENTS: Words = Words {
+    names: &NAMES,
+    paths: &PATHS,
+    selectors: &SELECTORS,
+    line_fields: &["", "", "log", "a", "a.b", "body"],
+    time_fields: &["at", "time", "a.at", "log.a"],
+};
+
+const OF_RECORDS: Words = Words {
+    names: &[
+        "a",
+        "a",
+        "b",
+        "a_b",
+        "a_extracted",
+        "_1",
+        "body",
+        "body_a",
+        "body_a_b",
+        "service_name",
+        "service_name_extracted",
+        "k8s_pod_name",
+        "k8s_pod_name_extracted",
+        "event_name",
+        "severity_text",
+        "severity_number",
+        "span_id",
+        "scope_name",
+    ],
+    paths: &[
+        "a",
+        "a.b",
+        "a[1]",
+        "body",
+        "body.a",
+        "service.name",
+        "span_id",
+        "[0].schemaUrl",
+        "resourceLogs[0].resource",
+        "resourceLogs[*].scopeLogs[0].logRecords[0].attributes[1].key",
+    ],
+    selectors: &[
+        "stream=~`.+`",
+        "stream=~`.+`",
+        "stream=~`.+`",
+        "stream=`s`, k8s_pod_name!=`x`",
+        "service_name=~`x|un.*`",
+    ],
+    line_fields: &["body", "body", "body", "body", "", "", "a", "resourceLogs"],
+    time_fields: &[
+        "timeUnixNano",
+        "observed_time_unix_nano",
+        "at",
+        "body.at",
+        "a[0].timeUnixNano",
+        "resourceLogs[0].scopeLogs[0].logRecords[0].timeUnixNano",
+    ],
+};
+
+fn stage(dice: &Dice, words: &Words) -> String {
+    let name = dice.pick(words.names);
     match dice.below(16) {
         0..4 => "| json".into(),
-        4..6 => format!("| json {name}=`{}`", dice.pick(&PATHS)),
+        4..6 => format!("| json {name}=`{}`", dice.pick(words.paths)),
         6..9 => format!("| {name}{}`{}`", dice.pick(&["=", "=", "!=", "=~"]), dice.pick(&LITERALS)),
-        9 => format!("| {name}=~`.+` or {}>7", dice.pick(&NAMES)),
+        9 => format!("| {name}=~`.+` or {}>7", dice.pick(words.names)),
         10 => format!("| {name}<=7"),
         // A line filter `!=` right behind the name would be read as a condition.
         11 => format!("| {} {name} | z=``", dice.pick(&["drop", "keep"])),
@@ -71,17 +136,19 @@ fn stage(dice: &Dice) -> String {
     }
 }
 
-fn draw(dice: &Dice) -> (String, MetricQuery, Clock) {
-    let stages = Vec::from_iter((0..dice.below(4)).map(|_| stage(dice))).join(" ");
-    let log = format!("{{{}}} {} {stages}", dice.pick(&SELECTORS), dice.pick(&["| json", "| json", ""]));
-    let by =
-        format!("{}, {}", dice.pick(&NAMES), dice.pick(&["stream", "__error__", "level, detected_level"]));
+fn draw(dice: &Dice, words: &Words) -> (String, MetricQuery, Clock) {
+    let stages = Vec::from_iter((0..dice.below(4)).map(|_| stage(dice, words))).join(" ");
+    let log = format!("{{{}}} {} {stages}", dice.pick(words.selectors), dice.pick(&["| json", "| json", ""]));
+    let by = format!(
+        "{}, {}",
+        dice.pick(words.names),
+        dice.pick(&["stream", "__error__", "level, detected_level"])
+    );
     let text = match dice.below(8) {
-        0 => format!("sum by ({by}) (sum_over_time({log} | unwrap {} [1h]))", dice.pick(&NAMES)),
+        0 => format!("sum by ({by}) (sum_over_time({log} | unwrap {} [1h]))", dice.pick(words.names)),
         _ => format!("sum by ({by}) (count_over_time({log} [1h]))"),
     };
-    let (line, time) =
-        (dice.pick(&["", "", "log", "a", "a.b", "body"]), dice.pick(&["at", "time", "a.at", "log.a"]));
+    let (line, time) = (dice.pick(words.line_fields), dice.pick(words.time_fields));
     let settings =
         serde_json::json!({"s": {"line_field": (!line.is_empty()).then_some(line), "time_field": time}});
     let settings: Arc<SettingsTable> = Arc::new(serde_json::from_value(settings).unwrap());
@@ -98,16 +165,18 @@ fn event(row: usize, line: &[u8]) -> Event<'_> {
     Event { stream: if row < 20 { "s" } else { "t" }, seq: row as u64, sender: b"", line }
 }
 
-/// The first difference, for some queries.
-pub fn compare(table: &Table<'_>, events: &[Vec<u8>], seed: u64) -> Result<(), String> {
-    let dice = Dice::new(!seed);
-    (0..8).try_for_each(|_| {
-        let (text, query, clock) = draw(&dice);
-        compare_matches(table, events, &query)
-            .and_then(|()| compare_counts(table, events, &query))
+/// The first difference, for some queries; or else how many rows were counted without some part of their record.
+pub fn compare(table: &Table<'_>, events: &[Vec<u8>], seed: u64) -> Result<usize, String> {
+    let (dice, mut slim_records) = (Dice::new(!seed), 0);
+    let has_records = table.columns.iter().any(|column| column.kind == Kind::OpenList);
+    for number in 0..if has_records { 16 } else { 8 } {
+        let (text, query, clock) = draw(&dice, if number < 8 { &OF_ANY_EVENTS } else { &OF_RECORDS });
+        slim_records += compare_matches(table, events, &query)
             .and_then(|()| compare_times(table, events, &query, clock))
-            .map_err(|difference| format!("{text}: {difference}"))
-    })
+            .and_then(|()| compare_counts(table, events, &query))
+            .map_err(|difference| format!("{text}: {difference}"))?;
+    }
+    Ok(slim_records)
 }
 
 fn compare_matches(table: &Table<'_>, events: &[Vec<u8>], query: &MetricQuery) -> Result<(), String> {
@@ -123,13 +192,13 @@ fn compare_matches(table: &Table<'_>, events: &[Vec<u8>], query: &MetricQuery) -
     Ok(())
 }
 
-fn compare_counts(table: &Table<'_>, events: &[Vec<u8>], query: &MetricQuery) -> Result<(), String> {
-    let (mut of_events, mut of_table) = (counter(query), counter(query));
-    let Some(seen) = of_table.seen() else { return Ok(()) };
+fn compare_counts(table: &Table<'_>, events: &[Vec<u8>], query: &MetricQuery) -> Result<usize, String> {
+    let (mut of_events, mut of_table, mut slim_records) = (counter(query), counter(query), 0);
+    let Some(seen) = of_table.seen() else { return Ok(0) };
     let (matcher, rows) = (of_table.matcher().unwrap(), events.len().min(table.rows()) as u32);
     let mut sieve = Sieve::new(matcher);
     if !sieve.decides_lines() {
-        return Ok(());
+        return Ok(0);
     }
     matcher.skip_line_filters(true);
     let passes = sieve
@@ -139,6 +208,11 @@ fn compare_counts(table: &Table<'_>, events: &[Vec<u8>], query: &MetricQuery) ->
     for (row, line) in events.iter().enumerate().take(table.rows()) {
         let (whole, at) = (event(row, line), row as u32);
         of_events.add(5, &whole).unwrap();
+        let has = |text: &[u8], key: &str| memchr::memmem::find(text, key.as_bytes()).is_some();
+        let slim = count.line(at);
+        slim_records += usize::from(
+            passes[row] && has(line, "spanId") && has(slim, "logRecords") && !has(slim, "spanId"),
+        );
         match of_table.is_by_row() {
             _ if !passes[row] => {}
             true => of_table.add(5, &event(row, count.line(at))).unwrap(),
@@ -147,7 +221,7 @@ fn compare_counts(table: &Table<'_>, events: &[Vec<u8>], query: &MetricQuery) ->
     }
     let [expected, found] =
         [of_events, of_table].map(|it| format!("{:?} {:?}", it.unreadable().cloned(), it.finish()));
-    if expected == found { Ok(()) } else { Err(format!("{found}\nis not {expected}")) }
+    if expected == found { Ok(slim_records) } else { Err(format!("{found}\nis not {expected}")) }
 }
 
 fn compare_times(
@@ -171,13 +245,58 @@ fn compare_times(
 
 proptest! {
     #[test]
-    fn a_table_gives_the_answers_of_its_events(seed: u64) {
-        let events = events::draw(seed);
+    fn a_table_gives_the_answers_of_its_events(seed: u64, is_of_records: bool) {
+        let events = super::draw(seed, is_of_records);
         if let Some(stored) = stored(&events) {
             let verdict = compare(&open(&stored, &events).unwrap(), &events, seed);
             prop_assert!(verdict.is_ok(), "{}\n{}", verdict.unwrap_err(), String::from_utf8_lossy(&events.join(&b'\n')));
         }
     }
+}
+
+#[test]
+fn the_comparisons_count_slim_records_unless_a_table_has_them_uncut() {
+    let slim_records = |cuts_records| {
+        let of_seed = |seed| {
+            let events = records::draw(seed);
+            let stored = stored_as(&events, cuts_records)?;
+            Some(compare(&open(&stored, &events).unwrap(), &events, seed).unwrap())
+        };
+        (0..30).filter_map(of_seed).filter(|rows| *rows > 0).count()
+    };
+    let blocks = [true, false].map(slim_records);
+    assert!(blocks[0] > 10 && blocks[1] == 0, "{blocks:?}");
+}
+
+#[test]
+fn a_count_of_records_reads_only_its_own_attributes_and_members_of_the_body() {
+    let record = |n: usize| {
+        let pair =
+            |key: &str, value: usize| format!(r#"{{"key":"{key}","value":{{"stringValue":"v{value}"}}}}"#);
+        let resource = [pair("service.name", n % 2), pair("k8s.pod.name", n % 10)].join(",");
+        let attributes = [pair("user", n), pair("http.route", n % 5)].join(",");
+        let body = match n % 2 {
+            0 => format!(r#"{{"stringValue":"{{\"id\":{n},\"verb\":{}}}"}}"#, n % 3),
+            _ => format!(r#"{{"kvlistValue":{{"values":[{},{}]}}}}"#, pair("id", n), pair("verb", n % 3)),
+        };
+        let record = format!(r#"{{"timeUnixNano":"{n}","body":{body},"attributes":[{attributes}]}}"#);
+        format!(r#"{{"resourceLogs":[{{"resource":{{"attributes":[{resource}]}},"scopeLogs":[{{"logRecords":[{record}]}}]}}]}}"#).into_bytes()
+    };
+    let events = Vec::from_iter((0..120).map(record));
+    let settings: Arc<SettingsTable> =
+        Arc::new(serde_json::from_str(r#"{"s":{"line_field":"body"}}"#).unwrap());
+    let groups = |cuts_records| {
+        let stored = stored_as(&events, cuts_records).unwrap();
+        let table = open(&stored, &events).unwrap();
+        assert_eq!(table.has_uncut_records(), !cuts_records);
+        [("verb", "| json"), ("service_name", ""), ("k8s_pod_name", ""), ("http_route", "")].map(
+            |(by, stages)| {
+                let query = metric(&format!("sum by ({by}) (count_over_time({{stream=`s`}} {stages} [1h]))"));
+                table.slim(&counter(&query.with_settings(&settings)).seen().unwrap()).unwrap().groups
+            },
+        )
+    };
+    assert_eq!([true, false].map(groups), [[6, 2, 10, 5], [120; 4]]);
 }
 
 fn metric(text: &str) -> MetricQuery {

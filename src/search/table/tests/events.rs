@@ -23,7 +23,7 @@ impl Dice {
     }
 }
 
-const KEYS: [&str; 24] = [
+pub const KEYS: [&str; 24] = [
     "a",
     "a",
     "a",
@@ -50,7 +50,7 @@ const KEYS: [&str; 24] = [
     "resourceLogs",
 ];
 
-const SCALARS: [&str; 17] = [
+pub const SCALARS: [&str; 17] = [
     r#""x""#,
     r#""x""#,
     r#""y""#,
@@ -70,14 +70,14 @@ const SCALARS: [&str; 17] = [
     "{}",
 ];
 
-fn quoted(text: &str) -> String {
+pub fn quoted(text: &str) -> String {
     let mut out = Vec::new();
     write_event_text(&mut out, text.as_bytes());
     format!("\"{}\"", String::from_utf8(out).unwrap())
 }
 
 /// `form` draws the keys, and `values` what they have.
-fn object(form: &Dice, values: &Dice, depth: usize) -> String {
+pub fn object(form: &Dice, values: &Dice, depth: usize) -> String {
     let space = form.pick(&["", "", "", "", " ", "\t"]);
     let member = |_| {
         let (key, kind) = (form.pick(&KEYS), form.below(if depth < 3 { 10 } else { 6 }));
@@ -141,9 +141,17 @@ fn event(form: &Dice, values: &Dice) -> String {
 
 /// The events of a block: a few forms or very many, with many values and some flaws.
 pub fn draw(seed: u64) -> Vec<Vec<u8>> {
+    block(seed, 500, event)
+}
+
+/// As [`draw`], for any kind of `event`. A block of very many forms has `rows_max`.
+pub fn block(seed: u64, rows_max: usize, event: fn(&Dice, &Dice) -> String) -> Vec<Vec<u8>> {
     let dice = Dice::new(seed);
-    let (forms, rows) =
-        if dice.below(5) == 0 { (30 + dice.below(60), 500) } else { (1 + dice.below(4), 1 + dice.below(30)) };
+    let (forms, rows) = if dice.below(5) == 0 {
+        (30 + dice.below(60), rows_max)
+    } else {
+        (1 + dice.below(4), 1 + dice.below(30))
+    };
     let forms = Vec::from_iter((0..forms).map(|_| dice.below(1 << 30) as u64));
     let row = |_| {
         let mut event = event(&Dice::new(dice.pick(&forms)), &dice).into_bytes();

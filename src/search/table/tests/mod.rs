@@ -4,6 +4,7 @@
 
 mod answers;
 mod events;
+mod records;
 
 use proptest::{collection::vec, prelude::*, sample::Index};
 
@@ -19,7 +20,15 @@ fn block_of(events: &[Vec<u8>]) -> Vec<u8> {
 
 /// Frames stay plain, so that a changed byte can be any field.
 fn stored(events: &[Vec<u8>]) -> Option<Vec<u8>> {
-    encode(HEAD, events.iter().map(Vec::as_slice), |frame| Some(frame.to_vec()))
+    stored_as(events, true)
+}
+
+fn stored_as(events: &[Vec<u8>], cuts_records: bool) -> Option<Vec<u8>> {
+    encode(HEAD, events.iter().map(Vec::as_slice), cuts_records, |frame| Some(frame.to_vec()))
+}
+
+fn draw(seed: u64, is_of_records: bool) -> Vec<Vec<u8>> {
+    if is_of_records { records::draw(seed) } else { events::draw(seed) }
 }
 
 fn open<'a>(stored: &'a [u8], events: &[Vec<u8>]) -> Option<Table<'a>> {
@@ -50,6 +59,22 @@ proptest! {
     }
 
     #[test]
+    fn records_come_back(seed: u64) {
+        assert_comes_back(&records::draw(seed));
+    }
+
+    /// 0.1.6 refuses the other kinds.
+    #[test]
+    fn a_table_with_uncut_records_has_only_the_first_four_kinds(seed: u64) {
+        let events = records::draw(seed);
+        if let Some(stored) = stored_as(&events, false) {
+            let table = open(&stored, &events).unwrap();
+            prop_assert!(table.columns.iter().all(|column| Kind::ALL[..4].contains(&column.kind)));
+            prop_assert!(table.decode() == Some(block_of(&events)) && table.is_sound());
+        }
+    }
+
+    #[test]
     fn any_events_come_back(events in vec(vec(prop::sample::select(&b"{{}}\"\"\"\\\\::,, a1n\0"[..]), 0..14), 0..14)) {
         assert_comes_back(&events);
     }
@@ -72,8 +97,8 @@ proptest! {
 
     /// Whoever can write the file can mend its checksum, but not the block's hash.
     #[test]
-    fn a_changed_table_is_refused_or_gives_the_same_answers(seed: u64, edits in vec((any::<Index>(), 0..4, any::<u8>()), 1..4)) {
-        let events = events::draw(seed);
+    fn a_changed_table_is_refused_or_gives_the_same_answers(seed: u64, is_of_records: bool, edits in vec((any::<Index>(), 0..4, any::<u8>()), 1..4)) {
+        let events = draw(seed, is_of_records);
         let Some(mut stored) = stored(&events) else { return Ok(()) };
         for (at, kind, byte) in edits {
             // The start has the most fields.
@@ -95,7 +120,7 @@ proptest! {
 
 #[test]
 fn most_drawn_blocks_are_tables_with_every_kind_of_column() {
-    let (mut tables, mut wide, mut kinds) = (0, 0, [[0; 4]; 2]);
+    let (mut tables, mut wide, mut kinds) = (0, 0, [[0; 6]; 2]);
     for events in (0..200).map(events::draw) {
         let Some(stored) = stored(&events) else { continue };
         (tables, wide) = (tables + 1, wide + usize::from(is_wide(&stored)));
@@ -103,7 +128,11 @@ fn most_drawn_blocks_are_tables_with_every_kind_of_column() {
             kinds[usize::from(column.is_pushed)][column.kind as usize] += 1;
         }
     }
-    assert!(tables > 180 && kinds.as_flattened().iter().all(|count| *count > 5), "{tables} {kinds:?}");
+    // A push has no lists of OpenTelemetry.
+    assert!(
+        tables > 180 && kinds[0].iter().chain(&kinds[1][..4]).all(|count| *count > 5),
+        "{tables} {kinds:?}"
+    );
     assert!(wide > 20, "{wide}");
 }
 
@@ -163,7 +192,15 @@ fn a_table_that_is_cut_elsewhere_or_keeps_an_erased_value_is_not_sound() {
     const PUSH: &str = r#"{"time":"2020-03-01T09:00:00.000000000Z","labels":{},"line":"a"}"#;
     type Edit = fn(&mut Cut<'_>);
     let two = "{\"a\":1,\"b\":2}\n{\"a\":3,\"b\":2}\n{\"a\":1,\"b\":2}\n{\"a\":1,\"b\":2}";
-    let edits: [(&str, &str, Edit); 6] = [
+    let record = r#"{"resourceLogs":[{"scopeLogs":[{"logRecords":[{"attributes":[{"key":"a","value":{"intValue":1}},{"key":"b","value":{"intValue":2}}]}]}]}]}"#;
+    let edits: [(&str, &str, Edit); 7] = [
+        ("two attributes as one value", record, |cut| {
+            let first =
+                cut.columns.iter().position(|column| column.prefix.starts_with(br#"{"key""#)).unwrap();
+            cut.columns[first].values = vec![br#"1}},{"key":"b","value":{"intValue":2"#];
+            cut.columns[first + 1].codes.clear();
+            cut.shapes[0].retain(|column| usize::from(*column) != first + 1);
+        }),
         ("an unused value", two, |cut| cut.columns[2].values.push(b"\"erased\"")),
         ("two members as one value", two, |cut| {
             cut.columns[2].values = vec![br#"1,"b":2"#, br#"3,"b":2"#];
@@ -183,7 +220,7 @@ fn a_table_that_is_cut_elsewhere_or_keeps_an_erased_value_is_not_sound() {
     ];
     for (name, text, edit) in edits {
         let events = lines(text);
-        let mut cut = Cut::of(events.iter().map(Vec::as_slice)).unwrap();
+        let mut cut = Cut::of(events.iter().map(Vec::as_slice), true).unwrap();
         assert_eq!(cut.columns.last().unwrap().kind, Kind::Close);
         edit(&mut cut);
         let stored = store(HEAD, &cut, &mut |frame| Some(frame.to_vec())).unwrap();

@@ -15,7 +15,10 @@ use scribe_ledger::{
     raft::Sabotage,
     segment::{BlockCache, Segment, file_name},
     sim::{self, Failure, Fault, Op, SimIo},
-    state::{batch::EventDraft, settings::FEATURE_LEVEL_FLOOR},
+    state::{
+        batch::EventDraft,
+        settings::{FEATURE_LEVEL_FLOOR, LEVEL_RECORD_TABLES},
+    },
     types::{SegmentId, Seq},
     verify::{Plan, Progress},
 };
@@ -44,6 +47,11 @@ fn json(n: u64) -> String {
 fn varied(n: u64) -> String {
     let own = String::from_iter((0..6).map(|key| format!(r#","s{}_{key}":{}"#, n % 60, n % (key + 2))));
     json(n).replace('}', &(own + "}"))
+}
+
+fn record(n: u64) -> String {
+    let record = format!(r#"{{"body":{{"stringValue":{:?}}}}}"#, json(n));
+    format!(r#"{{"resourceLogs":[{{"scopeLogs":[{{"logRecords":[{record}]}}]}}]}}"#)
 }
 
 fn text(n: u64) -> String {
@@ -104,8 +112,9 @@ fn wait(group: &Group) -> Option<Wait> {
 }
 
 async fn await_conversion(group: &mut Group) {
+    let level = group.machines[0].feature_level;
     let is_done = |node: &scribe_ledger::node::Node| {
-        node.info().settings().is_some_and(|it| it.feature_level == FEATURE_LEVEL_FLOOR)
+        node.info().settings().is_some_and(|it| it.feature_level == level)
             && node.info().conversion.progress().backlog.segments == 0
     };
     group.tend_until("all is converted", |cluster| cluster.running().any(is_done)).await;
@@ -135,6 +144,31 @@ fn json_is_converted_after_an_upgrade_and_no_start_reads_text_again() {
         let mut group = upgraded(&[json], Compression::Off).await;
         await_conversion(&mut group).await;
         assert_eq!(with_tables(&group), [false]);
+    });
+}
+
+#[test]
+fn tables_of_records_are_cut_again_once_the_level_allows_it_and_only_once() {
+    sim::runtime(0).block_on(async {
+        let mut group = upgraded(&[record, json], Compression::Fast).await;
+        await_conversion(&mut group).await;
+        let disk = group.machines[0].disk.clone();
+        let files = || [0, 1].map(|id| read_small(&disk, &path_of(id), u64::MAX).unwrap());
+        let before = files();
+        group.stop(0).await.unwrap();
+        group.machines[0].feature_level = LEVEL_RECORD_TABLES;
+        await_conversion(&mut group).await;
+        let after = files();
+        assert!(after[0].len() < before[0].len() && after[1] == before[1]);
+        assert_eq!(group[0].reader().record(Seq(7)).unwrap().unwrap().value, record(7));
+
+        group.stop(0).await.unwrap();
+        group.start_missing().await;
+        assert_eq!(waiting(&group), 0);
+        sleep(A_WHILE).await;
+        assert_eq!(group[0].info().conversion.totals().written_bytes(), 0);
+        assert!(files() == after);
+        verify(&disk);
     });
 }
 

@@ -278,13 +278,17 @@ fn only_the_marker_excuses_a_log_that_ends_early_and_nothing_one_that_is_gone() 
 }
 
 fn convert_all(sealed: &Sealed) {
-    let conversion =
-        Conversion { packing: Packing::Fast, is_eager: true, is_cancelled: &AtomicBool::new(false) };
+    let conversion = Conversion {
+        packing: Packing::Fast,
+        cuts_records: true,
+        is_eager: true,
+        is_cancelled: &AtomicBool::new(false),
+    };
     for listed in sealed.segments().iter() {
         let (path, mut bytes) = (sealed.dir().join(partial_name(listed.summary().id())), Vec::new());
         assert!(listed.open().unwrap().convert(conversion, &mut bytes).unwrap());
         sealed.io().open(&path, OpenMode::Buffered).unwrap().write_at(&bytes, 0).unwrap();
-        sealed.install_converted(listed, &path).unwrap();
+        sealed.install_converted(listed, &path, conversion.cuts_records).unwrap();
     }
 }
 
