@@ -2,6 +2,8 @@
 //!
 //! For processors without the SHA instructions, such as Skylake and Cascade Lake servers. A block in all lanes costs about as much
 //! as one block does in the `sha2` crate there, so idle lanes lose nothing.
+//!
+//! Also for AMD's Zen 5, where a block in all lanes costs as much as seven do with the SHA instructions.
 
 use std::arch::x86_64::{
     __m512i, _MM_HINT_T1, _mm_prefetch, _mm512_add_epi32, _mm512_mask_mov_epi32, _mm512_ror_epi32,
@@ -13,7 +15,7 @@ use std::arch::x86_64::{
 use super::blocks::{Padded, ROUND_CONSTANTS, ShortGroup};
 use crate::{Hash, sha256::INITIAL};
 
-const LANES: usize = 16;
+pub(super) const LANES: usize = 16;
 
 /// Fewer messages gain too little to pay for the lower clock rate that wide vectors cause.
 pub(super) const MESSAGES_MIN: usize = 4;
@@ -31,8 +33,16 @@ pub(super) fn is_available() -> bool {
     is_x86_feature_detected!("avx512f") && is_x86_feature_detected!("avx512bw")
 }
 
+/// Whether full lanes are faster than the SHA instructions. The feature is not used: it tells Zen 5 from earlier processors of
+/// AMD, whose vector units are half as wide. Of Intel's, only Tiger Lake has it.
+#[inline]
+pub(super) fn outruns_sha_instructions() -> bool {
+    is_x86_feature_detected!("avx512vp2intersect")
+}
+
+/// A group of messages that would keep fewer than `busy_lanes_min` busy on average is left to the `sha2` crate.
 #[target_feature(enable = "avx512f,avx512bw")]
-pub(super) fn hash_each<M: AsRef<[u8]>>(messages: &[M], out: &mut Vec<Hash>) {
+pub(super) fn hash_each<M: AsRef<[u8]>>(messages: &[M], busy_lanes_min: usize, out: &mut Vec<Hash>) {
     let start = out.len();
     out.resize(start + messages.len(), Hash::default());
     // A group takes as long as its longest message.
@@ -41,6 +51,11 @@ pub(super) fn hash_each<M: AsRef<[u8]>>(messages: &[M], out: &mut Vec<Hash>) {
     for (number, group) in order.chunks(LANES).enumerate() {
         let mut padded = [Padded::EMPTY; LANES];
         padded.iter_mut().zip(group).for_each(|(padded, &at)| padded.fill(messages[at].as_ref()));
+        let blocks = padded.iter().map(|message| message.blocks);
+        if blocks.clone().sum::<usize>() < busy_lanes_min * blocks.max().unwrap_or(0) {
+            group.iter().for_each(|&at| out[start + at] = Hash::of(messages[at].as_ref()));
+            continue;
+        }
         let next = order.iter().skip((number + 1) * LANES).take(LANES);
         let mut ahead = [&[][..]; LANES];
         ahead.iter_mut().zip(next).for_each(|(ahead, &at)| *ahead = messages[at].as_ref());
@@ -185,7 +200,7 @@ fn transpose(rows: &[__m512i; LANES]) -> [__m512i; LANES] {
     columns
 }
 
-/// These call the vector code directly, since a processor with the SHA instructions never reaches it otherwise.
+/// These call the vector code directly, since most processors with the SHA instructions never reach it otherwise.
 #[cfg(test)]
 #[allow(unsafe_code)]
 mod tests {
@@ -198,6 +213,7 @@ mod tests {
         #[test]
         fn messages_of_any_lengths_are_hashed_as_the_sha2_crate_does(
             seed: u8,
+            busy_lanes_min in prop_oneof![Just(0), Just(LANES / 2)],
             lengths in prop::collection::vec(prop_oneof![9 => 0..200usize, 1 => 0..3_000usize], 0..50),
         ) {
             let bytes: Vec<u8> = (0..100u8).flat_map(|n| Hash::of(&[seed, n]).0).collect();
@@ -205,7 +221,7 @@ mod tests {
             if is_available() {
                 let mut hashes = vec![Hash::EMPTY_ROOT];
                 // SAFETY: the processor has the features that the function is compiled for.
-                unsafe { hash_each(&messages, &mut hashes) };
+                unsafe { hash_each(&messages, busy_lanes_min, &mut hashes) };
                 prop_assert_eq!(hashes[0], Hash::EMPTY_ROOT);
                 prop_assert_eq!(&hashes[1..], messages.iter().map(|message| Hash::of(message)).collect::<Vec<_>>());
             }

@@ -1,6 +1,6 @@
 //! SHA-256 (FIPS 180-4) of several messages at a time.
 //!
-//! On x86 that is two with the SHA instructions, or else sixteen with AVX-512. Trees and key maps are built this way;
+//! On x86 that is two with the SHA instructions, or sixteen with AVX-512 where that is faster. Trees and key maps are built this way;
 //! proofs are checked with the `sha2` crate, which other processors use here too.
 
 #[cfg(target_arch = "x86_64")]
@@ -12,17 +12,31 @@ mod sha_ni;
 
 use super::{Hash, sha256::sha256_two_blocks};
 
+/// If so many messages are to be hashed with AVX-512: how many lanes have to be busy to beat this processor's other way.
+#[cfg(target_arch = "x86_64")]
+#[inline]
+fn lanes_for(messages: usize) -> Option<usize> {
+    if messages < avx512::MESSAGES_MIN || !avx512::is_available() {
+        None
+    } else if sha_ni::is_available() {
+        // Among fewer messages, too few have about the same length.
+        (messages >= 4 * avx512::LANES && avx512::outruns_sha_instructions()).then_some(avx512::LANES / 2)
+    } else {
+        Some(0)
+    }
+}
+
 /// Appends the SHA-256 of each message. Messages of one length go side by side, and their paddings are
 /// written long before they are read.
 #[allow(unsafe_code)]
 pub fn sha256_each<M: AsRef<[u8]>>(messages: &[M], out: &mut Vec<Hash>) {
     #[cfg(target_arch = "x86_64")]
-    if sha_ni::is_available() {
+    if let Some(busy_lanes_min) = lanes_for(messages.len()) {
         // SAFETY: the processor has the features that the function is compiled for.
-        return unsafe { sha_ni::hash_each(messages, out) };
-    } else if avx512::is_available() && messages.len() >= avx512::MESSAGES_MIN {
+        return unsafe { avx512::hash_each(messages, busy_lanes_min, out) };
+    } else if sha_ni::is_available() {
         // SAFETY: as above.
-        return unsafe { avx512::hash_each(messages, out) };
+        return unsafe { sha_ni::hash_each(messages, out) };
     }
     out.extend(messages.iter().map(|message| Hash::of(message.as_ref())));
 }
@@ -30,8 +44,9 @@ pub fn sha256_each<M: AsRef<[u8]>>(messages: &[M], out: &mut Vec<Hash>) {
 /// As [`sha256_each`], for messages of 56 to 119 bytes, such as leaves and nodes. They all have the same padding.
 pub fn sha256_each_of<T, const N: usize>(items: &[T], message: impl Fn(&T) -> [u8; N], out: &mut Vec<Hash>) {
     #[cfg(target_arch = "x86_64")]
-    if sha_ni::is_available() || (avx512::is_available() && items.len() >= avx512::MESSAGES_MIN) {
-        let hash = if sha_ni::is_available() { sha_ni::hash_two_blocks } else { avx512::hash_two_blocks };
+    if sha_ni::is_available() || lanes_for(items.len()).is_some() {
+        let hash =
+            if lanes_for(items.len()).is_some() { avx512::hash_two_blocks } else { sha_ni::hash_two_blocks };
         let mut padded: blocks::ShortGroup = [super::sha256::pad(&[0; N]); _];
         for group in items.chunks(padded.len()) {
             for (blocks, item) in padded.iter_mut().zip(group) {
