@@ -5,18 +5,21 @@
 //!
 //! Room comes back a whole segment at a time, and a seal can take a second. So large requests are slowed down before the
 //! bound: many wait briefly, instead of a few for a whole seal. The seal has work throughout, so the sustained rate stays.
+//!
+//! Very large bodies wait before they are read, too. Otherwise they would come on top of the bound, in pages that the kernel has
+//! to clear first, instead of taking the memory that the next seal frees.
 
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
 
 use base::env::Inodes;
 use store::state::State;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 use types::{
     Seq,
     error::{Code, Error, Result},
@@ -42,6 +45,22 @@ const SLOWDOWN_FILL_TIME: Duration = Duration::from_secs(8);
 /// The longest delay of a request that has room.
 const DELAY_MAX: Duration = Duration::from_millis(250);
 
+/// The longest delay before a body is read: a few seals. A sender may announce a body that it never sends.
+const READ_DELAY_MAX: Duration = Duration::from_secs(2);
+
+/// Counts a body as on its way to the state, until this is dropped.
+#[derive(Debug)]
+pub(super) struct Arriving {
+    all_bytes: Arc<AtomicU64>,
+    bytes: u64,
+}
+
+impl Drop for Arriving {
+    fn drop(&mut self) {
+        self.all_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
 /// The bound. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Backpressure {
@@ -53,13 +72,15 @@ pub struct Backpressure {
     bytes_max: u64,
     /// How many segments the seal writes at once.
     sealed_at_once: usize,
+    /// The sum of all [`Arriving`] bodies.
+    arriving_bytes: Arc<AtomicU64>,
 }
 
 impl Backpressure {
     /// At most about `bytes_max` of `state` that are not sealed.
     #[must_use]
     pub fn new(state: Arc<State>, sealed: Boundaries, disk_is_full: Arc<AtomicBool>, bytes_max: u64) -> Self {
-        Self { state, sealed, disk_is_full, bytes_max, sealed_at_once: 1 }
+        Self { state, sealed, disk_is_full, bytes_max, sealed_at_once: 1, arriving_bytes: Arc::default() }
     }
 
     /// For a seal that writes so many segments at once. No request is slowed down before all of them are closed.
@@ -119,6 +140,26 @@ impl Backpressure {
             self.wait_below(bytes_max, deadline).await
         })
         .await
+    }
+
+    /// Delays the reading of a body while the seal has work, and the bodies before this one would fill the bound. This only
+    /// saves memory, so it refuses nothing.
+    pub(super) async fn wait_to_read(&self, bytes: u64, wait_max: Duration) -> Arriving {
+        // The request keeps half of its time for the other waits.
+        let deadline = Instant::now() + READ_DELAY_MAX.min(wait_max / 2);
+        let mut sealed = self.sealed.clone();
+        loop {
+            sealed.mark_unchanged();
+            let ahead = self.arriving_bytes.fetch_add(bytes, Ordering::Relaxed);
+            let arriving = Arriving { all_bytes: Arc::clone(&self.arriving_bytes), bytes };
+            let waits =
+                self.state.is_full_with(ahead, self.bytes_max) && !self.disk_is_full.load(Ordering::Relaxed);
+            if !waits || Instant::now() >= deadline || sealed.has_changed().is_err() {
+                return arriving;
+            }
+            drop(arriving);
+            let _ = timeout_at(deadline, sealed.changed()).await;
+        }
     }
 
     async fn wait_below(&self, bytes_max: u64, deadline: Instant) -> Result<()> {
@@ -267,6 +308,28 @@ mod tests {
             write(&backpressure.state);
         }
         sealing.await.unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_body_is_read_once_those_before_it_have_room_or_after_a_bounded_delay() {
+        let (backpressure, seal) = backpressure();
+        let (began, state) = (Instant::now(), Arc::clone(&backpressure.state));
+        let read = || backpressure.wait_to_read(BYTES_MAX, WAIT_MAX);
+        drop((read().await, read().await, read().await));
+        while state.oldest_closed().is_none() {
+            write(&state);
+        }
+        let _first = read().await;
+        assert!(began.elapsed().is_zero(), "an idle seal frees nothing, and dropped bodies do not count");
+        drop(read().await);
+        assert_eq!(began.elapsed(), READ_DELAY_MAX);
+        let sealing = async {
+            sleep(DELAY_MAX).await;
+            state.release_oldest_closed();
+            seal.send_replace(None);
+        };
+        tokio::join!(read(), sealing);
+        assert_eq!(began.elapsed(), READ_DELAY_MAX + DELAY_MAX);
     }
 
     #[tokio::test(start_paused = true)]

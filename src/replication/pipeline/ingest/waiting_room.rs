@@ -28,7 +28,7 @@ use tokio::{
 use types::error::{Code, Error, Result};
 
 use super::{Ingest, Permit};
-use crate::pipeline::message::WAIT_MAX;
+use crate::pipeline::{backpressure::Arriving, message::WAIT_MAX};
 
 /// The pause between two tries of what gives no signal when it is over.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
@@ -44,6 +44,9 @@ pub const UNIT_BYTES: usize = 32 << 10;
 
 /// A request of more than one part in so many of the budget may need what is kept for small requests.
 const HUGE_PARTS: usize = 8;
+
+/// From this size on, a body waits for the seal before it is read. Smaller ones add little to the unsealed records.
+const DELAYED_BYTES_MIN: usize = 16 << 20;
 
 /// How long a request waits for another key's overdraft to end. Two that grow at once may leave no room for either to finish.
 const SECOND_TURN_AFTER: Duration = Duration::from_secs(2);
@@ -207,6 +210,7 @@ pub struct Seat {
     quick_for: Duration,
     /// Whether the request grows in the slow share.
     is_slow: bool,
+    arriving: Option<Arriving>,
 }
 
 impl Seat {
@@ -225,7 +229,25 @@ impl Seat {
             overdraft: None,
             quick_for: SLOW_AFTER,
             is_slow: false,
+            arriving: None,
         }
+    }
+
+    /// Lets a very large body wait while the seal is behind. A request does that before it reads any of the body.
+    pub async fn announce(&mut self, body_bytes: usize) {
+        let admission = &self.ingest.0;
+        // A follower's own backlog holds up no write.
+        if body_bytes < DELAYED_BYTES_MIN
+            || self.is_hopeless(body_bytes)
+            || admission.consensus.is_led_by_another()
+        {
+            return;
+        }
+        let began = Instant::now();
+        // Boxed, so that the futures of all requests stay small.
+        let arriving = Box::pin(admission.unsealed.wait_to_read(body_bytes as u64, self.patience.0)).await;
+        self.arriving = Some(arriving);
+        self.patience.0 = self.patience.0.saturating_sub(began.elapsed());
     }
 
     /// As [`Seat::enter`]. False if the request would have to wait.
