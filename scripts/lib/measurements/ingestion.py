@@ -66,7 +66,8 @@ class Sent:
         seconds = asked.cpu_seconds() - began
         if (sealed := node.status()["records"]["sealed"]) < self.events:
             raise RuntimeError(f"{sealed} of {self.events} events are stored")
-        return {CPU: 1e6 * seconds / self.events, KEPT: 1024 * kept_kib / self.events}
+        # The times of arrival move the bytes a little.
+        return {CPU: 1e6 * seconds / self.events, KEPT: round(1024 * kept_kib / self.events, 1)}
 
     def cost(self, programs: Path) -> Figures:
         with new_nodes(1, programs=programs) as (node,):
