@@ -173,7 +173,7 @@ export function checkBytes(text, what) {
   if (text instanceof Uint8Array) return;
   if (typeof text !== 'string') throw new TypeError(`${what} must be text or a Uint8Array, not ${quote(text)}: use JSON.stringify() for an object`);
   // Half a character would become another text.
-  if (/\p{Surrogate}/u.test(text)) throw new TypeError(`the text that begins with ${quote(text)} has a lone surrogate: use toWellFormed() or JSON.stringify()`);
+  if (!text.isWellFormed()) throw new TypeError(`the text that begins with ${quote(text)} has a lone surrogate: use toWellFormed() or JSON.stringify()`);
 }
 
 /**

@@ -62,6 +62,16 @@ async function begin(t, script) {
 
 const filesIn = (spool) => readdirSync(spool, { recursive: true }).filter((name) => /\.(events|batch|damaged)$/.test(name)).map((name) => join(spool, name));
 
+test('a frame is refused exactly if its text has half a character', () => {
+  const draw = chance(SEED);
+  const units = ['a', 'é', '東', '👍', '\ud83d', '\udc4d'];
+  for (let round = 0; round < 500; round += 1) {
+    const text = Array.from({ length: draw(6) }, () => units[draw(units.length)]).join('');
+    if (/\p{Surrogate}/u.test(text)) assert.throws(() => toFrame(text), /lone surrogate/);
+    else assert.deepEqual(read(fileOf([text])).events, [Buffer.from(text)]);
+  }
+});
+
 test('a frame has the bytes that the other languages read', () => {
   assert.equal(fileOf(['123456789']).toString('hex'), '09000000f6ffffff2639f4cb313233343536373839');
   for (const text of ['', 'ü€😀', '€'.repeat(21_841), '€'.repeat(21_842), 'x'.repeat(100_000)]) {

@@ -50,7 +50,7 @@ export class Destination {
       const { length } = line;
       const event = line[length - 1] === '\n' ? line.slice(0, line[length - 2] === '\r' ? -2 : -1) : line;
       // The test is several times faster than a replacement that finds nothing.
-      this.#sink.send(/\p{Surrogate}/u.test(event) ? event.replace(/\p{Surrogate}/gu, escapeInJson) : event);
+      this.#sink.send(event.isWellFormed() ? event : event.replace(/\p{Surrogate}/gu, escapeInJson));
     } catch (error) {
       this.dropped += 1;
       this.#cause = error;
