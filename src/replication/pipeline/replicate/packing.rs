@@ -17,6 +17,10 @@ use crate::raft::Consensus;
 /// no disk's bandwidth limits.
 const BULK_BYTES_MIN: usize = 64 << 10;
 
+/// Such a node always packs entries from this size on. A plain one occupies the log for so long that the requests behind it
+/// leave the cores idle.
+const HUGE_BYTES_MIN: usize = 16 << 20;
+
 /// The seal is behind when two segments wait for it, or one if so much is unsealed.
 const BEHIND_BYTES: u64 = 128 << 20;
 
@@ -62,7 +66,9 @@ impl Packing {
             && match self.setting {
                 WalCompression::On => true,
                 WalCompression::Auto => {
-                    consensus.has_other_members() || (bytes >= BULK_BYTES_MIN && !is_plain())
+                    consensus.has_other_members()
+                        || bytes >= HUGE_BYTES_MIN
+                        || (bytes >= BULK_BYTES_MIN && !is_plain())
                 }
                 _ => false,
             }
