@@ -65,6 +65,28 @@ pub(super) struct Written<'a> {
 
 /// The value of a field; none for an unknown form.
 pub(super) fn read(text: &[u8]) -> Option<Written<'_>> {
+    read_usual(text).or_else(|| read_any(text))
+}
+
+/// As [`read_any`] for `2026-03-01T09:00:00.123Z`, which most time fields have. The seal does this for each event.
+#[inline]
+fn read_usual(text: &[u8]) -> Option<Written<'_>> {
+    let [_, _, _, _, b'-', _, _, b'-', _, _, b'T', _, _, b':', _, _, b':', _, _, b'.' | b'Z', ..] = text
+    else {
+        return None;
+    };
+    let two = |at: usize| {
+        let [tens, ones] = [text[at], text[at + 1]].map(|digit| u32::from(digit.wrapping_sub(b'0')));
+        (tens < 10 && ones < 10).then_some(10 * tens + ones)
+    };
+    let mut parser = Parser { rest: &text[19..], ..Parser::default() };
+    parser.time.date = Date::known(Some(100 * two(0)? + two(2)?), two(5)?, two(8)?);
+    parser.set_clock(two(11)?, two(14)?, two(17)?);
+    parser.fraction();
+    (parser.rest == b"Z").then_some(Written { zone: parser.rest, ..parser.time })
+}
+
+fn read_any(text: &[u8]) -> Option<Written<'_>> {
     let mut parser = Parser { rest: text, ..Parser::default() };
     parser.all().filter(|()| parser.rest.is_empty()).map(|()| parser.time)
 }
@@ -504,4 +526,25 @@ impl Parser<'_> {
 /// How many digits a text begins with.
 pub(super) fn digits(text: &[u8]) -> usize {
     text.iter().take_while(|byte| byte.is_ascii_digit()).count()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn the_usual_form_is_read_as_any_other(
+            text in r"[0-9]{4}-[01][0-9]-[0-3][0-9x]T[0-2][0-9]:[0-6][0-9]:[0-6][0-9](\.[0-9]{0,11})?(Z|Z|Z |\+01:00)"
+        ) {
+            let parts = |time: Written<'_>| {
+                let flags = [time.has_clock, time.is_clock_invalid, time.defaults_to_utc, time.is_weak, time.is_joined];
+                let day = time.date.day(None).map(|day| (day.year, day.month, day.day));
+                (day, time.clock_secs, time.fraction_ns, time.zone.to_vec(), flags)
+            };
+            prop_assert_eq!(read(text.as_bytes()).map(parts), read_any(text.as_bytes()).map(parts));
+        }
+    }
 }
