@@ -4,6 +4,8 @@ use std::hint::black_box;
 
 use memchr::memchr;
 
+use crate::bits::places_of;
+
 /// How far the search for escapes skips escaped quotes at once.
 const QUOTED_BYTES: usize = 257;
 
@@ -51,15 +53,25 @@ pub(super) fn push_densely_unescaped(mut text: &[u8], out: &mut Vec<u8>) {
     out.extend(text.last().filter(|last| **last == b'\\'));
 }
 
+/// Copies a whole chunk for each run between backslashes, since a copy of a fixed size needs no call and no branch.
 fn push_without_backslashes(text: &[u8], out: &mut Vec<u8>) {
-    let mut kept = [0; 256];
-    for chunk in text.chunks(usize::from(u8::MAX)) {
-        let mut len = 0_u8;
-        for &byte in chunk {
-            kept[usize::from(len)] = byte;
-            len += u8::from(byte != b'\\');
+    const CHUNK: usize = 64;
+    let mut kept = [0; 2 * CHUNK];
+    for chunk in text.chunks(CHUNK) {
+        let mut padded = [0; 2 * CHUNK];
+        padded[..chunk.len()].copy_from_slice(chunk);
+        let mut backslashes = padded.first_chunk().map_or(0, |bytes| places_of(b'\\', bytes));
+        let (mut from, mut len) = (0, 0);
+        loop {
+            let end = chunk.len().min(backslashes.trailing_zeros() as usize);
+            kept[len..][..CHUNK].copy_from_slice(&padded[from..][..CHUNK]);
+            (from, len) = (end + 1, len + end - from);
+            if backslashes == 0 {
+                break;
+            }
+            backslashes &= backslashes - 1;
         }
-        out.extend_from_slice(&kept[..len.into()]);
+        out.extend_from_slice(&kept[..len]);
     }
 }
 
@@ -207,9 +219,16 @@ impl Alphabet {
 mod tests {
     use proptest::prelude::*;
 
-    use super::find_pair;
+    use super::{find_pair, push_without_backslashes};
 
     proptest! {
+        #[test]
+        fn all_bytes_but_backslashes_are_kept(text in prop::collection::vec(prop_oneof![Just(b'\\'), any::<u8>()], 0..200)) {
+            let mut kept = Vec::new();
+            push_without_backslashes(&text, &mut kept);
+            prop_assert_eq!(kept, Vec::from_iter(text.into_iter().filter(|byte| *byte != b'\\')));
+        }
+
         #[test]
         fn the_first_pair_is_found_at_any_place(text in prop::collection::vec(0u8..7, 0..200)) {
             let found = find_pair(&text, |first, second| (first == 1) & (second == 2));
