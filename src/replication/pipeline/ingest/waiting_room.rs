@@ -233,11 +233,13 @@ impl Seat {
         }
     }
 
-    /// Lets a very large body wait while the seal is behind. A request does that before it reads any of the body.
+    /// Lets a very large body wait while the seal is behind. A request does that once the body's first bytes have come, so
+    /// that headers alone delay nobody.
     pub async fn announce(&mut self, body_bytes: usize) {
         let admission = &self.ingest.0;
         // A follower's own backlog holds up no write.
         if body_bytes < DELAYED_BYTES_MIN
+            || self.is_slow
             || self.is_hopeless(body_bytes)
             || admission.consensus.is_led_by_another()
         {
@@ -301,6 +303,8 @@ impl Seat {
         // The quick share is given back once the slow one has the bytes.
         let quick = (std::mem::take(&mut self.share), self.overdraft.take());
         self.is_slow = true;
+        // A slow body will not reach the state soon, so others need not wait behind it.
+        self.arriving = None;
         // Boxed, so that the futures of all requests stay small.
         Box::pin(self.grow_share(0, self.units)).await?;
         drop(quick);

@@ -79,8 +79,8 @@ pub async fn read(
     } else {
         Unwrapper::opaque(protocol)
     };
-    append.seat().announce(announced).await;
     let mut body = Opened::open(body, coding, append.seat()).await?;
+    append.seat().announce(announced).await;
     append.cover_decoder(0, body.coding.memory_bytes(body.first())).await?;
     let mut events = Events {
         protocol,
