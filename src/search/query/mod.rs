@@ -56,7 +56,7 @@ pub use self::{
     columns::{Cells, Columns},
     counter::{Counter, Counts, STEPS_MAX, Steps},
     escapes::unescape_line,
-    fields::{Origin, Path as FieldPath, is_otlp_label},
+    fields::{Origin, Path as FieldPath, is_otlp, is_otlp_label},
     label_set::LabelSet,
     log::LogQuery,
     matcher::{Event, Matcher},

@@ -8,7 +8,10 @@ use std::{
 };
 
 use base::threads::{budget, parallel};
-use search::table::{Scratch, is_wide};
+use search::{
+    query::is_otlp,
+    table::{Scratch, is_wide},
+};
 use types::error::{Code, Error, Result};
 
 use super::{
@@ -210,10 +213,18 @@ fn to_table(
     };
     let block = EventBlock::decode(block.ok_or(Unchecked)?.into(), events).map_err(|_| Unchecked)?;
     let frame_checksum = at.codec.frame_checksum(stored).ok_or(Unchecked)?;
-    Ok(packing.encode_table(&block, frame_checksum, &at.hash, cuts_records).filter(|table| {
-        let parts = if is_wide(table) { WIDE_GROWTH_PARTS } else { GROWTH_PARTS };
-        (table.len() <= stored.len() + stored.len() / parts || is_eager) && table[..] != *stored
-    }))
+    let is_table = at.codec == Codec::Table;
+    let encode = |cuts_records| {
+        packing.encode_table(&block, frame_checksum, &at.hash, cuts_records).filter(|table| {
+            let parts = if is_wide(table) { WIDE_GROWTH_PARTS } else { GROWTH_PARTS };
+            // A table has had its allowance.
+            let growth = if is_table { 0 } else { stored.len() / parts };
+            (table.len() <= stored.len() + growth || is_eager) && table[..] != *stored
+        })
+    };
+    // Records whose keys never repeat make too many columns. Uncut, they still leave the block's other events their table.
+    let may_stay_uncut = || cuts_records && !is_table && block.lines().any(is_otlp);
+    Ok(encode(cuts_records).or_else(|| if may_stay_uncut() { encode(false) } else { None }))
 }
 
 /// Checks how a table is cut, and if it `decodes` it, the block's hash.
@@ -302,6 +313,22 @@ mod tests {
             new.check_converted(&old, conversion(packing)).and_then(|()| new.verify(|_| ())).unwrap();
             assert!(copies(&new) == copies(&old));
         }
+    }
+
+    #[test]
+    fn records_whose_keys_never_repeat_keep_their_block_a_table() {
+        let sealed = file_of(Packing::Fast, |row, _| {
+            let pair = |number| format!(r#"{{"key":"item.{row}.{number}","value":{{"intValue":"1"}}}}"#);
+            let record = format!(r#"{{"attributes":[{}]}}"#, Vec::from_iter((0..15).map(pair)).join(","));
+            format!(r#"{{"resourceLogs":[{{"scopeLogs":[{{"logRecords":[{record}]}}]}}]}}"#)
+        });
+        let [uncut, cut] = [false, true].map(|cuts_records| {
+            let (conversion, mut out) =
+                (Conversion { cuts_records, is_eager: true, ..conversion(Packing::Fast) }, Vec::new());
+            assert!(open(&sealed).unwrap().convert(conversion, &mut out).unwrap());
+            open(&out).unwrap()
+        });
+        assert!(uncut.has_tables() && cut.has_tables() && copies(&cut) == copies(&uncut));
     }
 
     #[test]

@@ -22,14 +22,18 @@ pub(super) use self::{
     line::LineField,
     otlp::{
         OTLP_TIME, OtlpHead, SEVERITY_NUMBER, TimeSource, field_at, is_new_in_version_4, is_of_request,
-        is_otlp, is_same_in_version_4, otlp_time, resource_labels,
+        is_same_in_version_4, otlp_time, resource_labels,
     },
     path::PATHS_MAX,
     shape::Shape,
     table::Fields,
     walk::{Targets, Walked, value_of},
 };
-pub use self::{otlp::is_otlp_label, path::Path, table::Origin};
+pub use self::{
+    otlp::{is_otlp, is_otlp_label},
+    path::Path,
+    table::Origin,
+};
 use super::{
     escapes::{push_inner_unescaped, push_unescaped},
     log::Format,

@@ -308,7 +308,10 @@ fn pair<'a>(cursor: &mut Cursor<'a>) -> Option<(Option<Raw<'a>>, Option<&'a [u8]
     Some((name, value))
 }
 
-pub(in crate::query) fn is_otlp(event: &[u8]) -> bool {
+/// Whether an event is stored as OpenTelemetry's records are.
+#[inline]
+#[must_use]
+pub fn is_otlp(event: &[u8]) -> bool {
     event.starts_with(START)
 }
 
