@@ -3,7 +3,8 @@
 //! For processors without the SHA instructions, such as Skylake and Cascade Lake servers. A block in all lanes costs about as much
 //! as one block does in the `sha2` crate there, so idle lanes lose nothing.
 //!
-//! Also for AMD's Zen 5, where a block in all lanes costs as much as seven do with the SHA instructions.
+//! Also for Intel's later processors and AMD's Zen 5. On Ice Lake and Zen 5, a block in all lanes costs as much as seven do with
+//! the SHA instructions.
 
 use std::arch::x86_64::{
     __m512i, _MM_HINT_T1, _mm_prefetch, _mm512_add_epi32, _mm512_mask_mov_epi32, _mm512_ror_epi32,
@@ -33,11 +34,11 @@ pub(super) fn is_available() -> bool {
     is_x86_feature_detected!("avx512f") && is_x86_feature_detected!("avx512bw")
 }
 
-/// Whether full lanes are faster than the SHA instructions. The feature is not used: it tells Zen 5 from earlier processors of
-/// AMD, whose vector units are half as wide. Of Intel's, only Tiger Lake has it.
+/// Whether full lanes are faster than the SHA instructions. They are not on AMD's processors before Zen 5, whose vector units
+/// are half as wide. The features are not used: only AMD has SSE4a, and the other one came with Zen 5.
 #[inline]
 pub(super) fn outruns_sha_instructions() -> bool {
-    is_x86_feature_detected!("avx512vp2intersect")
+    !is_x86_feature_detected!("sse4a") || is_x86_feature_detected!("avx512vp2intersect")
 }
 
 /// A group of messages that would keep fewer than `busy_lanes_min` busy on average is left to the `sha2` crate.
