@@ -310,7 +310,9 @@ impl Proposer {
     /// What became of the entry; or why it provably is in no log because this member does not lead.
     async fn propose(&self, entry: &Bytes) -> std::result::Result<Result<Outcome>, String> {
         if self.consensus.is_handing_over() {
-            return Err("the leader is transferring leadership".into());
+            // The entry is tried again until its deadline. Its time in the queue was no wait for a leader, who may even stay.
+            let why = "the leader is transferring leadership; nothing was written";
+            return Ok(Err(Error::new(Code::Overloaded, why).retry_after(Duration::from_millis(200))));
         }
         let entry = match self.stamped(entry) {
             Ok(entry) => entry,

@@ -206,6 +206,9 @@ fn under_lasting_overload_what_is_stored_is_acknowledged_and_the_disks_stay_busy
     // With this seed the leader chose a successor that was still writing the log, and nobody led for 50 seconds.
     const SEED: u64 = 107;
     sim::runtime(SEED).block_on(finishes_for_who_waits(SEED, 3, Sabotage::default())).unwrap();
+    // With this one the successor declined, and writes that had waited in the queue were told that nobody leads.
+    const DECLINED: u64 = 6_707_180;
+    sim::runtime(DECLINED).block_on(finishes_for_who_waits(DECLINED, 3, Sabotage::default())).unwrap();
     let planted = Sabotage { queue_for_ever: true, ..Sabotage::default() };
     sim::runtime(1).block_on(finishes_for_who_waits(1, 1, planted)).unwrap_err();
 }
