@@ -6,7 +6,7 @@ use search::query::Selector;
 use tokio::time::timeout;
 use types::{Seq, error::Result};
 
-use super::{Searcher, Source, sample::ADVICE_TIME_MAX, zones::STEP_SEGMENTS};
+use super::{Searcher, Source, plan::zones::STEP_SEGMENTS, sample::ADVICE_TIME_MAX};
 
 const WARNING: &str = "erased events are left out: the selected streams have some, and neither a query nor a column can read them. An \
      export of the whole stream marks their positions";

@@ -21,12 +21,13 @@ use types::{
 use super::{
     Searcher, Source,
     count::{SCAN_BYTES, Tally},
-    driver::Shared,
-    plan::Wants,
-    scan::Scan,
-    sink::{Candidate, Sink},
+    plan::{Wants, zones::STEP_SEGMENTS},
+    scan::{
+        Scan,
+        driver::Shared,
+        sink::{Candidate, Sink},
+    },
     stream_name,
-    zones::STEP_SEGMENTS,
 };
 
 /// What a set takes beside its bytes, in a list and when it is decoded.

@@ -7,33 +7,19 @@
 //! ```
 //!
 //! A search is a series of short steps, so callers take turns, and a search whose caller has left stops. A long one hands pieces
-//! to `lanes`. This module does not own the language (`query`), the filters' files (`sealed`), or what an answer looks like.
+//! to `scan::lanes`. This module does not own the language (`query`), the filters' files (`sealed`), or what an answer looks like.
 
-mod by_time;
 mod caller;
 mod count;
-mod count_columns;
-mod count_plan;
-mod driver;
 mod erased;
-mod expired;
-mod filter;
 mod hits;
 mod labels;
-mod lanes;
 mod plan;
 mod pool;
 mod sample;
 mod scan;
-mod segment_plan;
-mod segments;
-mod shared;
-mod sink;
-mod ties;
 mod times;
 mod unreadable;
-mod unsealed;
-mod zones;
 
 use std::{ops::Range, sync::Arc};
 
@@ -52,14 +38,16 @@ use store::{
 use types::{Seq, error::Result};
 
 pub use self::{
-    by_time::TimeCursor,
     caller::Caller,
     count::{Counted, Estimate},
-    filter::{Filter, Hit},
-    hits::Hits,
+    hits::{
+        Hits,
+        by_time::TimeCursor,
+        filter::{Filter, Hit},
+    },
     labels::LabelSets,
 };
-pub(super) use self::{lanes::LaneTurns, unsealed::UnsealedZones};
+pub(super) use self::{plan::unsealed::UnsealedZones, scan::lanes::LaneTurns};
 use super::Reader;
 use crate::read::OnRemoved;
 

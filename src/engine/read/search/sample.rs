@@ -12,7 +12,7 @@ use types::{
     error::{Code, Error, Result},
 };
 
-use super::{Filter, Hit, Hits, Order, Searcher, Source, Stats, zones::STEP_SEGMENTS};
+use super::{Filter, Hit, Hits, Order, Searcher, Source, Stats, plan::zones::STEP_SEGMENTS};
 
 /// Advice is not worth a longer wait.
 pub(super) const ADVICE_TIME_MAX: Duration = Duration::from_secs(5);

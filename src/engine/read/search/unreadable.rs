@@ -29,9 +29,11 @@ use super::{
     Filter, Order, Searcher, Source,
     count::Tally,
     overlap,
-    scan::Scan,
-    sink::{Candidate, Sink},
-    zones::{STEP_SEGMENTS, joined},
+    plan::zones::{STEP_SEGMENTS, joined},
+    scan::{
+        Scan,
+        sink::{Candidate, Sink},
+    },
 };
 
 /// The first matching event without a readable time that has arrived since some time, of those that were read so far.

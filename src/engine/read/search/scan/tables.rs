@@ -12,12 +12,11 @@ use search::{
 use store::segment::{BlockRuns, EventBlock, EventRun, Segment};
 use types::{Seq, error::Result};
 
-use super::{Arrivals, OVERHEAD_BYTES, Scan};
-use crate::read::search::{
-    plan::StreamPrefixes,
+use super::{
+    Arrivals, OVERHEAD_BYTES, Scan,
     sink::{Candidate, Sink},
-    stream_name,
 };
+use crate::read::search::{plan::StreamPrefixes, stream_name};
 
 /// What a row counts as, beside the bytes that were read and decompressed for it.
 const ROW_BYTES: u64 = 16;

@@ -3,6 +3,13 @@
 //! A window is what is read before its results are put in order: a stripe of a version 2 segment, else a few thousand
 //! positions.
 
+pub(super) mod expired;
+pub(super) mod segment;
+mod segments;
+pub(super) mod shared;
+pub(super) mod unsealed;
+pub(super) mod zones;
+
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use base::memory::Reservation;
@@ -18,10 +25,8 @@ use store::{
 };
 use types::{ColdBlock, SegmentId, Seq, error::Result, is_hidden_key};
 
-use super::{
-    Order, Source, count::LaneCounts, expired::Expired, labels, lanes::Found, overlap,
-    segment_plan::SegmentPlan, shared::Unfiltered,
-};
+use self::{expired::Expired, segment::SegmentPlan, shared::Unfiltered};
+use super::{Order, Source, count::LaneCounts, labels, overlap, scan::lanes::Found};
 
 /// The positions of a window that is read by position: at first, and at most.
 const WALK_POSITIONS: (u64, u64) = (256, 4_096);

@@ -18,7 +18,7 @@ use search::{
 };
 use types::{Op, Record, Seq, error::Result};
 
-use super::{Order, Source, Stats, plan::Wants, sink::Candidate, stream_name};
+use crate::read::search::{Order, Source, Stats, plan::Wants, scan::sink::Candidate, stream_name};
 
 /// What a record has to be like.
 #[derive(Clone, Debug)]
@@ -118,11 +118,15 @@ impl Filter {
         self.query.selector()
     }
 
-    pub(super) fn matcher(&self) -> Matcher {
+    pub(in crate::read::search) fn matcher(&self) -> Matcher {
         self.query.matcher()
     }
 
-    pub(super) fn wants(&self, scope: &Scope, order: Order) -> (Wants, Option<Arc<Prefilter>>) {
+    pub(in crate::read::search) fn wants(
+        &self,
+        scope: &Scope,
+        order: Order,
+    ) -> (Wants, Option<Arc<Prefilter>>) {
         let (query, selector) = (&self.query, self.query.selector());
         let Skips { pieces, prefilter } = self.skips.get_or_init(|| Skips::of(query)).clone();
         let source = self.prefix.clone().map_or_else(|| Source::of(selector, scope), Source::Prefix);
@@ -137,13 +141,13 @@ impl Filter {
 
 /// What lets a search of a query skip spans of segments, and events of blocks.
 #[derive(Clone, Debug)]
-pub(super) struct Skips {
+pub(in crate::read::search) struct Skips {
     pub pieces: Option<Arc<Plan>>,
     pub prefilter: Option<Arc<Prefilter>>,
 }
 
 impl Skips {
-    pub(super) fn of(query: &LogQuery) -> Self {
+    pub(in crate::read::search) fn of(query: &LogQuery) -> Self {
         Self { pieces: Plan::new(&query.needs()).map(Arc::new), prefilter: query.prefilter().map(Arc::new) }
     }
 }
@@ -171,14 +175,14 @@ impl Hit {
         Event { stream, seq: seq.0, sender: &self.sender, line: value }
     }
 
-    pub(super) fn memory_bytes(&self) -> usize {
+    pub(in crate::read::search) fn memory_bytes(&self) -> usize {
         let Self { record, sender, cells, .. } = self;
         size_of::<Self>() + record.key.len() + record.value.len() + sender.len() + cells.memory_bytes()
     }
 }
 
 /// Makes hits of the candidates that pass a filter.
-pub(super) struct HitMaker {
+pub(in crate::read::search) struct HitMaker {
     filter: Filter,
     pub matcher: Matcher,
     /// Shared by the hits that follow each other.

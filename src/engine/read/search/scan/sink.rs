@@ -5,13 +5,11 @@ use std::ops::{ControlFlow, Range};
 use search::query::{Columns, Event, Matcher};
 use types::{Record, Seq, TimestampMs, error::Result};
 
-use super::{
-    count::{LaneCounts, Samples},
-    lanes::LaneSink,
-};
+use super::lanes::LaneSink;
+use crate::read::search::count::{LaneCounts, Samples};
 
 /// A record that may match.
-pub(super) struct Candidate<'a> {
+pub(in crate::read::search) struct Candidate<'a> {
     /// The stream is empty for a record that is no event.
     pub event: Event<'a>,
     pub timestamp_ms: TimestampMs,
@@ -22,7 +20,7 @@ pub(super) struct Candidate<'a> {
 }
 
 /// What becomes of the records of a search. Those of one window come in any order.
-pub(super) trait Sink: Send + 'static {
+pub(in crate::read::search) trait Sink: Send + 'static {
     fn take(&mut self, candidate: &Candidate<'_>) -> Result<()>;
 
     /// What `take` runs on each event. An event has no effect unless this passes it, or finds an unreadable number.

@@ -14,16 +14,15 @@ use types::{
     error::{Code, Error, Result},
 };
 
-use super::{
-    Order, overlap,
-    plan::{StreamPrefixes, Unit, Wants, Window},
-    stream_name,
+use super::{StreamPrefixes, Unit, Wants, Window};
+use crate::read::{
+    events::{lost_records, positions},
+    search::{Order, overlap, stream_name},
 };
-use crate::read::events::{lost_records, positions};
 
 /// What a search knows of the segment that it is in. It holds no file: a repair or an eviction may replace that.
 #[derive(Debug)]
-pub(super) struct SegmentPlan {
+pub(in crate::read::search) struct SegmentPlan {
     /// The segment's positions that are searched.
     pub positions: Range<Seq>,
     /// Whether its events are counted without being read.
@@ -65,7 +64,7 @@ impl Streams {
 }
 
 impl SegmentPlan {
-    pub(super) fn new(
+    pub(in crate::read::search) fn new(
         segment: &Segment,
         wants: &Wants,
         positions: Range<Seq>,
@@ -88,7 +87,7 @@ impl SegmentPlan {
     }
 
     /// The window that `left` begins with. `left` is not empty, and all of this segment.
-    pub(super) fn window(
+    pub(in crate::read::search) fn window(
         &self,
         sealed: &Sealed,
         wants: &Wants,
@@ -195,7 +194,7 @@ impl SegmentPlan {
 }
 
 /// The segment of a position that is known to be sealed.
-pub(super) fn open_at(sealed: &Sealed, seq: Seq) -> Result<Arc<Segment>> {
+pub(in crate::read::search) fn open_at(sealed: &Sealed, seq: Seq) -> Result<Arc<Segment>> {
     let gone =
         || Error::new(Code::Unavailable, format!("the segment of position {seq} is not on this node: retry"));
     sealed.open_at(seq)?.ok_or_else(gone)

@@ -7,15 +7,17 @@ use std::ops::Range;
 
 use types::{Seq, error::Result};
 
-use super::{Searcher, Source};
-use crate::read::Reader;
+use crate::read::{
+    Reader,
+    search::{Searcher, Source},
+};
 
 /// To read this much of a cold segment costs about as many requests as to find one time in it.
 const LOOKUP_BYTES: u64 = 16 << 20;
 
 /// Positions that are counted alike.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Stretch {
+pub(in crate::read::search) struct Stretch {
     pub positions: Range<Seq>,
     /// The time that its events are counted at without being read; none where they are read.
     pub time_ns: Option<i64>,
@@ -23,7 +25,7 @@ pub(super) struct Stretch {
 
 impl Searcher {
     /// The stretches that cover `times`, which ascend and do not overlap. No position is in two of them.
-    pub(super) async fn stretches(
+    pub(in crate::read::search) async fn stretches(
         &self,
         source: &Source,
         times: Vec<Range<i64>>,

@@ -30,16 +30,20 @@ use types::{
 };
 
 use super::{
-    Order, Searcher, Stats,
-    count::{Samples, Tally, reserved_bytes},
+    Progress, Scan,
     driver::{Fetched, Shared},
-    plan::{Unit, Window},
-    pool,
-    scan::{Progress, Scan},
-    segment_plan::open_at,
     sink::{Candidate, Sink},
 };
-use crate::read::{OnRemoved, Reader};
+use crate::read::{
+    OnRemoved, Reader,
+    search::{
+        Order, Searcher, Stats,
+        count::{Samples, Tally, reserved_bytes},
+        overlap,
+        plan::{Unit, Window, segment::open_at},
+        pool,
+    },
+};
 
 /// Even on few threads, this many lanes overlap their downloads.
 const LANES_MIN: usize = 4;
@@ -72,7 +76,7 @@ impl Default for LaneTurns {
 
 /// When a scan uses lanes, and how it cuts their pieces. Work is counted as [`Scan::work_bytes`].
 #[derive(Debug)]
-pub(super) struct Pace {
+pub(in crate::read::search) struct Pace {
     /// The scan reads alone until it has done this much work.
     alone_until: u64,
     /// The work of a piece: at least, and at most.
@@ -145,14 +149,14 @@ fn scale(value: u64, times: u64, by: u64) -> u64 {
 
 /// The work that a search expects for `lacking` more matches, after `work` has given it those that are `matched`. Zero unless
 /// they are rare.
-pub(super) fn work_for_matches(lacking: usize, matched: Stats, work: u64) -> u64 {
+pub(in crate::read::search) fn work_for_matches(lacking: usize, matched: Stats, work: u64) -> u64 {
     let bytes = matched.bytes + matched.lines * size_of::<Found>() as u64;
     if bytes > work / RARITY { 0 } else { scale(work.max(1), lacking as u64, matched.lines.max(1)) }
 }
 
 /// A match that a lane has found.
 #[derive(Debug)]
-pub(super) struct Found {
+pub(in crate::read::search) struct Found {
     stream: String,
     pub seq: Seq,
     sender: Vec<u8>,
@@ -175,7 +179,7 @@ impl Found {
 }
 
 /// Keeps the matches of a piece.
-pub(super) struct Matches {
+pub(in crate::read::search) struct Matches {
     matcher: Matcher,
     /// The search needs no more than these.
     limit: usize,
@@ -184,7 +188,7 @@ pub(super) struct Matches {
 }
 
 /// The sink of a lane.
-pub(super) enum LaneSink {
+pub(in crate::read::search) enum LaneSink {
     Matches(Box<Matches>),
     Counts(Box<Samples>),
 }
@@ -279,7 +283,7 @@ struct Lane {
 
 impl Searcher {
     /// Has lanes read the next positions of a scan that is between two windows, and queues what they give.
-    pub(super) async fn run_round(&self, scan: &Shared<dyn Sink>) {
+    pub(in crate::read::search) async fn run_round(&self, scan: &Shared<dyn Sink>) {
         let (searcher, shared) = (self.clone(), Arc::clone(scan));
         let turns = &self.reader.caches.lane_turns.0;
         let wanted = scan.lock().round().map_or(0, |(lanes, _)| lanes);
@@ -347,7 +351,7 @@ impl Searcher {
         let last = order.reversed().first(&piece);
         let segment = open_at(self.reader.state.sealed(), last).ok().filter(|segment| segment.has_streams());
         match segment.and_then(|segment| segment.stripe_around(last).ok()) {
-            Some(stripe) => order.ending_at(left, order.reversed().first(&super::overlap(&stripe, left))),
+            Some(stripe) => order.ending_at(left, order.reversed().first(&overlap(&stripe, left))),
             None => piece,
         }
     }

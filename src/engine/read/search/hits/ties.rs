@@ -8,29 +8,29 @@ use std::ops::Range;
 use search::query::{Clock, Matcher};
 use types::{Seq, error::Result};
 
-use super::{
+use super::filter::HitMaker;
+use crate::read::search::{
     TimeCursor,
     count::Tally,
-    filter::HitMaker,
-    sink::{Candidate, Sink},
+    scan::sink::{Candidate, Sink},
 };
 
 const NS_PER_MS: i64 = 1_000_000;
 
 /// The start of a time's millisecond.
-pub(super) const fn floor_ms(time_ns: i64) -> i64 {
+pub(in crate::read::search) const fn floor_ms(time_ns: i64) -> i64 {
     time_ns.saturating_sub(time_ns.rem_euclid(NS_PER_MS))
 }
 
 /// Numbers events in ascending order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Numbers {
+pub(in crate::read::search) struct Numbers {
     next_ns: i64,
 }
 
 impl Numbers {
     /// The nanosecond of the first of `count` events that have this time.
-    pub(super) fn take(&mut self, time_ns: i64, count: u64) -> i64 {
+    pub(in crate::read::search) fn take(&mut self, time_ns: i64, count: u64) -> i64 {
         let last_ns = floor_ms(time_ns).saturating_add(NS_PER_MS - 1);
         let first_ns = self.next_ns.clamp(time_ns, last_ns);
         self.next_ns = first_ns.saturating_add_unsigned(count).min(last_ns);
@@ -39,7 +39,7 @@ impl Numbers {
 }
 
 /// Finds where a range begins or ends among the matches of one millisecond, if they are more than a page holds.
-pub(super) struct Ties {
+pub(in crate::read::search) struct Ties {
     maker: HitMaker,
     clock: Clock,
     /// From the start of the millisecond to that edge of the range.
@@ -49,12 +49,12 @@ pub(super) struct Ties {
 }
 
 impl Ties {
-    pub(super) const fn new(maker: HitMaker, clock: Clock, edge_ns: i64) -> Self {
+    pub(in crate::read::search) const fn new(maker: HitMaker, clock: Clock, edge_ns: i64) -> Self {
         Self { maker, clock, times: floor_ms(edge_ns)..edge_ns, runs: Vec::new() }
     }
 
     /// The last match whose number is before the edge, and the numbers that follow it.
-    pub(super) fn last_before_edge(&mut self) -> Option<(TimeCursor, Numbers)> {
+    pub(in crate::read::search) fn last_before_edge(&mut self) -> Option<(TimeCursor, Numbers)> {
         last_before(&mut self.runs, self.times.end)
     }
 }

@@ -20,14 +20,9 @@ use search::piece_filter::{ColumnCount, ColumnStreams, ColumnZone, ZoneCount};
 use store::sealed::{ListedSegment, search::Stored};
 use types::{Seq, error::Result};
 
-use super::{
-    Searcher, Source,
-    count::{Samples, Tally, reserved_bytes},
-    count_plan::Stretch,
-    driver::Shared,
-    overlap,
-    shared::Unfiltered,
-    stream_name,
+use super::{Samples, Tally, reserved_bytes, stretches::Stretch};
+use crate::read::search::{
+    Searcher, Source, overlap, plan::shared::Unfiltered, scan::driver::Shared, stream_name,
 };
 
 /// The most segments whose columns are loaded at once, and the most bytes. Those of a usual segment are a tenth of that.
@@ -41,7 +36,7 @@ const STEP_ZONES: usize = 4;
 const LARGE_EVENT_BYTES: u64 = 64 << 10;
 
 /// Events that have to be read.
-pub(super) struct Unread {
+pub(in crate::read::search) struct Unread {
     pub stretch: Stretch,
     /// The streams whose events there are counted already.
     pub counted: Option<Arc<ColumnStreams>>,
@@ -73,7 +68,7 @@ struct Plan {
 }
 
 /// Goes through the positions of a count once, in ascending order.
-pub(super) struct ColumnPass {
+pub(in crate::read::search) struct ColumnPass {
     plan: Arc<Plan>,
     /// The segments that are in no part yet.
     segments: VecDeque<Arc<ListedSegment>>,

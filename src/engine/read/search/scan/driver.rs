@@ -9,23 +9,22 @@ use parking_lot::Mutex;
 use store::sealed::{ListedSegment, cold::pins::PinnedBlocks};
 use types::error::{Error, Result};
 
-use super::{
-    Searcher,
-    scan::{Progress, Scan},
-    sink::Sink,
+use super::{Progress, Scan, sink::Sink};
+use crate::read::{
+    retry::{Retries, retry_for},
+    search::Searcher,
 };
-use crate::read::retry::{Retries, retry_for};
 
 /// The cold blocks that a search has downloaded by the time it has read this much stay in the disk cache, for its next page
 /// or the next search. A longer scan would only push out what others need.
 const CACHED_BYTES_MAX: u64 = 32 << 20;
 
 /// A scan, shared with the thread that runs its step.
-pub(super) type Shared<S> = Arc<Mutex<Scan<S>>>;
+pub(in crate::read::search) type Shared<S> = Arc<Mutex<Scan<S>>>;
 
 /// What was fetched for a scan. Drop it before waiting for a client: its memory is shared with all cold reads.
 #[derive(Default)]
-pub(super) struct Fetched {
+pub(in crate::read::search) struct Fetched {
     pins: PinnedBlocks,
     retries: Retries,
     /// How far the scan had come at its last failure; none before the first.
@@ -36,7 +35,7 @@ pub(super) struct Fetched {
 
 impl Fetched {
     /// For a lane of a search that has read this much.
-    pub(super) fn after(other_bytes: u64) -> Self {
+    pub(in crate::read::search) fn after(other_bytes: u64) -> Self {
         Self { other_bytes, ..Self::default() }
     }
 
@@ -45,7 +44,7 @@ impl Fetched {
         (self.failed_at, self.pins) = (None, PinnedBlocks::default());
     }
 
-    pub(super) const fn is_empty(&self) -> bool {
+    pub(in crate::read::search) const fn is_empty(&self) -> bool {
         self.failed_at.is_none()
     }
 }
@@ -74,7 +73,11 @@ impl Searcher {
     }
 
     /// Runs one step, or one round of lanes. Says whether the scan is done, or its sink is full.
-    pub(super) async fn step<S: Sink>(&self, scan: &Shared<S>, fetched: &mut Fetched) -> Result<bool> {
+    pub(in crate::read::search) async fn step<S: Sink>(
+        &self,
+        scan: &Shared<S>,
+        fetched: &mut Fetched,
+    ) -> Result<bool> {
         let scan = Arc::clone(scan) as Shared<dyn Sink>;
         let progress = self.step_alone(&scan).await?;
         if matches!(progress, Progress::WantsLanes) {
@@ -87,7 +90,7 @@ impl Searcher {
     }
 
     /// Runs one step, and gets the filters or the memory that it needs.
-    pub(super) async fn step_alone(&self, scan: &Shared<dyn Sink>) -> Result<Progress> {
+    pub(in crate::read::search) async fn step_alone(&self, scan: &Shared<dyn Sink>) -> Result<Progress> {
         loop {
             let shared = Arc::clone(scan);
             match self.metered(move |meter| shared.lock().step(meter)).await? {
@@ -114,7 +117,7 @@ impl Searcher {
     }
 
     /// Waits for the download or the repair that a step has failed for. Gives any other error back.
-    pub(super) async fn recover<S: Sink>(
+    pub(in crate::read::search) async fn recover<S: Sink>(
         &self,
         scan: &Shared<S>,
         fetched: &mut Fetched,

@@ -10,10 +10,10 @@ use search::{
 use store::sealed::{ListedSegment, Sealed};
 use types::{Seq, error::Result};
 
-use super::{Searcher, Source, overlap};
+use crate::read::search::{Searcher, Source, overlap};
 
 /// Segments whose outlines are read in one step.
-pub(super) const STEP_SEGMENTS: usize = 32;
+pub(in crate::read::search) const STEP_SEGMENTS: usize = 32;
 
 /// Beyond this many zones, a segment is one zone. That bounds the memory of a search over years.
 const ZONES_MAX: usize = 16 << 10;
@@ -22,7 +22,7 @@ impl Searcher {
     /// The settings that can count for a stream which the caller may read, and the position of their record.
     ///
     /// # Errors
-    /// As [`Hits::next`](super::Hits::next).
+    /// As [`Hits::next`](crate::read::search::Hits::next).
     pub async fn settings(&self) -> Result<(Arc<SettingsTable>, Option<Seq>)> {
         let state = Arc::clone(&self.reader.state);
         let (settings, seq) = self.read(move |_| state.stream_settings()).await?;
@@ -63,7 +63,7 @@ impl Searcher {
     }
 
     /// Zones that have all wanted events whose time is within `times`, newest position first.
-    pub(super) async fn zones(
+    pub(in crate::read::search) async fn zones(
         &self,
         source: &Source,
         clock: &Clock,
@@ -109,7 +109,7 @@ impl Searcher {
     }
 }
 
-pub(super) fn readable(settings: Arc<SettingsTable>, scope: &Scope) -> Arc<SettingsTable> {
+pub(in crate::read::search) fn readable(settings: Arc<SettingsTable>, scope: &Scope) -> Arc<SettingsTable> {
     if scope.reads_all() {
         return settings;
     }
@@ -180,7 +180,7 @@ fn zones_of(
 }
 
 /// The positions of some zones in ascending order, with neighbours joined so that their blocks are fetched ahead.
-pub(super) fn joined(mut ranges: Vec<Range<Seq>>) -> Vec<Range<Seq>> {
+pub(in crate::read::search) fn joined(mut ranges: Vec<Range<Seq>>) -> Vec<Range<Seq>> {
     ranges.sort_unstable_by_key(|range| range.start);
     ranges.dedup_by(|next, last| {
         let joins = last.end == next.start;

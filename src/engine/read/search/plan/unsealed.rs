@@ -17,8 +17,11 @@ use search::{
 use store::segment::{Caching, KeptBlocks};
 use types::{Seq, error::Result};
 
-use super::{Searcher, Source, overlap, scan::event_prefix, stream_name, zones::readable};
-use crate::read::{Reader, Wanted};
+use super::zones::readable;
+use crate::read::{
+    Reader, Wanted,
+    search::{Searcher, Source, overlap, scan::event_prefix, stream_name},
+};
 
 /// A zone ends with the step of a walk that brings it to this size, or to this many positions.
 const ZONE_BYTES: usize = 1 << 20;
@@ -30,7 +33,7 @@ const OTHER_STREAMS: &str = "";
 
 /// The times of some events, in nanoseconds since 1970.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Times {
+pub(in crate::read::search) struct Times {
     /// Their own times, or their arrival in a stream without a time field.
     readable: Option<Range<i64>>,
     /// The arrival of those whose own time is unreadable.
@@ -50,11 +53,11 @@ impl Times {
         }
     }
 
-    pub(super) fn all(self) -> impl Iterator<Item = Range<i64>> {
+    pub(in crate::read::search) fn all(self) -> impl Iterator<Item = Range<i64>> {
         self.readable.into_iter().chain(self.unreadable)
     }
 
-    pub(super) fn has_unreadable_since(&self, since_ns: i64) -> bool {
+    pub(in crate::read::search) fn has_unreadable_since(&self, since_ns: i64) -> bool {
         self.unreadable.as_ref().is_some_and(|arrival| arrival.end > since_ns)
     }
 }
@@ -150,7 +153,7 @@ impl UnsealedZones {
 
 impl Searcher {
     /// Cuts unsealed positions into zones, in ascending order, each with the times of its wanted events.
-    pub(super) async fn unsealed_zones(
+    pub(in crate::read::search) async fn unsealed_zones(
         &self,
         source: &Source,
         clock: &Clock,

@@ -1,5 +1,9 @@
 //! The records that match, in order of position, a few megabytes at a time.
 
+pub(super) mod by_time;
+pub(super) mod filter;
+mod ties;
+
 use std::{
     mem::take,
     ops::{ControlFlow, Range},
@@ -14,15 +18,18 @@ use search::query::{Clock, Columns, Matcher, Unreadable, UnreadableNumber};
 use tokio::time::Instant;
 use types::{Seq, error::Result};
 
-use super::{
-    Filter, Hit, Order, Searcher, Stats, TimeCursor,
+use self::{
     by_time::{ByTime, Page},
-    driver::{Fetched, Shared},
     filter::HitMaker,
-    lanes::{LaneSink, work_for_matches},
-    overlap,
-    scan::Scan,
-    sink::{Candidate, Sink},
+};
+use super::{
+    Filter, Hit, Order, Searcher, Stats, TimeCursor, overlap,
+    scan::{
+        Scan,
+        driver::{Fetched, Shared},
+        lanes::{LaneSink, work_for_matches},
+        sink::{Candidate, Sink},
+    },
 };
 
 /// The hits of one call take this much memory, and one hit more. A usual stripe fits.

@@ -4,21 +4,21 @@
 use replication::transfer::repair::Repairs;
 use store::sealed::ListedSegment;
 
-use super::Searcher;
+use crate::read::search::Searcher;
 
 /// The segments whose filters a search must not ask for words. Where blocks cannot be read, the search would fail exactly if any
 /// stream has the word.
 #[derive(Clone, Debug)]
-pub(super) struct Unfiltered(Option<Repairs>);
+pub(in crate::read::search) struct Unfiltered(Option<Repairs>);
 
 impl Unfiltered {
-    pub(super) const NONE: Self = Self(None);
+    pub(in crate::read::search) const NONE: Self = Self(None);
 
-    pub(super) fn of(searcher: &Searcher) -> Self {
+    pub(in crate::read::search) fn of(searcher: &Searcher) -> Self {
         Self((!searcher.scope.reads_all()).then(|| searcher.repairs.clone()))
     }
 
-    pub(super) fn has(&self, listed: &ListedSegment) -> bool {
+    pub(in crate::read::search) fn has(&self, listed: &ListedSegment) -> bool {
         self.0.as_ref().is_some_and(|repairs| repairs.may_fail(listed))
     }
 }

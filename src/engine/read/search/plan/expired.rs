@@ -6,27 +6,29 @@ use proof::{retention::Horizons, stream_name::StreamName};
 use store::sealed::{ListedSegment, Sealed};
 use types::{Seq, error::Result};
 
-use super::{Searcher, Source};
-use crate::read::{OnRemoved, Reader};
+use crate::read::{
+    OnRemoved, Reader,
+    search::{Searcher, Source},
+};
 
 /// A ledger with more streams is not listed for each search.
 const STREAMS_MAX: usize = 4_096;
 
 /// What one search knows of expiry.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Expired {
+pub(in crate::read::search) struct Expired {
     /// All wanted events before this position have expired. It is looked up at the first edition.
     before: Option<Seq>,
 }
 
 impl Expired {
     /// Digests and evidence go by what the files have, so only a plain search uses the horizons.
-    pub(super) fn of(reader: &Reader) -> Self {
+    pub(in crate::read::search) fn of(reader: &Reader) -> Self {
         Self { before: (reader.on_removed != OnRemoved::SEARCH).then_some(Seq(0)) }
     }
 
     /// Whether a segment has no event of `source` any more; `true` is certain.
-    pub(super) fn covers(
+    pub(in crate::read::search) fn covers(
         &mut self,
         sealed: &Sealed,
         source: &Source,
@@ -76,7 +78,7 @@ fn first_kept(horizons: &Horizons, stream: &StreamName, first: Seq, last: Seq) -
 
 impl Searcher {
     /// Those of `segments` that may still have events of `source`.
-    pub(super) async fn unexpired(
+    pub(in crate::read::search) async fn unexpired(
         &self,
         source: &Source,
         segments: Vec<Arc<ListedSegment>>,

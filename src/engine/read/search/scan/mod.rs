@@ -3,6 +3,9 @@
 //! A unit loads all that it needs before it shows a record, and is dropped once it has. So a step that fails for a cold or
 //! damaged block can run again, and no record is shown twice.
 
+pub(super) mod driver;
+pub(super) mod lanes;
+pub(super) mod sink;
 mod tables;
 
 use std::{
@@ -35,16 +38,17 @@ use types::{
     error::{Code, Error, Result},
 };
 
-use self::tables::FromTable;
-use super::{
-    Searcher, Source, Stats,
-    expired::Expired,
+use self::{
     lanes::{LaneSink, Pace},
-    overlap,
-    plan::{Planned, Planner, StreamPrefixes, Unit, Wants, Window},
-    segment_plan::open_at,
-    shared::Unfiltered,
     sink::{Candidate, Sink},
+    tables::FromTable,
+};
+use super::{
+    Searcher, Source, Stats, overlap,
+    plan::{
+        Planned, Planner, StreamPrefixes, Unit, Wants, Window, expired::Expired, segment::open_at,
+        shared::Unfiltered,
+    },
     stream_name,
     times::{Milliseconds, time_ns},
 };

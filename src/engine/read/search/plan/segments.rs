@@ -10,19 +10,20 @@ use search::{
 use store::sealed::{ListedSegment, search::KnownTimes};
 use types::Seq;
 
-use super::{Searcher, Source, overlap, zones::readable};
+use super::zones::readable;
+use crate::read::search::{Searcher, Source, overlap};
 
 /// Some segments in ascending order, and the wanted positions that are in no segment.
 type Chosen = (Vec<Arc<ListedSegment>>, Range<Seq>);
 
 impl Searcher {
     /// The segments that have some of these positions.
-    pub(super) fn segments_within(&self, positions: &Range<Seq>) -> Chosen {
+    pub(in crate::read::search) fn segments_within(&self, positions: &Range<Seq>) -> Chosen {
         self.choose(positions, |_, numbers| numbers.collect())
     }
 
     /// Those of them in which wanted events may have their time within a range.
-    pub(super) fn segments_at_times(
+    pub(in crate::read::search) fn segments_at_times(
         &self,
         source: &Source,
         clock: &Clock,
@@ -47,7 +48,7 @@ impl Searcher {
     }
 
     /// Those of them in which events without a readable time may have arrived since a time.
-    pub(super) fn segments_with_unreadable(
+    pub(in crate::read::search) fn segments_with_unreadable(
         &self,
         source: &Source,
         clock: &Clock,

@@ -16,17 +16,21 @@ use types::{
 };
 
 use super::{
+    HITS_BYTES_MAX,
+    filter::HitMaker,
+    ties::{Numbers, Ties, floor_ms},
+};
+use crate::read::search::{
     Filter, Hit, Order, Searcher, Stats,
     count::{SCAN_BYTES, Tally},
-    driver::Shared,
-    filter::HitMaker,
-    hits::HITS_BYTES_MAX,
-    lanes::{LaneSink, work_for_matches},
-    scan::Scan,
-    sink::{Candidate, Sink},
-    ties::{Numbers, Ties, floor_ms},
+    plan::zones::joined,
+    scan::{
+        Scan,
+        driver::Shared,
+        lanes::{LaneSink, work_for_matches},
+        sink::{Candidate, Sink},
+    },
     unreadable::FirstUnreadable,
-    zones::joined,
 };
 
 /// A place in the order of a search by time: nanoseconds since 1970, and a position.
@@ -175,7 +179,7 @@ impl Tally for Ranking {
 
 /// How far a search by time has come.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Place {
+pub(in crate::read::search) struct Place {
     /// The last match that is behind it.
     pub cursor: Option<TimeCursor>,
     /// What follows the number of that match, in a search that goes forwards.
@@ -183,7 +187,7 @@ pub(super) struct Place {
 }
 
 /// The next hits of a search by time.
-pub(super) struct Page {
+pub(in crate::read::search) struct Page {
     /// There may be none before the last page.
     pub hits: Vec<Hit>,
     pub is_last: bool,
@@ -192,7 +196,7 @@ pub(super) struct Page {
 }
 
 /// The state of a search by time.
-pub(super) struct ByTime {
+pub(in crate::read::search) struct ByTime {
     scan: Shared<Ranking>,
     filter: Filter,
     /// The range that was asked for. With [numbers](super::ties), the scan begins at the start of its first millisecond.

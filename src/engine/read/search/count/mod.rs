@@ -1,5 +1,8 @@
 //! Searches that count: metric queries, and the estimate of what a query would read.
 
+mod columns;
+mod stretches;
+
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
 use base::{
@@ -20,18 +23,21 @@ use types::{
     error::{Code, Error, Result},
 };
 
+use self::{
+    columns::{ColumnPass, Unread},
+    stretches::Stretch,
+};
 use super::{
     Searcher, Source, Stats,
-    count_columns::{ColumnPass, Unread},
-    count_plan::Stretch,
-    driver::{Fetched, Shared},
-    filter::{Filter, Skips},
-    lanes::LaneSink,
-    plan::{Planner, Wants},
-    scan::Scan,
-    sink::{Candidate, Sink},
+    hits::filter::{Filter, Skips},
+    plan::{Planner, Wants, zones::joined},
+    scan::{
+        Scan,
+        driver::{Fetched, Shared},
+        lanes::LaneSink,
+        sink::{Candidate, Sink},
+    },
     unreadable::FirstUnreadable,
-    zones::joined,
 };
 
 /// What a count reserves for its plan and the block that it reads, and for the result to begin with.
