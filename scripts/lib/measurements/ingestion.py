@@ -6,8 +6,8 @@ import json
 import os
 import sys
 import tempfile
-from collections.abc import Callable, Iterable, Mapping
-from contextlib import ExitStack, closing
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
@@ -134,6 +134,17 @@ class Run:
 
     def has_slower_release(self) -> bool:
         return OLD in self.builds and SLOWER_RELEASE.encode() in output_of(self.builds[OLD] / "scribe", "-V").split()
+
+
+@contextmanager
+def new_run(rounds: int, scale: float, keep: str) -> Iterator[Run]:
+    """Its input is in the directory `keep`, or else in a temporary one."""
+    with tempfile.TemporaryDirectory() as scratch:
+        run = Run(rounds, scale, Path(keep or scratch))
+        run.place.mkdir(parents=True, exist_ok=True)
+        if os.environ.get("OLD_BIN"):
+            run.builds[OLD] = old_programs()
+        yield run
 
 
 def shown(results: Rounds) -> Rounds:
@@ -270,10 +281,6 @@ def ingestion(*cases: str, rounds: int = 5, scale: float = 1.0, keep: str = "") 
     conversion. --scale multiplies the numbers of events, and --keep names a directory that keeps the requests for
     later runs. Needs the packages chdb, opentelemetry-sdk and opentelemetry-exporter-otlp-proto-http.
     """
-    with tempfile.TemporaryDirectory() as scratch:
-        run = Run(rounds, scale, Path(keep or scratch))
-        run.place.mkdir(parents=True, exist_ok=True)
-        if os.environ.get("OLD_BIN"):
-            run.builds[OLD] = old_programs()
+    with new_run(rounds, scale, keep) as run:
         for name in chosen(cases, CASES):
             CASES[name](run)
