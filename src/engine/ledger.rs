@@ -28,6 +28,7 @@ mod wait;
 use std::{fmt, path::Path};
 
 pub use ::proof::merkle_map::MerkleProof;
+pub use ::search::query::{By, DateOrder, StreamSettings, View};
 use base::{
     config::{Config, Embedded, Settings},
     env::real::{memory_limit, raise_descriptors_max, real_env},

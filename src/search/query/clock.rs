@@ -6,6 +6,16 @@ use types::error::Result;
 
 use super::{DateOrders, Event, OwnTime, SettingsTable, StreamSettings, TimeField, time_text::Flaw};
 
+/// The time by which a search selects, orders and counts events.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum By {
+    /// When an event arrived, which is the order of positions.
+    Arrival,
+    /// An event's own time, in the time field of its stream. A stream without one goes by arrival.
+    Time,
+}
+
 /// Events whose own time could not be read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Unreadable {

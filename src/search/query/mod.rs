@@ -52,7 +52,7 @@ use types::error::{Code, Error, Result};
 
 pub use self::{
     advice::Advisor,
-    clock::{Clock, Unreadable},
+    clock::{By, Clock, Unreadable},
     columns::{Cells, Columns},
     counter::{Counter, Counts, STEPS_MAX, Steps},
     escapes::unescape_line,

@@ -13,7 +13,7 @@ const WARNING: &str = "erased events are left out: the selected streams have som
 
 impl Searcher {
     /// A warning if the selector's streams have an erased event at these positions. A failure only costs the warning.
-    pub async fn erasure_warning(&self, selector: &Selector, positions: Range<Seq>) -> Option<String> {
+    pub(super) async fn erasure_warning(&self, selector: &Selector, positions: Range<Seq>) -> Option<String> {
         let has_erased = timeout(ADVICE_TIME_MAX, self.has_erased(selector, positions)).await.ok()?.ok()?;
         has_erased.then(|| WARNING.to_owned())
     }

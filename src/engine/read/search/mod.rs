@@ -6,6 +6,8 @@
 //!  driver: low-priority threads, memory ────────┘ └─ cold or damaged ─► download, repair
 //! ```
 //!
+//! Every front end begins with a [`Request`].
+//!
 //! A search is a series of short steps, so callers take turns, and a search whose caller has left stops. A long one hands pieces
 //! to `scan::lanes`. This module does not own the language (`query`), the filters' files (`sealed`), or what an answer looks like.
 
@@ -16,6 +18,7 @@ mod hits;
 mod labels;
 mod plan;
 mod pool;
+mod request;
 mod sample;
 mod scan;
 mod times;
@@ -46,6 +49,7 @@ pub use self::{
         filter::{Filter, Hit},
     },
     labels::LabelSets,
+    request::{Counts, Outcome, Paging, Request, Span, Timing, ms_to_ns},
 };
 pub(super) use self::{plan::unsealed::UnsealedZones, scan::lanes::LaneTurns};
 use super::Reader;

@@ -103,7 +103,7 @@ impl Searcher {
     }
 
     /// What a query probably does not mean, given that its result `is_empty` or not. A failure only costs the advice.
-    pub async fn advice(&self, query: &Query, is_empty: bool) -> Vec<String> {
+    pub(super) async fn advice(&self, query: &Query, is_empty: bool) -> Vec<String> {
         let Some(advisor) = query.advisor(is_empty) else { return Vec::new() };
         let advice = async move {
             for selector in advisor.selectors() {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use base::{memory::Share, wire::json::write_string};
-use engine::read::search::{Caller, Filter, Hit};
+use engine::read::search::{Caller, Filter, Hit, Request};
 use search::query::{LogQuery, Matcher, Origin};
 use types::{error::Result, time::Iso};
 
@@ -17,8 +17,8 @@ pub const CATEGORIZED: &str = r#""encodingFlags":["categorize-labels"],"#;
 const TURN_WORK: u64 = 20_000_000;
 
 /// The filter whose hits have all that their entries show.
-pub fn entry_filter(query: LogQuery, is_categorized: bool) -> Filter {
-    let filter = Filter::query(query).with_exact_times();
+pub fn entry_filter(request: &Request<LogQuery>, is_categorized: bool) -> Filter {
+    let filter = request.filter().with_exact_times();
     if is_categorized { filter.with_senders() } else { filter }
 }
 

@@ -6,15 +6,12 @@ use axum::extract::State;
 use base::{access::Purpose, memory::Share};
 use engine::read::{
     Consistency,
-    search::{Filter, Order},
+    search::{Order, Paging, Request, Span},
 };
-use search::query::{FieldSample, LogQuery, Query};
+use search::query::{FieldSample, LogQuery};
 use serde_json::json;
 
-use super::{
-    params::{Params, now_ns},
-    query::hits,
-};
+use super::params::{Params, now_ns};
 use crate::api::{
     app::{App, Reply},
     extensions::Scoped,
@@ -34,7 +31,7 @@ const COUNT_MAX: usize = 1_000;
 pub async fn detected(State(app): State<Arc<App>>, Scoped(scope): Scoped, params: Params) -> Reply {
     let admission = admit(&app, &scope).await?;
     let (log, _memory) = admission.parse(Share::Queries, params.query()?, LogQuery::parse).await?;
-    let (log, range) = (log.with_view(params.view()?), params.event_range(now_ns(&app)?)?);
+    let (view, timing, times) = (params.view()?, params.timing()?, params.event_range(now_ns(&app)?)?);
     let count = |name| {
         params
             .parsed(name, "a whole number", |text| text.parse().ok())
@@ -43,10 +40,10 @@ pub async fn detected(State(app): State<Arc<App>>, Scoped(scope): Scoped, params
     let (events, limit) = (count("line_limit")?, count("limit")?.min(count("field_limit")?));
     let searcher = admission.open(Consistency::Linearizable, Purpose::Search).await?;
     audit_named(&app, &scope, &searcher, named_streams([&log])).await?;
-    let log = log.with_settings(&searcher.settings_in(params.view()?).await?);
-    let (sample, filter) = (FieldSample::new(&log), Filter::query(log.clone()).with_exact_times());
-    let clock = params.clock(&searcher, &Query::Log(log)).await?;
-    let hits = hits(&searcher, filter, clock, range, Order::Descending).await?;
+    let mut request = Request::of_events(searcher.clone(), log, view, timing).await?;
+    let (sample, filter) = (FieldSample::new(request.query()), request.filter().with_exact_times());
+    let span = Span { times, order: Order::Descending, paging: Paging::Times, ..Span::default() };
+    let hits = request.hits(filter, span).await?;
     let sample = while_admitted(&app, scope.clone(), searcher.sample(hits, events, sample)).await?;
     let fields = sample.fields.iter().filter(|(_, field)| !field.is_label).take(limit).map(|(name, field)| {
 let parsers = Some(&field.parsers).filter(|parsers| !parsers.is_empty());

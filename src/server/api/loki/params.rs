@@ -3,9 +3,9 @@
 use std::{ops::Range, sync::Arc};
 
 use axum::extract::{FromRequest, Request};
-use engine::read::search::{Order, Searcher};
+use engine::read::search::{Order, Timing};
 use hyper::{HeaderMap, Method};
-use search::query::{Clock, Query, View};
+use search::query::{Clock, View};
 use types::error::{Code, Error, Result};
 
 use super::time::{SECOND_NS, parse_span, parse_time};
@@ -140,12 +140,12 @@ impl Params {
         self.all("view").next().map_or(Ok(View::Line), str::parse)
     }
 
-    /// The clock of `by`, `time_field` and `time_zone`; none for arrival.
-    pub async fn clock(&self, searcher: &Searcher, query: &Query) -> Result<Option<Clock>> {
+    /// `by`, `time_field` and `time_zone`.
+    pub fn timing(&self) -> Result<Timing> {
         match ["by", "time_field", "time_zone"].map(|name| self.all(name).next()) {
-            [None | Some("time"), Some(path), zone] => Clock::of_field(path, zone).map(Some),
-            [None | Some("time"), None, None] => searcher.clock_for(query).await,
-            [Some("arrival"), None, None] => Ok(None),
+            [None | Some("time"), Some(path), zone] => Ok(Timing::Field(Clock::of_field(path, zone)?.into())),
+            [None | Some("time"), None, None] => Ok(Timing::Streams),
+            [Some("arrival"), None, None] => Ok(Timing::Arrival),
             _ => Err(malformed(
                 "invalid parameters: \"by\" must be time or arrival, time_field needs by=time, and time_zone needs time_field",
             )),

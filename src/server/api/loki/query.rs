@@ -1,6 +1,6 @@
 //! `query_range`, `query` and `index/stats`.
 
-use std::{ops::Range, sync::Arc};
+use std::sync::Arc;
 
 use axum::{extract::State, response::Response};
 use base::{
@@ -9,12 +9,12 @@ use base::{
 };
 use engine::read::{
     Consistency,
-    search::{Counted, Filter, Hits, Order, Searcher, Stats},
+    search::{Counts, Paging, Request, Span, Stats},
 };
-use search::query::{Clock, LogQuery, MetricQuery, Query, Selector, Steps};
+use search::query::{LogQuery, MetricQuery, Query, Selector, Steps};
 use serde_json::json;
 use tokio::time::Instant;
-use types::{Seq, error::Result};
+use types::error::Result;
 
 use super::{
     answer::{Part, Room},
@@ -41,7 +41,7 @@ pub async fn range(State(app): State<Arc<App>>, Scoped(scope): Scoped, params: P
     app.timed(Operation::Scan, async {
         let admission = admit(&app, &scope).await?;
         let (query, _memory) = admission.parse(Share::Queries, params.query()?, Query::parse).await?;
-        match query.with_view(params.view()?) {
+        match query {
             Query::Log(query) => find(&app, &admission, scope, query, &params).await,
             Query::Metric(query) => {
                 let range = params.range(now_ns(&app)?)?;
@@ -49,7 +49,7 @@ pub async fn range(State(app): State<Arc<App>>, Scoped(scope): Scoped, params: P
                     .span("step")?
                     .unwrap_or_else(|| default_step(range.end.saturating_sub(range.start)));
                 let steps = Steps { start_ns: range.start, end_ns: range.end, step_ns };
-                count(&app, &admission, scope, &query, &params, steps, Shape::Matrix).await
+                count(&app, &admission, scope, query, &params, steps, Shape::Matrix).await
             }
         }
     })
@@ -64,7 +64,7 @@ pub async fn instant(State(app): State<Arc<App>>, Scoped(scope): Scoped, params:
     app.timed(Operation::Scan, async {
         let admission = admit(&app, &scope).await?;
         let (query, _memory) = admission.parse(Share::Queries, params.query()?, Query::parse).await?;
-        let Query::Metric(query) = query.with_view(params.view()?) else {
+        let Query::Metric(query) = query else {
             return Err(malformed(
                 "an instant query must be a metric query; send log queries to query_range",
             )
@@ -75,7 +75,7 @@ pub async fn instant(State(app): State<Arc<App>>, Scoped(scope): Scoped, params:
             &app,
             &admission,
             scope,
-            &query,
+            query,
             &params,
             Steps { start_ns: time_ns, end_ns: time_ns, step_ns: 1 },
             Shape::Vector,
@@ -115,39 +115,19 @@ pub(super) fn selector_of(text: &str) -> Result<Selector> {
     })
 }
 
-/// Begins a search by a clock, or else by arrival.
-pub(super) async fn hits(
-    searcher: &Searcher,
-    filter: Filter,
-    clock: Option<Clock>,
-    range: Range<i64>,
-    order: Order,
-) -> Result<Hits> {
-    Ok(match clock {
-        Some(clock) => {
-            searcher.hits_by_time(filter, Seq(0)..searcher.end(), order, (clock.numbered(), range), None)
-        }
-        None => searcher.hits(
-            filter.with_arrival(range.clone()),
-            searcher.positions_towards(range, order).await?,
-            order,
-        ),
-    })
-}
-
 async fn find(app: &App, admission: &Admission, scope: Scope, query: LogQuery, params: &Params) -> Reply {
     let began = Instant::now();
-    let (range, mut left, order) = (params.event_range(now_ns(app)?)?, params.limit(1)?, params.order()?);
+    let (times, mut left, order) = (params.event_range(now_ns(app)?)?, params.limit(1)?, params.order()?);
+    let (view, timing) = (params.view()?, params.timing()?);
     let room = Room::new(app, &scope, "lower the limit (logcli: --batch), or keep fewer labels with | keep");
     let searcher = admission.open(Consistency::Linearizable, Purpose::Search).await?;
-    let query = query.with_settings(&searcher.settings_in(params.view()?).await?);
-    let mut encoder = Encoder::new(&query, params.is_categorized);
     check_named(app, &scope, &searcher, named_streams([&query]), params.is_strict()?).await?;
-    let (filter, query) = (entry_filter(query.clone(), params.is_categorized), Query::Log(query));
-    let clock = params.clock(&searcher, &query).await?;
-    encoder.tells_arrival = clock.is_some();
+    let mut request = Request::of_events(searcher.clone(), query, view, timing).await?;
+    let mut encoder = Encoder::new(request.query(), params.is_categorized);
+    encoder.tells_arrival = request.is_by_time();
     let mut streams = Streams::new(encoder, room);
-    let mut hits = hits(&searcher, filter, clock, range, order).await?;
+    let filter = entry_filter(&request, params.is_categorized);
+    let mut hits = request.hits(filter, Span { times, order, paging: Paging::Times, ..Span::default() }).await?;
     let search = async {
         while left > 0 && !hits.is_done() {
             let found = hits.next(left).await?;
@@ -159,8 +139,7 @@ async fn find(app: &App, admission: &Admission, scope: Scope, query: LogQuery, p
     let streams = while_admitted(app, scope, search).await?;
     let flags = if params.is_categorized { CATEGORIZED } else { "" };
     let result = streams.finish();
-    let mut warnings = searcher.advice(&query, result.0.is_empty()).await;
-    warnings.extend(hits.warnings());
+    let warnings = request.warnings(&hits, result.0.is_empty()).await;
     Ok(reply("streams", flags, result, hits.stats(), began, &warnings))
 }
 
@@ -168,26 +147,20 @@ async fn count(
     app: &App,
     admission: &Admission,
     scope: Scope,
-    query: &MetricQuery,
+    query: MetricQuery,
     params: &Params,
     steps: Steps,
     shape: Shape,
 ) -> Reply {
-    let began = Instant::now();
+    let (began, view, timing) = (Instant::now(), params.view()?, params.timing()?);
     let searcher = admission.open(Consistency::Linearizable, Purpose::Search).await?;
     check_named(app, &scope, &searcher, named_streams(query.logs()), params.is_strict()?).await?;
-    let query = &query.clone().with_settings(&searcher.settings_in(params.view()?).await?);
-    let asked = Query::Metric(query.clone());
-    let clock = params.clock(&searcher, &asked).await?;
-    let (counted, memory) =
-        while_admitted(app, scope.clone(), searcher.count(query, steps, clock.as_ref())).await?;
-    let (is_empty, left_out, Counted { series, stats, .. }) =
-        (counted.is_empty(), counted.warnings(), counted);
+    let request = Request::of_counts(searcher, query, view, timing).await?;
+    let Counts { series, memory, stats, outcome } = while_admitted(app, scope.clone(), request.count(steps)).await?;
     let room = Room::new(app, &scope, "use a longer step, a shorter range, or fewer labels in sum by (…)");
-    let result = encode_series(searcher.caller(), series, shape, room).await?;
+    let result = encode_series(request.searcher().caller(), series, shape, room).await?;
     drop(memory);
-    let mut warnings = searcher.advice(&asked, is_empty).await;
-    warnings.extend(left_out);
+    let warnings = request.count_warnings(outcome).await;
     Ok(reply(shape.name(), "", result, stats, began, &warnings))
 }
 

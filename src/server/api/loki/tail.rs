@@ -16,7 +16,7 @@ use base::{
 use bytes::Bytes;
 use engine::read::{
     Consistency,
-    search::{Filter, Hit, Hits, Order, Searcher},
+    search::{Filter, Hit, Hits, Order, Request, Searcher, Timing},
 };
 use futures_util::StreamExt;
 use hyper::http::request::Parts;
@@ -60,18 +60,19 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
     let params = Params::parse(parts.uri.query().unwrap_or_default(), &parts.headers)?;
     let admission = admit(&app, &scope).await?;
     let (query, _memory) = admission.parse(Share::Tails, params.query()?, Query::parse).await?;
-    let Query::Log(query) = query.with_view(params.view()?) else {
+    let Query::Log(query) = query else {
         return Err(malformed("tail requires a log query; send metric queries to query_range").into());
     };
-    let (start_ns, limit) = (params.event_range(now_ns(&app)?)?.start, params.limit(0)?);
+    let (view, start_ns, limit) = (params.view()?, params.event_range(now_ns(&app)?)?.start, params.limit(0)?);
     let searcher = admission.open(Consistency::Linearizable, Purpose::Tail).await?;
     audit_named(&app, &scope, &searcher, named_streams([&query])).await?;
-    let query = query.with_settings(&searcher.settings_in(params.view()?).await?);
+    let request = Request::of_events(searcher.clone(), query, view, Timing::Arrival).await?;
+    let query = request.query().clone();
     let next =
         while_admitted(&app, scope.clone(), first_position(&searcher, &query, start_ns, limit)).await?;
     let (is_categorized, hits, unsent) = (params.is_categorized, None, Vec::new());
     let (filter, cut_off) =
-        (entry_filter(query.clone(), is_categorized), CutOff::new(&app, Consistency::Linearizable));
+        (entry_filter(&request, is_categorized), CutOff::new(&app, Consistency::Linearizable));
     let tail = Tail { app, scope, searcher, query, filter, is_categorized, next, hits, unsent, _memory };
     let messages = futures_util::stream::try_unfold(tail, |mut tail| async move {
         Ok::<_, Error>(tail.message().await?.map(|message| (message, tail)))

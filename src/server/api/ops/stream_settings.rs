@@ -7,8 +7,8 @@ use base::{
     audit::{AuditEvent, Event},
 };
 use engine::read::Consistency;
-use search::query::{SETTINGS_KEY, SettingsTable, StreamSettings};
-use store::state::batch::{Condition, Draft};
+use search::query::{SettingsTable, StreamSettings};
+use store::state::batch::Draft;
 use tokio::time::timeout;
 use types::{
     Seq,
@@ -88,9 +88,7 @@ async fn try_change(
         Some(settings) => table = table.with(pattern, settings)?,
         None => drop(table.0.remove(pattern).ok_or_else(|| not_found(pattern))?),
     }
-    let mut draft = Draft::new();
-    draft.put_reserved(SETTINGS_KEY, &table.encode())?;
-    draft.set_condition(before.map_or(Condition::Absent, |seq| Condition::At(seq.0)));
+    let draft = Draft::of_stream_settings(&table, before)?;
     live.ingest.check_first_record().await?;
     Ok(live.ingest.permit(draft.bytes())?.submit(draft).await?.first_seq)
 }

@@ -1,9 +1,10 @@
 //! One client's request, from the decoding of its body until a [`Batch`](super::Batch) takes it.
 
 use proof::stream_name::seq_in_key;
+use search::query::{SETTINGS_KEY, SettingsTable};
 use smallvec::SmallVec;
 use types::{
-    KEY_BYTES_MAX, Op, RESERVED_KEY_PREFIX, VALUE_BYTES_MAX,
+    KEY_BYTES_MAX, Op, RESERVED_KEY_PREFIX, Seq, VALUE_BYTES_MAX,
     error::{Code, Error, Result},
 };
 
@@ -107,6 +108,14 @@ impl Draft {
     pub fn put_reserved(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
         check_key(key)?;
         self.push_checked(Op::Put, key, value)
+    }
+
+    /// Replaces the settings of all streams, unless their newest record is no longer the one `before`.
+    pub fn of_stream_settings(table: &SettingsTable, before: Option<Seq>) -> Result<Self> {
+        let mut draft = Self::new();
+        draft.put_reserved(SETTINGS_KEY, &table.encode())?;
+        draft.set_condition(before.map_or(Condition::Absent, |seq| Condition::At(seq.0)));
+        Ok(draft)
     }
 
     /// Appends a delete of one of the ledger's own keys.

@@ -75,11 +75,17 @@ impl Filter {
         Self { prefix: Some(prefix), ..self }
     }
 
+    /// Only lines that have this text, as with `|= text`.
+    #[must_use]
+    pub fn with_text(self, text: &[u8]) -> Self {
+        Self { query: self.query.containing(text), skips: Arc::default(), ..self }
+    }
+
     /// Only values that have these bytes as they are stored.
     #[must_use]
     pub fn with_bytes(self, bytes: &[u8]) -> Self {
         let exact = Some(Finder::new(bytes).into_owned());
-        Self { query: self.query.containing(bytes), skips: Arc::default(), exact, ..self }
+        Self { exact, ..self.with_text(bytes) }
     }
 
     /// Only events whose own time lies in a range of nanoseconds since 1970.
@@ -116,6 +122,10 @@ impl Filter {
     #[must_use]
     pub const fn selector(&self) -> &Selector {
         self.query.selector()
+    }
+
+    pub(in crate::read::search) const fn has_columns(&self) -> bool {
+        self.columns.is_some()
     }
 
     pub(in crate::read::search) fn matcher(&self) -> Matcher {

@@ -5,7 +5,7 @@ use std::{ops::Range, sync::Arc};
 use base::access::Scope;
 use search::{
     piece_filter::Zone,
-    query::{Clock, Query, Selector, SettingsTable, View},
+    query::{Clock, Selector, SettingsTable},
 };
 use store::sealed::{ListedSegment, Sealed};
 use types::{Seq, error::Result};
@@ -27,30 +27,6 @@ impl Searcher {
         let state = Arc::clone(&self.reader.state);
         let (settings, seq) = self.read(move |_| state.stream_settings()).await?;
         Ok((readable(settings, &self.scope), seq))
-    }
-
-    /// The settings that a query needs in a view: see [`LogQuery::with_settings`](search::query::LogQuery::with_settings).
-    ///
-    /// # Errors
-    /// As [`Searcher::settings`].
-    pub async fn settings_in(&self, view: View) -> Result<Arc<SettingsTable>> {
-        Ok(if view == View::Line { self.settings().await?.0 } else { Arc::default() })
-    }
-
-    /// The clock of the streams' settings; none if all streams of the query go by arrival.
-    ///
-    /// # Errors
-    /// As [`Searcher::settings`].
-    pub async fn clock_for(&self, query: &Query) -> Result<Option<Clock>> {
-        let selectors: Vec<_> = query.logs().into_iter().map(|log| log.selector().clone()).collect();
-        let (state, scope) = (Arc::clone(&self.reader.state), self.scope.clone());
-        self.read(move |_| {
-            let settings = readable(state.stream_settings()?.0, &scope);
-            let has_times = selectors.iter().any(|selector| settings.has_times_for(selector));
-            selectors.iter().for_each(|selector| selector.end_step());
-            Ok(has_times.then(|| Clock::new(settings)))
-        })
-        .await
     }
 
     /// A number that changes with the time fields and zones by which `clock` orders the streams of a selector.

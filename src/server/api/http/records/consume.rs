@@ -172,13 +172,13 @@ impl Consumer<'_> {
         let mut search =
             Search::of_consumer(app, scope.clone(), stream, *pipeline, positions, consistency).await?;
         if !wants_advice {
-            search.advised = None;
+            search.request.wants_advice = false;
         }
         let hits = search.page(*limit, PAGE_BYTES_MAX).await?;
         if warnings.is_empty() {
             *warnings = search.page_end(hits.is_empty()).await;
         }
-        let stream_exists = !hits.is_empty() || search.searcher.stream_exists(stream).await?;
+        let stream_exists = !hits.is_empty() || search.request.searcher().stream_exists(stream).await?;
         let (next, is_idle) =
             (search.hits.left().start, end.is_none() && hits.is_empty() && search.hits.is_done());
         drop(search);

@@ -7,12 +7,13 @@ use base::{
     memory::{Reservation, Share},
     sender::{Sender, SenderRuns},
 };
+use bytes::Bytes;
 use engine::read::{
     Consistency, Record,
-    search::{Filter, Hit, Hits, Order, Searcher, TimeCursor},
+    search::{Hit, Hits, Order, Paging, Request, Span, TimeCursor, Timing, ms_to_ns},
 };
 use proof::stream_name::StreamName;
-use search::query::{self, Clock, Columns, LogQuery, Parsed, Selector, TimeField, View};
+use search::query::{Clock, Columns, LogQuery, Parsed, Selector, TimeField, View};
 use serde_json::json;
 use tokio::time::Instant;
 use types::{
@@ -62,13 +63,9 @@ pub struct Search {
     pub is_by_time: bool,
     /// What cursors say of the time fields that they were made by.
     fingerprint: Option<u32>,
-    /// The query, unless an earlier page has had its advice.
-    pub advised: Option<query::Query>,
+    pub request: Request<LogQuery>,
     /// A stage of a consumer's query that seems to shorten the events. It is part of the advice.
     trimming_stage: Option<&'static str>,
-    /// The selector and the positions of an export, on its first page.
-    exported: Option<(Selector, Range<Seq>)>,
-    pub searcher: Searcher,
     app: Arc<App>,
     scope: Scope,
     /// Of the query, and of the columns.
@@ -86,10 +83,11 @@ pub fn text<'a>(query: &'a Query<'_>, name: &str) -> Result<Option<&'a str>> {
     text.map_err(|_| malformed(format!("query parameter {name:?} is not UTF-8")))
 }
 
-/// Which records the parameters select, but for their positions and times. `log` is the parameter `query`.
-fn filter(query: &Query<'_>, log: Option<LogQuery>, view: View, scope: &Scope) -> Result<Filter> {
+/// The query that the parameters stand for, and the prefix of keys that takes the place of its streams. `log` is the parameter
+/// `query`.
+fn selection(query: &Query<'_>, log: Option<LogQuery>, scope: &Scope) -> Result<(LogQuery, Option<Bytes>)> {
     let prefix = query.text_or_b64("prefix")?.filter(|prefix| !prefix.is_empty());
-    let (mut log, prefix) = match (log, query.stream("stream")?, prefix) {
+    Ok(match (log, query.stream("stream")?, prefix) {
         (Some(log), None, None) => (log, None),
         (None, Some(stream), None) => {
             scope.allow_below(stream.prefix())?;
@@ -98,7 +96,7 @@ fn filter(query: &Query<'_>, log: Option<LogQuery>, view: View, scope: &Scope) -
         (None, None, prefix) => {
             let prefix = prefix.unwrap_or_default();
             scope.allow_below(&prefix)?;
-            (LogQuery::new(Selector::all()), Some(prefix))
+            (LogQuery::new(Selector::all()), Some(prefix.into()))
         }
         (None, ..) => return Err(malformed("specify a stream or a prefix, not both")),
         (Some(_), ..) => {
@@ -106,19 +104,6 @@ fn filter(query: &Query<'_>, log: Option<LogQuery>, view: View, scope: &Scope) -
                 "query cannot be combined with stream or prefix: select the streams in the query",
             ));
         }
-    };
-    let contains = query.text_or_b64("contains")?.filter(|bytes| !bytes.is_empty());
-    let is_text = query.bytes("contains").is_some();
-    if let Some(text) = contains.as_ref().filter(|_| is_text) {
-        log = log.containing(text);
-    }
-    let mut filter = Filter::query(log.with_view(view)).with_senders();
-    if let Some(bytes) = contains.filter(|_| !is_text) {
-        filter = filter.with_bytes(&bytes);
-    }
-    Ok(match prefix {
-        Some(prefix) => filter.with_prefix(prefix.into()),
-        None => filter,
     })
 }
 
@@ -168,6 +153,17 @@ fn is_by_time(query: &Query<'_>) -> Result<bool> {
         None | Some(b"arrival") => Ok(false),
         Some(_) => Err(malformed("query parameter \"by\" must be arrival or time")),
     }
+}
+
+/// Reads `since` and `until`. Arrivals are whole milliseconds.
+fn times(query: &Query<'_>, is_by_time: bool) -> Result<Range<i64>> {
+    let time_ns = |name| -> Result<Option<i64>> {
+        Ok(match is_by_time {
+            true => query.time_ns(name)?.map(|ns| ns.clamp(0, i64::MAX.into()) as i64),
+            false => query.time(name)?.map(ms_to_ns),
+        })
+    };
+    Ok(time_ns("since")?.unwrap_or(0)..time_ns("until")?.unwrap_or(i64::MAX))
 }
 
 /// Where a search by time goes on.
@@ -221,16 +217,6 @@ pub fn split(hits: Vec<Hit>) -> (Vec<Record>, SenderRuns) {
     (hits.into_iter().map(|hit| hit.record).collect(), senders)
 }
 
-/// The positions of a range of times. With `may_start_early`, the archive is not needed for its start.
-async fn place(searcher: &Searcher, times: Range<i64>, may_start_early: bool) -> Result<Range<Seq>> {
-    match searcher.positions(times.clone()).await {
-        Err(error) if may_start_early && error.code() == Code::Unavailable => {
-            searcher.positions_towards(times, Order::Descending).await
-        }
-        positions => positions,
-    }
-}
-
 /// Parses the stages of a query for one stream.
 async fn parse_pipeline(
     admission: &Admission,
@@ -277,78 +263,75 @@ impl Search {
             None => query.bytes("cursor").is_none(),
             Some(from) => from == 0 && query.bytes("to").is_none(),
         };
-        let advised = log.clone().filter(|_| is_first_page).map(|log| log.with_view(view));
+        let wants_advice = is_first_page && log.is_some();
         let is_by_time = is_by_time(query)?;
         let named = ops::search::named_streams(&log);
         let (columns, columns_memory) = columns(app, &scope, query, log.as_ref())?.unzip();
-        let mut filter = filter(query, log, view, &scope)?;
-        if let Some(columns) = columns {
-            filter = filter.with_columns(columns);
-        }
-        if wants_fields(query)? {
-            filter = filter.with_fields();
-        }
+        let (log, prefix) = selection(query, log, &scope)?;
+        let contains = query.text_or_b64("contains")?.filter(|bytes| !bytes.is_empty());
+        let wants_fields = wants_fields(query)?;
         let (from, to) = (query.number("from")?.map(Seq), query.number("to")?.map(Seq));
         let cursor = text(query, "cursor")?.map(Cursor::parse).transpose()?;
         let to = cursor.map(|cursor| cursor.end).or(to);
-        let (path, zone) = (text(query, "time_field")?, text(query, "time_zone")?);
-        let time_field =
-            path.filter(|_| !is_by_time).map(|path| TimeField::parse(path)?.in_zone(zone)).transpose()?;
+        let (mut span, mut timing, mut time_field) = (Span { order, ..Span::default() }, Timing::Arrival, None);
+        match (text(query, "time_field")?, text(query, "time_zone")?) {
+            // The field only filters the events, which keep the order of their arrival.
+            (Some(path), zone) if !is_by_time => {
+                let (since, until) = (query.time_ns("since")?, query.time_ns("until")?);
+                let times = since.unwrap_or(i128::MIN)..until.unwrap_or(i128::MAX);
+                time_field = Some((TimeField::parse(path)?.in_zone(zone)?, times));
+            }
+            (Some(path), zone) => timing = Timing::Field(Clock::of_field(path, zone)?.into()),
+            (None, _) if is_by_time => timing = Timing::OwnTimes,
+            (None, _) => {}
+        }
         let has_time_field = time_field.is_some();
-        let mut arrival = (None, None);
-        if let Some(field) = time_field {
-            let (since, until) = (query.time_ns("since")?, query.time_ns("until")?);
-            filter = filter.with_time_field(field, since.unwrap_or(i128::MIN)..until.unwrap_or(i128::MAX));
-        } else if !is_by_time {
-            arrival = (query.time("since")?, query.time("until")?);
+        if !has_time_field {
+            span.times = times(query, is_by_time)?;
         }
 
         let searcher = admission.open(query.consistency()?, purpose).await?;
         ops::search::check_named(app, &scope, &searcher, named, query.flag("strict")?).await?;
-        let settings = searcher.settings_in(if columns_memory.is_some() { View::Line } else { view }).await?;
-        filter = filter.with_settings(&settings);
-        let advised = advised.map(|log| query::Query::Log(log.with_settings(&settings)));
-        cursor.map(|cursor| cursor.check_end(searcher.end())).transpose()?;
-        let start = check_start(from.unwrap_or_default(), searcher.end())?;
-        let mut positions = start..to.unwrap_or(searcher.end()).clamp(start, searcher.end());
-        if arrival != (None, None) {
-            let ns = |ms: u64| i64::try_from(ms.saturating_mul(1_000_000)).unwrap_or(i64::MAX);
-            let times = arrival.0.map_or(0, ns)..arrival.1.map_or(i64::MAX, ns);
-            let is_ndjson = query.bytes("format") == Some(b"ndjson");
-            let wants_few = is_ndjson || query.number("limit")?.is_some_and(|limit| limit <= FEW_EVENTS);
-            let Range { start, end } =
-                place(&searcher, times.clone(), order == Order::Descending && wants_few).await?;
-            filter = filter.with_arrival(times);
-            positions.start = start.clamp(positions.start, positions.end);
-            positions.end = end.clamp(positions.start, positions.end);
-        }
-        let is_advised_export = advised.is_some() && purpose == Purpose::Export;
-        let exported = is_advised_export.then(|| (filter.selector().clone(), positions.clone()));
-        let mut fingerprint = None;
-        let hits = if is_by_time {
-            let clock = match path {
-                Some(path) => Clock::of_field(path, zone)?,
-                None => Clock::new(searcher.settings().await?.0),
-            };
-            let current = searcher.fingerprint(&clock, filter.selector()).await?;
-            let after = cursor.map(|cursor| cursor.check(current)).transpose()?;
-            fingerprint = Some(current);
-            let ns = |ns: i128| ns.clamp(0, i64::MAX.into()) as i64;
-            let times = query.time_ns("since")?.map_or(0, ns)..query.time_ns("until")?.map_or(i64::MAX, ns);
-            searcher.hits_by_time(filter.with_exact_times(), positions, order, (clock, times), after)
-        } else {
-            searcher.hits(filter, positions, order)
+        let end = searcher.end();
+        cursor.map(|cursor| cursor.check_end(end)).transpose()?;
+        let start = check_start(from.unwrap_or_default(), end)?;
+        span.positions = start..to.unwrap_or(end).clamp(start, end);
+        let mut request = Request::of_events(searcher, log, view, timing).await?;
+        request.wants_advice = wants_advice;
+        let fingerprint = request.fingerprint().await?;
+        let is_ndjson = query.bytes("format") == Some(b"ndjson");
+        let wants_few = is_ndjson || query.number("limit")?.is_some_and(|limit| limit <= FEW_EVENTS);
+        span.paging = Paging::Cursor {
+            after: cursor.zip(fingerprint).map(|(cursor, current)| cursor.check(current)).transpose()?,
+            may_start_early: order == Order::Descending && wants_few,
         };
+
+        let mut filter = request.filter().with_senders();
+        if let Some(bytes) = contains {
+            let is_text = query.bytes("contains").is_some();
+            filter = if is_text { filter.with_text(&bytes) } else { filter.with_bytes(&bytes) };
+        }
+        if let Some(prefix) = prefix {
+            filter = filter.with_prefix(prefix);
+        }
+        if let Some(columns) = columns {
+            filter = filter.with_columns(columns);
+        }
+        if wants_fields {
+            filter = filter.with_fields();
+        }
+        if let Some((field, times)) = time_field {
+            filter = filter.with_time_field(field, times);
+        }
+        let hits = request.hits(filter, span).await?;
         Ok(Self {
             hits,
             order,
             has_time_field,
             is_by_time,
             fingerprint,
-            advised,
+            request,
             trimming_stage: None,
-            exported,
-            searcher,
             app: Arc::clone(app),
             scope,
             _memory: [query_memory, columns_memory],
@@ -372,23 +355,22 @@ impl Search {
         };
         let searcher = admission.open(consistency, Purpose::Tail).await?;
         ops::search::audit_named(app, &scope, &searcher, [stream.clone()].into()).await?;
-        let settings = searcher.settings_in(View::Stored).await?;
-        let log = log.map(|log| log.with_view(View::Stored));
-        let trimming_stage = log.as_ref().and_then(LogQuery::trimming_stage);
-        let advised = log.clone().map(|log| query::Query::Log(log.with_settings(&settings)));
-        let log = log.unwrap_or_else(|| LogQuery::new(Selector::of_stream(stream.as_str())));
-        let filter = Filter::query(log.with_view(View::Stored)).with_senders().with_settings(&settings);
         check_start(positions.start, searcher.end())?;
+        let (has_query, trimming_stage) = (log.is_some(), log.as_ref().and_then(LogQuery::trimming_stage));
+        let log = log.unwrap_or_else(|| LogQuery::new(Selector::of_stream(stream.as_str())));
+        // A consumer must not miss a late event.
+        let mut request = Request::of_events(searcher, log, View::Stored, Timing::Arrival).await?;
+        request.wants_advice = has_query;
+        let filter = request.filter().with_senders();
+        let hits = request.hits(filter, Span { positions, ..Span::default() }).await?;
         Ok(Self {
-            hits: searcher.hits(filter, positions, Order::Ascending),
+            hits,
             order: Order::Ascending,
             has_time_field: false,
             is_by_time: false,
             fingerprint: None,
-            advised,
+            request,
             trimming_stage,
-            exported: None,
-            searcher,
             app: Arc::clone(app),
             scope,
             _memory: [memory, None],
@@ -398,18 +380,11 @@ impl Search {
 
     /// The last members of a page that `is_empty` or not: `cursor` and `warnings`, each with a comma before it.
     pub async fn page_end(&self, is_empty: bool) -> String {
-        let mut warnings = match &self.advised {
-            Some(query) => self.searcher.advice(query, is_empty).await,
-            None => Vec::new(),
-        };
-        if let Some(stage) = self.trimming_stage.filter(|_| self.advised.is_some()) {
+        let mut warnings = self.request.warnings(&self.hits, is_empty).await;
+        if let Some(stage) = self.trimming_stage.filter(|_| self.request.wants_advice) {
             warnings.push(format!(
                 "a consumer gets whole events as they are stored: {stage} changes only what later stages of the query see"
             ));
-        }
-        warnings.extend(self.hits.warnings());
-        if let Some((selector, positions)) = &self.exported {
-            warnings.extend(self.searcher.erasure_warning(selector, positions.clone()).await);
         }
         let (end, fingerprint) =
             (self.hits.left().end, self.fingerprint.map(|own| format!("-{own}")).unwrap_or_default());
