@@ -2,7 +2,7 @@
 
 use std::{ops::Range, time::Duration};
 
-use client::{Client, SearchQuery, StreamInfo};
+use client::{By, Client, SearchQuery, StreamInfo};
 use futures_util::future::join_all;
 use proof::terminal::shell_word;
 use search::query::{
@@ -123,7 +123,7 @@ impl<'a> Check<'a> {
     /// The same query in the same period, by another time field or else by arrival.
     fn by_clock(&self, hint: Option<&TimeHint>) -> SearchQuery {
         let mut query = self.asked(self.logql);
-        (query.from, query.by_time) = (Some(self.sample.start), false);
+        (query.from, query.by) = (Some(self.sample.start), Some(By::Arrival));
         query.time_field = hint.map(|hint| hint.field.clone());
         query.time_zone = hint.filter(|hint| hint.needs.time_zone).map(|_| "UTC".to_owned());
         query
@@ -151,7 +151,7 @@ impl<'a> Check<'a> {
         let has_field = self.selection.is_by_arrival() && has_time_field(self.selection);
         if has_field {
             let mut by_time = self.by_clock(None);
-            by_time.by_time = true;
+            by_time.by = Some(By::Time);
             if let Some(Some(_)) = self.newest(by_time).await {
                 return Some((Some(BY_STREAMS_FIELD.to_owned()), None));
             }

@@ -97,11 +97,10 @@ impl ForwardArgs {
         if question.text.as_ref().is_some_and(|text| text.typed.contains('=')) {
             bar::say(&format!("warning: the query was treated as plain text: {}", question.logql));
         }
-        let mut query = SearchQuery::new(&question.logql);
+        let mut query = SearchQuery::stored(&question.logql);
         query.view = if question.text.is_some() { View::Stored } else { View::Line };
         // A grant can be removed at any time, and the position must not pass the stream's events then.
         query.strict = true;
-        query.check_defaults = false;
         Ok((query, log.selector().clone()))
     }
 

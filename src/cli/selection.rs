@@ -6,7 +6,7 @@ use std::{
 };
 
 use clap::Args;
-use client::{Client, CountQuery, RecordFilter, SearchQuery};
+use client::{By, Client, CountQuery, RecordFilter, SearchQuery};
 use proof::stream_name::StreamName;
 use regex::Regex;
 use search::query::{Query, Selector, SettingsTable, View, counted_events, ignoring_case, quote};
@@ -267,21 +267,23 @@ impl Selection {
         if self.is_by_arrival() { ledger_time::warn_if_off(client, filter).await } else { Ok(None) }
     }
 
+    const fn by(&self) -> By {
+        if self.by_time { By::Time } else { By::Arrival }
+    }
+
     pub(super) fn count(&self, logql: &str) -> CountQuery {
         let mut query = CountQuery::new(logql);
-        query.check_defaults = false;
-        (query.view, query.by_time) = (self.view, self.by_time);
+        (query.view, query.by) = (self.view, self.by());
         (query.time_field, query.time_zone) = (self.time_field.clone(), self.time_zone.clone());
         query
     }
 
     pub(super) fn search(&self, logql: &str) -> SearchQuery {
         let mut query = SearchQuery::new(logql);
-        query.check_defaults = false;
         (query.from, query.since_ms) = self.since.map_or((None, None), Moment::split);
         (query.to, query.until_ms) = self.until.map_or((None, None), Moment::split);
         query.time_field.clone_from(&self.time_field);
-        (query.time_zone, query.view, query.by_time) = (self.time_zone.clone(), self.view, self.by_time);
+        (query.time_zone, query.view, query.by) = (self.time_zone.clone(), self.view, Some(self.by()));
         query
     }
 }

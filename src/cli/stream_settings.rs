@@ -119,7 +119,7 @@ pub(super) async fn run<W: Write>(
 
 /// The newest events of the streams for which a pattern counts, newest first.
 async fn sample(client: &Client, pattern: &str, table: &SettingsTable) -> Option<Vec<Record>> {
-    let mut query = SearchQuery::new(match pattern.strip_suffix('*') {
+    let mut query = SearchQuery::stored(match pattern.strip_suffix('*') {
         Some(prefix) => format!("{{stream=~{}}}", quote(&(regex::escape(prefix) + ".*"))),
         None => Selector::text_of_stream(pattern),
     });

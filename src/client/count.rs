@@ -6,7 +6,7 @@ use serde::Deserialize;
 use types::TimestampMs;
 
 use super::{
-    Client, ClientError, PathWithQuery, View, answers,
+    By, Client, ClientError, PathWithQuery, View, answers,
     error::{BAD_ANSWER, BAD_CALL},
 };
 
@@ -16,31 +16,21 @@ use super::{
 pub struct CountQuery {
     /// A LogQL metric query.
     pub query: String,
-    /// What the query sees of entries that came by Loki's push.
+    /// What the query sees of entries that came by Loki's push, and of streams with a line field.
     pub view: View,
-    /// Whether events are counted by their streams' time fields instead of their arrival.
-    pub by_time: bool,
+    /// The time that events are counted by.
+    pub by: By,
     /// Counts by this JSON field instead, and leaves out events without a readable time.
     pub time_field: Option<String>,
     /// The zone of times in `time_field` that name none.
     pub time_zone: Option<String>,
-    /// Whether to warn if the query goes by arrival or sees stored events, although its streams have a time field or a line
-    /// field. True by default.
-    pub check_defaults: bool,
 }
 
 impl CountQuery {
-    /// Counts stored events by their arrival.
+    /// Counts by each stream's own times and lines, as `scribe search` does.
     #[must_use]
     pub fn new(query: impl Into<String>) -> Self {
-        Self {
-            query: query.into(),
-            view: View::Stored,
-            by_time: false,
-            time_field: None,
-            time_zone: None,
-            check_defaults: true,
-        }
+        Self { query: query.into(), view: View::Line, by: By::Time, time_field: None, time_zone: None }
     }
 }
 
@@ -50,7 +40,7 @@ impl CountQuery {
 pub struct Counts {
     /// The series that have samples.
     pub series: Vec<Series>,
-    /// The server's advice, as on a field that no sampled event has, and that of [`CountQuery::check_defaults`].
+    /// The server's advice, as on a field that no sampled event has.
     pub warnings: Vec<String>,
 }
 
@@ -135,7 +125,7 @@ impl Client {
     ) -> Result<Counts, ClientError> {
         path.add("query", query.query.as_bytes());
         path.add("view", query.view.name().as_bytes());
-        let by_arrival = !query.by_time && query.time_field.is_none();
+        let by_arrival = query.by == By::Arrival && query.time_field.is_none();
         path.add("by", if by_arrival { b"arrival" } else { b"time" });
         for (name, value) in [("time_field", &query.time_field), ("time_zone", &query.time_zone)] {
             if let Some(value) = value {
@@ -154,10 +144,7 @@ impl Client {
             let samples = raw.value.into_iter().chain(raw.values).map(sample).collect::<Result<_, _>>()?;
             Ok(Series { labels: raw.metric, samples })
         };
-        let RawAnswer { data, mut warnings } = answers::parse("a count", &answer.body)?;
-        if query.check_defaults {
-            warnings.extend(self.check_defaults(&query.query, by_arrival, query.view == View::Stored).await);
-        }
+        let RawAnswer { data, warnings } = answers::parse("a count", &answer.body)?;
         Ok(Counts {
             series: data.result.into_iter().map(series).collect::<Result<_, ClientError>>()?,
             warnings,

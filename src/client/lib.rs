@@ -22,7 +22,6 @@ mod connector;
 mod consumer;
 mod count;
 mod credentials;
-mod defaults;
 mod digests;
 #[doc(hidden)]
 pub mod endpoint;
@@ -57,7 +56,7 @@ use std::{
     time::Duration,
 };
 
-pub use ::search::query::{DateOrder, StreamSettings, View};
+pub use ::search::query::{By, DateOrder, StreamSettings, View};
 pub use base::tls::{ClientTls, TlsFiles};
 use base::{
     options::Consistency,
@@ -132,7 +131,6 @@ pub struct Client {
     seen: Option<history::Seen>,
     /// The last `Scribe-Lost-Records` that an answer had.
     lost_records: Arc<AtomicU64>,
-    settings: defaults::SettingsCache,
     /// Number the writes that have no idempotency key.
     writers: Arc<writers::Writers>,
 }
@@ -190,7 +188,6 @@ impl Client {
             headers: Vec::new(),
             seen: None,
             lost_records: Arc::default(),
-            settings: defaults::SettingsCache::default(),
             writers: Arc::default(),
         })
     }

@@ -10,7 +10,7 @@ use base::{
     sender::{Sender, SenderRuns},
     wire::{SCRIBE_CLUSTER_ID, SCRIBE_END, SCRIBE_EXPIRED_BEFORE, SCRIBE_SEEN},
 };
-use search::query::Columns;
+use search::query::{Columns, LogQuery, SettingsTable};
 use serde::Deserialize;
 use tokio::task::JoinSet;
 use types::{
@@ -19,7 +19,7 @@ use types::{
 };
 
 use super::{
-    Answer, Client, ClientError, PathWithQuery, View,
+    Answer, By, Client, ClientError, PathWithQuery, View,
     answers::{self, RawItem},
     error::{BAD_ANSWER, BROKEN},
     stream::RawPage,
@@ -27,6 +27,9 @@ use super::{
 
 /// The server's own maximum.
 pub(super) const PAGE_EVENTS_MAX: usize = 10_000;
+
+const BY_ARRIVAL: &str = "this query goes by arrival because it has positions, but scribe search uses the time field of its stream. \
+     Set by to By::Time to match the search, or to By::Arrival to silence this warning";
 
 /// The records of a page, and their senders.
 type Events = (Vec<Record>, SenderRuns);
@@ -50,31 +53,30 @@ pub struct SearchQuery {
     pub from: Option<Seq>,
     /// The position behind the last.
     pub to: Option<Seq>,
-    /// The start of the range, by time of arrival or by `time_field`.
+    /// The start of the range: see `by` and `time_field`.
     pub since_ms: Option<TimestampMs>,
-    /// The end of the range, by time of arrival or by `time_field`.
+    /// The end of the range: see `by` and `time_field`.
     pub until_ms: Option<TimestampMs>,
     /// The path of the JSON field that holds an event's own time.
     pub time_field: Option<String>,
-    /// Whether the last event to arrive comes first.
+    /// Whether the newest event comes first.
     pub newest_first: bool,
     /// The zone of times in `time_field` that name none.
     pub time_zone: Option<String>,
-    /// What the query sees of entries that came by Loki's push. The events are returned as they are stored.
+    /// What the query sees of entries that came by Loki's push, and of streams with a line field. The events are returned as they
+    /// are stored.
     pub view: View,
-    /// Whether range and order go by the events' own times: by `time_field`, or else by their streams' settings.
-    pub by_time: bool,
+    /// The time that range and order go by. Unless it is set, that is each stream's own, as in `scribe search`; but a query with
+    /// `from`, `to` or `time_field` keeps the order of arrival. With `time_field`, the range applies to that field in any order.
+    pub by: Option<By>,
     /// Where a search by time goes on: see [`Search::cursor`].
     pub cursor: Option<String>,
     /// Whether a query that names a stream which the caller may not read fails with 403. By default such a stream is empty.
     pub strict: bool,
-    /// Whether to warn if the query goes by arrival or sees stored events, although its streams have a time field or a line
-    /// field. True by default.
-    pub check_defaults: bool,
 }
 
 impl SearchQuery {
-    /// All matches of `query`, oldest first.
+    /// All matches of `query`, oldest first, by each stream's own times and lines.
     #[must_use]
     pub fn new(query: impl Into<String>) -> Self {
         Self {
@@ -86,12 +88,21 @@ impl SearchQuery {
             time_field: None,
             newest_first: false,
             time_zone: None,
-            view: View::Stored,
-            by_time: false,
+            view: View::Line,
+            by: None,
             cursor: None,
             strict: false,
-            check_defaults: true,
         }
+    }
+
+    /// The matches among the stored events, in the order of their arrival. Use this to read on from a position, since events can come late.
+    #[must_use]
+    pub fn stored(query: impl Into<String>) -> Self {
+        Self { view: View::Stored, by: Some(By::Arrival), ..Self::new(query) }
+    }
+
+    fn is_by_time(&self) -> bool {
+        self.by == Some(By::Time)
     }
 }
 
@@ -117,6 +128,8 @@ pub struct Search {
     without_time: u64,
     times: Vec<TimestampMs>,
     warnings: Vec<String>,
+    /// The warning that the first page adds to the server's.
+    clock_warning: Option<&'static str>,
     cluster_id: Option<String>,
     may_lack_expired: bool,
     reads_ahead: bool,
@@ -141,6 +154,7 @@ impl Client {
             without_time: 0,
             times: Vec::new(),
             warnings: Vec::new(),
+            clock_warning: None,
             cluster_id: None,
             may_lack_expired: false,
             reads_ahead: false,
@@ -174,12 +188,12 @@ impl Search {
             return Ok(None);
         }
         let limit = limit.clamp(1, PAGE_EVENTS_MAX);
+        self.choose_clock().await?;
         let path = self.path(self.positions(), limit, None);
         let answer = self.fetch(&path).await?;
         self.check_end(&answer)?;
-        let own_warnings = self.check_defaults().await;
         let positions = |events: &[Record]| Vec::from_iter(events.iter().map(|event| event.seq));
-        let usual = usual_page::split::<RawPage<()>>(&answer.body).filter(|_| !self.query.by_time);
+        let usual = usual_page::split::<RawPage<()>>(&answer.body).filter(|_| !self.query.is_by_time());
         if let Some((_, page)) = &usual {
             self.request_ahead(Seq(page.next)..Seq(page.end), limit);
         }
@@ -194,21 +208,43 @@ impl Search {
                 (events, senders)
             }
         };
-        self.warnings.extend(own_warnings);
         self.senders = senders;
         self.cluster_id = answer.header(&SCRIBE_CLUSTER_ID).map(str::to_owned);
         self.may_lack_expired = answer.header(&SCRIBE_EXPIRED_BEFORE).is_some();
         Ok(Some(events))
     }
 
-    async fn check_defaults(&self) -> Vec<String> {
+    /// Sets [`SearchQuery::by`] before the first page. Streams without a time field give the same answer by arrival, whose pages
+    /// cost less and show their progress.
+    async fn choose_clock(&mut self) -> Result<(), ClientError> {
         let query = &self.query;
-        if !query.check_defaults {
-            return Vec::new();
+        if query.by.is_some() {
+            return Ok(());
         }
-        let has_period = query.since_ms.or(query.until_ms).is_some();
-        let by_arrival = has_period && !query.by_time && query.time_field.is_none();
-        self.client.check_defaults(&query.query, by_arrival, query.view == View::Stored).await
+        let (has_positions, has_period) =
+            (query.from.or(query.to).is_some(), query.since_ms.or(query.until_ms).is_some());
+        let by = if query.cursor.is_some() {
+            By::Time
+        } else if query.time_field.is_some() || has_positions && !has_period || !self.has_time_field().await?
+        {
+            By::Arrival
+        } else if has_positions {
+            self.clock_warning = Some(BY_ARRIVAL);
+            By::Arrival
+        } else {
+            By::Time
+        };
+        self.query.by = Some(by);
+        Ok(())
+    }
+
+    /// Whether a selected stream may have a time field. The server judges a query that this client cannot parse.
+    async fn has_time_field(&self) -> Result<bool, ClientError> {
+        let settings = SettingsTable(self.client.stream_settings().await?);
+        let selects_one = || {
+            LogQuery::parse(&self.query.query).ok().is_none_or(|log| settings.has_times_for(log.selector()))
+        };
+        Ok(settings.has_times() && selects_one())
     }
 
     /// Has the server make the next page while this client reads one. For callers that want all pages, oldest first, with one
@@ -251,8 +287,9 @@ impl Search {
     ) -> Result<(), ClientError> {
         let (next, end) = (Seq(page.next), Seq(page.end));
         let remaining = if self.query.newest_first { end..next } else { next..end };
-        self.times = page.records.iter().take_while(|_| self.query.by_time).filter_map(time_of).collect();
-        let is_in_order = match self.query.by_time {
+        self.times =
+            page.records.iter().take_while(|_| self.query.is_by_time()).filter_map(time_of).collect();
+        let is_in_order = match self.query.is_by_time() {
             true => {
                 self.times.len() == positions.len()
                     && (remaining.is_empty() || page.cursor.is_some() && page.cursor != self.query.cursor)
@@ -267,6 +304,7 @@ impl Search {
         }
         self.remaining = Some(remaining);
         (self.query.cursor, self.warnings) = (page.cursor, page.warnings);
+        self.warnings.extend(self.clock_warning.take().map(str::to_owned));
         self.without_time = self.without_time.saturating_add(page.without_time);
         Ok(())
     }
@@ -289,7 +327,7 @@ impl Search {
         self.may_lack_expired
     }
 
-    /// The own times of the last page's events, in a search [by time](SearchQuery::by_time).
+    /// The own times of the last page's events, in a search [by time](SearchQuery::by). Empty in one by arrival.
     #[must_use]
     pub fn times(&self) -> &[TimestampMs] {
         &self.times
@@ -344,7 +382,7 @@ impl Search {
             ("time_field", query.time_field.clone()),
             ("time_zone", query.time_zone.clone()),
             ("view", (query.view != View::Stored).then(|| query.view.name().to_owned())),
-            ("by", query.by_time.then(|| "time".to_owned())),
+            ("by", query.is_by_time().then(|| "time".to_owned())),
             ("cursor", query.cursor.clone()),
             ("strict", query.strict.then(|| "true".to_owned())),
             ("order", query.newest_first.then(|| "desc".to_owned())),

@@ -65,7 +65,7 @@ async fn has_pushed(client: &Client, question: &Question) -> Option<bool> {
         .selector()?
         .only_stream()
         .map_or_else(|| "=~\".+\"".to_owned(), |name| format!("={}", quote(name)));
-    let mut newest = SearchQuery::new(format!("{{stream{streams}, service_name!=\"\"}}"));
+    let mut newest = SearchQuery::stored(format!("{{stream{streams}, service_name!=\"\"}}"));
     newest.newest_first = true;
     let events = client.search(newest).next(1).await.ok()??;
     Some(Pushed::of(&events.first()?.value).is_some())

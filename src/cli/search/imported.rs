@@ -41,7 +41,7 @@ async fn warnings(client: &Client, selection: &Selection) -> Option<Vec<String>>
 
 /// A warning if an end of the period lies between the own time and the arrival of the stream's first event.
 async fn of_stream(client: &Client, info: &StreamInfo, bounds: &[TimestampMs]) -> Option<String> {
-    let mut query = SearchQuery::new(Selector::text_of_stream(info.stream.as_str()));
+    let mut query = SearchQuery::stored(Selector::text_of_stream(info.stream.as_str()));
     (query.from, query.to) = (Some(info.first_seq), Some(info.first_seq.plus(1)));
     let event = client.search(query).next(1).await.ok()??.pop()?;
     let hint = TimeHint::all_of(&event.value).into_iter().next()?;

@@ -87,7 +87,8 @@ impl Ledger {
     ) -> Result<Matches<'_>> {
         let asked: EventQuery = query.into();
         let (query, searcher) = (LogQuery::parse(&asked.query)?, self.searcher()?);
-        let mut request = self.wait_for_search(Request::of_events(searcher, query, asked.view, asked.timing()))?;
+        let mut request =
+            self.wait_for_search(Request::of_events(searcher, query, asked.view, asked.timing()))?;
         let start = match times.start_bound() {
             Bound::Included(time) => *time,
             Bound::Excluded(time) => time.saturating_add(1),
@@ -98,7 +99,8 @@ impl Ledger {
             Bound::Excluded(time) => *time,
             Bound::Unbounded => TimestampMs::MAX,
         };
-        let (filter, span) = (request.filter(), Span { times: ms_to_ns(start)..ms_to_ns(end), ..Span::default() });
+        let (filter, span) =
+            (request.filter(), Span { times: ms_to_ns(start)..ms_to_ns(end), ..Span::default() });
         let hits = self.wait_for_search(request.hits(filter, span.clone()))?;
         Ok(Matches {
             ledger: self,
@@ -139,7 +141,8 @@ impl Ledger {
         };
         let time_ns = ms_to_ns(time.saturating_add(u64::from(asked.by == By::Arrival))).max(1) - 1;
         let steps = Steps { start_ns: time_ns, end_ns: time_ns, step_ns: 1 };
-        let request = self.wait_for_search(Request::of_counts(self.searcher()?, query, asked.view, asked.timing()))?;
+        let request =
+            self.wait_for_search(Request::of_counts(self.searcher()?, query, asked.view, asked.timing()))?;
         let counted = self.wait_for_search(request.count(steps))?;
         drop(counted.memory);
         let warnings = self.wait_for_search(request.count_warnings(counted.outcome));
@@ -247,7 +250,9 @@ impl Matches<'_> {
         }
         self.span.order = Order::Descending;
         match self.last {
-            Some((time_ns, _)) if self.request.is_by_time() => (self.span.times.start, self.floor) = (time_ns, self.last),
+            Some((time_ns, _)) if self.request.is_by_time() => {
+                (self.span.times.start, self.floor) = (time_ns, self.last)
+            }
             Some((_, seq)) => self.span.positions.start = seq.plus(1),
             None => {}
         }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use base::wire::time::Iso;
-use client::{Client, CountQuery, ReadOptions, ScanQuery};
+use client::{By, Client, CountQuery, ReadOptions, ScanQuery, View};
 use types::Seq;
 
 use super::history::{HOUR_MS, History, LIVE, QUEUE, STREAM, live_key, queue_key, value};
@@ -129,7 +129,7 @@ impl Read {
             }
             Self::CountLastHour => {
                 let mut query = CountQuery::new(format!("sum(count_over_time({{stream=`{STREAM}`}} [1h]))"));
-                query.by_time = true;
+                (query.by, query.view) = (By::Time, View::Stored);
                 let counts = client.count(&query, Some(history.end_ms())).await?;
                 let count = counts.series.first().and_then(|series| series.samples.first());
                 count.is_some_and(|(_, count)| *count as u64 == history.events_per_round())

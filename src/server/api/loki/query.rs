@@ -127,7 +127,8 @@ async fn find(app: &App, admission: &Admission, scope: Scope, query: LogQuery, p
     encoder.tells_arrival = request.is_by_time();
     let mut streams = Streams::new(encoder, room);
     let filter = entry_filter(&request, params.is_categorized);
-    let mut hits = request.hits(filter, Span { times, order, paging: Paging::Times, ..Span::default() }).await?;
+    let mut hits =
+        request.hits(filter, Span { times, order, paging: Paging::Times, ..Span::default() }).await?;
     let search = async {
         while left > 0 && !hits.is_done() {
             let found = hits.next(left).await?;
@@ -156,7 +157,8 @@ async fn count(
     let searcher = admission.open(Consistency::Linearizable, Purpose::Search).await?;
     check_named(app, &scope, &searcher, named_streams(query.logs()), params.is_strict()?).await?;
     let request = Request::of_counts(searcher, query, view, timing).await?;
-    let Counts { series, memory, stats, outcome } = while_admitted(app, scope.clone(), request.count(steps)).await?;
+    let Counts { series, memory, stats, outcome } =
+        while_admitted(app, scope.clone(), request.count(steps)).await?;
     let room = Room::new(app, &scope, "use a longer step, a shorter range, or fewer labels in sum by (…)");
     let result = encode_series(request.searcher().caller(), series, shape, room).await?;
     drop(memory);

@@ -63,7 +63,8 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
     let Query::Log(query) = query else {
         return Err(malformed("tail requires a log query; send metric queries to query_range").into());
     };
-    let (view, start_ns, limit) = (params.view()?, params.event_range(now_ns(&app)?)?.start, params.limit(0)?);
+    let (view, start_ns, limit) =
+        (params.view()?, params.event_range(now_ns(&app)?)?.start, params.limit(0)?);
     let searcher = admission.open(Consistency::Linearizable, Purpose::Tail).await?;
     audit_named(&app, &scope, &searcher, named_streams([&query])).await?;
     let request = Request::of_events(searcher.clone(), query, view, Timing::Arrival).await?;

@@ -273,7 +273,8 @@ impl Search {
         let (from, to) = (query.number("from")?.map(Seq), query.number("to")?.map(Seq));
         let cursor = text(query, "cursor")?.map(Cursor::parse).transpose()?;
         let to = cursor.map(|cursor| cursor.end).or(to);
-        let (mut span, mut timing, mut time_field) = (Span { order, ..Span::default() }, Timing::Arrival, None);
+        let (mut span, mut timing, mut time_field) =
+            (Span { order, ..Span::default() }, Timing::Arrival, None);
         match (text(query, "time_field")?, text(query, "time_zone")?) {
             // The field only filters the events, which keep the order of their arrival.
             (Some(path), zone) if !is_by_time => {
