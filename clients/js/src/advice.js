@@ -1,8 +1,8 @@
 /**
  * Tells the caller why an answer may not be the one that was meant.
  *
- * The server makes the warnings about a query. This module passes them on, and adds those that only a client can know: its
- * defaults are arrival and the stored event, where `scribe search` follows the settings of the stream.
+ * The server makes the warnings about a query. This module passes them on, and finds out whether the streams of a call have a
+ * time field.
  *
  * @module
  */
@@ -10,20 +10,19 @@
 import { ScribeError, ServerError } from './errors.js';
 import { readJson } from './records.js';
 
-/** @typedef {{ pattern: string, time_field?: unknown, line_field?: unknown }} Settings Of a stream, or of a prefix and `*`. */
+/** @typedef {{ pattern: string, time_field?: unknown }} Settings Of a stream, or of a prefix and `*`. */
 
 const SETTINGS_KEPT_MS = 10_000;
 /** So many warnings are remembered, so that the console shows each only once. */
 const SHOWN_MAX = 100;
 
 const STRING_OR_COMMENT = /"(?:[^"\\]|\\.)*"|`[^`]*`|#.*/g;
-// The next five apply to an outline, in which each string is `"`, and its number among the strings.
-const SELECTOR = /\{[^{}]*\}/g;
+// The next two apply to an outline, in which each string is `"`, and its number among the strings.
+const SELECTOR = /\{[^{}]*\}/;
 const STREAM_MATCHER = /[{,]\s*stream\s*(=~?)\s*"(\d+)/g;
-const SHIPPERS_LABEL = /\{(?:[^{}]*,)?\s*(?!stream\b|sender\b)\w+\s*[=!]/;
-const LEDGER_FILTER = /\b(?:stream|seq|sender)\s*[=!<>~]+\s*"?\d+/g;
-const FILTER = /[|!][=~]\s*(?:"|ip\b)|(?:\|[\s(]*|\b(?:and|or)\b[\s(]*)\w+\s*[=!<>]/;
 const NAME_OR_PREFIX = /^[\w-]*(?:\.[*+])?$/;
+/** These values of `stream` also select a pushed label, in any stream. */
+const OUTPUTS = ['stdout', 'stderr'];
 
 /** A warning without its example, which changes from page to page. @param {string} warning */
 export const kindOf = (warning) => warning.split(':')[0];
@@ -43,7 +42,21 @@ export function toConsole() {
   };
 }
 
-/** Finds the defaults of a call that its streams' settings contradict. */
+/**
+ * A stream or pattern with a time field that the query may select. An answer depends on it, so nothing is cached.
+ *
+ * @param {(path: string) => Promise<Uint8Array>} get
+ * @param {string} query
+ */
+export async function findTimedStream(get, query) {
+  /** @type {string[]} */
+  const strings = [];
+  const outline = query.replace(STRING_OR_COMMENT, (found) => (found.startsWith('#') ? ' ' : `"${strings.push(found.slice(1, -1)) - 1} `));
+  const settings = readSettings(await get('/api/v1/streams?consistency=linearizable'));
+  return firstTimed(settings, streamsOf(SELECTOR.exec(outline)?.[0] ?? '', strings));
+}
+
+/** Warns of a read by arrival in a stream that has a time field. */
 export class Defaults {
   #get;
   /** @type {Promise<Settings[]>} */
@@ -56,68 +69,18 @@ export class Defaults {
   }
 
   /**
-   * The warnings for a query that goes `byArrival`, or sees events `asStored`, only by default.
-   *
-   * @param {string} query
-   * @param {{ byArrival: boolean, asStored: boolean, isCount?: boolean }} defaults
-   */
-  async ofQuery(query, { byArrival, asStored, isCount = false }) {
-    /** @type {string[]} */
-    const strings = [];
-    const outline = query.replace(STRING_OR_COMMENT, (found) => (found.startsWith('#') ? ' ' : `"${strings.push(found.slice(1, -1)) - 1} `));
-    const streams = (outline.match(SELECTOR) ?? []).flatMap((selector) => streamsOf(selector, strings));
-    const stages = outline.replace(SELECTOR, '').replace(LEDGER_FILTER, '');
-    const readsLines = FILTER.test(stages) || (isCount && /\|\s*\w|\bbytes_/.test(stages));
-    const timed = byArrival && (await this.#having('time_field', streams));
-    const line = asStored && readsLines && (await this.#lineOf(outline, streams));
-    const warnings = [];
-    if (timed) {
-      warnings.push(`this call goes by arrival, but scribe search uses the time field of stream ${timed}. `
-        + "Pass by: 'time' to match the search, or by: 'arrival' to silence this warning");
-    }
-    if (line) {
-      warnings.push(`this query sees the stored JSON, but scribe search sees only ${line}. `
-        + "Pass view: 'line' to match the search, or view: 'stored' to silence this warning");
-    }
-    return warnings;
-  }
-
-  /**
    * The warnings for a read of a stream's events between two times.
    *
    * @param {string} stream
    */
   async ofRange(stream) {
-    if (!(await this.#having('time_field', [stream]))) return [];
-    return [`events() applies since and until to the arrival, but scribe search uses the time field of stream ${stream}. `
-      + "Call search() with by: 'time' to match it, or pass by: 'arrival' to silence this warning"];
-  }
-
-  /**
-   * Where the events of a query have their log line, if that is not the whole event.
-   *
-   * @param {string} outline
-   * @param {string[]} streams
-   */
-  async #lineOf(outline, streams) {
-    if (SHIPPERS_LABEL.test(outline)) return "the log line of entries from Loki's push";
-    const stream = await this.#having('line_field', streams);
-    return stream && `the line field of stream ${stream}`;
-  }
-
-  /**
-   * The first name or pattern that gives one of these streams the setting.
-   *
-   * @param {'time_field' | 'line_field'} setting
-   * @param {string[]} streams
-   */
-  async #having(setting, streams) {
-    if (streams.length > 0 && performance.now() >= this.#expiry) {
+    if (performance.now() >= this.#expiry) {
       this.#expiry = performance.now() + SETTINGS_KEPT_MS;
       this.#settings = this.#read();
     }
-    const settings = await this.#settings;
-    return streams.flatMap((each) => settingsOf(settings, each)).find((own) => own[setting])?.pattern;
+    if (!firstTimed(await this.#settings, [stream])) return [];
+    return [`events() applies since and until to the arrival, but scribe search uses the time field of stream ${stream}. `
+      + "Call search() with by: 'time' to match it, or pass by: 'arrival' to silence this warning"];
   }
 
   /**
@@ -127,8 +90,7 @@ export class Defaults {
    */
   async #read() {
     try {
-      const { settings } = readJson(await this.#get('/api/v1/streams?consistency=stale'));
-      return Array.isArray(settings) ? settings.filter((each) => typeof each?.pattern === 'string') : [];
+      return readSettings(await this.#get('/api/v1/streams?consistency=stale'));
     } catch (error) {
       if (!(error instanceof ScribeError)) throw error;
       // Each refusal would be another record in the audit log.
@@ -139,6 +101,24 @@ export class Defaults {
 }
 
 /**
+ * @param {Uint8Array} body
+ * @returns {Settings[]}
+ */
+function readSettings(body) {
+  const { settings } = readJson(body);
+  if (!Array.isArray(settings) || settings.some((each) => typeof each?.pattern !== 'string')) throw new ScribeError('the response has invalid settings of streams');
+  return settings;
+}
+
+/**
+ * The first name or pattern that gives one of these streams a time field.
+ *
+ * @param {Settings[]} settings
+ * @param {string[]} streams
+ */
+const firstTimed = (settings, streams) => streams.flatMap((each) => settingsOf(settings, each)).find((own) => own.time_field)?.pattern;
+
+/**
  * Names, and prefixes with `*`, that cover all streams of a selector. No regular expression of a query is run.
  *
  * @param {string} selector
@@ -147,8 +127,10 @@ export class Defaults {
 function streamsOf(selector, strings) {
   const matchers = [...selector.matchAll(STREAM_MATCHER)].map(([, operator, number]) => ({ operator, text: strings[Number(number)] }));
   const exact = matchers.find(({ operator }) => operator === '=');
-  if (exact) return [exact.text];
-  const choices = (matchers[0]?.text ?? '.*').split('|');
+  const text = (exact ?? matchers[0])?.text ?? '.*';
+  const choices = text.split('|');
+  if (text.includes('\\') || choices.some((choice) => OUTPUTS.includes(choice))) return ['*'];
+  if (exact) return [text];
   return choices.every((choice) => NAME_OR_PREFIX.test(choice)) ? choices.map((choice) => choice.replace(/\..$/, '*')) : ['*'];
 }
 

@@ -426,7 +426,9 @@ export class Client {
    * The events that match a LogQL log query, such as `{stream="audit"} | json | user="ann"`, for `for await`. Pages are
    * fetched as the loop needs them, from any member.
    *
-   * With `verify`, each event is proven to be in the ledger. That it matches, and that none is omitted, is not.
+   * With `verify`, each event is proven to be in the ledger. That it matches, and that none is omitted, is not. Only a range of
+   * arrivals is proven, so that is the default. If a stream has a time field, `since` and `until` then need `by`, or the loop throws
+   * a `TypeError`.
    *
    * @param {string} query
    * @param {SearchOptions} [options]
@@ -435,22 +437,22 @@ export class Client {
   search(query, { since, until, start, end, order, limit, timeField, timeZone, view, by, page, ...unknown } = {}) {
     refuse(unknown);
     const options = { since, until, start, end, order, limit, timeField, timeZone, view, by, page };
-    const get = this.#pages(order === 'desc' || by === 'time' ? GO_ON.anew : GO_ON.fromPosition);
-    return new Search(get, this.#verifier, query, options, { defaults: this.#defaults, onWarning: this.#onWarning });
+    const get = async (/** @type {string} */ path) => (await this.#call({ method: 'GET', path })).body;
+    return new Search({ get, pages: (howToGoOn) => this.#pages(howToGoOn) }, this.#verifier, query, options, this.#onWarning);
   }
 
   /**
    * The value of each group of a LogQL metric query, now or at `time`. Counts are not verified.
    *
    * @param {string} query Such as `sum by (verb) (count_over_time({stream="audit"} | json [24h]))`.
-   * @param {{ time?: Time } & Reading} [options] A window of arrivals includes its end, and one of own times its start instead.
+   * @param {{ time?: Time } & Reading} [options] A window includes its start; with `by: 'arrival'`, its end instead.
    * @returns {Promise<Results<Count>>}
    */
   async count(query, { time, view, by, timeField, timeZone, ...unknown } = {}) {
     refuse(unknown);
     const reading = { view, by, timeField, timeZone };
     const counts = await readCounts((path) => this.#call({ method: 'GET', path }), query, { time: windowEnd(time, reading), ...reading });
-    return this.#advised(counts, query, reading);
+    return this.#advised(counts);
   }
 
   /**
@@ -464,20 +466,16 @@ export class Client {
     refuse(unknown);
     const reading = { view, by, timeField, timeZone };
     const series = await readSeries((path) => this.#call({ method: 'GET', path }), query, { since, until, step, ...reading });
-    return this.#advised(series, query, reading);
+    return this.#advised(series);
   }
 
   /**
-   * Adds the warnings about a count's defaults to the server's, and passes all of them on.
+   * Passes the warnings of a count on.
    *
    * @template T
    * @param {Results<T>} results
-   * @param {string} query
-   * @param {Reading} reading
    */
-  async #advised(results, query, { by, view, timeField }) {
-    const defaults = { byArrival: by === undefined && !timeField, asStored: view === undefined, isCount: true };
-    results.warnings.unshift(...(await this.#defaults.ofQuery(query, defaults)));
+  #advised(results) {
     for (const warning of results.warnings) this.#onWarning(warning);
     return results;
   }

@@ -1,13 +1,11 @@
 /**
  * Counts events by a LogQL metric query, through Loki's `query` and `query_range`. Counts are never verified.
  *
- * These routes have other defaults than a search, so `view` and `by` are always sent.
- *
  * @module
  */
 
 import { ScribeError } from './errors.js';
-import { checkReading, hasOwnTimes, readWarnings } from './logql.js';
+import { checkReading, readWarnings } from './logql.js';
 import { readJson, withQuery } from './records.js';
 import { durationMs, formatJustBefore, formatTime, toMs } from './times.js';
 
@@ -35,12 +33,12 @@ import { durationMs, formatJustBefore, formatTime, toMs } from './times.js';
 
 /**
  * Own times are often whole seconds, and an event at midnight belongs to the day that begins then. So their window excludes its
- * end, as in `scribe search`. A window of arrivals includes it, as in Loki.
+ * end, as in `scribe search`. With `by: 'arrival'` it includes it, as in Loki.
  *
  * @param {Time | undefined} time
  * @param {Reading} reading
  */
-export const windowEnd = (time, reading) => (time === undefined ? undefined : (hasOwnTimes(reading) ? formatJustBefore : formatTime)(time));
+export const windowEnd = (time, reading) => (time === undefined ? undefined : (reading.by === 'arrival' ? formatTime : formatJustBefore)(time));
 
 /**
  * @param {Get} get
@@ -98,7 +96,7 @@ async function readResult(get, route, query, reading, times) {
   if (typeof query !== 'string') throw new TypeError('the query must be LogQL text such as count_over_time({stream="audit"} [1h])');
   checkReading(reading);
   const field = { time_field: reading.timeField || undefined, time_zone: reading.timeZone || undefined };
-  const parameters = { query, ...times, view: reading.view ?? 'stored', by: hasOwnTimes(reading) ? 'time' : 'arrival', ...field };
+  const parameters = { query, ...times, view: reading.view ?? 'line', by: reading.by ?? 'time', ...field };
   const document = readJson((await get(withQuery(`/api/loki/api/v1/${route}`, parameters))).body);
   const { resultType, result } = Object(document.data);
   if (resultType === 'streams') throw new TypeError('this query selects events: pass it to search(), or count with count_over_time(QUERY [1h])');

@@ -23,17 +23,16 @@ export function quote(text) {
 }
 
 /**
- * @typedef {'stored' | 'line'} View What a query sees of an entry of a Loki push: the stored event, or the pushed line with its
+ * @typedef {'stored' | 'line'} View What a query sees of a wrapped or pushed entry: the stored event, or its log line with
  *   labels and metadata.
  */
 
 /** @typedef {'arrival' | 'time'} By What times apply to: when an event arrived, or its own time, in the time field of its stream. */
 
 /**
- * @typedef {object} Reading How a search or a count reads events. `by: 'time'` and `view: 'line'` give the answer of `scribe search`.
- *   Where a stream's settings make a default differ from that, there is a warning.
- * @property {By} [by] `arrival` unless set.
- * @property {View} [view] `stored` unless set. Values are always the stored bytes.
+ * @typedef {object} Reading How a search or a count reads events. The defaults give the answer of `scribe search`.
+ * @property {By} [by] `time` unless set. A search with `start`, `end`, `timeField` or `verify` keeps the order of arrival unless set.
+ * @property {View} [view] `line` unless set. Values are always the stored bytes.
  * @property {string} [timeField] The path of a JSON field that times apply to instead.
  * @property {string} [timeZone] The zone of that field's times that name none, such as `Europe/Berlin`.
  */
@@ -49,9 +48,6 @@ export function checkReading({ by, view, timeField, timeZone }) {
   if (timeZone && !timeField) throw new TypeError('timeZone needs timeField');
   if (timeField && by === 'arrival') throw new TypeError('by: "arrival" cannot be combined with timeField');
 }
-
-/** Whether times apply to a time within the events. @param {Reading} reading */
-export const hasOwnTimes = ({ by, timeField }) => by === 'time' || Boolean(timeField);
 
 /**
  * The server's warnings in a page or a count.

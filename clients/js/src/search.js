@@ -5,14 +5,13 @@
  * @module
  */
 
-import { kindOf } from './advice.js';
-import { ScribeError } from './errors.js';
-import { checkReading, hasOwnTimes, readWarnings } from './logql.js';
+import { findTimedStream, kindOf } from './advice.js';
+import { GO_ON, ScribeError } from './errors.js';
+import { checkReading, readWarnings } from './logql.js';
 import { isUnsigned, readJson, readRecord, withQuery, withSender } from './records.js';
 import { formatTime, toMs } from './times.js';
 
-/** @import { Defaults } from './advice.js' */
-/** @import { Reading } from './logql.js' */
+/** @import { By, Reading } from './logql.js' */
 /** @import { Record } from './records.js' */
 /** @import { Get } from './stream-reads.js' */
 /** @import { Time } from './times.js' */
@@ -31,6 +30,12 @@ import { formatTime, toMs } from './times.js';
  * @property {number} [page] How many events are asked for at a time; 1,000 unless set.
  */
 
+/**
+ * @typedef {object} Requests
+ * @property {(path: string) => Promise<Uint8Array>} get One request.
+ * @property {(howToGoOn: string) => Get} pages Begins the requests of one range.
+ */
+
 /** Each page can have a warning with another example. */
 const WARNINGS_MAX = 10;
 
@@ -40,16 +45,18 @@ export class Search {
   withoutTime = 0;
   /** The advice so far, such as a field that the query may have misspelled. `onWarning` gets it, too. @type {string[]} */
   warnings = [];
+  #requests;
+  /** @type {Get | undefined} Set once the clock is chosen. */
   #get;
   #verifier;
   #query;
   #order;
   #timeField;
   #reading;
-  #isByTime;
-  #hasOwnTimes;
-  /** The warnings about this search's defaults. */
-  #ofDefaults;
+  #by;
+  #hasPositions;
+  /** @type {string[]} */
+  #clockWarnings = [];
   #onWarning;
   #page;
   /** Relative times are fixed once, so that all pages have the same range. */
@@ -67,38 +74,44 @@ export class Search {
   #events = [];
 
   /**
-   * @param {Get} get
+   * @param {Requests} requests
    * @param {Verifier | undefined} verifier
    * @param {string} query
    * @param {SearchOptions} options
-   * @param {{ defaults: Defaults, onWarning: (warning: string) => void }} advice
+   * @param {(warning: string) => void} onWarning
    */
-  constructor(get, verifier, query, { since, until, start = 0, end, order = 'asc', limit = Infinity, page = 1_000, ...reading }, { defaults, onWarning }) {
+  constructor(requests, verifier, query, { since, until, start, end, order = 'asc', limit = Infinity, page = 1_000, ...reading }, onWarning) {
     if (typeof query !== 'string') throw new TypeError('the query must be LogQL text such as {stream="audit"} |= "ann"');
-    if (![start, end ?? 0].every(isUnsigned)) throw new TypeError('start and end are positions: for times, use since and until');
+    if (![start ?? 0, end ?? 0].every(isUnsigned)) throw new TypeError('start and end are positions: for times, use since and until');
     if (order !== 'asc' && order !== 'desc') throw new TypeError(`order must be "asc" or "desc", not ${order}`);
     if (limit !== Infinity && !isUnsigned(limit)) throw new TypeError(`limit must be a number of events, not ${limit}`);
     if (!isUnsigned(page) || page === 0) throw new TypeError(`page must be at least 1, not ${page}`);
     checkReading(reading);
     const { by, view, timeField, timeZone } = reading;
-    this.#get = get;
+    this.#requests = requests;
     this.#verifier = verifier;
     this.#query = query;
     this.#order = order;
     this.#timeField = timeField || undefined;
-    this.#reading = { view: view === 'stored' ? undefined : view, by: by === 'time' ? by : undefined, time_zone: timeZone || undefined };
-    this.#isByTime = by === 'time';
-    this.#hasOwnTimes = hasOwnTimes(reading);
-    const byArrival = (since ?? until) !== undefined && by === undefined && !timeField;
-    this.#ofDefaults = () => defaults.ofQuery(query, { byArrival, asStored: view === undefined });
+    this.#reading = { view: view ?? 'line', time_zone: timeZone || undefined };
+    this.#by = by;
+    this.#hasPositions = (start ?? end) !== undefined;
     this.#onWarning = onWarning;
     this.#page = page;
-    this.#start = start;
+    this.#start = start ?? 0;
     this.#end = end ?? Infinity;
     this.#wanted = limit;
-    const [from, to] = [since, until].map((time) => (time === undefined ? undefined : formatTime(this.#hasOwnTimes ? time : new Date(toMs(time)))));
+    const [from, to] = [since, until].map((time) => (time === undefined ? undefined : formatTime(time)));
     this.#times = { since: from, until: to };
-    if (!this.#hasOwnTimes) this.#arrivalMs = [from ? toMs(from) : -Infinity, to ? toMs(to) : Infinity];
+  }
+
+  get #isByTime() {
+    return this.#by === 'time';
+  }
+
+  /** Whether times apply to a time within the events. */
+  get #hasOwnTimes() {
+    return this.#isByTime || Boolean(this.#timeField);
   }
 
   /** @returns {AsyncGenerator<Record, void, undefined>} */
@@ -111,7 +124,40 @@ export class Search {
     }
   }
 
+  /**
+   * Streams without a time field give the same answer by arrival, whose pages cost less.
+   *
+   * @returns {Promise<By>}
+   */
+  async #chooseClock() {
+    const keepsArrival = this.#verifier || this.#hasPositions;
+    if (this.#timeField || (keepsArrival && (this.#times.since ?? this.#times.until) === undefined)) return 'arrival';
+    const stream = await findTimedStream(this.#requests.get, this.#query);
+    if (stream === undefined) return 'arrival';
+    if (this.#verifier) {
+      throw new TypeError(`stream ${stream} has a time field, but verify proves only a range of arrivals: `
+        + "pass by: 'time' to apply since and until to that field, or by: 'arrival' for a proven range");
+    }
+    if (!keepsArrival) return 'time';
+    this.#clockWarnings = [`this call goes by arrival because it has start or end, but scribe search uses the time field of stream ${stream}. `
+      + "Pass by: 'time' to match the search, or by: 'arrival' to silence this warning"];
+    return 'arrival';
+  }
+
+  /** Settles the clock and the range, and returns what reads the pages. */
+  async #begin() {
+    this.#by ??= await this.#chooseClock();
+    if (!this.#hasOwnTimes) {
+      // Arrivals are whole milliseconds.
+      const [since, until] = [this.#times.since, this.#times.until].map((time) => time && formatTime(new Date(toMs(time))));
+      this.#times = { since, until };
+      this.#arrivalMs = [since ? toMs(since) : -Infinity, until ? toMs(until) : Infinity];
+    }
+    return this.#requests.pages(this.#order === 'desc' || this.#isByTime ? GO_ON.anew : GO_ON.fromPosition);
+  }
+
   async #readPage() {
+    this.#get ??= await this.#begin();
     const limit = Math.min(this.#page, this.#wanted);
     const document = readJson((await this.#get(this.#path(limit))).body);
     const { records, next, end: last } = document;
@@ -127,7 +173,7 @@ export class Search {
       throw new ScribeError(`a search of positions ${this.#start} to ${this.#end} cannot resume at ${start} to ${end}`);
     }
     await this.#verifier?.checkRecords(events, this.#areAskedFor(events, next));
-    if (this.#isFirstPage) warnings.unshift(...(await this.#ofDefaults()));
+    if (this.#isFirstPage) warnings.unshift(...this.#clockWarnings);
     this.#events = (this.#verifier ? events : events.map(withSender)).reverse();
     this.withoutTime += withoutTime;
     const kinds = this.warnings.map(kindOf);
@@ -146,7 +192,7 @@ export class Search {
     const to = Number.isFinite(this.#end) ? this.#end : undefined;
     // The server takes a request with both `from` and `to` for a later page, which gets no advice.
     const from = this.#isFirstPage && this.#start === 0 && to !== undefined ? undefined : this.#start;
-    const range = { from, to, cursor: this.#cursor, ...times, time_field: this.#timeField };
+    const range = { from, to, cursor: this.#cursor, ...times, time_field: this.#timeField, by: this.#isByTime ? 'time' : undefined };
     return withQuery('/api/v1/records', { query: this.#query, ...range, ...this.#reading, order: this.#order, limit, consistency: 'linearizable' });
   }
 

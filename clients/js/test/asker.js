@@ -1,5 +1,5 @@
 // Asks the questions of tests/e2e/logql/ways.py: a list of them in, a list of replies out.
-// Usage: node asker.js URL client|steps|defaults|stored|dashboard
+// Usage: node asker.js URL client|steps|dashboard
 
 import { execFileSync } from 'node:child_process';
 import { json } from 'node:stream/consumers';
@@ -14,17 +14,16 @@ const questions = (await json(process.stdin)).map(({ query, is_metric: isMetric,
 async function askClient({ query, isMetric, since, until }) {
   if (way === 'steps' && !isMetric) return null;
   const [ledger, said] = [new Client(url), []];
-  const options = { defaults: {}, stored: { by: 'time' } }[way] ?? { by: 'time', view: 'line' };
   console.warn = (text) => said.push(text);
   try {
     if (way === 'steps') {
-      const series = await ledger.countRange(query, { since, until, step: `${until - since}ms`, ...options });
+      const series = await ledger.countRange(query, { since, until, step: `${until - since}ms` });
       const last = ({ labels, samples }) => samples.filter(([at]) => at.getTime() === until.getTime()).map(([, value]) => [labels, `${value}`]);
       return { groups: series.flatMap(last), said };
     }
-    if (isMetric) return { groups: (await ledger.count(query, { time: until, ...options })).map(({ labels, value }) => [labels, `${value}`]), said };
+    if (isMetric) return { groups: (await ledger.count(query, { time: until })).map(({ labels, value }) => [labels, `${value}`]), said };
     const events = [];
-    for await (const { seq } of ledger.search(query, { since, until, page: 7, ...options })) events.push(seq);
+    for await (const { seq } of ledger.search(query, { since, until, page: 7 })) events.push(seq);
     return { events, said };
   } catch (error) {
     if (!(error instanceof ServerError || error instanceof TypeError)) throw error;

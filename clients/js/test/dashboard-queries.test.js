@@ -27,7 +27,7 @@ const including = ({ name, value }) => `${filterNameOf(name)}=${value}`;
 
 async function assertFinds(search, seqs, settings = []) {
   const { query, view } = compile({ q: '', ...search }, { settings });
-  assert.deepEqual((await all(ledger.search(query, { view }))).map(({ seq }) => seq), seqs, query);
+  assert.deepEqual((await all(ledger.search(query, { view, by: 'arrival' }))).map(({ seq }) => seq), seqs, query);
 }
 
 const attribute = (key, value) => ({ key, value });
@@ -142,7 +142,7 @@ test('a wrapped event has the line that the server sees, and a filter by any of 
 /** Checks that the filters and the top values of a column agree with its cells, in both views. */
 async function assertSelectsWhatItShows(stream, column, expected, settings = []) {
   findLinesBy(settings);
-  const records = await all(ledger.search(toLogQl('', stream)));
+  const records = await all(ledger.search(toLogQl('', stream), { by: 'arrival' }));
   const cells = records.map(({ text }) => new Content(previewOf(text, stream)).values(column).join());
   assert.deepEqual(cells, expected, column);
   const name = filterNameOf(column);

@@ -5,7 +5,7 @@ import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 
-import { Client, quote, ServerError, VerificationError } from '../src/node.js';
+import { Client, quote, ScribeError, ServerError, VerificationError } from '../src/node.js';
 import { formatJustBefore, formatTime, toMs } from '../src/times.js';
 import { all, startNode, temporary } from './nodes.js';
 import { startProxy } from './proxy.js';
@@ -99,16 +99,18 @@ test('counts by group and over time', async (t) => {
   await assert.rejects(ledger.countRange(selector), /search\(\)/);
 });
 
-test('searches and counts share a view, and go by arrival', async () => {
+test('searches and counts share a view and a clock', async () => {
   const [ledger, stream] = [new Client(node.url, { onWarning() {} }), randomUUID()];
   await setTimeField(node.url, stream, 'time');
   await push(node.url, stream, { app: 'api' }, [[Date.UTC(2020, 0), '{"user":"ann"}']]);
-  for (const [stages, finding] of [['|= "api"', undefined], ['| json | user="ann"', 'line']]) {
+  const clocks = [{ since: '2019-12-31T23:30Z', until: '2020-01-01T00:30Z' }, { since: '1h', by: 'arrival' }];
+  for (const [stages, finding] of [['|= "api"', 'stored'], ['| json | user="ann"', undefined]]) {
     const query = `{stream="${stream}", app="api"} ${stages}`;
     const metric = `sum(count_over_time(${query} [1h]))`;
-    for (const view of [undefined, 'line']) {
-      const answers = [all(ledger.search(query, { since: '1h', view })), ledger.count(metric, { view }), ledger.countRange(metric, { step: '7m', view })];
-      assert.deepEqual((await Promise.all(answers)).map(({ length }) => length), view === finding ? [1, 1, 1] : [0, 0, 0], `${stages} in ${view}`);
+    for (const options of clocks.flatMap((clock) => [clock, { ...clock, view: 'stored' }])) {
+      const { view, by, until: time } = options;
+      const answers = [all(ledger.search(query, options)), ledger.count(metric, { time, view, by }), ledger.countRange(metric, { step: '7m', ...options })];
+      assert.deepEqual((await Promise.all(answers)).map(({ length }) => length), view === finding ? [1, 1, 1] : [0, 0, 0], `${stages} in ${view} by ${by}`);
     }
   }
 });
@@ -156,8 +158,8 @@ for (const verify of [false, true]) {
     assert.deepEqual(await found({ order: 'desc' }), [0, 6, 3, 4, 1]);
     for (const options of [{ limit: 3 }, { start: first + 1, end: first + 6 }]) assert.deepEqual(await found(options), [1, 4, 3]);
     const count = `sum(count_over_time(${selector} [1d]))`;
-    for (const options of [{ by: 'time' }, { timeField: 'at' }]) assert.deepEqual(await ledger.count(count, { time: at(24), ...options }), [{ labels: {}, value: 5 }]);
-    const [{ samples }] = await ledger.countRange(count, { since: at(0), until: at(48), step: '1d', by: 'time' });
+    for (const options of [{}, { by: 'time' }, { timeField: 'at' }]) assert.deepEqual(await ledger.count(count, { time: at(24), ...options }), [{ labels: {}, value: 5 }]);
+    const [{ samples }] = await ledger.countRange(count, { since: at(0), until: at(48), step: '1d' });
     assert.deepEqual(samples, [[at(0), 1], [at(24), 5], [at(48), 1]]);
     for (const events of [ledger.search(selector), ledger.events(stream)]) assert.equal((await all(events)).length, 7);
     assert.deepEqual(warned, []);
@@ -168,8 +170,21 @@ for (const verify of [false, true]) {
       (options) => ledger.count(count, { time: at(24), ...options }),
       (options) => ledger.countRange(count, { ...day, ...options }),
     ]) {
-      assert.deepEqual([await call({}), await call({ by: 'arrival' })], [[], []]);
-      assert.deepEqual(warned.splice(0).map((warning) => warning.includes(`time field of stream ${stream}`)), [true]);
+      assert.deepEqual([await call({ by: 'arrival' }), warned], [[], []]);
+    }
+    const wasWarned = () => assert.deepEqual(warned.splice(0).map((warning) => warning.includes(`time field of stream ${stream}`)), [true]);
+    assert.deepEqual(await all(ledger.events(stream, day)), []);
+    wasWarned();
+
+    const byDefault = async (options) => (await all(ledger.search(selector, { page: 2, ...options }))).map(({ seq }) => seq - first);
+    const arrived = [0, 1, 2, 3, 4, 5, 6];
+    for (const options of [{ start: 0 }, { end: first + 7 }, { timeField: 'at' }]) assert.deepEqual(await byDefault(options), arrived);
+    assert.deepEqual(await byDefault(), verify ? arrived : [5, 1, 4, 3, 6, 0, 2]);
+    if (verify) {
+      for (const period of [{ since: at(0) }, { until: at(0) }, { ...day, start: 0 }]) await assert.rejects(byDefault(period), /has a time field/);
+    } else {
+      assert.deepEqual([await byDefault(day), await byDefault({ ...day, start: 0 })], [[1, 4, 3, 6, 0], []]);
+      wasWarned();
     }
     await assert.rejects(all(ledger.events(stream, { by: 'time' })), /search\(\)/);
   });
@@ -188,34 +203,40 @@ test('a changed page by time is refused', async (t) => {
   assert.equal((await all(search)).map(({ text }) => text).join(''), 'abcd');
 });
 
-test('only the settings of the selected streams give warnings', async (t) => {
-  const { ledger, stream } = await connect(t, false);
+test('only the time fields of the selected streams count', async (t) => {
+  const { ledger, stream } = await connect(t);
   await setStream(node.url, `${stream}-*`, { time_field: 'at', line_field: 'log' });
   await setStream(node.url, `${stream}-plain`, { columns: ['user'] });
-  for (const [query, expected] of [
-    ['{stream="S-a"} | json', ['time']],
-    ['{stream="S-a"} | sender!="ann"', ['time']],
-    ['# not {stream="S"}\n{stream=`S-a`} |= "GET"', ['time', 'line']],
-    ['{stream=~"S|S-a"} | json | status>=500', ['time', 'line']],
-    ['{stream=~"S.*"}', ['time']],
-    ['{stream=~"(S)-a"}', ['time']],
-    ['{stream=~"S|S-plain"} |= "GET"', []],
-    ['{stream="S-plain"} |= `{stream="S-a"}`', []],
-  ]) {
-    const search = ledger.search(query.replaceAll('S', stream), { since: '1h' });
-    assert.deepEqual(await all(search), []);
-    assert.deepEqual(['time', 'line'].filter((kind) => search.warnings.join().includes(`${kind} field of`)), expected, query);
-  }
+  const search = (query) => all(ledger.search(query.replaceAll('S', stream), { since: '1h' }));
+  for (const query of [
+    '{stream="S-a"} | json',
+    '# not {stream="S"}\n{stream=`S-a`} |= "GET"',
+    '{stream=~"S|S-a"} | json | status>=500',
+    '{stream=~"S.*"}',
+    '{stream=~"(S)-a"}',
+    '{stream="S\\x2da"}',
+    '{stream="stderr"}',
+    '{app="api"}',
+  ]) await assert.rejects(search(query), /has a time field/, query);
+  for (const query of ['{stream=~"S|S-plain"} |= "GET"', '{stream="S-plain"} |= `{stream="S-a"}`']) assert.deepEqual(await search(query), []);
 });
 
-test('unreadable settings cost only the warning', async (t) => {
+test('a new time field applies to the next search', async (t) => {
+  const { ledger, stream, selector } = await connect(t, false);
+  await ledger.append(stream, ['{"at":"2020-03-01T12:00:00Z"}']);
+  assert.deepEqual(await all(ledger.search(selector, { until: '2020-03-02' })), []);
+  await setTimeField(node.url, stream, 'at');
+  assert.equal((await all(ledger.search(selector, { until: '2020-03-02' }))).length, 1);
+});
+
+test('unreadable settings fail only a search', async (t) => {
   const asked = [];
   const change = (path, text) => (path.startsWith('/api/v1/streams') && asked.push(path) ? '<html>' : text);
   const [ledger, stream] = [new Client(await startProxy(t, () => node.url, { change })), randomUUID()];
   await ledger.append(stream, ['a']);
-  const count = () => ledger.count(`sum(count_over_time({stream="${stream}"} [1h]))`);
-  assert.deepEqual([await count(), await count()].flat().map(({ value }) => value), [1, 1]);
-  assert.equal(asked.length, 1);
+  const read = async () => (await all(ledger.events(stream, { since: '1h' }))).length;
+  assert.deepEqual([await read(), await read(), asked.length], [1, 1, 1]);
+  await assert.rejects(all(ledger.search(`{stream="${stream}"}`)), ScribeError);
 });
 
 test('a count need not be finite', async () => {

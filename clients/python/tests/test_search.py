@@ -40,8 +40,8 @@ def _send(method: str, url: str, document: object) -> None:
 
 
 @pytest.mark.filterwarnings("ignore::scribe_ledger.QueryWarning")
-def test_searches_and_counts_share_a_view_and_go_by_arrival(connect: Connect, node: Node, stream: str) -> None:
-    ledger = connect(node.url, verify=True)
+def test_searches_and_counts_share_a_view_and_a_clock(connect: Connect, node: Node, stream: str) -> None:
+    ledger = connect(node.url)
     entries = {"stream": {"app": "api"}, "values": [["1600000000000000000", '{"user":"ann"}']]}
     _send("PUT", f"{node.url}/api/v1/streams/{stream}", {"time_field": "time"})
     _send("POST", f"{node.url}/api/v1/events/{stream}/loki/api/v1/push", {"streams": [entries]})
@@ -49,15 +49,16 @@ def test_searches_and_counts_share_a_view_and_go_by_arrival(connect: Connect, no
     def matches(stages: str, **options: Any) -> List[int]:
         query = f'{{stream="{stream}", app="api"}} {stages}'
         metric = f"sum(count_over_time({query} [1h]))"
-        events = list(ledger.search(query, since="1h", **options))
+        since, until = ("1h", None) if "by" in options else ("2020-09-13T12:00Z", "2020-09-13T13:00Z")
         return [
-            len(events),
-            len(ledger.count(metric, **options)),
-            len(ledger.count_range(metric, step="7m", **options)),
+            len(list(ledger.search(query, since=since, until=until, **options))),
+            len(ledger.count(metric, time=until, **options)),
+            len(ledger.count_range(metric, since=since, until=until, step="7m", **options)),
         ]
 
-    assert matches('|= "api"') == matches('| json | user="ann"', view="line") == [1, 1, 1]
-    assert matches('|= "api"', view="line") == matches('| json | user="ann"') == [0, 0, 0]
+    for clock in [{}, {"by": "arrival"}]:
+        assert matches('|= "api"', view="stored", **clock) == matches('| json | user="ann"', **clock) == [1, 1, 1]
+        assert matches('|= "api"', **clock) == matches('| json | user="ann"', view="stored", **clock) == [0, 0, 0]
 
 
 def test_a_search_takes_a_time_zone_and_keeps_warnings(connect: Connect, node: Node, stream: str) -> None:
@@ -110,9 +111,9 @@ def test_a_past_day_is_found_by_own_times(connect: Connect, node: Node, stream: 
     assert found() == found(time_field="at") == found(order="desc")[::-1] == [1, 4, 3, 6, 0]
     assert (found(limit=3), found(start=first + 1, end=first + 6)) == ([1, 4, 3], [1, 4, 3])
     count = f"sum(count_over_time({selector} [1d]))"
-    assert ledger.count(count, time=midnight + day, by="time") == [Count({}, 5)]
+    assert ledger.count(count, time=midnight + day) == [Count({}, 5)]
     assert ledger.count(count, time=midnight + day, time_field="at") == [Count({}, 5)]
-    (series,) = ledger.count_range(count, since=midnight, until=midnight + 2 * day, step="1d", by="time")
+    (series,) = ledger.count_range(count, since=midnight, until=midnight + 2 * day, step="1d")
     assert series.samples == [(midnight, 1), (midnight + day, 5), (midnight + 2 * day, 1)]
 
     by_arrival: List[Callable[..., Any]] = [
@@ -122,36 +123,60 @@ def test_a_past_day_is_found_by_own_times(connect: Connect, node: Node, stream: 
         lambda **options: ledger.count_range(count, since="2020-03-01", until="2020-03-02", **options),
     ]
     for call in by_arrival:
-        with pytest.warns(QueryWarning, match=f"time field of stream {stream}"):
-            assert call() == []
         assert call(by="arrival") == []
-    assert len(list(ledger.search(selector))) == len(list(ledger.events(stream))) == len(hours)
+    with pytest.warns(QueryWarning, match=f"time field of stream {stream}"):
+        assert list(ledger.events(stream, until="2020-03-02")) == []
+
+    def by_default(**options: Any) -> List[int]:
+        return [event.seq - first for event in ledger.search(selector, page=2, **options)]
+
+    arrived = list(range(len(hours)))
+    assert by_default(start=0) == by_default(end=first + len(hours)) == by_default(time_field="at") == arrived
+    if verify:
+        assert by_default() == arrived
+        periods: List[Dict[str, Any]] = [{"since": midnight}, {"until": midnight}, {"since": midnight, "start": 0}]
+        for period in periods:
+            with pytest.raises(ValueError, match=f"stream {stream} has a time field"):
+                by_default(**period)
+    else:
+        assert by_default() == [5, 1, 4, 3, 6, 0, 2]
+        assert by_default(since=midnight, until=midnight + day) == found()
+        with pytest.warns(QueryWarning, match=f"time field of stream {stream}"):
+            assert by_default(start=0, until="2020-03-02") == []
     with pytest.raises(ValueError, match="search"):
         ledger.events(stream, by="time")  # type: ignore[arg-type]
 
 
-@pytest.mark.filterwarnings("ignore::scribe_ledger.QueryWarning")
-def test_only_the_settings_of_the_selected_streams_give_warnings(connect: Connect, node: Node, stream: str) -> None:
-    ledger = connect(node.url)
+def test_only_the_time_fields_of_the_selected_streams_count(connect: Connect, node: Node, stream: str) -> None:
+    ledger = connect(node.url, verify=True)
     _send("PUT", f"{node.url}/api/v1/streams/{stream}-*", {"time_field": "at", "line_field": "log"})
     _send("PUT", f"{node.url}/api/v1/streams/{stream}-plain", {"columns": ["user"]})
-    for query, expected in [
-        ('{stream="S-a"} | json', ["time"]),
-        ('{stream="S-a"} | sender!="ann"', ["time"]),
-        ('# not {stream="S"}\n{stream=`S-a`} |= "GET"', ["time", "line"]),
-        ('{stream=~"S|S-a"} | json | status>=500', ["time", "line"]),
-        ('{stream=~"S.*"}', ["time"]),
-        ('{stream=~"(S)-a"}', ["time"]),
-        ('{stream=~"S|S-plain"} |= "GET"', []),
-        ('{stream="S-plain"} |= `{stream="S-a"}`', []),
+    for query in [
+        '{stream="S-a"} | json',
+        '# not {stream="S"}\n{stream=`S-a`} |= "GET"',
+        '{stream=~"S|S-a"} | json | status>=500',
+        '{stream=~"S.*"}',
+        '{stream=~"(S)-a"}',
+        '{stream="S\\x2da"}',
+        '{stream="stderr"}',
+        '{app="api"}',
     ]:
-        search = ledger.search(query.replace("S", stream), since="1h")
-        assert list(search) == []
-        assert [kind for kind in ("time", "line") if f"{kind} field of" in str(search.warnings)] == expected, query
+        with pytest.raises(ValueError, match="has a time field"):
+            next(ledger.search(query.replace("S", stream), since="1h"))
+    for query in ['{stream=~"S|S-plain"} |= "GET"', '{stream="S-plain"} |= `{stream="S-a"}`']:
+        assert list(ledger.search(query.replace("S", stream), since="1h")) == []
+
+
+def test_a_new_time_field_applies_to_the_next_search(connect: Connect, node: Node, stream: str) -> None:
+    ledger, selector = connect(node.url), f'{{stream="{stream}"}}'
+    ledger.append(stream, ['{"at":"2020-03-01T12:00:00Z"}'])
+    assert list(ledger.search(selector, until="2020-03-02")) == []
+    _send("PUT", f"{node.url}/api/v1/streams/{stream}", {"time_field": "at"})
+    assert len(list(ledger.search(selector, until="2020-03-02"))) == 1
 
 
 @pytest.mark.parametrize(("status", "body"), [(403, b"{}"), (404, b""), (503, b""), (200, b'{"settings":[1]}')])
-def test_unreadable_settings_cost_only_the_warning(node: Node, stream: str, status: int, body: bytes) -> None:
+def test_unreadable_settings_fail_only_a_search(node: Node, stream: str, status: int, body: bytes) -> None:
     asked = []
 
     class WithoutSettings(BlockingTransport):
@@ -161,11 +186,15 @@ def test_unreadable_settings_cost_only_the_warning(node: Node, stream: str, stat
             asked.append(request.path)
             return Answer(status, {}, body)
 
-    ledger = AsyncClient(node.url, transport=WithoutSettings())
+    ledger = AsyncClient(node.url, transport=WithoutSettings(), timeout=1)
     run(ledger.append(stream, ["a"]))
-    for _ in range(2):
-        assert run(ledger.count(f'sum(count_over_time({{stream="{stream}"}} [1h]))')) == [Count({}, 1)]
-    assert len(asked) == 1
+
+    async def read() -> List[str]:
+        return [event.text async for event in ledger.events(stream, since="1h")]
+
+    assert (run(read()), run(read()), len(asked)) == (["a"], ["a"], 1)
+    with pytest.raises(ScribeError):
+        next(Search(ledger.search(f'{{stream="{stream}"}}')))
     run(ledger.close())
 
 

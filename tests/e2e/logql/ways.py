@@ -1,7 +1,7 @@
 """Asks each question in every way that the product offers. All give the server's answer and warnings, or say why not.
 
-A way that is told to follow the stream's settings has to give the same events or values, and just its warnings.
-A way that is left at other defaults has to give the same answer, or to name the option that would.
+A way that follows the stream's settings, as the clients do by default, has to give the same events or values, and
+just its warnings. A way that is left at other defaults has to give the same answer, or to name the option that would.
 """
 
 from __future__ import annotations
@@ -106,10 +106,8 @@ class Ways:
         yield "scribe verify --query", self.verify
         yield "scribe verify --query without --line-field, by default", self.verify_without_line_field
         if importlib.util.find_spec("cryptography"):
-            yield "Python", lambda question: self.python(question, AS_THE_SEARCH)
-            yield "Python's count_range", lambda question: self.python(question, AS_THE_SEARCH, in_steps=True)
-            yield "Python, by default", lambda question: self.python(question, {})
-            yield "Python, with its view by default", lambda question: self.python(question, {"by": "time"})
+            yield "Python", self.python
+            yield "Python's count_range", lambda question: self.python(question, in_steps=True)
         else:
             not_checked("the Python client's answers, without the package cryptography")
         if not shutil.which("node"):
@@ -117,8 +115,6 @@ class Ways:
             return
         yield "JavaScript", self.node("client")
         yield "JavaScript's countRange", self.node("steps")
-        yield "JavaScript, by default", self.node("defaults")
-        yield "JavaScript, with its view by default", self.node("stored")
         if shutil.which("chromium") and (ROOT / "clients/js/node_modules/playwright-core").exists():
             yield "the dashboard", self.node("dashboard")
         else:
@@ -215,7 +211,7 @@ class Ways:
         is_telling = ORDERS in question.stream and not question.warning
         return self.verify(question, without=("--line-field",)) if is_telling else None
 
-    def python(self, question: Question, options: dict[str, Any], in_steps: bool = False) -> Reply | None:
+    def python(self, question: Question, in_steps: bool = False) -> Reply | None:
         """What counts is what the program is told without asking."""
         from scribe_ledger import Client, ServerError
 
@@ -228,15 +224,15 @@ class Ways:
             try:
                 if in_steps:
                     step = f"{question.until - question.since}s"
-                    series = ledger.count_range(query, since=since, until=until, step=step, **options)
+                    series = ledger.count_range(query, since=since, until=until, step=step)
                     samples = ((each.labels, *sample) for each in series for sample in each.samples)
                     result = groups(
                         (labels, value) for labels, at, value in samples if at.timestamp() == question.until
                     )
                 elif question.is_metric:
-                    result = groups((each.labels, each.value) for each in ledger.count(query, time=until, **options))
+                    result = groups((each.labels, each.value) for each in ledger.count(query, time=until))
                 else:
-                    result = [event.seq for event in ledger.search(query, since=since, until=until, page=7, **options)]
+                    result = [event.seq for event in ledger.search(query, since=since, until=until, page=7)]
             except (ServerError, TypeError) as error:
                 return Reply(None, [str(error)])
         return Reply(result, [str(each.message) for each in issued])

@@ -1,7 +1,7 @@
 """Tells the caller why an answer may not be the one that was meant.
 
-The server makes the warnings about a query. This module passes them on, and adds those that only a client can know:
-its defaults are arrival and the stored event, where ``scribe search`` follows the settings of the stream.
+The server makes the warnings about a query. This module passes them on, and finds out whether the streams of a call
+have a time field.
 """
 
 from __future__ import annotations
@@ -28,13 +28,12 @@ _SETTINGS_KEPT_SECONDS = 10.0
 
 _STRING = r'"(?:[^"\\]|\\.)*"|`[^`]*`'
 _STRING_OR_COMMENT = re.compile(rf"{_STRING}|#.*")
-# The next five apply to an outline, in which each string is `"`, and its number among the strings.
+# The next two apply to an outline, in which each string is `"`, and its number among the strings.
 _SELECTOR = re.compile(r"\{[^{}]*\}")
 _STREAM_MATCHER = re.compile(r'[{,]\s*stream\s*(=~?)\s*"(\d+)')
-_SHIPPERS_LABEL = re.compile(r"\{(?:[^{}]*,)?\s*(?!stream\b|sender\b)\w+\s*[=!]")
-_LEDGER_FILTER = re.compile(r'\b(?:stream|seq|sender)\s*[=!<>~]+\s*"?\d+')
-_FILTER = re.compile(r'[|!][=~]\s*(?:"|ip\b)|(?:\|[\s(]*|\b(?:and|or)\b[\s(]*)\w+\s*[=!<>]')
 _NAME_OR_PREFIX = re.compile(r"([\w-]*)(\.[*+])?")
+#: These values of ``stream`` also select a pushed label, in any stream.
+_OUTPUTS = {"stdout", "stderr"}
 
 
 def check_choices(by: Optional[By], view: Optional[View], time_field: Optional[str], time_zone: Optional[str]) -> None:
@@ -73,71 +72,61 @@ def warn(texts: Iterable[str], category: Type[Warning] = QueryWarning) -> None:
         warnings.warn("".join(c if c.isprintable() else ascii(c)[1:-1] for c in text), category, level)
 
 
+async def find_timed_stream(get: Callable[[str], Awaitable[bytes]], query: str) -> Optional[str]:
+    """A stream or pattern with a time field that the query may select. It decides an answer, so nothing is cached."""
+    strings: List[str] = []
+
+    def numbered(found: re.Match[str]) -> str:
+        strings.append(found[0][1:-1])
+        return " " if found[0].startswith("#") else f'"{len(strings) - 1} '
+
+    selector = _SELECTOR.search(_STRING_OR_COMMENT.sub(numbered, query))
+    settings = _read_settings(await get("/api/v1/streams?consistency=linearizable"))
+    return _first_timed(settings, _streams_of(selector[0] if selector else "", strings))
+
+
 class Defaults:
-    """Finds the defaults of a call that its streams' settings contradict. ``get`` reads a path in one short attempt."""
+    """Warns of a read by arrival in a stream that has a time field. ``get`` reads a path in one short attempt."""
 
     def __init__(self, get: Callable[[str], Awaitable[bytes]]) -> None:
         self._get = get
         self._settings: _Settings = {}
         self._expiry = -float("inf")
 
-    async def of_query(self, query: str, *, by_arrival: bool, as_stored: bool, is_count: bool = False) -> List[str]:
-        """The warnings for a query that goes ``by_arrival``, or sees events ``as_stored``, only by default."""
-        strings: List[str] = []
-
-        def numbered(found: re.Match[str]) -> str:
-            strings.append(found[0][1:-1])
-            return " " if found[0].startswith("#") else f'"{len(strings) - 1} '
-
-        outline = _STRING_OR_COMMENT.sub(numbered, query)
-        streams = [each for selector in _SELECTOR.findall(outline) for each in _streams_of(selector, strings)]
-        stages = _LEDGER_FILTER.sub("", _SELECTOR.sub("", outline))
-        reads_lines = bool(_FILTER.search(stages)) or (is_count and bool(re.search(r"\|\s*\w|\bbytes_", stages)))
-        found = []
-        if by_arrival and (stream := await self._having("time_field", streams)):
-            found.append(
-                f"this call goes by arrival, but scribe search uses the time field of stream {stream}. "
-                'Pass by="time" to match the search, or by="arrival" to silence this warning'
-            )
-        if not (as_stored and reads_lines):
-            return found
-        if _SHIPPERS_LABEL.search(outline):
-            line = "the log line of entries from Loki's push"
-        elif stream := await self._having("line_field", streams):
-            line = f"the line field of stream {stream}"
-        else:
-            return found
-        advice = 'Pass view="line" to match the search, or view="stored" to silence this warning'
-        return [*found, f"this query sees the stored JSON, but scribe search sees only {line}. {advice}"]
-
     async def of_range(self, stream: str) -> List[str]:
         """The warnings for a read of a stream's events between two times."""
-        if not await self._having("time_field", [stream]):
+        if monotonic() >= self._expiry:
+            await self._refresh()
+        if not _first_timed(self._settings, [stream]):
             return []
         return [
             f"events() applies since and until to the arrival, but scribe search uses the time field of stream {stream}"
             '. Call search() with by="time" to match it, or pass by="arrival" to silence this warning'
         ]
 
-    async def _having(self, setting: str, streams: List[str]) -> Optional[str]:
-        """The first name or pattern that gives one of these streams the setting."""
-        if streams and monotonic() >= self._expiry:
-            await self._refresh()
-        settings = self._settings
-        return next((name for each in streams for name, own in _settings_of(settings, each) if own.get(setting)), None)
-
     async def _refresh(self) -> None:
         """A server that cannot tell costs only the warnings."""
         expiry = monotonic() + _SETTINGS_KEPT_SECONDS
         try:
-            listed = read_json(await self._get("/api/v1/streams?consistency=stale"))["settings"]
-            self._settings = {str(each["pattern"]): dict(each) for each in listed}
+            self._settings = _read_settings(await self._get("/api/v1/streams?consistency=stale"))
         except ServerError as error:
             # Each refusal would be another record in the audit log.
             expiry = float("inf") if error.status == 403 else expiry
-        except (ScribeError, KeyError, TypeError, ValueError):
+        except ScribeError:
             pass
         self._expiry = expiry
+
+
+def _read_settings(body: bytes) -> _Settings:
+    try:
+        return {str(each["pattern"]): dict(each) for each in read_json(body)["settings"]}
+    except (KeyError, TypeError, ValueError) as error:
+        raise ScribeError(f"the response has invalid settings of streams: {error!r}") from error
+
+
+def _first_timed(settings: _Settings, streams: List[str]) -> Optional[str]:
+    """The first name or pattern that gives one of these streams a time field."""
+    return next((name for each in streams for name, own in _settings_of(settings, each) if own.get("time_field")), None)
 
 
 def _streams_of(selector: str, strings: List[str]) -> List[str]:
@@ -146,6 +135,8 @@ def _streams_of(selector: str, strings: List[str]) -> List[str]:
     if not matchers:
         return ["*"]
     operator, text = matchers[0]
+    if "\\" in text or _OUTPUTS.intersection(text.split("|")):
+        return ["*"]
     if operator == "=":
         return [text]
     choices = [_NAME_OR_PREFIX.fullmatch(choice) for choice in text.split("|")]

@@ -424,7 +424,7 @@ class AsyncClient:
         *,
         since: Optional[Time] = None,
         until: Optional[Time] = None,
-        start: int = 0,
+        start: Optional[int] = None,
         end: Optional[int] = None,
         order: Order = "asc",
         limit: Optional[int] = None,
@@ -436,21 +436,23 @@ class AsyncClient:
     ) -> AsyncSearch:
         """The events that match a LogQL log query, such as ``{stream="audit"} | json | user="ann"``.
 
-        Selects arrival times ``[since, until)`` and positions ``[start, end)``, oldest first or with ``order="desc"``
-        newest first. With ``time_field``, the times apply to that JSON field, and the result's ``without_time`` counts
-        the events that lack it. ``time_zone``, such as ``Europe/Berlin``, is the zone of its times that name none.
-        Pages are fetched as the loop needs them, from any member.
+        Selects times ``[since, until)`` and positions ``[start, end)``, oldest first or with ``order="desc"`` newest
+        first. Pages are fetched as the loop needs them, from any member.
 
-        With ``by="time"``, range and order go by each stream's time field, or by ``time_field``. With ``view="line"``,
-        the query sees the line of a Loki push or of a line field; values are always the stored bytes. Both together
-        give the answer of ``scribe search``. The defaults are ``"arrival"`` and ``"stored"``, with a warning where a
-        stream's settings make them differ. Warnings are in the result, and each is a
-        :class:`~scribe_ledger.QueryWarning`.
+        As in ``scribe search``, range and order go by each stream's time field, and the query sees the line of a Loki
+        push or of a line field. ``by="arrival"`` and ``view="stored"`` turn that off. Values are always the stored
+        bytes. Warnings are in the result, and each is a :class:`~scribe_ledger.QueryWarning`.
+
+        A call with ``start``, ``end`` or ``time_field`` keeps the order of arrival, unless it has ``by="time"``. With
+        ``time_field``, the times apply to that JSON field, and the result's ``without_time`` counts the events that
+        lack it. ``time_zone``, such as ``Europe/Berlin``, is the zone of its times that name none.
 
         With ``verify``, each event is proven to be in the ledger. That it matches, and that none is omitted, is not.
+        Only a range of arrivals is proven, so that is the default. If a stream has a time field, ``since`` and
+        ``until`` then need ``by``, or the loop raises ``ValueError``.
         """
         question = Question(query, since, until, start, end, order, limit, time_field, page, time_zone, view, by)
-        return AsyncSearch(self._call, self._verifier, question, self._defaults)
+        return AsyncSearch(self._call, self._verifier, question)
 
     async def count(
         self,
@@ -465,9 +467,9 @@ class AsyncClient:
         """The value of each group of a LogQL metric query, now or at ``time``. Counts are not verified.
 
         For example ``sum by (verb) (count_over_time({stream="audit"} | json [24h]))``. The other options and the
-        warnings are those of :meth:`search`. A window of arrivals includes its end, and one of own times its start.
+        warnings are those of :meth:`search`. A window includes its start; with ``by="arrival"``, its end instead.
         """
-        return await read_counts(self._call, self._defaults, Metric(query, view, by, time_field, time_zone), time)
+        return await read_counts(self._call, Metric(query, view, by, time_field, time_zone), time)
 
     async def count_range(
         self,
@@ -483,7 +485,7 @@ class AsyncClient:
     ) -> Results[Series]:
         """As :meth:`count`, at ``since`` and every ``step`` (1/250 of the range) until one covers ``until`` (now)."""
         metric = Metric(query, view, by, time_field, time_zone)
-        return await read_series(self._call, self._defaults, metric, since, until, step)
+        return await read_series(self._call, metric, since, until, step)
 
     async def _watch_records(
         self, prefix: bytes, start: Optional[int], accept: _Accept

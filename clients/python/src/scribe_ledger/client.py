@@ -163,7 +163,7 @@ class Client:
         *,
         since: Optional[Time] = None,
         until: Optional[Time] = None,
-        start: int = 0,
+        start: Optional[int] = None,
         end: Optional[int] = None,
         order: Order = "asc",
         limit: Optional[int] = None,

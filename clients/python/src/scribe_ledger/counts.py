@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any, Dict, Iterable, List, Optional, Tuple, TypeVar
 
-from .advice import By, Defaults, View, check_choices, read_warnings, warn
+from .advice import By, View, check_choices, read_warnings, warn
 from .errors import ScribeError
 from .records import read_json, with_query
 from .stream_reads import Call
@@ -54,20 +54,15 @@ class Metric:
     def __post_init__(self) -> None:
         check_choices(self.by, self.view, self.time_field, self.time_zone)
 
-    @property
-    def has_own_times(self) -> bool:
-        """Whether events count at a time that is written in them."""
-        return self.by == "time" or bool(self.time_field)
-
     def window_end(self, time: Optional[Time]) -> Optional[str]:
         """Own times are often whole seconds, and an event at midnight belongs to the day that begins then. So their
-        window excludes its end, as in ``scribe search``. A window of arrivals includes it, as in Loki."""
-        return format_just_before(time) if self.has_own_times and time is not None else format_time(time)
+        window excludes its end, as in ``scribe search``. With ``by="arrival"`` it includes it, as in Loki."""
+        return format_just_before(time) if self.by != "arrival" and time is not None else format_time(time)
 
 
-async def read_counts(call: Call, defaults: Defaults, metric: Metric, time: Optional[Time]) -> Results[Count]:
+async def read_counts(call: Call, metric: Metric, time: Optional[Time]) -> Results[Count]:
     """See :meth:`AsyncClient.count`."""
-    result = await _result(call, defaults, metric, "query", time=metric.window_end(time))
+    result = await _result(call, metric, "query", time=metric.window_end(time))
     try:
         return Results((Count(dict(item["metric"]), _sample(*item["value"])[1]) for item in result), result.warnings)
     except (KeyError, TypeError, ValueError, OverflowError) as error:
@@ -75,7 +70,7 @@ async def read_counts(call: Call, defaults: Defaults, metric: Metric, time: Opti
 
 
 async def read_series(
-    call: Call, defaults: Defaults, metric: Metric, since: Time, until: Optional[Time], step: Optional[Duration]
+    call: Call, metric: Metric, since: Time, until: Optional[Time], step: Optional[Duration]
 ) -> Results[Series]:
     """See :meth:`AsyncClient.count_range`."""
     every = None if step is None else f"{duration_ms(step)}ms"
@@ -84,7 +79,7 @@ async def read_series(
         # The last step may end later, or its events would be in no sample.
         last += (first - last) % length
     start, end = metric.window_end(first), metric.window_end(None if until is None and step is None else last)
-    result = await _result(call, defaults, metric, "query_range", start=start, end=end, step=every)
+    result = await _result(call, metric, "query_range", start=start, end=end, step=every)
     try:
         series = [Series(dict(item["metric"]), [_sample(*each) for each in item["values"]]) for item in result]
     except (KeyError, TypeError, ValueError, OverflowError) as error:
@@ -92,9 +87,8 @@ async def read_series(
     return Results(series, result.warnings)
 
 
-async def _result(call: Call, defaults: Defaults, metric: Metric, route: str, **times: Optional[str]) -> Results[Any]:
-    # Loki's routes have other defaults than a search, and a count has to agree with the search.
-    reading = {"view": metric.view or "stored", "by": "time" if metric.has_own_times else "arrival"}
+async def _result(call: Call, metric: Metric, route: str, **times: Optional[str]) -> Results[Any]:
+    reading = {"view": metric.view or "line", "by": metric.by or "time"}
     field = {"time_field": metric.time_field or None, "time_zone": metric.time_zone or None}
     path = with_query(f"/api/loki/api/v1/{route}", query=metric.query, **reading, **field, **times)
     document = read_json((await call(Request("GET", path))).body)
@@ -103,9 +97,7 @@ async def _result(call: Call, defaults: Defaults, metric: Metric, route: str, **
         raise ScribeError("the response has no result")
     if data.get("resultType") == "streams":
         raise ValueError("this query selects events: pass it to search(), or count with count_over_time(QUERY [1h])")
-    by_arrival = metric.by is None and not metric.time_field
-    own = await defaults.of_query(metric.query, by_arrival=by_arrival, as_stored=metric.view is None, is_count=True)
-    result = Results(data["result"], own + read_warnings(document))
+    result = Results(data["result"], read_warnings(document))
     warn(result.warnings)
     return result
 

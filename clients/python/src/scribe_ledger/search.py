@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import json
 from collections import deque
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Deque, Dict, List, Literal, Optional, Sequence, Union
 
-from .advice import By, Defaults, check_choices, kind_of, read_warnings, warn
+from .advice import By, check_choices, find_timed_stream, kind_of, read_warnings, warn
 from .advice import View as View
 from .blocking import run
 from .errors import ScribeError
@@ -43,7 +43,7 @@ class Question:
     query: str
     since: Optional[Time]
     until: Optional[Time]
-    start: int
+    start: Optional[int]
     end: Optional[int]
     order: Order
     limit: Optional[int]
@@ -56,7 +56,7 @@ class Question:
     def __post_init__(self) -> None:
         if not isinstance(self.query, str):
             raise ValueError(f'the query must be LogQL text such as {{stream="audit"}} |= "ann", not {self.query!r}')
-        if not (_is_unsigned(self.start) and (self.end is None or _is_unsigned(self.end))):
+        if not all(position is None or _is_unsigned(position) for position in (self.start, self.end)):
             raise ValueError("start and end are positions: for times, use since and until")
         if self.order not in ("asc", "desc"):
             raise ValueError(f'order must be "asc" or "desc", not {self.order!r}')
@@ -75,19 +75,20 @@ class Question:
 class AsyncSearch:
     """The events that a search finds, for ``async for``. After an error, iterating again continues where it failed."""
 
-    def __init__(self, call: Call, verifier: Optional[Verifier], question: Question, defaults: Defaults) -> None:
+    def __init__(self, call: Call, verifier: Optional[Verifier], question: Question) -> None:
         #: Matching events that were left out so far because they have no time in ``time_field``.
         self.without_time = 0
         #: The advice so far, such as a field that the query may have misspelled. Each is also a ``QueryWarning``.
         self.warnings: List[str] = []
+        self._call_unseen = call
         self._call = partial(Seen().call, call)
         self._verifier = verifier
         self._question = question
-        self._defaults = defaults
+        self._clock_warnings: List[str] = []
         # Relative times are fixed here, so that all pages have the same range.
         self._since = None if question.since is None else parse_time(question.since)
         self._until = None if question.until is None else parse_time(question.until)
-        self._start, self._end = question.start, question.end
+        self._start, self._end = question.start or 0, question.end
         self._cursor: Optional[str] = None
         self._wanted = question.limit
         self._is_first_page = True
@@ -101,6 +102,8 @@ class AsyncSearch:
         while not self._events:
             if self._is_done or self._wanted == 0:
                 raise StopAsyncIteration
+            if self._question.by is None and not self._question.time_field:
+                self._question = replace(self._question, by=await self._choose_clock())
             is_by_position = self._question.order == "asc" and self._question.by != "time"
             with advising(FROM_POSITION if is_by_position else ANEW, bool(self._verifier)):
                 await self._read_page()
@@ -122,7 +125,7 @@ class AsyncSearch:
         if self._verifier:
             await self._verifier.check_records(events, self._are_asked_for(events, following))
         if self._is_first_page:
-            warnings = await self._warnings_of_defaults() + warnings
+            warnings = self._clock_warnings + warnings
         self._events.extend(events if self._verifier else map(vouch_for_sender, events))
         self.without_time += without_time
         kinds = set(map(kind_of, self.warnings))
@@ -133,18 +136,38 @@ class AsyncSearch:
         # A program can turn warnings into errors, so the page is complete by now.
         warn(each for each in self.warnings if kind_of(each) not in kinds)
 
-    async def _warnings_of_defaults(self) -> List[str]:
+    async def _choose_clock(self) -> By:
+        """Streams without a time field give the same answer by arrival, whose pages cost less."""
+
+        async def get(path: str) -> bytes:
+            return (await self._call_unseen(Request("GET", path))).body
+
         question = self._question
-        has_times = self._since is not None or self._until is not None
-        by_arrival = has_times and question.by is None and not question.time_field
-        return await self._defaults.of_query(question.query, by_arrival=by_arrival, as_stored=question.view is None)
+        keeps_arrival = self._verifier or question.start is not None or question.end is not None
+        if keeps_arrival and self._since is None and self._until is None:
+            return "arrival"
+        stream = await find_timed_stream(get, question.query)
+        if stream is None:
+            return "arrival"
+        if self._verifier:
+            raise ValueError(
+                f"stream {stream} has a time field, but verify proves only a range of arrivals: pass "
+                'by="time" to apply since and until to that field, or by="arrival" for a proven range'
+            )
+        if not keeps_arrival:
+            return "time"
+        self._clock_warnings = [
+            "this call goes by arrival because it has start or end, but scribe search uses the time field of stream "
+            f'{stream}. Pass by="time" to match the search, or by="arrival" to silence this warning'
+        ]
+        return "arrival"
 
     def _path(self, limit: int) -> str:
         question = self._question
         # The server takes a request with both `from` and `to` for a later page, which gets no advice.
         start = None if self._is_first_page and self._start == 0 and self._end is not None else self._start
         query: Dict[str, Union[str, int, None]] = {"query": question.query, "from": start, "to": self._end}
-        query.update(view=None if question.view == "stored" else question.view, time_zone=question.time_zone or None)
+        query.update(view=question.view or "line", time_zone=question.time_zone or None)
         query.update(by="time" if question.by == "time" else None, cursor=self._cursor)
         if question.has_own_times:
             query.update(time_field=question.time_field or None)
