@@ -211,11 +211,17 @@ def logfmt_lines(count: int) -> Iterator[bytes]:
 
 
 def pushes(bodies: list[bytes]) -> Iterator[bytes]:
-    """Each request has a label set for each service."""
+    """Each request has a label set for each service, as a shipper in Kubernetes gives them."""
+
+    def labels(number: int) -> dict[str, str]:
+        app, node = f"app-{number}", f"ip-10-0-{number % 5}-17.eu-west-1.compute.internal"
+        pod = f"{app}-7d9c5b6f48-x{number:04}"
+        return {"app": app, "container": "app", "job": f"shop/{app}", "namespace": "shop", "node": node, "pod": pod}
+
     time_ns = START_NS
     for body in bodies:
         entries = [[str(time_ns := time_ns + 1_000 * STEP_MICROS), line.decode()] for line in body.splitlines()]
-        streams = [{"stream": {"app": f"app-{n}"}, "values": entries[n::SERVICES]} for n in range(SERVICES)]
+        streams = [{"stream": labels(n), "values": entries[n::SERVICES]} for n in range(SERVICES)]
         yield json.dumps({"streams": streams}).encode()
 
 
