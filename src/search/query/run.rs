@@ -12,6 +12,7 @@ use super::{
         is_reserved,
     },
     number::{Comparison, Unit, UnreadableNumber, is_blank},
+    pattern::GroupCaches,
     plan::Plan,
     template::decolorize,
     work::{Excess, Work, fields_bytes_max},
@@ -37,6 +38,7 @@ pub(super) struct Run {
     line: Line,
     wrapper: Option<Wrapper>,
     labels: LabelReader,
+    groups: GroupCaches,
     /// What a stage is writing, or a line filter is decoding.
     next: Vec<u8>,
     /// The line with its escapes decoded; empty until a filter has needed that.
@@ -68,12 +70,13 @@ impl Run {
         self.line.of(event)
     }
 
-    pub const fn capacity_bytes(&self) -> usize {
+    pub fn capacity_bytes(&self) -> usize {
         self.fields.capacity_bytes()
             + self.line.changed.capacity()
             + self.next.capacity()
             + self.decoded.capacity()
             + self.labels.capacity_bytes()
+            + self.groups.memory_bytes()
     }
 
     /// Whether an event of a chosen stream matches. Filters are skipped for an event that `is_match` already.
@@ -197,7 +200,7 @@ impl Run {
         event: &Event<'_>,
         work: &mut Work,
     ) -> Result<bool, Excess> {
-        let Self { fields, next, decoded, unreadable, .. } = self;
+        let Self { fields, next, decoded, unreadable, groups, .. } = self;
         let (line, mut changes_line) = (self.line.of(event), stage.changes_line());
         work.spend(FILTER_WORK + if changes_line { 2 * line.len() } else { 0 })?;
         let text_bytes = fields.text_bytes();
@@ -212,7 +215,7 @@ impl Run {
             Stage::Line(filter) => return passes_line(filter, line, (decoded, next), work),
             Stage::Extract(format) => {
                 let Some(wanted) = wanted else { return Ok(true) };
-                fields::extract(format, (line, self.wrapper.map(|_| event.line)), wanted, fields, work)?;
+                fields::extract(format, (line, self.wrapper.map(|_| event.line)), wanted, (fields, groups), work)?;
             }
             Stage::Drop(names) | Stage::Keep(names) => {
                 work.spend(fields.count() * (FILTER_WORK + 2 * names.len()))?;

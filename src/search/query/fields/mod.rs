@@ -37,6 +37,7 @@ pub use self::{
 use super::{
     escapes::{push_inner_unescaped, push_unescaped},
     log::Format,
+    pattern::GroupCaches,
     work::{Excess, Work},
 };
 
@@ -65,7 +66,7 @@ pub(super) fn extract(
     format: &Format,
     (line, envelope): (&[u8], Option<&[u8]>),
     wanted: &Wanted,
-    fields: &mut Fields,
+    (fields, caches): (&mut Fields, &mut GroupCaches),
     work: &mut Work,
 ) -> Result<(), Excess> {
     fields.name.clear();
@@ -84,7 +85,7 @@ pub(super) fn extract(
             work.spend(shape.work())?;
             shape.extract(line, wanted, fields);
         }
-        Format::Groups(pattern) => pattern.visit_groups(line, work, |name, text| {
+        Format::Groups(pattern) => pattern.visit_groups(line, caches, work, |name, text| {
             fields.set_key(Raw::Plain(name.as_bytes()), Raw::Plain(text), wanted)
         })?,
     }

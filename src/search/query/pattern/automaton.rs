@@ -70,12 +70,15 @@ impl Automaton {
         States { cache: self.dfa.create_cache(), state_bytes_max: 0 }
     }
 
+    /// The first place at which a match can begin, if there is one.
+    pub fn first_start(&self, text: &[u8]) -> Option<usize> {
+        let Some(prefilter) = &self.start else { return Some(0) };
+        prefilter.find(text, (0..text.len()).into()).map(|found| found.start)
+    }
+
     pub fn is_match(&self, states: &mut States, text: &str, work: &mut Work) -> Result<bool, Excess> {
         let (dfa, bytes) = (&self.dfa, text.as_bytes());
-        let start = self.start.as_ref().map_or(Some(0), |prefilter| {
-            prefilter.find(bytes, (0..bytes.len()).into()).map(|found| found.start)
-        });
-        let Some(start) = start else { return Ok(false) };
+        let Some(start) = self.first_start(bytes) else { return Ok(false) };
         let input = Input::new(bytes).range(start..);
         let mut state = self.measured(states, |cache| dfa.start_state_forward(cache, &input).ok())?;
         for (at, &byte) in bytes.iter().enumerate().skip(start) {

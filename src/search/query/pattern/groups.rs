@@ -1,4 +1,4 @@
-//! The named groups of `| regexp`. The engines that find them cannot be stopped, so their worst case is paid beforehand.
+//! The named groups of `| regexp` in any line. The engines that find them cannot be stopped, so their worst case is paid beforehand.
 
 use parking_lot::Mutex;
 use regex_automata::{
@@ -20,6 +20,11 @@ const SLOTS_MAX: usize = 32 << 10;
 
 /// Bounds the backtracker's stack, too. Longer lines go to the slower engine.
 const VISITED_BYTES_MAX: usize = 16 << 10;
+
+/// The most work of finding the groups, for each byte of a line.
+pub(super) fn byte_work(nfa: &thompson::NFA) -> usize {
+    nfa.states().len() * (6 + nfa.group_info().all_group_len() / 4)
+}
 
 #[derive(Debug)]
 pub(super) struct Groups {
@@ -57,8 +62,7 @@ impl Groups {
         mut visit: impl FnMut(&str, &[u8]),
     ) -> Result<(), Excess> {
         let Self { for_short, for_long, caches } = self;
-        let nfa = for_long.get_nfa();
-        work.spend((text.len() + 1) * nfa.states().len() * (6 + nfa.group_info().all_group_len() / 4))?;
+        work.spend((text.len() + 1) * byte_work(for_long.get_nfa()))?;
         let idle = caches.lock().pop();
         let mut own = idle.unwrap_or_else(|| {
             (for_short.create_cache(), for_long.create_cache(), for_long.create_captures())

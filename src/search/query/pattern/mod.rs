@@ -1,5 +1,6 @@
 //! Regular expressions, with limits on the work of compiling and of matching them.
 
+mod ascii;
 mod automaton;
 mod classes;
 mod groups;
@@ -14,6 +15,7 @@ use regex_syntax::{
 };
 
 use self::{
+    ascii::AsciiGroups,
     automaton::{Automaton, States},
     groups::Groups,
 };
@@ -53,6 +55,8 @@ pub(super) struct Allowance {
     states_bytes: usize,
     /// Of the literals that they require. A pattern beyond this helps to skip nothing.
     literal_bytes: usize,
+    /// How many more get a form for lines of ASCII.
+    ascii_forms: usize,
 }
 
 impl Default for Allowance {
@@ -62,6 +66,7 @@ impl Default for Allowance {
             compiled_bytes: 2 << 20,
             states_bytes: 16 << 20,
             literal_bytes: 32 << 10,
+            ascii_forms: 4,
         }
     }
 }
@@ -74,12 +79,31 @@ pub(super) struct Pattern(Arc<Compiled>);
 struct Compiled {
     automaton: Automaton,
     groups: Option<Groups>,
+    ascii: Option<AsciiGroups>,
     required: Required,
     may_match_nothing: bool,
     /// Those that no thread is using. Each lane of a search takes its own.
     #[expect(clippy::vec_box, reason = "a match moves its states out and back")]
     states: Mutex<Vec<Box<States>>>,
     names_work: Mutex<Work>,
+}
+
+/// What one thread keeps for the groups of its patterns.
+#[derive(Clone, Debug, Default)]
+pub(super) struct GroupCaches(Vec<(Pattern, ascii::Cache)>);
+
+impl GroupCaches {
+    fn of(&mut self, pattern: &Pattern, ascii: &AsciiGroups) -> &mut ascii::Cache {
+        let at = self.0.iter().position(|(own, _)| Arc::ptr_eq(&own.0, &pattern.0)).unwrap_or_else(|| {
+            self.0.push((pattern.clone(), ascii.cache()));
+            self.0.len() - 1
+        });
+        &mut self.0[at].1
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        self.0.iter().map(|(_, cache)| size_of::<ascii::Cache>() + cache.memory_bytes()).sum()
+    }
 }
 
 impl Pattern {
@@ -115,11 +139,15 @@ impl Pattern {
         let compiled_bytes = automaton.compiled_bytes() + groups.as_ref().map_or(0, Groups::compiled_bytes);
         allowance.compiled_bytes = (allowance.compiled_bytes.checked_sub(compiled_bytes))
             .ok_or("the query's patterns are too large together; use fewer, or smaller repetition counts")?;
+        let has_ascii_form = groups.is_some() && allowance.ascii_forms > 0;
+        allowance.ascii_forms -= usize::from(has_ascii_form);
+        let ascii = has_ascii_form.then(|| AsciiGroups::new(&tree)).flatten();
         let names_work = Mutex::new(Work::new(NAMES_WORK));
         let may_match_nothing = tree.properties().minimum_len().is_none_or(|bytes| bytes == 0);
         Ok(Self(Arc::new(Compiled {
             automaton,
             groups,
+            ascii,
             required,
             may_match_nothing,
             states: Mutex::default(),
@@ -138,8 +166,9 @@ impl Pattern {
 
     /// The memory that the pattern keeps between the steps of a search.
     pub fn memory_bytes(&self) -> usize {
-        let Compiled { automaton, groups, required, .. } = &*self.0;
+        let Compiled { automaton, groups, ascii, required, .. } = &*self.0;
         groups.as_ref().map_or(0, Groups::compiled_bytes)
+            + ascii.as_ref().map_or(0, AsciiGroups::memory_bytes)
             + automaton.compiled_bytes()
             + automaton.kept_bytes_max()
             + TEXT_BYTE_MEMORY * required.literal_bytes()
@@ -168,9 +197,20 @@ impl Pattern {
     pub fn visit_groups(
         &self,
         line: &[u8],
+        caches: &mut GroupCaches,
         work: &mut Work,
         visit: impl FnMut(&str, &[u8]),
     ) -> Result<(), Excess> {
+        if let Some(ascii) = &self.0.ascii
+            && let Some(work_max) = ascii.work_for(line)
+        {
+            work.spend(line.len() / 4)?;
+            if let Some(start) = self.0.automaton.first_start(line) {
+                work.spend(work_max)?;
+                ascii.visit(line, start, caches.of(self, ascii), visit);
+            }
+            return Ok(());
+        }
         match &self.0.groups {
             Some(groups) if self.is_match(line, work)? => {
                 groups.visit(&String::from_utf8_lossy(line), work, visit)
@@ -194,5 +234,63 @@ impl Pattern {
         idle.truncate(1);
         drop(idle);
         *self.0.names_work.lock() = Work::new(NAMES_WORK);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// The groups of each line, and whether the form for ASCII has found them.
+    fn groups_in(source: &str, lines: &[String], ascii_forms: usize) -> Option<(Vec<(usize, String)>, bool)> {
+        let pattern = Pattern::new(source, Extent::Groups, &mut Allowance { ascii_forms, ..Allowance::default() }).ok()?;
+        let (mut found, mut caches, mut work) = (Vec::new(), GroupCaches::default(), Work::new(u64::MAX));
+        for (number, line) in lines.iter().enumerate() {
+            let visit = |name: &str, text: &[u8]| found.push((number, format!("{name}={}", text.escape_ascii())));
+            pattern.visit_groups(line.as_bytes(), &mut caches, &mut work, visit).unwrap();
+        }
+        Some((found, !caches.0.is_empty()))
+    }
+
+    fn part() -> impl Strategy<Value = String> {
+        let atoms = ["a", "b", "ab", " ", "1", "é", ".", r"\d", r"\S", "[^a]", "[éü]", "(?i:k)", r"\b", r"\B", "^", "$", ""];
+        let atom = prop::sample::select(Vec::from(atoms)).prop_map(str::to_owned);
+        atom.prop_recursive(3, 10, 2, |inner| {
+            let repeats = prop::sample::select(vec!["*", "+", "?", "*?", "+?", "{2}", "{0,2}"]);
+            prop_oneof![
+                (inner.clone(), inner.clone()).prop_map(|(a, b)| a + &b),
+                (inner.clone(), inner.clone()).prop_map(|(a, b)| format!("(?:{a}|{b})")),
+                (inner.clone(), repeats).prop_map(|(a, repeat)| format!("(?:{a}){repeat}")),
+                inner.prop_map(|a| format!("(?P<NAME>{a})")),
+            ]
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn the_form_for_ascii_finds_the_same_groups(
+            parts in [part(), part(), part()],
+            lines in prop::collection::vec(prop_oneof![4 => "[abK1 ]{0,10}", 1 => "[ab1é٣ ]{0,6}"], 20),
+        ) {
+            let [before, inside, after] = parts;
+            let source = format!("{before}(?P<NAME>{inside}){after}");
+            let source: String = source.split_inclusive("NAME").enumerate().map(|(n, text)| text.replace("NAME", &format!("g{n}"))).collect();
+            let [quick, usual] = [1, 0].map(|forms| groups_in(&source, &lines, forms).map(|(found, _)| found));
+            prop_assert_eq!(quick, usual, "{}", source);
+        }
+    }
+
+    #[test]
+    fn a_usual_line_takes_the_form_for_ascii_and_no_other_line_does() {
+        let line = r#"10.0.0.1 - - [01/Jan/2026:00:00:01 +0000] "GET /a HTTP/1.1" 404 7 "-" "curl/8.5.0""#;
+        let whole = r#"^(\S+) \S+ \S+ \[([^\]]+)\] "(\w+) (\S+) [^"]*" (?P<status>\d{3}) (\d+) "([^"]*)" "([^"]*)""#;
+        for source in [r#"" (?P<status>\d{3}) "#, r"(?P<status>\d{3}) \d+ ", whole] {
+            for (end, is_quick) in [(String::new(), true), (" é".to_owned(), false), (" ".repeat(20_000), false)] {
+                let found = groups_in(source, &[format!("{line}{end}")], 1);
+                assert_eq!(found, Some((vec![(0, "status=404".to_owned())], is_quick)), "{source}");
+            }
+        }
     }
 }
