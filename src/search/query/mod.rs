@@ -37,6 +37,7 @@ mod samples;
 mod seen;
 mod selector;
 mod settings;
+mod shipped;
 mod template;
 #[cfg(test)]
 mod tests;

@@ -64,8 +64,14 @@ impl<'a> Pushed<'a> {
     #[inline]
     #[must_use]
     pub fn of(event: &'a [u8]) -> Option<Self> {
+        Self::of_similar(event, Pairs(b""))
+    }
+
+    /// As [`Pushed::of`], and quicker for an entry that has these labels, which are those of another entry.
+    #[inline]
+    pub(super) fn of_similar(event: &'a [u8], labels: Pairs<'_>) -> Option<Self> {
         let (time, rest) = Self::split_at_labels(event)?;
-        Self::after_time(time, rest)
+        Self::after_time(time, rest, labels)
     }
 
     /// A quick test of the first bytes. Many other events also begin with their time.
@@ -80,11 +86,17 @@ impl<'a> Pushed<'a> {
         Some((time, rest.strip_prefix(br#"","labels":"#)?))
     }
 
-    fn after_time(time: &'a [u8], mut rest: &'a [u8]) -> Option<Self> {
+    fn after_time(time: &'a [u8], mut rest: &'a [u8], Pairs(known): Pairs<'_>) -> Option<Self> {
         let fits =
             |(byte, form): (&u8, &u8)| if *form == b'0' { byte.is_ascii_digit() } else { byte == form };
         time.iter().zip(TIME_FORM).all(fits).then_some(())?;
-        let labels = Pairs::take(&mut rest)?;
+        let labels = match rest.split_at_checked(known.len() + 2) {
+            Some(([b'{', own @ .., b'}'], after)) if own.is_empty() || own == known => {
+                rest = after;
+                Pairs(own)
+            }
+            _ => Pairs::take(&mut rest)?,
+        };
         rest = rest.strip_prefix(br#","line":"#)?;
         let (line, mut metadata) = (take_string(&mut rest)?, Pairs(b""));
         if let Some(after) = rest.strip_prefix(br#","metadata":"#) {

@@ -3,10 +3,9 @@
 use memchr::memchr;
 
 use super::{
-    Event, LabelReader, Pushed, View, address,
+    Event, LabelReader, View, address,
     escapes::{unescape_but_quotes, unescape_inner, unescape_line},
     fields::{self, DETECTED_LEVEL, Fields, Wanted, detect_level, is_otlp},
-    label_set::set_labels,
     log::{
         ERROR, Expected, LabelFilter, LineFilter, LogQuery, Needle, SENDER, SEQ, STREAM, Stage, has,
         is_reserved,
@@ -14,6 +13,7 @@ use super::{
     number::{Comparison, Unit, UnreadableNumber, is_blank},
     pattern::GroupCaches,
     plan::Plan,
+    shipped::Shipped,
     template::decolorize,
     work::{Excess, Work, fields_bytes_max},
 };
@@ -38,6 +38,7 @@ pub(super) struct Run {
     line: Line,
     wrapper: Option<Wrapper>,
     labels: LabelReader,
+    shipped: Shipped,
     groups: GroupCaches,
     /// What a stage is writing, or a line filter is decoding.
     next: Vec<u8>,
@@ -76,6 +77,7 @@ impl Run {
             + self.next.capacity()
             + self.decoded.capacity()
             + self.labels.capacity_bytes()
+            + self.shipped.capacity_bytes()
             + self.groups.memory_bytes()
     }
 
@@ -150,12 +152,12 @@ impl Run {
         fields.is_of_otlp = is_otlp(event.line);
         self.decoded.clear();
         let (is_line, selects) = (query.view == View::Line, query.selector.has_labels());
-        let pushed = if is_line || selects { Pushed::of(event.line) } else { None };
+        let pushed = if is_line || selects { self.shipped.pushed(event.line) } else { None };
         if selects || is_line && plan.reads_labels {
             if let Some(labels) =
                 pushed.map(|pushed| pushed.labels).or_else(|| self.labels.of_otlp(event.line))
             {
-                set_labels(fields, labels);
+                self.shipped.set_labels(labels, fields);
             }
             fields.check()?;
         }
@@ -167,17 +169,21 @@ impl Run {
             fields.begin(bytes_max);
         } else if let Some(pushed) = pushed {
             if plan.reads_labels {
-                fields.set_metadata(pushed.metadata);
+                self.shipped.set_metadata(pushed.metadata, fields);
             }
             pushed.decode_line(&mut self.line.changed);
             self.wrapper = Some(Wrapper::Push);
             work.spend(event.line.len() + fields.count() * PAIR_WORK)?;
         } else if let Some((field, _)) = &plan.line_field {
-            let taken = field.read(event.line, &mut self.line.changed);
-            if plan.reads_labels {
-                field.set_others(event.line, taken, &mut self.next, fields);
-            }
-            self.wrapper = taken.map(|_| Wrapper::LineField);
+            let (line, has_labels) = (&mut self.line.changed, plan.reads_labels && fields.is_of_otlp);
+            let has_line = has_labels && self.shipped.read_record(field, event.line, line, fields) || {
+                let taken = field.read(event.line, line);
+                if plan.reads_labels {
+                    field.set_others(event.line, taken, &mut self.next, fields);
+                }
+                taken.is_some()
+            };
+            self.wrapper = has_line.then_some(Wrapper::LineField);
             work.spend(3 * event.line.len() + fields.count() * PAIR_WORK)?;
         } else if let Some(wanted) = plan.unparsed.as_ref().filter(|_| fields.is_of_otlp) {
             fields.set_wrapping(event.line, wanted, None);

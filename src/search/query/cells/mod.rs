@@ -13,7 +13,7 @@ mod reader;
 mod records;
 mod rows;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
 pub(crate) use self::{
     judge::{Binding, Judge, Verdict},

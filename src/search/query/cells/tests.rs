@@ -10,7 +10,7 @@ fn object(members: &[String]) -> String {
     format!("{{{}}}", members.join(","))
 }
 
-fn event(resource: &str, scope: &str, record: &str) -> String {
+pub fn event(resource: &str, scope: &str, record: &str) -> String {
     format!(
         r#"{{"resourceLogs":[{{"resource":{{"attributes":{resource}}},"scopeLogs":[{{"scope":{{"name":"app","attributes":{scope}}},"logRecords":[{record}]}}]}}]}}"#
     )
@@ -32,12 +32,12 @@ fn scalar() -> impl Strategy<Value = String> {
     ]
 }
 
-fn pairs_of(value: impl Strategy<Value = String>) -> impl Strategy<Value = String> {
+pub fn pairs_of(value: impl Strategy<Value = String>) -> impl Strategy<Value = String> {
     let pair = (key(), value).prop_map(|(key, value)| format!(r#"{{"key":"{key}","value":{value}}}"#));
     vec(pair, 0..4).prop_map(|pairs| format!("[{}]", pairs.join(",")))
 }
 
-fn value() -> impl Strategy<Value = String> {
+pub fn value() -> impl Strategy<Value = String> {
     let kind = select(vec!["stringValue", "stringValue", "int_value", "other"]);
     let leaf = (kind, scalar()).prop_map(|(kind, scalar)| format!(r#"{{"{kind}":{scalar}}}"#));
     leaf.prop_recursive(2, 4, 2, |inner| {
@@ -57,7 +57,7 @@ fn line() -> impl Strategy<Value = String> {
     ]
 }
 
-fn record() -> impl Strategy<Value = String> {
+pub fn record() -> impl Strategy<Value = String> {
     let name = select(vec![
         "timeUnixNano",
         "observed_time_unix_nano",

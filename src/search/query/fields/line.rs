@@ -1,6 +1,6 @@
 //! The line within an event that a shipper has wrapped, as a stream's setting `line_field` names it.
 
-use super::{EXTRACTED, Fields, Path, Raw, Wanted, cursor::Cursor, otlp, path::flat_steps};
+use super::{EXTRACTED, Fields, OtlpHead, Path, Raw, Wanted, cursor::Cursor, otlp, path::flat_steps};
 use crate::query::{StreamSettings, escapes::push_densely_unescaped};
 
 /// Docker leaves the line's end in the field of this name.
@@ -74,6 +74,21 @@ impl LineField {
         }
         fields.set_wrapping(buffer, &Wanted::All, self.time_name.as_deref());
         fields.reserve_names();
+    }
+
+    /// Sets what the head of an OpenTelemetry event gives, behind its labels. False for a head whose fields depend on the record, or
+    /// would follow those of the record.
+    pub fn set_head(&self, head: &OtlpHead, fields: &mut Fields) -> bool {
+        let (added, has_renamed) = fields.add_wrapping(self.time_name.as_deref(), |fields| head.add_fields(fields));
+        fields.reserve_names();
+        added.is_some() && !has_renamed
+    }
+
+    /// Replaces `line` with the body of an event that has this head, and sets the record's fields behind those of the head. None for a
+    /// flaw, and for a record without exactly one body.
+    pub fn read_record(&self, head: &OtlpHead, event: &[u8], line: &mut Vec<u8>, fields: &mut Fields) -> Option<()> {
+        let (record, _) = fields.add_wrapping(self.time_name.as_deref(), |fields| head.add_record(event, true, fields));
+        record?.read_line(line)
     }
 
     fn is(&self, name: &str) -> bool {

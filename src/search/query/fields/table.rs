@@ -48,6 +48,8 @@ pub(in crate::query) struct Fields {
     pub(super) name: Vec<u8>,
     /// The memory that further fields may take. None once one was left out for lack of it.
     bytes_left: Option<usize>,
+    /// What all fields may take.
+    bytes_max: usize,
     /// Where the shipper's labels end in `text`, and the metadata behind them.
     labels_end: usize,
     metadata_end: usize,
@@ -75,7 +77,22 @@ impl Fields {
         self.commas.clear();
         self.line_start = 0;
         (self.labels_end, self.metadata_end, self.envelope) = (0, 0, 0..0);
-        self.bytes_left = Some(bytes_max);
+        (self.bytes_max, self.bytes_left) = (bytes_max, Some(bytes_max));
+    }
+
+    /// Replaces all fields by the labels and metadata that were set for an earlier event. No name is reserved yet.
+    pub fn restore(&mut self, earlier: &Self) {
+        self.text.clone_from(&earlier.text);
+        self.entries.clone_from(&earlier.entries);
+        self.commas.clone_from(&earlier.commas);
+        self.pushed.clear();
+        (self.labels_end, self.metadata_end) = (earlier.labels_end, earlier.metadata_end);
+        self.bytes_left = earlier.bytes_left.and_then(|left| self.bytes_max.checked_sub(earlier.bytes_max - left));
+    }
+
+    /// Reserves the names that were reserved in the fields which these were restored from.
+    pub fn reserve_names_of(&mut self, earlier: &Self) {
+        self.pushed.clone_from(&earlier.pushed);
     }
 
     /// Sets the shipper's labels, before any other.
@@ -105,11 +122,17 @@ impl Fields {
     /// Sets the fields that `| json` finds around a line as metadata, after the labels. The event's time is left out, and so is a field
     /// that repeats a label.
     pub fn set_wrapping(&mut self, event: &[u8], wanted: &Wanted, time_name: Option<&[u8]>) {
-        let (labels, mut clashes) = (self.entries.len(), Vec::new());
+        self.add_wrapping(time_name, |fields| json::extract(event, wanted, fields));
+    }
+
+    /// As [`Fields::set_wrapping`], for the fields that `parse` sets. Gives its result, and whether a label has renamed a field.
+    pub(super) fn add_wrapping<T>(&mut self, time_name: Option<&[u8]>, parse: impl FnOnce(&mut Self) -> T) -> (T, bool) {
+        let (first, mut clashes) = (self.entries.len(), Vec::new());
+        let labels = self.entries.partition_point(|(name, _)| name.start < self.labels_end);
         self.name.clear();
-        json::extract(event, wanted, self);
-        let (text, mut kept) = (&self.text, labels);
-        for at in labels..self.entries.len() {
+        let parsed = parse(self);
+        let (text, mut kept) = (&self.text, first);
+        for at in first..self.entries.len() {
             let (name, value) = self.entries[at].clone();
             let (name, value) = (&text[name], &text[value]);
             match self.entries[..labels].iter().find(|(label, _)| text[label.clone()] == *name) {
@@ -127,6 +150,7 @@ impl Fields {
         self.entries.truncate(kept);
         clashes.iter().for_each(|(name, value)| self.set(name, value));
         self.metadata_end = self.text.len();
+        (parsed, !clashes.is_empty())
     }
 
     fn set_pairs(&mut self, pairs: Pairs<'_>) -> usize {
@@ -135,7 +159,10 @@ impl Fields {
     }
 
     /// From now on, no field of the line can take the name of one that is set.
-    pub(super) fn reserve_names(&mut self) {
+    pub fn reserve_names(&mut self) {
+        if self.pushed.len() == self.entries.len() {
+            return;
+        }
         self.pushed.extend(self.entries[self.pushed.len()..].iter().map(|(name, _)| name.clone()));
         self.pushed.sort_unstable_by_key(|name| &self.text[name.clone()]);
     }

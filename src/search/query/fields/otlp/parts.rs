@@ -43,15 +43,30 @@ impl OtlpHead {
     pub fn fields(&self) -> Option<Fields> {
         let mut fields = Fields::default();
         begin(&mut fields, self.0.len());
-        json::extract(&self.alone(), &Wanted::All, &mut fields)?;
-        (fields.check().is_ok() && !fields.has(EVENT_NAME)).then_some(fields)
+        self.add_fields(&mut fields).map(|()| fields)
+    }
+
+    /// As [`OtlpHead::fields`], behind the fields that are set.
+    pub fn add_fields(&self, fields: &mut Fields) -> Option<()> {
+        fields.is_of_otlp = true;
+        json::extract(&self.alone(), &Wanted::All, fields)?;
+        (fields.check().is_ok() && !fields.has(EVENT_NAME)).then_some(())
+    }
+
+    pub const fn capacity_bytes(&self) -> usize {
+        self.0.capacity()
     }
 
     /// Replaces `fields` with those of the record in an event that has this head. The body gives none if it `is_line`. None for a
     /// flaw, and unless the event ends with its first record.
     pub fn record<'a>(&self, event: &'a [u8], is_line: bool, fields: &mut Fields) -> Option<Record<'a>> {
-        let mut cursor = Cursor::new(event.get(self.0.len()..)?.strip_suffix(END)?);
         begin(fields, event.len());
+        self.add_record(event, is_line, fields)
+    }
+
+    /// As [`OtlpHead::record`], behind the fields that are set.
+    pub fn add_record<'a>(&self, event: &'a [u8], is_line: bool, fields: &mut Fields) -> Option<Record<'a>> {
+        let mut cursor = Cursor::new(event.get(self.0.len()..)?.strip_suffix(END)?);
         let record = record(&mut cursor, is_line, &Wanted::All, fields)?;
         cursor.end()?;
         (fields.check().is_ok() && record.bodies <= 1).then_some(record)
