@@ -116,6 +116,35 @@ fn answers_follow_the_setting_wherever_the_events_are() {
     check(&node);
 }
 
+/// Zones of unknown times used up the small batches, and the search then read many zones where one would do.
+#[test]
+fn the_newest_events_take_no_more_reading_beside_other_streams() {
+    let home = tempfile::tempdir().unwrap();
+    let node = Spec::new(home.path(), 1).start_ready();
+    let add = |stream: &str, first: u64| {
+        append(&node, stream, &(first..first + 100).map(|n| format!("{{\"t\":{}}}\n", EPOCH + n)).collect::<String>());
+        node.post("/api/v1/seal", &json!({})).is(200);
+    };
+    let set = |stream: &str| {
+        node.call("PUT", &format!("/api/v1/streams/{stream}"), &[], br#"{"time_field":"t"}"#).is(200);
+    };
+    let read = |direction: &str| {
+        let end = (EPOCH + 10_000).to_string();
+        let asked = [ALL, ("start", "1"), ("end", &end), ("limit", "5"), ("direction", direction)];
+        let found = data(node.get(&path("query_range", &asked)));
+        assert_eq!(entries(&found["result"]).len(), 5);
+        found["stats"]["summary"]["totalLinesProcessed"].as_u64().unwrap()
+    };
+    set("old");
+    (0..12).for_each(|segment| add("old", 100 * segment));
+    wait_until("the filters are built", || read("backward") == 100 && read("forward") == 100);
+    for other in (0..6).map(|number| format!("other-{number}")) {
+        set(&other);
+        add(&other, 0);
+        assert_eq!([read("backward"), read("forward")], [100, 100], "beside {other}");
+    }
+}
+
 #[test]
 fn the_command_line_goes_by_the_setting() {
     let site = Site::start();

@@ -1,8 +1,14 @@
 //! The events that match, in the order of their own times.
 //!
-//! Each page visits the zones by their best time, until no other can compete with the hits that it has.
+//! Each page visits the zones by their best time, until no other can compete with the hits that it has. Neighbours are read as
+//! one range, which ends as soon as its further zones cannot compete.
 
-use std::{collections::BTreeMap, ops::Range, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    ops::{ControlFlow, Range},
+    slice,
+    sync::Arc,
+};
 
 use base::memory::{Reservation, Share};
 use parking_lot::Mutex;
@@ -68,6 +74,10 @@ struct Ranking {
     /// Only ranks between these are wanted.
     after: Option<Rank>,
     before: Option<Rank>,
+    /// The neighbouring zones that are being read, in the order of the scan.
+    zones: Vec<Zone>,
+    /// Whether the scan was begun for more of them.
+    has_dropped_zones: bool,
     hits: BTreeMap<Rank, Hit>,
     bytes: usize,
     /// How many matches behind the hits have each time, within the millisecond of `before`. The [numbers](super::ties) of a
@@ -88,6 +98,40 @@ impl Ranking {
             before => before,
         };
         self.after < Some(worst) && reach.is_none_or(|reach| best < reach)
+    }
+
+    /// Turns to a run of zones, and gives the positions to be read.
+    fn begin(&mut self, zones: Vec<Zone>) -> Option<Range<Seq>> {
+        self.zones = zones;
+        let positions = self.wanted_positions();
+        self.has_dropped_zones = false;
+        positions
+    }
+
+    /// Drops the last of the current zones while they cannot compete, and gives the positions of the others.
+    fn wanted_positions(&mut self) -> Option<Range<Seq>> {
+        while self.zones.last().is_some_and(|zone| !self.may_want(self.order.ranks(zone))) {
+            self.zones.pop();
+            self.has_dropped_zones = true;
+        }
+        let (first, last) = (&self.zones.first()?.positions, &self.zones.last()?.positions);
+        Some(first.start.min(last.start)..first.end.max(last.end))
+    }
+
+    /// The zones that are due whatever the hits are, since their best time is the first one that is wanted, and the others.
+    fn split_due<'a>(&self, zones: &'a [Zone]) -> (&'a [Zone], &'a [Zone]) {
+        let edge_ns = if self.order == Order::Ascending { self.times.start } else { self.times.end.saturating_sub(1) };
+        let (edge, _) = self.order.rank((edge_ns, Seq(0))).max(self.after.unwrap_or((i64::MIN, 0)));
+        zones.split_at(zones.partition_point(|zone| self.order.ranks(zone).0 <= (edge, u64::MAX)))
+    }
+
+    /// The next `count` zones that can compete, as runs of neighbours in the order of the scan.
+    fn next_runs(&self, left: &mut slice::Iter<'_, Zone>, count: usize) -> Vec<Vec<Zone>> {
+        let mut zones = Vec::from_iter(left.filter(|zone| self.may_want(self.order.ranks(zone))).take(count).cloned());
+        zones.sort_unstable_by_key(|zone| self.order.rank((0, zone.positions.start)));
+        let are_neighbours =
+            |a: &Zone, b: &Zone| a.positions.end == b.positions.start || b.positions.end == a.positions.start;
+        zones.chunk_by(are_neighbours).map(<[_]>::to_vec).collect()
     }
 
     fn note_unreadable(&mut self, candidate: &Candidate<'_>) {
@@ -162,6 +206,19 @@ impl Sink for Ranking {
         self.maker.columns()
     }
 
+    fn narrow(&mut self, window: &mut Range<Seq>) {
+        *window = match self.wanted_positions() {
+            Some(wanted) => self.order.before(window, &self.order.after(window, &wanted)),
+            None => self.order.head(window, 0),
+        };
+    }
+
+    fn close(&mut self, window: &Range<Seq>) -> ControlFlow<()> {
+        let is_last = self.wanted_positions().is_none_or(|wanted| self.order.after(&wanted, window).is_empty());
+        // A scan that comes to its own end goes on fetching as many cold blocks ahead.
+        if is_last && self.has_dropped_zones { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
+
     fn expected_work(&self, work: u64) -> u64 {
         work_for_matches(self.limit.saturating_sub(self.hits.len()), self.maker.matched, work)
     }
@@ -225,6 +282,8 @@ impl ByTime {
             limit: 0,
             after: None,
             before: None,
+            zones: Vec::new(),
+            has_dropped_zones: false,
             hits: BTreeMap::new(),
             bytes: 0,
             below: (clock.is_numbered() && order == Order::Descending).then(BTreeMap::new),
@@ -364,25 +423,21 @@ impl ByTime {
                 Default::default();
             sink.below.iter_mut().for_each(BTreeMap::clear);
         }
-        let (mut left, mut read) = (self.zones.as_deref().unwrap_or_default().iter(), Vec::new());
+        let (due, others) = self.scan.lock().sink.split_due(self.zones.as_deref().unwrap_or_default());
+        let mut runs = self.scan.lock().sink.next_runs(&mut due.iter(), due.len());
+        let (mut left, mut read) = (others.iter(), Vec::new());
         // More zones each time, so that a long search reads long ranges.
         for count in 1.. {
-            let mut ranges = joined(
-                left.by_ref()
-                    .filter(|zone| self.scan.lock().sink.may_want(order.ranks(zone)))
-                    .take(count * count)
-                    .map(|zone| zone.positions.clone())
-                    .collect(),
-            );
-            if ranges.is_empty() {
+            for zones in runs {
+                let Some(positions) = self.scan.lock().sink.begin(zones) else { continue };
+                searcher.tally(&self.scan, positions, memory).await?;
+                let scan = &mut *self.scan.lock();
+                scan.forget_lanes();
+                read.extend(scan.sink.wanted_positions());
+            }
+            runs = self.scan.lock().sink.next_runs(&mut left, count * count);
+            if runs.is_empty() {
                 break;
-            }
-            if order == Order::Descending {
-                ranges.reverse();
-            }
-            for positions in ranges {
-                searcher.tally(&self.scan, positions.clone(), memory).await?;
-                read.push(positions);
             }
         }
         Ok(read)
