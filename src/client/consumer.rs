@@ -214,7 +214,7 @@ impl Consumer {
     fn accept(&mut self, body: &[u8]) -> Result<EventBatch, ClientError> {
         self.retries.reset();
         let usual = usual_page::split::<RawBatch<RawItem>>(body)
-            .and_then(|(records, batch)| Some((usual_page::read(records)?, batch)));
+            .and_then(|(records, batch)| Some((usual_page::read(records)?.0, batch)));
         let ((events, senders), batch) = match usual {
             Some(read) => read,
             None => {

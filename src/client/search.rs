@@ -193,14 +193,17 @@ impl Search {
         let answer = self.fetch(&path).await?;
         self.check_end(&answer)?;
         let positions = |events: &[Record]| Vec::from_iter(events.iter().map(|event| event.seq));
-        let usual = usual_page::split::<RawPage<()>>(&answer.body).filter(|_| !self.query.is_by_time());
-        if let Some((_, page)) = &usual {
+        let usual = usual_page::split::<RawPage<()>>(&answer.body);
+        if let Some((_, page)) = usual.as_ref().filter(|_| !self.query.is_by_time()) {
             self.request_ahead(Seq(page.next)..Seq(page.end), limit);
         }
         let (events, senders) = match usual
             .and_then(|(records, page)| Some((usual_page::read(records)?, page)))
         {
-            Some((read, page)) => self.advance(page, limit, |()| None, &positions(&read.0)).map(|()| read)?,
+            Some(((read, times), RawPage { next, end, without_time, cursor, warnings, .. })) => {
+                let page = RawPage { records: times, next, end, without_time, cursor, warnings };
+                self.advance(page, limit, |time| Some(*time), &positions(&read.0)).map(|()| read)?
+            }
             None => {
                 let mut page: RawPage<RawItem> = answers::parse("a search", &answer.body)?;
                 let (events, senders) = take_events(&mut page.records)?;

@@ -2,10 +2,13 @@
 //!
 //! JSON inside a string is full of escapes, on which the parser takes longer than the server does for the whole search.
 
-use base::{sender::Sender, wire::unescape::unescape};
+use base::{
+    sender::Sender,
+    wire::{json::plain_bytes, unescape::unescape},
+};
 use bytes::{Bytes, BytesMut};
 use serde::de::DeserializeOwned;
-use types::{Op, Record, Seq};
+use types::{Op, Record, Seq, TimestampMs, time::parse_time};
 
 use super::Events;
 
@@ -23,15 +26,20 @@ pub(crate) fn split<P: DeserializeOwned>(body: &[u8]) -> Option<(&[u8], P)> {
     Some((records, serde_json::from_slice(&[BEGIN, rest].concat()).ok()?))
 }
 
-/// `None` if any record is spelled otherwise.
-pub(crate) fn read(records: &[u8]) -> Option<Events> {
+/// The events, and their own times if the search goes by those. `None` if any record is spelled otherwise.
+pub(crate) fn read(records: &[u8]) -> Option<(Events, Vec<TimestampMs>)> {
     let mut reader = Reader { rest: records, scratch: vec![0; BUFFER_BYTES], buffer: BytesMut::new() };
-    let (mut events, mut senders) = (Vec::new(), Vec::new());
+    let (mut events, mut senders, mut times) = (Vec::new(), Vec::new(), Vec::new());
     while !reader.rest.is_empty() {
         reader.skip(if events.is_empty() { "" } else { "," })?;
         let (key, value) = (reader.string(r#"{"key":""#)?, reader.string(r#","value":""#)?);
         let seq = Seq(reader.number(r#","op":"put","seq":"#)?);
         let timestamp_ms = reader.number(r#","timestamp_ms":"#)?;
+        if reader.skip(r#","time":""#).is_some() {
+            times.push(parse_time(str::from_utf8(reader.plain()?).ok()?)?);
+            reader.skip(r#","arrived":""#)?;
+            reader.plain()?;
+        }
         senders.push(if reader.rest.starts_with(b"}") {
             Bytes::new()
         } else {
@@ -41,7 +49,7 @@ pub(crate) fn read(records: &[u8]) -> Option<Events> {
         events.push(Record { seq, op: Op::Put, timestamp_ms, key, value });
     }
     let senders = events.iter().zip(&senders).map(|(event, name)| (event.seq, Sender::named(name))).collect();
-    Some((events, senders))
+    Some(((events, senders), times))
 }
 
 struct Reader<'a> {
@@ -50,7 +58,7 @@ struct Reader<'a> {
     buffer: BytesMut,
 }
 
-impl Reader<'_> {
+impl<'a> Reader<'a> {
     fn skip(&mut self, text: &str) -> Option<()> {
         self.rest = self.rest.strip_prefix(text.as_bytes())?;
         Some(())
@@ -77,6 +85,13 @@ impl Reader<'_> {
         Some(self.buffer.split().freeze())
     }
 
+    /// The rest of a string without escapes.
+    fn plain(&mut self) -> Option<&'a [u8]> {
+        let (text, rest) = self.rest.split_at(plain_bytes(self.rest));
+        self.rest = rest.strip_prefix(b"\"")?;
+        Some(text)
+    }
+
     fn number(&mut self, before: &str) -> Option<u64> {
         self.skip(before)?;
         let (digits, rest) =
@@ -90,6 +105,7 @@ impl Reader<'_> {
 mod tests {
     use proptest::prelude::*;
     use serde_json::json;
+    use types::time::Iso;
 
     use super::*;
     use crate::{answers::RawItem, stream::RawPage};
@@ -99,17 +115,23 @@ mod tests {
         fn a_page_is_read_as_the_parser_reads_it_and_no_part_of_it(
             records in prop::collection::vec((r#"(["\\aé\n}😀]|\],"next":){1,20}"#, prop::option::of("[a\"]{1,3}")), 0..4),
             repeats in prop_oneof![9 => Just(1usize), 1 => 200..2_000usize],
+            has_times: bool,
             cut: prop::sample::Index,
         ) {
-            let records = (0..).zip(&records).map(|(seq, (value, sender))| {
+            let records = (0u64..).zip(&records).map(|(seq, (value, sender))| {
                 let value = value.repeat(repeats);
                 let mut record = json!({"key": "app/1", "value": value, "op": "put", "seq": seq, "timestamp_ms": 7});
+                if has_times {
+                    record["time"] = json!(Iso(seq).to_string());
+                    record["arrived"] = json!(Iso(7).to_string());
+                }
                 sender.iter().for_each(|sender| record["sender"] = json!(sender));
                 record
             });
             let body = json!({"records": Vec::from_iter(records), "next": 3, "end": 9, "warnings": ["w"]}).to_string();
             let (text, page) = split::<RawPage<()>>(body.as_bytes()).unwrap();
-            let (events, senders) = read(text).unwrap();
+            let ((events, senders), times) = read(text).unwrap();
+            prop_assert!(times.into_iter().eq((0..events.len() as u64).filter(|_| has_times)));
             let found = events.into_iter().map(|event| {
                 let sender = senders.of(event.seq).text().map(Into::into);
                 (event, sender)

@@ -221,7 +221,13 @@ impl Run {
             Stage::Line(filter) => return passes_line(filter, line, (decoded, next), work),
             Stage::Extract(format) => {
                 let Some(wanted) = wanted else { return Ok(true) };
-                fields::extract(format, (line, self.wrapper.map(|_| event.line)), wanted, (fields, groups), work)?;
+                fields::extract(
+                    format,
+                    (line, self.wrapper.map(|_| event.line)),
+                    wanted,
+                    (fields, groups),
+                    work,
+                )?;
             }
             Stage::Drop(names) | Stage::Keep(names) => {
                 work.spend(fields.count() * (FILTER_WORK + 2 * names.len()))?;

@@ -63,7 +63,13 @@ impl Shipped {
 
     /// As [`LineField::read`] and [`LineField::set_others`], for an OpenTelemetry event whose labels were set last. Walks only its
     /// record. False for an event that is not ordinary, whose `fields` are then as they were.
-    pub fn read_record(&mut self, field: &LineField, event: &[u8], line: &mut Vec<u8>, fields: &mut Fields) -> bool {
+    pub fn read_record(
+        &mut self,
+        field: &LineField,
+        event: &[u8],
+        line: &mut Vec<u8>,
+        fields: &mut Fields,
+    ) -> bool {
         if !field.is_otlp_body() || self.labels.is_empty() {
             return false;
         }
@@ -113,7 +119,8 @@ mod tests {
 
     fn matcher(stages: &str) -> Matcher {
         let own = json!({"line_field": "body", "time_field": "t"});
-        let settings: SettingsTable = serde_json::from_value(json!({"s": own, "t": {"line_field": "body"}})).unwrap();
+        let settings: SettingsTable =
+            serde_json::from_value(json!({"s": own, "t": {"line_field": "body"}})).unwrap();
         let query = LogQuery::parse(&format!("{{stream=~`.+`}} {stages}")).unwrap();
         query.with_view(View::Line).with_settings(&Arc::new(settings)).matcher()
     }
@@ -122,13 +129,16 @@ mod tests {
 
     fn outcome(matcher: &mut Matcher, stream: &str, line: &str) -> Outcome {
         let event = Event { stream, seq: 0, sender: b"", line: line.as_bytes() };
-        let (is_match, labels) = (matcher.matches(&event).unwrap(), matcher.labels_by_origin(&event).unwrap());
+        let (is_match, labels) =
+            (matcher.matches(&event).unwrap(), matcher.labels_by_origin(&event).unwrap());
         (is_match, labels, matcher.line(&event).trim_ascii_end().to_vec())
     }
 
     fn pairs() -> impl Strategy<Value = String> {
-        let pair = (select(vec!["a", "a.b", "a_b", "app", "stream", "user"]), select(vec!["", "x", "y", r#"\"}"#]));
-        vec(pair.prop_map(|(name, value)| format!(r#""{name}":"{value}""#)), 0..4).prop_map(|all| all.join(","))
+        let pair =
+            (select(vec!["a", "a.b", "a_b", "app", "stream", "user"]), select(vec!["", "x", "y", r#"\"}"#]));
+        vec(pair.prop_map(|(name, value)| format!(r#""{name}":"{value}""#)), 0..4)
+            .prop_map(|all| all.join(","))
     }
 
     proptest! {
@@ -171,11 +181,16 @@ mod tests {
         let resource = r#"[{"key":"service.name","value":{"stringValue":"a"}},{"key":"os","value":{"stringValue":"b"}}]"#;
         let (mut fields, mut line) = (Fields::default(), Vec::new());
         for text in ["one", "two"] {
-            let event = event(resource, "[]", &json!({"severityText": text, "body": {"stringValue": text}}).to_string());
+            let event = event(
+                resource,
+                "[]",
+                &json!({"severityText": text, "body": {"stringValue": text}}).to_string(),
+            );
             fields.begin(usize::MAX);
             shipped.set_labels(LabelReader::default().of_otlp(event.as_bytes()).unwrap(), &mut fields);
             assert!(shipped.read_record(&field, event.as_bytes(), &mut line, &mut fields));
-            let found = [fields.get("service_name"), fields.get("os"), fields.get("severity_text"), &line[..]];
+            let found =
+                [fields.get("service_name"), fields.get("os"), fields.get("severity_text"), &line[..]];
             assert_eq!(found, ["a", "b", text, text].map(str::as_bytes));
         }
     }

@@ -122,7 +122,11 @@ fn the_newest_events_take_no_more_reading_beside_other_streams() {
     let home = tempfile::tempdir().unwrap();
     let node = Spec::new(home.path(), 1).start_ready();
     let add = |stream: &str, first: u64| {
-        append(&node, stream, &(first..first + 100).map(|n| format!("{{\"t\":{}}}\n", EPOCH + n)).collect::<String>());
+        append(
+            &node,
+            stream,
+            &(first..first + 100).map(|n| format!("{{\"t\":{}}}\n", EPOCH + n)).collect::<String>(),
+        );
         node.post("/api/v1/seal", &json!({})).is(200);
     };
     let set = |stream: &str| {

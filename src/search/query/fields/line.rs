@@ -79,15 +79,23 @@ impl LineField {
     /// Sets what the head of an OpenTelemetry event gives, behind its labels. False for a head whose fields depend on the record, or
     /// would follow those of the record.
     pub fn set_head(&self, head: &OtlpHead, fields: &mut Fields) -> bool {
-        let (added, has_renamed) = fields.add_wrapping(self.time_name.as_deref(), |fields| head.add_fields(fields));
+        let (added, has_renamed) =
+            fields.add_wrapping(self.time_name.as_deref(), |fields| head.add_fields(fields));
         fields.reserve_names();
         added.is_some() && !has_renamed
     }
 
     /// Replaces `line` with the body of an event that has this head, and sets the record's fields behind those of the head. None for a
     /// flaw, and for a record without exactly one body.
-    pub fn read_record(&self, head: &OtlpHead, event: &[u8], line: &mut Vec<u8>, fields: &mut Fields) -> Option<()> {
-        let (record, _) = fields.add_wrapping(self.time_name.as_deref(), |fields| head.add_record(event, true, fields));
+    pub fn read_record(
+        &self,
+        head: &OtlpHead,
+        event: &[u8],
+        line: &mut Vec<u8>,
+        fields: &mut Fields,
+    ) -> Option<()> {
+        let (record, _) =
+            fields.add_wrapping(self.time_name.as_deref(), |fields| head.add_record(event, true, fields));
         record?.read_line(line)
     }
 

@@ -11,7 +11,7 @@ use smallvec::{SmallVec, smallvec};
 use super::{Fields, Raw, Wanted, cursor::Cursor, otlp};
 use crate::query::{
     Pushed,
-    escapes::{push_inner_unescaped, push_unescaped},
+    escapes::{find_pair, push_inner_unescaped, push_unescaped},
     work::{Excess, Work},
 };
 
@@ -215,9 +215,24 @@ fn last_member<'a>(line: &'a [u8], wanted: &[u8], decoded: &mut Vec<u8>) -> Opti
             return cursor.skip();
         }
         found = cursor.text_of(Cursor::skip);
-        found.map(drop)
+        // Ends the walk, unless a duplicate may follow.
+        found.filter(|_| may_have_key(&line[line.len() - cursor.left_bytes()..], wanted)).map(drop)
     });
     Raw::of_json(found?)
+}
+
+/// False only if a text neither spells a key, nor has an escape that could.
+#[inline]
+fn may_have_key(mut text: &[u8], key: &[u8]) -> bool {
+    // Bytes that are not UTF-8 can stand for U+FFFD.
+    let (&[first, second, ..], true) = (key, key.is_ascii()) else { return true };
+    while let Some(at) = find_pair(text, |a, b| (a == b'\\') | ((a == first) & (b == second))) {
+        if text[at] == b'\\' || text[at..].starts_with(key) {
+            return true;
+        }
+        text = &text[at + 1..];
+    }
+    false
 }
 
 #[inline(always)]
@@ -442,4 +457,26 @@ pub(super) fn indices(mut set: u64) -> impl Iterator<Item = usize> {
         set &= set - 1;
         Some(lowest)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{collection::vec, prelude::*, sample::select};
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn the_walk_for_one_key_ends_early_with_the_value_of_a_whole_walk(
+            members in vec((select(vec!["time", "time", r"\u0074ime", "tip", "a"]), select(vec!["1", "2", "null", r#"{"time":3}"#])), 0..6),
+            gap in 0..40usize,
+        ) {
+            let members = Vec::from_iter(members.iter().map(|(key, value)| format!(r#"{:gap$}"{key}":{value}"#, "")));
+            let (line, path) = (format!("{{{}}}", members.join(",")), [Path::parse("time").unwrap()]);
+            let mut key = Vec::new();
+            let whole = find(line.as_bytes(), &path, 1, &mut key).found[0].first().map(|value| value.raw().bytes().to_vec());
+            let early = last_member(line.as_bytes(), b"time", &mut key).map(|value| value.bytes().to_vec());
+            prop_assert_eq!(early, whole);
+        }
+    }
 }

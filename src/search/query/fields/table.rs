@@ -87,7 +87,8 @@ impl Fields {
         self.commas.clone_from(&earlier.commas);
         self.pushed.clear();
         (self.labels_end, self.metadata_end) = (earlier.labels_end, earlier.metadata_end);
-        self.bytes_left = earlier.bytes_left.and_then(|left| self.bytes_max.checked_sub(earlier.bytes_max - left));
+        self.bytes_left =
+            earlier.bytes_left.and_then(|left| self.bytes_max.checked_sub(earlier.bytes_max - left));
     }
 
     /// Reserves the names that were reserved in the fields which these were restored from.
@@ -126,7 +127,11 @@ impl Fields {
     }
 
     /// As [`Fields::set_wrapping`], for the fields that `parse` sets. Gives its result, and whether a label has renamed a field.
-    pub(super) fn add_wrapping<T>(&mut self, time_name: Option<&[u8]>, parse: impl FnOnce(&mut Self) -> T) -> (T, bool) {
+    pub(super) fn add_wrapping<T>(
+        &mut self,
+        time_name: Option<&[u8]>,
+        parse: impl FnOnce(&mut Self) -> T,
+    ) -> (T, bool) {
         let (first, mut clashes) = (self.entries.len(), Vec::new());
         let labels = self.entries.partition_point(|(name, _)| name.start < self.labels_end);
         self.name.clear();

@@ -44,7 +44,8 @@ impl AsciiGroups {
             .nfa_size_limit(limit)
             .onepass_size_limit(limit)
             .hybrid_cache_capacity(ENGINE_BYTES_MAX);
-        let names = nfa.group_info().all_names().filter_map(|(_, number, name)| Some((number, name?.to_owned())));
+        let names =
+            nfa.group_info().all_names().filter_map(|(_, number, name)| Some((number, name?.to_owned())));
         Some(Self {
             regex: meta::Builder::new().configure(config).build_from_hir(&tree).ok()?,
             byte_work: PASSES * super::groups::byte_work(&nfa),
@@ -62,14 +63,25 @@ impl AsciiGroups {
 
     /// The most work for a line. None for a line that is too long, or is not ASCII.
     pub fn work_for(&self, line: &[u8]) -> Option<usize> {
-        Some((line.len() + 1).saturating_mul(self.byte_work)).filter(|work| *work <= LINE_WORK_MAX && line.is_ascii())
+        Some((line.len() + 1).saturating_mul(self.byte_work))
+            .filter(|work| *work <= LINE_WORK_MAX && line.is_ascii())
     }
 
     /// Gives the name and text of each group of the first match to `visit`. No match begins before `start`.
-    pub fn visit(&self, line: &[u8], start: usize, Cache(cache, found): &mut Cache, mut visit: impl FnMut(&str, &[u8])) {
+    pub fn visit(
+        &self,
+        line: &[u8],
+        start: usize,
+        Cache(cache, found): &mut Cache,
+        mut visit: impl FnMut(&str, &[u8]),
+    ) {
         // Most matches begin at the first place where they can, and then take one pass.
         for anchored in [Anchored::Yes, Anchored::No] {
-            self.regex.search_captures_with(cache, &Input::new(line).range(start..).anchored(anchored), found);
+            self.regex.search_captures_with(
+                cache,
+                &Input::new(line).range(start..).anchored(anchored),
+                found,
+            );
             if found.is_match() {
                 for (number, name) in &self.names {
                     visit(name, found.get_group(*number).map_or(&[], |span| &line[span.range()]));
@@ -88,14 +100,19 @@ fn for_ascii(tree: &Hir) -> Hir {
             ascii.intersect(class);
             Hir::class(Class::Unicode(ascii))
         }
-        HirKind::Repetition(Repetition { min, max, greedy, sub }) => {
-            Hir::repetition(Repetition { min: *min, max: *max, greedy: *greedy, sub: Box::new(for_ascii(sub)) })
-        }
+        HirKind::Repetition(Repetition { min, max, greedy, sub }) => Hir::repetition(Repetition {
+            min: *min,
+            max: *max,
+            greedy: *greedy,
+            sub: Box::new(for_ascii(sub)),
+        }),
         HirKind::Capture(Capture { index, name, sub }) => {
             Hir::capture(Capture { index: *index, name: name.clone(), sub: Box::new(for_ascii(sub)) })
         }
         HirKind::Concat(parts) => Hir::concat(parts.iter().map(for_ascii).collect()),
         HirKind::Alternation(parts) => Hir::alternation(parts.iter().map(for_ascii).collect()),
-        HirKind::Empty | HirKind::Literal(_) | HirKind::Look(_) | HirKind::Class(Class::Bytes(_)) => tree.clone(),
+        HirKind::Empty | HirKind::Literal(_) | HirKind::Look(_) | HirKind::Class(Class::Bytes(_)) => {
+            tree.clone()
+        }
     }
 }

@@ -245,17 +245,23 @@ mod tests {
 
     /// The groups of each line, and whether the form for ASCII has found them.
     fn groups_in(source: &str, lines: &[String], ascii_forms: usize) -> Option<(Vec<(usize, String)>, bool)> {
-        let pattern = Pattern::new(source, Extent::Groups, &mut Allowance { ascii_forms, ..Allowance::default() }).ok()?;
+        let pattern =
+            Pattern::new(source, Extent::Groups, &mut Allowance { ascii_forms, ..Allowance::default() })
+                .ok()?;
         let (mut found, mut caches, mut work) = (Vec::new(), GroupCaches::default(), Work::new(u64::MAX));
         for (number, line) in lines.iter().enumerate() {
-            let visit = |name: &str, text: &[u8]| found.push((number, format!("{name}={}", text.escape_ascii())));
+            let visit =
+                |name: &str, text: &[u8]| found.push((number, format!("{name}={}", text.escape_ascii())));
             pattern.visit_groups(line.as_bytes(), &mut caches, &mut work, visit).unwrap();
         }
         Some((found, !caches.0.is_empty()))
     }
 
     fn part() -> impl Strategy<Value = String> {
-        let atoms = ["a", "b", "ab", " ", "1", "é", ".", r"\d", r"\S", "[^a]", "[éü]", "(?i:k)", r"\b", r"\B", "^", "$", ""];
+        let atoms = [
+            "a", "b", "ab", " ", "1", "é", ".", r"\d", r"\S", "[^a]", "[éü]", "(?i:k)", r"\b", r"\B", "^",
+            "$", "",
+        ];
         let atom = prop::sample::select(Vec::from(atoms)).prop_map(str::to_owned);
         atom.prop_recursive(3, 10, 2, |inner| {
             let repeats = prop::sample::select(vec!["*", "+", "?", "*?", "+?", "{2}", "{0,2}"]);
@@ -285,9 +291,12 @@ mod tests {
     #[test]
     fn a_usual_line_takes_the_form_for_ascii_and_no_other_line_does() {
         let line = r#"10.0.0.1 - - [01/Jan/2026:00:00:01 +0000] "GET /a HTTP/1.1" 404 7 "-" "curl/8.5.0""#;
-        let whole = r#"^(\S+) \S+ \S+ \[([^\]]+)\] "(\w+) (\S+) [^"]*" (?P<status>\d{3}) (\d+) "([^"]*)" "([^"]*)""#;
+        let whole =
+            r#"^(\S+) \S+ \S+ \[([^\]]+)\] "(\w+) (\S+) [^"]*" (?P<status>\d{3}) (\d+) "([^"]*)" "([^"]*)""#;
         for source in [r#"" (?P<status>\d{3}) "#, r"(?P<status>\d{3}) \d+ ", whole] {
-            for (end, is_quick) in [(String::new(), true), (" é".to_owned(), false), (" ".repeat(20_000), false)] {
+            for (end, is_quick) in
+                [(String::new(), true), (" é".to_owned(), false), (" ".repeat(20_000), false)]
+            {
                 let found = groups_in(source, &[format!("{line}{end}")], 1);
                 assert_eq!(found, Some((vec![(0, "status=404".to_owned())], is_quick)), "{source}");
             }

@@ -23,7 +23,7 @@ use base::{
 use bytes::Bytes;
 use engine::read::{Record, search::Order};
 use hyper::http::request::Parts;
-use types::{Op, Seq, error::Code, time::Iso};
+use types::{Op, Seq, error::Code, time::LastIso};
 
 use self::{ndjson::Source, search::Search};
 use super::seen;
@@ -187,6 +187,8 @@ struct Page {
     without_time: Option<u64>,
     /// For each record of a search by time, its own time in nanoseconds.
     times: Vec<i64>,
+    last_time: LastIso,
+    last_arrival: LastIso,
     /// For each record of a search with columns, what takes the place of its key and value.
     cells: Vec<Cells>,
     /// The cells of the open record that are still to be written.
@@ -247,8 +249,12 @@ impl Document for Page {
             out.extend_from_slice(b",\"timestamp_ms\":");
             json::write_number(out, *timestamp_ms);
             if let Some(time_ns) = self.times.get(self.written - 1) {
-                let (time, arrived) = (Iso(time_ns.unsigned_abs() / 1_000_000), Iso(*timestamp_ms));
-                out.extend_from_slice(format!(r#","time":"{time}","arrived":"{arrived}""#).as_bytes());
+                let time = self.last_time.text(time_ns.unsigned_abs() / 1_000_000);
+                for text in
+                    [",\"time\":\"", time, "\",\"arrived\":\"", self.last_arrival.text(*timestamp_ms), "\""]
+                {
+                    out.extend_from_slice(text.as_bytes());
+                }
             }
             self.senders.of(*seq).write_field(out);
             self.marks.get(seq).inspect(|mark| mark.write_field(out));

@@ -120,14 +120,16 @@ impl Ranking {
 
     /// The zones that are due whatever the hits are, since their best time is the first one that is wanted, and the others.
     fn split_due<'a>(&self, zones: &'a [Zone]) -> (&'a [Zone], &'a [Zone]) {
-        let edge_ns = if self.order == Order::Ascending { self.times.start } else { self.times.end.saturating_sub(1) };
+        let edge_ns =
+            if self.order == Order::Ascending { self.times.start } else { self.times.end.saturating_sub(1) };
         let (edge, _) = self.order.rank((edge_ns, Seq(0))).max(self.after.unwrap_or((i64::MIN, 0)));
         zones.split_at(zones.partition_point(|zone| self.order.ranks(zone).0 <= (edge, u64::MAX)))
     }
 
     /// The next `count` zones that can compete, as runs of neighbours in the order of the scan.
     fn next_runs(&self, left: &mut slice::Iter<'_, Zone>, count: usize) -> Vec<Vec<Zone>> {
-        let mut zones = Vec::from_iter(left.filter(|zone| self.may_want(self.order.ranks(zone))).take(count).cloned());
+        let mut zones =
+            Vec::from_iter(left.filter(|zone| self.may_want(self.order.ranks(zone))).take(count).cloned());
         zones.sort_unstable_by_key(|zone| self.order.rank((0, zone.positions.start)));
         let are_neighbours =
             |a: &Zone, b: &Zone| a.positions.end == b.positions.start || b.positions.end == a.positions.start;
@@ -214,7 +216,8 @@ impl Sink for Ranking {
     }
 
     fn close(&mut self, window: &Range<Seq>) -> ControlFlow<()> {
-        let is_last = self.wanted_positions().is_none_or(|wanted| self.order.after(&wanted, window).is_empty());
+        let is_last =
+            self.wanted_positions().is_none_or(|wanted| self.order.after(&wanted, window).is_empty());
         // A scan that comes to its own end goes on fetching as many cold blocks ahead.
         if is_last && self.has_dropped_zones { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
