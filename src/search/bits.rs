@@ -1,4 +1,4 @@
-//! A bit for each of 64 bytes, so that a loop can go from one marked byte to the next.
+//! Bytes as bits: a word of packed codes, or a bit for each of 64 bytes, so that a loop can go from one marked byte to the next.
 
 /// The top bit of each byte.
 #[inline(always)]
@@ -30,6 +30,16 @@ pub fn places_of(byte: u8, chunk: &[u8; 64]) -> u64 {
     let mut marks = [0; 64];
     marks.iter_mut().zip(chunk).for_each(|(mark, own)| *mark = if *own == byte { 0xff } else { 0 });
     top_bits(&marks)
+}
+
+/// Eight bytes from `at` on, with zeros past the end.
+#[inline(always)]
+pub fn word_at(packed: &[u8], at: usize) -> u64 {
+    let rest = packed.get(at..).unwrap_or_default();
+    match rest.first_chunk() {
+        Some(bytes) => u64::from_le_bytes(*bytes),
+        None => rest.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte)),
+    }
 }
 
 #[cfg(test)]

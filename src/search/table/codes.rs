@@ -2,6 +2,8 @@
 
 use std::hint::select_unpredictable;
 
+use crate::bits::word_at;
+
 /// With a guess, one bit says whether a code is the expected one, and only other codes follow their bit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Guess {
@@ -79,14 +81,4 @@ pub fn unpack(packed: &[u8], guess: Guess, count: usize, values: usize) -> Optio
     }
     let highest = codes.iter().fold(0, |highest, code| highest.max(*code));
     (bit.div_ceil(8) == packed.len() && usize::from(highest) < values).then_some(codes)
-}
-
-/// Eight bytes from `at` on, with zeros past the end.
-#[inline(always)]
-fn word_at(packed: &[u8], at: usize) -> u64 {
-    let rest = packed.get(at..).unwrap_or_default();
-    match rest.first_chunk() {
-        Some(bytes) => u64::from_le_bytes(*bytes),
-        None => rest.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte)),
-    }
 }

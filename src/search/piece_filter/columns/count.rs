@@ -9,7 +9,7 @@ use hashbrown::HashMap;
 use memchr::memmem;
 use types::{Seq, error::Result};
 
-use super::{Column, ColumnZone, StreamColumns, streams_of};
+use super::{ColumnZone, StreamColumns, combinations::Combinations, streams_of};
 use crate::{
     piece_filter::{Outline, Zone},
     query::{
@@ -24,6 +24,9 @@ const DOUBTFUL_RUNS_MAX: usize = 4;
 /// A zone with more combinations of values is scanned, so that a draft stays within what a count reserves.
 const VERDICTS_MAX: usize = 4_096;
 
+/// The work for each byte of a zone's columns.
+const BYTE_WORK: u64 = 2;
+
 /// What one part of a metric query keeps while it counts from columns.
 #[derive(Debug)]
 pub struct ColumnCount {
@@ -32,6 +35,7 @@ pub struct ColumnCount {
     clock: Option<Clock>,
     /// Positions from here on are not counted.
     end: Seq,
+    work: u64,
 }
 
 /// The wanted streams of a segment whose columns serve a count.
@@ -80,13 +84,13 @@ struct Draft {
 
 impl Draft {
     /// None if there are too many.
-    fn doubt(&mut self, seq: u64) -> Option<()> {
+    fn doubt(&mut self, seqs: Range<u64>) -> Option<()> {
         let doubtful = &mut self.zone.doubtful;
         match doubtful.last_mut() {
-            Some(last) if last.end.0 == seq => last.end.0 += 1,
-            _ => doubtful.push(Seq(seq)..Seq(seq + 1)),
+            Some(last) if last.end.0 == seqs.start => last.end.0 = seqs.end,
+            _ => doubtful.push(Seq(seqs.start)..Seq(seqs.end)),
         }
-        self.zone.events -= 1;
+        self.zone.events -= seqs.end - seqs.start;
         (doubtful.len() <= DOUBTFUL_RUNS_MAX).then_some(())
     }
 }
@@ -120,39 +124,74 @@ impl Gaps<'_> {
     }
 }
 
-/// The cells that a count reads of each event of a stream. Events that have the same are judged once.
-struct Combinations<'a> {
-    columns: Vec<Option<Column<'a>>>,
-    /// For each event, its codes as the digits of one number.
-    numbers: Vec<u64>,
-    /// The place of each number's verdict in the draft.
-    verdicts: HashMap<u64, usize>,
+/// Counts the events of one stream in a zone into an array, by their combinations, for as long as their interval stays the same.
+struct Tally<'a, 'b> {
+    judge: &'b mut Judge,
+    stream: (&'b str, &'b Binding),
+    draft: &'b mut Draft,
+    combinations: Combinations<'a>,
+    /// For each combination, the place of its verdict in the draft.
+    verdicts: Vec<Option<usize>>,
+    /// For each combination, its events in `interval` that the draft does not have yet.
+    events: Vec<u32>,
+    /// The combinations that have such events, with the places of their verdicts.
+    pending: Vec<(usize, usize)>,
+    interval: usize,
 }
 
-impl<'a> Combinations<'a> {
-    fn of(stored: &StreamColumns<'a>, binding: &Binding) -> Option<Self> {
-        let columns: Vec<_> =
-            binding.cells.iter().map(|at| Column::decode(stored.columns.get(*at)?)).collect();
-        let (mut numbers, mut weight) = (vec![0; stored.events], 1_u64);
-        for column in columns.iter().flatten().filter(|column| column.values.len() > 1) {
-            let next_weight = weight.checked_mul(column.values.len() as u64)?;
-            for (number, code) in numbers.iter_mut().zip(column.codes()) {
-                (usize::from(code) < column.values.len()).then_some(())?;
-                *number += u64::from(code) * weight;
-            }
-            weight = next_weight;
+impl Tally<'_, '_> {
+    /// Takes consecutive events from the position `seq` on. None if the zone has to be scanned.
+    #[inline]
+    fn add(&mut self, interval: usize, rows: Range<usize>, seq: u64) -> Option<()> {
+        if interval != self.interval {
+            self.flush();
+            self.interval = interval;
         }
-        Some(Self { columns, numbers, verdicts: HashMap::new() })
+        if self.combinations.numbers.is_empty() {
+            return self.add_alike(0, seq..seq + rows.len() as u64);
+        }
+        let mut row = rows.start;
+        loop {
+            let events = &mut self.events[..];
+            // Most events have a combination that is pending already.
+            let is_new = |number: &u64| {
+                let events = &mut events[*number as usize];
+                let is_new = *events == 0;
+                *events += u32::from(!is_new);
+                is_new
+            };
+            let Some(known) = self.combinations.numbers.get(row..rows.end)?.iter().position(is_new) else {
+                return Some(());
+            };
+            let (number, seq) = (self.combinations.numbers[row + known], seq + (row + known - rows.start) as u64);
+            self.add_alike(number as usize, seq..seq + 1)?;
+            row += known + 1;
+        }
     }
 
-    fn cells(&self, mut number: u64) -> Vec<Option<&'a [u8]>> {
-        let cell = |column: &Option<Column<'a>>| {
-            let values = &column.as_ref()?.values;
-            let code = number % values.len() as u64;
-            number /= values.len() as u64;
-            Some(values[code as usize])
+    /// Takes events that have one combination.
+    fn add_alike(&mut self, number: usize, seqs: Range<u64>) -> Option<()> {
+        let verdict = if let Some(verdict) = self.verdicts[number] {
+            verdict
+        } else {
+            let (verdicts, (name, binding)) = (&mut self.draft.verdicts, self.stream);
+            (verdicts.len() < VERDICTS_MAX).then_some(())?;
+            verdicts.push(self.judge.judge(name, binding, &self.combinations.cells(number))?);
+            *self.verdicts[number].insert(verdicts.len() - 1)
         };
-        self.columns.iter().map(cell).collect()
+        if self.draft.verdicts[verdict] == Verdict::Doubtful {
+            return self.draft.doubt(seqs);
+        }
+        self.pending.extend((self.events[number] == 0).then_some((number, verdict)));
+        self.events[number] += (seqs.end - seqs.start) as u32;
+        Some(())
+    }
+
+    fn flush(&mut self) {
+        for (number, verdict) in self.pending.drain(..) {
+            let events = std::mem::take(&mut self.events[number]);
+            *self.draft.counts.entry((self.interval, verdict)).or_default() += u64::from(events);
+        }
     }
 }
 
@@ -160,7 +199,7 @@ impl ColumnCount {
     /// For the events before `end`, by a clock or else by arrival. None for a query that needs more of events than any columns have.
     #[must_use]
     pub fn new(counter: &Counter, clock: Option<&Clock>, end: Seq) -> Option<Self> {
-        Some(Self { judge: counter.judge()?, clock: clock.cloned(), end })
+        Some(Self { judge: counter.judge()?, clock: clock.cloned(), end, work: 0 })
     }
 
     /// Those of a segment's wanted streams whose columns serve the count.
@@ -201,7 +240,10 @@ impl ColumnCount {
         (zone, bytes): (&ColumnZone, &[u8]),
         counter: &mut Counter,
     ) -> Result<Option<ZoneCount>> {
-        let Some(draft) = self.draft(streams, zone, bytes, counter) else { return Ok(None) };
+        self.judge.begin_zone();
+        let draft = self.draft(streams, zone, bytes, counter);
+        self.work += self.judge.zone_work() + BYTE_WORK * bytes.len() as u64;
+        let Some(draft) = draft else { return Ok(None) };
         let mut counts = Vec::from_iter(draft.counts);
         counts.sort_unstable();
         for ((interval, verdict), events) in counts {
@@ -210,6 +252,12 @@ impl ColumnCount {
             }
         }
         Ok(Some(draft.zone))
+    }
+
+    /// The work so far, in units of about a nanosecond.
+    #[must_use]
+    pub const fn work(&self) -> u64 {
+        self.work
     }
 
     /// See [`Matcher::end_step`](crate::query::Matcher::end_step).
@@ -225,7 +273,6 @@ impl ColumnCount {
         counter: &Counter,
     ) -> Option<Draft> {
         let (mut draft, (stored, is_complete)) = (Draft::default(), streams_of(bytes)?);
-        self.judge.begin_zone();
         for (name, bytes) in stored {
             if let Some(stream) = streams.0.get(name) {
                 let gaps = Gaps { counter, last: (0..0, 0) };
@@ -244,7 +291,17 @@ impl ColumnCount {
         mut gaps: Gaps<'_>,
         draft: &mut Draft,
     ) -> Option<()> {
-        let mut rows = Combinations::of(stored, &stream.binding)?;
+        let combinations = Combinations::of(stored, &stream.binding)?;
+        let mut tally = Tally {
+            judge: &mut self.judge,
+            stream: (name, &*stream.binding),
+            draft,
+            verdicts: vec![None; combinations.count],
+            events: vec![0; combinations.count],
+            combinations,
+            pending: Vec::new(),
+            interval: 0,
+        };
         let mut times = if stream.goes_by_time { Some(stored.times()?) } else { None };
         // Times that lie within one step need not be decoded.
         let readable = times.as_ref().filter(|times| !times.has_unreadable);
@@ -253,46 +310,37 @@ impl ColumnCount {
         for run in stored.runs()? {
             (zone.positions.start.0 <= run.positions.start && run.positions.end <= zone.positions.end.0)
                 .then_some(())?;
-            let positions = run.positions.start..run.positions.end.min(self.end.0);
-            if positions.is_empty() {
+            let mut left = run.positions.start..run.positions.end.min(self.end.0);
+            if left.is_empty() {
                 break;
             }
-            draft.zone.events += positions.end - positions.start;
+            tally.draft.zone.events += left.end - left.start;
             // Only the scan knows the nanoseconds of an arrival.
-            let arrival_ns = Zone::arrival_ns(run.arrival_ms, run.arrival_ms);
-            let arrival_gap = gaps.of_all(arrival_ns.start, arrival_ns.end - 1);
-            for seq in positions {
-                let number = *rows.numbers.get(row)?;
-                row += 1;
-                let gap = match &mut times {
-                    None => arrival_gap,
-                    Some(_) if common_gap.is_some() => common_gap,
+            let arrival_gap = |gaps: &mut Gaps<'_>| {
+                let arrival_ns = Zone::arrival_ns(run.arrival_ms, run.arrival_ms);
+                gaps.of_all(arrival_ns.start, arrival_ns.end - 1)
+            };
+            while !left.is_empty() {
+                let all = (left.end - left.start) as usize;
+                // The next events that lie in one gap. The first gap is in no interval.
+                let (gap, events) = match &mut times {
+                    None => (arrival_gap(&mut gaps), all),
+                    Some(_) if common_gap.is_some() => (common_gap, all),
                     Some(times) => match times.next()? {
-                        Some(ns) => Some(gaps.of(ns)),
-                        None if leaves_out => continue,
-                        None => arrival_gap,
+                        Some(ns) => (Some(gaps.of(ns)), 1 + times.pass_within(&gaps.last.0, all - 1)),
+                        None if leaves_out => (Some(0), 1),
+                        None => (arrival_gap(&mut gaps), 1),
                     },
                 };
-                let Some(gap) = gap else {
-                    draft.doubt(seq)?;
-                    continue;
-                };
-                let Some(interval) = gaps.wanted(gap) else { continue };
-                let verdict = if let Some(verdict) = rows.verdicts.get(&number) {
-                    *verdict
-                } else {
-                    (draft.verdicts.len() < VERDICTS_MAX).then_some(())?;
-                    draft.verdicts.push(self.judge.judge(name, &stream.binding, &rows.cells(number))?);
-                    rows.verdicts.insert(number, draft.verdicts.len() - 1);
-                    draft.verdicts.len() - 1
-                };
-                match draft.verdicts[verdict] {
-                    Verdict::Series(_) => *draft.counts.entry((interval, verdict)).or_default() += 1,
-                    Verdict::NoMatch => {}
-                    Verdict::Doubtful => draft.doubt(seq)?,
+                match gap.map(|gap| gaps.wanted(gap)) {
+                    None => tally.draft.doubt(left.start..left.start + events as u64)?,
+                    Some(Some(interval)) => tally.add(interval, row..row + events, left.start)?,
+                    Some(None) => {}
                 }
+                (row, left.start) = (row + events, left.start + events as u64);
             }
         }
+        tally.flush();
         Some(())
     }
 }

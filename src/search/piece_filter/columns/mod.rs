@@ -11,6 +11,7 @@
 //! Numbers are LEB128, `±` is zigzag, and `[…]` has its size before it. Times are empty without a time field, and so is a column that was
 //! left out. Nothing is compressed, and no dictionary has values of two streams. The outline has the size and the hash of each zone.
 
+mod combinations;
 mod count;
 mod numbers;
 #[cfg(test)]
@@ -120,6 +121,7 @@ impl<'a> StreamColumns<'a> {
 }
 
 /// The own times of a stream's events in a zone.
+#[derive(Clone, Copy)]
 struct Times<'a> {
     least_ns: i64,
     greatest_ns: i64,
@@ -129,12 +131,25 @@ struct Times<'a> {
     bytes: &'a [u8],
 }
 
-impl Iterator for Times<'_> {
-    /// None for an unreadable time.
-    type Item = Option<i64>;
-
+impl Times<'_> {
+    /// Passes up to `most` of the next times while they are readable and within a range. Gives their number.
     #[inline]
-    fn next(&mut self) -> Option<Self::Item> {
+    fn pass_within(&mut self, range: &Range<i64>, most: usize) -> usize {
+        let mut ahead = *self;
+        for passed in 0..most {
+            let before = ahead;
+            if !matches!(ahead.next(), Some(Some(ns)) if range.contains(&ns)) {
+                *self = before;
+                return passed;
+            }
+        }
+        *self = ahead;
+        most
+    }
+
+    /// The next time, or `Some(None)` for an unreadable one.
+    #[inline(always)]
+    fn next(&mut self) -> Option<Option<i64>> {
         let Some(change) = take(&mut self.bytes)?.checked_sub(1) else { return Some(None) };
         self.last_ns = self.last_ns.checked_add(unzigzag(change).checked_mul(self.unit_ns)?)?;
         Some(Some(self.last_ns))
@@ -155,7 +170,9 @@ impl<'a> Column<'a> {
         Some(Self { values, codes: bytes })
     }
 
-    fn codes(&self) -> impl Iterator<Item = u16> {
-        numbers::codes(self.codes, code_bits(self.values.len()))
+    /// Calls `visit` with the item and the code of each event. Only for a column with several values.
+    #[inline(always)]
+    fn visit_codes<T>(&self, items: &mut [T], visit: impl FnMut(&mut T, u16)) {
+        numbers::visit_codes(self.codes, code_bits(self.values.len()), items, visit);
     }
 }

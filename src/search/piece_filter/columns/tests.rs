@@ -459,7 +459,9 @@ proptest! {
         let (bits, mut bytes) = (code_bits(values.into()), Vec::new());
         codes.iter_mut().for_each(|code| *code %= values);
         numbers::put_codes(&mut bytes, &codes, bits);
-        prop_assert_eq!(Vec::from_iter(numbers::codes(&bytes, bits).take(codes.len())), codes);
+        let mut found = vec![0; codes.len()];
+        numbers::visit_codes(&bytes, bits.max(1), &mut found, |own, code| *own = code);
+        prop_assert_eq!(found, codes);
     }
 
     /// The hashes come from the head, so whoever forges that can choose these bytes.

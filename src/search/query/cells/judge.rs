@@ -222,6 +222,11 @@ impl Judge {
         self.work = Work::new(ZONE_WORK);
     }
 
+    /// The work since the zone began.
+    pub const fn zone_work(&self) -> u64 {
+        self.work.spent()
+    }
+
     /// See [`Matcher::end_step`].
     pub fn end_step(&mut self) {
         self.query.patterns().for_each(Pattern::end_step);

@@ -29,8 +29,8 @@ use crate::read::search::{
 const LOADS_MAX: usize = 16;
 const LOADED_BYTES_MAX: usize = 4 << 20;
 
-/// Zones that are counted in one step.
-const STEP_ZONES: usize = 4;
+/// A step ends with the zone that brings its work to this: a few milliseconds.
+const STEP_WORK: u64 = 2_000_000;
 
 /// The estimated download of an event that is too large for a block of events.
 const LARGE_EVENT_BYTES: u64 = 64 << 10;
@@ -132,15 +132,16 @@ impl ColumnPass {
         let loads = join_all(parts.iter().map(|part| plan.load(part))).await;
         for (part, bytes) in parts.into_iter().zip(loads) {
             let (Some(bytes), part) = (bytes, Arc::new(part)) else { continue };
-            for first in (0..part.zones.len()).step_by(STEP_ZONES) {
-                let zones = first..part.zones.len().min(first + STEP_ZONES);
+            let mut first = 0;
+            while first < part.zones.len() {
                 let step =
-                    (Arc::clone(&plan), Arc::clone(&part), zones.clone(), bytes.clone(), Arc::clone(scan));
+                    (Arc::clone(&plan), Arc::clone(&part), bytes.clone(), Arc::clone(scan));
                 let count = move || {
-                    let (plan, part, zones, bytes, scan) = step;
-                    plan.count(&part, zones, &bytes, &mut scan.lock().sink)
+                    let (plan, part, bytes, scan) = step;
+                    plan.count(&part, first, &bytes, &mut scan.lock().sink)
                 };
-                for (zone, counted) in part.zones[zones].iter().zip(searcher.caller.run(count).await??) {
+                for (zone, counted) in part.zones[first..].iter().zip(searcher.caller.run(count).await??) {
+                    first += 1;
                     if let Some(counted) = counted {
                         self.pass(&part, zone, &counted, &mut unread);
                     }
@@ -328,21 +329,24 @@ impl Plan {
         }
     }
 
-    /// Counts some zones of a part. Gives none for each that has to be scanned.
+    /// Counts the zones of a part from `first` on, and at least that one. Gives none for each that has to be scanned.
     fn count(
         &self,
         part: &Part,
-        zones: Range<usize>,
+        first: usize,
         bytes: &[u8],
         sink: &mut Samples,
     ) -> Result<Vec<Option<ZoneCount>>> {
-        let (Some(count), Some(counter)) = (&self.count, &mut sink.counter) else { return Ok(Vec::new()) };
+        let (Some(count), Some(counter)) = (&self.count, &mut sink.counter) else { return Ok(vec![None]) };
         let (mut count, offset) = (count.lock(), ColumnZone::range_of(&part.zones).start);
-        let count_zone = |zone: &ColumnZone| match zone.within(bytes, offset) {
-            Some(bytes) => count.count(&part.streams, (zone, bytes), counter),
-            None => Ok(None),
+        let work_max = count.work() + STEP_WORK;
+        let count_zone = |zone: &ColumnZone| {
+            (count.work() < work_max).then(|| match zone.within(bytes, offset) {
+                Some(bytes) => count.count(&part.streams, (zone, bytes), counter),
+                None => Ok(None),
+            })
         };
-        let counted = part.zones[zones].iter().map(count_zone).collect();
+        let counted = part.zones[first..].iter().map_while(count_zone).collect();
         count.end_step();
         counted
     }

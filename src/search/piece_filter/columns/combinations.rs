@@ -1,0 +1,60 @@
+//! The cells that a count reads of each event of a stream in a zone. Events that have the same cells are judged once.
+
+use hashbrown::HashMap;
+
+use super::{Column, StreamColumns};
+use crate::query::cells::Binding;
+
+/// Where the columns allow more combinations, only those that occur get a number.
+const NUMBERS_MAX: u64 = 1 << 10;
+
+pub(super) struct Combinations<'a> {
+    columns: Vec<Option<Column<'a>>>,
+    /// For each event, the number of its combination. Empty if there is only one.
+    pub numbers: Vec<u64>,
+    /// For each number, its codes as the digits of one integer. Empty if that is the number itself.
+    digits: Vec<u64>,
+    /// All numbers are below this.
+    pub count: usize,
+}
+
+impl<'a> Combinations<'a> {
+    /// None for malformed columns, or if their codes do not fit into one integer.
+    pub fn of(stored: &StreamColumns<'a>, binding: &Binding) -> Option<Self> {
+        let columns: Vec<_> = binding.cells.iter().map(|at| Column::decode(stored.columns.get(*at)?)).collect();
+        let (mut numbers, mut weight) = (Vec::new(), 1_u64);
+        for column in columns.iter().flatten().filter(|column| column.values.len() > 1) {
+            let (next_weight, mut highest) = (weight.checked_mul(column.values.len() as u64)?, 0);
+            numbers.resize(stored.events, 0_u64);
+            column.visit_codes(&mut numbers, |number, code| {
+                *number = number.wrapping_add(u64::from(code).wrapping_mul(weight));
+                highest = code.max(highest);
+            });
+            (usize::from(highest) < column.values.len()).then_some(())?;
+            weight = next_weight;
+        }
+        if weight <= NUMBERS_MAX {
+            return Some(Self { columns, numbers, digits: Vec::new(), count: weight as usize });
+        }
+        let (mut known, mut digits) = (HashMap::new(), Vec::new());
+        for number in &mut numbers {
+            *number = *known.entry(*number).or_insert_with_key(|new| {
+                digits.push(*new);
+                digits.len() as u64 - 1
+            });
+        }
+        Some(Self { columns, numbers, count: digits.len(), digits })
+    }
+
+    /// The cells of a combination, each unless its column was left out.
+    pub fn cells(&self, number: usize) -> Vec<Option<&'a [u8]>> {
+        let mut digits = self.digits.get(number).copied().unwrap_or(number as u64);
+        let cell = |column: &Option<Column<'a>>| {
+            let values = &column.as_ref()?.values;
+            let code = digits % values.len() as u64;
+            digits /= values.len() as u64;
+            Some(values[code as usize])
+        };
+        self.columns.iter().map(cell).collect()
+    }
+}
