@@ -70,7 +70,7 @@ pub(super) fn read(text: &[u8]) -> Option<Written<'_>> {
 
 /// As [`read_any`] for `2026-03-01T09:00:00.123Z`, which most time fields have. The seal does this for each event.
 #[inline]
-fn read_usual(text: &[u8]) -> Option<Written<'_>> {
+pub(super) fn read_usual(text: &[u8]) -> Option<Written<'_>> {
     let [_, _, _, _, b'-', _, _, b'-', _, _, b'T', _, _, b':', _, _, b':', _, _, b'.' | b'Z', ..] = text
     else {
         return None;
@@ -84,6 +84,25 @@ fn read_usual(text: &[u8]) -> Option<Written<'_>> {
     parser.set_clock(two(11)?, two(14)?, two(17)?);
     parser.fraction();
     (parser.rest == b"Z").then_some(Written { zone: parser.rest, ..parser.time })
+}
+
+/// The length of `2026-03-01T09:00:00`.
+pub(super) const SECOND_BYTES: usize = 19;
+
+/// The second and the nanoseconds of a text that ends as the usual form does.
+#[inline]
+pub(super) fn split_usual(text: &[u8]) -> Option<(&[u8; SECOND_BYTES], u32)> {
+    const UNITS_NS: [u32; 9] = [100_000_000, 10_000_000, 1_000_000, 100_000, 10_000, 1_000, 100, 10, 1];
+    let (second, digits) = match text.split_first_chunk()? {
+        (second, b"Z") => return Some((second, 0)),
+        (second, [b'.', digits @ .., b'Z']) => (second, digits),
+        _ => return None,
+    };
+    let (unit_ns, mut units) = (UNITS_NS.get(digits.len().checked_sub(1)?)?, 0);
+    for digit in digits {
+        units = 10 * units + digit.is_ascii_digit().then(|| u32::from(digit - b'0'))?;
+    }
+    Some((second, units * unit_ns))
 }
 
 fn read_any(text: &[u8]) -> Option<Written<'_>> {

@@ -44,6 +44,8 @@ pub(super) struct TimeReader {
     pub used_zones: UsedZones,
     /// What the dates so far say about a `date_order` that is not set.
     pub fitting_orders: DateOrders,
+    /// The last second that was read in the usual form, and its time. The next time mostly differs only in its fraction.
+    last_second: Option<([u8; calendar::SECOND_BYTES], i128)>,
 }
 
 impl TimeReader {
@@ -57,7 +59,21 @@ impl TimeReader {
     }
 
     /// The value of a field.
+    #[inline]
     pub fn read(&mut self, text: &[u8], arrival_ms: TimestampMs) -> Result<OwnTime, Flaw> {
+        let Some((second, fraction_ns)) = calendar::split_usual(text) else { return self.read_any(text, arrival_ms) };
+        if let Some((last, ns)) = &self.last_second
+            && last == second
+        {
+            return Ok(OwnTime { ns: ns + i128::from(fraction_ns) });
+        }
+        let Some(written) = calendar::read_usual(text) else { return self.read_any(text, arrival_ms) };
+        let time = self.resolve(&written, arrival_ms)?;
+        self.last_second = Some((*second, time.ns - i128::from(fraction_ns)));
+        Ok(time)
+    }
+
+    fn read_any(&mut self, text: &[u8], arrival_ms: TimestampMs) -> Result<OwnTime, Flaw> {
         if text.len() > TEXT_BYTES_MAX {
             return Err(Flaw::UnknownForm);
         }
@@ -168,5 +184,24 @@ impl TimeReader {
         let zone = str::from_utf8(name).ok().and_then(Zone::named);
         self.used_zones.add(zone.as_ref().and_then(Zone::name), local_secs);
         Ok(zone.ok_or(Flaw::UnknownZone)?.offset_at(local_secs))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{collection::vec, prelude::*};
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn a_time_does_not_depend_on_the_one_before(
+            texts in vec(r"2026-02-2[89][T ]23:59:(59|60|61|5x)(\.[0-9]{0,11}|\.1x|,5)?[ZZz]", 1..20)
+        ) {
+            let mut reader = TimeReader::default();
+            for text in texts {
+                prop_assert_eq!(reader.read(text.as_bytes(), 0), TimeReader::default().read_any(text.as_bytes(), 0));
+            }
+        }
     }
 }
