@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use types::error::Result;
+use types::{TimestampMs, error::Result};
 
 use super::{DateOrders, Event, OwnTime, SettingsTable, StreamSettings, TimeField, time_text::Flaw};
 
@@ -145,7 +145,20 @@ impl Clock {
         self.last.1.is_some()
     }
 
-    fn turn_to(&mut self, stream: &str) {
+    /// The text that an event has in its time field. None unless a time is the whole value of that field.
+    pub(super) fn text_of(&mut self, event: &Event<'_>) -> Option<String> {
+        self.turn_to(event.stream);
+        self.last.1.as_mut()?.text_of(event.line)
+    }
+
+    /// The time of an event that has such a text, in the stream that the clock has [turned to](Self::turn_to). None where only
+    /// [`time_ns`](Self::time_ns) can tell.
+    #[inline]
+    pub(crate) fn time_in(&mut self, text: &[u8], arrival_ms: TimestampMs) -> Option<i64> {
+        self.last.1.as_mut()?.time_in(text, arrival_ms)
+    }
+
+    pub(crate) fn turn_to(&mut self, stream: &str) {
         if self.last.0 != stream {
             self.last = (stream.to_owned(), self.field_of(stream));
         }

@@ -3,33 +3,28 @@
 //! The starts and ends of all windows cut time into intervals. An event is added to one cell, that of its series and
 //! interval, however many windows cover it; `windows` then slides the window over the cells.
 
-use std::ops::Range;
+use std::{ops::Range, sync::Arc};
 
-use hashbrown::HashMap;
 use types::error::Result;
 
 use super::{
+    Clock,
     cells::Judge,
     fields::Fields,
     matcher::{Event, Matcher},
     metric::{Function, Grouping, LogRange, MetricQuery, Operation, Reducer, Source},
-    number::{UnreadableNumber, is_blank},
+    number::{Unit, UnreadableNumber, Unwrapped},
     plan::Output,
     refusal,
-    samples::{self, Budget, SERIES_MAX, Series},
+    row_plan::{RowPlan, RowPlans, Verdict},
+    samples::{self, SERIES_MAX, Series},
     seen::Seen,
-    windows::{Cell, Slider},
+    totals::Totals,
+    windows::Slider,
 };
 
 /// The most steps between the first sample and the last.
 pub const STEPS_MAX: i64 = 11_000;
-
-/// What a series and a cell take beside the labels, with their share of tables that have just grown.
-const SERIES_BYTES: usize = 160;
-const CELL_BYTES: usize = 80;
-
-/// What an unwrapped value takes, with spare capacity and its copy in a window.
-const VALUE_BYTES: usize = 32;
 
 /// The times of the samples: `start_ns + k * step_ns`, up to and including `end_ns`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,23 +83,24 @@ pub struct Counter {
     is_wanted: Vec<bool>,
     last_interval: usize,
     key: Vec<u8>,
-    series: HashMap<Vec<u8>, usize>,
-    /// Events and their bytes, by interval and series.
-    cells: HashMap<(usize, usize), (u64, u64)>,
-    /// See [`Cell::values`].
-    values: HashMap<(usize, usize), Vec<f64>>,
-    /// The time and position of each cell's value, for the first or the last.
-    places: HashMap<(usize, usize), (i64, u64)>,
+    /// The function and the unit of a query that unwraps a field.
+    unwrap: Option<(Function, Unit)>,
+    totals: Totals,
+    row_plans: RowPlans,
     unreadable: Option<UnreadableNumber>,
-    budget: Budget,
 }
 
 /// What a [fork](Counter::fork) has counted.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Counts {
-    series: HashMap<Vec<u8>, usize>,
-    cells: HashMap<(usize, usize), (u64, u64)>,
+    totals: Totals,
     unreadable: Option<UnreadableNumber>,
+}
+
+impl Default for Counts {
+    fn default() -> Self {
+        Self { totals: Totals::new(0, 0), unreadable: None }
+    }
 }
 
 impl Counter {
@@ -117,6 +113,7 @@ impl Counter {
         let named = query.named_labels();
         let mut read = if let Grouping::By(names) = &grouping { names.clone() } else { named.clone() };
         read.extend(query.range().and_then(|range| Some(range.unwrap.clone()?.0)));
+        let row_plans = RowPlans::new(query.log().map_or(&[][..], |log| &log.stages[..]), read.clone());
         let output =
             if matches!(grouping, Grouping::By(_)) { Output::Only(read) } else { Output::AllAnd(read) };
         let times = steps.times()?;
@@ -145,8 +142,7 @@ impl Counter {
             grouping,
             named,
             times,
-            values: HashMap::new(),
-            places: HashMap::new(),
+            unwrap: query.range().and_then(|range| Some((range.function, range.unwrap.as_ref()?.1))),
             unreadable: None,
             operations: operations.to_vec(),
             windows,
@@ -154,25 +150,26 @@ impl Counter {
             is_wanted,
             last_interval: 0,
             key: Vec::new(),
-            series: HashMap::new(),
-            cells: HashMap::new(),
-            budget: Budget::new(memory_max),
+            // A further operation may still reduce the series, as `topk` does.
+            totals: Totals::new(memory_max, if operations.is_empty() { SERIES_MAX } else { usize::MAX }),
+            row_plans,
         })
     }
 
     /// Whether the query unwraps a field. Its sums of floats depend on the order of the events.
     #[must_use]
     pub const fn unwraps(&self) -> bool {
-        matches!(&self.source, Source::Events(range) if range.unwrap.is_some())
+        self.unwrap.is_some()
     }
 
-    /// An empty counter for other events of the same query, which is only good for its [`Counts`]. None if it [unwraps](Self::unwraps).
+    /// An empty counter for other events of the same query, which is only good for its [`Counts`]. None if it [unwraps](Self::unwraps),
+    /// or if the series so far would not fit: other events mostly have the same.
     #[must_use]
     pub fn fork(&self, memory_max: usize) -> Option<Self> {
-        let (times, windows, key, series, cells, values, places) = Default::default();
-        let mut budget = Budget::new(memory_max);
-        budget.spend(self.edges.len() * size_of::<i64>() + self.is_wanted.len()).ok()?;
-        (!self.unwraps()).then(|| Self {
+        let (times, windows, key) = Default::default();
+        let mut totals = self.totals.emptied(memory_max);
+        totals.budget.spend(self.edges.len() * size_of::<i64>() + self.is_wanted.len()).ok()?;
+        (!self.unwraps() && totals.budget.has_room(self.totals.series_bytes())).then(|| Self {
             source: self.source.clone(),
             matcher: self.matcher.clone(),
             grouping: self.grouping.clone(),
@@ -184,48 +181,25 @@ impl Counter {
             times,
             windows,
             key,
-            series,
-            cells,
-            values,
-            places,
+            unwrap: None,
+            totals,
+            row_plans: self.row_plans.emptied(),
             unreadable: None,
-            budget,
         })
     }
 
     /// The counts of a fork.
     #[must_use]
     pub fn into_counts(self) -> Counts {
-        Counts { series: self.series, cells: self.cells, unreadable: self.unreadable }
+        Counts { totals: self.totals, unreadable: self.unreadable }
     }
 
     /// Adds the counts of a fork. False, with nothing added, where its events would take this counter past a limit.
     #[must_use]
     pub fn merge(&mut self, counts: &Counts) -> bool {
-        let (mut numbers, mut new_keys) = (vec![0; counts.series.len()], Vec::new());
-        for (key, series) in &counts.series {
-            numbers[*series] = self.series.get(key).copied().unwrap_or_else(|| {
-                new_keys.push(key);
-                self.series.len() + new_keys.len() - 1
-            });
-        }
-        let cells =
-            || counts.cells.iter().map(|((interval, series), cell)| ((*interval, numbers[*series]), cell));
-        let bytes = new_keys.iter().map(|key| SERIES_BYTES + key.len()).sum::<usize>()
-            + CELL_BYTES * cells().filter(|(at, _)| !self.cells.contains_key(at)).count();
-        let has_too_many = self.series.len() + new_keys.len() > SERIES_MAX && self.operations.is_empty();
-        if has_too_many || !self.budget.has_room(bytes) {
-            return false;
-        }
-        for key in new_keys {
-            self.series.insert(key.clone(), self.series.len());
-        }
-        for (at, (events, bytes)) in cells() {
-            let cell = self.cells.entry(at).or_default();
-            *cell = (cell.0 + events, cell.1 + bytes);
-        }
-        UnreadableNumber::keep_first(&mut self.unreadable, counts.unreadable.clone());
-        self.budget.spend(bytes).is_ok()
+        let has_room = self.totals.merge(&counts.totals);
+        UnreadableNumber::keep_first(&mut self.unreadable, counts.unreadable.clone().filter(|_| has_room));
+        has_room
     }
 
     /// The first event that was left out for a value that is no number.
@@ -251,13 +225,14 @@ impl Counter {
             return None;
         };
         let names = Vec::from_iter(names.iter().chain(range.unwrap.iter().map(|(name, _)| name)).cloned());
-        matcher.seen(&names).filter(|_| range.function != Function::Bytes)
+        let seen = matcher.seen(&names).filter(|_| range.function != Function::Bytes)?;
+        Some(if self.row_plans.allows_holes() && !self.is_by_row() { seen.with_holes() } else { seen })
     }
 
-    /// Whether equal events of a stream and an interval still have to be [added](Self::add) one by one.
+    /// Whether the rows of a table have to be [added](Self::add) one by one, because the query reads their positions or senders.
     #[must_use]
     pub fn is_by_row(&self) -> bool {
-        self.unwraps() || self.uses_sender() || self.matcher.as_ref().is_some_and(|it| it.plan().reads_seq)
+        self.uses_sender() || self.matcher.as_ref().is_some_and(|it| it.plan().reads_seq)
     }
 
     /// Ascending times in nanoseconds. Events of interval `i`, `[edges[i], edges[i + 1])`, are in the same samples.
@@ -306,13 +281,13 @@ impl Counter {
     /// About how much memory the counts take so far.
     #[must_use]
     pub const fn memory_bytes(&self) -> usize {
-        self.budget.spent()
+        self.totals.budget.spent()
     }
 
     /// How many events are counted, and the bytes of their lines if it [needs those](Self::needs_lines).
     #[must_use]
     pub fn totals(&self) -> (u64, u64) {
-        let (events, bytes) = self.cells.values().fold((0, 0), |sum, cell| (sum.0 + cell.0, sum.1 + cell.1));
+        let (events, bytes) = self.totals.sums();
         (events, if self.needs_lines() { bytes } else { 0 })
     }
 
@@ -344,37 +319,80 @@ impl Counter {
 
     /// Counts events of a wanted interval, for which the [judge](Self::judge) has given these labels.
     pub(crate) fn add_to_series(&mut self, interval: usize, key: &[u8], events: u64) -> Result<()> {
-        key.clone_into(&mut self.key);
-        let series = self.series_of_key()?;
+        let series = self.totals.series_of(key)?;
         self.add_to_cell(interval, series, events)
     }
 
-    /// The series of an event in a wanted interval, if it matches. Only for a counter that does not [unwrap](Self::unwraps).
-    pub(crate) fn series_of(&mut self, event: &Event<'_>) -> Result<Option<usize>> {
-        let Some(matcher) = &mut self.matcher else { return Ok(None) };
-        let Some((fields, _)) = matcher.fields(event)? else {
-            UnreadableNumber::keep_first(&mut self.unreadable, matcher.take_unreadable());
-            return Ok(None);
-        };
-        self.grouping.write_key(fields, &self.named, "", &mut self.key);
-        self.series_of_key().map(Some)
+    /// The matcher's work so far.
+    #[inline]
+    pub(crate) fn work(&self) -> u64 {
+        self.matcher.as_ref().map_or(0, Matcher::work)
     }
 
+    /// The plan for the events of a stream and a form: see [`RowPlans::of`]. Only for a counter that has a [`Seen`].
+    pub(crate) fn row_plan(
+        &mut self,
+        of: (&str, &[u8]),
+        is_worth_making: bool,
+        clock: Option<&mut Clock>,
+    ) -> Option<Arc<RowPlan>> {
+        self.row_plans.of(of, is_worth_making, self.matcher.as_mut()?, clock)
+    }
+
+    /// What the condition with this number says of a value. None if that takes too much work.
+    #[inline]
+    pub(crate) fn judge_value(&mut self, condition: usize, value: &[u8]) -> Option<Verdict> {
+        self.matcher.as_mut()?.judge_value(self.row_plans.conditions.get(condition)?, value)
+    }
+
+    /// What the query's `unwrap` makes of a value.
+    #[inline]
+    pub(crate) fn unwrap_value(&self, value: &[u8]) -> Unwrapped {
+        self.unwrap.map_or(Unwrapped::Blank, |(_, unit)| unit.unwrap(value))
+    }
+
+    /// Whether an unreadable number at this position would not show in the warning.
+    pub(crate) fn has_unreadable_before(&self, seq: u64) -> bool {
+        self.unreadable.as_ref().is_some_and(|first| first.seq < seq)
+    }
+
+    /// The series that has these values for the names behind `by`. It may be new.
+    #[inline]
+    pub(crate) fn series_by<'a>(&mut self, values: impl Iterator<Item = &'a [u8]>) -> Result<usize> {
+        let (Grouping::By(names) | Grouping::Without(names)) = &self.grouping;
+        self.key.clear();
+        for (name, value) in names.iter().zip(values) {
+            samples::push_label(&mut self.key, name.as_bytes(), value);
+        }
+        self.totals.series_of(&self.key)
+    }
+
+    /// Counts events in a wanted interval. Only for a counter that does not [unwrap](Self::unwraps).
+    #[inline(always)]
     pub(crate) fn add_to_cell(&mut self, interval: usize, series: usize, events: u64) -> Result<()> {
-        let known = self.cells.len();
-        self.cells.entry((interval, series)).or_default().0 += events;
-        self.budget.spend((self.cells.len() - known) * CELL_BYTES)
+        self.totals.add(interval, series, events).map(drop)
+    }
+
+    /// Counts an event in a wanted interval, with its unwrapped value. `place` is its time and position.
+    #[inline(always)]
+    pub(crate) fn add_value(
+        &mut self,
+        interval: usize,
+        series: usize,
+        value: f64,
+        place: (i64, u64),
+    ) -> Result<()> {
+        let cell = self.totals.add(interval, series, 1)?;
+        self.unwrap.map_or(Ok(()), |(function, _)| self.totals.add_value(function, cell, value, place))
     }
 
     /// The series that have samples, sorted by their labels. A large result takes long: call this where blocking is allowed.
     ///
     /// # Errors
     /// As [`add`](Self::add), and for too many samples.
-    pub fn finish(mut self) -> Result<Vec<Series>> {
-        let mut keys = vec![Vec::new(); self.series.len().max(1)];
-        for (key, series) in self.series {
-            keys[series] = key;
-        }
+    pub fn finish(self) -> Result<Vec<Series>> {
+        let mut keys = self.totals.keys();
+        keys.resize(keys.len().max(1), Vec::new());
         if let Source::Events(range) = &self.source
             && range.function == Function::Absent
         {
@@ -384,15 +402,9 @@ impl Counter {
             });
         }
         let numbers = samples::sort_and_merge(&mut keys);
-        let cells = self.cells.into_iter().map(|(at @ (interval, series), (events, bytes))| Cell {
-            interval,
-            series: numbers[series],
-            events,
-            bytes,
-            values: self.values.remove(&at).unwrap_or_default(),
-        });
-        let mut slider = Slider::new(cells.collect());
-        samples::evaluate(&self.operations, &self.times, keys, self.budget, |step, vector| {
+        let (cells, budget) = self.totals.into_cells(&numbers);
+        let mut slider = Slider::new(cells, keys.len());
+        samples::evaluate(&self.operations, &self.times, keys, budget, |step, vector| {
             Ok((slider.advance(&self.windows[step]) || step == 0).then(|| match &self.source {
                 Source::Events(range) => slider.read(range, vector),
                 Source::Constant(value) => {
@@ -411,61 +423,27 @@ impl Counter {
             UnreadableNumber::keep_first(&mut self.unreadable, matcher.take_unreadable());
             return Ok(());
         };
-        let (function, unwrapped) = (range.function, range.unwrap.as_ref().map_or("", |(name, _)| name));
-        let value = range.unwrap.as_ref().and_then(|(name, unit)| unit.parse(fields.get(name)));
-        if let (Some((name, unit)), None) = (&range.unwrap, value) {
-            let text = Some(fields.get(name)).filter(|text| !is_blank(text));
-            UnreadableNumber::keep_first(
-                &mut self.unreadable,
-                text.map(|text| UnreadableNumber::new(event.seq, name, text, *unit)),
-            );
-            return Ok(());
-        }
-        self.grouping.write_key(fields, &self.named, unwrapped, &mut self.key);
-        let series = self.series_of_key()?;
-        let known = self.cells.len();
-        let (events, bytes) = self.cells.entry((interval, series)).or_default();
-        *events += times;
-        *bytes += line_bytes as u64;
-        if let Some(value) = value {
-            let values = self.values.entry((interval, series)).or_default();
-            match (function, values.first_mut()) {
-                (Function::Values(reducer), Some(total)) => *total = reducer.fold(*total, value.to_f64()),
-                (Function::First | Function::Last, first) => {
-                    self.budget.spend(first.map_or(VALUE_BYTES + 2 * CELL_BYTES, |_| 0))?;
-                    let place = (time_ns, event.seq);
-                    let best = self.places.entry((interval, series)).or_insert(place);
-                    if place == *best || (place < *best) == (function == Function::First) {
-                        *best = place;
-                        values.clear();
-                        values.push(value.to_f64());
-                    }
-                }
-                (_, first) => {
-                    self.budget.spend(VALUE_BYTES + first.map_or(CELL_BYTES, |_| 0))?;
-                    values.push(value.to_f64());
+        let (mut unwrapped, mut value) = ("", None);
+        if let Some((name, unit)) = &range.unwrap {
+            match unit.unwrap(fields.get(name)) {
+                Unwrapped::Number(number) => (unwrapped, value) = (name.as_str(), Some(number)),
+                Unwrapped::Blank => return Ok(()),
+                Unwrapped::Unreadable => {
+                    let unreadable = UnreadableNumber::new(event.seq, name, fields.get(name), *unit);
+                    UnreadableNumber::keep_first(&mut self.unreadable, Some(unreadable));
+                    return Ok(());
                 }
             }
         }
-        self.budget.spend((self.cells.len() - known) * CELL_BYTES)
-    }
-
-    /// The series with the labels in `self.key`, which may be new.
-    fn series_of_key(&mut self) -> Result<usize> {
-        if let Some(series) = self.series.get(&self.key) {
-            return Ok(*series);
-        }
-        let series = self.series.len();
-        // A further operation may still reduce the series, as `topk` does.
-        if series == SERIES_MAX && self.operations.is_empty() {
-            return Err(samples::too_many_series());
-        }
-        self.budget.spend(SERIES_BYTES + self.key.len())?;
-        self.series.insert(self.key.clone(), series);
-        Ok(series)
+        self.grouping.write_key(fields, &self.named, unwrapped, &mut self.key);
+        let series = self.totals.series_of(&self.key)?;
+        let cell = self.totals.add(interval, series, times)?;
+        self.totals.add_bytes(cell, line_bytes as u64);
+        value.map_or(Ok(()), |value| self.totals.add_value(range.function, cell, value, (time_ns, event.seq)))
     }
 
     /// None for a time that no sample covers.
+    #[inline]
     pub(crate) fn interval_of(&mut self, time_ns: i64) -> Option<usize> {
         let last = self.edges.get(self.last_interval..self.last_interval + 2);
         if !last.is_some_and(|edges| (edges[0]..edges[1]).contains(&time_ns)) {

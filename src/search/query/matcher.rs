@@ -5,10 +5,11 @@ use types::error::Result;
 use super::{
     Cells, Origin, Pushed, UnreadableNumber, View,
     fields::{Fields, LineField},
-    log::{LogQuery, Stage},
+    log::{LabelFilter, LogQuery, Stage},
     pattern::Pattern,
     plan::{Output, Plan},
-    run::Run,
+    row_plan::{Trace, Verdict},
+    run::{Run, judge_value},
     work::{Work, fields_bytes_max},
 };
 
@@ -161,6 +162,21 @@ impl Matcher {
         let is_match = self.is_selected(event)? && self.extract_labels(event, false)?;
         let line_bytes = self.line(event).len();
         Ok(is_match.then_some((&mut self.run.fields, line_bytes)))
+    }
+
+    /// The labels of a probe, unless it is certain to fail.
+    pub(super) fn traced_fields(&mut self, event: &Event<'_>, trace: &mut Trace) -> Result<Option<&Fields>> {
+        self.run.trace = Some(std::mem::take(trace));
+        let may_match = self.fields(event).map(|fields| fields.is_some());
+        *trace = self.run.trace.take().unwrap_or_default();
+        Ok(may_match?.then_some(&self.run.fields))
+    }
+
+    /// What one of the query's conditions says of a value. None if that takes more work than an event may.
+    #[inline]
+    pub(super) fn judge_value(&mut self, condition: &LabelFilter, value: &[u8]) -> Option<Verdict> {
+        self.work.begin(value);
+        judge_value(condition, value, &mut self.work).ok().map(Verdict::from)
     }
 
     /// The labels of an event that is known to match.

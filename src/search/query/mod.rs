@@ -31,6 +31,7 @@ mod pattern;
 mod plan;
 mod prefilter;
 mod pushed;
+mod row_plan;
 mod run;
 mod sample;
 mod samples;
@@ -45,6 +46,7 @@ mod time_field;
 mod time_hints;
 mod time_text;
 mod time_zone;
+mod totals;
 mod windows;
 mod work;
 mod zone_rules;
@@ -83,6 +85,8 @@ pub(crate) use self::{
     escapes::{find_pair, has_needless_escape, is_inner_escape},
     fields::Part,
     label_set::LabelReader,
+    number::Unwrapped,
+    row_plan::{HOLE, RowPlan, Source, Test, Verdict, is_plain, may_have_holes},
     seen::{LineTest, LineTests, Sight, TableTests},
 };
 

@@ -36,14 +36,43 @@ pub(super) enum Number {
 }
 
 impl Number {
+    #[inline]
     pub fn parse(text: &[u8]) -> Option<Self> {
+        Self::parse_short(text).or_else(|| Self::parse_any(text))
+    }
+
+    /// As [`Number::parse_any`], for up to 15 digits with a point. Those and their power of ten are exact as floats, so that one
+    /// division rounds correctly.
+    #[inline]
+    fn parse_short(text: &[u8]) -> Option<Self> {
+        const POWERS: [f64; 15] =
+            [1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14];
+        (text.len() <= POWERS.len() && text.last()?.is_ascii_digit()).then_some(())?;
+        let (mut digits, mut point) = (0_i64, None);
+        for (at, byte) in text.iter().enumerate() {
+            match byte.wrapping_sub(b'0') {
+                digit @ 0..10 => digits = 10 * digits + i64::from(digit),
+                _ if *byte == b'.' && point.is_none() => point = Some(at),
+                _ => return None,
+            }
+        }
+        Some(match point {
+            None => Self::Integer(digits.into()),
+            Some(point) => Self::Float(digits as f64 / POWERS[text.len() - 1 - point]),
+        })
+    }
+
+    fn parse_any(text: &[u8]) -> Option<Self> {
         let text = str::from_utf8(text).ok()?;
         let float = || text.parse().ok().filter(|float: &f64| float.is_finite()).map(Self::Float);
         text.parse().ok().map(Self::Integer).or_else(float)
     }
 
+    #[inline]
     pub const fn to_f64(self) -> f64 {
         match self {
+            // Processors convert only 64 bits by themselves.
+            Self::Integer(integer) if integer as i64 as i128 == integer => integer as i64 as f64,
             Self::Integer(integer) => integer as f64,
             Self::Float(float) => float,
         }
@@ -73,6 +102,17 @@ impl Unit {
         if matches!(self, Self::None) { 2 } else { 20 }
     }
 
+    /// What `unwrap` makes of a field.
+    #[inline]
+    pub fn unwrap(self, text: &[u8]) -> Unwrapped {
+        match self.parse(text) {
+            Some(number) => Unwrapped::Number(number.to_f64()),
+            None if is_blank(text) => Unwrapped::Blank,
+            None => Unwrapped::Unreadable,
+        }
+    }
+
+    #[inline]
     pub fn parse(self, text: &[u8]) -> Option<Number> {
         let text = text.trim_ascii();
         match self {
@@ -84,6 +124,14 @@ impl Unit {
             Self::Bytes => parse_bytes(str::from_utf8(text).ok()?).map(Number::Integer),
         }
     }
+}
+
+/// The value of an unwrapped field. Its event counts only with a number.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Unwrapped {
+    Number(f64),
+    Blank,
+    Unreadable,
 }
 
 /// Whether a value stands for no number, and so is left out without a warning.
@@ -137,5 +185,20 @@ fn parse_bytes(text: &str) -> Option<i128> {
     match "kmgtpe".find(text.chars().next_back()?.to_ascii_lowercase()) {
         Some(at) => scaled(text[..text.len() - 1].trim_end(), base.pow(at as u32 + 1)),
         None => scaled(text.trim_end(), 1).filter(|_| base == 1_000),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn a_short_number_is_read_as_the_library_reads_it(text in "[-+]?[0-9]{0,10}[.e]?[0-9]{0,10}\\.?") {
+            let [quick, usual] = [Number::parse, Number::parse_any].map(|parse| format!("{:?}", parse(text.as_bytes())));
+            prop_assert_eq!(quick, usual);
+        }
     }
 }

@@ -7,12 +7,13 @@ use super::{
     escapes::{unescape_but_quotes, unescape_inner, unescape_line},
     fields::{self, DETECTED_LEVEL, Fields, Wanted, detect_level, is_otlp},
     log::{
-        ERROR, Expected, LabelFilter, LineFilter, LogQuery, Needle, SENDER, SEQ, STREAM, Stage, has,
-        is_reserved,
+        ERROR, Expected, LabelFilter, LineFilter, LogQuery, Needle, SENDER, SEQ, STREAM, Stage, TextTest,
+        has, is_reserved,
     },
     number::{Comparison, Unit, UnreadableNumber, is_blank},
     pattern::GroupCaches,
     plan::Plan,
+    row_plan::Trace,
     shipped::Shipped,
     template::decolorize,
     work::{Excess, Work, fields_bytes_max},
@@ -35,6 +36,8 @@ pub(super) struct Run {
     /// Set if the last event has failed only for a value that is no number.
     pub unreadable: Option<UnreadableNumber>,
     pub skips_line_filters: bool,
+    /// Takes the filters on fields while the event is a probe.
+    pub trace: Option<Trace>,
     line: Line,
     wrapper: Option<Wrapper>,
     labels: LabelReader,
@@ -206,11 +209,12 @@ impl Run {
         event: &Event<'_>,
         work: &mut Work,
     ) -> Result<bool, Excess> {
-        let Self { fields, next, decoded, unreadable, groups, .. } = self;
+        let Self { fields, next, decoded, unreadable, groups, trace, .. } = self;
         let (line, mut changes_line) = (self.line.of(event), stage.changes_line());
         work.spend(FILTER_WORK + if changes_line { 2 * line.len() } else { 0 })?;
         let text_bytes = fields.text_bytes();
         match stage {
+            Stage::Filter(filter) if let Some(trace) = trace => return trace.note(filter, fields, work),
             Stage::Filter(filter) => {
                 let outcome = judge_filter(filter, fields, work)?;
                 if let Outcome::Unreadable(name, value, unit) = outcome {
@@ -351,26 +355,42 @@ pub(super) fn judge_filter<'a>(
     work.spend(FILTER_WORK + 2 * fields.count())?;
     match filter {
         // Of an array, any element has to pass a test, and all have to pass a negated one.
-        LabelFilter::Text(name, test) => {
-            let byte_work =
-                if matches!(test.expected, Expected::Address(_)) { address::BYTE_WORK } else { 0 };
-            combine(test.is_negated, fields.elements(name), |value| {
-                work.spend(3 * FILTER_WORK + byte_work * value.len())?;
-                test.passes(value, |pattern| pattern.is_match(value, work)).map(Outcome::from)
-            })
+        LabelFilter::Text(name, TextTest { is_negated, .. }) => {
+            combine(*is_negated, fields.elements(name), |value| judge_value(filter, value, work))
         }
-        LabelFilter::Number(name, comparison, bound, unit) => {
-            combine(matches!(comparison, Comparison::NotEqual), fields.elements(name), |value| {
-                work.spend(3 * FILTER_WORK + unit.byte_work() * value.len())?;
-                Ok(match unit.parse(value) {
-                    Some(number) => comparison.holds(number.compare(*bound)).into(),
-                    None if is_blank(value) || is_reserved(name.as_bytes()) => Outcome::Fails,
-                    None => Outcome::Unreadable(name, value, *unit),
-                })
-            })
+        LabelFilter::Number(name, comparison, ..) => {
+            let is_negated = matches!(comparison, Comparison::NotEqual);
+            combine(is_negated, fields.elements(name), |value| judge_value(filter, value, work))
         }
         LabelFilter::And(parts) => combine(true, parts, |part| judge_filter(part, fields, work)),
         LabelFilter::Or(parts) => combine(false, parts, |part| judge_filter(part, fields, work)),
+    }
+}
+
+/// What a filter says of an event in which each field that it names has this one value.
+#[inline]
+pub(super) fn judge_value<'a>(
+    filter: &'a LabelFilter,
+    value: &'a [u8],
+    work: &mut Work,
+) -> Result<Outcome<'a>, Excess> {
+    match filter {
+        LabelFilter::Text(_, test) => {
+            let byte_work =
+                if matches!(test.expected, Expected::Address(_)) { address::BYTE_WORK } else { 0 };
+            work.spend(3 * FILTER_WORK + byte_work * value.len())?;
+            test.passes(value, |pattern| pattern.is_match(value, work)).map(Outcome::from)
+        }
+        LabelFilter::Number(name, comparison, bound, unit) => {
+            work.spend(3 * FILTER_WORK + unit.byte_work() * value.len())?;
+            Ok(match unit.parse(value) {
+                Some(number) => comparison.holds(number.compare(*bound)).into(),
+                None if is_blank(value) || is_reserved(name.as_bytes()) => Outcome::Fails,
+                None => Outcome::Unreadable(name, value, *unit),
+            })
+        }
+        LabelFilter::And(parts) => combine(true, parts, |part| judge_value(part, value, work)),
+        LabelFilter::Or(parts) => combine(false, parts, |part| judge_value(part, value, work)),
     }
 }
 

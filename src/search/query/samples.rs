@@ -185,14 +185,27 @@ fn order(a: f64, b: f64, is_descending: bool) -> Ordering {
 /// Numbers series in the order of their labels, so that ties in `topk` do not depend on the order of events. Returns the
 /// new number of each.
 pub(super) fn sort_and_merge(keys: &mut Vec<Vec<u8>>) -> Vec<usize> {
-    let mut numbered: Vec<_> = std::mem::take(keys).into_iter().enumerate().collect();
+    let mut all = std::mem::take(keys);
     // With `END` as the lowest byte, keys sort as their labels do.
     let rank = |byte: &u8| byte.wrapping_add(1);
-    numbered.sort_unstable_by(|(_, a), (_, b)| a.iter().map(rank).cmp(b.iter().map(rank)));
-    let mut numbers = vec![0; numbered.len()];
-    for (old, key) in numbered {
-        if keys.last() != Some(&key) {
-            keys.push(key);
+    // Most keys differ within a few bytes behind the start that all share, and those bytes compare as one number.
+    let labelled = all.iter().map(Vec::as_slice).filter(|key| !key.is_empty());
+    let shared = labelled.reduce(|a, b| &a[..a.iter().zip(b).take_while(|(a, b)| a == b).count()]);
+    let shared_bytes = shared.map_or(0, <[u8]>::len);
+    let head = |key: &Vec<u8>| {
+        let mut head = [0; 8];
+        head.iter_mut().zip(key.iter().skip(shared_bytes)).for_each(|(own, byte)| *own = rank(byte));
+        u64::from_be_bytes(head)
+    };
+    let mut order = Vec::from_iter(all.iter().map(head).zip(0_usize..));
+    order.sort_unstable_by_key(|(head, _)| *head);
+    for tied in order.chunk_by_mut(|a, b| a.0 == b.0) {
+        tied.sort_unstable_by(|a, b| all[a.1].iter().map(rank).cmp(all[b.1].iter().map(rank)));
+    }
+    let (mut numbers, mut last_head) = (vec![0; all.len()], None);
+    for (head, old) in order {
+        if last_head.replace(head) != Some(head) || keys.last() != Some(&all[old]) {
+            keys.push(std::mem::take(&mut all[old]));
         }
         numbers[old] = keys.len() - 1;
     }

@@ -37,6 +37,8 @@ pub struct Seen {
     line_fields: Vec<String>,
     /// The labels that the selector reads. None if any label may matter.
     selected: Option<Vec<String>>,
+    /// Whether plain values are holes: see [`row_plan`](super::row_plan).
+    has_holes: bool,
 }
 
 /// Appends a key as `| json` does.
@@ -78,7 +80,22 @@ impl Seen {
             reads_time: false,
             line_fields: sorted(line_fields.map(|path| name_of(&path))),
             selected: None,
+            has_holes: false,
         }
+    }
+
+    /// The same, with holes where they are exact. Whether a field takes a name with the suffix can depend on the field's value.
+    pub(super) fn with_holes(self) -> Self {
+        Self { has_holes: !self.names.iter().any(|name| name.ends_with(EXTRACTED)), ..self }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn without_holes(self) -> Self {
+        Self { has_holes: false, ..self }
+    }
+
+    pub(crate) const fn has_holes(&self) -> bool {
+        self.has_holes
     }
 
     /// Whether the query may read any label of a push. `service_name` can come from many.

@@ -174,6 +174,18 @@ impl TimeField {
         self.reader.read_line(value, arrival_ms, &mut self.value).ok()
     }
 
+    /// The start of an event's value, unless the time is searched in a text.
+    pub(super) fn text_of(&mut self, event: &[u8]) -> Option<String> {
+        self.read(event, 0);
+        (!self.is_in_text).then(|| self.last_value())
+    }
+
+    /// The usable time of any event that has this value. None also in January 1970, where a push has no time.
+    #[inline]
+    pub(super) fn time_in(&mut self, value: &[u8], arrival_ms: TimestampMs) -> Option<i64> {
+        self.reader.read(value, arrival_ms).ok()?.usable_ns().filter(|ns| *ns >= JANUARY_1970_NS.end)
+    }
+
     fn find(&mut self, event: &[u8], arrival_ms: TimestampMs) -> Result<OwnTime, Flaw> {
         let pushed = Pushed::of(event);
         let pushed_line = || {

@@ -27,38 +27,45 @@ pub(super) struct Slider {
     cells: Vec<Cell>,
     /// The cells in the window.
     inside: Range<usize>,
-    totals: BTreeMap<usize, (u64, u64)>,
+    /// By series.
+    totals: Vec<(u64, u64)>,
+    /// The series that have events in the window, in ascending order.
+    present: Vec<usize>,
 }
 
 impl Slider {
-    pub fn new(mut cells: Vec<Cell>) -> Self {
+    pub fn new(mut cells: Vec<Cell>, series: usize) -> Self {
         cells.sort_unstable_by_key(|cell| cell.interval);
-        Self { cells, inside: 0..0, totals: BTreeMap::new() }
+        Self { cells, inside: 0..0, totals: vec![(0, 0); series], present: Vec::new() }
     }
 
     /// Moves on to a later window, and says whether any cell entered or left.
     pub fn advance(&mut self, intervals: &Range<usize>) -> bool {
         let [start, end] = [intervals.start, intervals.end]
             .map(|bound| self.cells.partition_point(|cell| cell.interval < bound));
+        if self.inside == (start..end) {
+            return false;
+        }
         for cell in &self.cells[self.inside.end..end] {
-            let (events, bytes) = self.totals.entry(cell.series).or_default();
+            let (events, bytes) = &mut self.totals[cell.series];
+            self.present.extend((*events == 0).then_some(cell.series));
             (*events, *bytes) = (*events + cell.events, *bytes + cell.bytes);
         }
         for cell in &self.cells[self.inside.start..start] {
-            let (events, bytes) = self.totals.entry(cell.series).or_default();
+            let (events, bytes) = &mut self.totals[cell.series];
             (*events, *bytes) = (*events - cell.events, *bytes - cell.bytes);
-            if *events == 0 {
-                self.totals.remove(&cell.series);
-            }
         }
-        std::mem::replace(&mut self.inside, start..end) != (start..end)
+        self.present.retain(|series| self.totals[*series].0 > 0);
+        self.present.sort();
+        self.inside = start..end;
+        true
     }
 
     /// Replaces `vector` with the values of the current window. Returns the work, in samples.
     pub fn read(&self, range: &LogRange, vector: &mut Vector) -> usize {
         vector.clear();
         if range.function == Function::Absent {
-            vector.extend(self.totals.is_empty().then_some((0, 1.0)));
+            vector.extend(self.present.is_empty().then_some((0, 1.0)));
             return 0;
         }
         let (mut values, mut work) = (BTreeMap::<usize, Vec<f64>>::new(), 0);
@@ -69,7 +76,8 @@ impl Slider {
             }
         }
         let seconds = if range.is_per_second { range.range_ns as f64 / 1e9 } else { 1.0 };
-        for (&series, &(events, bytes)) in &self.totals {
+        for &series in &self.present {
+            let (events, bytes) = self.totals[series];
             let mut values = values.remove(&series).unwrap_or_default();
             let value = match range.function {
                 Function::Count | Function::Absent => events as f64,

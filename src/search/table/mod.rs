@@ -35,7 +35,7 @@ mod tests;
 mod write;
 
 pub use self::{
-    count::SlimCount,
+    count::{RowTimes, SlimCount},
     read::{Decompress, Scratch, Table},
     sieve::Sieve,
     slim::Slim,

@@ -1,5 +1,6 @@
 //! Slim events: JSON without the members that a query cannot see, such as `{ "verb":"get"}`. The query's matcher says of a slim event
-//! what it says of the whole one. Rows with the same slim event form a group.
+//! what it says of the whole one. Rows with the same slim event form a group. For a count, plain values can be *holes*, in which
+//! the rows of a group may differ.
 
 use std::{borrow::Cow, ops::Range};
 
@@ -8,7 +9,7 @@ use hashbrown::HashMap;
 use super::{
     FIRST_MEMBER, Kind, Number, OTLP_PREFIX, PLAIN, PUSHED, SHAPES, Table, WHOLE, json, read::Column,
 };
-use crate::query::{Part, Seen, Sight};
+use crate::query::{HOLE, Part, Seen, Sight, is_plain, may_have_holes};
 
 /// What a push has in place of a member that is not seen, so that it stays a push.
 const ANY_TIME: &[u8] = br#"{"time":"2000-01-01T00:00:00.000000000Z""#;
@@ -35,6 +36,43 @@ struct Cells<'a> {
     places: Vec<Range<usize>>,
     /// For all rows, also those without the column. Empty if there is one value.
     codes: Vec<u16>,
+    /// For each value, whether it is a hole. Empty if none is.
+    is_hole: Vec<bool>,
+}
+
+/// The column behind a hole.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Hole<'a> {
+    text: &'a [u8],
+    places: &'a [Range<usize>],
+    codes: &'a [u16],
+}
+
+impl<'a> Hole<'a> {
+    /// The number of the column's distinct values.
+    pub const fn values(&self) -> usize {
+        self.places.len()
+    }
+
+    #[inline(always)]
+    pub fn code(&self, row: usize) -> usize {
+        self.codes.get(row).map_or(0, |code| usize::from(*code))
+    }
+
+    /// A plain value as a field has it.
+    #[inline(always)]
+    pub fn text(&self, code: usize) -> &'a [u8] {
+        unquoted(&self.text[self.places[code].clone()])
+    }
+}
+
+/// A value without its quotes, which are escaped within a string.
+#[inline(always)]
+const fn unquoted(value: &[u8]) -> &[u8] {
+    match value {
+        [b'"', text @ .., b'"'] | [b'\\', b'"', text @ .., b'\\', b'"'] => text,
+        _ => value,
+    }
 }
 
 /// The slim events of a table.
@@ -68,6 +106,42 @@ impl Cells<'_> {
         self.codes.iter_mut().for_each(|code| *code = new_codes[usize::from(*code)]);
         (self.text, self.places) = (text.into(), places);
     }
+
+    /// Makes the plain values holes.
+    fn find_holes(&mut self, column: &Column<'_>) {
+        let (all, mut quotes) = (&self.text[..], 0);
+        // In OpenTelemetry, zero stands for no time.
+        let is_time = column.part == Some(Part::Time);
+        self.is_hole.extend(self.places.iter().map(|place| {
+            let value = &all[place.clone()];
+            let text = unquoted(value);
+            quotes += if value.len() - text.len() == 4 { 2 } else { 0 };
+            is_plain(text) && !(is_time && text == b"0")
+        }));
+        let is_decoded = |text: &[u8], backslashes: usize| {
+            memchr::memchr_iter(b'\\', text).count() == backslashes && str::from_utf8(text).is_ok()
+        };
+        if !is_decoded(all, quotes) {
+            for (is_hole, place) in self.is_hole.iter_mut().zip(&self.places) {
+                *is_hole = *is_hole && is_decoded(unquoted(&all[place.clone()]), 0);
+            }
+        }
+    }
+
+    /// For each row a number that tells its value unless that is a hole, and how many numbers there are.
+    fn classes(&self) -> (Cow<'_, [u16]>, usize) {
+        if !self.is_hole.contains(&true) {
+            return (Cow::Borrowed(&self.codes), self.places.len());
+        } else if !self.is_hole.contains(&false) {
+            return (Cow::Borrowed(&[]), 1);
+        }
+        let mut last = 0;
+        let of_values = Vec::from_iter(self.is_hole.iter().map(|is_hole| {
+            last += u16::from(!is_hole);
+            if *is_hole { 0 } else { last }
+        }));
+        (self.codes.iter().map(|code| of_values[usize::from(*code)]).collect(), usize::from(last) + 1)
+    }
 }
 
 impl Table<'_> {
@@ -100,6 +174,9 @@ impl Table<'_> {
                 && !has_whole_records
             {
                 cells.shorten(|value, out| seen.write_attributes(part, value, out));
+            }
+            if seen.has_holes() && number >= FIRST_MEMBER && may_have_holes(column.part) {
+                cells.find_holes(column);
             }
             slim.split_groups(&cells);
             slim.cells.push(Some(Box::new(cells)));
@@ -149,21 +226,21 @@ impl<'a> Slim<'a> {
             let code = |shape: &u16| has[usize::from(*shape)].then(|| own.next()).flatten().unwrap_or(0);
             codes = self.shape_of.iter().map(code).collect();
         }
-        Some(Cells { text: text.into(), places, codes })
+        Some(Cells { text: text.into(), places, codes, is_hole: Vec::new() })
     }
 
-    fn split_groups(&mut self, Cells { places, codes, .. }: &Cells<'_>) {
-        let rows = self.group_of.len();
+    fn split_groups(&mut self, cells: &Cells<'_>) {
+        let (rows, (codes, count)) = (self.group_of.len(), cells.classes());
         if codes.is_empty() {
             return;
-        } else if self.groups * places.len() > SPLIT_SLOTS_MAX * rows {
+        } else if self.groups * count > SPLIT_SLOTS_MAX * rows {
             (self.groups, self.group_of) = (rows, (0..rows as u16).collect());
             return;
         }
         // One more than the new group of each old group and code.
-        let mut ends = vec![0; std::mem::take(&mut self.groups) * places.len()];
-        for (group, code) in self.group_of.iter_mut().zip(codes) {
-            let end = &mut ends[usize::from(*group) * places.len() + usize::from(*code)];
+        let mut ends = vec![0; std::mem::take(&mut self.groups) * count];
+        for (group, code) in self.group_of.iter_mut().zip(codes.iter()) {
+            let end = &mut ends[usize::from(*group) * count + usize::from(*code)];
             if *end == 0 {
                 self.groups += 1;
                 *end = self.groups as u16;
@@ -174,6 +251,22 @@ impl<'a> Slim<'a> {
 
     /// Replaces `out` with the slim event of a row.
     pub fn write(&self, row: u32, out: &mut Vec<u8>) {
+        self.write_with(row, out, |_| false);
+    }
+
+    /// Replaces `out` with the slim event of a row, in which each hole is a string of the byte [`HOLE`]. Gives their columns.
+    pub(super) fn write_form(&self, row: u32, out: &mut Vec<u8>) -> Vec<Hole<'_>> {
+        let mut holes = Vec::new();
+        self.write_with(row, out, |hole| {
+            holes.push(hole);
+            true
+        });
+        holes
+    }
+
+    /// `leaves` says for each hole whether it stays one.
+    #[inline]
+    fn write_with<'b>(&'b self, row: u32, out: &mut Vec<u8>, mut leaves: impl FnMut(Hole<'b>) -> bool) {
         let (row, mut has_member) = (row as usize, false);
         out.clear();
         out.reserve(256);
@@ -196,10 +289,15 @@ impl<'a> Slim<'a> {
                     prefix.trim_ascii_start().get(usize::from(kind != Kind::Close)..).unwrap_or_default();
             }
             out.extend_from_slice(prefix);
-            if let Some(Cells { text, places, codes }) = self.cells[number].as_deref()
-                && let Some(place) = places.get(codes.get(row).map_or(0, |code| usize::from(*code)))
-            {
-                out.extend_from_slice(&text[place.clone()]);
+            if let Some(Cells { text, places, codes, is_hole }) = self.cells[number].as_deref() {
+                let hole = Hole { text, places, codes };
+                let code = hole.code(row);
+                if is_hole.get(code) == Some(&true) && leaves(hole) {
+                    let quote: &[u8] = if column.is_in_string { b"\\\"" } else { b"\"" };
+                    [quote, &[HOLE], quote].into_iter().for_each(|part| out.extend_from_slice(part));
+                } else if let Some(place) = places.get(code) {
+                    out.extend_from_slice(&text[place.clone()]);
+                }
             }
             has_member = !kind.opens();
         }

@@ -21,7 +21,8 @@ pub(super) struct Combinations<'a> {
 impl<'a> Combinations<'a> {
     /// None for malformed columns, or if their codes do not fit into one integer.
     pub fn of(stored: &StreamColumns<'a>, binding: &Binding) -> Option<Self> {
-        let columns: Vec<_> = binding.cells.iter().map(|at| Column::decode(stored.columns.get(*at)?)).collect();
+        let columns: Vec<_> =
+            binding.cells.iter().map(|at| Column::decode(stored.columns.get(*at)?)).collect();
         let (mut numbers, mut weight) = (Vec::new(), 1_u64);
         for column in columns.iter().flatten().filter(|column| column.values.len() > 1) {
             let (next_weight, mut highest) = (weight.checked_mul(column.values.len() as u64)?, 0);

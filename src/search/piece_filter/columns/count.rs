@@ -163,7 +163,8 @@ impl Tally<'_, '_> {
             let Some(known) = self.combinations.numbers.get(row..rows.end)?.iter().position(is_new) else {
                 return Some(());
             };
-            let (number, seq) = (self.combinations.numbers[row + known], seq + (row + known - rows.start) as u64);
+            let (number, seq) =
+                (self.combinations.numbers[row + known], seq + (row + known - rows.start) as u64);
             self.add_alike(number as usize, seq..seq + 1)?;
             row += known + 1;
         }

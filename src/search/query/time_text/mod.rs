@@ -61,7 +61,9 @@ impl TimeReader {
     /// The value of a field.
     #[inline]
     pub fn read(&mut self, text: &[u8], arrival_ms: TimestampMs) -> Result<OwnTime, Flaw> {
-        let Some((second, fraction_ns)) = calendar::split_usual(text) else { return self.read_any(text, arrival_ms) };
+        let Some((second, fraction_ns)) = calendar::split_usual(text) else {
+            return self.read_any(text, arrival_ms);
+        };
         if let Some((last, ns)) = &self.last_second
             && last == second
         {

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::{events::Dice, lines, open, records, stored, stored_as};
 use crate::{
     query::{Clock, Counter, Event, MetricQuery, Query, SettingsTable, Steps, View},
-    table::{Kind, Sieve, SlimCount, Table},
+    table::{Kind, RowTimes, Sieve, SlimCount, Table},
 };
 
 const NAMES: [&str; 24] = [
@@ -145,7 +145,7 @@ fn draw(dice: &Dice, words: &Words) -> (String, MetricQuery, Clock) {
         dice.pick(&["stream", "__error__", "level, detected_level"])
     );
     let text = match dice.below(8) {
-        0 => format!("sum by ({by}) (sum_over_time({log} | unwrap {} [1h]))", dice.pick(words.names)),
+        0 | 1 => format!("sum by ({by}) (sum_over_time({log} | unwrap {} [1h]))", dice.pick(words.names)),
         _ => format!("sum by ({by}) (count_over_time({log} [1h]))"),
     };
     let (line, time) = (dice.pick(words.line_fields), dice.pick(words.time_fields));
@@ -159,6 +159,10 @@ fn draw(dice: &Dice, words: &Words) -> (String, MetricQuery, Clock) {
 
 fn counter(query: &MetricQuery) -> Counter {
     Counter::new(query, Steps { start_ns: 9, end_ns: 9, step_ns: 1 }, 1 << 30).unwrap()
+}
+
+const fn at_5() -> RowTimes<'static> {
+    RowTimes { common_ns: Some(5), clock: None, arrival_ms: 0 }
 }
 
 fn event(row: usize, line: &[u8]) -> Event<'_> {
@@ -204,7 +208,8 @@ fn compare_counts(table: &Table<'_>, events: &[Vec<u8>], query: &MetricQuery) ->
     let passes = sieve
         .may_match(table, &[("s", 0..rows.min(20)), ("t", rows.min(20)..rows)], true)
         .ok_or("malformed")?;
-    let mut count = SlimCount::new(table.slim(&seen).ok_or("malformed")?);
+    let slim = table.slim(&seen).ok_or("malformed")?;
+    let mut count = SlimCount::new(&slim);
     for (row, line) in events.iter().enumerate().take(table.rows()) {
         let (whole, at) = (event(row, line), row as u32);
         of_events.add(5, &whole).unwrap();
@@ -213,10 +218,11 @@ fn compare_counts(table: &Table<'_>, events: &[Vec<u8>], query: &MetricQuery) ->
         slim_records += usize::from(
             passes[row] && has(line, "spanId") && has(slim, "logRecords") && !has(slim, "spanId"),
         );
-        match of_table.is_by_row() {
-            _ if !passes[row] => {}
-            true => of_table.add(5, &event(row, count.line(at))).unwrap(),
-            false => drop(count.add(&mut of_table, 5, (whole.stream, whole.seq), at..at + 1).unwrap()),
+        if passes[row]
+            && (of_table.is_by_row()
+                || count.add(&mut of_table, at_5(), (whole.stream, whole.seq), at..at + 1) == Ok(0))
+        {
+            of_table.add(5, &event(row, count.line(at))).unwrap();
         }
     }
     let [expected, found] =
@@ -233,7 +239,8 @@ fn compare_times(
     let Some(seen) = counter(query).seen().and_then(|seen| seen.with_time_of(&clock, "s")) else {
         return Ok(());
     };
-    let mut count = SlimCount::new(table.slim(&seen).ok_or("malformed")?);
+    let slim = table.slim(&seen).ok_or("malformed")?;
+    let mut count = SlimCount::new(&slim);
     for (row, line) in events.iter().enumerate().take(table.rows()) {
         let mut time = |line| (clock.time_ns(&event(0, line), 5), clock.last_unreadable(0));
         if time(line) != time(count.line(row as u32)) {
@@ -292,14 +299,17 @@ fn a_count_of_records_reads_only_its_own_attributes_and_members_of_the_body() {
         [("verb", "| json"), ("service_name", ""), ("k8s_pod_name", ""), ("http_route", "")].map(
             |(by, stages)| {
                 let query = metric(&format!("sum by ({by}) (count_over_time({{stream=`s`}} {stages} [1h]))"));
-                table.slim(&counter(&query.with_settings(&settings)).seen().unwrap()).unwrap().groups
+                table
+                    .slim(&counter(&query.with_settings(&settings)).seen().unwrap().without_holes())
+                    .unwrap()
+                    .groups
             },
         )
     };
     assert_eq!([true, false].map(groups), [[6, 2, 10, 5], [120; 4]]);
 }
 
-fn metric(text: &str) -> MetricQuery {
+pub fn metric(text: &str) -> MetricQuery {
     let Ok(Query::Metric(query)) = Query::parse(text).map(|it| it.with_view(View::Line)) else {
         panic!("{text}")
     };
@@ -308,7 +318,7 @@ fn metric(text: &str) -> MetricQuery {
 
 /// How many distinct slim events a count reads.
 pub fn groups(table: &Table<'_>, query: &str) -> usize {
-    table.slim(&counter(&metric(query)).seen().unwrap()).unwrap().groups
+    table.slim(&counter(&metric(query)).seen().unwrap().without_holes()).unwrap().groups
 }
 
 #[test]
@@ -347,8 +357,8 @@ fn a_slim_event_has_only_what_the_query_can_see() {
             (lines(event), metric(&format!("sum by ({by}) (count_over_time({{a=``}} {stages} [1h]))")));
         let stored = stored(&events).unwrap();
         let table = open(&stored, &events).unwrap();
-        let mut count = SlimCount::new(table.slim(&counter(&query).seen().unwrap()).unwrap());
-        assert_eq!(String::from_utf8_lossy(count.line(0)), slim);
+        let rows = table.slim(&counter(&query).seen().unwrap()).unwrap();
+        assert_eq!(String::from_utf8_lossy(SlimCount::new(&rows).line(0)), slim);
     }
 }
 
@@ -368,8 +378,8 @@ fn a_count_and_a_fragment_in_one_field_read_no_other_column() {
     let table = open(&stored, &events).unwrap();
     let mut counter = counter(&metric("sum by (verb) (count_over_time({stream=`s`} | json [1h]))"));
     let slim = table.slim(&counter.seen().unwrap()).unwrap();
-    assert_eq!((slim.groups, table.decompressed_bytes()), (3, 0));
-    assert_eq!(SlimCount::new(slim).add(&mut counter, 5, ("s", 0), 0..900), Ok(900));
+    assert_eq!((slim.groups, table.decompressed_bytes()), (1, 0));
+    assert_eq!(SlimCount::new(&slim).add(&mut counter, at_5(), ("s", 0), 0..900), Ok(900));
 
     let passing = |stages: &str| {
         let matcher =

@@ -1,8 +1,10 @@
-//! The codec: any events come back, and any bytes are read or refused. `answers` has what queries make of tables.
+//! The codec: any events come back, and any bytes are read or refused. `answers` has what queries make of tables, and `counts`
+//! what they add up by columns.
 //!
 //! `PROPTEST_CASES` makes a run longer.
 
 mod answers;
+mod counts;
 mod events;
 mod records;
 

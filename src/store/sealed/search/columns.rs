@@ -31,6 +31,11 @@ impl SearchFilters {
     pub fn note_counted(&self, events: u64) {
         self.column_events.fetch_add(events, Relaxed);
     }
+
+    /// Notes that a count has not had to parse this many rows of a table.
+    pub fn note_counted_rows(&self, rows: u64) {
+        self.table_events.fetch_add(rows, Relaxed);
+    }
 }
 
 impl RemoteBlocks {

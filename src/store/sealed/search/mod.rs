@@ -69,6 +69,7 @@ pub struct SearchFilters {
     wake: OnceLock<Box<dyn Fn() + Send + Sync>>,
     built: AtomicU64,
     column_events: AtomicU64,
+    table_events: AtomicU64,
     local_lookups: AtomicU64,
     archive_lookups: AtomicU64,
     scans: AtomicU64,
@@ -106,6 +107,8 @@ pub struct SearchFilterSizes {
     pub built: u64,
     /// Events that counts have taken from columns, without reading them.
     pub column_events: u64,
+    /// Events that counts have taken from the columns of tables, without parsing them.
+    pub table_events: u64,
     /// Lookups that a local file answered.
     pub local_lookups: u64,
     /// Lookups that pages from the archive answered.
@@ -131,6 +134,7 @@ impl SearchFilters {
             wake,
             built,
             column_events: AtomicU64::default(),
+            table_events: AtomicU64::default(),
             local_lookups,
             archive_lookups,
             scans,
@@ -284,6 +288,7 @@ impl SearchFilters {
             unfiltered_segments: unfiltered.count() as u64,
             built: self.built.load(Relaxed),
             column_events: self.column_events.load(Relaxed),
+            table_events: self.table_events.load(Relaxed),
             local_lookups: self.local_lookups.load(Relaxed),
             archive_lookups: self.archive_lookups.load(Relaxed),
             scans: self.scans.load(Relaxed),

@@ -134,8 +134,7 @@ impl ColumnPass {
             let (Some(bytes), part) = (bytes, Arc::new(part)) else { continue };
             let mut first = 0;
             while first < part.zones.len() {
-                let step =
-                    (Arc::clone(&plan), Arc::clone(&part), bytes.clone(), Arc::clone(scan));
+                let step = (Arc::clone(&plan), Arc::clone(&part), bytes.clone(), Arc::clone(scan));
                 let count = move || {
                     let (plan, part, bytes, scan) = step;
                     plan.count(&part, first, &bytes, &mut scan.lock().sink)

@@ -17,9 +17,10 @@ use search::{
         Clock, Counter, Counts, LabelSet, Matcher, MetricQuery, Seen, Selector, Series, Steps,
         UnreadableNumber,
     },
+    table::RowTimes,
 };
 use types::{
-    Seq,
+    Seq, TimestampMs,
     error::{Code, Error, Result},
 };
 
@@ -125,14 +126,14 @@ impl Samples {
         LaneCounts(self.counter.take().map(Counter::into_counts).unwrap_or_default(), self.unreadable.clone())
     }
 
-    /// The time at which all events at these positions count, if their own times need not be read.
-    fn known_time(&mut self, seqs: Range<Seq>) -> Option<i64> {
+    /// The time at which the event at a position counts, if its own time need not be read.
+    fn known_time(&mut self, seq: Seq) -> Option<i64> {
         let all = &self.known_times;
-        if !all.get(self.last_known).is_some_and(|(positions, _)| positions.contains(&seqs.start)) {
-            self.last_known = all.partition_point(|(positions, _)| positions.end <= seqs.start);
+        if !all.get(self.last_known).is_some_and(|(positions, _)| positions.contains(&seq)) {
+            self.last_known = all.partition_point(|(positions, _)| positions.end <= seq);
         }
         let (positions, time_ns) = all.get(self.last_known)?;
-        (positions.start <= seqs.start && seqs.end <= positions.end).then_some(*time_ns)
+        (positions.start <= seq).then_some(*time_ns)
     }
 
     /// What the count reads of the events at these positions of their streams. None if it needs whole events.
@@ -148,33 +149,36 @@ impl Samples {
     }
 
     fn has_known_times(&mut self, mut positions: Range<Seq>) -> bool {
-        while !positions.is_empty() && self.known_time(positions.start..positions.start.plus(1)).is_some() {
+        while !positions.is_empty() && self.known_time(positions.start).is_some() {
             positions.start = self.known_times[self.last_known].0.end;
         }
         positions.is_empty()
     }
 
-    /// The counter, and the time at which it can take all events of a stream at these positions together. They have arrived within
-    /// these times.
-    pub fn counter_for_all(
+    /// The counter, how many events of a stream it can take together from the first of these positions on, and their times. The
+    /// events have arrived within a millisecond, from `arrival` on.
+    pub fn counter_for_rows(
         &mut self,
         stream: &str,
         positions: Range<Seq>,
-        arrivals_ns: Range<i64>,
-    ) -> Option<(&mut Counter, i64)> {
-        let known_ns = self.known_time(positions);
+        (arrival_ms, arrival_ns): (TimestampMs, i64),
+    ) -> Option<(&mut Counter, u64, RowTimes<'_>)> {
+        let mut common_ns = self.known_time(positions.start);
+        let known_end = common_ns.map_or(positions.end, |_| self.known_times[self.last_known].0.end);
+        let events = positions.end.min(known_end).0 - positions.start.0;
         let counter = self.counter.as_mut().filter(|counter| !counter.is_by_row())?;
-        let time_ns = known_ns.or_else(|| {
-            self.clock.as_mut().is_none_or(|clock| !clock.has_field(stream)).then_some(())?;
-            self.time_ns.or_else(|| counter.is_one_interval(&arrivals_ns).then_some(arrivals_ns.start))
-        })?;
-        Some((counter, time_ns))
+        if common_ns.is_none() && self.clock.as_mut().is_none_or(|clock| !clock.has_field(stream)) {
+            // Consecutive ranks are a nanosecond apart, at most.
+            let is_one = counter.is_one_interval(&(arrival_ns..arrival_ns.saturating_add_unsigned(events)));
+            common_ns = Some(self.time_ns.or(is_one.then_some(arrival_ns))?);
+        }
+        Some((counter, events, RowTimes { common_ns, clock: self.clock.as_mut(), arrival_ms }))
     }
 }
 
 impl Sink for Samples {
     fn take(&mut self, candidate: &Candidate<'_>) -> Result<()> {
-        let known_ns = self.known_time(Seq(candidate.event.seq)..Seq(candidate.event.seq + 1));
+        let known_ns = self.known_time(Seq(candidate.event.seq));
         let (Some(counter), event) = (&mut self.counter, &candidate.event) else { return Ok(()) };
         let arrival_ns = self.time_ns.unwrap_or(candidate.time_ns);
         let (Some(clock), None) = (&mut self.clock, known_ns) else {

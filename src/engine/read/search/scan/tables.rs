@@ -92,7 +92,7 @@ impl Scan<dyn Sink> {
                 let Some(slim) = table.slim(seen) else { return Ok(FromTable::Nothing) };
                 let arrivals = self.arrivals(segment, run.first, &times, meter)?;
                 self.sink.matcher().into_iter().for_each(|matcher| matcher.skip_line_filters(true));
-                let counted = self.count_rows(&mut SlimCount::new(slim), &mut runs, prefixes, &arrivals);
+                let counted = self.count_rows(&mut SlimCount::new(&slim), &mut runs, prefixes, &arrivals);
                 self.sink.matcher().into_iter().for_each(|matcher| matcher.skip_line_filters(false));
                 counted?;
                 FromTable::Done(runs.is_empty())
@@ -126,32 +126,36 @@ impl Scan<dyn Sink> {
         prefixes: &StreamPrefixes,
         arrivals: &Arrivals<'_>,
     ) -> Result<()> {
+        let mut by_columns = 0;
         for run in runs.iter_mut() {
             let stream = stream_name(&prefixes[&run.stream]);
             while !run.slots.is_empty() && !self.deadline.has_passed {
                 let slots = arrivals.times.first_run(run.slots.clone());
                 let (timestamp_ms, time_ns) = arrivals.at(slots.start);
-                let (seq, events) = (run.first, slots.len() as u64);
-                // Consecutive ranks are a nanosecond apart, at most.
-                let (together, times) =
-                    (seq..seq.plus(events), time_ns..time_ns.saturating_add_unsigned(events));
+                let (seq, arrival) = (run.first, (timestamp_ms, time_ns));
+                let together = seq..seq.plus(slots.len() as u64);
                 self.audited.note(stream);
                 let samples = self.sink.samples();
-                let done = match samples.and_then(|samples| samples.counter_for_all(stream, together, times))
+                let mut done = match samples
+                    .and_then(|samples| samples.counter_for_rows(stream, together, arrival))
                 {
-                    Some((counter, time_ns)) => count.add(counter, time_ns, (stream, seq.0), slots)?,
-                    None => {
-                        let sender = self.senders.as_ref().map_or(&[][..], |senders| senders.of(seq));
-                        let event = Event { stream, seq: seq.0, sender, line: count.line(slots.start) };
-                        self.sink
-                            .take(&Candidate { event, timestamp_ms, time_ns, record: None })
-                            .map(|()| 1)?
+                    Some((counter, rows, times)) => {
+                        count.add(counter, times, (stream, seq.0), slots.start..slots.start + rows as u32)?
                     }
+                    None => 0,
                 };
+                by_columns += u64::from(done);
+                if done == 0 {
+                    let sender = self.senders.as_ref().map_or(&[][..], |senders| senders.of(seq));
+                    let event = Event { stream, seq: seq.0, sender, line: count.line(slots.start) };
+                    self.sink.take(&Candidate { event, timestamp_ms, time_ns, record: None })?;
+                    done = 1;
+                }
                 self.deadline.count(&[], &mut self.sink);
                 (run.first, run.slots.start) = (seq.plus(done.into()), run.slots.start + done);
             }
         }
+        self.reader.state.sealed().search_filters().note_counted_rows(by_columns);
         runs.retain(|run| !run.slots.is_empty());
         Ok(())
     }

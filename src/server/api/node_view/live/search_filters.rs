@@ -23,6 +23,11 @@ pub(super) fn stats(node: &NodeInfo) -> Vec<Stat> {
                 sizes.column_events as f64,
             ),
             (
+                "table_events_total",
+                "Events counted from the columns of tables, without parsing the events.",
+                sizes.table_events as f64,
+            ),
+            (
                 "filter_mismatches_total",
                 "Search filters whose columns did not match their segment during a scrub.",
                 sizes.mismatches as f64,

@@ -1,0 +1,234 @@
+//! The series and cells of a counter, within its budget. A cell has the events of one series and interval.
+
+use std::hash::BuildHasher;
+
+use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
+use types::error::Result;
+
+use super::{
+    metric::Function,
+    samples::{self, Budget},
+    windows::Cell,
+};
+
+/// What a series and a cell take beside the labels, with their share of tables that have just grown.
+const SERIES_BYTES: usize = 160;
+const CELL_BYTES: usize = 80;
+
+/// What an unwrapped value takes, with spare capacity and its copy in a window.
+const VALUE_BYTES: usize = 32;
+
+/// The interval of a series that has no cell yet.
+const NO_INTERVAL: u32 = u32::MAX;
+
+/// Where the key of a series ends, and the cell that the series has used last. Most events go to that cell.
+#[derive(Clone, Copy, Debug)]
+struct Entry {
+    key_end: usize,
+    interval: u32,
+    cell: u32,
+}
+
+/// The unwrapped values of a cell.
+#[derive(Debug)]
+struct Values {
+    /// The values folded into one, or the first or the last.
+    one: f64,
+    /// The time and position of the first or the last.
+    place: (i64, u64),
+    /// Only for a quantile.
+    all: Vec<f64>,
+}
+
+/// Series and cells are numbered in the order in which they appear.
+#[derive(Debug)]
+pub(super) struct Totals {
+    pub budget: Budget,
+    series_max: usize,
+    /// The keys of all series, back to back.
+    keys: Vec<u8>,
+    series: Vec<Entry>,
+    /// The numbers of the series, by the hashes of their keys.
+    numbers: HashTable<u32>,
+    hasher: DefaultHashBuilder,
+    /// The cells that a series has left for another, by interval and series.
+    earlier: HashMap<(u32, u32), u32>,
+    /// For each cell: its interval and series, its events, and their bytes.
+    places: Vec<(u32, u32)>,
+    events: Vec<u64>,
+    bytes: Vec<u64>,
+    /// For each cell, if the query unwraps a field.
+    values: Vec<Values>,
+}
+
+#[inline]
+fn key_of<'a>(keys: &'a [u8], series: &[Entry], number: usize) -> &'a [u8] {
+    &keys[number.checked_sub(1).map_or(0, |before| series[before].key_end)..series[number].key_end]
+}
+
+impl Totals {
+    pub fn new(memory_max: usize, series_max: usize) -> Self {
+        let (keys, series, numbers, hasher, earlier, places, events, bytes, values) = Default::default();
+        let budget = Budget::new(memory_max);
+        Self { budget, series_max, keys, series, numbers, hasher, earlier, places, events, bytes, values }
+    }
+
+    /// No series yet, and the same limit on their number.
+    pub fn emptied(&self, memory_max: usize) -> Self {
+        Self::new(memory_max, self.series_max)
+    }
+
+    /// The memory of the series, without their cells.
+    pub const fn series_bytes(&self) -> usize {
+        self.series.len() * SERIES_BYTES + self.keys.len()
+    }
+
+    /// The events of all cells, and their bytes.
+    pub fn sums(&self) -> (u64, u64) {
+        (self.events.iter().sum(), self.bytes.iter().sum())
+    }
+
+    fn key(&self, series: usize) -> &[u8] {
+        key_of(&self.keys, &self.series, series)
+    }
+
+    #[inline]
+    fn find(&self, key: &[u8]) -> Option<usize> {
+        let found = self.numbers.find(self.hasher.hash_one(key), |number| self.key(*number as usize) == key);
+        found.map(|number| *number as usize)
+    }
+
+    /// The series with these labels, which may be new.
+    #[inline]
+    pub fn series_of(&mut self, key: &[u8]) -> Result<usize> {
+        self.find(key).map_or_else(|| self.new_series(key), Ok)
+    }
+
+    fn new_series(&mut self, key: &[u8]) -> Result<usize> {
+        let number = self.series.len();
+        if number == self.series_max {
+            return Err(samples::too_many_series());
+        }
+        self.budget.spend(SERIES_BYTES + key.len())?;
+        let Self { keys, series, numbers, hasher, .. } = self;
+        keys.extend_from_slice(key);
+        series.push(Entry { key_end: keys.len(), interval: NO_INTERVAL, cell: 0 });
+        let hash_of = |number: &u32| hasher.hash_one(key_of(keys, series, *number as usize));
+        numbers.insert_unique(hasher.hash_one(key), number as u32, hash_of);
+        Ok(number)
+    }
+
+    /// Adds events to their cell, and gives the cell's number.
+    #[inline(always)]
+    pub fn add(&mut self, interval: usize, series: usize, events: u64) -> Result<usize> {
+        let Entry { interval: latest, cell, .. } = self.series[series];
+        let cell = if latest == interval as u32 { cell } else { self.turn_to(interval as u32, series)? };
+        self.events[cell as usize] += events;
+        Ok(cell as usize)
+    }
+
+    fn turn_to(&mut self, interval: u32, series: usize) -> Result<u32> {
+        let (entry, place) = (&mut self.series[series], (interval, series as u32));
+        let mut known = None;
+        if entry.interval != NO_INTERVAL {
+            self.earlier.insert((entry.interval, place.1), entry.cell);
+            known = self.earlier.get(&place).copied();
+        }
+        (entry.interval, entry.cell) = (interval, known.unwrap_or(self.places.len() as u32));
+        if known.is_none() {
+            self.places.push(place);
+            self.events.push(0);
+            self.bytes.push(0);
+            self.budget.spend(CELL_BYTES)?;
+        }
+        Ok(entry.cell)
+    }
+
+    pub fn add_bytes(&mut self, cell: usize, bytes: u64) {
+        self.bytes[cell] += bytes;
+    }
+
+    /// Takes the value of the event that was just [added](Self::add) to a cell. `place` is the event's time and position.
+    #[inline(always)]
+    pub fn add_value(
+        &mut self,
+        function: Function,
+        cell: usize,
+        value: f64,
+        place: (i64, u64),
+    ) -> Result<()> {
+        let Some(values) = self.values.get_mut(cell) else { return self.first_value(function, value, place) };
+        match function {
+            Function::Values(reducer) => values.one = reducer.fold(values.one, value),
+            Function::First | Function::Last => {
+                if place == values.place || (place < values.place) == (function == Function::First) {
+                    (values.one, values.place) = (value, place);
+                }
+            }
+            _ => {
+                self.budget.spend(VALUE_BYTES)?;
+                values.all.push(value);
+            }
+        }
+        Ok(())
+    }
+
+    fn first_value(&mut self, function: Function, one: f64, place: (i64, u64)) -> Result<()> {
+        let (cells, all) = match function {
+            Function::Values(_) => (1, Vec::new()),
+            Function::First | Function::Last => (2, Vec::new()),
+            _ => (1, vec![one]),
+        };
+        self.values.push(Values { one, place, all });
+        self.budget.spend(VALUE_BYTES + cells * CELL_BYTES)
+    }
+
+    /// Adds other totals that have no values. False, with nothing added, where that would pass a limit.
+    pub fn merge(&mut self, other: &Self) -> bool {
+        let known = Vec::from_iter((0..other.series.len()).map(|series| self.find(other.key(series))));
+        let new_keys = || (0..known.len()).filter(|at| known[*at].is_none()).map(|at| other.key(at));
+        let has_cell = |(interval, series): &&(u32, u32)| {
+            known[*series as usize].is_some_and(|own| {
+                self.series[own].interval == *interval || self.earlier.contains_key(&(*interval, own as u32))
+            })
+        };
+        let bytes = new_keys().map(|key| SERIES_BYTES + key.len()).sum::<usize>()
+            + CELL_BYTES * (other.places.len() - other.places.iter().filter(has_cell).count());
+        self.series.len() + new_keys().count() <= self.series_max
+            && self.budget.has_room(bytes)
+            && self.add_all(other, &known).is_ok()
+    }
+
+    /// `known` has the number here of each series of `other`, unless that is new.
+    fn add_all(&mut self, other: &Self, known: &[Option<usize>]) -> Result<()> {
+        let mut numbers = Vec::with_capacity(known.len());
+        for (series, known) in known.iter().enumerate() {
+            numbers.push(known.map_or_else(|| self.new_series(other.key(series)), Ok)?);
+        }
+        for (at, (interval, series)) in other.places.iter().enumerate() {
+            let cell = self.add(*interval as usize, numbers[*series as usize], other.events[at])?;
+            self.add_bytes(cell, other.bytes[at]);
+        }
+        Ok(())
+    }
+
+    /// The key of each series.
+    pub fn keys(&self) -> Vec<Vec<u8>> {
+        (0..self.series.len()).map(|series| self.key(series).to_vec()).collect()
+    }
+
+    /// The cells, with a new number for each series, and what is left of the budget.
+    pub fn into_cells(self, numbers: &[usize]) -> (Vec<Cell>, Budget) {
+        let mut values =
+            self.values.into_iter().map(|it| if it.all.is_empty() { vec![it.one] } else { it.all });
+        let cells = self.places.into_iter().zip(self.events).zip(self.bytes);
+        let cells = cells.map(|(((interval, series), events), bytes)| Cell {
+            interval: interval as usize,
+            series: numbers[series as usize],
+            events,
+            bytes,
+            values: values.next().unwrap_or_default(),
+        });
+        (cells.collect(), self.budget)
+    }
+}
