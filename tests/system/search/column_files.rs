@@ -17,7 +17,7 @@ use support::{
 
 use crate::search::{
     filters::{files, lookups, metric},
-    loki::{data, path},
+    loki::{data, form, path},
 };
 
 const SEGMENTS: usize = 2;
@@ -153,6 +153,34 @@ fn forged(file: &[u8]) -> Vec<u8> {
 
 fn mismatches(node: &Node) -> u64 {
     metric(node, "search_filter_mismatches_total")
+}
+
+#[test]
+fn a_count_that_ends_at_a_position_agrees_with_the_list_and_still_uses_columns() {
+    let home = tempfile::tempdir().unwrap();
+    let (_site, node) = Site::filled(home.path());
+    let unsealed = json!({ "at": "2020-03-01T09:00:00Z", "verb": "deleted" }).to_string() + "\n";
+    node.call("POST", "/api/v1/events/audit", &[], unsealed.repeat(50).as_bytes()).is(200);
+    let of_columns = || metric(&node, "search_column_events_total");
+    for (stages, has_columns) in [("", false), ("| json | verb=`deleted`", true), ("|= `deleted`", false)] {
+        let log = format!("{{stream=`audit`}} {stages}");
+        let listed = node.get(&format!("/api/v1/records?limit=10000&{}", form(&[("query", &log)]))).is(200).json();
+        let seqs = Vec::from_iter(listed["records"].as_array().unwrap().iter().map(|it| it["seq"].as_u64().unwrap()));
+        let query = format!("sum(count_over_time({log} [36500d]))");
+        for by in ["arrival", "time"] {
+            for to in [0, 1, 2, 300, 601, 602, 900, 1_201, 1_230, 1_000_000] {
+                let before = of_columns();
+                let answer = data(node.get(&path("query", &[("query", &query), ("by", by), ("to", &to.to_string())])));
+                let counted: usize = answer["result"][0]["value"][1].as_str().map_or(0, |text| text.parse().unwrap());
+                assert_eq!(counted, seqs.iter().filter(|seq| **seq < to).count(), "{query} by {by} to {to}");
+                assert!(!has_columns || to < 300 || of_columns() > before, "{query} by {by} to {to}");
+            }
+        }
+    }
+    let stale = |to| node.get(&path("query", &[("query", "count_over_time({stream=`audit`} [1h])"), ("consistency", "stale"), ("to", to)]));
+    stale("900").is(200);
+    stale("1000000").is(503);
+    stale("soon").is(400);
 }
 
 #[test]

@@ -33,7 +33,7 @@ pub fn send(node: &Node, stream: &str, lines: impl AsRef<[u8]>) {
     node.call("POST", &format!("/api/v1/events/{stream}"), &headers, lines.as_ref()).is(200);
 }
 
-fn form(params: &[(&str, &str)]) -> String {
+pub fn form(params: &[(&str, &str)]) -> String {
     url::form_urlencoded::Serializer::new(String::new()).extend_pairs(params).finish()
 }
 

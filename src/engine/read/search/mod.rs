@@ -269,6 +269,12 @@ impl Searcher {
         self.end
     }
 
+    /// The same searcher over the ledger as it was before position `end`, or as it is now if it has not come so far.
+    #[must_use]
+    pub fn ending_at(self, end: Seq) -> Self {
+        Self { end: self.end.min(end), ..self }
+    }
+
     /// Later searches include what has been applied since, and have these grants.
     pub fn advance(&mut self, scope: Scope) {
         (self.end, self.scope) = (self.reader.next_seq(), scope);

@@ -3,10 +3,16 @@
 use std::{ops::Range, sync::Arc};
 
 use axum::extract::{FromRequest, Request};
-use engine::read::search::{Order, Timing};
+use engine::read::{
+    Consistency,
+    search::{Order, Timing},
+};
 use hyper::{HeaderMap, Method};
 use search::query::{Clock, View};
-use types::error::{Code, Error, Result};
+use types::{
+    Seq,
+    error::{Code, Error, Result},
+};
 
 use super::time::{SECOND_NS, parse_span, parse_time};
 use crate::api::{
@@ -14,7 +20,7 @@ use crate::api::{
     request::{
         body::{RequestBody, identity_only},
         headers::media_type,
-        query::{form_decode, parse_digits},
+        query::{form_decode, parse_consistency, parse_digits},
     },
     response::problem::Problem,
 };
@@ -134,6 +140,15 @@ impl Params {
     /// `strict`: whether naming a forbidden stream is an error.
     pub fn is_strict(&self) -> Result<bool> {
         Ok(self.parsed("strict", "true or false", |text| text.parse().ok())?.unwrap_or(false))
+    }
+
+    /// `to`: the position before which a query ends.
+    pub fn end_position(&self) -> Result<Option<Seq>> {
+        self.parsed("to", "a position", |text| parse_digits(text.as_bytes()).map(Seq))
+    }
+
+    pub fn consistency(&self) -> Result<Consistency> {
+        parse_consistency(self.all("consistency").next().map(str::as_bytes))
     }
 
     pub fn view(&self) -> Result<View> {

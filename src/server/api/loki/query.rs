@@ -9,12 +9,12 @@ use base::{
 };
 use engine::read::{
     Consistency,
-    search::{Counts, Paging, Request, Span, Stats},
+    search::{Counts, Paging, Request, Searcher, Span, Stats},
 };
 use search::query::{LogQuery, MetricQuery, Query, Selector, Steps};
 use serde_json::json;
 use tokio::time::Instant;
-use types::error::Result;
+use types::error::{Code, Error, Result};
 
 use super::{
     answer::{Part, Room},
@@ -115,12 +115,28 @@ pub(super) fn selector_of(text: &str) -> Result<Selector> {
     })
 }
 
+/// Opens the search of a query, which ends before the position `to`.
+async fn open(admission: &Admission, params: &Params) -> Result<Searcher> {
+    let (consistency, to) = (params.consistency()?, params.end_position()?);
+    let searcher = admission.open(consistency, Purpose::Search).await?;
+    let Some(to) = to else { return Ok(searcher) };
+    // A member that lags would silently count too few events.
+    if consistency == Consistency::Stale && to > searcher.end() {
+        let why = format!(
+            "this member is behind (its ledger size is {}, and \"to\" is {to}): retry, or use another member",
+            searcher.end()
+        );
+        return Err(Error::new(Code::Unavailable, why));
+    }
+    Ok(searcher.ending_at(to))
+}
+
 async fn find(app: &App, admission: &Admission, scope: Scope, query: LogQuery, params: &Params) -> Reply {
     let began = Instant::now();
     let (times, mut left, order) = (params.event_range(now_ns(app)?)?, params.limit(1)?, params.order()?);
     let (view, timing) = (params.view()?, params.timing()?);
     let room = Room::new(app, &scope, "lower the limit (logcli: --batch), or keep fewer labels with | keep");
-    let searcher = admission.open(Consistency::Linearizable, Purpose::Search).await?;
+    let searcher = open(admission, params).await?;
     check_named(app, &scope, &searcher, named_streams([&query]), params.is_strict()?).await?;
     let mut request = Request::of_events(searcher.clone(), query, view, timing).await?;
     let mut encoder = Encoder::new(request.query(), params.is_categorized);
@@ -154,7 +170,7 @@ async fn count(
     shape: Shape,
 ) -> Reply {
     let (began, view, timing) = (Instant::now(), params.view()?, params.timing()?);
-    let searcher = admission.open(Consistency::Linearizable, Purpose::Search).await?;
+    let searcher = open(admission, params).await?;
     check_named(app, &scope, &searcher, named_streams(query.logs()), params.is_strict()?).await?;
     let request = Request::of_counts(searcher, query, view, timing).await?;
     let Counts { series, memory, stats, outcome } =

@@ -163,15 +163,7 @@ impl<'a> Query<'a> {
     /// # Errors
     /// `Malformed` for another word than the three.
     pub fn consistency(&self) -> Result<Consistency> {
-        match self.bytes("consistency") {
-            None | Some(b"linearizable") => Ok(Consistency::Linearizable),
-            Some(b"lease") => Ok(Consistency::Lease),
-            Some(b"stale") => Ok(Consistency::Stale),
-            Some(other) => Err(malformed(format!(
-                "consistency must be linearizable, lease or stale, got {:?}",
-                String::from_utf8_lossy(other)
-            ))),
-        }
+        parse_consistency(self.bytes("consistency"))
     }
 
     /// What `erased` asks for.
@@ -236,6 +228,22 @@ pub(crate) fn is_reserved(path: &str) -> bool {
             is_reserved_segment(&decoded[..end])
         }
         Err(_) => false,
+    }
+}
+
+/// The value of the parameter `consistency`.
+///
+/// # Errors
+/// `Malformed` for another word than the three.
+pub fn parse_consistency(word: Option<&[u8]>) -> Result<Consistency> {
+    match word {
+        None | Some(b"linearizable") => Ok(Consistency::Linearizable),
+        Some(b"lease") => Ok(Consistency::Lease),
+        Some(b"stale") => Ok(Consistency::Stale),
+        Some(other) => Err(malformed(format!(
+            "consistency must be linearizable, lease or stale, got {:?}",
+            String::from_utf8_lossy(other)
+        ))),
     }
 }
 
