@@ -6,7 +6,7 @@ use client::{By, Client, SearchQuery, StreamInfo};
 use futures_util::future::join_all;
 use proof::terminal::shell_word;
 use search::query::{
-    FieldPath, LogQuery, Selector, TimeField, TimeHint, View, ignoring_case, quote, with_key_id,
+    LogQuery, Selector, TimeField, TimeHint, View, ignoring_case, quote, with_key_id,
 };
 use tokio::time::{Instant, timeout_at};
 use types::{Record, Seq};
@@ -237,15 +237,7 @@ impl<'a> Check<'a> {
         if let Some((logql, test)) = with_key_id(self.logql) {
             changes.push((self.asked(&logql), format!("the names of API keys end in #ID, so use {test}")));
         }
-        if let Some(text) = text {
-            changes.extend(other_readings(&text.typed).into_iter().filter_map(|(stages, view, cause)| {
-                let logql = format!("{} {stages}", text.selector);
-                let mut query =
-                    self.asked(&if text.ignores_case { ignoring_case(&logql).ok()? } else { logql });
-                query.view = view;
-                Some((query, format!("{cause}, search for {}", shell_word(&stages))))
-            }));
-        }
+        changes.extend(text.and_then(|text| self.as_words(text)));
         let mut in_other_view = self.asked(self.logql);
         let cause;
         (in_other_view.view, cause) = match in_other_view.view {
@@ -259,30 +251,17 @@ impl<'a> Check<'a> {
         changes.extend((depends_on_view && text.is_none()).then(|| (in_other_view, cause.to_owned())));
         changes
     }
-}
 
-/// The stages that plain text may have stood for, each with its view and the start of a cause.
-fn other_readings(typed: &str) -> Vec<(String, View, &'static str)> {
-    let mut readings = Vec::new();
-    if let Some((name, value)) =
-        typed.split_once(['=', ':']).filter(|(name, _)| FieldPath::parse(name).is_some())
-    {
-        let (name, value) =
-            (name.trim().replace(['.', '-', '@'], "_"), quote(value.trim().trim_matches('"')));
-        let cause = "the query was treated as plain text; to filter by field";
-        readings.extend(
-            ["json", "logfmt"].map(|parser| (format!("| {parser} | {name}={value}"), View::Line, cause)),
-        );
+    /// The search for the words of a phrase, with its cause. The server warns of text that reads as a filter on fields.
+    fn as_words(&self, text: &PlainText) -> Option<(SearchQuery, String)> {
+        let words = Vec::from_iter(text.typed.split_whitespace().map(|word| format!("|= {}", quote(word))));
+        let stages = (words.len() > 1).then(|| words.join(" "))?;
+        let logql = format!("{} {stages}", text.selector);
+        let mut query = self.asked(&if text.ignores_case { ignoring_case(&logql).ok()? } else { logql });
+        query.view = View::Line;
+        let cause = "the text was matched as one phrase; for its words in any order";
+        Some((query, format!("{cause}, search for {}", shell_word(&stages))))
     }
-    let words = Vec::from_iter(typed.split_whitespace().map(|word| format!("|= {}", quote(word))));
-    if words.len() > 1 {
-        readings.push((
-            words.join(" "),
-            View::Line,
-            "the text was matched as one phrase; for its words in any order",
-        ));
-    }
-    readings
 }
 
 fn advice_for_evidence(hint: &TimeHint) -> String {

@@ -16,6 +16,7 @@ mod advice;
 pub(crate) mod cells;
 mod clock;
 mod columns;
+mod comparisons;
 mod counter;
 mod escapes;
 mod fields;
@@ -57,6 +58,7 @@ pub use self::{
     advice::Advisor,
     clock::{By, Clock, Unreadable},
     columns::{Cells, Columns},
+    comparisons::Comparisons,
     counter::{Counter, Counts, STEPS_MAX, Steps},
     escapes::unescape_line,
     fields::{Origin, Path as FieldPath, is_otlp, is_otlp_label},

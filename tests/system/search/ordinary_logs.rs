@@ -176,13 +176,20 @@ fn an_empty_answer_names_a_cause_only_if_the_changed_search_finds_something() {
         (&["ann"][..], "to ignore case, use -i"),
         (&["| json | user=`ann`"], "to ignore case, use -i"),
         (&["count_over_time({stream=`audit`} |= `ann` [1h])"], "to ignore case, use -i"),
-        (&["user=Ann"], r#"to filter by field, search for '| json | user="Ann"'"#),
         (&["twice pay"], r#"for its words in any order, search for '|= "twice" |= "pay"'"#),
         (&["|= `edge`"], "use --view stored"),
         (&march("Ann"), "use --time-field time"),
         (&march("count_over_time({stream=`audit`} [1d])"), "use --time-field time"),
     ] {
         assert!(said(arguments).ends_with(cause), "{arguments:?}: {}", said(arguments));
+    }
+    // The newest events are of another stream.
+    append(&site.node, "busy", &"idle\n".repeat(300));
+    for (arguments, stages) in [
+        (&["user=Ann"][..], r#"| json | user="Ann""#),
+        (&["-i", "user=ann twice"], r#"|= "twice" | json | user="ann""#),
+    ] {
+        site.says(&[&["search"], arguments].concat(), 1, &format!("to filter by field, search for {stages}\n"));
     }
     for arguments in [&["bob"][..], &["user=bob"], &["pay thrice"], &["|= `core`"], &["| json | user=`bob`"]]
     {

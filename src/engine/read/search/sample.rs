@@ -4,7 +4,7 @@ use std::{ops::Range, sync::Arc, time::Duration};
 
 use base::memory::Share;
 use futures_util::future::BoxFuture;
-use search::query::{Advisor, FieldSample, LogQuery, Query, Selector, Unreadable};
+use search::query::{Advisor, Comparisons, FieldSample, LogQuery, Query, Selector, Unreadable, View};
 use store::sealed::Sealed;
 use tokio::time::timeout;
 use types::{
@@ -16,6 +16,9 @@ use super::{Filter, Hit, Hits, Order, Searcher, Source, Stats, plan::zones::STEP
 
 /// Advice is not worth a longer wait.
 pub(super) const ADVICE_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// A field's name is looked for among this many of the newest positions.
+const NAME_POSITIONS: u64 = 1_000_000;
 
 /// A mean size is taken from this many of the newest events, or from those that have this many bytes.
 const SIZE_EVENTS: u64 = 200;
@@ -102,8 +105,31 @@ impl Searcher {
         .await
     }
 
+    /// The field filters that plain text may have stood for. They see each event's line, whatever the text's view was.
+    async fn advice_on_text(&self, selector: &Selector, comparisons: Comparisons) -> Result<Option<String>> {
+        let (settings, _) = self.settings().await?;
+        let all = LogQuery::new(selector.clone());
+        let sample = FieldSample::new(&all.clone().with_view(View::Line).with_settings(&settings));
+        let newest = self.hits(Filter::query(all.clone()), Seq(0)..self.end, Order::Descending);
+        let mut sample = self.sample(newest, Advisor::EVENTS, sample).await?;
+        // The newest events may all be those of a busier stream.
+        if let Some(name) = comparisons.missing_name(&sample) {
+            let recent = Seq(self.end.0.saturating_sub(NAME_POSITIONS))..self.end;
+            let named = self.hits(Filter::query(all.containing(name.as_bytes())), recent, Order::Descending);
+            sample = self.sample(named, Advisor::EVENTS, sample).await?;
+        }
+        self.caller.run(move || comparisons.warning(&sample)).await
+    }
+
     /// What a query probably does not mean, given that its result `is_empty` or not. A failure only costs the advice.
     pub(super) async fn advice(&self, query: &Query, is_empty: bool) -> Vec<String> {
+        let compared = query.log().filter(|_| is_empty).and_then(|log| Some((log.selector(), log.comparisons()?)));
+        if let Some((selector, comparisons)) = compared {
+            let advice = Box::pin(self.advice_on_text(selector, comparisons));
+            if let Ok(Ok(Some(warning))) = timeout(ADVICE_TIME_MAX, advice).await {
+                return vec![warning];
+            }
+        }
         let Some(advisor) = query.advisor(is_empty) else { return Vec::new() };
         let advice = async move {
             for selector in advisor.selectors() {

@@ -82,6 +82,7 @@ struct Compiled {
     ascii: Option<AsciiGroups>,
     required: Required,
     may_match_nothing: bool,
+    text_in_any_case: Option<String>,
     /// Those that no thread is using. Each lane of a search takes its own.
     #[expect(clippy::vec_box, reason = "a match moves its states out and back")]
     states: Mutex<Vec<Box<States>>>,
@@ -106,9 +107,23 @@ impl GroupCaches {
     }
 }
 
+/// The text of a pattern that has only plain and escaped characters.
+fn unescaped(source: &str) -> Option<String> {
+    let (mut text, mut characters) = (String::new(), source.chars());
+    while let Some(character) = characters.next() {
+        text.push(match character {
+            '\\' => characters.next().filter(char::is_ascii_punctuation)?,
+            _ if "$()*+.?[]^{|}".contains(character) => return None,
+            _ => character,
+        });
+    }
+    Some(text)
+}
+
 impl Pattern {
     /// The error is the reason alone.
     pub fn new(source: &str, extent: Extent, allowance: &mut Allowance) -> Result<Self, String> {
+        let text_in_any_case = source.strip_prefix("(?i)").and_then(unescaped);
         let source = translate::translate(source);
         let syntax = ParserBuilder::new().nest_limit(NESTING_MAX).build().parse(&source);
         let syntax = syntax.map_err(|error| error.kind().to_string())?;
@@ -150,6 +165,7 @@ impl Pattern {
             ascii,
             required,
             may_match_nothing,
+            text_in_any_case,
             states: Mutex::default(),
             names_work,
         })))
@@ -159,6 +175,11 @@ impl Pattern {
         self.0.required.clone()
     }
 
+    /// The text that the pattern matches in any case, if it is only that: see [`ignoring_case`](super::ignoring_case).
+    pub fn text_in_any_case(&self) -> Option<&str> {
+        self.0.text_in_any_case.as_deref()
+    }
+
     /// False if it never matches the empty text.
     pub fn may_match_nothing(&self) -> bool {
         self.0.may_match_nothing
@@ -166,12 +187,13 @@ impl Pattern {
 
     /// The memory that the pattern keeps between the steps of a search.
     pub fn memory_bytes(&self) -> usize {
-        let Compiled { automaton, groups, ascii, required, .. } = &*self.0;
+        let Compiled { automaton, groups, ascii, required, text_in_any_case, .. } = &*self.0;
         groups.as_ref().map_or(0, Groups::compiled_bytes)
             + ascii.as_ref().map_or(0, AsciiGroups::memory_bytes)
             + automaton.compiled_bytes()
             + automaton.kept_bytes_max()
             + TEXT_BYTE_MEMORY * required.literal_bytes()
+            + text_in_any_case.as_ref().map_or(0, String::capacity)
     }
 
     /// Bytes that are not UTF-8 count as U+FFFD, so `.*` passes over them.
