@@ -5,9 +5,7 @@ use std::{ops::Range, time::Duration};
 use client::{By, Client, SearchQuery, StreamInfo};
 use futures_util::future::join_all;
 use proof::terminal::shell_word;
-use search::query::{
-    LogQuery, Selector, TimeField, TimeHint, View, ignoring_case, quote, with_key_id,
-};
+use search::query::{LogQuery, Selector, TimeField, TimeHint, View, ignoring_case, quote, with_key_id};
 use tokio::time::{Instant, timeout_at};
 use types::{Record, Seq};
 

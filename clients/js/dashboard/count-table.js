@@ -7,7 +7,7 @@
 import { element, fill, part, time } from './elements.js';
 import { labelOf } from './groups.js';
 import { readableText } from './readable.js';
-import { count, counted, timeZone } from './units.js';
+import { count, counted, precise, timeZone } from './units.js';
 
 /** @import { Plan, Series } from './steps.js' */
 
@@ -82,5 +82,5 @@ const labelCells = (names, labels) => names.map((name) => element('td', {}, read
 
 const valueHeading = () => element('th', { class: 'number' }, 'Value');
 
-/** With every digit. @param {number} value */
-const valueCell = (value) => element('td', { class: 'number' }, Number.isSafeInteger(value) ? count(value) : `${value}`);
+/** The title has every digit, as the download has. @param {number} value */
+const valueCell = (value) => element('td', { class: 'number', title: `${value}` }, precise(value));

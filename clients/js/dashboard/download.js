@@ -9,6 +9,7 @@ import { toBase64 } from '../src/proof/hash.js';
 import { Content, LINE } from './content.js';
 import { part, save, say } from './elements.js';
 import { HISTORY_LOST, inOneHistory, isHistoryLost } from './history.js';
+import { sleep } from './live.js';
 import { parsePath } from './paths.js';
 import { onlyStreamOf } from './query.js';
 import { BYTE_ORDER_MARK, csvRow } from './sheet.js';
@@ -18,7 +19,7 @@ import { counted, moment } from './units.js';
 /** @import { Server } from './server.js' */
 /** @import { Get, Preview, Range } from './tail.js' */
 
-/** @typedef {{ range: Range, columns: () => string[] } | { table: () => string[][] }} Offer Events, or the values of a metric query. */
+/** @typedef {{ range: () => Range, columns: () => string[] } | { table: () => string[][] }} Offer Events, or the values of a metric query. */
 
 const PAGE_EVENTS = 5_000;
 /** The page answers the user between so many events. */
@@ -37,7 +38,7 @@ export function beginDownloads(server) {
     part(`download-${format}`).addEventListener('click', () => {
       if (!offered || running) return;
       if ('table' in offered) save(new Blob([BYTE_ORDER_MARK, offered.table().map(csvRow).join('')], { type: TYPES.csv }), 'counts.csv');
-      else download(server, format, offered.range, offered.columns());
+      else download(server, format, offered.range(), offered.columns());
     });
   }
   part('download-cancel').addEventListener('click', () => running?.abort());
@@ -100,10 +101,7 @@ const withinRateLimit = (get, signal) => async (path) => {
       return await get(path, { 'scribe-purpose': 'export' }, signal);
     } catch (error) {
       if (!(error instanceof ServerError && error.status === 429)) throw error;
-      await new Promise((resolve) => {
-        setTimeout(resolve, error.retryAfterMs || 1_000);
-        signal.addEventListener('abort', resolve);
-      });
+      await sleep(error.retryAfterMs || 1_000, signal);
     }
   }
 };

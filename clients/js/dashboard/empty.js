@@ -7,18 +7,20 @@
 import { ScribeError } from '../src/errors.js';
 import { quote } from '../src/logql.js';
 import { contentOf, LINE } from './content.js';
-import { element } from './elements.js';
+import { element, fill, part } from './elements.js';
 import { fieldsOf } from './fields.js';
-import { compile, parseFilter } from './filters.js';
+import { compile } from './filters.js';
 import { parseJson } from './json.js';
 import { linkTo } from './place.js';
 import { ignoringCase, kindOf, selectorOf, toLogQl, withStages, wordsOf } from './query.js';
 import { textOf } from './readable.js';
+import { FIRST_PAGE } from './search-form.js';
 import { hasTimeField, settingsOf } from './stream-settings.js';
 import { findEdgeMs, findEvents } from './tail.js';
-import { moment, timeZone } from './units.js';
+import { moment, timeZone, utc } from './units.js';
 
 /** @import { Search } from './search-form.js' */
+/** @import { Server } from './server.js' */
 /** @import { Settings } from './stream-settings.js' */
 /** @import { Get, Preview, Question, Range } from './tail.js' */
 
@@ -28,22 +30,44 @@ import { moment, timeZone } from './units.js';
  * @property {Question} question Of a log query.
  * @property {{ sinceMs?: number, untilMs?: number }} times
  * @property {Settings[]} settings
+ * @property {string[] | undefined} streams Those that the user may read, if they are known.
  *
  * @typedef {(string | Node)[] | undefined} Cause
  */
 
+/** All searches for a cause may take so long together. */
+const EXPLAIN_MS_MAX = 5_000;
 const NONE = 'No event matches.';
 /** Names that a time's field often has, and the values that are worth a try under any name. */
 const TIME_NAME = /time|date|(?:^|[^a-z])(?:ts|at)$/i;
 const TIME_VALUE = /^\d{4}[-/]\d\d[-/]\d\d/;
 const TIME_FIELDS_MAX = 3;
+const NAMED_STREAMS_MAX = 8;
+
+/**
+ * Shows the likeliest cause, if any applies. A cause that could not be checked in time is not named.
+ *
+ * @param {Server} server
+ * @param {AbortSignal} signal
+ * @param {Empty} empty
+ */
+export async function explainEmpty(server, signal, empty) {
+  const deadline = AbortSignal.any([signal, AbortSignal.timeout(EXPLAIN_MS_MAX)]);
+  try {
+    const cause = await whyEmpty((path) => server.get(path, {}, deadline), empty);
+    signal.throwIfAborted();
+    if (cause) fill(part('events-hint'), ...cause);
+  } catch (error) {
+    if (signal.aborted || !(error instanceof ScribeError)) throw error;
+  }
+}
 
 /**
  * @param {Get} get
  * @param {Empty} empty
- * @returns {Promise<Cause>} The likeliest cause, if any applies.
+ * @returns {Promise<Cause>}
  */
-export async function whyEmpty(get, empty) {
+async function whyEmpty(get, empty) {
   const { question, times: { sinceMs, untilMs } } = empty;
   if (untilMs !== undefined && untilMs <= (sinceMs ?? -1)) return ['The time range ends before it begins.'];
   let hasExpired = false;
@@ -55,20 +79,34 @@ export async function whyEmpty(get, empty) {
   };
   const firstMs = await findEdgeMs(getAndNote, question, 'asc');
   if (firstMs === undefined) {
-    return [`No stream matches ${selectorOf(question.query)}${hasExpired ? ', or its events have expired' : ''}. The Streams page lists the streams you can read.`];
+    return noStream(empty, hasExpired);
   }
-  if ((sinceMs ?? untilMs) === undefined) return inQuery(get, empty);
+  const isMetric = kindOf(empty.search.q) === 'metric';
+  if ((sinceMs ?? untilMs) === undefined) return isMetric ? undefined : inQuery(get, empty);
+  // A metric can lack a value for other reasons, such as a threshold.
+  if (isMetric && await findOne(get, empty, {})) return undefined;
   const verb = question.by === 'time' ? 'happened' : 'arrived';
   const lastMs = sinceMs === undefined ? undefined : await findEdgeMs(get, question, 'desc');
   const outside = (untilMs !== undefined && untilMs <= firstMs && `The first event ${verb} at ${moment(firstMs)}, after this range.${hasExpired ? ' Older events may have expired.' : ''}`)
     || (lastMs !== undefined && lastMs < (sinceMs ?? 0) && `The last event ${verb} at ${moment(lastMs)}, before this range.`);
-  if (!outside) return (await inQuery(get, empty)) ?? inRange(get, empty, NONE);
+  if (!outside) return (isMetric ? undefined : await inQuery(get, empty)) ?? inRange(get, empty, NONE);
   try {
     return (await inRange(get, empty, outside)) ?? [outside];
   } catch (error) {
     if (!(error instanceof ScribeError)) throw error;
     return [outside];
   }
+}
+
+/**
+ * @param {Empty} empty
+ * @param {boolean} hasExpired
+ * @returns {Cause}
+ */
+function noStream({ question, streams }, hasExpired) {
+  if (streams?.length === 0 && !hasExpired) return ['There are no events yet in any stream that you can read.'];
+  const others = !streams?.length || streams.length > NAMED_STREAMS_MAX ? 'The Streams page lists the streams you can read.' : `The streams you can read: ${streams.join(', ')}.`;
+  return [`No stream matches ${selectorOf(question.query)}${hasExpired ? ', or its events have expired' : ''}. ${others}`];
 }
 
 /**
@@ -85,9 +123,6 @@ async function inQuery(get, empty) {
   const guesses = [];
   if (!search.case && ignoringCase(typed) !== typed) {
     guesses.push([{ case: 'ignore' }, 'The search is case-sensitive, and some events match in another case.', 'Search again and ignore case']);
-  }
-  if (words.length === 1 && parseFilter(search.q)?.operator === '=') {
-    guesses.push([{ q: '', filter: [...filters, search.q] }, 'This was searched for as text, but some events match it as a filter.', 'Filter by the field']);
   }
   if (filters.length > (search.q === '' ? 1 : 0)) {
     guesses.push([{ filter: filters.slice(0, -1) }, 'Some events match without the last filter.', 'Remove that filter']);
@@ -166,9 +201,9 @@ function timeFieldsOf(event) {
  * @param {Partial<Range>} changes
  */
 async function findOne(get, { question, times }, changes) {
-  const [since, until] = [times.sinceMs, times.untilMs].map((ms) => (ms === undefined ? undefined : new Date(ms).toISOString()));
+  const [since, until] = [times.sinceMs, times.untilMs].map(utc);
   return (await findEvents(get, { ...question, order: 'desc', since, until, ...changes }, 1)).events.at(0);
 }
 
 /** @type {(search: Search, changes: Partial<Search>, text: string) => Node} */
-const link = (search, changes, text) => element('a', { href: linkTo('search', { ...search, ...changes }) }, text);
+const link = (search, changes, text) => element('a', { href: linkTo('search', { ...search, ...FIRST_PAGE, ...changes }) }, text);

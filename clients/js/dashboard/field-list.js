@@ -17,6 +17,7 @@ import { linkTo } from './place.js';
 import { followedBy, textFieldsOf, toLogQl } from './query.js';
 import { readableText } from './readable.js';
 import { amend, FIRST_PAGE, goTo, searchOfAddress } from './search-form.js';
+import { endingAt } from './snapshot.js';
 import { ROWS_MAX } from './tail.js';
 import { countValues, hasTooManyValues, ranked, VALUES_MAX } from './top-values.js';
 import { count, counted } from './units.js';
@@ -27,7 +28,7 @@ import { count, counted } from './units.js';
 
 /**
  * @typedef {{ counts: Map<string, number>, note: string }} Values
- * @typedef {(path: string, closed: AbortSignal) => ReturnType<Get>} GetUntil Ends with the search, or when the field is closed.
+ * @typedef {(closed: AbortSignal) => Get} GetUntil Its requests end with the search, or when the field is closed.
  */
 
 const FIELDS_MAX = 200;
@@ -244,7 +245,7 @@ export class FieldList {
     let why = '';
     try {
       const isJoined = this.#sample.some((event) => contentOf(event).pairs.some((pair) => pair.isElement && pair.name === name.replace(/\W/g, '_')));
-      const counts = this.#matches && (await countValues((path) => this.#get(path, closed), this.#matches, filterNameOf(name), isJoined));
+      const counts = this.#matches && (await countValues(endingAt(this.#get(closed), this.#matches.end), this.#matches, filterNameOf(name), isJoined));
       if (counts) {
         this.known.set(name, { ...this.known.get(name), counts });
         return { counts, note: '' };

@@ -48,8 +48,8 @@ const bare = (name) => (name.startsWith(OUTER) ? name.slice(OUTER.length) : colu
  * @param {Search} search
  * @param {{ view?: View, grouped?: string, isRest?: boolean, settings?: Settings[] }} [options] `grouped` is a field that a count will
  *   group by, as the returned `label`. If that `hasRest`, the events without the label need a second count, with `isRest`.
- * @returns {{ query: string, view: View, label: string, hasRest: boolean, needless: string[] }} A warning of the server that has one
- *   of the `needless` texts is about the stages that are added here.
+ * @returns {{ query: string, view: View, label: string, hasRest: boolean, needless: string[], paths: Map<string, string> }} A warning of
+ *   the server that has one of the `needless` texts is about the stages that are added here. `paths` has the field of each added label.
  */
 export function compile(search, { view = viewOf(search), grouped = '', isRest = false, settings = [] } = {}) {
   const filters = (search.filter ?? []).map((text) => {
@@ -101,6 +101,7 @@ export function compile(search, { view = viewOf(search), grouped = '', isRest = 
     label: isRest ? bare(grouped) : labelOf(grouped),
     hasRest: twofold.includes(grouped),
     needless: [PUSHED_LINE, ...twofold.map(labelOf), ...[...twofold, ...outer].map(bare).filter((name) => !search.q.includes(name)).map((name) => `${name}_extracted`)],
+    paths: new Map([...paths, ...copied].map((name) => [labelOf(name), columnOf(name)])),
   };
 }
 

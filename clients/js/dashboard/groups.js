@@ -23,6 +23,7 @@ import { ranked } from './top-values.js';
  * @property {string} query A log query that gives the labels.
  * @property {string[]} labels
  * @property {(values: string[]) => string} nameOf The group of an event with these values of the labels.
+ * @property {import('./notices.js').Additions} [additions]
  *
  * @typedef {{ name?: string, counts: number[] }} Group Its events in each bucket. The group of all other events has no name.
  */
@@ -39,9 +40,9 @@ const SERIES_MAX = 100;
  * @returns {Grouping}
  */
 export function groupingByField(search, settings, grouped) {
-  const { query, label, hasRest } = compile(search, { settings, grouped });
+  const { query, label, hasRest, needless, paths } = compile(search, { settings, grouped });
   const labels = hasRest ? [label, columnOf(grouped)] : [label];
-  return { title: titleOf(columnOf(grouped)), query, labels, nameOf: (values) => values.find(Boolean) ?? '' };
+  return { title: titleOf(columnOf(grouped)), query, labels, nameOf: (values) => values.find(Boolean) ?? '', additions: { needless, paths } };
 }
 
 /** @type {(query: string, labels: string[]) => Grouping} */
@@ -73,7 +74,7 @@ export async function countGroups(get, { view, by }, { query, labels, nameOf }, 
   const others = buckets.map(({ count }) => count);
   await countSeries(get, { query: shown, view, by }, buckets, labels, (at, events, own) => {
     const counts = groups.get(groupOf(own));
-    // Events may have arrived since the buckets were counted.
+    // Events may have expired since the buckets were counted.
     if (counts) [counts[at], others[at]] = [counts[at] + events, Math.max(others[at] - events, 0)];
   });
   return [...[...groups].map(([name, counts]) => ({ name, counts })), { counts: others }].filter(({ counts }) => counts.some(Boolean));

@@ -75,7 +75,7 @@ export class Histogram {
    * @param {string} text
    */
   clear(text) {
-    part('histogram-future').hidden = true;
+    for (const name of ['future', 'behind']) part(`histogram-${name}`).hidden = true;
     this.#draw([], text);
   }
 
@@ -86,12 +86,18 @@ export class Histogram {
    */
   show(buckets, stepMs, future) {
     this.#stepMs = stepMs;
+    part('histogram-behind').hidden = true;
     const link = part('histogram-future');
     link.hidden = future.events === 0;
     link.setAttribute('href', future.link);
     say(link, `${count(future.events)} dated in the future ${future.events === 1 ? 'is' : 'are'} not in the chart`);
     const total = buckets.reduce((sum, { count }) => sum + count, future.events);
     this.#draw(buckets, `${counted(total, 'matching event')}${total > 0 ? `, ${duration(stepMs)} per bar` : ''}`);
+  }
+
+  /** Says that the rows have events which the bars lack, until the bars are drawn again. */
+  markBehind() {
+    part('histogram-behind').hidden = false;
   }
 
   /**

@@ -45,12 +45,15 @@ export function keepKey(key) {
  * Asks for a key; nothing when there is none.
  *
  * @param {string} why
+ * @param {boolean} isRefused Whether the node has refused a key.
  * @returns {Promise<string | undefined>}
  */
-export function askForKey(why) {
+export function askForKey(why, isRefused) {
   const dialog = /** @type {HTMLDialogElement} */ (part('key'));
   const field = /** @type {HTMLInputElement} */ (part('key-field'));
+  say(part('key-title'), isRefused ? 'The API key was refused' : 'API key required');
   say(part('key-why'), why);
+  field.setAttribute('aria-invalid', `${isRefused}`);
   dialog.returnValue = '';
   dialog.showModal();
   return new Promise((resolve) => {

@@ -5,21 +5,23 @@
  */
 
 import { ScribeError, ServerError } from '../src/errors.js';
+import { showConnected, showDisconnected } from './connection.js';
 import { part, say } from './elements.js';
 import { beginEvents, showEvents } from './events.js';
 import { showHour } from './hour.js';
 import { keepKey, takeKeyOfAddress } from './key.js';
 import { beginKeys, showKeys } from './keys.js';
-import { pauseAfter, sleepVisibly, watch } from './live.js';
-import { drawOverview, showOverview, showRefusal } from './overview.js';
-import { here, linkTo, numberOf } from './place.js';
+import { keepCurrent, pauseAfter, sleep, watch, watchLiveness } from './live.js';
+import { drawOverview, showOverview, showRefusal, showUnknown } from './overview.js';
+import { here, linkTo } from './place.js';
 import { beginRecord, showRecord } from './record.js';
 import { beginRecords, showRecords } from './records.js';
 import { isRetentionInUse, showRetention } from './retention.js';
 import { movedAddress } from './search-form.js';
 import { Server } from './server.js';
 import { showStreams } from './streams.js';
-import { count, duration, UNKNOWN } from './units.js';
+import { count, UNKNOWN } from './units.js';
+import { beginWelcome, showWelcome } from './welcome.js';
 
 /** @import { Look } from './status.js' */
 
@@ -28,16 +30,20 @@ const VIEWS = { overview: 'overview', search: 'events', streams: 'streams', keys
 /** The one that is shown; nothing if the key allows none. */
 const view = () => (server.access.views.includes(here().view) ? here().view : server.access.views.at(0));
 const HOUR_PAUSE_MS = 10_000;
-const RECORDS_PAUSE_MS = 2_000;
-const KEYS_ROUNDS = 6;
+const KEYS_PAUSE_MS = 60_000;
+/** How often the page looks whether a count of keys is due. */
+const KEYS_LOOK_MS = 500;
+const FEW_RECORDS = 10_000;
 
 const server = new Server();
 /** A sign-in proxy replaces any key that the page sends, so the page offers to take none. */
 const isBehindProxy = () => !server.hasKey && (server.denial !== undefined || server.access.name?.startsWith('oidc:') === true);
-/** @type {Look | undefined} */
+/** The node's status, unless its last probe has failed. @type {Look | undefined} */
 let newest;
-/** Stops the polling of a view that the user leaves. */
+/** Ends the requests of a view that the user leaves, so that none of their answers is shown. */
 let visit = new AbortController();
+/** @type {number | undefined} */
+let nodeId;
 let hasRetention = false;
 
 /** Shows the part of the page that the address names. */
@@ -52,10 +58,11 @@ function turn() {
   visit = new AbortController();
   if (now === 'search') showEvents(server, visit.signal);
   if (now === 'streams') showStreams(server, visit.signal);
-  if (now === 'keys') showKeys(server);
-  if (now === 'record') showRecord(server);
-  if (now === 'records') showRecords(server, newest?.status.records.applied);
+  if (now === 'keys') showKeys(server, visit.signal);
+  if (now === 'record') showRecord(server, visit.signal);
+  if (now === 'records') showRecords(server, visit.signal, () => newest?.status.records.applied);
   if (now === 'retention') showRetention(server, visit.signal);
+  showWelcome(server, now, visit.signal);
 }
 
 function showLinks() {
@@ -81,55 +88,46 @@ async function offerRetention() {
 /** @param {Look[]} looks */
 function seen(looks) {
   newest = looks[looks.length - 1];
-  const { node_id: id, role, version, records } = newest.status;
-  part('trouble').hidden = true;
-  document.body.removeAttribute('data-old');
+  const { node_id: id, role, version } = newest.status;
   say(part('who'), `Node ${id}, ${role}${isBehindProxy() ? ` · ${server.access.name}` : ''}`);
   part('who').title = `version ${version}`;
   showOverview(looks);
-  if (view() === 'records') showRecords(server, records.applied);
-  document.title = `${part('state').textContent} – node ${id}`;
+  nodeId = id;
+  showConnected(id);
 }
 
 /** @param {Error} error */
 function failed(error) {
+  newest = undefined;
+  showUnknown();
+  // The node may have lost its role since.
+  if (nodeId !== undefined) say(part('who'), `Node ${nodeId}`);
   if (error instanceof ServerError && [401, 403].includes(error.status)) {
     // All else may be shown.
     part('key-change').hidden = isBehindProxy();
     showRefusal(error.detail, isBehindProxy());
-    if (view() === 'records') showRecords(server);
-    return;
+    showConnected(nodeId);
+  } else {
+    showDisconnected(error);
   }
-  const why = error instanceof ServerError ? `The node’s status is unavailable: ${error.detail}.` : 'The node is unreachable; retrying.';
-  say(part('trouble'), newest ? `${why} The data shown is ${duration(performance.now() - newest.at)} old.` : why);
-  part('trouble').hidden = false;
-  document.body.setAttribute('data-old', '');
-  document.title = 'Unreachable';
 }
 
-/** What changes slowly, or costs the node more. */
-async function watchHour() {
-  for (let round = 0; ; round += 1) {
-    try {
-      showHour(await server.json('/api/v1/metrics/hour'));
+/** What changes slowly, or costs the node more. The probe of the status says what fails. */
+function watchFigures() {
+  const never = new AbortController().signal;
+  let [asked, dueAt, countedAt] = [0, 0, -1];
+  return Promise.all([
+    keepCurrent(server, never, HOUR_PAUSE_MS, async (signal) => showHour(await server.json('/api/v1/metrics/hour', signal))),
+    keepCurrent(server, never, KEYS_LOOK_MS, async (signal) => {
+      const applied = newest?.status.records.applied;
+      // In a small ledger, an old count of keys would plainly disagree with the number of records.
+      if (applied === undefined || (performance.now() < dueAt && (applied === countedAt || applied > FEW_RECORDS))) return;
+      const { total_keys: keys } = await server.json('/metrics', signal);
+      say(part('keys-count'), typeof keys === 'number' ? count(keys) : UNKNOWN);
       // Keys are counted when somebody asks, and a large ledger gives the count to whoever asks next.
-      if (round < 2 || round % KEYS_ROUNDS === 0) {
-        const { total_keys: keys } = await server.json('/metrics');
-        say(part('keys-count'), typeof keys === 'number' ? count(keys) : UNKNOWN);
-      }
-    } catch {
-      // The other watch says it.
-    }
-    await sleepVisibly(HOUR_PAUSE_MS);
-  }
-}
-
-/** Follows the records for a key that may not see the status, which tells others when there are new ones. */
-async function watchRecords() {
-  for (;;) {
-    await sleepVisibly(RECORDS_PAUSE_MS);
-    if (view() === 'records' && numberOf(here().query, 'at') === undefined) await showRecords(server);
-  }
+      [asked, dueAt, countedAt] = [asked + 1, performance.now() + (asked === 0 ? HOUR_PAUSE_MS : KEYS_PAUSE_MS), applied];
+    }),
+  ]);
 }
 
 /** Tries until the node answers. */
@@ -139,9 +137,8 @@ async function signIn() {
       return await server.signIn();
     } catch (error) {
       if (!(error instanceof ScribeError)) throw error;
-      say(part('trouble'), `Cannot sign in: ${error.message}; retrying.`);
-      part('trouble').hidden = false;
-      await sleepVisibly(pauseAfter(error));
+      showDisconnected(error);
+      await sleep(pauseAfter(error));
     }
   }
 }
@@ -158,7 +155,7 @@ async function start() {
   const { name, needsKey, mayMonitor, views } = server.access;
   part('key-change').hidden = !needsKey || isBehindProxy();
   part('key-forget').hidden = !server.hasKey;
-  part('state').hidden = !mayMonitor;
+  showConnected();
   say(part('who'), name ?? '');
   say(part('trouble'), whyNoViews());
   part('trouble').hidden = views.length > 0;
@@ -172,12 +169,14 @@ async function start() {
   });
   turn();
   offerRetention();
-  await Promise.all(mayMonitor ? [watch(server, { seen, failed }), watchHour()] : [watchRecords()]);
+  if (mayMonitor) await Promise.all([watch(server, { seen, failed }), watchFigures()]);
+  else if (views.length > 0) await watchLiveness(server, { seen: showConnected, failed: showDisconnected });
 }
 
 drawOverview();
 beginEvents(server);
 beginKeys(server);
+beginWelcome();
 beginRecords();
 beginRecord(server);
 part('key-change').addEventListener('click', () => server.changeKey('Enter another API key.'));

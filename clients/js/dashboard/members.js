@@ -38,6 +38,15 @@ export function showMembers({ members, node_id: me, leader_id: leader, feature_l
   });
 }
 
+/** Nobody can say how the members are while the node does not. */
+export function showMembersUnknown() {
+  say(part('quorum'), '');
+  for (const row of part('members-rows').children) {
+    mark(row, 'state', 'unknown');
+    for (const name of ['Role', 'State', 'Last contact', 'Replication lag', 'Clock skew']) say(row.children[COLUMNS.indexOf(name)].children[0], name === 'State' ? 'unknown' : UNKNOWN);
+  }
+}
+
 /**
  * @param {Member} member
  * @param {number} me

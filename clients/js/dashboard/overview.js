@@ -6,7 +6,7 @@
 
 import { element, fill, mark, part, say } from './elements.js';
 import { drawHour } from './hour.js';
-import { showMembers } from './members.js';
+import { showMembers, showMembersUnknown } from './members.js';
 import { drawPipeline, showPipeline, stuckWarnings } from './pipeline.js';
 import { drawPositions, showPositions } from './positions.js';
 import { bytes, count, counted, duration } from './units.js';
@@ -48,6 +48,12 @@ function integrityOf({ integrity, records }) {
   if (state === 'damaged' || checked > 0) return sentence(summary);
   const verdict = records.applied === 0 ? 'no records to verify yet' : 'the ledger was empty when it was last checked';
   return sentence([verdict, ...summary.split('; ').slice(1)].join('; '));
+}
+
+/** Takes back the states that the node has reported. Its numbers stay, and are marked as old. */
+export function showUnknown() {
+  showMembersUnknown();
+  say(part('archive-state'), 'unknown');
 }
 
 /**

@@ -27,6 +27,19 @@ export function linkTo(view, query = {}) {
 }
 
 /**
+ * Goes to a link. If that is the place which is shown, it loads again.
+ *
+ * @param {string} link
+ */
+export function visit(link) {
+  if (link === location.hash) dispatchEvent(new HashChangeEvent('hashchange'));
+  else location.hash = link;
+}
+
+/** The digits of a position that may be typed as the page prints it, as in `#6,942`. @param {string} typed */
+export const digitsOf = (typed) => typed.replace(/\D/g, '');
+
+/**
  * A whole number of the address, if it is one.
  *
  * @param {URLSearchParams} query

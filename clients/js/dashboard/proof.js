@@ -64,7 +64,8 @@ export function prove(server, record, verdict) {
     const items = [
       has,
       ...erasure(record),
-      ...(await standing(by, record)),
+      // An event has no versions.
+      ...(stream === undefined ? await standing(by, record) : []),
       ...(record.claimedSender === null ? [] : [
         element('li', {}, element('strong', {}, 'Not proven: '), 'that ', readableText(record.claimedSender), ' sent it. Evidence with stream digests proves senders.'),
       ]),

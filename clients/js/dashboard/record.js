@@ -5,12 +5,13 @@
  */
 
 import { Erased, Expired, Removed, VerificationError } from '../src/errors.js';
-import { keyPath, readRecord, Record, withQuery } from '../src/records.js';
+import { keyPath, readJson, readRecord, Record, withQuery } from '../src/records.js';
 import { fromBase64, toHex, toUtf8 } from '../src/proof/hash.js';
 import { streamOf } from '../src/streams.js';
 import { element, fill, part, save, say, time } from './elements.js';
 import { indented } from './indented.js';
 import { parseJson } from './json.js';
+import { patiently, pollSignal } from './live.js';
 import { here, linkTo, numberOf } from './place.js';
 import { isRefuted, prove, showFailure } from './proof.js';
 import { readableKey, readableValue, textOf } from './readable.js';
@@ -19,6 +20,9 @@ import { bytes, count } from './units.js';
 
 /** @import { Row } from './rows.js' */
 /** @import { Server } from './server.js' */
+/** @import { Get } from './tail.js' */
+
+/** @typedef {Pick<Server, 'access' | 'json'> & { get: (path: string, headers?: { [name: string]: string }) => ReturnType<Get>, left: AbortSignal }} Source */
 
 /** Of a longer value, so much is fetched and shown. */
 const SHOWN_BYTES_MAX = 64 << 10;
@@ -28,8 +32,8 @@ const VERSIONS = 20;
 let shown;
 /** The value as it stands on the page, or its beginning. @type {Uint8Array} */
 let read = new Uint8Array();
-/** The answer for a record that was left must not come under the next one. */
-let asked = 0;
+/** The requests for the record that is shown. They end when the user leaves it. @type {Source} */
+let source;
 
 /** @param {Server} server */
 export function beginRecord(server) {
@@ -39,7 +43,7 @@ export function beginRecord(server) {
     const verdict = element('div', {});
     fill(part('record-verdict'), verdict);
     try {
-      const value = isDelete || erased ? null : await wholeValue(server, shown);
+      const value = isDelete || erased ? null : await wholeValue(source, shown);
       await prove(server, new Record(seq, key, value, timestampMs, { claimedSender: sender, erased: erased && { ...erased } }), verdict);
     } catch (error) {
       showFailure(verdict, error);
@@ -47,29 +51,42 @@ export function beginRecord(server) {
   });
   part('record-save').addEventListener('click', async () => {
     if (!shown) return;
+    const [{ seq }, { left }] = [shown, source];
     try {
-      const value = await wholeValue(server, shown);
-      save(new Blob([/** @type {BlobPart} */ (value)], { type: 'application/octet-stream' }), `record-${shown.seq}`);
+      const value = await wholeValue(source, shown);
+      save(new Blob([/** @type {BlobPart} */ (value)], { type: 'application/octet-stream' }), `record-${seq}`);
     } catch (error) {
-      complain(part('record-verdict'), error);
+      if (!left.aborted) complain(part('record-verdict'), error);
     }
   });
-  part('record-older-versions').addEventListener('click', () => shown && listVersions(server, shown, asked));
+  part('record-older-versions').addEventListener('click', async () => {
+    const [button, { left }] = [part('record-older-versions'), source];
+    if (!shown || button.hasAttribute('aria-disabled')) return;
+    button.setAttribute('aria-disabled', 'true');
+    await listVersions(source, shown).catch((error) => left.aborted || complain(part('record-verdict'), error));
+    if (!left.aborted) button.removeAttribute('aria-disabled');
+  });
 }
 
-/** @param {Server} server */
-export async function showRecord(server) {
-  const question = (asked += 1);
+/**
+ * @param {Server} server
+ * @param {AbortSignal} left Aborted when the user navigates away.
+ */
+export async function showRecord(server, left) {
+  const waiting = (/** @type {Error | undefined} */ error) => say(part('record-said'), error?.message ?? '');
+  /** @type {Source['get']} */
+  const get = (path, headers) => patiently((own) => server.get(own, headers, pollSignal(server, left)), left, { waiting })(path);
+  source = { access: server.access, get, json: async (path) => readJson((await get(path)).body), left };
   const seq = numberOf(here().query, 'seq') ?? 0;
   shown = undefined;
   read = new Uint8Array();
   say(part('record-title'), `Record ${count(seq)}`);
-  for (const id of ['record-key', 'record-about', 'record-sender', 'record-value', 'record-verdict', 'record-versions']) fill(part(id));
+  for (const id of ['record-said', 'record-key', 'record-about', 'record-sender', 'record-value', 'record-verdict', 'record-versions']) fill(part(id));
   part('record-actions').hidden = true;
   for (const id of ['record-history-title', 'record-history', 'record-older-versions']) part(id).hidden = true;
+  part('record-older-versions').removeAttribute('aria-disabled');
   try {
-    const row = await find(server, seq);
-    if (question !== asked) return;
+    const row = await find(source, seq);
     shown = row;
     fill(part('record-key'), readableKey(row.key), ' ', ownLabel(row.key));
     const size = row.isDelete ? 'deletes the key' : row.erased ? 'value erased' : `puts ${bytes(row.valueBytes ?? 0)}`;
@@ -81,14 +98,14 @@ export async function showRecord(server) {
       const link = senderLink(row.sender, { stream, filter: `sender=${row.sender}` });
       fill(part('record-sender'), 'Sent by ', link, server.access.mayVerify ? ' (reported by the node). The record’s proof does not cover its sender.' : ' (reported by the node).');
     }
-    await Promise.all([showValue(server, row, question), listVersions(server, row, question)]);
+    await Promise.all([showValue(source, row), listVersions(source, row)]);
   } catch (error) {
-    if (question === asked) complain(part('record-verdict'), error);
+    if (!left.aborted) complain(part('record-verdict'), error);
   }
 }
 
 /**
- * @param {Server} server
+ * @param {Source} server
  * @param {number} seq
  * @returns {Promise<Row>}
  */
@@ -106,7 +123,7 @@ async function find(server, seq) {
 }
 
 /**
- * @param {Server} server
+ * @param {Source} server
  * @param {number} seq
  * @returns {Promise<Row>}
  */
@@ -118,7 +135,7 @@ async function findAlone(server, seq) {
 /**
  * An erased event of a customer. Only a list has its mark, and such a key lists only its own prefixes.
  *
- * @param {Server} server
+ * @param {Source} server
  * @param {number} seq
  * @param {unknown} refusal
  * @returns {Promise<Row>}
@@ -135,13 +152,11 @@ async function findMarked(server, seq, refusal) {
 const streamOfRow = ({ seq, key }) => streamOf({ seq, keyText: textOf(key) ?? '' });
 
 /**
- * @param {Server} server
+ * @param {Source} server
  * @param {Row} row
- * @param {number} question
  */
-async function showValue(server, row, question) {
+async function showValue(server, row) {
   const value = row.isDelete || row.erased ? undefined : await valueOf(server, row, SHOWN_BYTES_MAX);
-  if (question !== asked) return;
   if (value) writeValue(value, row);
   if (row.erased) writeMark(row.erased, server.access.mayRead(''));
   // Not before, so that what is verified is what one sees.
@@ -180,7 +195,7 @@ function writeValue(value, { valueBytes }) {
  * All of the value that is shown. What has to be fetched anew is also shown anew: a node that gives one value to be read and
  * another to be verified gains nothing.
  *
- * @param {Server} server
+ * @param {Source} server
  * @param {Row} row
  */
 async function wholeValue(server, row) {
@@ -194,16 +209,14 @@ async function wholeValue(server, row) {
 /**
  * Adds the next older versions of the key.
  *
- * @param {Server} server
+ * @param {Source} server
  * @param {Row} row
- * @param {number} question
  */
-async function listVersions(server, row, question) {
+async function listVersions(server, row) {
   const list = part('record-versions');
   const before = list.lastElementChild?.getAttribute('data-seq');
   const path = withQuery(`${keyPath(row.key)}/history`, { before, limit: VERSIONS, keys_only: 'true', erased: 'mark', consistency: 'stale' });
   const page = await server.json(path);
-  if (question !== asked) return;
   for (const id of ['record-history-title', 'record-history']) part(id).hidden = false;
   for (const document of page.versions) {
     const version = rowElement(rowOf(document, row.key), { withKey: false, isHere: document.seq === row.seq });
@@ -216,7 +229,7 @@ async function listVersions(server, row, question) {
 /**
  * The value of a record, or its beginning.
  *
- * @param {Server} server
+ * @param {Source} server
  * @param {Row} row
  * @param {number} [bytesMax]
  */

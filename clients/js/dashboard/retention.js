@@ -6,7 +6,7 @@
 
 import { ScribeError } from '../src/errors.js';
 import { element, fill, part, say, time } from './elements.js';
-import { pauseAfter, sleepVisibly } from './live.js';
+import { keepCurrent } from './live.js';
 import { linkTo } from './place.js';
 import { readableText } from './readable.js';
 import { count, counted, duration } from './units.js';
@@ -77,22 +77,14 @@ export async function showRetention(server, left) {
   let shown = '';
   fill(body);
   say(said, 'Loading…');
-  while (!left.aborted) {
-    try {
-      const [retention, { erasures }] = await Promise.all([server.json(RETENTION), server.json(ERASURES)]);
-      if (left.aborted) return;
-      // Drawing the same again would take the selection and the keyboard focus away.
-      const text = JSON.stringify([retention, erasures]);
-      if (text !== shown) fill(body, ...stateOf(retention, erasures), ...policyOf(retention), ...expiryOf(retention), ...requestsOf(erasures));
-      shown = text;
-      say(said, '');
-      await sleepVisibly(PAUSE_MS);
-    } catch (error) {
-      if (!(error instanceof ScribeError)) throw error;
-      if (!left.aborted) say(said, `${shown ? 'This view is out of date: ' : ''}${error.message}`);
-      await sleepVisibly(pauseAfter(error));
-    }
-  }
+  await keepCurrent(server, left, PAUSE_MS, async (signal) => {
+    const [retention, { erasures }] = await Promise.all([server.json(RETENTION, signal), server.json(ERASURES, signal)]);
+    // Drawing the same again would take the selection and the keyboard focus away.
+    const text = JSON.stringify([retention, erasures]);
+    if (text !== shown) fill(body, ...stateOf(retention, erasures), ...policyOf(retention), ...expiryOf(retention), ...requestsOf(erasures));
+    shown = text;
+    say(said, '');
+  }, (error) => say(said, `${shown ? 'This view is out of date: ' : ''}${error.message}`));
 }
 
 /**

@@ -45,7 +45,7 @@ export function rowElement({ seq, isDelete, key, timestampMs, valueBytes, erased
   const name = element('a', { href: linkTo('record', { seq }), 'aria-current': isHere && 'true' }, count(seq));
   return element('tr', {},
     element('td', { class: 'number' }, name),
-    withKey && element('td', { class: 'wide' }, element('a', { href: linkTo('record', { seq }), tabindex: '-1' }, ownLabel(key) ?? readableKey(key))),
+    withKey && element('td', {}, element('a', { href: linkTo('record', { seq }), tabindex: '-1' }, ownLabel(key) ?? readableKey(key))),
     element('td', { class: 'number' }, isDelete ? 'deleted' : erased ? 'erased' : valueBytes === null ? UNKNOWN : bytes(valueBytes)),
     element('td', { class: 'quiet time' }, time(timestampMs)),
   );

@@ -6,7 +6,7 @@
 
 import { durationMs } from '../src/times.js';
 import { element, fill, part, say } from './elements.js';
-import { here, linkTo, numberOf } from './place.js';
+import { here, linkTo, numberOf, visit } from './place.js';
 import { containing, kindOf, wordsOf } from './query.js';
 import { preciseMoment } from './units.js';
 
@@ -23,22 +23,24 @@ import { preciseMoment } from './units.js';
  * @property {string} [columns] Separated by commas.
  * @property {string[]} [top] The fields that the user has opened for their top values.
  * @property {string} [group] The field by which the histogram is split.
+ * @property {number} [end] The position before which the result ends, on all of its pages. Without it, the result ends now.
+ * @property {number} [now] With `end`, the time from which durations count back, in milliseconds.
  * @property {number} [from] Oldest first: only events from this position on.
- * @property {number} [to] Only events before this position.
- * @property {string} [cursor] With `to` or `from`, a later page of a search by time.
+ * @property {number} [to] Newest first: only events before this position.
+ * @property {string} [cursor] A later page of a search by time.
  * @property {number} [around] Instead of matches, the events of `stream` around this position.
  */
 
-export const FIRST_PAGE = { from: undefined, to: undefined, cursor: undefined };
+export const FIRST_PAGE = { end: undefined, now: undefined, from: undefined, to: undefined, cursor: undefined };
 
 /** @returns {Search} */
 export function searchOfAddress(query = here().query) {
   const [q = '', stream = '', since, until, cursor, columns, group] = ['q', 'stream', 'since', 'until', 'cursor', 'columns', 'group'].map((name) => query.get(name) || undefined);
-  const [from, to, around] = ['from', 'to', 'around'].map((name) => numberOf(query, name));
+  const [end, now, from, to, around] = ['end', 'now', 'from', 'to', 'around'].map((name) => numberOf(query, name));
   return {
     q: q.trim(), stream: stream.trim(), since, until, by: readBy(query.get('by')), filter: query.getAll('filter'),
     case: query.get('case') === 'ignore' ? 'ignore' : undefined, order: query.get('order') === 'asc' ? 'asc' : undefined,
-    columns, group, top: query.getAll('top'), from, to, cursor, around,
+    columns, group, top: query.getAll('top'), end, now, from, to, cursor, around,
   };
 }
 
@@ -56,11 +58,7 @@ export function movedAddress() {
  *
  * @param {Search} search
  */
-export function goTo(search) {
-  const link = linkTo('search', search);
-  if (link === location.hash) dispatchEvent(new HashChangeEvent('hashchange'));
-  else location.hash = link;
-}
+export const goTo = (search) => visit(linkTo('search', search));
 
 /**
  * Changes how the results are shown, in the address and in the links to other pages, without searching again.

@@ -11,6 +11,8 @@ import { askForKey, keepKey, keptKey, offerSignIn, takeKeyOfAddress } from './ke
 
 /** A value may be large, and the way to it long. */
 const PATIENCE_MS = 60_000;
+/** A node that takes longer to say how it is counts as not responding. With the pause between probes, that shows within 10 s. */
+export const PROBE_PATIENCE_MS = 5_000;
 
 /** One node, and what may be asked of it. */
 export class Server {
@@ -37,7 +39,7 @@ export class Server {
   /** Finds out what the user may do, and asks for a key if the node needs one. Throws as {@link get} does. */
   async signIn() {
     for (;;) {
-      const response = await this.#send('/api/v1/access/me', {}, this.timeout());
+      const response = await this.#send('/api/v1/access/me', {}, AbortSignal.timeout(PROBE_PATIENCE_MS));
       if (response.ok) {
         this.access = new Access(readJson(response.body));
         return;
@@ -55,7 +57,7 @@ export class Server {
         return;
       }
       keepKey(undefined);
-      this.#key = await askForKey(refusal(response).detail);
+      this.#key = await askForKey(refusal(response).detail, this.hasKey);
       if (this.#key === undefined) return;
       keepKey(this.#key);
     }
@@ -68,7 +70,7 @@ export class Server {
    */
   changeKey(why) {
     // Many calls may be refused at a time.
-    this.#asking ??= askForKey(why).then((key) => {
+    this.#asking ??= askForKey(why, this.#rejection !== undefined).then((key) => {
       [this.#asking, this.#isDeclined] = [undefined, true];
       if (key === undefined) return;
       keepKey(key);
@@ -81,10 +83,11 @@ export class Server {
    * What is at a path, as JSON.
    *
    * @param {string} path
+   * @param {AbortSignal} [signal] As for {@link get}.
    * @returns {Promise<any>}
    */
-  async json(path) {
-    return readJson((await this.get(path)).body);
+  async json(path, signal) {
+    return readJson((await this.get(path, {}, signal)).body);
   }
 
   /**
@@ -151,7 +154,10 @@ export class Server {
     if (this.#key !== undefined) Object.assign(sent, { authorization: `Bearer ${this.#key}` });
     try {
       const response = await fetch(path, { method, headers: sent, cache: 'no-store', signal });
-      return { ok: response.ok, status: response.status, headers: response.headers, body: new Uint8Array(await response.arrayBuffer()) };
+      const body = new Uint8Array(await response.arrayBuffer());
+      // A newer request has overtaken this one, so its answer must not be shown.
+      signal.throwIfAborted();
+      return { ok: response.ok, status: response.status, headers: response.headers, body };
     } catch (error) {
       throw new NoAnswer('the node is not responding', { cause: error });
     }

@@ -4,10 +4,9 @@
  * @module
  */
 
-import { ScribeError } from '../src/errors.js';
 import { withQuery } from '../src/records.js';
 import { element, fill, part, say, time } from './elements.js';
-import { pauseAfter, sleepVisibly } from './live.js';
+import { keepCurrent } from './live.js';
 import { here, linkTo } from './place.js';
 import { count, counted } from './units.js';
 
@@ -28,23 +27,15 @@ export async function showStreams(server, left) {
   more.hidden = true;
   fill(rows);
   say(said, 'Loading…');
-  while (!left.aborted) {
-    try {
-      const { streams, next } = await server.json(withQuery('/api/v1/events', { after: query.get('after'), limit: PAGE, consistency: 'stale' }));
-      if (left.aborted) return;
-      // Replacing the rows would take the keyboard focus away.
-      if (!rows.contains(document.activeElement)) fill(rows, ...streams.map(row));
-      more.hidden = next === null;
-      more.setAttribute('href', linkTo('streams', { after: next ?? undefined }));
-      const isEmpty = streams.length === 0 && next === null && !query.has('after');
-      say(said, isEmpty ? 'No streams yet. POST events to /api/v1/events/NAME to create one.' : counted(streams.length, 'stream'));
-      await sleepVisibly(PAUSE_MS);
-    } catch (error) {
-      if (!(error instanceof ScribeError)) throw error;
-      if (!left.aborted) say(said, error.message);
-      await sleepVisibly(pauseAfter(error));
-    }
-  }
+  await keepCurrent(server, left, PAUSE_MS, async (signal) => {
+    const { streams, next } = await server.json(withQuery('/api/v1/events', { after: query.get('after'), limit: PAGE, consistency: 'stale' }), signal);
+    // Replacing the rows would take the keyboard focus away.
+    if (!rows.contains(document.activeElement)) fill(rows, ...streams.map(row));
+    more.hidden = next === null;
+    more.setAttribute('href', linkTo('streams', { after: next ?? undefined }));
+    const isEmpty = streams.length === 0 && next === null && !query.has('after');
+    say(said, isEmpty ? 'No streams yet. The first event that is sent to a stream creates it.' : counted(streams.length, 'stream'));
+  }, (error) => say(said, `${rows.children.length > 0 ? 'This list is out of date: ' : ''}${error.message}`));
 }
 
 /** @param {{ stream: string, last_seq: number, first_time: string, last_time: string, expired_before?: number }} item */

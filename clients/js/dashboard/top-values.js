@@ -17,7 +17,7 @@ import { settingsOf } from './stream-settings.js';
 /** @import { Settings } from './stream-settings.js' */
 /** @import { Get, Question } from './tail.js' */
 
-/** @typedef {{ search: Search, settings: Settings[], by: Question['by'], startMs: number, endMs: number }} Matches */
+/** @typedef {{ search: Search, settings: Settings[], by: Question['by'], startMs: number, endMs: number, end: number }} Matches `end` is a position. */
 
 export const VALUES_MAX = 100;
 /** These are the ledger's, and in no dictionary. */

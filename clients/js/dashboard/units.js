@@ -8,6 +8,8 @@ const whole = new Intl.NumberFormat('en', { maximumFractionDigits: 0 });
 const two = new Intl.NumberFormat('en', { maximumSignificantDigits: 2 });
 const three = new Intl.NumberFormat('en', { maximumSignificantDigits: 3 });
 const four = new Intl.NumberFormat('en', { maximumSignificantDigits: 4 });
+const twelve = new Intl.NumberFormat('en', { maximumSignificantDigits: 12 });
+const hundredths = new Intl.NumberFormat('en', { maximumFractionDigits: 2 });
 
 /** What stands where nothing is known. */
 export const UNKNOWN = '–';
@@ -25,6 +27,18 @@ export function rounded(number) {
   if (size === 0) return '0';
   if (!(size >= 1e-6 && size < 1e15)) return number.toExponential(3).replace(/\.?0+e/, 'e');
   return (size < 1_000 ? four : whole).format(number);
+}
+
+/**
+ * Any value of a metric query, without the last digits, which are the rounding errors of its sums. Hundredths always stay.
+ *
+ * @param {number} number
+ */
+export function precise(number) {
+  const size = Math.abs(number);
+  if (size === 0) return '0';
+  if (!(size >= 1e-6 && size <= Number.MAX_SAFE_INTEGER)) return `${Number(number.toPrecision(12))}`;
+  return (size < 1e10 ? twelve : hundredths).format(number);
 }
 
 /**
@@ -88,3 +102,6 @@ export const timeZone = () => new Intl.DateTimeFormat().resolvedOptions().timeZo
  * @param {number} ms
  */
 export const preciseMoment = (ms) => `${moment(ms)}.${`${new Date(ms).getMilliseconds()}`.padStart(3, '0')}`;
+
+/** A moment as the node and the page's address take it. @param {number | undefined} ms */
+export const utc = (ms) => (ms === undefined ? undefined : new Date(ms).toISOString());

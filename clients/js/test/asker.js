@@ -49,7 +49,7 @@ async function readPage({ hash, isMetric }) {
   const said = texts(part('warnings').children);
   if (!isMetric) return { events: [...part('rows').children].map((row) => Number(row.dataset.seq)).reverse(), said };
   // The period is one step, so both tables have one row for each group.
-  const [heading, ...rows] = [...([part('counts'), part('steps')].find((table) => table && !table.hidden)?.rows ?? [])].map((row) => texts(row.cells));
+  const [heading, ...rows] = [...([part('counts'), part('steps')].find((table) => table && !table.hidden)?.rows ?? [])].map((row) => [...row.cells].map((cell) => cell.title || cell.textContent));
   const groups = rows.map((cells) => {
     const { Value: value, ...labels } = Object.fromEntries(cells.map((cell, at) => [heading[at], cell]).filter(([name]) => !name.startsWith('Start (')));
     return [labels, value.replace(/[,\s]/g, '')];

@@ -38,7 +38,7 @@ test('the fields of text lines are columns, filters and graphs', { skip }, async
     assert.equal(await page.locator('#events-warnings').textContent(), '');
     await page.close();
   }
-  const page = await open(t, url, { hash: hashOf({ q: 'sum by (id) (count_over_time({stream="app"} | logfmt [1d]))' }) });
+  const page = await open(t, url, { hash: hashOf({ q: 'sum by (id) (count_over_time({stream="app"} | logfmt [1d]))', since: '2019-01-01', until: '2019-01-06' }) });
   await says(page, '#histogram-reading', 'by id');
   await says(page, '#events-said', /^120 groups/);
   assert.equal((await legend(page)).at(-1), 'Other 113');

@@ -10,7 +10,7 @@ import { promisify } from 'node:util';
 
 import { scaleOf } from '../dashboard/lines.js';
 import { kindOf, partsOfMetric, rangesOf, withLongerWindows, withShorterWindows } from '../dashboard/query.js';
-import { rounded } from '../dashboard/units.js';
+import { precise, rounded } from '../dashboard/units.js';
 import { Client } from '../src/node.js';
 import { bin, startNode } from './nodes.js';
 import { HOSTILE, open, says, skip } from './pages.js';
@@ -36,8 +36,8 @@ async function ask(t, search, options = {}) {
 
 /** The rows of the table of steps, each as start, value and labels. */
 async function rowsOf(page) {
-  const rows = await page.locator('#events-steps tbody tr').evaluateAll((all) => all.map((row) => [...row.cells].map((cell) => cell.querySelector('time')?.title ?? cell.textContent)));
-  return rows.map(([start, value, ...labels]) => [start, Number(value.replaceAll(',', '')), ...labels].join(' ')).sort();
+  const rows = await page.locator('#events-steps tbody tr').evaluateAll((all) => all.map((row) => [...row.cells].map((cell) => cell.querySelector('time')?.title ?? (cell.title || cell.textContent))));
+  return rows.map(([start, value, ...labels]) => [start, Number(value), ...labels].join(' ')).sort();
 }
 
 /** The same rows, from the command line. */
@@ -82,6 +82,18 @@ test('without a start, the steps cover the events, and end with the sample of sc
   }
 });
 
+test('without a start, a count covers its window as in scribe search, and says what that leaves out', { skip }, async (t) => {
+  const search = { q: `sum by (status) (count_over_time(${WEB} [1h]))`, until: '2020-03-01T12:00:00.000Z' };
+  const page = await ask(t, search);
+  const printed = (await printedRows(search)).map((row) => row.split(' ').slice(1).reverse());
+  assert.deepEqual(await page.locator('#events-counts td').allTextContents(), printed.sort().flat());
+  await says(page, '#histogram-reading', /^12 matching events/);
+  const atAnyTime = await ask(t, { q: search.q });
+  await says(atAnyTime, '#events-said', /^0 groups, .*the query’s window \[1h\]$/);
+  await atAnyTime.getByRole('link', { name: 'Include all events' }).click();
+  await says(atAnyTime, '#histogram-reading', /^252 matching events/);
+});
+
 test('lines have gaps, labels stay text, and a step can be read, zoomed into and downloaded', { skip }, async (t) => {
   const page = await ask(t, { q: P99, ...DAY }, { viewport: { width: 390, height: 844 } });
   await says(page, '#histogram-reading', '3 series in 24 steps of 1 h, by path');
@@ -111,6 +123,8 @@ test('what cannot be drawn is said', { skip }, async (t) => {
     [`${count} * 0 / 0`, '#events-steps', 'NaN'],
     [`sum by (id) (rate(${WEB} [1d]))`, '#histogram-legend', '245 more, of which 100 are drawn'],
     [`${count} > 1000`, '#histogram-reading', 'no value in this range'],
+    ['sum(count_over_time({stream="wbe"} [1h]))', '#events-hint', /^No stream matches \{stream="wbe"\}\. The streams you can read: .*web\.$/],
+    ['sum(rate({stream="wbe"} [1h]))', '#events-hint', 'No stream matches'],
     [`avg_over_time(${WEB} | unwrap mss [1h]) by ()`, '#events-warnings', 'mss'],
     [`sum(sum_over_time(${WEB} | unwrap paid [1h]))`, '#events-warnings', 'paid'],
     [`quantile_over_time(0.99, ${WEB} [1h])`, '#events-error', 'needs | unwrap'],
@@ -149,6 +163,11 @@ test('a scale encloses zero and any values', () => {
     assert.ok(scale.length <= 6 && scale.every(Number.isFinite) && scale[0] <= -size && scale.at(-1) >= size, `${size}: ${scale}`);
   }
   assert.deepEqual([-0, 0.1 + 0.2, -1234567.8, 1e-9, Number.NaN, -Infinity].map(rounded), ['0', '0.3', '-1,234,568', '1e-9', 'NaN', '-Infinity']);
+});
+
+test('a table shows a sum without its rounding errors, and every cent', () => {
+  const values = [721.1959999999997, 0.1 + 0.2, 123_456_789_012.25, Number.MAX_SAFE_INTEGER, 1e-9, -0, Number.NaN, Infinity];
+  assert.deepEqual(values.map(precise), ['721.196', '0.3', '123,456,789,012.25', '9,007,199,254,740,991', '1e-9', '0', 'NaN', 'Infinity']);
 });
 
 test('a new ledger does not say that all 0 records are verified', { skip }, async (t) => {

@@ -118,6 +118,7 @@ test('cells, suggestions and files keep text as text, by keyboard too', { skip }
   isBroken = true;
   await button(page, 'Download CSV').click();
   await says(page, '#download-said', 'Nothing was saved');
+  isBroken = false;
 
   const press = async (...keys) => {
     for (const key of keys) await page.keyboard.press(key);

@@ -37,6 +37,7 @@ test('a tenant lists, tails and searches its streams, whose events stay text', {
   await click(page, 'Record and proof');
   await page.getByRole('button', { name: 'Verify' }).click();
   await says(page, '#record-verdict [data-state=well]', 'Verified');
+  assert.doesNotMatch(await page.locator('#record-verdict').textContent(), /newest version/);
 
   await click(page, 'Streams');
   await says(page, '#streams-said', '1 stream');
@@ -289,7 +290,6 @@ test('an empty result names a cause only if that is true', { skip }, async (t) =
   const causes = {
     'stream=json&q=nobody+else&since=1h': /^No event matches\.$/,
     'stream=json&q=ANN': /^No event matches\. The search is case-sensitive/,
-    'stream=json&q=user=ann': /Filter by the field$/,
     'stream=json&q=user=eve': /^No event matches\.$/,
     'stream=json&q=ann+bob': /none has all of them/,
     'stream=json&q=ann&filter=user=bob': /without the last filter/,
@@ -305,6 +305,24 @@ test('an empty result names a cause only if that is true', { skip }, async (t) =
     await page.locator('#events-running').waitFor({ state: 'hidden' });
     assert.match(await page.locator('#events-hint').textContent(), cause, search);
   }
+});
+
+test('text that compares fields leads to its filter, and a misspelt field is named as it was typed', { skip }, async (t) => {
+  const { url } = await startNode(t);
+  const event = (verb, username, code) => JSON.stringify({ verb, user: { username }, responseStatus: { code } });
+  await new Client(url).append('audit', [event('get', 'dev-04', 200), event('delete', 'dev-04', 403), event('delete', 'dev-05', 500), event('get', 'dev-05', 404)]);
+  const page = await open(t, url, { hash: '#/search' });
+  const found = { 'verb=delete': 2, 'verb="delete"': 2, 'responseStatus.code>=400': 3, 'verb=delete user.username=dev-04': 1, 'code>=404 dev-05': 2 };
+  for (const [text, events] of Object.entries(found)) {
+    await search(page, text);
+    await says(page, '#histogram-reading', /^0 matching/);
+    await page.locator('#events-warnings a').click();
+    await says(page, '#histogram-reading', new RegExp(`^${events} matching`));
+  }
+  await page.goto(`${url}/ui#/search?stream=audit&group=vreb`);
+  await says(page, '#events-warnings', 'has the field vreb; did you mean verb?');
+  await page.goto(`${url}/ui#/search?stream=audit&filter=user.usernme=dev-04`);
+  await says(page, '#events-warnings', /has the field user\.usernme; /);
 });
 
 test('the histogram zooms by drag, click and keyboard', { skip }, async (t) => {

@@ -1,7 +1,9 @@
 // The dashboard in a browser, as people use it: real nodes, real clicks, and answers that are changed on their way.
 
 import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
 import { test } from 'node:test';
+import { promisify } from 'node:util';
 
 import { Client } from '../src/node.js';
 import { startCluster, startNode } from './nodes.js';
@@ -50,6 +52,37 @@ test('keys are found, read and verified, and stay text', { skip }, async (t) => 
   }
 });
 
+test('a deleted key leads to its history, and a list can be asked for again', { skip }, async (t) => {
+  const { url } = await startNode(t);
+  const ledger = new Client(url);
+  await ledger.batch([['order-1', 'open'], ['order-10', 'open'], ['order-1', null]]);
+  const page = await open(t, url, { hash: '#/keys?prefix=order-1' });
+  await says(page, '#keys-deleted', 'The key order-1 was deleted by record 2');
+  await ledger.put('order-11', 'open');
+  await page.getByRole('button', { name: 'List' }).click();
+  await says(page, '#keys-said', '2 in all');
+  await page.getByRole('link', { name: 'Show its history' }).click();
+  await says(page, '#record-versions', /^2deleted.*04 B/);
+});
+
+test('an empty ledger gives a command that works, and then shows its event', { skip }, async (t) => {
+  const key = 'k'.repeat(40);
+  for (const env of [{}, { SCRIBE_SECURITY_AUTH_ENABLED: 'true', SCRIBE_SECURITY_AUTH_API_KEYS: `ops:admin:${key}` }]) {
+    const { url } = await startNode(t, { env });
+    const [overview, search] = await Promise.all(['overview', 'search'].map((view) => open(t, url, { hash: `#/${view}?key=${key}`, permissions: ['clipboard-read', 'clipboard-write'] })));
+    await says(search, '#events-hint', 'There are no events yet');
+    await says(search, '#welcome', 'Send your first event');
+    await overview.getByRole('button', { name: 'Copy the command' }).click();
+    await says(overview, '#welcome-said', 'Copied');
+    const command = await overview.evaluate('navigator.clipboard.readText()');
+    await promisify(execFile)('sh', ['-c', command], { env: { PATH: process.env.PATH, SCRIBE_API_KEY: key } });
+    await says(overview, '#welcome-first', /in the stream audit.*"action":"login"/);
+    await says(overview, '#keys-count', /^[1-9]/);
+    await says(search, '#events-rows', 'login');
+    await search.locator('#welcome').waitFor({ state: 'hidden' });
+  }
+});
+
 test('key proofs show the newest version, a later one and an absent key, and refuse a lie', { skip }, async (t) => {
   const node = await startNode(t, { env: { SCRIBE_LEDGER_KEY_PROOFS: 'true' } });
   const others = Array.from({ length: 300 }, (_, n) => [`other/${n}`, '']);
@@ -84,6 +117,11 @@ test('records are seen as they come', { skip }, async (t) => {
   await says(page, '#records-rows tr:first-child', 'key 69');
   await page.getByRole('link', { name: 'Older' }).click();
   await says(page, '#records-rows tr:first-child', 'key 39');
+  for (const [typed, first] of [['#1,000', 'key 69'], ['12', 'key 12']]) {
+    await page.getByLabel('From record').fill(typed);
+    await page.keyboard.press('Enter');
+    await says(page, '#records-rows tr:first-child', first);
+  }
   await page.getByRole('link', { name: 'Live tail' }).click();
   await ledger.put('last', 'value');
   await says(page, '#records-rows tr:first-child', 'last');
@@ -118,7 +156,7 @@ test('a node that asks for keys is shown one, which only its tab keeps', { skip 
   const page = await open(t, url);
   await page.getByLabel('API key', { exact: true }).fill('wrong');
   await page.keyboard.press('Enter');
-  await says(page, '#key-why', 'unknown API key');
+  await says(page, '#key:has([aria-invalid=true])', /The API key was refused\s+unknown API key/);
   await page.getByLabel('API key', { exact: true }).fill(narrow);
   await page.getByRole('button', { name: 'Sign in' }).click();
   // It reads, and may not see how the node is.

@@ -31,12 +31,12 @@ export async function temporary(t) {
 }
 
 /** Starts a node and waits until it is ready. */
-export async function startNode(t, { directory, flags = [], env = {} } = {}) {
+export async function startNode(t, { directory, port = 0, flags = [], env = {} } = {}) {
   directory ??= await temporary(t);
   const inherited = Object.entries(process.env).filter(([name]) => !/^(?:SCRIBE_|RUST_LOG$)/.test(name));
   const child = spawn(
     join(bin, 'scribe-node'),
-    ['--data-dir', join(directory, 'data'), '--http-port', '0', '--log-format', 'json', '--log-level', 'info', ...flags],
+    ['--data-dir', join(directory, 'data'), '--http-port', `${port}`, '--log-format', 'json', '--log-level', 'info', ...flags],
     { cwd: directory, env: { ...Object.fromEntries(inherited), ...env }, stdio: ['ignore', 'pipe', 'pipe'] },
   );
   const ended = once(child, 'exit').catch((error) => {
@@ -58,7 +58,7 @@ export async function startNode(t, { directory, flags = [], env = {} } = {}) {
   });
   const url = await Promise.race([address, ended.then(() => undefined)]);
   if (!url) throw new Error(`the node has ended instead of becoming ready:\n${said.slice(-10).join('\n')}`);
-  return { url: `http://${url}`, directory, stop };
+  return { url: `http://${url}`, directory, stop, signal: (name) => child.kill(name) };
 }
 
 /** Starts three nodes that form one ledger. */

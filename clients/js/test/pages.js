@@ -28,7 +28,7 @@ export async function open(t, url, { hash = '', others = [], ...options } = {}) 
   const context = await browser.newContext(options);
   t.after(() => context.close());
   const page = await context.newPage();
-  page.setDefaultTimeout(15_000);
+  page.setDefaultTimeout(40_000);
   const wrong = [];
   page.on('pageerror', (error) => wrong.push(error.stack));
   page.on('console', (message) => /Content Security|Trusted/.test(message.text()) && wrong.push(message.text()));

@@ -88,7 +88,10 @@ fn split_comparison(text: &str) -> Option<(Comparison, &str)> {
 /// The first term of a text that is not empty, and the text behind it.
 fn split_term(text: &str) -> (Term, &str) {
     if let Some((comparison, rest)) = split_comparison(text) {
-        return (Term { text: text[..text.len() - rest.len()].to_owned(), comparison: Some(comparison) }, rest);
+        return (
+            Term { text: text[..text.len() - rest.len()].to_owned(), comparison: Some(comparison) },
+            rest,
+        );
     }
     let (word, _, rest) = split_word(text);
     (Term { text: word.to_owned(), comparison: None }, rest)
@@ -113,7 +116,8 @@ impl Comparison {
         }
         let names = || sample.fields.keys().map(String::as_str).filter(|_| self.operator != ":");
         let end = format!("_{}", name.to_lowercase());
-        let nested = names().filter(|other| other.to_lowercase().ends_with(&end)).min_by_key(|other| other.len());
+        let nested =
+            names().filter(|other| other.to_lowercase().ends_with(&end)).min_by_key(|other| other.len());
         nested.or_else(|| nearest(&name, names())).map(str::to_owned)
     }
 }
@@ -138,7 +142,9 @@ impl Comparisons {
         let (mut unknown, mut differs, mut terms) = (None, false, &self.0[..]);
         while let [term, rest @ ..] = terms {
             terms = rest;
-            let Some((comparison, name)) = term.comparison.as_ref().and_then(|it| Some((it, it.field(sample)?))) else {
+            let Some((comparison, name)) =
+                term.comparison.as_ref().and_then(|it| Some((it, it.field(sample)?)))
+            else {
                 words.push(format!("|= {}", quote(&term.text)));
                 continue;
             };
@@ -152,7 +158,8 @@ impl Comparisons {
             let count = (1..=rest.len()).rev().find(|count| has_value(&with_words(*count))).unwrap_or(0);
             let value = with_words(count);
             terms = &rest[count..];
-            let parser = field.filter(|it| !it.is_label && !it.is_metadata).and_then(|it| it.parsers.first().copied());
+            let parser =
+                field.filter(|it| !it.is_label && !it.is_metadata).and_then(|it| it.parsers.first().copied());
             parsers.extend(parser);
             unknown = unknown.or((!comparison.is_in(sample)).then_some(path));
             differs |= parser != Some("logfmt") || *operator != "=" || *is_quoted || has_value(&value);
@@ -164,9 +171,11 @@ impl Comparisons {
         }
         let parsers = parsers.into_iter().map(|parser| format!("| {parser}"));
         let stages = Vec::from_iter(words.into_iter().chain(parsers).chain(tests)).join(" ");
-        let guess = unknown.map_or_else(String::new, |path| format!(", and no sampled event has the field {path}"));
-        ((differs || unknown.is_some()) && LogQuery::parse(&format!("{{}} {stages}")).is_ok())
-            .then(|| format!("the text was searched for literally{guess}; to filter by field, search for {stages}"))
+        let guess =
+            unknown.map_or_else(String::new, |path| format!(", and no sampled event has the field {path}"));
+        ((differs || unknown.is_some()) && LogQuery::parse(&format!("{{}} {stages}")).is_ok()).then(|| {
+            format!("the text was searched for literally{guess}; to filter by field, search for {stages}")
+        })
     }
 }
 
@@ -186,11 +195,20 @@ mod tests {
 
     /// The stages that are advised for these texts, each of which was a line filter.
     fn advised(texts: &[&str], line: &str, ignores_case: bool) -> Option<String> {
-        let typed = format!("{{}} {}", String::from_iter(texts.iter().map(|text| format!("|= {} ", quote(text)))));
-        let query = LogQuery::parse(&if ignores_case { ignoring_case(&typed).unwrap() } else { typed }).unwrap();
+        let typed =
+            format!("{{}} {}", String::from_iter(texts.iter().map(|text| format!("|= {} ", quote(text)))));
+        let query =
+            LogQuery::parse(&if ignores_case { ignoring_case(&typed).unwrap() } else { typed }).unwrap();
         let mut sample = FieldSample::new(&LogQuery::parse("{}").unwrap());
         sample.add([event(line)].into_iter());
-        Some(query.comparisons()?.warning(&sample)?.split_once("; to filter by field, search for ")?.1.to_owned())
+        Some(
+            query
+                .comparisons()?
+                .warning(&sample)?
+                .split_once("; to filter by field, search for ")?
+                .1
+                .to_owned(),
+        )
     }
 
     #[test]

@@ -164,20 +164,30 @@ fn a_count_that_ends_at_a_position_agrees_with_the_list_and_still_uses_columns()
     let of_columns = || metric(&node, "search_column_events_total");
     for (stages, has_columns) in [("", false), ("| json | verb=`deleted`", true), ("|= `deleted`", false)] {
         let log = format!("{{stream=`audit`}} {stages}");
-        let listed = node.get(&format!("/api/v1/records?limit=10000&{}", form(&[("query", &log)]))).is(200).json();
-        let seqs = Vec::from_iter(listed["records"].as_array().unwrap().iter().map(|it| it["seq"].as_u64().unwrap()));
+        let listed =
+            node.get(&format!("/api/v1/records?limit=10000&{}", form(&[("query", &log)]))).is(200).json();
+        let seqs = Vec::from_iter(
+            listed["records"].as_array().unwrap().iter().map(|it| it["seq"].as_u64().unwrap()),
+        );
         let query = format!("sum(count_over_time({log} [36500d]))");
         for by in ["arrival", "time"] {
             for to in [0, 1, 2, 300, 601, 602, 900, 1_201, 1_230, 1_000_000] {
                 let before = of_columns();
-                let answer = data(node.get(&path("query", &[("query", &query), ("by", by), ("to", &to.to_string())])));
-                let counted: usize = answer["result"][0]["value"][1].as_str().map_or(0, |text| text.parse().unwrap());
+                let answer =
+                    data(node.get(&path("query", &[("query", &query), ("by", by), ("to", &to.to_string())])));
+                let counted: usize =
+                    answer["result"][0]["value"][1].as_str().map_or(0, |text| text.parse().unwrap());
                 assert_eq!(counted, seqs.iter().filter(|seq| **seq < to).count(), "{query} by {by} to {to}");
                 assert!(!has_columns || to < 300 || of_columns() > before, "{query} by {by} to {to}");
             }
         }
     }
-    let stale = |to| node.get(&path("query", &[("query", "count_over_time({stream=`audit`} [1h])"), ("consistency", "stale"), ("to", to)]));
+    let stale = |to| {
+        node.get(&path(
+            "query",
+            &[("query", "count_over_time({stream=`audit`} [1h])"), ("consistency", "stale"), ("to", to)],
+        ))
+    };
     stale("900").is(200);
     stale("1000000").is(503);
     stale("soon").is(400);

@@ -189,7 +189,11 @@ fn an_empty_answer_names_a_cause_only_if_the_changed_search_finds_something() {
         (&["user=Ann"][..], r#"| json | user="Ann""#),
         (&["-i", "user=ann twice"], r#"|= "twice" | json | user="ann""#),
     ] {
-        site.says(&[&["search"], arguments].concat(), 1, &format!("to filter by field, search for {stages}\n"));
+        site.says(
+            &[&["search"], arguments].concat(),
+            1,
+            &format!("to filter by field, search for {stages}\n"),
+        );
     }
     for arguments in [&["bob"][..], &["user=bob"], &["pay thrice"], &["|= `core`"], &["| json | user=`bob`"]]
     {

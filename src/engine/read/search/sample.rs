@@ -123,7 +123,8 @@ impl Searcher {
 
     /// What a query probably does not mean, given that its result `is_empty` or not. A failure only costs the advice.
     pub(super) async fn advice(&self, query: &Query, is_empty: bool) -> Vec<String> {
-        let compared = query.log().filter(|_| is_empty).and_then(|log| Some((log.selector(), log.comparisons()?)));
+        let compared =
+            query.log().filter(|_| is_empty).and_then(|log| Some((log.selector(), log.comparisons()?)));
         if let Some((selector, comparisons)) = compared {
             let advice = Box::pin(self.advice_on_text(selector, comparisons));
             if let Ok(Ok(Some(warning))) = timeout(ADVICE_TIME_MAX, advice).await {
