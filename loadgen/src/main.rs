@@ -1,54 +1,18 @@
 //! `scribe-loadgen`: puts load on Scribe Ledger nodes and says what they bore, loads files into them, and
 //! checks that what they acknowledged is there.
 //!
-//! `args` is what can be asked for, `plan` what it means; `run`, `sweep`, `load`, `verify` and `truth` carry it
-//! out, `embedded` without any server, `check` holds runs against targets, `need` judges a running cluster, `tune` compares
-//! settings, `report` shows what was measured, `judge` holds a run to its thresholds, and `compare` and `merge` read saved runs.
+//! `args` is what can be asked for, and `commands` carries it out. `engine` sends the load and reads it back, `measure`
+//! observes what it costs, `nodes` starts nodes for an experiment, and `report` shows the results.
 //! The program shares the machine's cores with the server it measures, so it speaks raw HTTP and runs on one
 //! thread by default.
 
 mod args;
-mod check;
-mod compare;
-mod corpus;
-mod credentials;
-mod embedded;
-mod event_file;
-mod file_commands;
-mod fleet;
-mod http;
-mod journal;
-mod judge;
-mod lasting;
-mod ledger;
-mod lines;
-mod load;
-mod machine;
-mod measured;
-mod merge;
-mod need;
+mod commands;
+mod engine;
+mod measure;
 mod nodes;
-mod observe;
-mod peer;
-mod phases;
-mod plan;
-mod process;
-mod progress;
-mod relay;
 mod report;
-mod run;
-mod saved;
-mod scrape;
-mod searches;
-mod server;
-mod shipper;
 mod signals;
-mod storage;
-mod sweep;
-mod truth;
-mod tune;
-mod verify;
-mod workload;
 
 use std::{
     fmt,
@@ -62,15 +26,17 @@ use types::plural::counted;
 
 use crate::{
     args::{Cli, Command, EmbeddedArgs, EventsArgs, Output},
-    corpus::Corpus,
-    machine::Machine,
-    measured::Measured,
-    observe::Observer,
-    phases::{carry_out, count, fill_keys},
-    plan::Task,
-    progress::Bar,
-    report::Page,
-    run::{Plan, Workload},
+    commands::{check, compare, embedded, file_commands, merge, sweep, tune},
+    engine::{
+        corpus::Corpus,
+        credentials, event_file, ledger,
+        observe::Observer,
+        phases::{carry_out, count, fill_keys},
+        plan::{self, Task},
+        run::{Plan, Workload},
+    },
+    measure::{machine::Machine, measured::Measured, process},
+    report::{Page, progress::Bar},
     signals::Signal,
 };
 

@@ -4,7 +4,7 @@ use std::{fmt, io};
 
 use tokio::signal::unix::{self, SignalKind};
 
-use crate::process::Process;
+use crate::measure::process::Process;
 
 /// One of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,7 +11,7 @@ use super::{
     scale::{Axis, nines},
     units,
 };
-use crate::measured::{Measured, Operations, Tick};
+use crate::measure::measured::{Measured, Operations, Tick};
 
 const LEFT: f64 = 52.0;
 const HEIGHT: f64 = 250.0;

@@ -11,7 +11,7 @@ use super::{
     sections::figure,
     units,
 };
-use crate::measured::{Measured, Tick};
+use crate::measure::measured::{Measured, Tick};
 
 const LEFT: f64 = 52.0;
 const HEIGHT: f64 = 250.0;

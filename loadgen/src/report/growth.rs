@@ -7,7 +7,7 @@ use super::{
     scale::{Axis, Scale},
     units,
 };
-use crate::measured::Tenth;
+use crate::measure::measured::Tenth;
 
 const LEFT: f64 = 52.0;
 const HEIGHT: f64 = 250.0;

@@ -18,7 +18,7 @@ use super::{
     sections::{facts, figure, plan, run, shown},
     units,
 };
-use crate::{machine::Machine, measured::Measured};
+use crate::measure::{machine::Machine, measured::Measured};
 
 const STYLE: &str = include_str!("style.css");
 
@@ -229,7 +229,7 @@ fn verdicts(out: &mut String, verdicts: &[Verdict]) {
 mod tests {
     use super::*;
     use crate::{
-        measured::{Tenth, Truth},
+        measure::measured::{Tenth, Truth},
         report::tests::{measured, tenth},
     };
 

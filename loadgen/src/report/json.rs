@@ -5,9 +5,11 @@ use serde_json::{Map, Value as Json, json};
 
 use super::{SHOWN, percentiles};
 use crate::{
-    machine::Machine,
-    measured::{Measured, NOT_SENT, Operations, ServerCost, StageTimes, Tenth, Tick},
-    truth,
+    engine::truth,
+    measure::{
+        machine::Machine,
+        measured::{Measured, NOT_SENT, Operations, ServerCost, StageTimes, Tenth, Tick},
+    },
 };
 
 /// The plan's names first, then what was measured; where both have a name, the measured one stands.

@@ -11,6 +11,7 @@ mod growth;
 mod html;
 mod json;
 mod plot;
+pub mod progress;
 mod scale;
 mod sections;
 mod stages;
@@ -23,7 +24,7 @@ use hdrhistogram::Histogram;
 use scribe_verify::replace;
 use types::plural::counted;
 
-use crate::measured::{Measured, Queueing, Searches, Storage};
+use crate::measure::measured::{Measured, Queueing, Searches, Storage};
 
 pub use self::{
     charts::latency_by_rate,
@@ -155,7 +156,7 @@ pub mod tests {
     use serde_json::{Map, json};
 
     use super::*;
-    use crate::measured::{Operations, ServerCost, StageTimes, Tenth, Tick, Truth};
+    use crate::measure::measured::{Operations, ServerCost, StageTimes, Tenth, Tick, Truth};
 
     /// The `n`-th second of a run, in which so many records were written.
     pub fn tick(n: u64, records: u64) -> Tick {

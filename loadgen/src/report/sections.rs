@@ -13,7 +13,7 @@ use super::{
     escape::escape,
     growth, percentiles, stages, units,
 };
-use crate::{
+use crate::measure::{
     machine::Machine,
     measured::{Measured, Operations, ServerCost, StageTimes},
 };

@@ -6,7 +6,7 @@ use super::{
     scale::{Axis, Scale},
     units,
 };
-use crate::measured::StageTimes;
+use crate::measure::measured::StageTimes;
 
 /// The room for the names of the stages, and that for each letter.
 const LEFT_MIN: f64 = 78.0;

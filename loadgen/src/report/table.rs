@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt::Write};
 use types::plural::counted;
 
 use super::{SHOWN, percentiles, units};
-use crate::{
+use crate::measure::{
     machine::Machine,
     measured::{Measured, ServerCost, StageTimes, Truth},
 };

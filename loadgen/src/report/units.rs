@@ -1,6 +1,6 @@
 //! Numbers as people read them: three digits and a unit that fits.
 
-use crate::measured::Bucket;
+use crate::measure::measured::Bucket;
 
 /// A time given in microseconds.
 pub fn micros(us: u64) -> String {

@@ -1,0 +1,86 @@
+//! Trials of a cluster's leader: whether it keeps the lead under load, and how long writes wait when it fails.
+
+use std::{
+    thread,
+    time::{Duration, Instant},
+};
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value as Json, json};
+
+use crate::{block_on, engine::credentials, measure::server, nodes::Node};
+
+const LOOK_EVERY: Duration = Duration::from_millis(10);
+const ANSWER_TIME: Duration = Duration::from_secs(5);
+const FAILOVER_MAX: Duration = Duration::from_secs(120);
+
+/// The member that all others follow, once they agree.
+pub fn leader(group: &[Node]) -> Result<&Node, String> {
+    let began = Instant::now();
+    while began.elapsed() < FAILOVER_MAX {
+        let all: Vec<_> =
+            group.iter().map(|node| server::status(&node.url, ANSWER_TIME).unwrap_or_default()).collect();
+        let is_followed = |at: &usize| {
+            all[*at]["role"] == "leader"
+                && all.iter().all(|status| status["leader_id"] == all[*at]["node_id"])
+        };
+        if let Some(at) = (0..group.len()).find(is_followed) {
+            return Ok(&group[at]);
+        }
+        thread::sleep(LOOK_EVERY);
+    }
+    Err("the members agree on no leader".to_owned())
+}
+
+/// How many elections there have been, but for those that a leader has asked for. One whose seal lags under a saturating load hands
+/// over whatever the timeout is, and logs its `heir`.
+pub fn count(group: &[Node]) -> Result<u64, String> {
+    let logs = group.iter().map(|node| std::fs::read_to_string(node.dir.join("log")).unwrap_or_default());
+    let is_transfer =
+        |line: &&str| serde_json::from_str::<Json>(line).is_ok_and(|entry| !entry["heir"].is_null());
+    let transfers: usize = logs.map(|log| log.lines().filter(is_transfer).count()).sum();
+    Ok(term(group)?.saturating_sub(transfers as u64))
+}
+
+/// The highest term of any member. Each election raises it.
+fn term(group: &[Node]) -> Result<u64, String> {
+    let terms = group.iter().filter_map(|node| server::status(&node.url, ANSWER_TIME)?["term"].as_u64());
+    terms.max().ok_or_else(|| "no member answers".to_owned())
+}
+
+/// Milliseconds until another member takes a write after the leader hangs, and after the next leader's process has died.
+pub fn failover_ms(group: &[Node]) -> Result<[f64; 2], String> {
+    let mut times = [0.0; 2];
+    for (ms, fault) in times.iter_mut().zip([Signal::STOP, Signal::KILL]) {
+        group.iter().try_for_each(write)?;
+        let leader = leader(group)?;
+        let other = group.iter().find(|node| node.pid != leader.pid).ok_or("a failover needs --spawn 3")?;
+        let pid = i32::try_from(leader.pid).ok().and_then(Pid::from_raw).ok_or("invalid process ID")?;
+        let signal = |signal| {
+            kill_process(pid, signal).map_err(|error| format!("failed to signal the leader: {error}"))
+        };
+        let began = Instant::now();
+        signal(fault)?;
+        let written = write(other);
+        *ms = began.elapsed().as_secs_f64() * 1e3;
+        signal(Signal::CONT).and(written)?;
+    }
+    Ok(times)
+}
+
+/// Retries a write until it is acknowledged.
+fn write(node: &Node) -> Result<(), String> {
+    let (client, began) = (credentials::client(&node.url)?, Instant::now());
+    let retry = async {
+        loop {
+            match client.post_json("/api/v1/batch", &json!({"key": "failover", "value": "1"})).await {
+                Ok(_) => return Ok(()),
+                Err(error) if began.elapsed() > FAILOVER_MAX => {
+                    return Err(format!("no write was taken: {error}"));
+                }
+                Err(_) => tokio::time::sleep(LOOK_EVERY).await,
+            }
+        }
+    };
+    block_on(async { Ok(retry.await) }).map_err(|failure| failure.to_string())?
+}

@@ -1,0 +1,238 @@
+//! `scribe-loadgen profiles`: each profile against `balanced`, on the workload that the profile is made for.
+
+use std::{
+    process::ExitCode,
+    time::{Duration, Instant},
+};
+
+use base::config::profile::{self, Tuning};
+use clap::Args;
+use client::ClientError;
+use serde_json::{Value as Json, json};
+
+use super::{
+    OnNodes, TrialArgs, document,
+    gain::ROUNDS_MIN,
+    search::{self, Candidate},
+    settings::{self, Setting, config},
+    trial::{Cluster, Goal, spread_text},
+};
+use crate::{
+    Failure,
+    args::text,
+    block_on,
+    engine::credentials,
+    nodes::{self, Node, Nodes},
+    note, print,
+    report::{Grid, units},
+};
+
+/// Each profile, what it is to be better at, and the senders and the batch of its load.
+const WORKLOADS: [(&str, Goal, u16, u32); 6] = [
+    ("low-latency", Goal::Latency, 32, 100),
+    ("high-throughput", Goal::Throughput, 32, 1000),
+    ("low-disk", Goal::Disk, 4, 4096),
+    ("small-machine", Goal::Memory, 4, 4096),
+    (HIGH_DURABILITY, Goal::Throughput, 4, 4096),
+    ("fast-failover", Goal::Failover, 4, 1000),
+];
+/// This profile is measured once, between members that are so far apart. A cluster has so long to elect a leader.
+const MULTI_REGION: &str = "multi-region";
+const FAR: Duration = Duration::from_millis(400);
+const FAR_START_TIME: Duration = Duration::from_secs(30);
+/// This profile is also measured by how long a write to a quiet node stays out of the archive.
+const HIGH_DURABILITY: &str = "high-durability";
+/// How long that is waited for: somewhat longer than the profile's `storage.tiering.max_lag_secs`.
+const LAG_MAX: Duration = Duration::from_secs(75);
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+#[derive(Debug, Args)]
+pub struct ProfilesArgs {
+    /// Measure only these built-in profiles, or TOML files of your own.
+    #[arg(long, value_name = "NAME|FILE,…", value_delimiter = ',', value_parser = other_than_balanced)]
+    only: Vec<String>,
+    /// Number of trials per profile, alternating with trials of `balanced`.
+    #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u16).range(ROUNDS_MIN as i64..=1000))]
+    #[arg(help_heading = "Trial options")]
+    rounds: u16,
+    #[command(flatten)]
+    trials: TrialArgs,
+}
+
+fn other_than_balanced(asked: &str) -> Result<String, String> {
+    match asked {
+        profile::BALANCED => Err("balanced is what the others are compared with".to_owned()),
+        _ => text::profile(asked),
+    }
+}
+
+/// The workloads for a user's file: those of throughput and latency, and those for which it changes a setting.
+fn workloads_of(file: &str) -> Result<Vec<(&str, Goal, u16, u32)>, String> {
+    let loaded = settings::loaded(file, &[])?;
+    let changed = Tuning::of(&loaded.config).settings;
+    if changed.is_empty() {
+        return Err(format!("{file} changes no setting, so there is nothing to compare"));
+    }
+    let changes =
+        |starts: &[&str]| changed.keys().any(|key| starts.iter().any(|start| key.starts_with(start)));
+    let is_wanted = |goal| match goal {
+        Goal::Throughput | Goal::Latency => true,
+        Goal::Disk => changes(&["storage.compression"]),
+        Goal::Memory => {
+            changes(&["storage.max_cache", "storage.segment_size", "storage.unsealed", "wal.tail"])
+        }
+        Goal::Failover => changes(&["consensus."]),
+    };
+    let wanted =
+        WORKLOADS.into_iter().filter(|(name, goal, ..)| *name != HIGH_DURABILITY && is_wanted(*goal));
+    Ok(wanted.map(|(_, goal, connections, batch)| (file, goal, connections, batch)).collect())
+}
+
+/// Measures the profiles and prints their figures.
+///
+/// # Errors
+/// A node does not start, or a request fails.
+pub fn compare(args: &ProfilesArgs) -> Result<ExitCode, Failure> {
+    let is_chosen = |name: &str| args.only.is_empty() || args.only.iter().any(|only| only == name);
+    let mut workloads = Vec::from_iter(WORKLOADS.into_iter().filter(|(name, ..)| is_chosen(name)));
+    for file in args.only.iter().filter(|asked| profile::is_file(asked)) {
+        workloads.extend(workloads_of(file).map_err(Failure::Usage)?);
+    }
+    let (nodes, _stop_all) = nodes::supervised(args.trials.node_binary.as_deref(), None)?;
+    let (mut rows, mut documents) = (Vec::new(), serde_json::Map::new());
+    // These two nodes only wait, so the other profiles are measured meanwhile.
+    let quiet =
+        is_chosen(HIGH_DURABILITY).then(|| watch_lags(&nodes)).transpose().map_err(Failure::Failed)?;
+    for (name, goal, connections, batch) in workloads {
+        let cluster = Cluster { members: if goal == Goal::Failover { 3 } else { 1 }, ..Cluster::ONE_NODE };
+        let trial = args.trials.prepare(goal, connections, batch, cluster)?;
+        let (began, time, longest) = (Instant::now(), Duration::MAX, Duration::ZERO);
+        let mut bench = OnNodes {
+            nodes: &nodes,
+            trial: &trial,
+            profile: profile::BALANCED,
+            began,
+            time,
+            longest,
+            trials: 0,
+        };
+        let mut candidate = Candidate::new(vec![Setting::new("profile", name)]);
+        for number in 0..args.rounds.into() {
+            search::round(vec![&mut candidate], number, |_| true, &mut bench).map_err(Failure::Failed)?;
+            if let Some(why) = &candidate.failure {
+                return Err(Failure::Failed(format!("{name}: {why}")));
+            }
+        }
+        let of_file =
+            name.rsplit_once('/').map(|(_, file)| format!("{file}, {}", format!("{goal:?}").to_lowercase()));
+        rows.extend(rows_of(of_file.as_deref().unwrap_or(name), goal, &candidate));
+        let mut document = document(goal, &candidate);
+        document["figures"] = json!(goal.figures());
+        match documents.get_mut(name).and_then(|first| first["other_workloads"].as_array_mut()) {
+            Some(others) => others.push(document),
+            None => {
+                document["other_workloads"] = json!([]);
+                documents.insert(name.to_owned(), document);
+            }
+        }
+    }
+    if is_chosen(MULTI_REGION) {
+        let trial =
+            args.trials.prepare(Goal::Throughput, 32, 100, Cluster { members: 3, round_trip: FAR })?;
+        let [own, baseline] = [MULTI_REGION, profile::BALANCED].map(|name| {
+            note(&format!("starting three members with {name}, {} ms apart", FAR.as_millis()));
+            trial.run(&nodes.ready_within(FAR_START_TIME), &config(name, &[])).map(|figures| figures[0])
+        });
+        let own = own.map_err(|why| Failure::Failed(format!("{MULTI_REGION}: {why}")))?;
+        let baseline = baseline.inspect_err(|why| note(&format!("{}: {why}", profile::BALANCED))).ok();
+        let figure = format!("records/s, {} ms apart", FAR.as_millis());
+        rows.push(vec![
+            MULTI_REGION.into(),
+            figure,
+            units::short(own),
+            baseline.map_or("failed".into(), units::short),
+        ]);
+        documents.insert(
+            MULTI_REGION.into(),
+            json!({"records_per_sec": own, "baseline_records_per_sec": baseline}),
+        );
+    }
+    if let Some(watching) = quiet {
+        note("waiting for the archives of two quiet nodes");
+        let [own, baseline] =
+            watching.join().map_err(|_| Failure::Failed("a thread panicked".to_owned()))??;
+        let text = |secs: Option<f64>| {
+            secs.map_or(format!("over {}", LAG_MAX.as_secs()), |secs| format!("{secs:.0}"))
+        };
+        let figure = "seconds until a write is archived";
+        rows.push(vec![String::new(), figure.to_owned(), text(own), text(baseline)]);
+        let document = documents.entry(HIGH_DURABILITY).or_insert_with(|| json!({}));
+        (document["archived_secs"], document["baseline_archived_secs"]) = (json!(own), json!(baseline));
+    }
+    if args.trials.json {
+        print(&json!({"command": "profiles", "profiles": documents}).to_string())?;
+    } else {
+        let head = ["profile", "figure", "median (range)", profile::BALANCED, "change (95% interval)"];
+        print(&Grid { title: String::new(), head: head.map(str::to_owned).into(), rows }.text(""))?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// A row for each figure; the goal's own comes first, with the profile's name and its gain.
+fn rows_of(name: &str, goal: Goal, candidate: &Candidate) -> Vec<Vec<String>> {
+    let row = |(at, figure): (usize, &str)| {
+        let (name, gain) = if figure == goal.figure() { (name, candidate.gain(goal)) } else { ("", None) };
+        vec![
+            name.to_owned(),
+            figure.to_owned(),
+            spread_text(candidate.rounds.iter().map(|(own, _)| own[at])),
+            spread_text(candidate.rounds.iter().map(|(_, baseline)| baseline[at])),
+            gain.map(|gain| goal.change(gain).text()).unwrap_or_default(),
+        ]
+    };
+    let mut figures = Vec::from_iter(goal.figures().into_iter().enumerate());
+    figures.sort_by_key(|(_, figure)| *figure != goal.figure());
+    figures.into_iter().map(row).collect()
+}
+
+/// The archive's lag in seconds with `high-durability` and with `balanced`; `None` beyond [`LAG_MAX`].
+type Lags = [Option<f64>; 2];
+
+fn watch_lags(nodes: &Nodes) -> Result<std::thread::JoinHandle<Result<Lags, Failure>>, String> {
+    let own = nodes.start_with(&config(HIGH_DURABILITY, &[]))?;
+    let baseline = nodes.start_with(&config(profile::BALANCED, &[]))?;
+    Ok(std::thread::spawn(move || {
+        block_on(async {
+            let lags = tokio::try_join!(lag(&own), lag(&baseline));
+            lags.map(Lags::from).map_err(|why| Failure::Failed(format!("{HIGH_DURABILITY}: {why}")))
+        })
+    }))
+}
+
+/// Writes one record, and waits until it is archived.
+async fn lag(node: &Node) -> Result<Option<f64>, String> {
+    let (client, failed) = (credentials::client(&node.url)?, |error: ClientError| error.to_string());
+    client.post_json("/api/v1/batch", &json!({"key": "lag", "value": "1"})).await.map_err(failed)?;
+    let written = Instant::now();
+    while written.elapsed() < LAG_MAX {
+        let status = client.get_json("/api/v1/status").await.map_err(failed)?;
+        if status.pointer("/records/archived").and_then(Json::as_u64) > Some(0) {
+            return Ok(Some(written.elapsed().as_secs_f64()));
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+    Ok(None)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_profile_has_a_workload() {
+        for name in profile::ALL {
+            let known = WORKLOADS.iter().any(|(own, ..)| own == name);
+            assert!(known || [profile::BALANCED, MULTI_REGION].contains(name), "{name}");
+        }
+    }
+}

@@ -1,0 +1,10 @@
+//! What a run measures: its figures, their thresholds, and what it costs the servers and the machine.
+
+pub mod judge;
+pub mod lasting;
+pub mod machine;
+pub mod measured;
+pub mod process;
+pub mod scrape;
+pub mod server;
+pub mod storage;
