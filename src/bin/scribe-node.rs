@@ -111,7 +111,7 @@ fn main() -> ExitCode {
                 "this is an unoptimized build, unfit for measurements and production: build with --release"
             );
         }
-        for note in &settings.notes {
+        for note in settings.notes.iter().chain(&settings.profile_overrides()) {
             tracing::event!(tracing::Level::WARN, "configuration: {note}");
         }
         if settings.config.memory_limit().is_small() {

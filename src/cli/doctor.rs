@@ -106,11 +106,11 @@ pub(super) fn run<W: Write>(
     let environment = process_environment().map_err(|error| Failure::Usage(error.to_string()))?;
     let settings = Settings::load_within(&node_args, environment.into_iter(), memory_limit());
     let settings = settings.map_err(|error| Failure::Usage(error.to_string()))?;
-    let fitted = settings.fitted_defaults();
+    let adjusted = [settings.fitted_defaults(), settings.profile_overrides()];
     let Settings { config, notes, .. } = settings;
 
     let mut findings = vec![Finding::good("settings", format!("valid, with the profile {}", config.profile))];
-    findings.extend(fitted.map(|fitted| Finding::good("settings", fitted)));
+    findings.extend(adjusted.into_iter().flatten().map(|adjusted| Finding::good("settings", adjusted)));
     findings.extend(notes.into_iter().map(|note| Finding::doubtful("settings", note, "update the setting")));
     findings.extend(examine(&config, timeout)?);
     show(&findings, printer)?;

@@ -13,7 +13,7 @@ use super::{
 const LISTS: [(&str, &str); 4] = [
     ("changed", "changed"),
     ("after_restart", "requires a restart"),
-    ("overridden", "overridden by a flag or the environment"),
+    ("overridden", "overridden by another source, which scribe-node --print-config names"),
     ("fixed_by_ledger", "fixed when the ledger was created"),
 ];
 

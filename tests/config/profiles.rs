@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use scribe_ledger::config::{profile::Tuning, schema::all_keys};
+use scribe_ledger::config::{profile::Tuning, render, schema::all_keys};
 use tempfile::TempDir;
 
 use super::*;
@@ -31,8 +31,87 @@ fn a_file_lies_between_its_base_and_the_configuration() {
         let values = ["pipeline.batch_ops_max", "pipeline.batch_bytes_max", "consensus.election_timeout_ms"];
         assert_eq!((&profile, values.map(|name| &changed[name][..])), (&path, ["2048", "1MiB", "700"]));
         assert_eq!(settings.origin("pipeline.batch_bytes_max").to_string(), format!("{path} line 3"));
-        assert!(settings.reload_from(&start.load().unwrap()).unwrap().overridden.is_empty());
+        let overridden = settings.reload_from(&start.load().unwrap()).unwrap().overridden;
+        assert_eq!(overridden, ["consensus.election_timeout_ms"], "a file does not override its own base");
     }
+}
+
+#[test]
+fn what_overrides_a_profile_is_named_with_its_source() {
+    let fast = || start().args(&["--profile", "fast-failover"]);
+    assert_eq!(fast().load().unwrap().profile_overrides(), None);
+    let printed = render::in_force(&start().load().unwrap());
+    let settings = fast().file(&printed).load().unwrap();
+    let said = settings.profile_overrides().unwrap();
+    for name in ["consensus.election_timeout_ms = ", "consensus.heartbeat_interval_ms = ", " line "] {
+        assert!(said.starts_with("the profile fast-failover is overridden") && said.contains(name), "{said}");
+    }
+    assert!(render::in_force(&settings).contains(", instead of the profile's "));
+}
+
+#[test]
+fn the_segment_size_shown_is_the_ledgers() {
+    let tuning = Tuning::of(&start().args(&["--profile", "high-throughput"]).config());
+    let shown =
+        |mib: u64| tuning.clone().with_segment_size(mib << 20).settings.remove("storage.segment_size");
+    assert_eq!((shown(64), shown(16)), (None, Some("16MiB".into())));
+}
+
+#[test]
+fn a_printed_secret_is_refused() {
+    for (name, value) in [
+        ("SCRIBE_CLUSTER_SECRET", "a secret of sufficient length"),
+        ("SCRIBE_TRACING_HEADERS", "authorization=hunter2"),
+        ("AWS_ENDPOINT_URL", "http://ann:hunter2@s3:9000"),
+    ] {
+        let printed = render::in_force(&start().env(name, value).load().unwrap());
+        start().file(&printed).refused(&["redacted", "--print-config"]);
+    }
+}
+
+/// Whatever a profile held before and holds now, its batch settings are then those of a fresh start.
+#[test]
+fn a_reload_gives_the_batch_settings_of_a_start_and_names_each_change() {
+    let lines = [
+        ("pipeline.batch_bytes_max", ["'512KiB'", "'1MiB'"]),
+        ("pipeline.batch_ops_max", ["16384", "7"]),
+        ("pipeline.inflight_entries_max", ["4", "1"]),
+        ("pipeline.batch_linger", ["'1ms'", "'2ms'"]),
+        ("wal.group_bytes_max", ["'1MiB'", "'2MiB'"]),
+    ];
+    for (name, values) in lines {
+        let texts = [String::new(), format!("{name} = {}", values[0]), format!("{name} = {}", values[1])];
+        for (before, after) in texts.iter().flat_map(|before| texts.iter().map(move |after| (before, after)))
+        {
+            let (_dir, path) = saved(before);
+            let start = start().args(&["--profile", &path]);
+            let mut running = start.load().unwrap();
+            fs::write(&path, after).unwrap();
+            let fresh = start.load().unwrap();
+            let report = running.reload_from(&fresh).unwrap();
+            assert_eq!(
+                report.changed,
+                Vec::from_iter((before != after).then_some(name)),
+                "{before} to {after}"
+            );
+            assert_eq!(Tuning::of(&running.config), Tuning::of(&fresh.config), "{before} to {after}");
+            assert_eq!(running.config.is_set(name), !after.is_empty(), "{before} to {after}");
+        }
+    }
+}
+
+#[test]
+fn another_profile_gives_its_name_only_once_all_of_it_is_in_force() {
+    let with = |profile: &str| start().args(&["--profile", profile]).load().unwrap();
+    let mut running = with("balanced");
+    let report = running.reload_from(&with("fast-failover")).unwrap();
+    assert!(report.after_restart.ends_with(&["profile"]) && report.changed.is_empty(), "{report:?}");
+    assert_eq!(running.config.profile, "balanced");
+    let (_dir, path) = saved("pipeline.batch_ops_max = 9\nstorage.segment_size = '128MiB'");
+    let report = running.reload_from(&with(&path)).unwrap();
+    assert_eq!(report.changed, ["pipeline.batch_ops_max", "profile"]);
+    assert_eq!((report.after_restart, report.fixed_by_ledger), (vec![], vec!["storage.segment_size"]));
+    assert_eq!(running.config.profile, path);
 }
 
 #[test]

@@ -7,12 +7,14 @@
 use std::{
     fmt,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use types::error::{Code, Error, Result};
 
 use super::{
     Config, Given,
+    check::said,
     foreign::foreign,
     kind::{Kind, Raw, Value, quote},
     manuals::{self, Meaning, Unit},
@@ -215,6 +217,11 @@ impl Layer {
             self.node_name.clone_from(text);
         }
         let value = read(key, scale, raw).map_err(|accepted| refused(key, name, raw, &origin, &accepted))?;
+        if is_redacted(key, &value) {
+            return Err(invalid(format!(
+                "{name} ({origin}) was redacted (***), as in the output of --print-config: use the real value"
+            )));
+        }
         self.insert(key.name, name, value, origin, implied)
     }
 
@@ -222,6 +229,12 @@ impl Layer {
     #[must_use]
     pub fn has(&self, key: &str) -> bool {
         self.settings.iter().any(|setting| setting.key == key)
+    }
+
+    /// Says about a key what `other` says, or nothing if `other` does not.
+    pub(super) fn copy_from(&mut self, other: &Self, key: &str) {
+        self.settings.retain(|setting| setting.key != key);
+        self.settings.extend(other.settings.iter().filter(|setting| setting.key == key).cloned());
     }
 
     pub(super) fn of_profile(self) -> Self {
@@ -271,6 +284,19 @@ impl Layer {
         self.settings.push(Setting { key, spelling: name.into(), value, origin, implied });
         Ok(())
     }
+}
+
+/// Whether a value has the stars that stand for a secret, or for the credentials in a URL.
+fn is_redacted(key: &Key, value: &Value) -> bool {
+    let texts = match value {
+        Value::Text(text) => std::slice::from_ref(text),
+        Value::List(items) => items.as_slice(),
+        _ => &[],
+    };
+    texts.iter().any(|text| match key.secret {
+        true => text == "***" || text.ends_with(":***"),
+        false => text.contains("://***") || text.ends_with("?***"),
+    })
 }
 
 /// Reads a value, or says what is accepted and why this one is not.
@@ -415,8 +441,10 @@ pub struct Settings {
     origins: Vec<Origin>,
     /// The name that each was given by; empty for a default.
     spellings: Vec<String>,
-    /// Keys whose value in the file has given way to another.
+    /// Keys whose value in the profile or the file has given way to another.
     pub(super) overridden: Vec<&'static str>,
+    /// Those of the profile among them, with the profile's value.
+    pub(super) lost_from_profile: Vec<(&'static str, Value)>,
     /// The memory limit, in bytes, that the settings were loaded within.
     #[doc(hidden)]
     pub memory_limit: Option<u64>,
@@ -436,6 +464,7 @@ impl Settings {
             origins: vec![Origin::Default; all_keys().count()],
             spellings: vec![String::new(); all_keys().count()],
             overridden: Vec::new(),
+            lost_from_profile: Vec::new(),
             memory_limit: None,
             fitted: Vec::new(),
             of_profile: Vec::new(),
@@ -450,7 +479,36 @@ impl Settings {
                 settings.overridden.push(setting.key);
             }
         }
+        for key in all_keys().filter(|key| key.name != "profile") {
+            let of_profile = layers.iter().filter(|layer| layer.is_profile).flat_map(|layer| &layer.settings);
+            let Some(wanted) = of_profile.rev().find(|setting| setting.key == key.name) else { continue };
+            if settings.value_of(key) != wanted.value {
+                settings.lost_from_profile.push((key.name, wanted.value.clone()));
+                if !settings.overridden.contains(&key.name) {
+                    settings.overridden.push(key.name);
+                }
+            }
+        }
         settings
+    }
+
+    /// The profile's value of a key in TOML, if another source has replaced it.
+    pub(super) fn overridden_in_profile(&self, key: &Key) -> Option<String> {
+        self.lost_from_profile.iter().find(|(name, _)| *name == key.name).map(|(_, value)| key.shown(value))
+    }
+
+    /// The settings that override the profile, with their sources, in one line; `None` if the whole profile applies.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn profile_overrides(&self) -> Option<String> {
+        let overrides: Vec<String> = all_keys()
+            .filter_map(|key| {
+                Some(format!("{} instead of {}", said(self, key.name), self.overridden_in_profile(key)?))
+            })
+            .collect();
+        let profile = self.config.profile.replace(char::is_control, "?");
+        (!overrides.is_empty())
+            .then(|| format!("the profile {profile} is overridden: {}", overrides.join(", ")))
     }
 
     /// Where a key's value came from.
@@ -482,6 +540,9 @@ impl Settings {
         self.spellings[at].clone_from(&other.spellings[at]);
         self.fitted.retain(|name| *name != key.name);
         self.fitted.extend(other.fitted.iter().filter(|name| **name == key.name));
+        self.of_profile.retain(|name| *name != key.name);
+        self.of_profile.extend(other.of_profile.iter().filter(|name| **name == key.name));
+        Arc::make_mut(&mut self.config.sources).copy_from(&other.config.sources, at, key.name);
     }
 
     fn lay(&mut self, layer: &Layer) {

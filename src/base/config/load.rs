@@ -127,8 +127,9 @@ pub fn run_config_command(
     } else if args.print_config {
         render::in_force(&Settings::load_within(args, environment, memory_limit)?)
     } else if args.validate_config {
-        let notes = Settings::load_within(args, environment, memory_limit)?.notes;
-        notes.into_iter().map(|note| format!("note: {note}\n")).collect::<String>()
+        let settings = Settings::load_within(args, environment, memory_limit)?;
+        let overrides = settings.profile_overrides();
+        settings.notes.into_iter().chain(overrides).map(|note| format!("note: {note}\n")).collect::<String>()
             + "configuration is valid\n"
     } else {
         return Ok(false);

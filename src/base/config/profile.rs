@@ -13,11 +13,12 @@ use serde::{Deserialize, Serialize};
 use types::error::Result;
 
 use super::{
-    Config,
+    Config, StorageConfig,
     file::{file_layer, profile_layer},
     layers::{Layer, Origin, invalid},
     paths,
-    schema::{Effect, all_keys},
+    schema::all_keys,
+    value::format_size,
 };
 
 /// The profile in force when none is asked for; its values are the defaults.
@@ -54,6 +55,10 @@ pub const KEYS: &[&str] = &[
     "cluster.catch_up_bytes_per_sec",
     "limits.max_batch_request_bytes",
 ];
+
+/// The limits that follow the disk and the processors while no layer sets them.
+pub(super) const ADAPTING: [&str; 3] =
+    ["pipeline.batch_bytes_max", "pipeline.batch_ops_max", "pipeline.inflight_entries_max"];
 
 /// The file of a built-in profile.
 #[must_use]
@@ -178,21 +183,29 @@ pub struct Tuning {
 }
 
 impl Tuning {
-    /// Leaves out the one tuning setting that a reload changes. A limit that is set to its default counts, since it no longer
-    /// adapts.
+    /// A limit that is set to its default counts, since it no longer adapts.
     #[must_use]
     pub fn of(config: &Config) -> Self {
-        const ADAPTING: [&str; 3] =
-            ["pipeline.batch_bytes_max", "pipeline.batch_ops_max", "pipeline.inflight_entries_max"];
         let defaults = Config::default();
         let settings = all_keys()
-            .filter(|key| is_tuning_key(key.name) && key.effect != Effect::Live)
+            .filter(|key| is_tuning_key(key.name))
             .filter(|key| {
                 key.value_in(config) != key.value_in(&defaults)
                     || ADAPTING.contains(&key.name) && config.is_set(key.name)
             })
             .map(|key| (key.name.into(), key.kind.write(&key.value_in(config)).trim_matches('"').into()));
         Self { profile: config.profile.clone(), settings: settings.collect() }
+    }
+
+    /// With the segment size that the ledger has, whatever the node's configuration asks for.
+    #[must_use]
+    pub fn with_segment_size(mut self, bytes: u64) -> Self {
+        const KEY: &str = "storage.segment_size";
+        self.settings.remove(KEY);
+        if bytes != StorageConfig::default().segment_size {
+            self.settings.insert(KEY.into(), format_size(bytes));
+        }
+        self
     }
 }
 

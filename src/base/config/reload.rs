@@ -7,7 +7,8 @@ use super::{
     Settings,
     check::check,
     layers::{Origin, invalid},
-    schema::{Effect, all_keys},
+    profile::ADAPTING,
+    schema::{Effect, Key, all_keys},
 };
 
 /// Settings whose default lets more clients in. A file that is emptied or half written must not open a running node.
@@ -21,7 +22,7 @@ pub struct Reloaded {
     pub changed: Vec<&'static str>,
     /// Different from what the node runs with, until it is restarted.
     pub after_restart: Vec<&'static str>,
-    /// Set in the file, and to something else by a flag or the environment.
+    /// Set in the profile or the file, and to something else by a source of higher precedence.
     pub overridden: Vec<&'static str>,
     /// Changed to no effect: the ledger keeps the value that it was created with.
     pub fixed_by_ledger: Vec<&'static str>,
@@ -38,11 +39,15 @@ impl Settings {
         let mut report = Reloaded { overridden: fresh.overridden.clone(), ..Reloaded::default() };
         let (used, named) = (&self.config.storage.s3, &fresh.config.storage.s3);
         let is_other_store = used.endpoint != named.endpoint || used.bucket != named.bucket;
-        let has_smaller_segments = fresh.config.storage.segment_size < self.config.storage.segment_size;
-        for (at, key) in all_keys().enumerate() {
-            if self.value_of(key) == fresh.value_of(key) {
-                continue;
-            }
+        let keeps_segments = fresh.config.storage.segment_size < self.config.storage.segment_size
+            || !fresh.config.is_set_by_user("storage.segment_size");
+        let mut changes: Vec<_> =
+            all_keys().enumerate().filter(|(_, key)| self.differs(fresh, key)).collect();
+        // The profile's name comes last, because it waits for all of the profile's settings.
+        changes.sort_by_key(|(_, key)| key.name == "profile");
+        let is_of_profile =
+            |name: &&str| self.of_profile.iter().chain(&fresh.of_profile).any(|of| of == name);
+        for (at, key) in changes {
             if PROTECTIONS.contains(&key.name) && matches!(fresh.origin(key.name), Origin::Default) {
                 let (name, off) = (key.name, key.kind.write(&fresh.value_of(key)));
                 return Err(invalid(format!(
@@ -52,12 +57,13 @@ impl Settings {
             }
             // A new key may be that of a new store, and the one in use would refuse it.
             let waits_for_store = is_other_store && key.section() == "storage.s3";
-            match if waits_for_store { Effect::Restart } else { key.effect } {
+            let waits_for_settings = key.name == "profile" && report.after_restart.iter().any(is_of_profile);
+            match if waits_for_store || waits_for_settings { Effect::Restart } else { key.effect } {
                 Effect::Live => {
                     next.copy_from(fresh, at, key);
                     report.changed.push(key.name);
                 }
-                Effect::Restart if key.name == "storage.segment_size" && has_smaller_segments => {
+                Effect::Restart if key.name == "storage.segment_size" && keeps_segments => {
                     report.fixed_by_ledger.push(key.name);
                 }
                 Effect::Restart => report.after_restart.push(key.name),
@@ -67,6 +73,12 @@ impl Settings {
         check(&next)?;
         *self = next;
         Ok(report)
+    }
+
+    /// A limit that is set to its default differs from the default, which adapts.
+    fn differs(&self, other: &Self, key: &Key) -> bool {
+        self.value_of(key) != other.value_of(key)
+            || ADAPTING.contains(&key.name) && self.config.is_set(key.name) != other.config.is_set(key.name)
     }
 }
 

@@ -22,6 +22,11 @@ const COMMENTED_HEAD: &str = "\
 # All settings are commented out, so that the profile's values apply. Uncomment only those you want to change.
 ";
 
+const IN_FORCE_HEAD: &str = "\
+# The effective configuration.
+# As a configuration file, this would override every profile and fix the limits that adapt: use --generate-config for one.
+";
+
 /// Every setting with its documentation and default; commented out if asked.
 #[must_use]
 pub fn defaults(commented: bool) -> String {
@@ -48,7 +53,7 @@ pub fn defaults(commented: bool) -> String {
 /// Every value in force and where it came from; reads back as the same configuration.
 #[must_use]
 pub fn in_force(settings: &Settings) -> String {
-    let mut text = String::from("# The effective configuration.\n");
+    let mut text = String::from(IN_FORCE_HEAD);
     by_section(&mut text, |text, key| {
         let value = settings.value_of(key);
         let value = match &value {
@@ -60,7 +65,15 @@ pub fn in_force(settings: &Settings) -> String {
             }
             value => key.shown(value),
         };
-        let _ = writeln!(text, "{} = {value}  # {}", key.leaf(), settings.source(key.name));
+        let instead =
+            settings.overridden_in_profile(key).map(|lost| format!(", instead of the profile's {lost}"));
+        let _ = writeln!(
+            text,
+            "{} = {value}  # {}{}",
+            key.leaf(),
+            settings.source(key.name),
+            instead.unwrap_or_default()
+        );
     });
     text
 }

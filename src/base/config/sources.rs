@@ -58,6 +58,17 @@ impl Sources {
         settings
     }
 
+    /// Takes a setting, which is number `at` of [`all_keys`], from the same layers as they were read again.
+    pub fn copy_from(&mut self, other: &Self, at: usize, name: &str) {
+        let others = other.profile.iter().chain(&other.given);
+        for (own, other) in self.profile.iter_mut().chain(&mut self.given).zip(others) {
+            own.copy_from(other, name);
+        }
+        if let (Some(own), Some(other)) = (self.values.get_mut(at), other.values.get(at)) {
+            own.clone_from(other);
+        }
+    }
+
     /// Lays a layer on top. A profile that it names replaces the present one.
     fn push(&mut self, layer: Layer) -> Result<()> {
         if layer.profile().is_some() {

@@ -20,6 +20,7 @@ use base::{
     trace::Timings,
 };
 use hdrhistogram::Histogram;
+use parking_lot::Mutex;
 use proof::Hash;
 use replication::{
     cluster::{
@@ -71,8 +72,8 @@ const SHUTDOWN: &str = "shutdown";
 pub struct NodeInfo {
     /// Who the node is.
     pub identity: Identity,
-    /// Its profile and tuning settings.
-    pub tuning: Arc<Tuning>,
+    /// Its profile and tuning settings, as of the last reload.
+    pub(super) tuning: Arc<Mutex<Tuning>>,
     /// Stores its segments as tables.
     pub conversion: Arc<Conversion>,
     pub(super) consensus: Consensus,
@@ -167,6 +168,16 @@ impl NodeInfo {
     #[must_use]
     pub fn applied(&self) -> Seq {
         self.state.applied()
+    }
+
+    /// Its profile, and the tuning settings in force.
+    #[must_use]
+    pub fn tuning(&self) -> Tuning {
+        let tuning = self.tuning.lock().clone();
+        match self.state.segment_bytes() {
+            Some(bytes) => tuning.with_segment_size(bytes),
+            None => tuning,
+        }
     }
 
     /// Whether no client has written to its ledger, and nobody else belongs to it.

@@ -99,6 +99,8 @@ pub struct StartOptions {
     pub feature_level: u32,
     /// `[storage.s3]` as reloads change it; none where there are no reloads.
     pub bucket: Option<watch::Receiver<S3Config>>,
+    /// The whole configuration as reloads change it; none where there are no reloads.
+    pub reloads: Option<watch::Receiver<Arc<Config>>>,
     /// The processors that the write path counts on. A simulation does not ask the host, so that a seed replays anywhere.
     pub processors: usize,
     /// False for a member that only its own program can reach.
@@ -117,6 +119,7 @@ impl From<WalOptions> for StartOptions {
             processors: if wal.driver == Driver::Thread { base::threads::processors() } else { 2 },
             wal,
             bucket: None,
+            reloads: None,
             note: StartNote::default(),
             feature_level: FEATURE_LEVEL,
             serves_clients: true,

@@ -1,7 +1,8 @@
 //! What travels between the stages.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
+use base::config::Config;
 use store::{
     state::{
         batch::{Batch, Draft},
@@ -36,6 +37,8 @@ pub enum ToBatch {
     Settled(Ticket),
     /// ingest → batch: a sender has stopped waiting for a slow answer.
     Departure,
+    /// reload → batch: other limits hold from now on, on a node with so many processors.
+    Reload { config: Arc<Config>, processors: usize },
     /// full disk, no quorum → batch: for some time nothing has got through. Whoever waits gets one of these.
     GiveUp {
         /// For what is in no entry yet.

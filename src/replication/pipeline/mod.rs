@@ -60,6 +60,7 @@ use self::{
     disk_space::DiskSpace,
     gauge::{Gauge, Reading},
     ingest::{Ingest, IngestDeps, end_segment::EndSegment, reserve::Bypass},
+    message::{Inbox, ToBatch},
     replicate::{
         Replicate, ReplicateDeps,
         entry_clock::EntryClock,
@@ -134,10 +135,26 @@ pub struct Pipeline {
     clock: Arc<EntryClock>,
     accept: Accept,
     batch: Running,
+    batch_limits: BatchLimits,
     /// What brings new entries; ends first.
     proposing: [Task; 2],
     /// What answers those who would wait too long.
     answering: Task,
+}
+
+/// Changes the limits of `batch` while it runs.
+#[derive(Clone, Debug)]
+pub struct BatchLimits {
+    inbox: Inbox,
+    processors: usize,
+}
+
+impl BatchLimits {
+    /// Entries that close from now on follow this configuration.
+    pub fn set(&self, config: Arc<Config>) {
+        // A stage that has stopped needs no limits.
+        drop(self.inbox.send(ToBatch::Reload { config, processors: self.processors }));
+    }
 }
 
 /// What the stages up to the answer stand on.
@@ -230,6 +247,7 @@ impl Pipeline {
         let patience = config.consensus.leader_patience;
         let give_up = give_up::watch(wal.clone(), consensus.clone(), patience, lost, inbox.clone());
         let give_up = tasks.spawn("give-up", give_up);
+        let batch_limits = BatchLimits { inbox: inbox.clone(), processors: deps.processors };
         let gauge = gauges.ingest.clone();
         let ingest = Ingest::new(
             config,
@@ -245,13 +263,19 @@ impl Pipeline {
                 bypass: Bypass(forward),
             },
         );
-        Self { ingest, clock, accept, batch, proposing: [age, hand_over], answering: give_up }
+        Self { ingest, clock, accept, batch, batch_limits, proposing: [age, hand_over], answering: give_up }
     }
 
     /// The entrance.
     #[must_use]
     pub fn ingest(&self) -> Ingest {
         self.ingest.clone()
+    }
+
+    /// The limits that a reload changes.
+    #[must_use]
+    pub fn batch_limits(&self) -> BatchLimits {
+        self.batch_limits.clone()
     }
 
     /// What gives entries their time while this member leads.

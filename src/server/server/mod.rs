@@ -104,6 +104,7 @@ pub(crate) async fn serve(
     }
     let limits = Limits::from(config.limits.clone());
     let (bucket_changes, bucket) = tokio::sync::watch::channel(config.storage.s3.clone());
+    let (config_changes, reloaded) = tokio::sync::watch::channel(Arc::new(config.clone()));
     let exporter = traces::Exporter::new(env, config)?;
     let tracer = exporter.as_ref().map(|exporter| exporter.tracer.clone());
     let metrics = Arc::new(
@@ -122,6 +123,7 @@ pub(crate) async fn serve(
         tls: tls.clone(),
         limits: limits.clone(),
         bucket: bucket_changes,
+        node: config_changes,
         metrics: metrics.clone(),
     };
     let (reloads, requests) = tokio::sync::mpsc::channel(1);
@@ -130,7 +132,7 @@ pub(crate) async fn serve(
         env.tasks.let_run("reload", reloader.run(requests));
         http.bind().await?;
     }
-    Supervisor { env, config, http, host, owns_process, bucket, exporter }.run().await
+    Supervisor { env, config, http, host, owns_process, bucket, reloaded, exporter }.run().await
 }
 
 /// Every connection is a descriptor, and some are kept from clients.

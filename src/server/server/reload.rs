@@ -15,7 +15,7 @@ use std::{
 
 use base::{
     audit::{AuditEvent, Event},
-    config::{Reloaded, S3Config, Settings, process_environment, schema::all_keys},
+    config::{Config, Reloaded, S3Config, Settings, process_environment, schema::all_keys},
     logging::LogFilter,
     tls::NodeTls,
 };
@@ -44,6 +44,8 @@ pub(super) struct Reloader {
     pub tls: NodeTls,
     pub limits: Limits,
     pub bucket: watch::Sender<S3Config>,
+    /// The node takes its batch limits from here.
+    pub node: watch::Sender<Arc<Config>>,
     pub metrics: Arc<Metrics>,
 }
 
@@ -128,8 +130,10 @@ impl Reloader {
         if next.config.storage.s3 != self.settings.config.storage.s3 {
             self.bucket.send_replace(next.config.storage.s3.clone());
         }
+        self.node.send_replace(Arc::new(next.config.clone()));
         self.settings = next;
-        for note in fresh.notes.into_iter().chain(self.guard.warning()) {
+        let overrides = fresh.profile_overrides();
+        for note in fresh.notes.into_iter().chain(overrides).chain(self.guard.warning()) {
             base::warn!("configuration: {note}");
         }
         Ok(report)
@@ -173,10 +177,12 @@ impl Reloader {
         audit.configure(either);
         for key in all_keys().filter(|key| changed.contains(&key.name)) {
             let [old, new] = [before, next].map(|settings| key.shown(&settings.value_of(key)));
-            let message = match key.secret {
-                true => "a secret has changed".to_owned(),
-                false if before.value_of(key) == next.value_of(key) => format!("the file {new} has changed"),
-                false => format!("from {old} to {new}"),
+            let message = match (before.config.is_set(key.name), next.config.is_set(key.name)) {
+                _ if key.secret => "a secret has changed".to_owned(),
+                _ if before.value_of(key) != next.value_of(key) => format!("from {old} to {new}"),
+                (false, true) => format!("from the adaptive default to {new}"),
+                (true, false) => format!("from {old} to the adaptive default"),
+                _ => format!("the file {new} has changed"),
             };
             audit.record(Event::new(AuditEvent::ConfigChange, "reload").by(by).on(key.name).saying(message));
         }

@@ -43,6 +43,8 @@ pub(super) struct Supervisor<'a> {
     pub owns_process: bool,
     /// Never marked as seen here, so that a node that starts again takes up an earlier reload.
     pub bucket: watch::Receiver<S3Config>,
+    /// Likewise, the whole configuration.
+    pub reloaded: watch::Receiver<Arc<Config>>,
     pub exporter: Option<Exporter>,
 }
 
@@ -104,6 +106,7 @@ impl Supervisor<'_> {
         let options = StartOptions {
             note: note.clone(),
             bucket: Some(self.bucket.clone()),
+            reloads: Some(self.reloaded.clone()),
             serves_clients: self.host.serves_http,
             ..WalOptions::new(config.wal.clone(), Driver::Thread).into()
         };

@@ -124,6 +124,8 @@ pub struct State {
     last_time_ms: AtomicU64,
     /// A copy of the setting, so that requests need not wait for apply to ask.
     feature_level: AtomicU32,
+    /// Likewise, for the status.
+    segment_bytes: AtomicU64,
     /// Whether the idempotency table had room for anybody's optional key at the last batch, for the same reason.
     has_few_answers: AtomicBool,
     /// About the memory of all memtables.
@@ -199,6 +201,7 @@ impl State {
             view: ArcSwap::from_pointee(View { open, closed: Arc::new([]), recent: Arc::new([]) }),
             last_time_ms: AtomicU64::new(writer.last_time_ms),
             feature_level: AtomicU32::new(writer.settings.map_or(0, |settings| settings.feature_level)),
+            segment_bytes: AtomicU64::new(writer.settings.map_or(0, |settings| settings.segment_bytes)),
             has_few_answers: AtomicBool::new(false),
             writer: Mutex::new(writer),
             applied: AtomicU64::new(first_seq.0),
@@ -270,7 +273,14 @@ impl State {
         {
             writer.idempotency.begin_echoes();
         }
+        self.segment_bytes.store(settings.segment_bytes, Ordering::Relaxed);
         self.feature_level.store(settings.feature_level, Ordering::Release);
+    }
+
+    /// The ledger's segment size, without waiting for apply; `None` before the first entry.
+    #[must_use]
+    pub fn segment_bytes(&self) -> Option<u64> {
+        Some(self.segment_bytes.load(Ordering::Relaxed)).filter(|bytes| *bytes > 0)
     }
 
     /// The settings in force; `None` before the first entry.

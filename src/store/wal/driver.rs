@@ -198,7 +198,7 @@ async fn run_task(
     bytes_per_sec: Arc<AtomicU64>,
     sync_ms: Arc<AtomicU64>,
 ) {
-    let (queue, rng, shared, WalConfig { idle_close, group_bytes_max, .. }) = {
+    let (queue, rng, shared, WalConfig { idle_close, .. }) = {
         let writer = &in_place.lock().writer;
         (writer.queue.clone(), writer.files.dir.env.rng.clone(), writer.shared.clone(), writer.config.clone())
     };
@@ -214,7 +214,7 @@ async fn run_task(
         }
         let written = shared.counters.bytes_written.load(Relaxed);
         if let Some(rate) = NonZeroU64::new(bytes_per_sec.load(Relaxed)) {
-            let due = written + shared.log.lock().queued_bytes.min(group_bytes_max as u64);
+            let due = written + shared.log.lock().queued_bytes.min(shared.group_bytes_max.load(Relaxed));
             let time = Duration::from_micros(due.saturating_sub(paid) * 1_000_000 / rate);
             tokio::time::sleep(time).await;
             in_place.lock().writer.simulated_time += time;

@@ -369,6 +369,11 @@ impl Wal {
         self.inner.shared.log.lock().oldest_wait()
     }
 
+    /// Changes `wal.group_bytes_max`, from the next group on.
+    pub fn set_group_bytes_max(&self, bytes: usize) {
+        self.inner.shared.group_bytes_max.store(bytes as u64, Relaxed);
+    }
+
     /// The shortest of the last 16 syncs; zero until there were so many.
     #[must_use]
     #[inline]

@@ -149,7 +149,7 @@ impl RecoveredWal {
         map.committed = state.committed;
         let readable = FileTable::new(env.io.clone());
         files.iter().for_each(|file| readable.add(file.number, file.path.clone()));
-        let shared = Arc::new(Shared::new(map, readable)?);
+        let shared = Arc::new(Shared::new(map, readable, config.group_bytes_max)?);
         let (queue, receiver) = crossbeam_channel::unbounded();
         let opening = OpeningState {
             vote: state.vote,

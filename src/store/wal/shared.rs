@@ -3,7 +3,7 @@
 use std::{
     collections::VecDeque,
     io::{self, ErrorKind},
-    sync::atomic::Ordering::Relaxed,
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::Duration,
 };
 
@@ -26,6 +26,8 @@ pub(super) struct Shared {
     pub(super) log: Mutex<Log>,
     pub(super) files: FileTable,
     pub(super) counters: Counters,
+    /// `wal.group_bytes_max`, which a reload changes.
+    pub(super) group_bytes_max: AtomicU64,
     pub(super) sync_us: Mutex<Histogram<u64>>,
     /// Whether there was no room for the next file.
     pub(super) full: watch::Sender<bool>,
@@ -49,7 +51,7 @@ pub(super) struct Log {
 
 impl Shared {
     /// For a log of this map, whose older entries are in these files.
-    pub(super) fn new(map: LogMap, files: FileTable) -> Result<Self> {
+    pub(super) fn new(map: LogMap, files: FileTable, group_bytes_max: usize) -> Result<Self> {
         // One microsecond to a minute, at two digits: 20 KiB.
         let sync_us = Histogram::new_with_max(60_000_000, 2);
         Ok(Self {
@@ -63,6 +65,7 @@ impl Shared {
             }),
             files,
             counters: Counters::default(),
+            group_bytes_max: AtomicU64::new(group_bytes_max as u64),
             sync_us: Mutex::new(sync_us.map_err(|e| Error::new(Code::Internal, e.to_string()))?),
             full: watch::Sender::new(false),
             retired: watch::Sender::new(None),

@@ -167,7 +167,7 @@ impl Writer {
         if self.stopped {
             return self.refuse_all();
         }
-        let limit = self.config.group_bytes_max as u64;
+        let limit = self.shared.group_bytes_max.load(Relaxed);
         let mut bytes: u64 = self.waiting.iter().map(|work| work.change.bytes()).sum();
         while bytes < limit
             && let Ok(work) = self.queue.try_recv()

@@ -33,6 +33,63 @@ fn a_reload_says_what_became_of_each_change() {
 }
 
 #[test]
+fn an_edited_profile_changes_the_batches_and_fails_no_write() {
+    use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+    use support::wait::wait_until;
+
+    let home = tempfile::tempdir().unwrap();
+    let edit = |text: &str| std::fs::write(home.path().join("mine.toml"), text).unwrap();
+    edit("");
+    let node = configured(home.path(), "profile = 'mine.toml'").start_ready();
+    let status = || node.get("/api/v1/status").is(200).json();
+    let apply = |text: &str, ops_max: serde_json::Value| {
+        edit(text);
+        let report = scribe_json(&node, "reload");
+        wait_until("the status shows it", || status()["settings"]["pipeline.batch_ops_max"] == ops_max);
+        report
+    };
+    // Eight writers at once make this many log entries for each record.
+    let entries_per_record = || {
+        let before = status();
+        std::thread::scope(|scope| {
+            for _ in 0..8 {
+                scope.spawn(|| (0..10).for_each(|_| drop(node.call("PUT", "/k", &[], b"v").is(201))));
+            }
+        });
+        let after = status();
+        let grown =
+            |what: &str| after[what]["applied"].as_f64().unwrap() - before[what]["applied"].as_f64().unwrap();
+        grown("log") / grown("records")
+    };
+    let single = "[pipeline]\nbatch_ops_max = 1\ninflight_entries_max = 1\n[wal]\ngroup_bytes_max = '4KiB'";
+    let lingering = "[pipeline]\nbatch_linger = '100ms'\n[consensus]\nelection_timeout_ms = 900";
+    node.put("k", "v");
+    assert_eq!(apply(single, json!("1"))["changed"].as_array().unwrap().len(), 3);
+    assert!(entries_per_record() >= 1.0);
+    assert_eq!(apply(lingering, json!(null))["after_restart"], json!(["consensus.election_timeout_ms"]));
+    assert!(entries_per_record() < 0.75);
+    assert_eq!(status()["settings"]["consensus.election_timeout_ms"], json!(null), "not in force yet");
+
+    let is_done = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        for bytes in [1, 1, 1, 32 << 10, 32 << 10] {
+            let (node, is_done) = (&node, &is_done);
+            scope.spawn(move || {
+                for _ in (0..2_000).take_while(|_| !is_done.load(Relaxed)) {
+                    node.call("PUT", "/k", &[], &vec![b'v'; bytes]).is(201);
+                }
+            });
+        }
+        for _ in 0..3 {
+            apply("", json!(null));
+            apply(single, json!("1"));
+        }
+        is_done.store(true, Relaxed);
+    });
+}
+
+#[test]
 fn authentication_is_switched_on_by_a_whole_reload_and_not_by_a_faulty_one() {
     let home = tempfile::tempdir().unwrap();
     let node = configured(home.path(), "").start_ready();

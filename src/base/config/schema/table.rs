@@ -99,10 +99,11 @@ pub const SECTIONS: &[(&str, &str)] = &[
 pub static KEYS: &[Key] = &[
     Key {
         name: "profile",
-        effect: Effect::Restart,
+        effect: Effect::Live,
         kind: Kind::OneOf { names: profile::ALL },
         doc: "Tuning profile that provides the defaults: balanced, low-latency, high-throughput, high-durability, \
-             low-disk, small-machine, fast-failover, multi-region, or a TOML file of your own.",
+             low-disk, small-machine, fast-failover, multi-region, or a TOML file of your own. Some of its settings may \
+             need a restart.",
         older: &[],
         secret: false,
         set: |config, value| config.profile.put(value),
@@ -186,23 +187,23 @@ pub static KEYS: &[Key] = &[
         "Addresses or networks of proxies whose X-Forwarded-For header is trusted to identify the client."
     ),
     key!(Restart, network.grpc_port, int(0, 65_535), "Additional client port. Like network.client_port, it serves both gRPC and HTTP. 0 = disabled."),
-    key!(Restart, pipeline.batch_ops_max, int(1, 1_000_000), "Maximum number of operations in a write batch. If not set, the limit grows to up to 8 times the default when \
+    key!(Live, pipeline.batch_ops_max, int(1, 1_000_000), "Maximum number of operations in a write batch. If not set, the limit grows to up to 8 times the default when \
          disk syncs are slow."),
     key!(
-        Restart,
+        Live,
         pipeline.batch_bytes_max,
         size(KIB, 256 * MIB),
         "Maximum size of a write batch; a single request may exceed it. If not set, the limit grows to up to 8 times \
          the default when disk syncs are slow."
     ),
     key!(
-        Restart,
+        Live,
         pipeline.batch_linger,
         time(Duration::ZERO, Duration::from_millis(100)),
         "How long to wait for more writes before committing a batch, when no other batch is in flight. Rounded up to a \
          millisecond."
     ),
-    key!(Restart, pipeline.inflight_entries_max, int(1, 1_024), "Maximum number of write batches in flight (proposed but not yet applied). Unless this is set, four or more processors allow 16 MiB of large batches."),
+    key!(Live, pipeline.inflight_entries_max, int(1, 1_024), "Maximum number of write batches in flight (proposed but not yet applied). Unless this is set, four or more processors allow 16 MiB of large batches."),
     key!(
         Restart,
         pipeline.ingest_bytes_max,
@@ -224,7 +225,7 @@ pub static KEYS: &[Key] = &[
         "Size of each WAL file. Files are preallocated and reused."
     ),
     key!(
-        Restart,
+        Live,
         wal.group_bytes_max,
         size(4 * KIB, GIB),
         "Maximum bytes written to the WAL per disk sync; a single entry may exceed it."

@@ -2,7 +2,6 @@
 
 use std::sync::{Arc, OnceLock};
 
-use base::config::profile::Tuning;
 use replication::{
     cluster::{
         answer::VitalsSource,
@@ -72,7 +71,7 @@ pub(in crate::node) fn vitals(
             ledger_offset_ms: leads.map(NodeInfo::ledger_offset_ms),
             grpc_port: serving.get().and_then(|node| node.grpc_port),
             version: Some(env!("CARGO_PKG_VERSION").into()),
-            tuning: serving.get().filter(|_| !is_stalled).map(|node| Tuning::clone(&node.tuning)),
+            tuning: serving.get().filter(|_| !is_stalled).map(NodeInfo::tuning),
             segment_bytes_offer: serving.get().and_then(|node| node.offers.get(&Size::SegmentBytes).copied()),
             idempotency_keys_offer: serving
                 .get()

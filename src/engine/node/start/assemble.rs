@@ -2,7 +2,13 @@
 
 use std::{sync::Arc, time::Duration};
 
-use base::{data_dir::Lock, env::Env, feature_level::floor_of, planted::is_planted};
+use base::{
+    config::{Config, profile::Tuning},
+    data_dir::Lock,
+    env::Env,
+    feature_level::floor_of,
+    planted::is_planted,
+};
 use proof::key::Signer;
 use replication::{
     cluster::{
@@ -10,14 +16,14 @@ use replication::{
         level::raise_feature_level, raise::raise_sizes,
     },
     pipeline::{
-        Pipeline, PipelineDeps,
+        BatchLimits, Pipeline, PipelineDeps,
         ingest::founding::Founding,
         seal::{packing_of, search_filters::BuildFilters},
     },
     raft::{Consensus, Positions, finish_changes, replace_who_is_gone},
 };
 use store::state::State;
-use tokio::time::timeout;
+use tokio::{sync::watch, time::timeout};
 use types::error::Result;
 
 use super::{Joined, Start, Storage};
@@ -82,7 +88,7 @@ impl Start<'_> {
             scrubs: Scrubs::open(env, config, archiver.reread.is_some()),
             witnessed: Witnessed::new(self.config.ledger.digest_secs),
             identity: self.identity.clone(),
-            tuning: Arc::new(base::config::profile::Tuning::of(config)),
+            tuning: Arc::new(Tuning::of(config).into()),
             consensus: joined.consensus.clone(),
             state: state.clone(),
             wal,
@@ -118,6 +124,10 @@ impl Start<'_> {
         let free_bytes_min = Room::new(env.io.clone(), config).short_below_bytes();
         let search_filters =
             BuildFilters::spawn(state.clone(), free_bytes_min, self.options.wal.driver, &env.tasks);
+        if let Some(reloads) = self.options.reloads.clone() {
+            let follow = follow_reloads(reloads, pipeline.batch_limits(), info.clone());
+            joined.tasks.push(env.tasks.spawn("reloads", follow));
+        }
         let mut node = Node {
             info,
             pipeline,
@@ -250,5 +260,19 @@ impl Start<'_> {
         node.start_scrubs(archiver.reread);
         let room = Room::new(self.env.io.clone(), self.config);
         node.start_retention(archiver.editions, former, room, signer);
+    }
+}
+
+/// Gives each reloaded configuration to the write path, and then to the status.
+async fn follow_reloads(
+    mut reloads: watch::Receiver<Arc<Config>>,
+    batch_limits: BatchLimits,
+    info: NodeInfo,
+) {
+    while reloads.changed().await.is_ok() {
+        let config = reloads.borrow_and_update().clone();
+        batch_limits.set(config.clone());
+        info.wal.set_group_bytes_max(config.wal.group_bytes_max);
+        *info.tuning.lock() = Tuning::of(&config);
     }
 }

@@ -194,6 +194,11 @@ impl Gathering {
         }
     }
 
+    /// Replaces the bounds. What is in flight stays, and what waits goes by the new ones.
+    pub fn configure(&mut self, bounds: Bounds) {
+        (self.configured, self.bounds, self.large_bounds) = (bounds, bounds, bounds);
+    }
+
     /// The voters are so far apart now, and a sync of the log takes so long at least.
     pub fn set_latencies(&mut self, round_trip: Duration, sync: Duration) {
         self.bounds = self.configured.at(round_trip);
@@ -212,7 +217,8 @@ impl Gathering {
         let Self { small, large, large_bounds, .. } = self;
         let Bounds { inflight_max, shares, wide_bytes, .. } = self.bounds;
         let (small_max, large_max) = match self.has_small() && large.is_in_use() {
-            true => shares,
+            // With one entry in flight, small requests have no share. Some may still wait from before a reload.
+            true => (shares.0.max(1), shares.1),
             false => (inflight_max, inflight_max),
         };
         let has_room = self.inflight() < inflight_max;

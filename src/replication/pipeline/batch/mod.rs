@@ -123,6 +123,9 @@ impl BatchStage {
                 }
             }
             ToBatch::Departure => self.gathering.note_departure(now),
+            ToBatch::Reload { config, processors } => {
+                self.gathering.configure(Bounds::new(&config, processors))
+            }
             ToBatch::GiveUp { refused, unknown } => {
                 self.gathering.refuse_all(&refused);
                 self.next.answer_unknown(&unknown);

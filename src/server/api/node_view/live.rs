@@ -30,6 +30,7 @@ impl NodeView for NodeInfo {
                 StageStatus { depth: stage.depth, bytes: stage.bytes, oldest_ms, passed: stage.passed };
             (stage.name, status)
         });
+        let tuning = self.tuning();
         Status {
             node_id: self.identity.node_id,
             cluster_id: Some(self.identity.cluster_id.clone()),
@@ -72,8 +73,8 @@ impl NodeView for NodeInfo {
             members: NodeView::members(self),
             version: env!("CARGO_PKG_VERSION"),
             feature_level: self.feature_level(),
-            profile: self.tuning.profile.clone(),
-            settings: Some(self.tuning.settings.clone()),
+            profile: tuning.profile,
+            settings: Some(tuning.settings),
             uptime_ms: ms(self.uptime()),
         }
     }
@@ -147,7 +148,7 @@ impl NodeView for NodeInfo {
             },
             feature_level_max: self.feature_level_max(*id),
             tuning: match *id == self.identity.node_id {
-                true => Some((*self.tuning).clone()),
+                true => Some(self.tuning()),
                 false => self.others().newest(*id).and_then(|vitals| vitals.tuning),
             },
             grpc_port: self.grpc_port(*id),

@@ -361,3 +361,38 @@ fn large_entries_grow_with_the_latency_of_syncs_unless_their_size_is_set() {
     assert_eq!(requests_in_entry(with_setting("batch_bytes_max", "256KiB", 2), 100, &large), 2);
     assert_eq!(requests_in_entry(with_setting("batch_bytes_max", "512KiB", 2), 100, &large), 4);
 }
+
+/// With one entry in flight, new requests all gather as large ones. Small ones from before then waited until their deadline.
+#[test]
+fn no_change_of_the_bounds_leaves_a_request_behind_under_load() {
+    let all = [1, 2, 4, 64].into_iter().flat_map(|max| [2, 8].map(|processors| (max, processors)));
+    for ((before, processors), after) in all.flat_map(|first| [1, 2, 4, 64].map(|after| (first, after))) {
+        let bounds = |max| with_setting("inflight_entries_max", max, processors);
+        let (mut gathering, gauge, mut now) =
+            (Gathering::new(bounds(before)), Gauge::new("batch"), Instant::now());
+        let (mut in_flight, large) = (std::collections::VecDeque::new(), vec![0; 64 << 10]);
+        let mut changed_at = now;
+        for turn in 0..40 {
+            if turn == 10 {
+                gathering.configure(bounds(after));
+                changed_at = now;
+            }
+            gathering.add(write(1), &gauge, now);
+            gathering.add(write_of(1, &large), &gauge, now);
+            while let Some(closed) = gathering.close(now) {
+                in_flight.push_back(closed.ticket);
+                assert!(turn < 10 || in_flight.len() <= after, "{before} to {after}");
+            }
+            gathering.add(write(1), &gauge, now);
+            now += Duration::from_millis(20);
+            if let Some(ticket) = in_flight.pop_front() {
+                gathering.settled(ticket, now);
+            }
+        }
+        let oldest = [gathering.small.since(), gathering.large.since()].into_iter().flatten().min();
+        assert!(
+            oldest.is_none_or(|since| since > changed_at),
+            "{before} to {after} on {processors} processors"
+        );
+    }
+}
