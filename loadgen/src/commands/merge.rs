@@ -42,7 +42,8 @@ pub fn merge(args: &MergeArgs) -> Result<ExitCode, Failure> {
         runs.extend(saved::read(path).map_err(Failure::Usage)?.into_iter().map(|run| (name.clone(), run)));
     }
     let mut measured = merged(&runs).map_err(Failure::Usage)?;
-    measured.missed = args.output.thresholds.misses(&measured);
+    let of_all = args.output.thresholds.misses(&measured);
+    measured.missed.extend(of_all);
     let of = &runs[0].1["machine"];
     let machine = Machine {
         cpu: field(of, "cpu"),
@@ -135,7 +136,8 @@ fn merged(runs: &[(String, Json)]) -> Result<Measured, String> {
         bytes_received: sum("bytes_received"),
         timeline: timeline(&all, began),
         members: field(first, "members"),
-        truth: truth(&all),
+        truth: truth(runs),
+        missed: runs.iter().flat_map(|(name, run)| misses(name, run)).collect(),
         quiet: operations(&all, "/quiet_senders/write_latency_us").map(|writes| {
             Box::new(Measured {
                 writes: Some(writes),
@@ -211,19 +213,35 @@ fn timeline(runs: &[&Json], began_ms: u64) -> Vec<Tick> {
     seconds.into_values().collect()
 }
 
-/// What the generators have read back, if any has.
-fn truth(runs: &[&Json]) -> Option<Result<Truth, String>> {
-    let mut checked = runs.iter().map(|run| &run["truth"]).filter(|truth| truth.is_object()).peekable();
-    checked.peek()?;
-    Some(checked.try_fold(Truth::default(), |mut sum, own| {
-        if let Some(why) = own["not_checked"].as_str() {
-            return Err(why.replace(char::is_control, " "));
-        }
+/// What one generator has missed, by its own thresholds. The others' figures do not make up for that.
+fn misses(name: &str, run: &Json) -> Vec<String> {
+    let mut misses: Vec<String> = field(run, "missed");
+    if misses.is_empty() && run["nothing_written"] == true {
+        misses.push("not one write was acknowledged".to_owned());
+    }
+    misses.iter().map(|miss| format!("{name}: {miss}").replace(char::is_control, " ")).collect()
+}
+
+/// What the generators have read back, if any has. A loss counts whatever the others did, and "all there" needs them all.
+fn truth(runs: &[(String, Json)]) -> Option<Result<Truth, String>> {
+    runs.iter().find(|(_, run)| run["truth"].is_object())?;
+    let (mut sum, mut unchecked) = (Truth::default(), None);
+    for (name, run) in runs {
+        let own = &run["truth"];
+        let has_written = run["write_latency_us"].is_object();
+        let why = own["not_checked"]
+            .as_str()
+            .or((has_written && !own.is_object()).then_some("it ran without --verify"));
+        unchecked = unchecked.or(why.map(|why| format!("{name}: {why}").replace(char::is_control, " ")));
         let [acknowledged, lost, wrong, unknown, unknown_present] =
             ["acknowledged", "lost", "wrong", "unknown", "unknown_present"].map(|name| field(own, name));
         sum.add(&Truth { acknowledged, lost, wrong, unknown, unknown_present, ..Truth::default() });
-        Ok(sum)
-    }))
+        sum.counted |= own["counted"] == true;
+    }
+    Some(match unchecked.filter(|_| sum.holds()) {
+        Some(why) => Err(format!("only {} acknowledged records were read back; {why}", sum.acknowledged)),
+        None => Ok(sum),
+    })
 }
 
 #[cfg(test)]
@@ -252,6 +270,23 @@ mod tests {
         assert_eq!((both.timeline[1].records, both.truth.unwrap().unwrap().acknowledged), (6_000, 8_000));
         let shifted = merged(&[run(0, 100), run(1_000, 900)]).unwrap();
         assert_eq!(shifted.per_sec(shifted.records()), 4_000.0);
+    }
+
+    #[test]
+    fn the_verdict_covers_every_run() {
+        let with = |pointer: &str, value: Json| {
+            let mut second = run(1, 900);
+            *second.1.pointer_mut(pointer).unwrap() = value;
+            merged(&[run(0, 100), second]).unwrap()
+        };
+        assert_eq!(with("/missed", ["too slow"].into()).missed, ["1.json: too slow"]);
+        assert_eq!(with("/nothing_written", true.into()).missed.len(), 1);
+        let why = with("/truth", Json::Null).truth.unwrap().unwrap_err();
+        assert_eq!(why, "only 4000 acknowledged records were read back; 1.json: it ran without --verify");
+        assert!(with("/truth/counted", true.into()).truth.unwrap().unwrap().counted);
+        let (mut lost, mut unchecked) = (run(0, 100), run(1, 900));
+        (lost.1["truth"]["lost"], unchecked.1["truth"]) = (1.into(), Json::Null);
+        assert!(!merged(&[unchecked, lost]).unwrap().truth.unwrap().unwrap().holds());
     }
 
     #[test]

@@ -177,7 +177,7 @@ impl Step {
             p50_us: latency.value_at_quantile(0.5),
             p99_us,
             p999_us: latency.value_at_quantile(0.999),
-            failed: measured.failed(),
+            failed: measured.failed_requests(),
             connections: plan.connections,
             client_cpu_cores: client,
             server_cpu_cores: servers.reduce(|sum, cores| sum + cores),

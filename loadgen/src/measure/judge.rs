@@ -15,7 +15,7 @@ const FAILED_PERCENT_MAX: f64 = 50.0;
 
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct Thresholds {
-    /// Exit with 1 if the p99 latency of reads or writes is higher. A sweep looks for the highest rate within it [default: none;
+    /// Exit with 1 if the p99 latency of reads, writes or searches is higher. A sweep looks for the highest rate within it [default: none;
     /// in a sweep 10ms, or 1s for events and bulk].
     #[arg(long, value_name = "TIME", value_parser = time, help_heading = "Threshold options")]
     pub p99_max: Option<Duration>,
@@ -46,7 +46,11 @@ impl Thresholds {
         let runs = std::iter::once(("", measured))
             .chain(measured.quiet.as_deref().map(|quiet| ("quiet senders' ", quiet)));
         let latencies = runs.flat_map(|(whose, run)| run.kinds().map(move |kind| (whose, kind)));
-        let latencies = latencies.filter_map(|(whose, (name, operations))| {
+        let searched = measured
+            .searches
+            .iter()
+            .filter_map(|searches| Some(("", ("searches", searches.answered.as_ref()?))));
+        let latencies = latencies.chain(searched).filter_map(|(whose, (name, operations))| {
             let p99_us = operations.latency_us.value_at_quantile(0.99);
             let bound = self.p99_max.filter(|bound| u128::from(p99_us) > bound.as_micros())?;
             let (at_least, p99) =
@@ -72,7 +76,7 @@ impl Thresholds {
 mod tests {
     use super::*;
     use crate::{
-        measure::measured::Tick,
+        measure::measured::{Searches, Tick},
         report::tests::{measured, tick},
     };
 
@@ -112,5 +116,11 @@ mod tests {
         let misses =
             Thresholds { p99_max: Some(Duration::from_micros(1_500)), failed_max: None }.misses(&measured());
         assert_eq!(misses, ["p99 of reads is 2.08 ms, above 1.50 ms (--p99-max)"]);
+        let mut slow = measured().reads.unwrap();
+        slow.latency_us.record_n(3_000_000, 1_000).unwrap();
+        let searches = Some(Searches { answered: Some(slow), failed: 0, empty: 0, first_failure: None });
+        let bounded = Thresholds { p99_max: Some(Duration::from_secs(2)), failed_max: None };
+        let misses = bounded.misses(&Measured { searches, ..measured() });
+        assert!(misses.len() == 1 && misses[0].starts_with("p99 of searches is 3.0"), "{misses:?}");
     }
 }

@@ -365,10 +365,16 @@ impl Measured {
         not_connected(&self.refused)
     }
 
+    /// As [`Measured::failed`], without the attempts to connect.
+    #[must_use]
+    pub fn failed_requests(&self) -> u64 {
+        self.failed() - self.not_connected()
+    }
+
     /// The share of the requests that failed. A failed condition or an absent key is an answer.
     #[must_use]
     pub fn failed_share(&self) -> f64 {
-        let failed = self.failed() - self.not_connected();
+        let failed = self.failed_requests();
         ratio(failed, failed + self.requests() + self.precondition_failed).unwrap_or(0.0)
     }
 
@@ -401,7 +407,7 @@ impl Measured {
     /// Whether a run at a fixed rate has sent under half of its requests.
     #[must_use]
     pub fn misses_its_rate(&self) -> bool {
-        let failed = self.failed() - self.not_sent - self.not_connected();
+        let failed = self.failed_requests() - self.not_sent;
         self.not_sent > self.requests() + self.precondition_failed + failed
     }
 

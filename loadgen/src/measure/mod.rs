@@ -6,5 +6,7 @@ pub mod machine;
 pub mod measured;
 pub mod process;
 pub mod scrape;
+pub mod scratch;
 pub mod server;
+pub mod statistics;
 pub mod storage;

@@ -20,7 +20,7 @@ use std::{
 use serde_json::Value as Json;
 
 use self::relay::Relay;
-use crate::{Failure, note, signals::Signals};
+use crate::{Failure, measure::scratch, note, signals::Signals};
 
 /// How long a node may take to become ready, and to stop.
 const READY_MAX: Duration = Duration::from_secs(60);
@@ -84,6 +84,7 @@ pub fn supervised(program: Option<&Path>, profile: Option<&str>) -> Result<(Node
     let program = program.map_or_else(beside_this, |path| Ok(path.to_owned())).map_err(Failure::Usage)?;
     let nodes = Nodes::new(&program, profile).map_err(Failure::Usage)?;
     stop_on_signal(&nodes).map_err(Failure::Failed)?;
+    scratch::warning().iter().for_each(|warning| note(warning));
     Ok((nodes.clone(), StopAll(nodes)))
 }
 
@@ -396,7 +397,7 @@ impl Drop for Running {
 
 impl Directory {
     fn new() -> io::Result<Self> {
-        let parent = std::env::temp_dir();
+        let parent = scratch::dir();
         let mut number = 0u32;
         loop {
             let path = parent.join(format!("scribe-check-{}-{number}", std::process::id()));

@@ -62,7 +62,11 @@ fn throughput(measured: &Measured, points: &[Tick]) -> Chart {
     plot.level(mean, &format!("mean {}/s", units::short(mean)));
     let mut legend = vec![("c1", "records/s".to_owned())];
     if points.iter().any(|tick| tick.failed > 0) {
-        legend.push(("bad", "requests failed".to_owned()));
+        legend.push(match (measured.failed_requests(), measured.not_connected()) {
+            (_, 0) => ("bad", "requests failed".to_owned()),
+            (0, _) => ("c3", "connects failed".to_owned()),
+            _ => ("bad", "requests or connects failed".to_owned()),
+        });
     }
     for tick in points {
         let (from, to) = (starts(tick), tick.at.as_secs_f64());
@@ -74,7 +78,7 @@ fn throughput(measured: &Measured, points: &[Tick]) -> Chart {
         );
         if tick.failed > 0 {
             text.push_str(&format!(", {} failed", units::count(tick.failed)));
-            plot.bar("bad", (from, to), (0.0, top * 0.02), &text);
+            plot.bar(legend[1].0, (from, to), (0.0, top * 0.02), &text);
         }
         plot.stretch(from, to, &text);
     }

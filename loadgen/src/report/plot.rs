@@ -11,6 +11,8 @@ const WIDTH: f64 = 560.0;
 const RIGHT: f64 = 14.0;
 const TOP: f64 = 12.0;
 const BOTTOM: f64 = 28.0;
+/// The room for a letter on a narrow screen, where texts are larger against the drawing.
+pub const LETTER_WIDTH: f64 = 8.5;
 
 /// A drawing in progress.
 pub struct Plot {
@@ -143,7 +145,7 @@ impl Plot {
         let _ = write!(self.body, r#"<path class="tick {class}" d="M{x:.1} {low:.1}V{high:.1}"/>"#);
         if !text.is_empty() {
             // A text that would leave the drawing stands left of the line.
-            let fits = x + 6.0 * text.chars().count() as f64 + 3.0 < WIDTH;
+            let fits = x + LETTER_WIDTH * text.chars().count() as f64 + 3.0 < WIDTH;
             let (class, x, y) =
                 if fits { ("small", x + 3.0, high + 9.0) } else { ("small end", x - 3.0, high + 9.0) };
             let _ = write!(self.body, r#"<text class="{class}" x="{x:.1}" y="{y:.1}">{text}</text>"#);

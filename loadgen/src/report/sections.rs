@@ -93,8 +93,11 @@ fn cards(out: &mut String, measured: &Measured, machine: &Machine) {
             card("", &units::micros(p99), &format!("{name} p99{at_least}"));
         }
     }
-    let failed = measured.failed();
+    let failed = measured.failed_requests();
     card(if failed > 0 { "bad" } else { "" }, &units::count(failed), "failed requests");
+    if measured.not_connected() > 0 {
+        card("", &units::count(measured.not_connected()), "failed connects");
+    }
     let cores: Option<f64> = measured.servers.iter().map(|server| server.cpu_cores).sum();
     if let Some(cores) = cores.filter(|_| !measured.servers.is_empty()) {
         let name = if measured.servers.len() > 1 { "servers'" } else { "server's" };
@@ -287,4 +290,23 @@ pub fn facts(out: &mut String, title: &str, rows: &[(String, String)]) {
         let _ = write!(out, "<dt>{}<dd>{}", escape(name), escape(value));
     }
     out.push_str("</dl></div>\n");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{measure::measured::NOT_CONNECTED, report::tests::measured};
+
+    /// A flawless rolling restart once showed "458 failed requests" in red.
+    #[test]
+    fn failed_connects_are_no_failed_requests() {
+        let refused = [(format!("{NOT_CONNECTED}connection refused"), 458)].into();
+        let mut page = String::new();
+        cards(&mut page, &Measured { refused, unknown: [].into(), ..measured() }, &Machine::default());
+        assert!(
+            page.contains("<b>0</b><span>failed requests")
+                && page.contains("<b>458</b><span>failed connects")
+        );
+        assert!(!page.contains("card bad"), "{page}");
+    }
 }

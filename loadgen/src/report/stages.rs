@@ -2,18 +2,18 @@
 
 use super::{
     charts::Chart,
-    plot::Plot,
+    plot::{LETTER_WIDTH, Plot},
     scale::{Axis, Scale},
     units,
 };
 use crate::measure::measured::StageTimes;
 
-/// The room for the names of the stages, and that for each letter.
+/// The room for the names of the stages.
 const LEFT_MIN: f64 = 78.0;
-const LETTER_WIDTH: f64 = 7.0;
 const ROW_HEIGHT: f64 = 54.0;
-/// Of a row, what its highest bar takes.
-const BAR_SHARE: f64 = 0.74;
+/// Of a row, what its highest bar takes. The label of p99 stands above that, beside the head of its line.
+const BAR_SHARE: f64 = 0.58;
+const P99_SHARE: f64 = 0.86;
 
 /// One histogram under the other, with p50, p90 and p99 marked; `None` when nothing passed any stage.
 pub fn chart(stages: &[StageTimes]) -> Option<Chart> {
@@ -52,7 +52,7 @@ pub fn chart(stages: &[StageTimes]) -> Option<Chart> {
             // Only the last one is named: near each other they would not be legible.
             let bounds = stage.quantile_bucket(quantile).filter(|_| name == "p99");
             let text = bounds.map_or_else(String::new, |bucket| format!("p99 {}", units::bounded(bucket)));
-            plot.tick(class, at, (floor, floor + 0.86), &text);
+            plot.tick(class, at, (floor, floor + if text.is_empty() { BAR_SHARE } else { P99_SHARE }), &text);
         }
         plot.rule(floor);
         plot.label(floor, &stage.name);

@@ -63,3 +63,24 @@ async fn leaders_are_killed_and_every_node_has_what_was_acknowledged() {
         }
     }
 }
+
+/// Such a check once said "reached".
+#[tokio::test]
+async fn a_check_names_a_dead_member_and_blames_nothing_else() {
+    let trio = Trio::start(&[]);
+    let leader = find_leader(&trio);
+    let (url, dead) = (trio.nodes[leader].url(), &trio.nodes[(leader + 1) % 3]);
+    let name = format!("member {} ({}) was absent", dead.id(), dead.url());
+    dead.kill();
+    wait_until("the leader misses it", || {
+        let status = trio.nodes[leader].status().unwrap_or_default();
+        status["members"].as_array().into_iter().flatten().any(|member| member["healthy"] == false)
+    });
+    let output =
+        loadgen(&["check", "--url", &url, "--events-per-sec", "50", "--duration", "1s", "--json"]).await;
+    let found = document(&output);
+    assert_eq!(
+        (output.status.code(), &found["limit"], &found["evidence"]),
+        (Some(1), &"unknown".into(), &name.into())
+    );
+}

@@ -98,10 +98,10 @@ async fn right_answers_are_enough_for_a_quick_check() {
     let text = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
     assert!(
-        text.contains("right       reads") && text.contains("not yet     on-three            needs cluster"),
+        text.contains("right       reads") && text.contains("skipped     on-three            needs cluster"),
         "{text}"
     );
-    assert!(text.ends_with("1 right, 1 not yet\n"), "{text}");
+    assert!(text.ends_with("1 right, 1 skipped\n"), "{text}");
     let page = fs::read_to_string(page).unwrap();
     assert!(page.contains("reads of what was written before") && page.contains("Latency by percentile"));
     assert_nothing_is_left(dir.path());
@@ -123,6 +123,26 @@ async fn a_target_that_is_missed_fails_the_check() {
     );
     assert!(target["run"]["records"].as_u64() > Some(0), "{target}");
     assert_nothing_is_left(dir.path());
+}
+
+#[tokio::test]
+async fn a_check_begins_with_the_promised_figures() {
+    let (_stub, address) = Stub::start([], "127.0.0.1:0").await;
+    let dir = tempfile::tempdir().unwrap();
+    let node = node(dir.path(), Some(&address.to_string()));
+    let targets = TARGETS
+        .replace(
+            "records_per_sec_min = 1e12",
+            "records_per_sec_min = 1\npromise = { records_per_sec_min = 1e12 }",
+        )
+        .replace("p99_ms_max = 1", "p99_ms_max = 1\npromise = { p50_ms_max = 1 }");
+    let output = output(check_these(&targets, dir.path(), &node, &[])).await;
+    let text = String::from_utf8(output.stdout).unwrap();
+    let words = Vec::from_iter(
+        text.lines().filter_map(|line| line.split(' ').next()).filter(|word| !word.is_empty()),
+    );
+    assert_eq!(words, ["The", "kept", "no", "skipped", "verdict", "reached", "skipped", "0"], "{text}");
+    assert_eq!(output.status.code(), Some(1), "{text}");
 }
 
 #[tokio::test]

@@ -16,6 +16,7 @@ use sha2::{Digest, Sha256};
 
 use crate::{
     engine::workload::events::{self, Shape},
+    measure::scratch,
     report::units,
 };
 
@@ -96,21 +97,27 @@ impl Bare {
             })
         };
         all().map_err(|error: io::Error| {
-            format!("measuring the machine in {} failed: {error}", std::env::temp_dir().display())
+            format!("measuring the machine in {} failed: {error}", scratch::dir().display())
         })
     }
 
     /// How many times longer than on the reference machine such work takes here. Its slowest part decides.
     pub fn slowdown(&self, reference: &Self, uses: Uses) -> f64 {
+        self.slowest_part(reference, uses).1
+    }
+
+    /// That part's name for people, and its slowdown.
+    pub fn slowest_part(&self, reference: &Self, uses: Uses) -> (&'static str, f64) {
         let of = |time: fn(&Self) -> f64| time(self) / time(reference);
         let hash_share = if uses.hashes && !self.hashes_with_avx512 { HASH_SHARE } else { 0.0 };
         let cpu = hash_share * of(|bare| bare.hash_us) + (1.0 - hash_share) * of(|bare| bare.zstd_us);
         let others = [
-            (uses.round_trips, of(|bare| bare.round_trip_us)),
-            (uses.syncs, DISK_SHARE * of(|bare| bare.sync_us)),
-            (uses.bulk_syncs, DISK_SHARE * of(|bare| bare.bulk_sync_us)),
+            (uses.round_trips, ("round trips", of(|bare| bare.round_trip_us))),
+            (uses.syncs, ("syncs", DISK_SHARE * of(|bare| bare.sync_us))),
+            (uses.bulk_syncs, ("1 MiB syncs", DISK_SHARE * of(|bare| bare.bulk_sync_us))),
         ];
-        others.into_iter().filter(|(is_used, _)| *is_used).map(|(_, slowdown)| slowdown).fold(cpu, f64::max)
+        let used = others.into_iter().filter_map(|(is_used, part)| is_used.then_some(part));
+        used.fold(("CPU", cpu), |slowest, part| if part.1 > slowest.1 { part } else { slowest })
     }
 
     /// Each time under its name for people.
@@ -162,7 +169,7 @@ fn on_two_threads(measure: impl Fn() -> io::Result<f64> + Sync) -> io::Result<f6
 }
 
 fn sync_us(bytes: &[u8]) -> io::Result<f64> {
-    let file = tempfile::tempfile()?;
+    let file = tempfile::tempfile_in(scratch::dir())?;
     let write = || file.write_all_at(bytes, 0).and_then(|()| file.sync_data());
     // The first write also allocates.
     write()?;

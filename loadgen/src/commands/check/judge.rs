@@ -18,8 +18,8 @@ pub enum Outcome {
     Judged(Vec<Finding>),
     /// It was tried quickly, and every answer was right.
     Right,
-    /// It cannot be run, for this reason, which is nobody's fault today.
-    NotYet(String),
+    /// It was not run, for this reason.
+    Skipped(String),
     /// It could not be judged, or answers were wrong: as bad as a target that is missed.
     Broken(String),
 }
@@ -38,6 +38,8 @@ pub struct Finding {
     /// How many times slower than the reference the machine was, and by what factor its readings varied.
     pub slowdown: Option<f64>,
     pub spread: f64,
+    /// The bare work that gave the slowdown.
+    pub scaled_by: &'static str,
 }
 
 impl Outcome {
@@ -49,10 +51,11 @@ impl Outcome {
         self.findings().iter().any(Finding::fails)
     }
 
+    /// As JSON has it.
     pub fn verdict(&self) -> &'static str {
         match self {
             Self::Right => "right",
-            Self::NotYet(_) => "not yet",
+            Self::Skipped(_) => "not yet",
             Self::Broken(_) => "broken",
             Self::Judged(_) if self.is_missed() => "missed",
             Self::Judged(findings) if findings.iter().all(|finding| finding.is_judged) => "reached",
@@ -63,12 +66,33 @@ impl Outcome {
 
 impl Finding {
     pub fn new(what: What, measured: f64, bound: f64, then: Option<f64>) -> Self {
-        Self { what, measured, bound, then, kind: what.kind(), is_judged: true, slowdown: None, spread: 1.0 }
+        Self {
+            what,
+            measured,
+            bound,
+            then,
+            kind: what.kind(),
+            is_judged: true,
+            slowdown: None,
+            spread: 1.0,
+            scaled_by: "",
+        }
     }
 
     /// Whether it misses its bound by less than the machine's own speed varied.
     pub fn is_within_spread(&self) -> bool {
         !self.reached() && self.reaches(self.what.slowed(self.bound, self.spread))
+    }
+
+    /// Why a miss does not count, where it does not.
+    pub fn why_not_judged(&self) -> String {
+        match self.is_within_spread() {
+            true => format!(
+                "the difference is within the calibration's own spread of {:.0}%",
+                (self.spread - 1.0) * 100.0
+            ),
+            false => "this machine is slower than the reference".to_owned(),
+        }
     }
 
     /// Whether it fails the check.

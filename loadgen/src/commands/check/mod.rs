@@ -13,6 +13,7 @@ mod bounds;
 mod engine;
 mod growth;
 mod judge;
+mod promises;
 mod reference;
 mod repeats;
 mod search;
@@ -29,6 +30,7 @@ use self::{
     bounds::What,
     growth::Growth,
     judge::Outcome,
+    promises::Promise,
     reference::{Calibration, Reference},
     show::Summary,
     targets::{Kind, Target},
@@ -135,17 +137,30 @@ pub fn check(args: &CheckArgs) -> Result<ExitCode, Failure> {
     let calibration = reference.clone().map(calibrate).transpose().map_err(Failure::Failed)?;
     let mut checks = Checks { args, nodes, ledger: Vec::new(), calibration };
     let mut all: Vec<Checked> = Vec::new();
-    if !args.json {
-        print(&show::heading(checks.calibration.as_ref()))?;
-    }
+    // The promised figures come first, so the other lines wait for them.
+    let has_promises = !args.quick && targets.iter().any(|target| target.promises().next().is_some());
+    let mut waiting = String::new();
+    let mut report_lines = |lines: String| -> Result<(), Failure> {
+        if has_promises {
+            waiting.extend([lines.trim_end(), "\n"]);
+        } else if !args.json {
+            print(&lines)?;
+        }
+        Ok(())
+    };
+    report_lines(show::heading(checks.calibration.as_ref()))?;
     let mut targets = targets.into_iter();
     while let Some(target) = targets.next() {
         let next = targets.clone().find(|target| missing(target, args).is_none());
-        let checked = checks.judge(target, next.is_some_and(|next| !next.fresh)).map_err(Failure::Failed)?;
-        if !args.json {
-            print(&show::lines(&checked))?;
+        if has_promises && !args.json && missing(&target, args).is_none() {
+            note(&format!("measuring {}: {}", target.name, target.what));
         }
+        let checked = checks.judge(target, next.is_some_and(|next| !next.fresh)).map_err(Failure::Failed)?;
+        report_lines(show::lines(&checked))?;
         all.push(checked);
+    }
+    if has_promises && !args.json {
+        print(&(promises::text(&promises::of(&all, args.quick)) + &waiting))?;
     }
     finish(args, &all, reference.as_ref())
 }
@@ -153,17 +168,23 @@ pub fn check(args: &CheckArgs) -> Result<ExitCode, Failure> {
 fn finish(args: &CheckArgs, all: &[Checked], reference: Option<&Reference>) -> Result<ExitCode, Failure> {
     let machine = Machine::this();
     let summary = Summary::of(all);
+    let promises = promises::of(all, args.quick);
+    let in_short = promises::summary(&promises) + &summary.text(args.quick);
     if args.json {
-        print(&show::json(all, &machine, reference).to_string())?;
+        let mut document = show::json(all, &machine, reference);
+        document["promises"] = promises.iter().map(Promise::json).collect();
+        print(&document.to_string())?;
     } else {
-        print(&format!("\n{}", summary.text(args.quick)))?;
+        print(&format!("\n{in_short}"))?;
     }
     if let Some(path) = &args.report {
         let page = Page {
+            summary: promises.iter().map(|promise| (promise.answer(), promise.sentence())).collect(),
+            is_missed: !summary.holds() || promises.iter().any(|promise| promise.is_kept() == Some(false)),
             verdicts: all.iter().flat_map(show::verdicts).collect(),
             compared: all.iter().flat_map(show::compared).collect(),
             runs: all.iter().flat_map(show::runs).collect(),
-            ..Page::empty(format!("Targets: {}", summary.text(args.quick)), &machine)
+            ..Page::empty(format!("Targets: {in_short}"), &machine)
         };
         report::write_page(path, &page.html()).map_err(Failure::Failed)?;
     }
@@ -182,7 +203,7 @@ impl Checks<'_> {
     /// Runs a target between two readings of the bare work, and again until `repeats` has enough.
     fn judge(&mut self, target: Target, keep_node: bool) -> Result<Checked, String> {
         if let Some(why) = missing(&target, self.args) {
-            return Ok(Checked::new(target, Outcome::NotYet(why)));
+            return Ok(Checked::new(target, Outcome::Skipped(why)));
         }
         let mut runs = Vec::new();
         loop {

@@ -12,7 +12,7 @@ use super::{
 /// However unsteady the machine was earlier, that excuses no more than this factor.
 const SPREAD_MAX: f64 = 1.25;
 /// Up to this slowdown a machine is as fast as the reference, whose own readings differ as much.
-const AS_FAST: f64 = 1.1;
+pub const AS_FAST: f64 = 1.1;
 
 /// The machine on which a file's bounds on speed were set.
 #[derive(Clone, Debug, Deserialize)]
@@ -53,6 +53,9 @@ impl Calibration {
         };
         let (slowdown, spread) = self.slowdown_and_spread(uses);
         let [before, after] = [&self.latest(), after].map(|bare| bare.slowdown(&self.reference.bare, uses));
+        let mut parts = self.readings.iter().map(|bare| bare.slowest_part(&self.reference.bare, uses));
+        finding.scaled_by =
+            parts.find(|(_, own)| own.total_cmp(&slowdown).is_eq()).map_or("", |(name, _)| name);
         finding.slowdown = (finding.kind != BoundKind::Count).then_some(slowdown);
         if finding.what.is_timed() {
             finding.spread = spread.max(before.max(after) / slowdown);
@@ -85,6 +88,16 @@ mod tests {
         let reference = Reference { machine: String::new(), bare: REFERENCE };
         Calibration { reference, readings: readings.into() }.apply(&target, &after, &mut finding);
         (finding.bound.round(), finding.is_judged, finding.fails())
+    }
+
+    #[test]
+    fn a_scaled_bound_knows_what_scaled_it() {
+        let target = toml::from_str("name = \"a\"\nwhat = \"b\"\nkind = \"put\"").unwrap();
+        let slow = Bare { sync_us: REFERENCE.sync_us * 40.0, ..REFERENCE };
+        let mut finding = Finding::new(What::RecordsPerSec, 410.0, 9_000.0, None);
+        let reference = Reference { machine: String::new(), bare: REFERENCE };
+        Calibration { reference, readings: vec![slow] }.apply(&target, &slow, &mut finding);
+        assert_eq!((finding.bound.round(), finding.scaled_by), (300.0, "syncs"));
     }
 
     #[test]

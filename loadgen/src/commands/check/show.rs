@@ -11,7 +11,7 @@ use super::{
     beside::BEFORE,
     bounds::BoundKind,
     judge::{Finding, Outcome},
-    reference::{Calibration, Reference},
+    reference::{AS_FAST, Calibration, Reference},
     repeats::is_in_doubt,
     targets::Kind,
 };
@@ -26,15 +26,15 @@ const INDENT: &str = "            ";
 /// Over the lines of [`lines`]: the reference machine and this one's bare work, if bounds are scaled, and the columns.
 pub fn heading(calibration: Option<&Calibration>) -> String {
     let columns = format!(
-        "{:<12}{:<20}{:<24}{:<16}{:>8}   {:<16}{}",
+        "{:<12}{:<20}{:<24}{:<16}{:>8}   {:<29}{}",
         "verdict", "target", "measured", "bound", "margin", "kind", "goal"
     );
     let Some(calibration) = calibration else { return columns };
     let (reference, bare) = (&calibration.reference, calibration.latest());
     format!(
         "this machine:      {}\nreference machine: {} ({})\n\nCount targets apply on every machine. Speed targets are \
-         scaled by a calibration run: at ×2.00, half the reference\nmachine's rate passes. Promise targets are \
-         absolute, but a miss does not count on a slower machine.\n\n{columns}",
+         scaled to this machine: at \"×2.00 by syncs\", half the reference\nmachine's rate passes, because syncs are slower \
+         here. A scaled target tells a slow build from a slow machine, and no more.\n\n{columns}",
         bare.text(),
         reference.bare.text(),
         reference.machine
@@ -50,20 +50,17 @@ pub fn why_again(findings: &[Finding]) -> String {
     Vec::from_iter(each).join(", ")
 }
 
-/// A bound's kind, with what the bare work says about it.
+/// A bound's kind, with what it was scaled by.
 fn kind(finding: &Finding) -> String {
     let name = finding.kind.name();
-    finding.slowdown.map_or_else(|| name.to_owned(), |slowdown| format!("{name} ×{slowdown:.2}"))
+    finding
+        .slowdown
+        .map_or_else(|| name.to_owned(), |slowdown| format!("{name} ×{slowdown:.2} by {}", finding.scaled_by))
 }
 
-fn why_not_judged(outcome: &Outcome) -> String {
-    match outcome.findings().iter().find(|finding| finding.is_within_spread()) {
-        Some(finding) => format!(
-            "the difference is within the calibration's own spread of {:.0}%",
-            (finding.spread - 1.0) * 100.0
-        ),
-        None => "this machine is slower than the reference".to_owned(),
-    }
+/// The findings but for the promises, which have a table of their own.
+fn bounds(findings: &[Finding]) -> impl Iterator<Item = &Finding> {
+    findings.iter().filter(|finding| finding.kind != BoundKind::Promise)
 }
 
 /// A target's lines: one for each bound, or one that says why there is none. Under them is what a load did to the node,
@@ -75,7 +72,7 @@ pub fn lines(checked: &Checked) -> String {
         let _ = writeln!(out, "{verdict:<12}{name:<20}{text}");
     };
     match &checked.outcome {
-        Outcome::NotYet(why) => plain("not yet", why),
+        Outcome::Skipped(why) => plain("skipped", why),
         Outcome::Broken(why) => plain("BROKEN", why),
         Outcome::Right if checked.target.kind == Kind::Search => {
             plain("right", "every search result matches a plain scan")
@@ -89,7 +86,7 @@ pub fn lines(checked: &Checked) -> String {
             plain("right", &format!("{}{kept}", counted(report::units::count(records), "record")));
         }
         Outcome::Judged(findings) => {
-            for (n, finding) in findings.iter().enumerate() {
+            for (n, finding) in bounds(findings).enumerate() {
                 let name = if n == 0 { name } else { "" };
                 let then = finding.then.map_or_else(String::new, |then| {
                     let value = finding.what.bound(then);
@@ -100,7 +97,7 @@ pub fn lines(checked: &Checked) -> String {
                     }
                 });
                 let line = format!(
-                    "{:<12}{name:<20}{:<24}{:<16}{:>8}   {:<16}{then}",
+                    "{:<12}{name:<20}{:<24}{:<16}{:>8}   {:<29}{then}",
                     if finding.fails() { "MISSED" } else { finding.verdict() },
                     finding.what.shown(finding.measured),
                     finding.what.bound(finding.bound),
@@ -109,8 +106,8 @@ pub fn lines(checked: &Checked) -> String {
                 );
                 let _ = writeln!(out, "{}", line.trim_end());
             }
-            if findings.iter().any(|finding| !finding.is_judged) {
-                let _ = writeln!(out, "{INDENT}{}", why_not_judged(&checked.outcome));
+            if let Some(finding) = bounds(findings).find(|finding| !finding.is_judged) {
+                let _ = writeln!(out, "{INDENT}{}", finding.why_not_judged());
             }
             let storage = checked.measured.as_ref().and_then(|measured| measured.servers.first()?.storage);
             if let Some(conversion) = storage.and_then(|storage| storage.conversion()) {
@@ -176,7 +173,7 @@ impl Summary {
                 }
                 Outcome::Judged(_) => &mut summary.not_judged,
                 Outcome::Broken(_) => &mut summary.broken,
-                Outcome::NotYet(_) => &mut summary.not_yet,
+                Outcome::Skipped(_) => &mut summary.not_yet,
             } += 1;
             let Outcome::Judged(findings) = &checked.outcome else { continue };
             for reached in findings.iter().filter_map(Finding::reaches_goal) {
@@ -196,7 +193,7 @@ impl Summary {
         let Self { good, missed, broken, not_yet, not_judged, goals, goals_reached } = self;
         let mut parts = vec![format!("{good} {}", if quick { "right" } else { "reached" })];
         for (count, name) in
-            [(missed, "missed"), (broken, "broken"), (not_judged, "not judged"), (not_yet, "not yet")]
+            [(missed, "missed"), (broken, "broken"), (not_judged, "not judged"), (not_yet, "skipped")]
         {
             if count > 0 {
                 parts.push(format!("{count} {name}"));
@@ -230,11 +227,8 @@ fn target(checked: &Checked, machine: &Machine) -> Json {
     put("name", checked.target.name.clone().into());
     put("what", checked.target.what.clone().into());
     let why = match &checked.outcome {
-        Outcome::NotYet(why) | Outcome::Broken(why) => Some(why.clone()),
-        outcome if outcome.findings().iter().any(|finding| !finding.is_judged) => {
-            Some(why_not_judged(outcome))
-        }
-        _ => None,
+        Outcome::Skipped(why) | Outcome::Broken(why) => Some(why.clone()),
+        outcome => outcome.findings().iter().find(|finding| !finding.is_judged).map(Finding::why_not_judged),
     };
     put("verdict", checked.outcome.verdict().into());
     put("why", why.into());
@@ -244,6 +238,7 @@ fn target(checked: &Checked, machine: &Machine) -> Json {
             "measured": finding.measured, bound: finding.bound, "reached": finding.reached(),
             "margin": finding.margin(finding.bound), "and_then": finding.then,
             "goal_reached": finding.reaches_goal(), "kind": finding.kind.name(), "judged": finding.is_judged,
+            "scaled_by": finding.slowdown.map(|_| finding.scaled_by),
             "slowdown": finding.slowdown, "spread": finding.spread - 1.0, "within_spread": finding.is_within_spread(),
         });
         put(&format!("{}{name}", if finding.kind == BoundKind::Promise { "promised_" } else { "" }), value);
@@ -274,10 +269,9 @@ pub fn verdicts(checked: &Checked) -> Vec<Verdict> {
     };
     match &checked.outcome {
         Outcome::Right => vec![plain("good", "right", "")],
-        Outcome::NotYet(why) => vec![plain("idle", "not yet", why)],
+        Outcome::Skipped(why) => vec![plain("idle", "skipped", why)],
         Outcome::Broken(why) => vec![plain("bad", "broken", why)],
-        Outcome::Judged(findings) => findings
-            .iter()
+        Outcome::Judged(findings) => bounds(findings)
             .map(|finding| Verdict {
                 bound: finding.what.bound(finding.bound)
                     + &finding
@@ -288,7 +282,8 @@ pub fn verdicts(checked: &Checked) -> Vec<Verdict> {
                 ..plain(
                     if finding.fails() {
                         "bad"
-                    } else if finding.is_judged {
+                    } else if finding.is_judged && finding.slowdown.is_none_or(|slowdown| slowdown <= AS_FAST)
+                    {
                         "good"
                     } else {
                         "idle"
@@ -324,7 +319,7 @@ mod tests {
                 "put-64",
                 Outcome::Judged(vec![rate(52_000.0, 50_000.0, Some(51_000.0)), p99(12.5, 10.0)]),
             ),
-            checked("bulk-on-3", Outcome::NotYet("needs cluster".to_owned())),
+            checked("bulk-on-3", Outcome::Skipped("needs cluster".to_owned())),
             checked("put-1", Outcome::Broken("3 requests failed".to_owned())),
             checked("get-64", Outcome::Right),
         ]
@@ -335,11 +330,11 @@ mod tests {
         let mut text = format!("{}\n", heading(None));
         text.extend(all().iter().map(lines));
         let expected = "\
-verdict     target              measured                bound             margin   kind            goal
-reached     bulk                812,345 records/s       ≥ 600,000           +35%   speed           ≥ 1,000,000 -19%
-reached     put-64              52,000 records/s        ≥ 50,000             +4%   speed           ≥ 51,000 reached
+verdict     target              measured                bound             margin   kind                         goal
+reached     bulk                812,345 records/s       ≥ 600,000           +35%   speed                        ≥ 1,000,000 -19%
+reached     put-64              52,000 records/s        ≥ 50,000             +4%   speed                        ≥ 51,000 reached
 MISSED                          p99 12.5 ms             < 10.0 ms           -25%   speed
-not yet     bulk-on-3           needs cluster
+skipped     bulk-on-3           needs cluster
 BROKEN      put-1               3 requests failed
 right       get-64              6,000 records, all read back
 ";
@@ -353,7 +348,7 @@ right       get-64              6,000 records, all read back
             summary,
             Summary { good: 2, missed: 1, broken: 1, not_yet: 1, not_judged: 0, goals: 2, goals_reached: 1 }
         );
-        assert_eq!(summary.text(false), "2 reached, 1 missed, 1 broken, 1 not yet; 1 of 2 goals");
+        assert_eq!(summary.text(false), "2 reached, 1 missed, 1 broken, 1 skipped; 1 of 2 goals");
         assert!(!summary.holds());
         assert!(Summary { good: 1, not_yet: 7, ..Summary::default() }.holds());
         assert!(!Summary { broken: 1, ..Summary::default() }.holds());

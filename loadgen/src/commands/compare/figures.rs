@@ -3,7 +3,13 @@
 use serde_json::Value as Json;
 
 use self::Better::{Higher, Lower, Neither};
-use crate::{commands::tune::gain::spread, measure::measured::NOT_CONNECTED, report::units};
+use crate::{
+    measure::{
+        measured::NOT_CONNECTED,
+        statistics::{is_above, spread},
+    },
+    report::units,
+};
 
 /// Which way a figure is better. `--worse-max` does not judge one that has no such way, or that one request can move.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -139,10 +145,20 @@ impl Row {
         Some(b?[0] / a?[0] - 1.0).filter(|change| change.is_finite())
     }
 
-    /// Whether the ranges of the sides overlap; unknown for two single runs.
-    pub fn is_within_spread(&self) -> Option<bool> {
-        let [Some([_, a_least, a_most]), Some([_, b_least, b_most])] = self.spreads() else { return None };
-        self.values.iter().any(|values| values.len() > 1).then_some(a_least <= b_most && b_least <= a_most)
+    /// Whether noise explains the difference; unknown for two single runs. Sides whose ranges overlap still differ if there are
+    /// enough runs to rank, and the ranks show a difference of half of `percent` at least.
+    pub fn is_within_spread(&self, percent: f64) -> Option<bool> {
+        let [Some([a_median, a_least, a_most]), Some([b_median, b_least, b_most])] = self.spreads() else {
+            return None;
+        };
+        let [a, b] = &self.values;
+        let shifted = |share: f64| Vec::from_iter(a.iter().map(|value| value * (1.0 + share)));
+        let is_apart = match b_median > a_median {
+            true => is_above(b, &shifted(percent / 200.0)),
+            false => is_above(&shifted(-percent / 200.0), b),
+        };
+        (a.len() > 1 || b.len() > 1)
+            .then_some(a_least <= b_most && b_least <= a_most && is_apart != Some(true))
     }
 
     /// Says how B is worse by more than so many percent, if it is. A figure that B lacks is worse.
@@ -161,7 +177,7 @@ impl Row {
         })
     }
 
-    pub fn cells(&self) -> Vec<String> {
+    pub fn cells(&self, percent: f64) -> Vec<String> {
         let [a, b] = [0, 1].map(|side| match self.spreads()[side].map(|spread| spread.map(self.shown)) {
             None => "-".to_owned(),
             Some([median, ..]) if self.values[side].len() == 1 => median,
@@ -169,7 +185,7 @@ impl Row {
         });
         let change =
             self.change().map(|share| format!("{:+}%", (share * 100.0).round() as i64)).unwrap_or_default();
-        let within = (self.is_within_spread() == Some(true) && self.change().is_some())
+        let within = (self.is_within_spread(percent) == Some(true) && self.change().is_some())
             .then(|| "within the spread".to_owned());
         [self.name.replace(char::is_control, " "), a, b, change].into_iter().chain(within).collect()
     }
@@ -180,6 +196,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::measure::statistics::tests::{percent_of, simulated};
 
     fn row(figure: &str, a: &[f64], b: &[f64]) -> Row {
         let run = |value: &f64| match figure {
@@ -200,9 +217,41 @@ mod tests {
 
     #[test]
     fn a_difference_is_within_the_spread_where_the_ranges_overlap() {
-        let within = |b: &[f64]| row("rate", &[90.0, 100.0, 130.0], b).is_within_spread();
+        let within = |b: &[f64]| row("rate", &[90.0, 100.0, 130.0], b).is_within_spread(0.0);
         assert_eq!([within(&[60.0, 70.0, 95.0]), within(&[50.0, 60.0])], [Some(true), Some(false)]);
-        assert_eq!(row("rate", &[1.0], &[1.0]).is_within_spread(), None);
+        assert_eq!(row("rate", &[1.0], &[1.0]).is_within_spread(0.0), None);
+    }
+
+    /// With one disturbed run of the good node, a loss of 68 % once passed `--worse-max 30`.
+    #[test]
+    fn ten_runs_find_half_the_speed_beside_a_disturbed_run_and_seldom_fail_an_equal_node() {
+        // Runs a side, the candidate's speed, the noise, disturbed runs of the good node, and the percentage of failed jobs.
+        for (runs, speed, noise, disturbed, failed) in [
+            (10, 0.5, 0.1, 1, 99.9..101.0),
+            (10, 0.5, 0.1, 2, 98.0..101.0),
+            (10, 0.5, 0.2, 1, 97.0..101.0),
+            (10, 1.0, 0.1, 1, 0.0..0.01),
+            (10, 1.0, 0.3, 0, 0.0..0.5),
+            (10, 1.0, 1.0, 0, 0.0..2.0),
+            (5, 1.0, 0.3, 0, 0.0..1.0),
+            // What fewer runs can miss.
+            (5, 0.5, 0.1, 1, 0.0..0.01),
+        ] {
+            for figure in ["rate", "p99"] {
+                let percent = percent_of(|rng| {
+                    let sides =
+                        [simulated(rng, runs, 1.0, noise, disturbed), simulated(rng, runs, speed, noise, 0)];
+                    let of = |rate: f64| if figure == "rate" { rate } else { rate.recip() };
+                    let values = sides.map(|rates| rates.into_iter().map(of).collect::<Vec<_>>());
+                    let row = Row { values, ..row(figure, &[1.0], &[]) };
+                    row.worse_than(30.0).is_some() && row.is_within_spread(30.0) == Some(false)
+                });
+                assert!(
+                    failed.contains(&percent),
+                    "{figure}, {runs} runs, {speed}, {noise}, {disturbed}: {percent}%"
+                );
+            }
+        }
     }
 
     #[test]

@@ -13,7 +13,7 @@ use crate::{
     Failure,
     args::text::percent,
     commands::saved::{self, WORKLOAD},
-    measure::measured::MemberSettings,
+    measure::{measured::MemberSettings, statistics::RANKED_RUNS_MIN},
     print,
     report::Grid,
 };
@@ -28,7 +28,7 @@ pub struct CompareArgs {
     #[arg(value_name = "B.json")]
     b: PathBuf,
     /// Exit with 1 if a rate, p50, p99, cost per record or the number of failures is worse in B by more than this percentage,
-    /// and beyond the spread of the runs.
+    /// and beyond the spread of the runs. Use ten runs a side: with fewer, one disturbed run can hide any regression.
     #[arg(long, value_name = "PERCENT", value_parser = percent)]
     worse_max: Option<f64>,
     /// Print one line of JSON.
@@ -148,8 +148,9 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, Failure> {
             "--worse-max needs the same workload on both sides, but {name} is {a} and {b}"
         )));
     }
+    let (percent, is_ranked) = (args.worse_max.unwrap_or(0.0), a.len().min(b.len()) >= RANKED_RUNS_MIN);
     let worse = |is_within| {
-        let rows = rows.iter().filter(|row| (row.is_within_spread() == Some(true)) == is_within);
+        let rows = rows.iter().filter(|row| (row.is_within_spread(percent) == Some(true)) == is_within);
         Vec::from_iter(rows.filter_map(|row| row.worse_than(args.worse_max?)))
     };
     let (mut missed, doubtful) = (worse(false), worse(true));
@@ -160,14 +161,15 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, Failure> {
             let [a, b] = row.spreads().map(|spread| spread.map(|[median, ..]| median));
             json!({
                 "name": row.name, "a": a, "b": b, "change": row.change(), "a_runs": row.values[0], "b_runs": row.values[1],
-                "within_spread": row.is_within_spread(),
+                "within_spread": row.is_within_spread(percent),
             })
         });
         let list = |differences: &Differences| -> Json {
             differences.iter().map(|(name, a, b)| json!({"name": name, "a": a, "b": b})).collect()
         };
         let document = json!({
-            "command": "compare", "missed": missed, "worse_within_spread": doubtful, "figures": figures.collect::<Json>(),
+            "command": "compare", "test": if is_ranked { "ranks" } else { "ranges" },
+            "missed": missed, "worse_within_spread": doubtful, "figures": figures.collect::<Json>(),
             "same_workload": workload.is_empty(), "workload_differences": list(&workload), "setup_differences": list(&setup),
         });
         return print(&document.to_string()).map(|()| code);
@@ -177,9 +179,15 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, Failure> {
     text.extend(
         doubtful.iter().map(|miss| format!("warning  {}, but within the spread: add runs\n", plain(miss))),
     );
+    if args.worse_max.is_some() && !is_ranked {
+        text += &format!(
+            "warning  with fewer than {RANKED_RUNS_MIN} runs a side, one disturbed run can hide any regression: add runs\n"
+        );
+    }
     let head =
         ["figure", &args.a.to_string_lossy(), &args.b.to_string_lossy(), "change", ""].map(plain).into();
-    text += &Grid { title: String::new(), head, rows: rows.iter().map(Row::cells).collect() }.text("");
+    text += &Grid { title: String::new(), head, rows: rows.iter().map(|row| row.cells(percent)).collect() }
+        .text("");
     let list = |differences: &Differences| {
         let value = |value: &Json| if value.is_null() { "not set".to_owned() } else { value.to_string() };
         let lines = differences

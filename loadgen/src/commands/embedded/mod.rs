@@ -150,9 +150,12 @@ impl Plan {
 pub fn run(plan: &Plan, observer: &mut dyn Observer) -> Result<Measured, String> {
     // Not the ledger's own temporary directory: that one cannot be opened again.
     let temp = match plan.dir {
-        None => {
-            Some(tempfile::Builder::new().prefix("scribe-loadgen-").tempdir().map_err(|e| e.to_string())?)
-        }
+        None => Some(
+            tempfile::Builder::new()
+                .prefix("scribe-loadgen-")
+                .tempdir_in(crate::measure::scratch::dir())
+                .map_err(|e| e.to_string())?,
+        ),
         Some(_) => None,
     };
     let dir = plan.dir.as_deref().or(temp.as_ref().map(tempfile::TempDir::path)).unwrap_or(".".as_ref());

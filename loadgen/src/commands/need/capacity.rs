@@ -12,7 +12,7 @@ use super::{
     DURATION_DEFAULT, Need, NeedArgs,
     footprint::Footprint,
     limit::{self, Limit, Offer, Part},
-    members::{Members, NodeLoad},
+    members::{Members, NodeLoad, absence},
     offer,
     verdict::{Capacity, Step, Verdict},
 };
@@ -92,7 +92,8 @@ impl Search<'_> {
         if let Some(backlog) =
             verdict.loads.iter().find_map(NodeLoad::backlog).filter(|_| verdict.miss.is_none())
         {
-            let offer = Offer::of(&self.task.plan, &verdict.measured, self.p99_max, false);
+            let offer = Offer::of(&self.task.plan, &verdict.measured, self.p99_max, false)
+                .lacking(None, verdict.unread.len());
             (verdict.miss, verdict.limit) = (Some(backlog), Some(limit::name(&offer, &verdict.loads)));
         }
         // Just above the capacity, the limit may not show.
@@ -127,6 +128,9 @@ pub fn find(
     p99_max: Duration,
     stream: &str,
 ) -> Result<Verdict, Failure> {
+    if let Some(absence) = absence(&members.absent(&members.read())) {
+        return Err(Failure::Failed(format!("{absence}, so nothing was sent: see `scribe health`")));
+    }
     let (bytes_max, began) = (announce(args, members, stream)? as f64, Instant::now());
     let footprint = Footprint::begin(&task.plan, members);
     let mut search =

@@ -86,6 +86,11 @@ pub struct Offer {
     /// The most frequent failure of any kind.
     failure: String,
     is_rate_limited: bool,
+    /// Searches failed or exceeded the bound, and the writes did neither.
+    are_only_searches_slow: bool,
+    /// Which voters were absent, and how many members gave no metrics.
+    absence: Option<String>,
+    unread: usize,
 }
 
 impl Offer {
@@ -95,7 +100,17 @@ impl Offer {
         let syncs =
             measured.servers.iter().flat_map(|server| &server.stages).filter(|stage| stage.name == WAL_SYNC);
         let refusal = measured.refused.iter().max_by_key(|(_, count)| **count);
+        let are_searches_slow = measured.searches.as_ref().is_some_and(|searches| {
+            let p99_us =
+                searches.answered.as_ref().map_or(0, |answered| answered.latency_us.value_at_quantile(0.99));
+            searches.failed > 0 || u128::from(p99_us) > p99_max.as_micros()
+        });
         Self {
+            are_only_searches_slow: are_searches_slow
+                && measured.failed() == 0
+                && measured.latency_at(0.99) <= p99_max,
+            absence: None,
+            unread: 0,
             p99_max: p99_max.as_secs_f64(),
             cpu_busy: measured.client_cpu_cores.unwrap_or(0.0) / plan.threads as f64,
             late: late_us.unwrap_or(0.0) / 1e6,
@@ -110,6 +125,11 @@ impl Offer {
             refusal: refusal.map(|(kind, _)| kind.clone()).unwrap_or_default(),
         }
     }
+
+    /// The same, where members were absent or gave no metrics.
+    pub fn lacking(self, absence: Option<String>, unread: usize) -> Self {
+        Self { absence, unread, ..self }
+    }
 }
 
 fn limit(part: Part, evidence: String, advice: &'static str) -> Option<Limit> {
@@ -117,12 +137,16 @@ fn limit(part: Part, evidence: String, advice: &'static str) -> Option<Limit> {
 }
 
 pub fn name(offer: &Offer, nodes: &[NodeLoad]) -> Limit {
-    let found = by_archive(nodes)
+    let found = by_absence(offer)
+        .or_else(|| by_archive(nodes))
         .or_else(|| by_refusal(offer))
         .or_else(|| by_leaders_log(nodes))
+        .or_else(|| by_searches(offer, nodes))
         .or_else(|| by_busy_part(offer, nodes))
         .or_else(|| by_incident(offer, nodes))
-        .or_else(|| by_time(offer, nodes));
+        .or_else(|| {
+            by_time(offer, nodes).map(|found| instead_of_link(&found, offer, nodes).unwrap_or(found))
+        });
     found.unwrap_or_else(|| Limit {
         part: Part::Unknown,
         evidence: if nodes.is_empty() {
@@ -133,6 +157,38 @@ pub fn name(offer: &Offer, nodes: &[NodeLoad]) -> Limit {
         .to_owned(),
         advice: "run `scribe health`, and set --url to the members' addresses instead of a load balancer",
     })
+}
+
+/// Whatever else the metrics show may follow from an absence.
+fn by_absence(offer: &Offer) -> Option<Limit> {
+    limit(
+        Part::Unknown,
+        offer.absence.clone()?,
+        "run `scribe health`, bring every member back, and check again",
+    )
+}
+
+/// The members' metrics time only writes, so they cannot explain a search.
+fn by_searches(offer: &Offer, nodes: &[NodeLoad]) -> Option<Limit> {
+    let evidence = "the writes kept their bounds, but the searches did not".to_owned();
+    limit(Part::Unknown, evidence, "narrow --query, lower --query-rate, or give the node more cores")
+        .filter(|_| offer.are_only_searches_slow && nodes.iter().all(|node| node.backlog().is_none()))
+}
+
+/// No metric measures a link: it is blamed for the time that nothing else explains. A node that waits for a core loses such time,
+/// too, and so may a member without metrics.
+fn instead_of_link(found: &Limit, offer: &Offer, nodes: &[NodeLoad]) -> Option<Limit> {
+    let time = Some(&found.evidence).filter(|_| found.part == Part::Link)?;
+    if let Some(node) = nodes.iter().find(|node| !node.is_learner && node.machine_busy >= MACHINE_FULL) {
+        let (name, percent, cores) = (node.name(), node.machine_busy * 100.0, node.cpu_cores);
+        let evidence = format!(
+            "the machine of {name} was {percent:.0}% busy, and the node got {cores:.1} cores of it; {time}"
+        );
+        return limit(Part::Cpu, evidence, "keep other work off the members' machines, and check again");
+    }
+    let evidence = format!("{time}; but {} gave no metrics", counted(offer.unread, "member"));
+    limit(Part::Unknown, evidence, "run the check where every member's metrics can be read")
+        .filter(|_| offer.unread > 0)
 }
 
 /// An archive that falls behind takes less than the node has acknowledged, so no other limit is lower.
@@ -402,6 +458,30 @@ mod tests {
         });
         assert_eq!(far_with_slow_syncs, Part::Link);
         assert_eq!(name(&Offer::default(), &[]).part, Part::Unknown);
+    }
+
+    #[test]
+    fn no_link_is_blamed_for_what_was_not_seen_or_has_another_cause() {
+        type Change = fn(&mut Offer, &mut [NodeLoad]);
+        let slow: [Change; 2] = [
+            |offer, _| (offer.latency, offer.service) = (0.2, 0.2),
+            |offer, nodes| take(offer, &mut nodes[0], [6.0, 3.0, 4.0]),
+        ];
+        let causes: [(Change, Part); 5] = [
+            (|_, _| {}, Part::Link),
+            (|offer, _| offer.absence = Some("member 2 was absent".to_owned()), Part::Unknown),
+            (|offer, _| offer.unread = 1, Part::Unknown),
+            (|offer, _| offer.are_only_searches_slow = true, Part::Unknown),
+            (|_, nodes| nodes[1].machine_busy = 1.0, Part::Cpu),
+        ];
+        for slow in slow {
+            for (cause, expected) in causes {
+                assert_eq!(
+                    part(|offer, nodes| [slow, cause].iter().for_each(|change| change(offer, nodes))),
+                    expected
+                );
+            }
+        }
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! The members of a running cluster, and what their metrics say about a stretch of time.
 
 use std::{
+    collections::BTreeSet,
     sync::{
         atomic::{AtomicBool, Ordering::Relaxed},
         mpsc::{Receiver, RecvTimeoutError::Timeout},
@@ -50,6 +51,15 @@ pub struct Members {
 }
 
 pub struct Reading(Instant, Scrape);
+
+/// What the members' metrics have shown during a load.
+#[derive(Default)]
+pub struct Watched {
+    /// The members that answered before the load and at its end.
+    pub loads: Vec<NodeLoad>,
+    /// See [`Members::absent`]: the voters that were so at any reading.
+    pub absent: BTreeSet<String>,
+}
 
 /// What the cluster has sealed and archived: records, and their bytes.
 #[derive(Clone, Copy, Debug)]
@@ -120,7 +130,12 @@ impl Members {
         });
         let mut members: Vec<Member> = Vec::new();
         for member in given.chain(named) {
-            if member.id.is_none() || members.iter().all(|known| known.id != member.id) {
+            // A given server that does not answer is known by its address.
+            if let Some(silent) =
+                members.iter_mut().find(|known| known.id.is_none() && known.url == member.url)
+            {
+                (silent.id, silent.is_learner) = (member.id, member.is_learner);
+            } else if member.id.is_none() || members.iter().all(|known| known.id != member.id) {
                 members.push(member);
             }
         }
@@ -179,22 +194,28 @@ impl Members {
     }
 
     /// Reads the metrics now and then for the `duration` of a load, or until it `has_ended`, and then once more while it still lasts.
-    /// Gives the members that answered `before` and that last time.
     pub fn watch(
         &self,
         before: Vec<Option<Reading>>,
         duration: Duration,
         has_ended: &Receiver<()>,
-    ) -> Vec<NodeLoad> {
+    ) -> Watched {
+        let mut absent = self.absent(&before);
         let (end, interval) = (Instant::now() + duration, (duration / READINGS).max(INTERVAL_MIN));
         let mut series = Vec::from_iter(self.all.iter().map(|_| Vec::new()));
         let left = || end.saturating_duration_since(Instant::now());
         while has_ended.recv_timeout(interval.min(left())) == Err(Timeout) && !left().is_zero() {
-            for (series, reading) in series.iter_mut().zip(self.read_within(left().min(ANSWER_TIME_MAX))) {
+            let readings = self.read_within(left().min(ANSWER_TIME_MAX));
+            // The last reading of a load may have too little time for an answer.
+            if !left().is_zero() {
+                absent.extend(self.absent(&readings));
+            }
+            for (series, reading) in series.iter_mut().zip(readings) {
                 series.extend(reading.map(|Reading(_, scrape)| scrape));
             }
         }
         let after = self.read();
+        absent.extend(self.absent(&after));
         let readings = self
             .all
             .iter()
@@ -210,7 +231,22 @@ impl Members {
                     .filter_map(|scrape| scrape.value("scribe_members_lag_seconds", Some(("member", &id))));
                 Some(NodeLoad { lag_secs: lags.fold(0.0, f64::max), backlogs, ..load })
             };
-        readings.filter_map(load).collect()
+        Watched { loads: readings.filter_map(load).collect(), absent }
+    }
+
+    /// The voters that gave no metrics, and that no other member finds healthy. A firewall in front of one is no absence.
+    pub fn absent(&self, readings: &[Option<Reading>]) -> BTreeSet<String> {
+        let silent =
+            self.all.iter().zip(readings).filter(|(member, own)| own.is_none() && !member.is_learner);
+        let absent = silent.filter_map(|(member, _)| {
+            let (id, mut others) = (member.id?.to_string(), readings.iter().flatten().peekable());
+            others.peek()?;
+            let is_healthy = |Reading(_, scrape): &Reading| {
+                scrape.value("scribe_members_healthy", Some(("member", &id))) == Some(1.0)
+            };
+            (!others.any(is_healthy)).then(|| format!("member {id} ({})", member.url))
+        });
+        absent.collect()
     }
 
     /// A warning for each member that is not among the loads.
@@ -222,7 +258,7 @@ impl Members {
                 "the node must be reachable and must not restart, and an API key needs the grant monitor"
             }
         };
-        unread.map(|member| format!("warning: no metrics from {}: {why}", member.url)).collect()
+        unread.map(|member| format!("no metrics from {}: {why}", member.url)).collect()
     }
 }
 
@@ -338,6 +374,13 @@ impl NodeLoad {
     }
 }
 
+/// Names the absent members, if there are any.
+pub fn absence(absent: &BTreeSet<String>) -> Option<String> {
+    let (names, verb) =
+        (Vec::from_iter(absent.iter().map(String::as_str)), if absent.len() > 1 { "were" } else { "was" });
+    (!names.is_empty()).then(|| format!("{} {verb} absent", names.join(" and ")))
+}
+
 /// What a rate and a latency do not show: each member that fell behind, and a change of leader.
 pub fn warnings(loads: &[NodeLoad]) -> Vec<String> {
     let behind = loads.iter().filter_map(NodeLoad::backlog);
@@ -365,6 +408,26 @@ pub fn warnings(loads: &[NodeLoad]) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_silent_voter_is_absent_unless_another_member_finds_it_healthy() {
+        let member = |id| Member {
+            id: Some(id),
+            url: format!("http://db{id}"),
+            is_learner: id == 3,
+            takes_load: id == 1,
+        };
+        let members =
+            Members { all: [1, 2, 3].map(member).into(), free_bytes: None, is_rate_limited: false.into() };
+        let absent = |metrics: Option<&str>| {
+            let first = metrics.map(|text| Reading(Instant::now(), Scrape::parse(text)));
+            absence(&members.absent(&[first, None, None]))
+        };
+        for metrics in ["scribe_members_healthy{member=\"2\"} 0\n", ""] {
+            assert_eq!(absent(Some(metrics)).unwrap(), "member 2 (http://db2) was absent");
+        }
+        assert_eq!((absent(Some("scribe_members_healthy{member=\"2\"} 1\n")), absent(None)), (None, None));
+    }
 
     #[test]
     fn each_member_that_falls_behind_is_named_and_so_is_a_change_of_leader() {

@@ -19,7 +19,7 @@ use types::plural::counted;
 use self::{
     footprint::Footprint,
     limit::Offer,
-    members::{Members, NodeLoad},
+    members::{Members, NodeLoad, Watched},
     verdict::Verdict,
 };
 use crate::{
@@ -216,7 +216,6 @@ pub fn check(args: &NeedArgs, as_json: bool, page: Option<&Path>) -> Result<Exit
         crate::show(page, as_json, &verdict.measured)?;
         return Err(interrupted);
     }
-    members.unread(&verdict.loads).iter().for_each(|warning| note(warning));
     verdict.measured.missed = verdict.miss.iter().cloned().collect();
     print(&if as_json { verdict.json().to_string() } else { verdict.text() })?;
     if let Some(path) = page {
@@ -242,7 +241,7 @@ fn offer(
     }
     task.about
         .extend([("rate".to_owned(), rate.into()), ("connections".to_owned(), plan.connections.into())]);
-    let (ran, loads) = thread::scope(|scope| {
+    let (ran, Watched { loads, absent }) = thread::scope(|scope| {
         let (before, (ended, has_ended)) = (members.read(), mpsc::channel::<()>());
         let watch = scope.spawn(move || members.watch(before, need.duration, &has_ended));
         let ran = crate::engine::phases::carry_out(&task, observer);
@@ -250,20 +249,24 @@ fn offer(
         (ran, watch.join().unwrap_or_default())
     });
     let (measured, failure) = ran?;
+    let absence = members::absence(&absent);
     let miss = failure
         .as_ref()
         .map(ToString::to_string)
+        .or_else(|| Some(format!("{}, so the run says nothing about the whole cluster", absence.as_ref()?)))
         .or_else(|| miss(need, args.failed_max, &measured))
         .or_else(|| leaders_backlog(&loads))
         .or_else(|| {
             limit::by_archive(&loads)
                 .map(|_| "the archive cannot keep this rate up, so the disks will fill".to_owned())
         });
+    let unread = members.unread(&loads);
     let limit = miss.is_some().then(|| {
-        limit::name(&Offer::of(&task.plan, &measured, need.p99_max, members.is_rate_limited()), &loads)
+        let offer = Offer::of(&task.plan, &measured, need.p99_max, members.is_rate_limited());
+        limit::name(&offer.lacking(absence, unread.len()), &loads)
     });
     let interrupted = failure.filter(|failure| matches!(failure, Failure::Interrupted(..)));
-    Ok(Verdict { need, measured, loads, miss, limit, interrupted, footprint: None, capacity: None })
+    Ok(Verdict { need, measured, loads, unread, miss, limit, interrupted, footprint: None, capacity: None })
 }
 
 /// Why the need is not met, if it is not.

@@ -26,6 +26,8 @@ pub struct Verdict {
     pub need: Need,
     pub measured: Measured,
     pub loads: Vec<NodeLoad>,
+    /// A warning for each member that is not among them.
+    pub unread: Vec<String>,
     pub miss: Option<String>,
     pub limit: Option<Limit>,
     /// Somebody has ended the run.
@@ -140,7 +142,13 @@ impl Verdict {
             .loads
             .is_empty()
             .then(|| "without metrics, it is unknown whether sealing and the archive kept up".to_owned());
-        members::warnings(&self.loads).into_iter().chain(unseen).chain(cut).chain(repeats).collect()
+        members::warnings(&self.loads)
+            .into_iter()
+            .chain(self.unread.clone())
+            .chain(unseen)
+            .chain(cut)
+            .chain(repeats)
+            .collect()
     }
 
     /// The bytes of a day on a member and in the archive.
@@ -279,6 +287,7 @@ mod tests {
             need,
             measured,
             loads: vec![load],
+            unread: Vec::new(),
             miss,
             limit,
             interrupted: None,

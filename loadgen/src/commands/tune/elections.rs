@@ -13,6 +13,8 @@ use crate::{block_on, engine::credentials, measure::server, nodes::Node};
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 const ANSWER_TIME: Duration = Duration::from_secs(5);
 const FAILOVER_MAX: Duration = Duration::from_secs(120);
+/// A leader may hand over right after a load, so its hang is tried so often.
+const HANGS_MAX: usize = 3;
 
 /// The member that all others follow, once they agree.
 pub fn leader(group: &[Node]) -> Result<&Node, String> {
@@ -50,22 +52,40 @@ fn term(group: &[Node]) -> Result<u64, String> {
 
 /// Milliseconds until another member takes a write after the leader hangs, and after the next leader's process has died.
 pub fn failover_ms(group: &[Node]) -> Result<[f64; 2], String> {
-    let mut times = [0.0; 2];
-    for (ms, fault) in times.iter_mut().zip([Signal::STOP, Signal::KILL]) {
-        group.iter().try_for_each(write)?;
-        let leader = leader(group)?;
-        let other = group.iter().find(|node| node.pid != leader.pid).ok_or("a failover needs --spawn 3")?;
-        let pid = i32::try_from(leader.pid).ok().and_then(Pid::from_raw).ok_or("invalid process ID")?;
-        let signal = |signal| {
-            kill_process(pid, signal).map_err(|error| format!("failed to signal the leader: {error}"))
-        };
-        let began = Instant::now();
-        signal(fault)?;
-        let written = write(other);
-        *ms = began.elapsed().as_secs_f64() * 1e3;
-        signal(Signal::CONT).and(written)?;
+    let hangs = (0..HANGS_MAX).find_map(|_| one_failover_ms(group, Signal::STOP).transpose()).transpose()?;
+    let times = hangs.zip(one_failover_ms(group, Signal::KILL)?);
+    times
+        .map(<[f64; 2]>::from)
+        .ok_or_else(|| "the leader handed over before it failed, so no failover was measured".to_owned())
+}
+
+/// `None` if there was no election, because the leader had just handed over.
+fn one_failover_ms(group: &[Node], fault: Signal) -> Result<Option<f64>, String> {
+    group.iter().try_for_each(write)?;
+    let (elections_before, term_before, leader) = (count(group)?, term(group)?, leader(group)?);
+    let other = group.iter().find(|node| node.pid != leader.pid).ok_or("a failover needs --spawn 3")?;
+    let pid = i32::try_from(leader.pid).ok().and_then(Pid::from_raw).ok_or("invalid process ID")?;
+    let signal =
+        |signal| kill_process(pid, signal).map_err(|error| format!("failed to signal the leader: {error}"));
+    let began = Instant::now();
+    signal(fault)?;
+    let written = write_after(term_before, other);
+    signal(Signal::CONT)?;
+    let ms = (written? - began).as_secs_f64() * 1e3;
+    Ok((count(group)? > elections_before).then_some(ms))
+}
+
+/// When a write was first acknowledged in a later term. On a busy machine, a leader still answers for a moment after its signal.
+fn write_after(term_before: u64, node: &Node) -> Result<Instant, String> {
+    let began = Instant::now();
+    while began.elapsed() < FAILOVER_MAX {
+        write(node)?;
+        let written = Instant::now();
+        if term(std::slice::from_ref(node))? > term_before {
+            return Ok(written);
+        }
     }
-    Ok(times)
+    Err("the leader's failure caused no election".to_owned())
 }
 
 /// Retries a write until it is acknowledged.

@@ -7,7 +7,7 @@ use std::{process::ExitCode, time::Duration};
 use serde_json::{Value as Json, json};
 
 use super::{
-    TuneArgs,
+    TuneArgs, print_result,
     settings::{self, Setting, config},
     trial::{Goal, Trial},
     write_profile,
@@ -99,7 +99,7 @@ pub fn tune(args: &TuneArgs, trial: &Trial, nodes: &Nodes) -> Result<ExitCode, F
     let mut lines = vec![Grid { title: String::new(), head: columns.collect(), rows }.text(""), head];
     lines.extend(baseline.err().map(|why| format!("{profile} failed: {why}")));
     lines.push(wrote.unwrap_or_else(|| format!("keep the profile {profile}")));
-    print(&lines.join("\n")).map(|()| ExitCode::SUCCESS)
+    print_result(&lines.join("\n"), profile, &[]).map(|()| ExitCode::SUCCESS)
 }
 
 fn outcome(held: &Result<(), String>) -> &str {

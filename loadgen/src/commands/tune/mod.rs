@@ -1,18 +1,18 @@
 //! `scribe-loadgen tune`: which settings make this machine better at the user's records?
 //!
-//! `search` decides what is measured, `trial` measures it on a fresh node, and `gain` tells a gain from noise. This file
+//! `search` decides what is measured, `trial` measures it on a fresh node, and `statistics` tells a gain from noise. This file
 //! owns the command line, the clock and the file that is written. `profiles` compares profiles by the same
 //! trials, and `failover` searches for Raft's timeouts.
 
 mod elections;
 mod failover;
-pub mod gain;
 pub mod profiles;
 mod search;
 mod settings;
 mod trial;
 
 use std::{
+    collections::BTreeSet,
     fs::{self, File},
     io::Write,
     path::{Path, PathBuf},
@@ -25,7 +25,6 @@ use clap::Args;
 use serde_json::{Value as Json, json};
 
 use self::{
-    gain::{Gain, ROUNDS_MIN},
     search::{Bench, Candidate, Found},
     settings::{Knob, Setting, config, name},
     trial::{Cluster, Figures, Goal, Load, Trial, spread_text},
@@ -34,6 +33,10 @@ use crate::{
     Failure,
     args::text::{self, time, time_or_none},
     engine::corpus::Input,
+    measure::{
+        scratch,
+        statistics::{Gain, ROUNDS_MIN},
+    },
     nodes::{self, Nodes},
     note, print,
     report::{Grid, units},
@@ -143,9 +146,8 @@ fn candidates(goal: Goal) -> Vec<String> {
         ],
         Goal::Disk => &["storage.compression=best"],
         Goal::Failover => &[],
-        Goal::Memory => {
-            &["storage.max_cache_size=32MiB", "storage.segment_size=16MiB", "wal.tail_bytes_max=4MiB"]
-        }
+        // Smaller segments would save more, but an existing ledger keeps its own.
+        Goal::Memory => &["storage.max_cache_size=32MiB", "wal.tail_bytes_max=4MiB"],
     };
     all.iter().map(|&candidate| candidate.to_owned()).collect()
 }
@@ -283,7 +285,8 @@ pub fn tune(args: &TuneArgs) -> Result<ExitCode, Failure> {
             }
             None => format!("no gain above the noise was confirmed: keep the profile {profile}"),
         };
-        print(&format!("{}\n{verdict}", table(goal, &found)))?;
+        let tried = Vec::from_iter(found.tried.iter().map(|candidate| &candidate.settings[..]));
+        print_result(&format!("{}\n{verdict}", table(goal, &found)), profile, &tried)?;
     }
     if !found.tried.iter().chain(&found.together).any(is_judged) {
         return Err(Failure::Failed(format!(
@@ -300,16 +303,28 @@ fn write_profile(args: &TuneArgs, comment: &str, winners: &[Setting]) -> Result<
     let (text, others) = settings::as_profile(&args.profile, winners).map_err(Failure::Failed)?;
     create(&args.output, &format!("# By scribe-loadgen tune. {comment}\n{text}")).map_err(Failure::Failed)?;
     let file = args.output.display();
-    Ok(match others.is_empty() {
-        true if profile::is_file(&file.to_string()) => {
-            format!("wrote {file}: restart each member with --profile {file}")
+    let name = if profile::is_file(&file.to_string()) { file.to_string() } else { format!("./{file}") };
+    let wrote = match others.is_empty() {
+        true if settings::can_reload(&args.profile, winners) => {
+            format!(
+                "wrote {file}: name it as `profile` in each member's configuration, and run `scribe reload`"
+            )
         }
-        true => format!("wrote {file}: restart each member with --profile ./{file}"),
+        true => format!("wrote {file}: restart each member with --profile {name}"),
         false => format!(
             "wrote {file}. A profile cannot hold {}, so merge the file into each member's configuration, and restart",
             others.join(", ")
         ),
-    })
+    };
+    Ok(wrote)
+}
+
+/// Prints a result that compares these candidates with a baseline, and then for which ledgers and disks it does not hold.
+fn print_result(text: &str, baseline: &str, candidates: &[&[Setting]]) -> Result<(), Failure> {
+    let of_segments =
+        candidates.iter().filter_map(|candidate| settings::new_ledger_warning(baseline, candidate));
+    let warnings: BTreeSet<String> = of_segments.chain(scratch::warning()).collect();
+    print(&warnings.iter().fold(text.trim_end().to_owned(), |text, warning| format!("{text}\n{warning}")))
 }
 
 fn create(path: &Path, text: &str) -> Result<(), String> {
@@ -325,7 +340,7 @@ fn document(goal: Goal, candidate: &Candidate) -> Json {
         "settings": name(&candidate.settings), "gain": gain.map(|gain| gain.mean),
         "gain_interval": gain.map(|gain| [gain.low, gain.high]), "above_noise": gain.is_some_and(Gain::is_real),
         "rounds": own, "baseline_rounds": baseline, "failure": candidate.failure,
-        "dropped_for_time": candidate.is_dropped,
+        "dropped_for_time": candidate.is_dropped, "in_memory": scratch::warning().is_some(),
     })
 }
 

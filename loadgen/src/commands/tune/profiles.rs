@@ -11,8 +11,7 @@ use client::ClientError;
 use serde_json::{Value as Json, json};
 
 use super::{
-    OnNodes, TrialArgs, document,
-    gain::ROUNDS_MIN,
+    OnNodes, TrialArgs, document, print_result,
     search::{self, Candidate},
     settings::{self, Setting, config},
     trial::{Cluster, Goal, spread_text},
@@ -22,6 +21,7 @@ use crate::{
     args::text,
     block_on,
     engine::credentials,
+    measure::statistics::ROUNDS_MIN,
     nodes::{self, Node, Nodes},
     note, print,
     report::{Grid, units},
@@ -173,7 +173,9 @@ pub fn compare(args: &ProfilesArgs) -> Result<ExitCode, Failure> {
         print(&json!({"command": "profiles", "profiles": documents}).to_string())?;
     } else {
         let head = ["profile", "figure", "median (range)", profile::BALANCED, "change (95% interval)"];
-        print(&Grid { title: String::new(), head: head.map(str::to_owned).into(), rows }.text(""))?;
+        let table = Grid { title: String::new(), head: head.map(str::to_owned).into(), rows }.text("");
+        let tried = Vec::from_iter(documents.keys().map(|name| Setting::new("profile", name)));
+        print_result(&table, profile::BALANCED, &Vec::from_iter(tried.iter().map(std::slice::from_ref)))?;
     }
     Ok(ExitCode::SUCCESS)
 }

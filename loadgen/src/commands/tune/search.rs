@@ -4,10 +4,10 @@
 //! wins by luck now and then, so the winners are measured again, together and in new rounds.
 
 use super::{
-    gain::{GAIN_MIN, Gain, ROUNDS_MIN},
     settings::Setting,
     trial::{Figures, Goal},
 };
+use crate::measure::statistics::{GAIN_MIN, Gain, ROUNDS_MIN};
 
 /// The share of the time after which the race ends and the confirmation begins.
 const RACE_SHARE: f64 = 0.7;

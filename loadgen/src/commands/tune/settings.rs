@@ -98,6 +98,27 @@ pub fn loaded(profile: &str, settings: &[Setting]) -> Result<Settings, String> {
     Settings::load(&NodeArgs::default(), variables).map_err(|error| error.message().to_owned())
 }
 
+/// Whether a reload takes a node from the profile to these settings.
+pub fn can_reload(profile: &str, settings: &[Setting]) -> bool {
+    let (Ok(mut running), Ok(fresh)) = (loaded(profile, &[]), loaded(profile, settings)) else {
+        return false;
+    };
+    running
+        .reload_from(&fresh)
+        .is_ok_and(|report| report.after_restart.is_empty() && report.fixed_by_ledger.is_empty())
+}
+
+/// Trials create their ledgers. This says so where the settings have another segment size than the baseline.
+pub fn new_ledger_warning(baseline: &str, settings: &[Setting]) -> Option<String> {
+    let size = |settings: &[Setting]| Some(loaded(baseline, settings).ok()?.config.storage.segment_size);
+    (size(settings)? != size(&[])?).then(|| {
+        format!(
+            "warning: the figures for {} hold only for a new ledger, because an existing one keeps its segment size",
+            name(settings)
+        )
+    })
+}
+
 /// Why trials of these settings would only measure the baseline again.
 ///
 /// # Errors
@@ -155,6 +176,18 @@ pub fn as_profile(baseline: &str, settings: &[Setting]) -> Result<(String, Vec<&
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_advice_knows_what_a_running_ledger_takes() {
+        let of = |key, value: &str| {
+            let settings = [Setting::new(key, value)];
+            (can_reload("balanced", &settings), new_ledger_warning("balanced", &settings).is_some())
+        };
+        assert_eq!(of("pipeline.batch_bytes_max", "8MiB"), (true, false));
+        assert_eq!(of("wal.io", "buffered"), (false, false));
+        assert_eq!(of("storage.segment_size", "16MiB"), (false, true));
+        assert_eq!(of("profile", "small-machine"), (false, true));
+    }
 
     fn candidates(text: &str) -> Vec<Vec<Setting>> {
         text.parse::<Knob>().unwrap().0

@@ -5,10 +5,7 @@ use std::{thread, time::Duration};
 use clap::{Parser, ValueEnum};
 use types::plural::counted;
 
-use super::{
-    elections,
-    gain::{Gain, spread},
-};
+use super::elections;
 use crate::{
     args::{Cli, Command},
     engine::{
@@ -18,7 +15,10 @@ use crate::{
         plan::{self, Task},
         run::Limit,
     },
-    measure::measured::Measured,
+    measure::{
+        measured::Measured,
+        statistics::{Gain, spread},
+    },
     nodes::{Node, Nodes},
     report::units,
 };
