@@ -139,6 +139,12 @@ impl Clock {
         time.ok_or((!self.leaves_out).then_some(arrival_ns))
     }
 
+    /// The own time of an event in microseconds since 1970, as exports have it. None without a time field or a readable time.
+    pub fn own_us(&mut self, event: &Event<'_>, arrival_ms: u64) -> Option<i64> {
+        self.turn_to(event.stream);
+        Some(self.last.1.as_mut()?.read(event.line, arrival_ms)?.usable_ns()? / 1_000)
+    }
+
     /// Whether a stream's events go by their own times.
     pub fn has_field(&mut self, stream: &str) -> bool {
         self.turn_to(stream);

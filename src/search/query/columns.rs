@@ -1,9 +1,11 @@
 //! Chosen fields of events, as the cells of a table.
 //!
 //! One walk over an event finds all paths: the seal's for ordinary JSON, and otherwise that of `| json`. The query's stages run only
-//! for a column that this leaves empty.
+//! for a column that this leaves empty. `rows` writes the cells as JSON that keeps their types.
 
-use std::{borrow::Cow, fmt, mem::replace};
+mod rows;
+
+use std::{borrow::Cow, fmt, mem::replace, ops::Range};
 
 use bytes::Bytes;
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, SeqAccess, Visitor};
@@ -11,8 +13,8 @@ use smallvec::SmallVec;
 use types::{TimestampMs, error::Result, time::LastIso};
 
 use super::{
-    Event, LINE, LogQuery, Matcher, Parsed, QUERY_BYTES_MAX,
-    fields::{PATHS_MAX, Path, Targets, is_name, value_of},
+    Clock, Event, LINE, LogQuery, Matcher, Parsed, QUERY_BYTES_MAX,
+    fields::{Fields, PATHS_MAX, Path, Targets, TimeSource, is_name, otlp_time, value_of},
     log::{ERROR, Format, SENDER, SEQ, STREAM, Stage},
     plan::Output,
     refusal,
@@ -54,6 +56,18 @@ impl Cells {
     #[must_use]
     pub fn shared(&self) -> Vec<Bytes> {
         self.parts().map(|part| self.0.slice_ref(part)).collect()
+    }
+
+    /// The JSON, where [`Columns::into_rows`] has made rows in place of texts.
+    #[must_use]
+    pub fn into_json(self) -> Bytes {
+        self.0
+    }
+
+    /// Holds [rows](Columns::into_rows) in place of texts.
+    #[must_use]
+    pub fn of_json(rows: Vec<u8>) -> Self {
+        Self(rows.into())
     }
 
     /// The size of all cells.
@@ -116,6 +130,48 @@ impl Visitor<'_> for CellVisitor<'_> {
     }
 }
 
+/// The value of one column. Its text is UTF-8.
+enum Cell<'a> {
+    /// The event lacks the field, or has `null` there.
+    Missing,
+    Text(Cow<'a, [u8]>),
+    /// A number, `true` or `false` of JSON.
+    Literal(&'a [u8]),
+}
+
+impl<'a> Cell<'a> {
+    fn of_json(json: Option<&'a [u8]>) -> Self {
+        match json {
+            None | Some(b"null") => Self::Missing,
+            Some([b'"' | b'{' | b'[', ..]) => Self::Text(value_of(json)),
+            Some(literal) => Self::Literal(literal),
+        }
+    }
+
+    fn lossy(text: &'a [u8]) -> Self {
+        Self::Text(match String::from_utf8_lossy(text) {
+            Cow::Borrowed(text) => text.as_bytes().into(),
+            Cow::Owned(text) => text.into_bytes().into(),
+        })
+    }
+
+    fn of_label(fields: &'a Fields, name: &str) -> Self {
+        match fields.get(name) {
+            [] if !fields.has(name) => Self::Missing,
+            literal if fields.is_literal(name) => Self::Literal(literal),
+            text => Self::Text(text.into()),
+        }
+    }
+
+    fn text(&self) -> &[u8] {
+        match self {
+            Self::Missing => &[],
+            Self::Text(text) => text,
+            Self::Literal(text) => text,
+        }
+    }
+}
+
 /// Where a column comes from.
 #[derive(Clone, Debug)]
 enum Source {
@@ -131,6 +187,8 @@ enum Source {
         label: String,
         /// Whether the column may also be the name of a label or field.
         is_name: bool,
+        /// Whether the path stands for the timestamp of an OpenTelemetry record.
+        is_otlp_time: bool,
     },
 }
 
@@ -139,6 +197,7 @@ enum Source {
 pub struct Columns {
     names: Vec<String>,
     sources: Vec<Source>,
+    paths: Vec<Path>,
     /// None without paths, or if one has several values.
     targets: Option<Targets>,
     by_path: Matcher,
@@ -146,6 +205,9 @@ pub struct Columns {
     /// None unless a column is the line.
     of_line: Option<Matcher>,
     arrived: LastIso,
+    /// Whether the cells of an event are a row of JSON, and what tells the own time that then ends the row.
+    is_row: bool,
+    clock: Option<Clock>,
 }
 
 impl Columns {
@@ -173,16 +235,18 @@ impl Columns {
                     let invalid =
                         || refusal(format!("the column {name:?} is not a valid path: {}", Path::SYNTAX));
                     let (at, label) = (paths.len(), format!("c{}", paths.len()));
-                    paths.push(Path::parse(name).ok_or_else(invalid)?);
+                    let path = Path::parse(name).ok_or_else(invalid)?;
+                    let is_otlp_time = matches!(TimeSource::of(&path), Some(TimeSource::Stamp(_)));
+                    paths.push(path);
                     labels.push(label.clone());
-                    Source::Path { at, label, is_name: is_name(name) }
+                    Source::Path { at, label, is_name: is_name(name), is_otlp_time }
                 }
             });
         }
         let targets = (!paths.is_empty() && paths.iter().all(Path::is_single))
             .then(|| Targets::new(paths.iter().map(|path| (path, None))));
-        let extraction =
-            (!paths.is_empty()).then_some(Stage::Extract(Format::JsonPaths { names: labels, paths }));
+        let extraction = (!paths.is_empty())
+            .then(|| Stage::Extract(Format::JsonPaths { names: labels, paths: paths.clone() }));
         // A stage of paths sets all of them. Naming them as the output would set a shipper's labels, too, which could hide them.
         let by_path = Matcher::new(
             &query.on_same_lines(Vec::from_iter(extraction)),
@@ -197,7 +261,8 @@ impl Columns {
             .iter()
             .any(|name| name == LINE)
             .then(|| Matcher::new(&query.on_same_lines(query.stages.clone()), &Output::Only(Vec::new())));
-        Ok(Self { names, sources, targets, by_path, by_name, of_line, arrived: LastIso::default() })
+        let (arrived, is_row, clock) = Default::default();
+        Ok(Self { names, sources, paths, targets, by_path, by_name, of_line, arrived, is_row, clock })
     }
 
     /// Takes the line fields that the query has been given since. Columns follow them in either view.
@@ -216,43 +281,83 @@ impl Columns {
     /// # Errors
     /// As [`Matcher::labels`].
     pub fn cells(&mut self, event: &Event<'_>, arrived: TimestampMs) -> Result<Cells> {
-        let targets = self.targets.as_ref().filter(|_| self.by_path.sees_stored_line(event));
-        let walked = targets.and_then(|targets| targets.walk(event.line));
-        let fields = if walked.is_none() { Some(self.by_path.fields_of_match(event)?) } else { None };
-        let by_path = |at: usize, label: &str| match fields {
-            Some(fields) => Cow::Borrowed(fields.get(label)),
-            None => value_of(walked.as_ref().and_then(|walked| walked.found[at].by_path)),
-        };
-        let (mut row, mut has_names) = (Row::new(), false);
-        for (name, source) in self.names.iter().zip(&self.sources) {
-            match source {
-                Source::Seq => row.extend_from_slice(itoa::Buffer::new().format(event.seq).as_bytes()),
-                Source::Stream => row.extend_from_slice(event.stream.as_bytes()),
-                Source::Sender => row.extend_from_slice(String::from_utf8_lossy(event.sender).as_bytes()),
-                Source::Arrived => row.extend_from_slice(self.arrived.text(arrived).as_bytes()),
-                Source::Line => {
-                    if let Some(matcher) = &mut self.of_line {
+        if self.is_row {
+            let mut row = Vec::with_capacity(128);
+            self.write_row(event, arrived, &mut row)?;
+            return Ok(Cells(Bytes::copy_from_slice(&row)));
+        }
+        let mut row = Row::new();
+        self.each_cell(0..self.names.len(), event, arrived, |cell| {
+            row.extend_from_slice(cell.text());
+            row.push(CELL_END);
+        })?;
+        Ok(Cells::new(row))
+    }
+
+    /// Hands the cells of some columns to `take`.
+    fn each_cell(
+        &mut self,
+        columns: Range<usize>,
+        event: &Event<'_>,
+        arrived: TimestampMs,
+        mut take: impl FnMut(&Cell<'_>),
+    ) -> Result<()> {
+        let (names, sources) = (&self.names[columns.clone()], &self.sources[columns]);
+        let (mut walked, mut fields) = (None, None);
+        if sources.iter().any(|source| matches!(source, Source::Path { .. })) {
+            let targets = self.targets.as_ref().filter(|_| self.by_path.sees_stored_line(event));
+            walked = targets.and_then(|targets| targets.walk(event.line));
+            if walked.is_none() {
+                fields = Some(self.by_path.fields_of_match(event)?);
+            }
+        }
+        let (mut bytes, mut has_names, mut digits) = (0, false, itoa::Buffer::new());
+        for (name, source) in names.iter().zip(sources) {
+            let cell = match source {
+                Source::Seq => Cell::Literal(digits.format(event.seq).as_bytes()),
+                Source::Stream => Cell::Text(event.stream.as_bytes().into()),
+                Source::Sender if event.sender.is_empty() => Cell::Missing,
+                Source::Sender => Cell::lossy(event.sender),
+                Source::Arrived => Cell::Text(self.arrived.text(arrived).as_bytes().into()),
+                Source::Line => match &mut self.of_line {
+                    Some(matcher) => {
                         matcher.fields_of_match(event)?;
-                        row.extend_from_slice(String::from_utf8_lossy(matcher.line(event)).as_bytes());
+                        Cell::lossy(matcher.line(event))
                     }
-                }
-                Source::Path { at, label, is_name } => match &*by_path(*at, label) {
-                    [] if *is_name => {
+                    None => Cell::Missing,
+                },
+                Source::Path { at, label, is_name, is_otlp_time } => {
+                    let mut cell = match fields {
+                        Some(fields) => Cell::of_label(fields, label),
+                        None => Cell::of_json(walked.as_ref().and_then(|walked| walked.found[*at].by_path)),
+                    };
+                    if cell.text().is_empty() && *is_name {
                         if !replace(&mut has_names, true) {
                             self.by_name.fields_of_match(event)?;
                         }
-                        row.extend_from_slice(self.by_name.last_label(name));
+                        match self.by_name.last_fields_with(name).map(|all| Cell::of_label(all, name)) {
+                            None | Some(Cell::Missing) => {}
+                            Some(named) => cell = named,
+                        }
                     }
-                    text => row.extend_from_slice(text),
-                },
-            }
-            row.push(CELL_END);
+                    let mut time = Vec::new();
+                    if matches!(cell, Cell::Missing)
+                        && *is_otlp_time
+                        && otlp_time(event.line, &self.paths[*at], &mut time).is_some()
+                    {
+                        cell = Cell::Text(String::from_utf8_lossy(&time).into_owned().into_bytes().into());
+                    }
+                    cell
+                }
+            };
             // Many columns can name one large field.
-            if row.len() > fields_bytes_max(event.line.len()) {
+            bytes += cell.text().len() + 1;
+            if bytes > fields_bytes_max(event.line.len()) {
                 return Err(Excess::Fields.at(event.seq));
             }
+            take(&cell);
         }
-        Ok(Cells::new(row))
+        Ok(())
     }
 
     /// As [`Matcher::work`].

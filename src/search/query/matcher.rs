@@ -191,13 +191,18 @@ impl Matcher {
         self.for_labels.line_field.is_none() && !Pushed::may_be(event.line)
     }
 
-    /// One of the [`labels`](Self::labels) of the event that has just given them; empty if it has no such label.
-    pub(super) fn last_label(&mut self, name: &str) -> &[u8] {
-        self.run
-            .fields
-            .listed(&[])
-            .find(|label| label.name == name.as_bytes())
-            .map_or(&[], |label| label.value)
+    /// The fields of the event that has just given its [`labels`](Self::labels), unless those hide the value of this name.
+    pub(super) fn last_fields_with(&mut self, name: &str) -> Option<&Fields> {
+        let fields = &mut self.run.fields;
+        let is_listed = fields.listed(&[]).any(|label| label.name == name.as_bytes());
+        (is_listed || fields.get(name).is_empty()).then_some(&*fields)
+    }
+
+    /// Whether every event of a chosen stream matches.
+    #[must_use]
+    pub fn passes_all(&self) -> bool {
+        let LogQuery { selector, line_filters, stages, .. } = &self.query;
+        stages.is_empty() && line_filters.is_empty() && !selector.has_labels() && !selector.uses_sender()
     }
 
     fn extract_labels(&mut self, event: &Event<'_>, is_match: bool) -> Result<bool> {

@@ -166,7 +166,8 @@ impl TimeField {
     }
 
     /// The time in a value that was found at the path by other means.
-    pub(super) fn read_text(&mut self, value: &[u8], arrival_ms: TimestampMs) -> Option<OwnTime> {
+    #[doc(hidden)]
+    pub fn read_text(&mut self, value: &[u8], arrival_ms: TimestampMs) -> Option<OwnTime> {
         if !self.is_in_text {
             return self.reader.read(value, arrival_ms).ok();
         }

@@ -17,7 +17,7 @@
 //! A block of many kinds of events gets the *wide* form, which has room for more columns and shapes, and compresses their list.
 //!
 //! `cut` makes columns of events, and `write` stores them. `read` opens a table and `decode` gives the block back. `check` proves
-//! that a table is cut where JSON's members end, which `slim`, `sieve` and `count` rely on to answer queries.
+//! that a table is cut where JSON's members end, which `slim`, `sieve`, `count` and `rows` rely on to answer queries.
 //! `docs/internals/segments.md` has the format. Checksums and compression are the store's.
 
 mod check;
@@ -28,6 +28,7 @@ mod decode;
 mod json;
 mod lines;
 mod read;
+mod rows;
 mod sieve;
 mod slim;
 #[cfg(test)]
@@ -37,6 +38,7 @@ mod write;
 pub use self::{
     count::{RowTimes, SlimCount},
     read::{Decompress, Scratch, Table},
+    rows::Rows,
     sieve::Sieve,
     slim::Slim,
     write::{encode, is_wide},

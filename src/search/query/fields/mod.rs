@@ -144,6 +144,8 @@ impl Wanted {
 #[derive(Clone, Copy)]
 enum Raw<'a> {
     Plain(&'a [u8]),
+    /// A number, `true` or `false` of JSON. Only exports tell it from text.
+    Literal(&'a [u8]),
     Escaped(&'a [u8]),
     /// A string of JSON that was itself in a string. Filters can find it only if no more than its inner escapes are decoded.
     Inner(&'a [u8]),
@@ -155,12 +157,22 @@ impl<'a> Raw<'a> {
         match value {
             [b'"', text @ .., b'"'] => Some(Self::Escaped(text)),
             b"null" => None,
-            _ => Some(Self::Plain(value)),
+            _ => Some(Self::unquoted(value)),
         }
     }
 
+    /// JSON that is neither a string nor `null`.
+    const fn unquoted(json: &'a [u8]) -> Self {
+        if matches!(json, [b'{' | b'[', ..]) { Self::Plain(json) } else { Self::Literal(json) }
+    }
+
+    /// The value as a part of a list, which is text however many elements it has.
+    const fn listed(self) -> Self {
+        if let Self::Literal(text) = self { Self::Plain(text) } else { self }
+    }
+
     const fn bytes(self) -> &'a [u8] {
-        let (Self::Plain(bytes) | Self::Escaped(bytes) | Self::Inner(bytes)) = self;
+        let (Self::Plain(bytes) | Self::Literal(bytes) | Self::Escaped(bytes) | Self::Inner(bytes)) = self;
         bytes
     }
 
@@ -168,7 +180,7 @@ impl<'a> Raw<'a> {
     fn push_to(self, out: &mut Vec<u8>) {
         let start = out.len();
         match self {
-            Self::Plain(text) => out.extend_from_slice(text),
+            Self::Plain(text) | Self::Literal(text) => out.extend_from_slice(text),
             Self::Escaped(text) => push_unescaped(text, out),
             Self::Inner(text) => push_inner_unescaped(text, out),
         }

@@ -173,7 +173,7 @@ fn scope(cursor: &mut Cursor<'_>, wanted: &Wanted, fields: &mut Fields) -> Optio
         } else if let Some(name) = SCOPE_FIELDS.iter().find(|name| is(key, name)) {
             fields.name.extend(SCOPE.bytes().chain(name.bytes()));
             match Raw::of_json(cursor.text_of(Cursor::skip)?) {
-                None | Some(Raw::Plain(b"0")) => {}
+                None | Some(Raw::Literal(b"0")) => {}
                 Some(value) => fields.set_named(value, wanted),
             }
         } else {
@@ -224,7 +224,7 @@ fn record<'a>(
                 let (mut digits, value) = (itoa::Buffer::new(), Raw::of_json(cursor.text_of(Cursor::skip)?));
                 let named =
                     value.filter(|_| name == SEVERITY_NUMBER).and_then(|value| severity_named(value.bytes()));
-                let value = named.map(|number| Raw::Plain(digits.format(number).as_bytes())).or(value);
+                let value = named.map(|number| Raw::Literal(digits.format(number).as_bytes())).or(value);
                 if let Some(value) = value.filter(|value| value.bytes() != b"0") {
                     fields.name.extend_from_slice(name.as_bytes());
                     fields.set_named(value, wanted);
@@ -392,7 +392,10 @@ fn any_value(cursor: &mut Cursor<'_>, depth: usize, wanted: &Wanted, fields: &mu
     let name_len = fields.name.len();
     cursor.members(|cursor, key| {
         if SCALARS.iter().any(|name| is(key, name)) {
-            scalar(cursor, wanted, fields)?;
+            if let Some(value) = Raw::of_json(cursor.text_of(Cursor::skip)?) {
+                let digits = quoted_integer(key, value).filter(|digits| digits.trim_ascii() == *digits);
+                fields.set_named(digits.map_or(value, Raw::Literal), wanted);
+            }
         } else if is(key, "kvlistValue") && depth < DEPTH_MAX && fields.nest(wanted) {
             member(cursor, "values", |cursor| pairs(cursor, depth + 1, &[], wanted, fields))?;
         } else if is(key, "arrayValue")
@@ -408,13 +411,20 @@ fn any_value(cursor: &mut Cursor<'_>, depth: usize, wanted: &Wanted, fields: &mu
     })
 }
 
+/// The digits of a VALUE's content, if that is an integer. OTLP quotes its integers.
+fn quoted_integer<'a>(key: Raw<'_>, content: Raw<'a>) -> Option<&'a [u8]> {
+    let digits = content.bytes();
+    (matches!(key.bytes(), [b'i' | b'I' | b'_', ..]) && is(key, "intValue")).then_some(())?;
+    serde_json::from_slice::<i64>(digits).is_ok().then_some(digits)
+}
+
 /// Sets one field whose elements are the array's scalars.
 fn array(cursor: &mut Cursor<'_>, wanted: &Wanted, fields: &mut Fields) -> Option<()> {
     let (count, mut is_first) = (fields.count(), true);
     cursor.elements(|cursor| {
         if let Some(value) = scalar_in(cursor.text_of(Cursor::skip)?) {
             if std::mem::take(&mut is_first) {
-                fields.set_named(value, wanted);
+                fields.set_named(value.listed(), wanted);
             } else if fields.count() > count {
                 fields.add_element(value);
             }
@@ -496,10 +506,7 @@ fn push_json(value: &[u8], depth: usize, out: &mut Vec<u8>) {
     let Some((key, text)) = content(value) else { return out.extend_from_slice(br#""""#) };
     let is_map = is(key, "kvlistValue");
     if depth == DEPTH_MAX || !is_map && !is(key, "arrayValue") {
-        // OTLP quotes its integers.
-        let digits = Raw::of_json(text)
-            .map(Raw::bytes)
-            .filter(|digits| is(key, "intValue") && serde_json::from_slice::<i64>(digits).is_ok());
+        let digits = Raw::of_json(text).and_then(|value| quoted_integer(key, value));
         return out.extend_from_slice(digits.unwrap_or(text));
     }
     out.push(if is_map { b'{' } else { b'[' });

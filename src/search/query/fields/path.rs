@@ -86,8 +86,13 @@ impl Path {
         &self.0
     }
 
+    /// The number of its steps.
+    pub(crate) const fn depth(&self) -> usize {
+        self.0.len()
+    }
+
     /// The keys from a depth on, up to the next array.
-    pub(in crate::query) fn keys_from(&self, depth: usize) -> impl Iterator<Item = &[u8]> {
+    pub(crate) fn keys_from(&self, depth: usize) -> impl Iterator<Item = &[u8]> {
         self.0
             .iter()
             .skip(depth)
@@ -191,12 +196,15 @@ pub(super) fn extract(
     }
     for (at, (name, values)) in names.iter().zip(found).enumerate() {
         if let Some((first, more)) = values.split_first() {
-            fields.set_key(Raw::Plain(name.as_bytes()), first.raw(), &Wanted::All);
+            let first = if paths[at].is_single() { first.raw() } else { first.raw().listed() };
+            fields.set_key(Raw::Plain(name.as_bytes()), first, &Wanted::All);
             more.iter().for_each(|value| fields.add_element(value.raw()));
         } else if let Some((others, own)) = others.as_ref().zip(field_names.get(at).and_then(Option::as_ref))
             && !others.get(own).is_empty()
         {
-            let mut values = others.elements(own).map(Raw::Plain);
+            let is_literal = others.is_literal(own);
+            let mut values =
+                others.elements(own).map(|text| if is_literal { Raw::Literal(text) } else { Raw::Plain(text) });
             values
                 .by_ref()
                 .take(1)
@@ -259,7 +267,7 @@ impl Value<'_> {
             Self::InLine(raw) => *raw,
             Self::InString(json) => match &json[..] {
                 [b'"', text @ .., b'"'] => Raw::Inner(text),
-                json => Raw::Plain(json),
+                json => Raw::unquoted(json),
             },
         }
     }

@@ -63,6 +63,8 @@ pub(in crate::query) struct Fields {
     taken: Vec<Range<usize>>,
     /// The commas in `text` that separate the elements of an array.
     commas: Vec<usize>,
+    /// Where the values that were JSON's numbers or booleans begin in `text`.
+    literals: Vec<usize>,
     /// Whether the stored event is OpenTelemetry's, in the form that the server writes. Only then do the record's name and its
     /// arrays give fields, because the cells of version 4 tell only such events from other JSON.
     pub is_of_otlp: bool,
@@ -75,6 +77,7 @@ impl Fields {
         self.entries.clear();
         self.pushed.clear();
         self.commas.clear();
+        self.literals.clear();
         self.line_start = 0;
         (self.labels_end, self.metadata_end, self.envelope) = (0, 0, 0..0);
         (self.bytes_max, self.bytes_left) = (bytes_max, Some(bytes_max));
@@ -85,6 +88,7 @@ impl Fields {
         self.text.clone_from(&earlier.text);
         self.entries.clone_from(&earlier.entries);
         self.commas.clone_from(&earlier.commas);
+        self.literals.clone_from(&earlier.literals);
         self.pushed.clear();
         (self.labels_end, self.metadata_end) = (earlier.labels_end, earlier.metadata_end);
         self.bytes_left =
@@ -281,6 +285,12 @@ impl Fields {
         !self.commas.is_empty() && self.elements(name).nth(1).is_some()
     }
 
+    /// Whether a label's value was a number, `true` or `false` of JSON.
+    pub fn is_literal(&self, name: &str) -> bool {
+        let value = self.find(name);
+        !value.is_empty() && self.literals.binary_search(&value.start).is_ok()
+    }
+
     fn find(&self, name: &str) -> Range<usize> {
         let entry = self.entries.iter().rfind(|(own, _)| self.text[own.clone()] == *name.as_bytes());
         entry.map_or(0..0, |(_, value)| value.clone())
@@ -335,6 +345,9 @@ impl Fields {
         self.bytes_left = self.bytes_left.and_then(|left| left.checked_sub(bytes));
         if self.bytes_left.is_none() {
             return self.text.truncate(name_start);
+        }
+        if matches!(value, Raw::Literal(_)) {
+            self.literals.push(value_start);
         }
         value.push_to(&mut self.text);
         self.entries.push((name_start..value_start, value_start..self.text.len()));

@@ -1,6 +1,7 @@
 //! The cells of columns, against the labels of the queries that define them.
 
 use proptest::{collection::vec, prelude::*, sample::select};
+use serde_json::value::RawValue;
 
 use super::{event, log, model, pushed};
 use crate::query::{Cells, Columns, LogQuery, View, fields::is_name, quote};
@@ -54,8 +55,45 @@ proptest! {
             });
             let cells = columns.cells(&event(&line), 0).unwrap();
             prop_assert_eq!(Vec::from_iter(cells.texts()), Vec::from_iter(expected));
+            // A row is JSON, and has the same texts.
+            let row = row(&names, stages, &line);
+            let values: Vec<&RawValue> = serde_json::from_str(&row).unwrap();
+            let texts = values.iter().map(|value| match value.get() {
+                "null" => String::new(),
+                json => serde_json::from_str(json).unwrap_or_else(|_| json.to_owned()),
+            });
+            prop_assert_eq!(Vec::from_iter(cells.texts()), Vec::from_iter(texts));
         }
     }
+}
+
+/// The values of a row, without its position and its arrival.
+fn row(names: &[&str], stages: &str, line: &[u8]) -> String {
+    let mut columns = Columns::new(names, &log(stages)).unwrap().into_rows(None);
+    let row = columns.cells(&event(line), 1_000).unwrap().into_json();
+    str::from_utf8(&row).unwrap().replacen(",\n[7,1000,", "[", 1)
+}
+
+#[test]
+fn a_row_has_the_types_of_the_tokens() {
+    let line = br#"{"a":"007","b":{"n":9007199254740993,"e":"","x":-1.50E3},"c":true,"d":null,"l":[1],"s":"{\"n\":2}"}"#;
+    let names = ["a", "b.n", "b_n", "b.e", "b_e", "b.x", "c", "d", "none", "l", "l[*]", "l[0]", "seq"];
+    let values = r#"["007",9007199254740993,9007199254740993,"","",-1.50E3,true,null,null,"[1]","1",1,7]"#;
+    assert_eq!(row(&names, "", line), values);
+    assert_eq!(row(&names, "", &pushed(line)), values);
+    assert_eq!(row(&["s.n", "m"], r#"| json m="b.x""#, line), "[2,-1.50E3]");
+    assert_eq!(row(&["a"], "| logfmt", b"a=1"), r#"["1"]"#);
+    assert_eq!(row(&["a", "b"], "", br#"{"a":NaN,"b":"\ud83d\n"}"#), "[\"NaN\",\"\u{fffd}\\n\"]");
+}
+
+#[test]
+fn a_row_has_the_types_and_the_time_of_an_opentelemetry_record() {
+    let pairs = [("i", r#""intValue":"12""#), ("s", r#""stringValue":"12""#), ("a.d", r#""doubleValue":1.5"#)];
+    let pairs = pairs.map(|(key, value)| format!(r#"{{"key":"{key}","value":{{{value}}}}}"#)).join(",");
+    let record = format!(r#"{{"timeUnixNano":"1772366400000000001","attributes":[{pairs}]}}"#);
+    let line = format!(r#"{{"resourceLogs":[{{"scopeLogs":[{{"logRecords":[{record}]}}]}}]}}"#);
+    let found = row(&["i", "s", "a.d", "a_d", "timeUnixNano"], "", line.as_bytes());
+    assert_eq!(found, r#"[12,"12",1.5,1.5,"1772366400000000001"]"#);
 }
 
 #[test]
