@@ -5,6 +5,7 @@
 mod compress;
 pub mod consume;
 mod ndjson;
+mod rows;
 mod search;
 
 use std::{mem::take, sync::Arc, vec};
@@ -25,7 +26,7 @@ use engine::read::{Record, search::Order};
 use hyper::http::request::Parts;
 use types::{Op, Seq, error::Code, time::LastIso};
 
-use self::{ndjson::Source, search::Search};
+use self::{ndjson::Source, rows::Rows, search::Search};
 use super::seen;
 use crate::{
     api::{
@@ -71,23 +72,33 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
     }
 }
 
+fn claimed_purpose(parts: &Parts) -> Option<Purpose> {
+    parts.headers.get(SCRIBE_PURPOSE).and_then(|name| Purpose::claimed(name.as_bytes()))
+}
+
 async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
     let known = [&PAGE_PARAMETERS[..], &RANGE_PARAMETERS, &search::PARAMETERS].concat();
     let query = Query::parse(parts.uri.query(), &known)?;
     let has_any = |names: &[&str]| names.iter().any(|name| query.bytes(name).is_some());
     let is_range = has_any(&RANGE_PARAMETERS);
     let keys_only = query.flag("keys_only")?;
+    let (has_rows, mut page_bytes_max) = (query.bytes("format") == Some(b"rows"), PAGE_BYTES_MAX);
     let page_limit = match query.bytes("format") {
         None | Some(b"json") => Some(page_limit(query.number("limit")?)?),
         Some(b"ndjson") if !keys_only => None,
+        Some(b"rows") if query.bytes("columns").is_some() => {
+            let size = rows::page_size(&query)?;
+            page_bytes_max = size.bytes_max;
+            Some(size.limit)
+        }
         Some(_) => {
             return Err(Problem::new(
                 Code::Malformed,
-                "format must be json or ndjson, and keys_only requires json",
+                "format must be json, ndjson or rows; keys_only requires json, and rows requires columns",
             ));
         }
     };
-    let claimed = parts.headers.get(SCRIBE_PURPOSE).and_then(|name| Purpose::claimed(name.as_bytes()));
+    let claimed = claimed_purpose(parts);
     let (stream, erased) = (query.stream("stream")?, query.on_erased()?);
     let holder = scope.holder();
     let seen = seen::check(app, &scope, &parts.headers).await?;
@@ -126,9 +137,10 @@ async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
             seen.add_to(document::reply(Page { marks, records, senders, next, end, ..page }, 1 << 10))
         }
         (Some(limit), Source::Search(mut search)) => {
-            let mut hits = search.page(limit, PAGE_BYTES_MAX).await?;
+            let mut hits = search.page(limit, page_bytes_max).await?;
             let (times, last_members) = (search.times(&hits), search.page_end(hits.is_empty()).await);
-            let has_columns = query.bytes("columns").is_some();
+            let rows = has_rows.then(|| Rows::take(&mut hits));
+            let has_columns = query.bytes("columns").is_some() && !has_rows;
             let cells = hits.iter_mut().take_while(|_| has_columns).map(|hit| take(&mut hit.cells)).collect();
             let has_fields = query.flag("fields")?;
             let fields = hits.iter_mut().take_while(|_| has_fields).map(|hit| take(&mut hit.cells)).collect();
@@ -147,6 +159,7 @@ async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
                     end: Some(end),
                     without_time,
                     times,
+                    rows,
                     cells,
                     fields,
                     last_members,
@@ -189,6 +202,8 @@ struct Page {
     times: Vec<i64>,
     last_time: LastIso,
     last_arrival: LastIso,
+    /// What takes the place of all records, which then only hold its memory.
+    rows: Option<Rows>,
     /// For each record of a search with columns, what takes the place of its key and value.
     cells: Vec<Cells>,
     /// The cells of the open record that are still to be written.
@@ -218,8 +233,21 @@ fn begin_cells(out: &mut Vec<u8>, cells: &Cells) -> Vec<Bytes> {
     Vec::new()
 }
 
+impl Page {
+    /// Writes what follows the last record.
+    fn write_end(&self, out: &mut Vec<u8>) -> Next {
+        let end = self.end.map(|end| format!(",\"end\":{end}")).unwrap_or_default();
+        let without = self.without_time.map(|count| format!(",\"without_time\":{count}")).unwrap_or_default();
+        out.extend_from_slice(format!("],\"next\":{}{end}{without}{}}}", self.next, self.last_members).as_bytes());
+        Next::End
+    }
+}
+
 impl Document for Page {
     fn write(&mut self, out: &mut Vec<u8>) -> Next {
+        if let Some(rows) = &mut self.rows {
+            return if rows.write(out) { Next::More } else { self.write_end(out) };
+        }
         if let Some(cell) = self.cells_left.next() {
             out.push(b',');
             return Next::Text(cell);
@@ -263,13 +291,7 @@ impl Document for Page {
             out.extend_from_slice(b"{\"records\":[");
         }
         let Some(Record { seq, op, key, value, .. }) = self.records.get_mut(self.written) else {
-            let end = self.end.map(|end| format!(",\"end\":{end}")).unwrap_or_default();
-            let without =
-                self.without_time.map(|count| format!(",\"without_time\":{count}")).unwrap_or_default();
-            out.extend_from_slice(
-                format!("],\"next\":{}{end}{without}{}}}", self.next, self.last_members).as_bytes(),
-            );
-            return Next::End;
+            return self.write_end(out);
         };
         out.extend_from_slice(if self.written > 0 { b",{" } else { b"{" });
         self.written += 1;

@@ -16,7 +16,7 @@ use search::{
         UnreadableNumber,
     },
 };
-use types::{Op, Record, Seq, error::Result};
+use types::{Op, Record, Seq, TimestampMs, error::Result};
 
 use crate::read::search::{Order, Source, Stats, plan::Wants, scan::sink::Candidate, stream_name};
 
@@ -34,6 +34,7 @@ pub struct Filter {
     senders: bool,
     fields: bool,
     columns: Option<Box<Columns>>,
+    joins_rows: bool,
 }
 
 impl Filter {
@@ -52,6 +53,7 @@ impl Filter {
             exact_times: false,
             senders: false,
             fields: false,
+            joins_rows: false,
         }
     }
 
@@ -110,6 +112,13 @@ impl Filter {
     #[must_use]
     pub fn with_columns(self, columns: Columns) -> Self {
         Self { columns: Some(Box::new(columns)), senders: true, ..self }
+    }
+
+    /// Lets one hit have the [rows](Columns::into_rows) of many consecutive events, in a search by arrival that goes forwards. A
+    /// limit then counts hits, and not rows.
+    #[must_use]
+    pub fn with_joined_rows(self) -> Self {
+        Self { joins_rows: true, ..self }
     }
 
     /// Gives each hit its [parsed fields](Matcher::parsed_fields) as [`Hit::cells`], beside its value.
@@ -174,9 +183,27 @@ pub struct Hit {
     pub sender: Bytes,
     /// With [`Filter::with_columns`] or [`Filter::with_fields`].
     pub cells: Cells,
+    /// How many events behind the record have their rows in `cells`, too: see [`Filter::with_joined_rows`].
+    pub(super) joined: u32,
 }
 
 impl Hit {
+    /// The rows of an event that arrived at these times, and of so many behind it.
+    pub(in crate::read::search) fn of_rows(
+        (stream, seq): (&str, Seq),
+        (timestamp_ms, time_ns): (TimestampMs, i64),
+        rows: Vec<u8>,
+        joined: u32,
+    ) -> Self {
+        let record = Record { seq, op: Op::Put, timestamp_ms, key: key_of(stream, seq), value: Bytes::new() };
+        Self { record, time_ns, sender: Bytes::new(), cells: Cells::of_json(rows), joined }
+    }
+
+    /// The position of its last event.
+    pub(in crate::read::search) fn last_seq(&self) -> Seq {
+        self.record.seq.plus(self.joined.into())
+    }
+
     /// The event, as a query sees it.
     #[must_use]
     pub fn event(&self) -> Event<'_> {
@@ -189,6 +216,10 @@ impl Hit {
         let Self { record, sender, cells, .. } = self;
         size_of::<Self>() + record.key.len() + record.value.len() + sender.len() + cells.memory_bytes()
     }
+}
+
+fn key_of(stream: &str, seq: Seq) -> Bytes {
+    [stream.as_bytes(), b"/", &seq_digits(seq)].concat().into()
 }
 
 /// Makes hits of the candidates that pass a filter.
@@ -215,6 +246,13 @@ impl HitMaker {
         self.filter.columns.as_deref_mut()
     }
 
+    /// See [`Sink::arrivals_of_runs`](crate::read::search::scan::sink::Sink::arrivals_of_runs).
+    pub fn arrivals_of_runs(&self) -> Option<Range<i64>> {
+        let Filter { joins_rows, arrival_ns, prefix, exact, time_field, .. } = &self.filter;
+        let passes_all = prefix.is_none() && exact.is_none() && time_field.is_none() && self.matcher.passes_all();
+        (*joins_rows && passes_all).then(|| arrival_ns.clone().unwrap_or(i64::MIN..i64::MAX))
+    }
+
     pub fn hit(&mut self, candidate: &Candidate<'_>) -> Result<Option<Hit>> {
         let Candidate { ref event, timestamp_ms, time_ns, record } = *candidate;
         let Filter { arrival_ns, prefix, exact, time_field, columns, fields, .. } = &mut self.filter;
@@ -231,7 +269,7 @@ impl HitMaker {
         let seq = Seq(event.seq);
         let key = match record {
             Some(record) => record.key.clone(),
-            None => [event.stream.as_bytes(), b"/", &seq_digits(seq)].concat().into(),
+            None => key_of(event.stream, seq),
         };
         if prefix.as_ref().is_some_and(|prefix| !key.starts_with(prefix)) {
             return Ok(None);
@@ -263,6 +301,6 @@ impl HitMaker {
             self.last_sender = Bytes::copy_from_slice(sender);
         }
         let cells = if *fields { self.matcher.parsed_fields(event)? } else { cells.unwrap_or_default() };
-        Ok(Some(Hit { record, time_ns, sender: self.last_sender.clone(), cells }))
+        Ok(Some(Hit { record, time_ns, sender: self.last_sender.clone(), cells, joined: 0 }))
     }
 }

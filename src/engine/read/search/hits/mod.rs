@@ -112,6 +112,16 @@ impl Sink for Collector {
         Some(LaneSink::matches(&self.maker.matcher, self.limit.saturating_sub(self.hits.len())))
     }
 
+    fn arrivals_of_runs(&self) -> Option<Range<i64>> {
+        self.maker.arrivals_of_runs().filter(|_| self.order == Order::Ascending)
+    }
+
+    fn take_run(&mut self, hit: Hit, matched: Stats) {
+        self.maker.matched.add(matched);
+        self.bytes += hit.memory_bytes();
+        self.hits.push(hit);
+    }
+
     /// Cells can be far larger than the block that they are cut from.
     fn is_overfull(&self) -> bool {
         self.bytes >= 2 * HITS_BYTES_MAX
@@ -130,7 +140,7 @@ impl Sink for Collector {
             self.bytes -= bytes;
         }
         if let Some(last) = self.hits.last() {
-            *window = self.order.ending_at(window, last.record.seq);
+            *window = self.order.ending_at(window, last.last_seq());
         }
     }
 
@@ -303,7 +313,7 @@ impl Hits {
         drop(fetched);
         let (mut hits, left, without_time) = {
             let mut scan = scan.lock();
-            let left = match scan.sink.hits.last().map(|last| last.record.seq) {
+            let left = match scan.sink.hits.last().map(Hit::last_seq) {
                 // The plan may be further on, past segments whose filters lack a word in all streams. That
                 // would tell a tenant of other streams.
                 Some(last) if scan.sink.is_full() => scan.sink.order.after(&self.left, &(last..last.plus(1))),

@@ -5,6 +5,7 @@
 
 pub(super) mod driver;
 pub(super) mod lanes;
+mod rows;
 pub(super) mod sink;
 mod tables;
 
@@ -416,6 +417,7 @@ impl Scan<dyn Sink> {
         // A table does not know which of its events are shown as erased.
         let from_table = match keeps_erased || !is_trusted {
             true => FromTable::Nothing,
+            false if let Some(is_done) = self.cut_rows(&segment, wanted, prefixes, meter)? => return Ok(is_done),
             false => self.scan_table(&segment, wanted, prefixes, meter)?,
         };
         let mut skipped = Stats::default();

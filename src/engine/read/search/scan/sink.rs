@@ -6,7 +6,10 @@ use search::query::{Columns, Event, Matcher};
 use types::{Record, Seq, TimestampMs, error::Result};
 
 use super::lanes::LaneSink;
-use crate::read::search::count::{LaneCounts, Samples};
+use crate::read::search::{
+    Hit, Stats,
+    count::{LaneCounts, Samples},
+};
 
 /// A record that may match.
 pub(in crate::read::search) struct Candidate<'a> {
@@ -37,6 +40,14 @@ pub(in crate::read::search) trait Sink: Send + 'static {
     fn columns(&mut self) -> Option<&mut Columns> {
         None
     }
+
+    /// The arrivals within which every event is a match, if the sink takes the rows of consecutive events as one hit.
+    fn arrivals_of_runs(&self) -> Option<Range<i64>> {
+        None
+    }
+
+    /// Takes such a hit in place of its events, which are `matched`.
+    fn take_run(&mut self, _hit: Hit, _matched: Stats) {}
 
     /// Whether [`Sink::narrow`] cannot wait for the end of the unit.
     fn is_overfull(&self) -> bool {

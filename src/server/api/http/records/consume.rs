@@ -5,7 +5,10 @@
 use std::{sync::Arc, time::Duration};
 
 use axum::extract::State;
-use base::{access::Scope, steps::waiting};
+use base::{
+    access::{Purpose, Scope},
+    steps::waiting,
+};
 use bytes::Bytes;
 use engine::read::Consistency;
 use hyper::http::request::Parts;
@@ -14,7 +17,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 use types::{Seq, error::Code};
 
 use super::{
-    Page,
+    Page, claimed_purpose,
+    rows::{self, Rows},
     search::{self, Search},
 };
 use crate::api::{
@@ -22,7 +26,7 @@ use crate::api::{
     extensions::Scoped,
     ops::{
         blocking::blocking,
-        page::{PAGE_BYTES_MAX, page_limit},
+        page::{PAGE_BYTES_MAX, PageSize, page_limit},
         seen::Seen,
         watch::PrefixWait,
     },
@@ -30,6 +34,9 @@ use crate::api::{
     response::{document, problem::Problem},
     timing::{slow::CLIENT, watchdog::Signs},
 };
+
+const PARAMETERS: [&str; 9] =
+    ["stream", "query", "view", "columns", "time_field", "time_zone", "cursor", "limit", "wait_ms"];
 
 const WAIT_MS_MAX: u64 = 30_000;
 
@@ -44,12 +51,16 @@ const LOST_RANGES_MAX: usize = 1_000;
 /// # Errors
 /// 400 for a cursor that is invalid or of another stream, 409 for a lost history, and those of a search.
 pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
-    let query = Query::parse(parts.uri.query(), &["stream", "query", "cursor", "limit", "wait_ms"])?;
+    let query = Query::parse(parts.uri.query(), &PARAMETERS)?;
     let stream = query.stream("stream")?;
     let stream =
         stream.ok_or_else(|| Problem::new(Code::Malformed, "query parameter \"stream\" is required"))?;
     scope.allow_below(stream.prefix())?;
-    let (limit, pipeline) = (page_limit(query.number("limit")?)?, search::text(&query, "query")?);
+    let size = match query.bytes("columns") {
+        Some(_) => rows::page_size(&query)?,
+        None => PageSize { limit: page_limit(query.number("limit")?)?, bytes_max: PAGE_BYTES_MAX },
+    };
+    let purpose = claimed_purpose(&parts).unwrap_or(Purpose::Tail);
     let wait_ms = query.number("wait_ms")?.unwrap_or(0);
     if wait_ms > WAIT_MS_MAX {
         return Err(Problem::new(
@@ -61,7 +72,7 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
     let seen = Seen::of_consumer(&app, &scope, &stream, query.bytes("cursor")).await?;
     let (from, wants_advice) = (seen.position(), query.bytes("cursor").is_none());
     let mut wait = PrefixWait::new(&app, &Bytes::copy_from_slice(stream.prefix()));
-    let mut consumer = Consumer { app, scope, stream, pipeline, limit, seen, warnings: String::new() };
+    let mut consumer = Consumer { app, scope, stream, query: &query, purpose, size, seen, warnings: String::new() };
 
     let mut found = consumer.search(Consistency::Linearizable, wants_advice).await?;
     let mut pause = Duration::ZERO;
@@ -103,8 +114,9 @@ struct Consumer<'a> {
     app: Arc<App>,
     scope: Scope,
     stream: StreamName,
-    pipeline: Option<&'a str>,
-    limit: usize,
+    query: &'a Query<'a>,
+    purpose: Purpose,
+    size: PageSize,
     seen: Seen,
     /// The first search's that has had any, as a member of the answer.
     warnings: String,
@@ -167,14 +179,14 @@ impl Consumer<'_> {
         consistency: Consistency,
         wants_advice: bool,
     ) -> Result<Found, Problem> {
-        let Self { app, scope, stream, pipeline, limit, seen, warnings } = self;
+        let Self { app, scope, stream, query, purpose, size, seen, warnings } = self;
         let positions = seen.position()..end.unwrap_or(Seq(u64::MAX));
         let mut search =
-            Search::of_consumer(app, scope.clone(), stream, *pipeline, positions, consistency).await?;
+            Search::of_consumer(app, scope.clone(), stream, (*query, *purpose), positions, consistency).await?;
         if !wants_advice {
             search.request.wants_advice = false;
         }
-        let hits = search.page(*limit, PAGE_BYTES_MAX).await?;
+        let mut hits = search.page(size.limit, size.bytes_max).await?;
         if warnings.is_empty() {
             *warnings = search.page_end(hits.is_empty()).await;
         }
@@ -183,9 +195,10 @@ impl Consumer<'_> {
             (search.hits.left().start, end.is_none() && hits.is_empty() && search.hits.is_done());
         drop(search);
         seen.check_expiry(app, scope, stream).await?;
+        let rows = query.bytes("columns").map(|_| Rows::take(&mut hits));
         let (records, senders) = search::split(hits);
         seen.pass_page(app, scope, &records, next).await?;
-        Ok(Found { page: Page { records, senders, next, ..Page::default() }, is_idle, stream_exists })
+        Ok(Found { page: Page { records, senders, rows, next, ..Page::default() }, is_idle, stream_exists })
     }
 
     /// After a wait, moves the cursor past records of other streams. The key may have been revoked meanwhile.

@@ -21,6 +21,7 @@ use types::{
     error::{Code, Error, Result},
 };
 
+use super::rows;
 use crate::api::{
     app::App,
     ops::{
@@ -316,7 +317,10 @@ impl Search {
             filter = filter.with_prefix(prefix);
         }
         if let Some(columns) = columns {
-            filter = filter.with_columns(columns);
+            filter = match query.bytes("format") {
+                Some(b"rows") => rows::add_to(filter, columns, None, query),
+                _ => filter.with_columns(columns),
+            };
         }
         if wants_fields {
             filter = filter.with_fields();
@@ -340,29 +344,44 @@ impl Search {
         })
     }
 
-    /// As [`Search::open`], for a stream's events within `positions` that pass a pipeline. The caller has checked the grant.
+    /// As [`Search::open`], for a stream's events within `positions` and the parameters of a consumer. The caller has checked
+    /// the grant.
     pub async fn of_consumer(
         app: &Arc<App>,
         scope: Scope,
         stream: &StreamName,
-        pipeline: Option<&str>,
+        (query, purpose): (&Query<'_>, Purpose),
         positions: Range<Seq>,
         consistency: Consistency,
     ) -> Result<Self, Problem> {
         let admission = admit(app, &scope).await?;
-        let (log, memory) = match pipeline.filter(|pipeline| !pipeline.trim().is_empty()) {
+        let (log, memory) = match text(query, "query")?.filter(|pipeline| !pipeline.trim().is_empty()) {
             Some(pipeline) => Some(parse_pipeline(&admission, stream, pipeline).await?).unzip(),
             None => (None, None),
         };
-        let searcher = admission.open(consistency, Purpose::Tail).await?;
+        let view = text(query, "view")?.map_or(Ok(View::Stored), str::parse)?;
+        let (columns, columns_memory) = columns(app, &scope, query, log.as_ref())?.unzip();
+        let clock = match (text(query, "time_field")?, text(query, "time_zone")?) {
+            (None, None) => None,
+            (Some(path), zone) if columns.is_some() => Some(Clock::of_field(path, zone)?),
+            _ => return Err(malformed("time_field needs columns, and time_zone needs time_field").into()),
+        };
+        let searcher = admission.open(consistency, purpose).await?;
         ops::search::audit_named(app, &scope, &searcher, [stream.clone()].into()).await?;
         check_start(positions.start, searcher.end())?;
         let (has_query, trimming_stage) = (log.is_some(), log.as_ref().and_then(LogQuery::trimming_stage));
         let log = log.unwrap_or_else(|| LogQuery::new(Selector::of_stream(stream.as_str())));
         // A consumer must not miss a late event.
-        let mut request = Request::of_events(searcher, log, View::Stored, Timing::Arrival).await?;
-        request.wants_advice = has_query;
-        let filter = request.filter().with_senders();
+        let mut request = Request::of_events(searcher, log, view, Timing::Arrival).await?;
+        request.wants_advice = has_query || purpose == Purpose::Export;
+        let mut filter = request.filter().with_senders();
+        if let Some(columns) = columns {
+            let clock = match clock {
+                Some(clock) => clock,
+                None => Clock::new(request.searcher().settings().await?.0),
+            };
+            filter = rows::add_to(filter, columns, Some(clock), query);
+        }
         let hits = request.hits(filter, Span { positions, ..Span::default() }).await?;
         Ok(Self {
             hits,
@@ -371,10 +390,10 @@ impl Search {
             is_by_time: false,
             fingerprint: None,
             request,
-            trimming_stage,
+            trimming_stage: trimming_stage.filter(|_| columns_memory.is_none()),
             app: Arc::clone(app),
             scope,
-            _memory: [memory, None],
+            _memory: [memory, columns_memory],
             admission: Some(admission),
         })
     }
