@@ -1,13 +1,14 @@
 //! `scribe export`: the live keys of a ledger, or a range of its records, as files.
 //!
 //! ```text
-//! source ─► parse ─► output ─► lines | columns ─► compression ─► part
+//! source ─► parse ─► output ─► lines | rows ─► compression ─► part
+//!                        └───► tabulate ─► row_groups ───────────┘
 //! ```
 //!
 //! An export ends at one position, whatever is written meanwhile, and a resumed run keeps to that position. Records as
-//! NDJSON pass through as the server wrote them.
+//! NDJSON pass through as the server wrote them. `partition` keeps a folder of Parquet up to date instead.
 
-mod columns;
+mod column_types;
 mod defaults;
 mod evidence;
 mod format;
@@ -16,9 +17,14 @@ mod lines;
 mod matches;
 mod misspelt;
 mod output;
+mod own_time;
 pub(super) mod parse;
 mod part;
+mod partition;
+mod row_groups;
+mod rows;
 mod source;
+mod tabulate;
 
 use std::{
     ffi::OsString,
@@ -38,10 +44,11 @@ use serde_json::json;
 use types::plural::counted;
 
 use self::{
+    column_types::NamedType,
     defaults::warn_of_defaults,
     evidence::EvidenceArgs,
-    format::FileFormat,
-    output::{Output, Target, open_part, unwritable},
+    format::{FileFormat, Layout},
+    output::{Content, Output, Target, open_part, unwritable},
     source::each_batch,
 };
 use super::{
@@ -116,11 +123,28 @@ pub(super) struct ExportArgs {
     /// Write only the values, one on each line.
     #[arg(long, help_heading = "Output")]
     values: bool,
-    /// Write only these fields of the events, such as arrived,user.name,action. In CSV, formulas are marked as text.
+    /// Write only these fields of the events, such as arrived,user.name,action. NDJSON and Parquet keep their types. In CSV,
+    /// formulas are marked as text.
     #[arg(long, value_name = "PATHS", value_delimiter = ',', group = "by_position", conflicts_with_all = ["values", "senders", "prefix", "evidence"])]
     #[arg(help_heading = "Output")]
     columns: Vec<String>,
-    /// In CSV, TSV or Parquet, add a last column with the sender of each event. NDJSON always has senders.
+    /// In Parquet, give columns these types instead of those of their first values, such as cents=integer,id=text. The types
+    /// are integer, float, boolean, text and timestamp.
+    #[arg(
+        long,
+        value_name = "COLUMN=TYPE",
+        value_delimiter = ',',
+        requires = "columns",
+        help_heading = "Output"
+    )]
+    types: Vec<NamedType>,
+    /// Take FILE as a folder of Parquet with a subfolder for each day of the events' own times, such as date=2026-03-01. Each
+    /// run adds the events of one stream that have arrived since the last.
+    #[arg(long, value_name = "UNIT", value_parser = ["day"], group = "by_position", requires = "file")]
+    #[arg(conflicts_with_all = ["csv", "values", "split", "spreadsheet", "prefix", "since", "until", "by", "evidence"])]
+    #[arg(help_heading = "Output")]
+    partition: Option<String>,
+    /// In CSV, TSV or Parquet, add a column with the sender of each event. NDJSON always has senders.
     #[arg(long, group = "by_position", conflicts_with_all = ["values", "evidence"], help_heading = "Output")]
     senders: bool,
     /// Write numbered files of at most this size before compression, such as 256MiB.
@@ -243,12 +267,18 @@ pub(super) fn run<W: Write>(
              Export the whole stream, and pass those options to `scribe verify`, with any --since and --until";
         return Err(Failure::Usage(why.to_owned()));
     }
+    if args.partition.is_some() {
+        return partition::run(args, asking, printer);
+    }
     if args.file != Path::new("-") && args.split.is_none() {
         guard::check_output(&args.file)?;
     }
     let selection = args.selection()?;
     selection.check()?;
     args.table()?;
+    if FileFormat::of(args)?.layout == Layout::Parquet {
+        column_types::check_names(args)?;
+    }
     if args.query.is_some() {
         args.question()?.warn();
     }
@@ -291,14 +321,15 @@ fn export<W: Write>(
         return evidence::run(dir, args, &client.in_one_history(None), clock_warning.as_deref(), printer)
             .map_err(Failure::or_start_over);
     }
+    let content = runtime()?.block_on(Content::of(args, format, &client))?;
     if args.file == Path::new("-") {
-        return to_pipe(args, &client, format, &mut |bytes| printer.data(bytes));
+        return to_pipe(args, &client, (format, content), &mut |bytes| printer.data(bytes));
     }
     // Renaming a file into place would replace a pipe or a device.
     if replace::target(&args.file).is_none() {
         let mut file = replace::open_in_place(&args.file).map_err(|error| unwritable(&args.file, &error))?;
         let is_terminal = file.is_terminal();
-        return to_pipe(args, &client, format, &mut |bytes| match is_terminal {
+        return to_pipe(args, &client, (format, content), &mut |bytes| match is_terminal {
             true => file.write_all(terminal::escape(bytes).as_bytes()),
             false => file.write_all(bytes),
         });
@@ -313,7 +344,7 @@ fn export<W: Write>(
         // Only the same command to the same servers resumes a file.
         None => Target::File(open_part(&args.file, &format!("{} {args:?}", asking.server))?),
     };
-    let mut output = Output::new(target, format, args.table()?);
+    let mut output = Output::new(target, format, content);
     let done = AtomicU64::new(output.records());
     let exported = bar::watched(None, "records", &done, || {
         each_batch(args, &client, format.layout, output.cursor(), |batch, cursor| {
@@ -333,13 +364,13 @@ fn export<W: Write>(
 fn to_pipe(
     args: &ExportArgs,
     client: &Client,
-    format: FileFormat,
+    (format, content): (FileFormat, Content),
     write: &mut dyn FnMut(&[u8]) -> io::Result<()>,
 ) -> Result<u64, Failure> {
     if args.split.is_some() {
         return Err(Failure::Usage("--split needs a file name, such as parts/events.parquet".to_owned()));
     }
-    let mut output = Output::new(Target::Pipe(write), format, args.table()?);
+    let mut output = Output::new(Target::Pipe(write), format, content);
     each_batch(args, client, format.layout, None, |batch, cursor| output.add(batch, cursor))
         .map_err(Failure::or_start_over)?;
     output.finish(|| Ok(())).map(|()| output.records())

@@ -83,6 +83,7 @@ const EXAMPLES: [(&str, &[(&str, &str)]); 10] = [
         &[
             ("Export the last day of a stream", "--stream audit --since 1d audit.ndjson.gz"),
             ("Export two fields as CSV", "--stream audit --columns user,action audit.csv"),
+            ("Keep a folder of Parquet up to date", "--stream audit --partition day audit"),
             ("Export evidence for an auditor", "--stream audit --digests --evidence bundle"),
         ],
     ),

@@ -27,13 +27,11 @@ impl Table {
     }
 
     /// Notes which columns a row fills.
-    pub(super) fn note(&mut self, cells: &Cells) {
+    #[inline]
+    pub(super) fn note(&mut self, are_filled: impl Iterator<Item = bool>) {
         self.has_text.resize(self.names().len(), false);
         if self.has_text.contains(&false) {
-            self.has_text
-                .iter_mut()
-                .zip(cells.texts())
-                .for_each(|(has_text, cell)| *has_text |= !cell.is_empty());
+            self.has_text.iter_mut().zip(are_filled).for_each(|(has_text, is_filled)| *has_text |= is_filled);
         }
     }
 

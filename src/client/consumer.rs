@@ -1,6 +1,7 @@
 //! Reads a stream in batches from `/api/v1/consume`, for ever. Uses HTTP, also in a gRPC client.
 
 mod retries;
+pub(super) mod step;
 
 use std::{
     collections::BTreeSet,
@@ -93,6 +94,34 @@ struct RawBatch<R> {
     stream_exists: bool,
     #[serde(default)]
     warnings: Vec<String>,
+}
+
+/// The events of an answer, their senders, and its other members.
+fn read_batch(
+    body: &[u8],
+    stream: &StreamName,
+) -> Result<(Vec<Record>, SenderRuns, RawBatch<RawItem>), ClientError> {
+    let usual = usual_page::split::<RawBatch<RawItem>>(body)
+        .and_then(|(records, batch)| Some((usual_page::read(records)?.0, batch)));
+    let ((events, senders), batch) = match usual {
+        Some(read) => read,
+        None => {
+            let mut batch: RawBatch<RawItem> = answers::parse("a consumer", body)?;
+            (take_events(&mut batch.records)?, batch)
+        }
+    };
+    let belongs = |event: &Record| {
+        (batch.from..batch.next).contains(&event.seq.0)
+            && own_prefix(&event.key, event.seq) == Some(stream.prefix())
+    };
+    if !events.iter().all(belongs) || !events.is_sorted_by(|a, b| a.seq < b.seq) {
+        return Err(out_of_order());
+    }
+    Ok((events, senders, batch))
+}
+
+fn out_of_order() -> ClientError {
+    ClientError::local(BAD_ANSWER, "invalid response: a batch has events of another stream, or out of order")
 }
 
 impl Client {
@@ -213,25 +242,7 @@ impl Consumer {
     /// Checks an answer, and moves the cursor behind it.
     fn accept(&mut self, body: &[u8]) -> Result<EventBatch, ClientError> {
         self.retries.reset();
-        let usual = usual_page::split::<RawBatch<RawItem>>(body)
-            .and_then(|(records, batch)| Some((usual_page::read(records)?.0, batch)));
-        let ((events, senders), batch) = match usual {
-            Some(read) => read,
-            None => {
-                let mut batch: RawBatch<RawItem> = answers::parse("a consumer", body)?;
-                (take_events(&mut batch.records)?, batch)
-            }
-        };
-        let belongs = |event: &Record| {
-            (batch.from..batch.next).contains(&event.seq.0)
-                && own_prefix(&event.key, event.seq) == Some(self.stream.prefix())
-        };
-        if !events.iter().all(belongs) || !events.is_sorted_by(|a, b| a.seq < b.seq) {
-            return Err(ClientError::local(
-                BAD_ANSWER,
-                "invalid response: a batch has events of another stream, or out of order",
-            ));
-        }
+        let (events, senders, batch) = read_batch(body, &self.stream)?;
         let missing = (!batch.stream_exists).then(|| {
             format!("stream {} does not exist; the consumer waits for its first event", self.stream)
         });

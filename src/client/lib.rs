@@ -95,12 +95,16 @@ use self::{
 };
 #[doc(hidden)]
 pub use self::{
+    consumer::step::{Step, StepContent, StepQuery},
     digests::ProofQuery,
     key_proofs::{heads_path, read_heads},
     producer::Totals,
     records::RecordFilter,
     retention::Remains,
-    search::rows::Row,
+    search::{
+        rows::Row,
+        typed_rows::{Token, TypedRow, TypedRows},
+    },
 };
 
 /// How long one call may take, from connecting to the answer's last byte, unless set otherwise.

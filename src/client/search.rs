@@ -1,6 +1,7 @@
 //! Searches events with a LogQL log query, page by page from `/api/v1/records`. Uses HTTP, also in a gRPC client.
 
 pub(super) mod rows;
+pub(super) mod typed_rows;
 pub(super) mod usual_page;
 
 use std::ops::Range;
@@ -189,7 +190,7 @@ impl Search {
         }
         let limit = limit.clamp(1, PAGE_EVENTS_MAX);
         self.choose_clock().await?;
-        let path = self.path(self.positions(), limit, None);
+        let path = self.path(self.positions(), Some(limit), None);
         let answer = self.fetch(&path).await?;
         self.check_end(&answer)?;
         let positions = |events: &[Record]| Vec::from_iter(events.iter().map(|event| event.seq));
@@ -259,7 +260,7 @@ impl Search {
 
     fn request_ahead(&mut self, rest: Range<Seq>, limit: usize) {
         if self.reads_ahead && !rest.is_empty() {
-            let path = self.path((Some(rest.start), Some(rest.end)), limit, None);
+            let path = self.path((Some(rest.start), Some(rest.end)), Some(limit), None);
             let (client, own, mut task) = (self.client.clone(), path.clone(), JoinSet::new());
             task.spawn(async move { client.get_slow(&own).await });
             self.ahead = Some((path, task));
@@ -370,14 +371,14 @@ impl Search {
     fn path(
         &self,
         (from, to): (Option<Seq>, Option<Seq>),
-        limit: usize,
+        limit: Option<usize>,
         columns: Option<&Columns>,
     ) -> String {
         let query = &self.query;
         let mut path = self.client.read_of("/api/v1/records");
         path.add("query", query.query.as_bytes());
         for (name, value) in [
-            ("limit", Some(limit.to_string())),
+            ("limit", limit.map(|limit| limit.to_string())),
             ("from", from.map(|seq| seq.to_string())),
             ("to", to.map(|seq| seq.to_string())),
             ("since", query.since_ms.map(|time| Iso(time).to_string())),

@@ -37,6 +37,8 @@ pub(super) struct FileFormat {
     pub(super) is_spreadsheet: bool,
     /// Whether rows have the column `sender`.
     pub(super) has_senders: bool,
+    /// Whether rows end with the column `own_time`.
+    pub(super) has_own_times: bool,
 }
 
 impl FileFormat {
@@ -59,9 +61,6 @@ impl FileFormat {
                 return refuse("Parquet is compressed already; end the name in .parquet");
             }
             "parquet" if args.csv => return refuse("--csv contradicts the file extension"),
-            "parquet" if !args.columns.is_empty() => {
-                return refuse("--columns supports only CSV, TSV or NDJSON");
-            }
             "parquet" => Layout::Parquet,
             "tsv" => Layout::Delimited(b'\t'),
             ending if ending == "csv" || args.csv => Layout::Delimited(b','),
@@ -70,6 +69,9 @@ impl FileFormat {
         };
         if args.values && layout != Layout::Values {
             return refuse("--values writes one value on each line, not CSV, TSV or Parquet");
+        }
+        if !args.types.is_empty() && layout != Layout::Parquet {
+            return refuse("--types needs a .parquet file, or --partition");
         }
         if args.spreadsheet && !matches!(layout, Layout::Delimited(_)) {
             return refuse("--spreadsheet needs a .csv or .tsv file, or --csv");
@@ -80,6 +82,8 @@ impl FileFormat {
             is_records: args.is_records(),
             is_spreadsheet: args.spreadsheet,
             has_senders: args.senders && layout != Layout::Ndjson,
+            has_own_times: args.columns.is_empty()
+                && (layout == Layout::Parquet || args.is_by_time() && layout != Layout::Values),
         })
     }
 }

@@ -9,12 +9,14 @@ use base::{
 use base64::{Engine, prelude::BASE64_STANDARD};
 use proof::evidence::{text_fields, write_line};
 use scribe_verify::sheet;
-use search::query::Cells;
 use serde::de::IgnoredAny;
 use types::{Record, time::LastIso};
 
-use super::format::{FileFormat, Layout};
-use crate::{Failure, print::printable, table::Table};
+use super::{
+    format::{FileFormat, Layout},
+    own_time::{self, OwnTimes},
+};
+use crate::{Failure, print::printable};
 
 /// Renders records, and counts what a reader of the file could misread.
 #[derive(Debug)]
@@ -23,28 +25,26 @@ pub(super) struct Lines {
     formula_cells: u64,
     multiline_values: u64,
     time: LastIso,
-    table: Option<Table>,
+    own_times: OwnTimes,
 }
 
 impl Lines {
-    pub(super) fn new(format: FileFormat, table: Option<Table>) -> Self {
-        Self { format, table, formula_cells: 0, multiline_values: 0, time: LastIso::default() }
+    pub(super) fn new(format: FileFormat, own_times: OwnTimes) -> Self {
+        Self { format, own_times, formula_cells: 0, multiline_values: 0, time: LastIso::default() }
     }
 
     /// What a file begins with.
     pub(super) fn header(&self) -> Vec<u8> {
         let Layout::Delimited(delimiter) = self.format.layout else { return Vec::new() };
         let mut header = if self.format.is_spreadsheet { MARK.to_vec() } else { Vec::new() };
-        if let Some(table) = &self.table {
-            self.add_table_row(table.names().iter().map(String::as_str), delimiter, &mut header);
-            return header;
-        }
         let names = match self.format {
-            FileFormat { has_senders: true, .. } => "seq,time,op,key,key_b64,value,value_b64,sender\n",
-            FileFormat { is_records: true, .. } => "seq,time,op,key,key_b64,value,value_b64\n",
-            _ => "key,value\n",
+            FileFormat { has_senders: true, .. } => "seq,time,op,key,key_b64,value,value_b64,sender",
+            FileFormat { is_records: true, .. } => "seq,time,op,key,key_b64,value,value_b64",
+            _ => "key,value",
         };
-        header.extend(names.bytes().map(|byte| if byte == b',' { delimiter } else { byte }));
+        let end = if self.format.has_own_times { ",own_time\n" } else { "\n" };
+        header
+            .extend(names.bytes().chain(end.bytes()).map(|byte| if byte == b',' { delimiter } else { byte }));
         header
     }
 
@@ -68,6 +68,12 @@ impl Lines {
                 write_line(record, out);
                 out.truncate(out.len() - b"}\n".len());
                 sender.write_field(out);
+                if self.format.has_own_times {
+                    match self.own_times.of(record) {
+                        Some(us) => write!(out, r#","own_time":"{}""#, own_time::text(us))?,
+                        None => out.extend_from_slice(br#","own_time":null"#),
+                    }
+                }
                 out.extend_from_slice(b"}\n");
             }
             _ => add_object(&record.key, &record.value, out)?,
@@ -75,34 +81,9 @@ impl Lines {
         Ok(())
     }
 
-    /// Appends the line of an event's columns.
-    pub(super) fn add_cells(&mut self, cells: &Cells, out: &mut Vec<u8>) -> Result<(), Failure> {
-        let Some(table) = &mut self.table else { return Ok(()) };
-        table.note(cells);
-        match self.format.layout {
-            Layout::Delimited(delimiter) => self.add_table_row(cells.texts(), delimiter, out),
-            _ => writeln!(out, "{}", table.object(cells))?,
-        }
-        Ok(())
-    }
-
-    /// Without `--spreadsheet` the file is for programs, so only a formula at the start of a cell is marked.
-    fn add_table_row<'a>(&self, cells: impl Iterator<Item = &'a str>, delimiter: u8, out: &mut Vec<u8>) {
-        if self.format.is_spreadsheet {
-            return out.extend_from_slice(sheet::row(cells, delimiter.into()).as_bytes());
-        }
-        for (column, cell) in cells.enumerate() {
-            out.extend((column > 0).then_some(delimiter));
-            out.extend_from_slice(if sheet::is_formula(cell) { b"\"'" } else { b"\"" });
-            write_csv(out, cell);
-            out.push(b'"');
-        }
-        out.push(b'\n');
-    }
-
     pub(super) fn warning(&self) -> Option<String> {
         match (self.formula_cells, self.multiline_values) {
-            (0, 0) => self.table.as_ref()?.warning(),
+            (0, 0) => None,
             (0, values) => Some(format!(
                 "warning: values that span several lines: {values}; without --values each record is one line"
             )),
@@ -136,6 +117,12 @@ impl Lines {
             if let Some(text) = field {
                 self.add_cell(&text, delimiter, out);
             }
+        }
+        if self.format.has_own_times {
+            out.push(delimiter);
+            out.extend_from_slice(
+                self.own_times.of(record).map(own_time::text).unwrap_or_default().as_bytes(),
+            );
         }
         out.push(b'\n');
     }

@@ -2,12 +2,13 @@
 
 use std::ops::Range;
 
-use client::{Client, ClientError, Search};
+use client::{Client, ClientError, Search, TypedRows};
 use serde::{Deserialize, Serialize};
 use types::{Seq, TimestampMs};
 
 use super::{
     ExportArgs,
+    format::Layout,
     source::{Batch, Sender, read_cursor},
 };
 use crate::{
@@ -28,16 +29,42 @@ struct Cursor {
     after: Option<String>,
 }
 
-async fn next_batch(search: &mut Search, table: Option<&Table>) -> Result<Option<Batch>, ClientError> {
-    Ok(match table {
-        Some(table) => search.next_rows(usize::MAX, &table.columns).await?.map(Batch::Rows),
-        None => search.next(usize::MAX).await?.map(|events| Batch::Records(events, search.senders().clone())),
-    })
+/// Whether a member of 0.1.6 has refused `format=rows`.
+fn lacks_types(error: &ClientError) -> bool {
+    error.status() == Some(400) && error.detail().starts_with("format must be json or ndjson")
+}
+
+async fn next_batch(
+    search: &mut Search,
+    table: Option<&Table>,
+    layout: Layout,
+) -> Result<Option<Batch>, ClientError> {
+    let Some(Table { columns, .. }) = table else {
+        return Ok(search
+            .next(usize::MAX)
+            .await?
+            .map(|events| Batch::Records(events, search.senders().clone())));
+    };
+    let rows = match search.next_typed_rows(columns).await {
+        // CSV needs no types, so it works throughout a rolling upgrade.
+        Err(error) if lacks_types(&error) && matches!(layout, Layout::Delimited(_)) => {
+            let rows = search.next_rows(usize::MAX, columns).await?;
+            rows.map(|rows| TypedRows::of_texts(&rows, columns.names().len()))
+        }
+        Err(error) if lacks_types(&error) => {
+            let why = "the server is older than this scribe, and cannot tell the types of columns: use --server with an \
+                       upgraded member, or export CSV";
+            return Err(error.with_detail(why.to_owned()));
+        }
+        rows => rows?,
+    };
+    Ok(rows.map(Batch::Rows))
 }
 
 pub(super) async fn fetch_matches(
     args: &ExportArgs,
     client: &Client,
+    layout: Layout,
     cursor: Option<String>,
     sender: &Sender,
 ) -> Result<(), Failure> {
@@ -51,7 +78,9 @@ pub(super) async fn fetch_matches(
     let (since_ms, until_ms) = (query.since_ms, query.until_ms);
     let (mut search, mut warnings) = (client.search(query), Warnings::default());
     let table = args.table()?;
-    while let Some(batch) = until_answered(async || next_batch(&mut search, table.as_ref()).await).await? {
+    while let Some(batch) =
+        until_answered(async || next_batch(&mut search, table.as_ref(), layout).await).await?
+    {
         warnings.say(search.warnings());
         let without_time = without_time_before + search.without_time();
         let cursor = search.remaining().and_then(|Range { start, end }| {

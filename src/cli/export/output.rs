@@ -8,19 +8,24 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use base::sender::Sender;
+use base::sender::SenderRuns;
+use client::{Client, TypedRows};
 use types::{Op, Record};
 
 use super::{
-    columns::{Columns, row_bytes},
+    ExportArgs,
     format::{Compression, FileFormat, Layout},
     job::Job,
     lines::Lines,
+    own_time::OwnTimes,
     parse::split_lines,
     part::{Part, Place},
+    row_groups::Encoder,
+    rows::RowLines,
     source::Batch,
+    tabulate::{RecordColumns, TypedColumns, check_sender},
 };
-use crate::{Failure, bar, table::Table};
+use crate::{Failure, bar};
 
 /// Text is compressed and written once this much has gathered.
 const BUFFER_BYTES: usize = 1 << 20;
@@ -110,12 +115,65 @@ pub(super) fn create_private_dir(dir: &Path) -> Result<(), Failure> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(|error| unwritable(dir, &error))
 }
 
+/// What makes the rows of a file.
+pub(super) enum Content {
+    Lines(Box<Lines>),
+    RowLines(Box<RowLines>),
+    Records(Box<RecordColumns>),
+    Typed(Box<TypedColumns>),
+}
+
+impl Content {
+    /// Asks for the streams' time fields, if the format needs them.
+    pub(super) async fn of(args: &ExportArgs, format: FileFormat, client: &Client) -> Result<Self, Failure> {
+        let is_parquet = format.layout == Layout::Parquet;
+        let times = match is_parquet || format.has_own_times {
+            true => OwnTimes::ask(args, client).await?,
+            false => OwnTimes::default(),
+        };
+        Ok(match (args.table()?, is_parquet) {
+            (None, false) => Self::Lines(Lines::new(format, times).into()),
+            (Some(table), false) => Self::RowLines(RowLines::new(format, table).into()),
+            (None, true) => Self::Records(RecordColumns::new(format.has_senders, times).into()),
+            (Some(table), true) => {
+                let settings = times.shared_settings(args, client).await?;
+                Self::Typed(TypedColumns::new(table, &args.types, settings.as_ref())?.into())
+            }
+        })
+    }
+
+    fn header(&mut self) -> Vec<u8> {
+        match self {
+            Self::Lines(lines) => lines.header(),
+            Self::RowLines(lines) => lines.header(),
+            Self::Records(_) | Self::Typed(_) => Vec::new(),
+        }
+    }
+
+    pub(super) fn warn(&self) {
+        let warnings = match self {
+            Self::Lines(lines) => Vec::from_iter(lines.warning()),
+            Self::RowLines(lines) => lines.warnings(),
+            Self::Records(_) => Vec::new(),
+            Self::Typed(columns) => columns.warnings(),
+        };
+        warnings.iter().for_each(|warning| bar::say(warning));
+    }
+}
+
 pub(super) struct Output<'a> {
+    content: Content,
+    files: Files<'a>,
+}
+
+/// The bytes of an export, on their way to its target.
+struct Files<'a> {
     target: Target<'a>,
     format: FileFormat,
-    lines: Lines,
-    /// The encoder of the current file, if that is Parquet.
-    columns: Option<Columns>,
+    /// What each text file begins with.
+    header: Vec<u8>,
+    /// The encoder of the current file, if that is Parquet and its columns are known.
+    encoder: Option<Encoder>,
     /// Encoded, but not yet compressed or written.
     buffer: Vec<u8>,
     /// Buffers that are being compressed, the oldest first.
@@ -129,13 +187,17 @@ pub(super) struct Output<'a> {
 }
 
 impl<'a> Output<'a> {
-    pub(super) fn new(target: Target<'a>, format: FileFormat, table: Option<Table>) -> Self {
+    pub(super) fn new(target: Target<'a>, format: FileFormat, mut content: Content) -> Self {
         let records = if let Target::File(part) = &target { part.saved().records } else { 0 };
-        let mut output = Self {
+        let mut files = Files {
             target,
             format,
-            lines: Lines::new(format, table),
-            columns: None,
+            header: content.header(),
+            encoder: if let Content::Records(columns) = &content {
+                Some(Encoder::new(columns.schema()))
+            } else {
+                None
+            },
             buffer: Vec::new(),
             compressing: VecDeque::new(),
             compressors: base::threads::processors().min(COMPRESSORS_MAX),
@@ -143,84 +205,175 @@ impl<'a> Output<'a> {
             file_bytes: 0,
             records,
         };
-        if output.cursor().is_none() {
-            output.begin_file();
+        if files.cursor().is_none() {
+            files.begin_file();
         }
-        output
+        Self { content, files }
     }
 
     pub(super) const fn records(&self) -> u64 {
-        self.records
+        self.files.records
     }
 
     /// Where a run of the same command resumes.
     pub(super) fn cursor(&self) -> Option<Place> {
-        if let Target::File(part) = &self.target { part.saved().place() } else { None }
+        self.files.cursor()
     }
 
     /// The finished files of a split export.
     pub(super) fn parts(&self) -> &[PathBuf] {
-        if let Target::Split(_, split) = &self.target { &split.finished } else { &[] }
+        if let Target::Split(_, split) = &self.files.target { &split.finished } else { &[] }
     }
 
     /// Adds records, behind which the export continues at `cursor`.
     pub(super) fn add(&mut self, batch: &Batch, cursor: Option<Place>) -> Result<(), Failure> {
+        let Self { content, files } = self;
         // Parquet cannot be resumed: the footer of the file is only in memory.
-        let cursor = cursor.filter(|_| self.columns.is_none());
-        match batch {
-            Batch::Records(records, senders) => {
-                records.iter().try_for_each(|record| self.add_record(record, senders.of(record.seq)))?;
+        let cursor = cursor.filter(|_| files.format.layout != Layout::Parquet);
+        match (batch, content) {
+            (Batch::Records(records, senders), Content::Lines(lines)) => {
+                files.add_records(lines, records, senders)?
             }
-            Batch::Rows(rows) => {
-                rows.iter()
-                    .try_for_each(|row| self.add_rendered(|lines, out| lines.add_cells(&row.cells, out)))?;
-            }
-            Batch::Lines(lines) if matches!(self.target, Target::Split(..)) => {
-                split_lines(lines).try_for_each(|line| self.add_line(line))?;
-            }
-            Batch::Lines(lines) => {
-                self.records += memchr::memchr_iter(b'\n', lines).count() as u64;
-                if self.format.compression == Compression::None && lines.len() >= DIRECT_BYTES_MIN {
-                    self.flush(None)?;
-                    return Ok(self.target.write(lines, cursor.map(|cursor| (self.records, cursor)))?);
+            (Batch::Records(records, senders), Content::Records(columns)) => {
+                for record in records {
+                    files.count_row(RecordColumns::row_bytes(record))?;
+                    if let Some(encoder) = &mut files.encoder {
+                        let own_us = columns.own_us(record);
+                        columns.add(record, senders.of(record.seq), own_us, &mut encoder.group)?;
+                        encoder.write_if_full(&mut files.buffer)?;
+                    }
                 }
-                self.buffer.extend_from_slice(lines);
+            }
+            (Batch::Rows(rows), Content::RowLines(lines)) => {
+                lines.begin_page(rows)?;
+                rows.each(|row| {
+                    files.add_rendered(|out| {
+                        lines.add(row, out);
+                        Ok(())
+                    })
+                })?;
+            }
+            (Batch::Rows(rows), Content::Typed(columns)) => {
+                let pages = columns.take(Some(rows))?;
+                files.add_typed(columns, &pages)?;
+            }
+            (Batch::Lines(lines), _) if matches!(files.target, Target::Split(..)) => {
+                split_lines(lines).try_for_each(|line| files.add_line(line))?;
+            }
+            (Batch::Lines(lines), _) => {
+                files.records += memchr::memchr_iter(b'\n', lines).count() as u64;
+                if files.format.compression == Compression::None && lines.len() >= DIRECT_BYTES_MIN {
+                    files.flush(None)?;
+                    return Ok(files.target.write(lines, cursor.map(|cursor| (files.records, cursor)))?);
+                }
+                files.buffer.extend_from_slice(lines);
+            }
+            _ => {
+                return Err(Failure::Undecided("the export has read what its format cannot hold".to_owned()));
             }
         }
-        if self.buffer.len() >= BUFFER_BYTES {
-            self.flush(cursor.map(|cursor| (self.records, cursor)))?;
+        if files.buffer.len() >= BUFFER_BYTES {
+            files.flush(cursor.map(|cursor| (files.records, cursor)))?;
         }
         Ok(())
     }
 
-    fn add_record(&mut self, record: &Record, sender: Sender<'_>) -> Result<(), Failure> {
-        if self.format.has_senders && sender == Sender::Lost {
-            return Err(Failure::Undecided(format!(
-                "the sender of event {} was lost with a damaged segment, and this format cannot show that: omit \
-                 --senders, or export NDJSON",
-                record.seq
-            )));
+    /// Ends the export. One without records takes the place of a longer file only if `check_empty` passes.
+    pub(super) fn finish(
+        &mut self,
+        check_empty: impl FnOnce() -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let Self { content, files } = self;
+        if let Content::Typed(columns) = content {
+            let pages = columns.take(None)?;
+            files.add_typed(columns, &pages)?;
         }
-        match self.format.layout {
-            Layout::Values if record.op == Op::Delete => {}
-            Layout::Parquet => {
-                self.count_row(row_bytes(record))?;
-                if let Some(columns) = &mut self.columns {
-                    columns.add(record, sender, &mut self.buffer).map_err(io::Error::from)?;
-                }
+        files.write_rest()?;
+        if files.records == 0 && matches!(&files.target, Target::File(part) if part.is_shorter()) {
+            check_empty()?;
+        }
+        files.name_file()?;
+        content.warn();
+        Ok(())
+    }
+
+    /// Ends a failed export, leaving nothing that looks complete.
+    pub(super) fn abandon(mut self, failure: Failure) -> Failure {
+        if let Target::File(part) = &mut self.files.target {
+            // If this fails too, an earlier step counts.
+            let _ = part.wait_until_saved();
+        }
+        for path in self.parts() {
+            let _ = fs::remove_file(path);
+        }
+        match &self.files.target {
+            // The partial export may be the only copy of the lost records.
+            Target::File(part) if self.cursor().is_some() => match failure.history_lost() {
+                Some(_) => failure.and(&format!(
+                    "the partial export is kept, and cannot be resumed: move {} away, and run the command again",
+                    part.draft().display()
+                )),
+                None => failure.and("the partial export is kept: run the same command again to resume"),
+            },
+            _ => failure.or_start_over(),
+        }
+    }
+}
+
+impl Files<'_> {
+    fn cursor(&self) -> Option<Place> {
+        if let Target::File(part) = &self.target { part.saved().place() } else { None }
+    }
+
+    fn add_records(
+        &mut self,
+        lines: &mut Lines,
+        records: &[Record],
+        senders: &SenderRuns,
+    ) -> Result<(), Failure> {
+        for record in records {
+            let sender = senders.of(record.seq);
+            if self.format.has_senders {
+                check_sender(record, sender)?;
             }
-            _ => self.add_rendered(|lines, out| lines.add(record, sender, out))?,
+            if self.format.layout != Layout::Values || record.op != Op::Delete {
+                self.add_rendered(|out| lines.add(record, sender, out))?;
+            }
         }
         Ok(())
     }
 
+    /// Adds the pages that [`TypedColumns::take`] has given.
+    fn add_typed(&mut self, columns: &mut TypedColumns, pages: &[TypedRows]) -> Result<(), Failure> {
+        if self.encoder.is_none() {
+            self.encoder = columns.schema().map(Encoder::new);
+        }
+        for page in pages {
+            page.each(|row| -> Result<(), Failure> {
+                self.count_row(row.bytes)?;
+                if let Some(encoder) = &mut self.encoder {
+                    columns.add(page, row, &mut encoder.group)?;
+                    encoder.write_if_full(&mut self.buffer)?;
+                }
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+
+    #[inline]
     fn add_rendered(
         &mut self,
-        render: impl FnOnce(&mut Lines, &mut Vec<u8>) -> Result<(), Failure>,
+        render: impl FnOnce(&mut Vec<u8>) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
+        // Only a split export has to know the size of a line before it chooses the file.
+        if !matches!(self.target, Target::Split(..)) {
+            self.records += 1;
+            return render(&mut self.buffer);
+        }
         let mut line = mem::take(&mut self.line);
         line.clear();
-        render(&mut self.lines, &mut line)?;
+        render(&mut line)?;
         self.add_line(&line)?;
         self.line = line;
         Ok(())
@@ -249,8 +402,7 @@ impl<'a> Output<'a> {
     }
 
     fn begin_file(&mut self) {
-        self.columns = (self.format.layout == Layout::Parquet).then(|| Columns::new(self.format.has_senders));
-        self.buffer.extend(self.lines.header());
+        self.buffer.extend_from_slice(&self.header);
         self.file_bytes = self.buffer.len() as u64;
     }
 
@@ -277,8 +429,8 @@ impl<'a> Output<'a> {
 
     /// Completes the current file, which does not have its name yet.
     fn write_rest(&mut self) -> io::Result<()> {
-        if let Some(columns) = self.columns.take() {
-            self.buffer.extend(columns.finish()?);
+        if let Some(encoder) = &mut self.encoder {
+            self.buffer.extend(encoder.finish()?);
         }
         // A file of no bytes is not valid gzip or zstd.
         if !self.buffer.is_empty() || self.records == 0 {
@@ -297,43 +449,5 @@ impl<'a> Output<'a> {
             }
         }
         Ok(())
-    }
-
-    /// Ends the export. One without records takes the place of a longer file only if `check_empty` passes.
-    pub(super) fn finish(
-        &mut self,
-        check_empty: impl FnOnce() -> Result<(), Failure>,
-    ) -> Result<(), Failure> {
-        self.write_rest()?;
-        if self.records == 0 && matches!(&self.target, Target::File(part) if part.is_shorter()) {
-            check_empty()?;
-        }
-        self.name_file()?;
-        if let Some(warning) = self.lines.warning() {
-            bar::say(&warning);
-        }
-        Ok(())
-    }
-
-    /// Ends a failed export, leaving nothing that looks complete.
-    pub(super) fn abandon(mut self, failure: Failure) -> Failure {
-        if let Target::File(part) = &mut self.target {
-            // If this fails too, an earlier step counts.
-            let _ = part.wait_until_saved();
-        }
-        for path in self.parts() {
-            let _ = fs::remove_file(path);
-        }
-        match &self.target {
-            // The partial export may be the only copy of the lost records.
-            Target::File(part) if self.cursor().is_some() => match failure.history_lost() {
-                Some(_) => failure.and(&format!(
-                    "the partial export is kept, and cannot be resumed: move {} away, and run the command again",
-                    part.draft().display()
-                )),
-                None => failure.and("the partial export is kept: run the same command again to resume"),
-            },
-            _ => failure.or_start_over(),
-        }
     }
 }

@@ -4,7 +4,7 @@ use std::{ffi::OsString, ops::Range, os::unix::ffi::OsStringExt, sync::mpsc, thr
 
 use base::sender::SenderRuns;
 use bytes::Bytes;
-use client::{Client, RecordFilter, Row, ScanQuery};
+use client::{Client, RecordFilter, ScanQuery, TypedRows};
 use proof::evidence::Bound;
 use serde::de::DeserializeOwned;
 use types::{Op, RESERVED_KEY_PREFIX, Record};
@@ -15,7 +15,7 @@ use crate::{Failure, bar, patience::until_answered, runtime, streams};
 /// The server's own maximum.
 const PAGE_KEYS_MAX: usize = 10_000;
 
-/// Pages of keys that wait to be written; each has megabytes.
+/// Pages of keys or of columns that wait to be written; each has megabytes.
 const PAGES_AHEAD: usize = 2;
 
 /// Batches of records that wait to be written; each is one read from the socket, or one line.
@@ -26,7 +26,7 @@ pub(super) enum Batch {
     /// Whole lines of NDJSON, as the server sent them.
     Lines(Bytes),
     /// The cells of `--columns`.
-    Rows(Vec<Row>),
+    Rows(TypedRows),
 }
 
 /// Takes each batch with the cursor behind it.
@@ -43,10 +43,15 @@ pub(super) fn each_batch(
     let (cursor, seen) = start.map(|place| (place.cursor, place.seen)).unzip();
     let client = &client.in_one_history(seen.flatten());
     thread::scope(|scope| {
-        let (sender, batches) =
-            mpsc::sync_channel(if args.is_records() { BATCHES_AHEAD } else { PAGES_AHEAD });
+        let (sender, batches) = mpsc::sync_channel(if args.is_records() && args.columns.is_empty() {
+            BATCHES_AHEAD
+        } else {
+            PAGES_AHEAD
+        });
         let fetching = scope.spawn(move || match args.is_records() {
-            true if args.is_search() => runtime()?.block_on(fetch_matches(args, client, cursor, &sender)),
+            true if args.is_search() => {
+                runtime()?.block_on(fetch_matches(args, client, layout, cursor, &sender))
+            }
             true => runtime()?.block_on(fetch_records(args, client, layout, cursor, &sender)),
             false => runtime()?.block_on(fetch_keys(args, client, cursor, &sender)),
         });

@@ -140,7 +140,7 @@ impl<W: Write> Run<'_, W> {
 
     fn print_row(&mut self, row: &Row, own_time: Option<TimestampMs>) -> Result<(), Failure> {
         let Some(table) = &mut self.table else { return Ok(()) };
-        table.note(&row.cells);
+        table.note(row.cells.texts().map(|cell| !cell.is_empty()));
         if self.printer.format() == Format::Json {
             return Ok(self.printer.document(&table.object(&row.cells))?);
         }

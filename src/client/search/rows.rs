@@ -42,7 +42,7 @@ impl Search {
         }
         let limit = limit.clamp(1, PAGE_EVENTS_MAX);
         self.choose_clock().await?;
-        let answer = self.client.get_slow(&self.path(self.positions(), limit, Some(columns))).await?;
+        let answer = self.client.get_slow(&self.path(self.positions(), Some(limit), Some(columns))).await?;
         self.read_rows(&answer, limit, columns.names().len()).map(Some)
     }
 

@@ -196,7 +196,8 @@ impl Table<'_> {
         let (head_bytes, mut spans) = (line.len(), Vec::with_capacity(places.len()));
         for place in places {
             let value = &text[place.clone()];
-            let is_own_cell = is_whole && !matches!(value, [b'{' | b'[', ..]) && (are_plain || is_plain(value));
+            let is_own_cell =
+                is_whole && !matches!(value, [b'{' | b'[', ..]) && (are_plain || is_plain(value));
             let mut cell = offset + place.start..offset + place.end;
             if !is_own_cell {
                 line.truncate(head_bytes);

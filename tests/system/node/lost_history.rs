@@ -233,6 +233,23 @@ fn a_follower_of_the_audit_log_stops_at_a_lost_history() {
     assert_eq!(follower[0].advice("has now, "), "run the command again");
 }
 
+#[test]
+fn a_folder_by_day_stops_at_a_lost_history() {
+    const EXPORT: &str = "export --stream app --columns n --partition day folder";
+    for mishap in [Mishap::Restore, Mishap::Rollback, Mishap::OtherLedger] {
+        let mut site = Site::start();
+        site.send("kept", 5);
+        site.keep(mishap, "copy");
+        site.send("lost", 20);
+        site.run(EXPORT, 0);
+        let state = fs::read(site.path("folder/_state.json")).unwrap();
+        site.go_back(mishap, "copy");
+        site.send("new", 80);
+        assert!(site.run(EXPORT, 3).contains("export to a new folder"), "{mishap:?}");
+        assert_eq!(fs::read(site.path("folder/_state.json")).unwrap(), state);
+    }
+}
+
 /// Each of these used to join the start of one history to the end of another.
 #[test]
 fn long_reads_and_resumed_exports_stop_at_a_lost_history() {

@@ -12,6 +12,7 @@ mod evidence_manual;
 mod evidence_query;
 mod evidence_vectors;
 mod export;
+mod export_columns;
 mod fake_log;
 mod holds;
 mod key_map;

@@ -58,7 +58,12 @@ impl Columns {
         if let Source::Path { at, .. } = self.sources[column] { self.paths.get(at) } else { None }
     }
 
-    pub(crate) fn write_row(&mut self, event: &Event<'_>, arrived: TimestampMs, out: &mut Vec<u8>) -> Result<()> {
+    pub(crate) fn write_row(
+        &mut self,
+        event: &Event<'_>,
+        arrived: TimestampMs,
+        out: &mut Vec<u8>,
+    ) -> Result<()> {
         Self::begin_row(event, arrived, out);
         self.write_cells(0..self.names.len(), event, arrived, out)?;
         self.end_row(event, arrived, out);
@@ -92,7 +97,9 @@ impl Columns {
         if let Some(clock) = &mut self.clock {
             let mut digits = itoa::Buffer::new();
             out.push(b',');
-            out.extend_from_slice(clock.own_us(event, arrived).map_or("null", |us| digits.format(us)).as_bytes());
+            out.extend_from_slice(
+                clock.own_us(event, arrived).map_or("null", |us| digits.format(us)).as_bytes(),
+            );
         }
         out.push(b']');
     }

@@ -203,8 +203,9 @@ pub(super) fn extract(
             && !others.get(own).is_empty()
         {
             let is_literal = others.is_literal(own);
-            let mut values =
-                others.elements(own).map(|text| if is_literal { Raw::Literal(text) } else { Raw::Plain(text) });
+            let mut values = others
+                .elements(own)
+                .map(|text| if is_literal { Raw::Literal(text) } else { Raw::Plain(text) });
             values
                 .by_ref()
                 .take(1)

@@ -88,7 +88,8 @@ fn a_row_has_the_types_of_the_tokens() {
 
 #[test]
 fn a_row_has_the_types_and_the_time_of_an_opentelemetry_record() {
-    let pairs = [("i", r#""intValue":"12""#), ("s", r#""stringValue":"12""#), ("a.d", r#""doubleValue":1.5"#)];
+    let pairs =
+        [("i", r#""intValue":"12""#), ("s", r#""stringValue":"12""#), ("a.d", r#""doubleValue":1.5"#)];
     let pairs = pairs.map(|(key, value)| format!(r#"{{"key":"{key}","value":{{{value}}}}}"#)).join(",");
     let record = format!(r#"{{"timeUnixNano":"1772366400000000001","attributes":[{pairs}]}}"#);
     let line = format!(r#"{{"resourceLogs":[{{"scopeLogs":[{{"logRecords":[{record}]}}]}}]}}"#);

@@ -44,12 +44,19 @@ fn cut_rows(events: &[Vec<u8>], names: &[&str]) -> usize {
     let Some(stored) = stored(events) else { return 0 };
     let mut columns = columns(names);
     let table = open(&stored, events).unwrap();
-    let Some(rows) = columns.can_cut_rows("s").then(|| table.cut_rows(&mut columns, "s")).flatten() else { return 0 };
+    let Some(rows) = columns.can_cut_rows("s").then(|| table.cut_rows(&mut columns, "s")).flatten() else {
+        return 0;
+    };
     for (row, line) in (0..).zip(events) {
         let (event, mut cut) = (Event { stream: "s", seq: u64::from(row), sender: b"ann", line }, Vec::new());
         rows.write(row, &mut columns, (&event, 5), &mut cut).unwrap();
         let expected = columns.cells(&event, 5).unwrap().into_json();
-        assert_eq!(str::from_utf8(&cut).unwrap(), str::from_utf8(&expected).unwrap(), "{names:?} of {}", line.escape_ascii());
+        assert_eq!(
+            str::from_utf8(&cut).unwrap(),
+            str::from_utf8(&expected).unwrap(),
+            "{names:?} of {}",
+            line.escape_ascii()
+        );
     }
     let cut = (0..events.len() as u32).filter(|row| rows.is_cut(*row)).count();
     assert!(cut == 0 || table.has_plain_events());

@@ -238,7 +238,9 @@ impl Page {
     fn write_end(&self, out: &mut Vec<u8>) -> Next {
         let end = self.end.map(|end| format!(",\"end\":{end}")).unwrap_or_default();
         let without = self.without_time.map(|count| format!(",\"without_time\":{count}")).unwrap_or_default();
-        out.extend_from_slice(format!("],\"next\":{}{end}{without}{}}}", self.next, self.last_members).as_bytes());
+        out.extend_from_slice(
+            format!("],\"next\":{}{end}{without}{}}}", self.next, self.last_members).as_bytes(),
+        );
         Next::End
     }
 }

@@ -249,7 +249,8 @@ impl HitMaker {
     /// See [`Sink::arrivals_of_runs`](crate::read::search::scan::sink::Sink::arrivals_of_runs).
     pub fn arrivals_of_runs(&self) -> Option<Range<i64>> {
         let Filter { joins_rows, arrival_ns, prefix, exact, time_field, .. } = &self.filter;
-        let passes_all = prefix.is_none() && exact.is_none() && time_field.is_none() && self.matcher.passes_all();
+        let passes_all =
+            prefix.is_none() && exact.is_none() && time_field.is_none() && self.matcher.passes_all();
         (*joins_rows && passes_all).then(|| arrival_ns.clone().unwrap_or(i64::MIN..i64::MAX))
     }
 

@@ -417,7 +417,9 @@ impl Scan<dyn Sink> {
         // A table does not know which of its events are shown as erased.
         let from_table = match keeps_erased || !is_trusted {
             true => FromTable::Nothing,
-            false if let Some(is_done) = self.cut_rows(&segment, wanted, prefixes, meter)? => return Ok(is_done),
+            false if let Some(is_done) = self.cut_rows(&segment, wanted, prefixes, meter)? => {
+                return Ok(is_done);
+            }
             false => self.scan_table(&segment, wanted, prefixes, meter)?,
         };
         let mut skipped = Stats::default();

@@ -33,7 +33,9 @@ impl Scan<dyn Sink> {
     ) -> Result<Option<bool>> {
         let stream_of = |run: &EventRun| stream_name(&prefixes[&run.stream]);
         let Some(times) = self.sink.arrivals_of_runs() else { return Ok(None) };
-        let (Some(columns), Some(first)) = (self.sink.columns(), wanted.runs.first()) else { return Ok(None) };
+        let (Some(columns), Some(first)) = (self.sink.columns(), wanted.runs.first()) else {
+            return Ok(None);
+        };
         let can_cut = wanted.runs.iter().all(|run| columns.can_cut_rows(stream_of(run)));
         let Some(stored) = can_cut.then(|| segment.read_table(wanted)).flatten() else { return Ok(None) };
         let events: usize = wanted.runs.iter().map(|run| run.slots.len()).sum();

@@ -72,7 +72,8 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
     let seen = Seen::of_consumer(&app, &scope, &stream, query.bytes("cursor")).await?;
     let (from, wants_advice) = (seen.position(), query.bytes("cursor").is_none());
     let mut wait = PrefixWait::new(&app, &Bytes::copy_from_slice(stream.prefix()));
-    let mut consumer = Consumer { app, scope, stream, query: &query, purpose, size, seen, warnings: String::new() };
+    let mut consumer =
+        Consumer { app, scope, stream, query: &query, purpose, size, seen, warnings: String::new() };
 
     let mut found = consumer.search(Consistency::Linearizable, wants_advice).await?;
     let mut pause = Duration::ZERO;
@@ -182,7 +183,8 @@ impl Consumer<'_> {
         let Self { app, scope, stream, query, purpose, size, seen, warnings } = self;
         let positions = seen.position()..end.unwrap_or(Seq(u64::MAX));
         let mut search =
-            Search::of_consumer(app, scope.clone(), stream, (*query, *purpose), positions, consistency).await?;
+            Search::of_consumer(app, scope.clone(), stream, (*query, *purpose), positions, consistency)
+                .await?;
         if !wants_advice {
             search.request.wants_advice = false;
         }
