@@ -22,18 +22,16 @@ use std::{
 };
 
 use clap::Parser;
-use types::plural::counted;
 
 use crate::{
     args::{Cli, Command, EmbeddedArgs, EventsArgs, Output},
-    commands::{check, compare, embedded, file_commands, merge, sweep, tune},
+    commands::{check, compare, consent, embedded, file_commands, merge, tune, workload},
     engine::{
-        corpus::Corpus,
         credentials, event_file, ledger,
         observe::Observer,
         phases::{carry_out, count, fill_keys},
         plan::{self, Task},
-        run::{Plan, Workload},
+        run::Plan,
     },
     measure::{machine::Machine, measured::Measured, process},
     report::{Page, progress::Bar},
@@ -123,70 +121,13 @@ fn main() -> ExitCode {
         Command::Tune(args) => tune::tune(&args),
         Command::Profiles(args) => tune::profiles::compare(&args),
         Command::Embedded(args) => run_embedded(&args),
-        Command::Events(args) if args.print => print_events(&args),
-        workload => perform(plan::task_of(&workload)),
+        Command::Events(args) if args.print => workload::print_events(&args),
+        command => workload::perform(&command),
     };
     outcome.unwrap_or_else(|failure| {
         note(&failure.to_string());
         ExitCode::from(failure.exit_code())
     })
-}
-
-/// Writes the lines that `events` would send to standard output.
-fn print_events(args: &EventsArgs) -> Result<ExitCode, Failure> {
-    let count = args.common.length.count;
-    let corpus = Corpus::prepare(&args.input, args.common.choice.seed, count.unwrap_or(u64::MAX))
-        .and_then(|corpus| corpus.ok_or_else(|| "--print holds at most 1 GiB of a file".to_owned()))
-        .map_err(Failure::Usage)?;
-    let count = count.unwrap_or(corpus.lines());
-    let (mut out, mut body) = (io::stdout().lock(), Vec::new());
-    for first in (0..count).step_by(args.batch as usize) {
-        body.clear();
-        corpus.body(first, (count - first).min(args.batch.into()), &mut body);
-        match out.write_all(&body) {
-            Ok(()) => {}
-            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => break,
-            Err(error) => return Err(Failure::Failed(format!("failed to write the output: {error}"))),
-        }
-    }
-    Ok(ExitCode::SUCCESS)
-}
-
-/// Carries a task out: a run, or a sweep of runs.
-fn perform(task: Result<Task, String>) -> Result<ExitCode, Failure> {
-    let task = task.map_err(Failure::Usage)?;
-    if let Some(journal) = task.plan.journal.as_ref().filter(|journal| journal.exists()) {
-        let why = format!("--journal {}: the file already exists; choose a new name", journal.display());
-        return Err(Failure::Usage(why));
-    }
-    if let Some(path) = &task.report {
-        report::try_page(path).map_err(Failure::Usage)?;
-    }
-    let quiet = task.quiet_senders.as_ref().map_or(0, |quiet| quiet.plan.connections);
-    prepare(&Plan { connections: task.plan.connections + quiet, ..task.plan.clone() })?;
-    if task.plan.peer.is_none() && (task.fill || task.plan.workload != Workload::Get) {
-        warn_of_other_records(&task.plan, quiet > 0)?;
-    }
-    if let Some(query) = &task.query {
-        query.try_once(&task.plan)?;
-    }
-    if task.fill {
-        fill_keys(&task)?;
-    }
-    if let Some(search) = task.sweep {
-        let json = task.json;
-        let say = |line: &str| if json { Ok(()) } else { print(line).map_err(|failure| failure.to_string()) };
-        let swept = sweep::sweep(task, search, say).map_err(Failure::Failed)?;
-        if json {
-            print(&swept.document.to_string())?;
-        }
-        return match swept.interrupted {
-            Some(signal) => Err(Failure::Interrupted(signal, "the sweep was not finished")),
-            None if swept.borne => Ok(ExitCode::SUCCESS),
-            None => Ok(ExitCode::FAILURE),
-        };
-    }
-    measure(task)
 }
 
 /// How many files a run with so many connections opens.
@@ -209,40 +150,6 @@ fn prepare(plan: &Plan) -> Result<(), Failure> {
         // Whoever cannot be reached, or does not want us, says so now.
         Some(_) => count(plan).map(drop),
     }
-}
-
-/// `SCRIBE_SERVER` may name a ledger that is in use, and nothing is ever taken out of one.
-fn warn_of_other_records(plan: &Plan, is_fleet: bool) -> Result<(), Failure> {
-    let Some((url, records)) = block_on(async { Ok(ledger::in_use(&plan.targets, plan.timeout).await) })?
-    else {
-        return Ok(());
-    };
-    let has = records.map_or_else(
-        || "may have other records".to_owned(),
-        |records| format!("already has {}", counted(report::units::count(records), "record")),
-    );
-    let adds = match (&plan.stream, plan.records.keys.prefix()) {
-        (Some(stream), _) if is_fleet => format!("events to the streams {stream} and {stream}-quiet"),
-        (Some(stream), _) => format!("events to the stream {stream}"),
-        _ if plan.file.is_some() || plan.corpus.is_some() => {
-            "keys, and overwrites any of the same name".to_owned()
-        }
-        (None, "") => {
-            "keys without a prefix, and overwrites any of the same name (--prefix sets one)".to_owned()
-        }
-        (None, prefix) => format!("keys that begin with {prefix}"),
-    };
-    note(&format!("warning: the ledger at {url} {has}, and this run permanently writes {adds}"));
-    Ok(())
-}
-
-/// Runs a task and shows what it measured.
-fn measure(task: Task) -> Result<ExitCode, Failure> {
-    let mut bar = Bar::new(task.quiet || task.json);
-    let (mut measured, failure) = carry_out(&task, &mut bar)?;
-    measured.missed = task.thresholds.misses(&measured);
-    show(task.report.as_deref(), task.json, &measured)?;
-    exit_code(&measured, failure)
 }
 
 /// Whether the run is good: it kept its thresholds, and nothing that was acknowledged is lost or wrong.
@@ -269,6 +176,11 @@ fn exit_code(measured: &Measured, failure: Option<Failure>) -> Result<ExitCode, 
 /// Runs a workload in this process and shows what it measured.
 fn run_embedded(args: &EmbeddedArgs) -> Result<ExitCode, Failure> {
     let plan = embedded::Plan::of(args).map_err(Failure::Usage)?;
+    if !args.yes
+        && let Some(harm) = plan.harm().map_err(Failure::Failed)?
+    {
+        consent::insist(&harm)?;
+    }
     let Output { json, report, quiet, thresholds } = &args.output;
     let mut measured = embedded::run(&plan, &mut Bar::new(*quiet || *json)).map_err(Failure::Failed)?;
     measured.missed = thresholds.misses(&measured);

@@ -157,8 +157,8 @@ def kernel_figure(pid: int, file: str, name: str) -> int:
 
 
 def loadgen(*arguments: object) -> dict[str, Any]:
-    """Run the load generator and return its report."""
-    command = [str(BIN / "scribe-loadgen"), *map(str, arguments), "--json"]
+    """Run a workload of the load generator, whatever the ledger has, and return its report."""
+    command = [str(BIN / "scribe-loadgen"), *map(str, arguments), "--yes", "--json"]
     return dict(json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout))
 
 

@@ -75,7 +75,7 @@ class Comparison:
     count: int
 
     def __post_init__(self) -> None:
-        self._events = [str(BIN / "scribe-loadgen"), "events", "--file", str(self.file)]
+        self._events = [str(BIN / "scribe-loadgen"), "events", "--file", str(self.file), "--prefix=", "--yes"]
         sample = output_of(*self._events, "--print", "--count", 20_000).splitlines()
         self._has_keys = is_record(sample[0])
         self.line_bytes = sum(map(len, sample)) // len(sample) + 1

@@ -203,7 +203,7 @@ def compare(file: Path, megabytes: int, rounds: int, data: Path) -> dict[str, An
     """Loads both systems with the same events, and measures."""
     if importlib.util.find_spec("chdb") is None:
         raise RuntimeError("--search needs ClickHouse: pip install chdb")
-    send, chance = [BIN / "scribe-loadgen", "events", "--file"], random.Random(1)
+    send, chance = [BIN / "scribe-loadgen", "events", "--yes", "--file"], random.Random(1)
     with (
         tempfile.TemporaryDirectory(prefix="scribe-peers-", dir=data) as scratch,
         our_node(data) as ((url, pid, place),),

@@ -1,5 +1,6 @@
 //! The command line: what can be asked for. `plan` says what it means and what does not go together.
 
+pub mod spawn;
 pub mod text;
 
 use std::{path::PathBuf, time::Duration};
@@ -7,8 +8,12 @@ use std::{path::PathBuf, time::Duration};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use input::events::StreamName;
 
-use self::text::{key_prefix, prefix, rate, ratio, time, time_or_none};
+use self::{
+    spawn::Spawn,
+    text::{key_prefix, prefix, rate, ratio, time, time_or_none},
+};
 use crate::{
+    URL_DEFAULT,
     commands::{
         check::CheckArgs,
         compare::CompareArgs,
@@ -84,8 +89,23 @@ pub enum Command {
     Merge(MergeArgs),
     /// Benchmark settings on this machine, and write those that measurably help to a TOML file.
     Tune(TuneArgs),
-    /// Compare each tuning profile with `balanced`, on the profile's intended workload.
+    /// Compare each tuning profile with a baseline, on the profile's intended workload.
     Profiles(ProfilesArgs),
+}
+
+impl Command {
+    /// The flags of a workload that needs a ledger's servers.
+    pub const fn common(&self) -> Option<&Common> {
+        match self {
+            Self::Events(EventsArgs { common, .. })
+            | Self::Put(PutArgs { common, .. })
+            | Self::Bulk(BulkArgs { common, .. })
+            | Self::Get(GetArgs { common, .. })
+            | Self::Mixed(MixedArgs { common, .. })
+            | Self::Cas(CasArgs { common, .. }) => Some(common),
+            _ => None,
+        }
+    }
 }
 
 /// What every run has. Flatten it last: clap orders headings by their first flag, and the connection options end the help.
@@ -118,17 +138,15 @@ pub struct Common {
     /// Process ID of the server, for measuring its resource usage [default: detected on this machine].
     #[arg(long, value_name = "PID", help_heading = "Output options")]
     pub server_pid: Option<u32>,
-    /// Server URLs, comma-separated or repeated; connections are spread across them.
-    #[arg(
-        long,
-        value_name = "URL",
-        env = "SCRIBE_SERVER",
-        hide_env_values = true,
-        default_value = "http://127.0.0.1:8001",
-        value_delimiter = ','
-    )]
-    #[arg(help_heading = "Connection options")]
-    pub url: Vec<String>,
+    #[command(flatten)]
+    pub spawn: Spawn,
+    /// Server URLs, comma-separated or repeated; connections are spread across them [default: SCRIBE_SERVER, or
+    /// http://127.0.0.1:8001].
+    #[arg(long, value_name = "URL", value_delimiter = ',', help_heading = "Connection options")]
+    url: Vec<String>,
+    /// Write to a ledger that has other data, without asking.
+    #[arg(long, help_heading = "Connection options")]
+    pub yes: bool,
     /// Connect to the leader (found with GET /leader), and look it up again after a rejection or disconnect.
     #[arg(long, help_heading = "Connection options")]
     pub leader_aware: bool,
@@ -141,6 +159,17 @@ pub struct Common {
     pub http: u8,
     #[command(flatten)]
     pub patience: Waiting,
+}
+
+impl Common {
+    /// The servers, which are not known yet with `--spawn`. clap would take `SCRIBE_SERVER` for a `--url` that conflicts with it.
+    pub fn urls(&self) -> Vec<String> {
+        if self.spawn.members.is_some() || !self.url.is_empty() {
+            return self.url.clone();
+        }
+        let urls = std::env::var_os("SCRIBE_SERVER").unwrap_or_else(|| URL_DEFAULT.into());
+        urls.to_string_lossy().split(',').map(str::to_owned).collect()
+    }
 }
 
 /// How long a run goes on.
@@ -162,9 +191,9 @@ pub struct Length {
 /// Which keys are written and read.
 #[derive(Debug, Args)]
 pub struct KeyChoice {
-    /// Prefix for generated keys, such as loadgen-, to separate them from existing keys.
+    /// Prefix for generated keys, which separates them from your own; '' for none [default: loadgen-].
     #[arg(long, value_name = "TEXT", value_parser = prefix, help_heading = "Data options")]
-    pub prefix: Option<String>,
+    prefix: Option<String>,
     /// Key size in bytes, excluding the prefix.
     #[arg(long, default_value_t = 16, help_heading = "Data options")]
     pub key_bytes: usize,
@@ -182,6 +211,17 @@ pub struct KeyChoice {
     /// Random seed; the same seed generates the same data.
     #[arg(long, default_value_t = 1, help_heading = "Data options")]
     pub seed: u64,
+}
+
+impl KeyChoice {
+    pub fn prefix(&self) -> &str {
+        self.prefix.as_deref().unwrap_or("loadgen-")
+    }
+
+    /// Whether `--prefix` asks for one.
+    pub fn names_a_prefix(&self) -> bool {
+        self.prefix.as_ref().is_some_and(|prefix| !prefix.is_empty())
+    }
 }
 
 /// How a run is judged and shown.
@@ -355,6 +395,7 @@ pub struct EventsArgs {
     pub footprint: Footprint,
     /// Print the events instead of sending them: one pass over the input, or --count events.
     #[arg(long, conflicts_with_all = ["duration", "verify", "storage", "lasting", "json", "report", "sweep", "query"])]
+    #[arg(conflicts_with_all = ["spawn", "profile", "rtt", "fault", "node_binary"])]
     pub print: bool,
     /// At the end, read the stream back and report the read rate; exits 1 when an event is lost or wrong.
     #[arg(long, conflicts_with = "keyed")]
@@ -419,6 +460,9 @@ pub struct EmbeddedArgs {
     /// Ledger directory, kept after the run [default: a temporary directory, removed at the end].
     #[arg(long, value_name = "DIR")]
     pub dir: Option<PathBuf>,
+    /// Write to a --dir that has other data, without asking.
+    #[arg(long)]
+    pub yes: bool,
     /// Number of threads, each making one call at a time.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..=1024))]
     #[arg(help_heading = "Load options")]

@@ -55,7 +55,7 @@ pub fn ratio(text: &str) -> Result<f64, String> {
 pub fn prefix(text: &str) -> Result<String, String> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:/".contains(c);
     if text.len() > 100
-        || !text.starts_with(|c: char| c.is_ascii_alphanumeric())
+        || text.starts_with(|c: char| !c.is_ascii_alphanumeric())
         || !text.chars().all(is_plain)
     {
         return Err("expected a letter or digit, then up to 99 letters, digits and -_.:/".to_owned());

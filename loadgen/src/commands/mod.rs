@@ -2,6 +2,7 @@
 
 pub mod check;
 pub mod compare;
+pub mod consent;
 pub mod embedded;
 pub mod file_commands;
 pub mod load;
@@ -9,5 +10,7 @@ pub mod merge;
 pub mod need;
 pub mod saved;
 pub mod sweep;
+pub mod throwaway;
 pub mod tune;
 pub mod verify;
+pub mod workload;

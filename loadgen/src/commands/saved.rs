@@ -8,7 +8,7 @@ use serde_json::{Deserializer, Value as Json};
 /// The fields that make a workload what it is. The address and the seed do not.
 pub const WORKLOAD: &str = "command workload shape file form keyed format batch append connections threads protocol http pipeline \
     streams leader_aware loop rate arrivals events_per_sec p99_max_us warmup_secs keys key_space key_bytes value_bytes prefix \
-    read_ratio create_only consistency fill fleet query query_rate";
+    read_ratio create_only consistency fill fleet query query_rate fault";
 
 /// The runs in a file: one, or several that were appended.
 ///

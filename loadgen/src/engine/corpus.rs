@@ -34,8 +34,8 @@ pub struct Input {
     /// Type of events to generate [default: app].
     #[arg(long, value_enum, conflicts_with = "file", help_heading = "Data options")]
     pub shape: Option<Shape>,
-    /// Send keyed records to /api/v1/batch instead of events. A {"key":…,"value":…} line keeps its key, prefixed with the
-    /// pass number. Any other line becomes the value of a numbered key.
+    /// Send keyed records to /api/v1/batch instead of events. A {"key":…,"value":…} line keeps its key, after the
+    /// prefix and the pass number. Any other line becomes the value of a numbered key.
     #[arg(long, help_heading = "Data options")]
     pub keyed: bool,
     /// Read {"key":…,"value":…} lines from --file, and send each value as an event.
@@ -50,6 +50,7 @@ pub struct Corpus {
     /// Where each line begins, and where the last one ends.
     starts: Vec<usize>,
     keyed: bool,
+    key_prefix: String,
 }
 
 impl fmt::Debug for Corpus {
@@ -65,7 +66,8 @@ impl Corpus {
     /// # Errors
     /// The file cannot be read, has no lines, or has a line that does not fit the form.
     pub fn prepare(input: &Input, seed: u64, count: u64) -> Result<Option<Self>, String> {
-        let mut corpus = Self { bytes: Vec::new(), starts: vec![0], keyed: input.keyed };
+        let mut corpus =
+            Self { bytes: Vec::new(), starts: vec![0], keyed: input.keyed, key_prefix: String::new() };
         let Some(path) = &input.file else {
             let mut event = Vec::new();
             for number in 0..count.min(GENERATED_MAX) {
@@ -132,6 +134,11 @@ impl Corpus {
         Ok(())
     }
 
+    /// The same lines, whose keys, if they have any, begin with this. It needs no escapes in JSON.
+    pub fn with_key_prefix(self, prefix: &str) -> Self {
+        Self { key_prefix: prefix.to_owned(), ..self }
+    }
+
     /// Lines of one pass.
     pub const fn lines(&self) -> u64 {
         self.starts.len() as u64 - 1
@@ -148,7 +155,7 @@ impl Corpus {
 
     /// What stands before each stored line in this pass.
     fn opening(&self, pass: u64) -> String {
-        if self.keyed { format!("{KEY_OPENING}{pass}/") } else { String::new() }
+        if self.keyed { format!("{KEY_OPENING}{}{pass}/", self.key_prefix) } else { String::new() }
     }
 
     /// Bytes of the body that carries `count` events from number `first` on.

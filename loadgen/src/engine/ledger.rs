@@ -74,23 +74,6 @@ pub async fn ask(target: &Target, timeout: Duration) -> Result<Ledger, String> {
     Ok(Ledger::of(url, &status))
 }
 
-/// The URL of the first server that answers, if its ledger has records or does not let us count them, and their number.
-pub async fn in_use(targets: &[Target], timeout: Duration) -> Option<(String, Option<u64>)> {
-    for url in targets.iter().map(Target::url) {
-        match client(&url).ok()?.with_timeout(timeout.min(ANSWER_TIME_MAX)).get_json("/api/v1/status").await {
-            Ok(status) => {
-                return Ledger::of(url.clone(), &status)
-                    .end
-                    .filter(|end| *end > 0)
-                    .map(|end| (url, Some(end)));
-            }
-            Err(error) if error.status() == Some(403) => return Some((url, None)),
-            Err(_) => {}
-        }
-    }
-    None
-}
-
 /// As [`ask`], and reads the links that it begins each of its lives with, where it is not the `wanted` one itself.
 async fn ask_with_links(target: &Target, wanted: Option<&str>, timeout: Duration) -> Result<Ledger, String> {
     let mut ledger = ask(target, timeout).await?;

@@ -2,6 +2,7 @@
 
 pub mod corpus;
 pub mod credentials;
+pub mod drill;
 pub mod event_file;
 pub mod fleet;
 pub mod http;
@@ -9,6 +10,7 @@ pub mod journal;
 pub mod ledger;
 pub mod lines;
 pub mod observe;
+pub mod other_data;
 pub mod peer;
 pub mod phases;
 pub mod plan;

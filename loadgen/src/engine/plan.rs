@@ -43,6 +43,8 @@ const BULK_BYTES_MAX: usize = 128 << 20;
 const KEY_SPACE_DEFAULT: u64 = 1_000_000;
 const CAS_KEY_SPACE_DEFAULT: u64 = 10_000;
 const DURATION_DEFAULT: Duration = Duration::from_secs(10);
+/// How long a drill goes on after its fault.
+const RECOVERY_DEFAULT: Duration = Duration::from_secs(10);
 const STEP_DEFAULT: Duration = Duration::from_secs(3);
 const STREAMS_DEFAULT: u16 = 16;
 /// An open loop has connections for answers this slow, so that a distant or slow server does not queue requests here.
@@ -148,7 +150,7 @@ fn bulk(args: &BulkArgs) -> Result<Task, String> {
     let workload = Workload::Bulk { records, format: args.format.unwrap_or(Format::Binary) };
     let parts = Parts { name: "bulk", workload, values, reads: None, truthful, fill: false };
     let mut task = batch_task(common, parts, args.file.as_deref())?;
-    add_footprint(&mut task, &args.footprint);
+    add_footprint(&mut task, &args.footprint)?;
     if let Some(batches) = args.append {
         if common.protocol != Protocol::Grpc {
             return Err("--append needs --protocol grpc".to_owned());
@@ -169,7 +171,7 @@ pub fn events(args: &EventsArgs) -> Result<Task, String> {
     if common.choice.keys.is_some() || common.choice.key_space.is_some() {
         return Err("the ledger assigns the keys of events: leave out --keys and --key-space".to_owned());
     }
-    if common.choice.prefix.is_some() {
+    if common.choice.names_a_prefix() && !args.input.keyed {
         return Err("--prefix is for generated keys: events go to their --stream".to_owned());
     }
     let parts = Parts {
@@ -183,6 +185,7 @@ pub fn events(args: &EventsArgs) -> Result<Task, String> {
     let shape = args.input.shape.or((args.fleet && args.input.file.is_none()).then_some(Shape::Audit));
     let (input, length) = (&Input { shape, ..args.input.clone() }, &common.length);
     let corpus = Corpus::prepare(input, common.choice.seed, length.count.unwrap_or(u64::MAX))?;
+    let corpus = corpus.map(|corpus| corpus.with_key_prefix(common.choice.prefix()));
     let mut task = batch_task(common, parts, input.file.as_deref().filter(|_| corpus.is_none()))?;
     if let Some(corpus) = corpus {
         let bytes = corpus.body_bytes(0, length.count.unwrap_or(u64::MAX).min(args.batch.into()));
@@ -227,9 +230,10 @@ pub fn events(args: &EventsArgs) -> Result<Task, String> {
         task.about.insert("keyed".to_owned(), true.into());
     } else {
         task.plan.stream = Some(args.stream.clone());
+        task.about.shift_remove("prefix");
         task.about.insert("stream".to_owned(), args.stream.to_string().into());
     }
-    add_footprint(&mut task, &args.footprint);
+    add_footprint(&mut task, &args.footprint)?;
     if args.fleet {
         task.plan.connections = common.connections.map_or(fleet::BUSY_SENDERS, usize::from);
         task.about.insert("connections".to_owned(), task.plan.connections.into());
@@ -255,7 +259,7 @@ pub fn events(args: &EventsArgs) -> Result<Task, String> {
 /// A task of bulk requests, which are generated unless there is a file.
 fn batch_task(common: &Common, parts: Parts<'_>, file: Option<&Path>) -> Result<Task, String> {
     let Some(file) = file else { return task(common, &parts) };
-    if common.choice.prefix.is_some() {
+    if common.choice.names_a_prefix() {
         return Err("--prefix is for generated keys and cannot be used with --file".to_owned());
     }
     if common.pacing.sweep {
@@ -271,6 +275,7 @@ fn batch_task(common: &Common, parts: Parts<'_>, file: Option<&Path>) -> Result<
         Workload::File { records: parts.workload.batch(), again, records_max: common.length.count };
     let mut task = task(common, &Parts { workload, ..parts })?;
     task.plan.file = Some(file.to_owned());
+    task.about.shift_remove("prefix");
     task.plan.limit = common.length.duration.map_or(Limit::File, Limit::Time);
     describe_input(&mut task, "file", file.display().to_string());
     Ok(task)
@@ -287,7 +292,8 @@ fn describe_input(task: &mut Task, name: &str, value: String) {
 fn task(common: &Common, parts: &Parts<'_>) -> Result<Task, String> {
     let workload = parts.workload;
     let records = records(common, workload, parts.values)?;
-    let targets = common.url.iter().map(|url| Target::resolve(url)).collect::<Result<Vec<_>, _>>()?;
+    common.spawn.validate(common.length.duration)?;
+    let targets = common.urls().iter().map(|url| Target::resolve(url)).collect::<Result<Vec<_>, _>>()?;
     let is_grpc = common.protocol == Protocol::Grpc;
     if is_grpc && workload.format() != Format::Binary {
         return Err("--protocol grpc sends batches as binary frames, not as NDJSON".to_owned());
@@ -319,8 +325,11 @@ fn task(common: &Common, parts: &Parts<'_>) -> Result<Task, String> {
     if sweep.is_some() && common.output.report.is_some() {
         return Err("--report covers a single run and cannot be used with --sweep".to_owned());
     }
-    let duration =
-        common.length.duration.unwrap_or(if sweep.is_some() { STEP_DEFAULT } else { DURATION_DEFAULT });
+    let duration = common.length.duration.unwrap_or(match common.spawn.fault {
+        Some(fault) => fault.at + RECOVERY_DEFAULT,
+        None if sweep.is_some() => STEP_DEFAULT,
+        None => DURATION_DEFAULT,
+    });
     let mut plan = Plan {
         workload,
         peer: None,
@@ -331,6 +340,8 @@ fn task(common: &Common, parts: &Parts<'_>) -> Result<Task, String> {
         shipper: None,
         targets,
         leader_aware: common.leader_aware,
+        fails_over: common.spawn.fault.is_some(),
+        drill: None,
         connections: usize::from(common.connections.unwrap_or(if batch { 4 } else { 64 })),
         threads: usize::from(common.threads),
         http,
@@ -385,7 +396,7 @@ fn records(common: &Common, workload: Workload, values: &Values) -> Result<Recor
         (_, Order::Sequential) => None,
     });
     let keys = Keys::new(common.choice.key_bytes, space, order, common.choice.seed)?
-        .after(common.choice.prefix.as_deref())?;
+        .after(common.choice.prefix())?;
     let text = matches!(workload, Workload::Bulk { format: Format::Ndjson, .. });
     let records = Records { keys, values: values::Values::new(common.choice.seed, values.value_bytes, text) };
     if let Workload::Bulk { records: batch, format } = workload {
@@ -405,7 +416,17 @@ fn about(name: &str, common: &Common, plan: &Plan) -> Map<String, Json> {
     let mut about = Map::new();
     let mut say = |key: &str, value: Json| _ = about.insert(key.to_owned(), value);
     say("command", name.into());
-    say("url", common.url.join(",").into());
+    say("url", common.urls().join(",").into());
+    let spawn = &common.spawn;
+    let of_spawn = [
+        ("spawn", spawn.members.map(Json::from)),
+        ("profile", spawn.profile.clone().map(Json::from)),
+        ("rtt_us", spawn.rtt.map(|rtt| Json::from(rtt.as_micros() as u64))),
+        ("fault", spawn.fault.map(|fault| Json::from(fault.to_string()))),
+    ];
+    for (key, value) in of_spawn.into_iter().filter_map(|(key, value)| Some((key, value?))) {
+        say(key, value);
+    }
     if plan.leader_aware {
         say("leader_aware", true.into());
     }
@@ -439,8 +460,8 @@ fn about(name: &str, common: &Common, plan: &Plan) -> Map<String, Json> {
     }
     say("keys", plan.records.keys.order().to_string().into());
     say("key_space", plan.records.keys.space().into());
-    if let Some(prefix) = &common.choice.prefix {
-        say("prefix", prefix.as_str().into());
+    if !plan.records.keys.prefix().is_empty() {
+        say("prefix", plan.records.keys.prefix().into());
     }
     say("key_bytes", common.choice.key_bytes.into());
     let sizes = plan.records.values.sizes;
@@ -499,12 +520,16 @@ pub fn filling(plan: &Plan) -> Plan {
     }
 }
 
-fn add_footprint(task: &mut Task, footprint: &Footprint) {
+fn add_footprint(task: &mut Task, footprint: &Footprint) -> Result<(), String> {
     (task.storage, task.lasting) = (footprint.storage, footprint.storage || footprint.lasting);
     // The seal has to follow all of the run's writes.
     if task.lasting {
         task.plan.last_answers = task.plan.timeout;
     }
+    if task.lasting && task.plan.fails_over {
+        return Err("--lasting and --storage measure one member and cannot be used with --fault".to_owned());
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -546,6 +571,24 @@ mod tests {
     }
 
     #[test]
+    fn a_drill_outlasts_its_fault_and_has_no_server_before_its_own() {
+        let plan = task_of("put --spawn 3 --fault pause-leader@10s").unwrap().plan;
+        assert_eq!((plan.limit, plan.targets.len()), (Limit::Time(Duration::from_secs(20)), 0));
+    }
+
+    #[test]
+    fn generated_keys_have_a_prefix_unless_it_is_empty() {
+        let prefix = |words| task_of(words).unwrap().about.get("prefix").cloned();
+        for words in ["put", "bulk", "get", "mixed", "cas", "events --keyed --count 1"] {
+            assert_eq!(prefix(words), Some("loadgen-".into()), "{words}");
+        }
+        assert_eq!(["put --prefix=", "events --count 1", "bulk --file f"].map(prefix), [None, None, None]);
+        let mut body = Vec::new();
+        task_of("events --keyed --count 1").unwrap().plan.corpus.unwrap().body(0, 1, &mut body);
+        assert!(body.starts_with(br#"{"key":"loadgen-0/00000000""#));
+    }
+
+    #[test]
     fn a_fleet_has_a_quiet_sender_for_four_busy_ones() {
         let shape = |plan: &Plan| (plan.connections, plan.workload.batch(), plan.limit);
         let fleet = task_of("events --fleet --count 800").unwrap();
@@ -571,6 +614,15 @@ mod tests {
             ("put --prefix a?b", "letters"),
             ("put --prefix ab --key-bytes 1023", "1024"),
             ("events --prefix a", "--stream"),
+            ("put --spawn 3 --url http://127.0.0.1:1", "--url"),
+            ("put --fault kill-leader@1s --url http://127.0.0.1:1", "--url"),
+            ("put --profile low-disk", "--spawn"),
+            ("put --spawn 1 --rtt 5ms", "--spawn 3"),
+            ("put --spawn 2 --fault kill-leader@1s", "--spawn 3"),
+            ("put --spawn 3 --fault kill-leader", "kill-leader@TIME"),
+            ("put --spawn 3 --fault kill-leader@5s --duration 5", "--duration"),
+            ("put --spawn 3 --fault kill-leader@5s --sweep", "--sweep"),
+            ("bulk --spawn 3 --fault kill-leader@5s --lasting", "--fault"),
             ("put --streams 2", "--http 2"),
             ("put --arrivals poisson", "--rate"),
             ("put --sweep --verify", "--sweep"),

@@ -144,10 +144,15 @@ impl Query {
 }
 
 fn clients(plan: &Plan) -> Result<Vec<Client>, String> {
-    plan.targets
-        .iter()
-        .map(|target| Ok(credentials::client(&target.url())?.with_timeout(plan.timeout)))
-        .collect()
+    let each =
+        plan.targets.iter().map(|target| Ok(credentials::client(&target.url())?.with_timeout(plan.timeout)));
+    let mut clients = each.collect::<Result<Vec<_>, String>>()?;
+    if plan.fails_over {
+        let with_others =
+            |at: usize| clients[at].clone().or_any_of([&clients[at + 1..], &clients[..at]].concat());
+        clients = (0..clients.len()).map(with_others).collect();
+    }
+    Ok(clients)
 }
 
 /// Only a short answer can be empty, so no long one is parsed.

@@ -8,6 +8,8 @@ use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 
+use super::drill::Drill;
+
 /// The kind of failure under which [`Measured::not_sent`] is counted.
 pub const NOT_SENT: &str = "not sent: more was offered than was taken";
 
@@ -61,6 +63,8 @@ pub struct Measured {
     pub growth: Vec<Tenth>,
     /// What reading every acknowledged write back has shown, or why that could not be done, if it was asked for.
     pub truth: Option<Result<Truth, String>>,
+    /// The fault that `--fault` has injected, and the recovery.
+    pub drill: Option<Drill>,
     /// The run of a fleet's quiet senders.
     pub quiet: Option<Box<Measured>>,
     /// Records a second until the node's buffers were empty, where the run was asked to wait for that.

@@ -1,5 +1,6 @@
 //! What a run measures: its figures, their thresholds, and what it costs the servers and the machine.
 
+pub mod drill;
 pub mod judge;
 pub mod lasting;
 pub mod machine;

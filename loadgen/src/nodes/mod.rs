@@ -1,15 +1,18 @@
 //! Real nodes on directories of their own, which end with whoever started them.
 //!
 //! Takes a program, gives its address. Nodes are in one list that the end of the command and a signal both
-//! empty: each is asked to stop by SIGTERM, waited for, and killed only if it does not. It does not know
-//! what nodes are used for.
+//! empty: each is asked to stop by SIGTERM, waited for, and killed only if it does not. If this program is
+//! killed, each node's `janitor` removes it. It does not know what nodes are used for.
 
+pub mod faults;
+mod janitor;
 mod relay;
 
 use std::{
     fs::{self, File},
     io,
     net::{Ipv4Addr, SocketAddr, TcpListener},
+    os::unix::process::CommandExt,
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -19,7 +22,7 @@ use std::{
 
 use serde_json::Value as Json;
 
-use self::relay::Relay;
+use self::{janitor::Janitor, relay::Relay};
 use crate::{Failure, measure::scratch, note, signals::Signals};
 
 /// How long a node may take to become ready, and to stop.
@@ -59,6 +62,9 @@ struct Launched {
 struct Running {
     child: Child,
     dir: Directory,
+    janitor: Janitor,
+    /// A fault has ended it.
+    is_exit_expected: bool,
     /// The way by which the other members reach it, if they are at a distance.
     _relay: Option<Relay>,
 }
@@ -81,11 +87,17 @@ impl Drop for StopAll {
 /// # Errors
 /// The program is missing, or signals cannot be caught.
 pub fn supervised(program: Option<&Path>, profile: Option<&str>) -> Result<(Nodes, StopAll), Failure> {
+    let nodes = unsupervised(program, profile)?;
+    stop_on_signal(&nodes).map_err(Failure::Failed)?;
+    Ok((nodes.clone(), StopAll(nodes)))
+}
+
+/// As [`supervised`], for a command that handles signals and stops the nodes itself.
+pub fn unsupervised(program: Option<&Path>, profile: Option<&str>) -> Result<Nodes, Failure> {
     let program = program.map_or_else(beside_this, |path| Ok(path.to_owned())).map_err(Failure::Usage)?;
     let nodes = Nodes::new(&program, profile).map_err(Failure::Usage)?;
-    stop_on_signal(&nodes).map_err(Failure::Failed)?;
     scratch::warning().iter().for_each(|warning| note(warning));
-    Ok((nodes.clone(), StopAll(nodes)))
+    Ok(nodes)
 }
 
 fn beside_this() -> Result<PathBuf, String> {
@@ -151,7 +163,7 @@ impl Nodes {
     /// # Errors
     /// As [`Nodes::start`], for any of them.
     pub fn start_group(&self, count: u16) -> Result<Vec<Node>, String> {
-        if count <= 1 { Ok(vec![self.start()?]) } else { self.start_cluster(count, None, Duration::ZERO) }
+        self.start_cluster(count, None, Duration::ZERO)
     }
 
     /// As [`Nodes::start_group`], with this configuration file, and members that are `round_trip` apart.
@@ -161,6 +173,9 @@ impl Nodes {
         config: Option<&str>,
         round_trip: Duration,
     ) -> Result<Vec<Node>, String> {
+        if count <= 1 {
+            return Ok(vec![config.map_or_else(|| self.start(), |config| self.start_with(config))?]);
+        }
         let failed = |error| format!("failed to allocate ports for the nodes: {error}");
         // All ports are held until all are known, so that they differ.
         let mut places = Vec::new();
@@ -201,6 +216,7 @@ impl Nodes {
         let dir = Directory::new()
             .map_err(|error| format!("failed to create a directory for the node: {error}"))?;
         let at = dir.0.clone();
+        let mut janitor = Janitor::of(&at);
         let failed = |error: io::Error| format!("failed to start {}: {error}", self.program.display());
         let mut arguments: Vec<String> =
             ["--data-dir".to_owned(), dir.0.join("data").display().to_string()].into();
@@ -227,7 +243,8 @@ impl Nodes {
             let mut running = lock(&self.running);
             let child = command.spawn().map_err(failed)?;
             let pid = child.id();
-            running.push(Running { child, dir, _relay: relay });
+            janitor.watch(Some(pid));
+            running.push(Running { child, dir, janitor, is_exit_expected: false, _relay: relay });
             pid
         };
         let command = std::iter::once(self.program.display().to_string()).chain(arguments).collect();
@@ -239,6 +256,8 @@ impl Nodes {
         let out = File::create(dir.join("log"))?;
         let mut command = Command::new(&self.program);
         command.args(arguments).current_dir(dir).stdin(Stdio::null()).stdout(out.try_clone()?).stderr(out);
+        // Ctrl-C reaches only this program, which may still have to read from the node.
+        command.process_group(0);
         // What this shell is set up for must not change what is measured.
         let ours = std::env::vars_os().map(|(name, _)| name);
         for name in ours.filter(|name| name.as_encoded_bytes().starts_with(b"SCRIBE_") || name == "RUST_LOG")
@@ -267,6 +286,7 @@ impl Nodes {
             let began = Instant::now();
             running.child = command.spawn().map_err(failed)?;
             node.pid = running.child.id();
+            running.janitor.watch(Some(node.pid));
             began
         };
         node.url = self.wait_until_ready(node.pid, &log)?;
@@ -297,7 +317,17 @@ impl Nodes {
     fn ended(&self, pid: u32) -> Option<ExitStatus> {
         let mut running = lock(&self.running);
         let running = running.iter_mut().find(|running| running.child.id() == pid)?;
-        running.child.try_wait().ok().flatten()
+        let status = running.child.try_wait().ok().flatten().filter(|_| !running.is_exit_expected)?;
+        running.janitor.watch(None);
+        Some(status)
+    }
+
+    /// Waits for a node that was killed on purpose. Its files stay, since removing them would load the disk.
+    pub fn expect_exit(&self, node: &Node) {
+        if let Some(running) = lock(&self.running).iter_mut().find(|running| running.child.id() == node.pid) {
+            running.is_exit_expected = running.child.wait().is_ok();
+            running.janitor.watch(None);
+        }
     }
 
     /// Stops a node.

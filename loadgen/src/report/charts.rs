@@ -6,7 +6,7 @@ use std::time::Duration;
 use types::plural::counted;
 
 use super::{
-    SHOWN,
+    SHOWN, drill,
     plot::Plot,
     scale::{Axis, nines},
     units,
@@ -35,7 +35,7 @@ pub fn charts(measured: &Measured) -> Vec<Chart> {
     let mut charts = Vec::new();
     if !points.is_empty() {
         charts.push(throughput(measured, &points));
-        charts.push(latency_over_time(&points, grouped));
+        charts.push(latency_over_time(measured, &points, grouped));
     }
     charts.extend(latency_by_percentile(measured));
     charts
@@ -68,6 +68,7 @@ fn throughput(measured: &Measured, points: &[Tick]) -> Chart {
             _ => ("bad", "requests or connects failed".to_owned()),
         });
     }
+    legend.extend(measured.drill.iter().flat_map(|of| drill::mark(&mut plot, of, end)));
     for tick in points {
         let (from, to) = (starts(tick), tick.at.as_secs_f64());
         let rate = units::rate(rate(tick.records, tick.length));
@@ -85,12 +86,15 @@ fn throughput(measured: &Measured, points: &[Tick]) -> Chart {
     Chart { title: "Throughput over time".to_owned(), note: String::new(), legend, svg: plot.finish() }
 }
 
-fn latency_over_time(points: &[Tick], grouped: bool) -> Chart {
+fn latency_over_time(measured: &Measured, points: &[Tick], grouped: bool) -> Chart {
     let end = points.last().map_or(0.0, |tick| tick.at.as_secs_f64());
     let answered = || points.iter().filter(|tick| tick.requests > 0);
     let all = answered().flat_map(|tick| [tick.p50_us, tick.p99_us, tick.max_us]).map(|us| us as f64 / 1e6);
     let y = Axis::seconds(all);
     let mut plot = Plot::new("Latency over time", LEFT, HEIGHT, Axis::clock(end), y);
+    let mut legend =
+        Vec::from([("c1", "p50"), ("c2", "p99"), ("c3", "max")].map(|(c, name)| (c, name.to_owned())));
+    legend.extend(measured.drill.iter().flat_map(|of| drill::mark(&mut plot, of, end)));
     // The highest first, so that the others lie over it.
     for (class, nth) in [("c3", 2), ("c2", 1), ("c1", 0)] {
         plot.line(
@@ -119,7 +123,7 @@ fn latency_over_time(points: &[Tick], grouped: bool) -> Chart {
         } else {
             String::new()
         },
-        legend: [("c1", "p50"), ("c2", "p99"), ("c3", "max")].map(|(c, name)| (c, name.to_owned())).into(),
+        legend,
         svg: plot.finish(),
     }
 }

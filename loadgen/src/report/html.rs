@@ -61,6 +61,8 @@ impl<'a> Page<'a> {
             word("batch").map(|batch| format!("{} a request", counted(batch, "record"))),
             word("rate").map(|rate| format!("{rate} requests/s")),
             word("consistency"),
+            word("spawn").map(|members| counted(members, "member")),
+            word("fault"),
         ];
         let title = parts.into_iter().flatten().collect::<Vec<_>>().join(", ");
         Self {

@@ -72,6 +72,7 @@ pub fn json(measured: &Measured, machine: &Machine) -> Json {
     if let Json::Object(rest) = rest {
         out.extend(rest);
     }
+    out.extend(measured.drill.as_ref().map(|drill| ("drill".to_owned(), super::drill::json(drill))));
     if let Some(quiet) = &measured.quiet {
         let senders = json!({
             "connections": quiet.plan.get("connections"),

@@ -5,6 +5,7 @@
 
 mod charts;
 mod compared;
+pub mod drill;
 mod escape;
 mod grid;
 mod growth;
@@ -54,6 +55,10 @@ pub fn why_not_sent(measured: &Measured) -> String {
     // A merged run has the words of a generator that knew.
     if let Some(why) = measured.plan.get("why_not_sent").and_then(serde_json::Value::as_str) {
         return why.replace(char::is_control, " ");
+    }
+    if measured.drill.as_ref().is_some_and(|drill| drill.drain.is_none()) {
+        return "the backlog of the fault had not drained by the end: raise --duration, or lower --rate"
+            .to_owned();
     }
     if measured.not_connected() > 0 || measured.servers.iter().any(|server| server.ended) {
         return "a server exited or could not be reached during the run: see its log".to_owned();

@@ -163,6 +163,26 @@ impl Plot {
             write!(self.body, r#"<text class="end note" x="{:.1}" y="{at:.1}">{text}</text>"#, right - 4.0);
     }
 
+    /// Shades a stretch of the x axis.
+    pub fn band(&mut self, class: &str, from: f64, to: f64) {
+        let (from, to) = (self.at_x(from), self.at_x(to));
+        let (width, height) = ((to - from).max(0.5), self.height - BOTTOM - TOP);
+        let _ = write!(
+            self.body,
+            r#"<rect class="band {class}" x="{from:.1}" y="{TOP:.1}" width="{width:.1}" height="{height:.1}"/>"#
+        );
+    }
+
+    /// An upright line through the plot, with a text above it.
+    pub fn moment(&mut self, x: f64, text: &str) {
+        let (x, bottom, text) = (self.at_x(x), self.height - BOTTOM, escape(text));
+        let (middle, y) = (x.clamp(self.left + 40.0, WIDTH - 44.0), TOP - 3.0);
+        let _ = write!(
+            self.body,
+            r#"<path class="moment" d="M{x:.1} {TOP:.1}V{bottom:.1}"/><text class="middle note" x="{middle:.1}" y="{y:.1}">{text}</text>"#
+        );
+    }
+
     /// A text left of the plot.
     pub fn label(&mut self, y: f64, text: &str) {
         let (x, y, text) = (self.left - 8.0, self.at_y(y) - 4.0, escape(text));

@@ -86,6 +86,9 @@ fn cards(out: &mut String, measured: &Measured, machine: &Machine) {
     if let Some(rate) = measured.lasting_per_sec {
         card("", &units::short(rate), "lasting records/s");
     }
+    for (class, value, name) in measured.drill.iter().flat_map(super::drill::cards) {
+        card(class, &value, &name);
+    }
     for (name, operations) in measured.kinds() {
         if let Some([p50, _, p99, ..]) = percentiles(&operations.latency_us) {
             let at_least = if operations.failed > 0 { ", at least" } else { "" };
@@ -151,6 +154,8 @@ fn results(out: &mut String, measured: &Measured) {
         ),
         ("measured for".to_owned(), units::seconds(measured.elapsed.as_secs_f64())),
     ];
+    let drill = measured.drill.iter().flat_map(super::drill::lines);
+    rows.extend(["fault", "recovery"].map(str::to_owned).into_iter().zip(drill));
     rows.extend(super::caveat(measured).map(|caveat| ("latency".to_owned(), caveat)));
     rows.extend(
         measured.searches.as_ref().map(|searches| ("searches".to_owned(), super::searches(searches))),

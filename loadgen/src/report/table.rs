@@ -26,6 +26,9 @@ pub fn table(measured: &Measured, machine: &Machine) -> String {
     if let Some(searches) = &measured.searches {
         out.row("searches", &super::searches(searches));
     }
+    for (name, line) in ["drill", ""].into_iter().zip(measured.drill.iter().flat_map(super::drill::lines)) {
+        out.row(name, &line);
+    }
     failures(&mut out, measured);
     if let Some(cores) = measured.client_cpu_cores {
         out.row("client", &format!("CPU {}", share(cores, machine)));

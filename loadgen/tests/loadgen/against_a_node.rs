@@ -77,7 +77,8 @@ async fn a_server_that_asks_for_keys_is_loaded_with_one() {
     let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
     let (key_file, file) = (path("key"), path("file"));
     fs::write(&key_file, KEY).unwrap();
-    fs::write(&file, "{\"key\":\"a\",\"value\":\"1\"}\n{\"key\":\"b\",\"value\":\"2\"}\n").unwrap();
+    fs::write(&file, "{\"key\":\"loadgen-a\",\"value\":\"1\"}\n{\"key\":\"loadgen-b\",\"value\":\"2\"}\n")
+        .unwrap();
     let refused = loadgen(&["put", "--count", "10", "--url", &url, "--json"]).await;
     assert_eq!(refused.status.code(), Some(1), "{}", stderr(&refused));
     for arguments in [
@@ -309,9 +310,10 @@ async fn events_are_appended_and_read_back() {
     }
     assert_eq!(node.get(&format!("/b/{:016x}", 753)).body, b"{\"n\": 1}");
 
-    let keyed = ["events", "--url", &url, "--file", file, "--keyed", "--count", "7", "--storage", "--json"];
+    let keyed =
+        ["events", "--url", &url, "--file", file, "--keyed", "--count", "7", "--storage", "--json", "--yes"];
     let report = json(&loadgen(&keyed).await);
-    assert_eq!(node.get("/1/00000002").body, b"not JSON");
+    assert_eq!(node.get("/loadgen-1/00000002").body, b"not JSON");
     for part in ["segments", "archive"] {
         assert!(report["server"]["bytes_per_record"][part].as_f64() > Some(0.0), "{report}");
     }
@@ -334,8 +336,9 @@ async fn storage_is_measured_although_records_follow_the_seal() {
     let dir = tempfile::tempdir().unwrap();
     let node = Spec::alone(&dir.path().join("data")).start_ready();
     let writers = Writers::start("other", &[&node]);
-    let report =
-        json(&loadgen(&["events", "--url", &node.url(), "--count", "500", "--storage", "--json"]).await);
+    let report = json(
+        &loadgen(&["events", "--url", &node.url(), "--count", "500", "--storage", "--json", "--yes"]).await,
+    );
     writers.stop();
     assert!(report["server"]["bytes_per_record"]["archive"].as_f64() > Some(0.0), "{report}");
 }

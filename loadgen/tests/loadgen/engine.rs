@@ -220,9 +220,9 @@ async fn a_server_that_accepts_and_says_nothing_is_given_up() {
     for words in [
         &["verify", "--journal", &journal][..],
         &["verify", &file],
-        &["put", "--verify"],
-        &["put", "--duration", "600"],
-        &["put", "--http", "2", "--connections", "2", "--duration", "600"],
+        &["put", "--yes", "--verify"],
+        &["put", "--yes", "--duration", "600"],
+        &["put", "--yes", "--http", "2", "--connections", "2", "--duration", "600"],
     ] {
         // Without these it would go on for half an hour, and longer than a test may take.
         let words = [words, &["--url", &mute, "--timeout", "100ms", "--stall", "300ms"]].concat();

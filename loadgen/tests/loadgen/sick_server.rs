@@ -90,7 +90,7 @@ async fn serve(illness: Illness, from: Duration) -> (Arc<Script>, String) {
 }
 
 async fn run(words: &str, url: &str) -> std::process::Output {
-    loadgen(&words.split(' ').chain(["--url", url]).collect::<Vec<_>>()).await
+    loadgen(&words.split(' ').chain(["--url", url, "--yes"]).collect::<Vec<_>>()).await
 }
 
 /// The highest of the reads' and the writes' figure.

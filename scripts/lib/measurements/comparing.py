@@ -87,7 +87,8 @@ def by_figure(rounds: list[Figures]) -> dict[str, list[float]]:
 
 def load(*arguments: object) -> dict[str, Any]:
     """Run the load generator, and return its report. A figure from a load with failed requests would be wrong."""
-    report = loadgen(*arguments, "--quiet")
+    # The published figures are for keys without a prefix.
+    report = loadgen(*arguments, "--prefix=", "--quiet")
     if set(report["errors"]) - {UNANSWERED}:
         raise RuntimeError(f"requests failed: {report['errors']}")
     return report

@@ -68,7 +68,7 @@ def latency(plan: Plan) -> Rounds:
         with new_nodes(1) as (node,), ExitStack() as stack:
             if is_beside:
                 command = [BIN / "scribe-loadgen", *BULK.split(), "--duration", "10m", "--quiet", "--url", node.url]
-                neighbour = spawn(stack, command, stdout=subprocess.DEVNULL)
+                neighbour = spawn(stack, [*command, "--prefix=", "--yes"], stdout=subprocess.DEVNULL)
             report = load("put", "--connections", 64, "--warmup", 1, "--duration", plan.secs(3), "--url", node.url)
             if is_beside and neighbour.poll() is not None:
                 raise RuntimeError("the bulk load has ended early")

@@ -43,7 +43,7 @@ def upgrade(*, rate: int = 40) -> None:
         start_serving(stack, nodes, settings)
         command = [BIN / "scribe-loadgen", "bulk", "--rate", rate, "--connections", 6, "--duration", "1h", "--json"]
         # Few large records, since each is read back singly.
-        command += ["--batch", 128, "--value-bytes", 4096, "--prefix", "load-"]
+        command += ["--batch", 128, "--value-bytes", 4096, "--prefix", "load-", "--yes"]
         command += ["--quiet", "--journal", journal, "--url", ",".join(node.url for node in nodes)]
         load = spawn(stack, command, stdout=subprocess.PIPE)
         wait_for_segments(nodes[0], 3)

@@ -97,7 +97,7 @@ def simulate(members: int, cores: int, sync_secs: float, settings: Settings) -> 
         leader.archive_all()
         motion.begin()
         load = ("events", *AUDIT, "--connections", 64, "--duration", "60m", *PATIENT, "--url", leader.url)
-        spawn(stack, [BIN / "scribe-loadgen", *load], stdout=subprocess.DEVNULL)
+        spawn(stack, [BIN / "scribe-loadgen", *load, "--yes"], stdout=subprocess.DEVNULL)
         return time_seals(nodes, slowdown) | {"lost_share": motion.lost_share()}
 
 

@@ -54,7 +54,7 @@ fn a_need_is_checked_with_tls_and_a_key() {
             site.path("api-keys")
         ),
     );
-    let need = "--events-per-sec 100 --p99-max 60s --duration 1s --cacert certs/ca.pem";
+    let need = "--events-per-sec 100 --p99-max 60s --duration 1s --yes --cacert certs/ca.pem";
     let check = format!("scribe-loadgen check {need} --url {}", https(&node, ""));
     site.says(&format!("{check} --api-key-file load.key"), 0, "(leader)");
     site.says(&check, 1, "--api-key-file");

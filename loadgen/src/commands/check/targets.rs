@@ -348,6 +348,9 @@ impl Target {
             flag("duration", self.duration.map(|secs| secs.to_string()));
             flag("warmup", self.warmup.map(|secs| secs.to_string()));
         }
+        if self.kind != Kind::Events {
+            arguments.push(BARE_KEYS.to_owned());
+        }
         if self.fill {
             arguments.push("--fill".to_owned());
         }
@@ -393,6 +396,7 @@ impl Target {
     /// The load that this is run beside, for as long as this one.
     pub fn load(&self, load: &str, url: &str, quick: bool, seed: u64) -> Vec<String> {
         let mut arguments: Vec<String> = load.split_whitespace().map(str::to_owned).collect();
+        arguments.extend((!load.contains("--prefix")).then(|| BARE_KEYS.to_owned()));
         arguments.extend(self.way(url, true));
         arguments.extend(["--seed".to_owned(), seed.to_string()]);
         if quick {
@@ -405,6 +409,9 @@ impl Target {
         arguments
     }
 }
+
+/// The targets are set for keys of `key_bytes`, and their nodes have no other data.
+const BARE_KEYS: &str = "--prefix=";
 
 /// What a quick run does: enough to find a wrong answer, in well under a second.
 const QUICK_RECORDS: u64 = 1_000;
@@ -497,11 +504,11 @@ mod tests {
         let target = &parse(&text).unwrap()[0];
         assert_eq!(
             target.arguments("http://h:1", false).join(" "),
-            "bulk --url http://h:1 --connections 64 --batch 4096 --key-space 1000000 --rate 2.5 --duration 10 --fill"
+            "bulk --url http://h:1 --connections 64 --batch 4096 --key-space 1000000 --rate 2.5 --duration 10 --prefix= --fill"
         );
         assert_eq!(
             target.arguments("http://h:1", true).join(" "),
-            "bulk --url http://h:1 --connections 8 --batch 100 --key-space 1000 --count 20000 --fill --verify"
+            "bulk --url http://h:1 --connections 8 --batch 100 --key-space 1000 --count 20000 --prefix= --fill --verify"
         );
         assert!(target.fresh && target.writes() && target.nodes == 1);
         let embedded = |more: &str| {
@@ -511,11 +518,11 @@ mod tests {
         let target = embedded("read_ratio = 0.5\nduration = 3\nfill = true\n").unwrap();
         assert_eq!(
             target.arguments("http://h:1", false).join(" "),
-            "embedded --threads 2 --read-ratio 0.5 --duration 3 --fill"
+            "embedded --threads 2 --read-ratio 0.5 --duration 3 --prefix= --fill"
         );
         assert_eq!(
             target.arguments("http://h:1", true).join(" "),
-            "embedded --threads 2 --batch 100 --read-ratio 0.5 --count 20000 --fill --verify"
+            "embedded --threads 2 --batch 100 --read-ratio 0.5 --count 20000 --prefix= --fill --verify"
         );
         assert!(target.writes() && !embedded("read_ratio = 1.0\n").unwrap().writes());
         assert!(embedded("connections = 4\n").unwrap_err().contains("connections"));
@@ -529,24 +536,24 @@ mod tests {
         let words = |arguments: Vec<String>| arguments.join(" ");
         assert_eq!(
             words(target.arguments("http://h:1", false)),
-            "mixed --url http://h:1 --duration 5 --warmup 1 --fill"
+            "mixed --url http://h:1 --duration 5 --warmup 1 --prefix= --fill"
         );
         assert_eq!(
             words(target.again(false).arguments("http://h:1", false)),
-            "mixed --url http://h:1 --duration 5 --warmup 1"
+            "mixed --url http://h:1 --duration 5 --warmup 1 --prefix="
         );
         assert_eq!(
             words(target.again(true).arguments("http://h:1", false)),
-            "mixed --url http://h:1 --duration 5"
+            "mixed --url http://h:1 --duration 5 --prefix="
         );
         let load = target.beside.as_deref().unwrap();
         assert_eq!(
             words(target.load(load, "http://h:1", false, 2)),
-            "bulk --batch 7 --url http://h:1 --seed 2 --duration 5 --warmup 1"
+            "bulk --batch 7 --prefix= --url http://h:1 --seed 2 --duration 5 --warmup 1"
         );
         assert_eq!(
             words(target.load(load, "http://h:1", true, 3)),
-            "bulk --batch 7 --url http://h:1 --seed 3 --count 20000 --verify"
+            "bulk --batch 7 --prefix= --url http://h:1 --seed 3 --count 20000 --verify"
         );
     }
 

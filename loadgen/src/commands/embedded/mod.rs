@@ -28,8 +28,10 @@ use self::{
 };
 use crate::{
     args::EmbeddedArgs,
+    commands::consent,
     engine::{
         observe::{Observer, Totals},
+        other_data::{OTHER_KEYS, OWN_PREFIX, OtherData},
         run::Limit,
         workload::{
             Records,
@@ -82,7 +84,7 @@ impl Plan {
             (true, Order::Uniform) => Some(length.count.unwrap_or(KEY_SPACE_DEFAULT)),
             _ => Some(KEY_SPACE_DEFAULT),
         });
-        let keys = Keys::new(choice.key_bytes, space, order, choice.seed)?.after(choice.prefix.as_deref())?;
+        let keys = Keys::new(choice.key_bytes, space, order, choice.seed)?.after(choice.prefix())?;
         let sizes = args.values.value_bytes;
         let batch = u64::from(args.batch);
         let bytes = batch * (keys.key_bytes() + sizes.max) as u64;
@@ -107,6 +109,19 @@ impl Plan {
         };
         plan.about = plan.in_words();
         Ok(plan)
+    }
+
+    /// What the run would do to a directory that has other data, if it is one.
+    ///
+    /// # Errors
+    /// The ledger cannot be read.
+    pub fn harm(&self) -> Result<Option<String>, String> {
+        let writes = self.fill || self.read_ratio < 1.0;
+        let Some(dir) = self.dir.as_deref().filter(|dir| writes && dir.exists()) else { return Ok(None) };
+        let found =
+            Ledger::open(dir).and_then(|ledger| other_data(&ledger)).map_err(|error| error.to_string())?;
+        let (place, keys) = (dir.display().to_string(), consent::keys_after(self.records.keys.prefix()));
+        Ok(found.map(|data| format!("{}, and this run permanently writes {keys}", data.text(&place))))
     }
 
     fn in_words(&self) -> Map<String, Json> {
@@ -141,6 +156,18 @@ impl Plan {
         }
         about
     }
+}
+
+fn other_data(ledger: &Ledger) -> types::error::Result<Option<OtherData>> {
+    let mut streams = ledger.streams()?.into_iter().map(|summary| summary.stream.to_string());
+    if let Some(name) = streams.find(|name| !name.starts_with(OWN_PREFIX)) {
+        return Ok(Some(OtherData::Stream(name)));
+    }
+    let first = OTHER_KEYS.into_iter().find_map(|(start, end)| match end {
+        Some(end) => ledger.scan(start..end).next(),
+        None => ledger.scan(start..).next(),
+    });
+    Ok(first.transpose()?.map(|record| OtherData::Key(record.key.to_vec())))
 }
 
 /// Runs the plan to its end.

@@ -3,10 +3,7 @@
 //! The sweep's search finds the edge in short steps. Buffers flatter those, so a long run with the verdict of `check --url`
 //! confirms the rate, or lowers it. Everything that is sent stays in the ledger, so the search has a limit on that.
 
-use std::{
-    io::{self, IsTerminal, Write},
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use super::{
     DURATION_DEFAULT, Need, NeedArgs,
@@ -18,7 +15,10 @@ use super::{
 };
 use crate::{
     Failure,
-    commands::sweep::{self, Position},
+    commands::{
+        consent,
+        sweep::{self, Position},
+    },
     engine::{observe::Silent, plan::Task},
     note,
     report::units,
@@ -40,13 +40,13 @@ const SETTLE_MAX: Duration = Duration::from_secs(10);
 const FREE_DISK_SHARE: f64 = 0.1;
 
 /// Says what the search does to the cluster, and asks a person at a terminal. Returns the bytes that it may store.
-fn announce(args: &NeedArgs, members: &Members, stream: &str) -> Result<u64, Failure> {
+fn announce(args: &NeedArgs, task: &Task, members: &Members, stream: &str) -> Result<u64, Failure> {
     let of_disk = members.free_bytes.map(|free| (free as f64 * FREE_DISK_SHARE) as u64);
     let bytes_max = args.store_max.or(of_disk).ok_or_else(|| {
         let why = "cannot read the members' free disk space: check --url, and use an API key with the grant monitor, or pass --store-max";
         Failure::Usage(why.to_owned())
     })?;
-    note(&format!(
+    let harm = format!(
         "this search saturates the cluster at {} for up to five minutes, so other senders may get 503. It stores up to {} \
          on each member for good, in the stream {stream} ({})",
         args.url.join(", "),
@@ -56,16 +56,15 @@ fn announce(args: &NeedArgs, members: &Members, stream: &str) -> Result<u64, Fai
         } else {
             "a tenth of the free disk; --store-max allows more"
         }
-    ));
-    if args.yes || !io::stdin().is_terminal() || !io::stderr().is_terminal() {
-        return Ok(bytes_max);
+    );
+    if args.yes {
+        note(&harm);
+    } else if let Some(has) = consent::other_data_of(&task.plan)? {
+        consent::insist(&format!("{has}, and {harm}"))?;
+    } else {
+        consent::ask_or_warn(&harm)?;
     }
-    let mut answer = String::new();
-    let _ = write!(io::stderr(), "Continue? [y/N] ").and_then(|()| io::stdin().read_line(&mut answer));
-    match answer.trim().to_lowercase().as_str() {
-        "y" | "yes" => Ok(bytes_max),
-        _ => Err(Failure::Usage("nothing was sent".to_owned())),
-    }
+    Ok(bytes_max)
 }
 
 struct Search<'a> {
@@ -131,7 +130,7 @@ pub fn find(
     if let Some(absence) = absence(&members.absent(&members.read())) {
         return Err(Failure::Failed(format!("{absence}, so nothing was sent: see `scribe health`")));
     }
-    let (bytes_max, began) = (announce(args, members, stream)? as f64, Instant::now());
+    let (bytes_max, began) = (announce(args, task, members, stream)? as f64, Instant::now());
     let footprint = Footprint::begin(&task.plan, members);
     let mut search =
         Search { args, task, members, footprint, p99_max, steps: Vec::new(), limit: None, events: 0.0 };

@@ -25,8 +25,10 @@ use self::{
 use crate::{
     Failure, Understood,
     args::text::{percent, rate, size, time},
+    commands::consent,
     engine::{
         observe::Observer,
+        other_data::OWN_PREFIX,
         plan::{self, Task},
         run::{
             Limit,
@@ -39,7 +41,6 @@ use crate::{
     report::{self, progress::Bar, units},
 };
 
-const STREAM_PREFIX: &str = "loadgen";
 const STREAM_DEFAULT: &str = "loadgen-check";
 const DURATION_DEFAULT: Duration = Duration::from_secs(30);
 const P99_MAX_DEFAULT: Duration = Duration::from_secs(1);
@@ -72,7 +73,7 @@ pub struct NeedArgs {
     #[arg(long, value_name = "SIZE", requires = "url", conflicts_with = "events_per_sec", value_parser = size)]
     #[arg(help_heading = "Options for a running cluster")]
     store_max: Option<u64>,
-    /// Search for the capacity without asking at a terminal.
+    /// Do not ask before searching for the capacity, or before writing to a ledger that has other data.
     #[arg(long, requires = "url", help_heading = "Options for a running cluster")]
     yes: bool,
     /// Send the events of this file, repeatedly, instead of generated JSON events of 400 bytes.
@@ -130,9 +131,9 @@ fn events_per_sec(text: &str) -> Result<f64, String> {
 }
 
 fn own_stream(text: &str) -> Result<StreamName, String> {
-    if !text.starts_with(STREAM_PREFIX) {
+    if !text.starts_with(OWN_PREFIX) {
         return Err(format!(
-            "expected a name that begins with {STREAM_PREFIX}: check writes to no other stream"
+            "expected a name that begins with {OWN_PREFIX}: check writes to no other stream"
         ));
     }
     text.parse::<StreamName>().map_err(|error| error.to_string())
@@ -191,6 +192,9 @@ pub fn check(args: &NeedArgs, as_json: bool, page: Option<&Path>) -> Result<Exit
     let task = task(args, duration, &stream).map_err(Failure::Usage)?;
     page.map(report::try_page).transpose().map_err(Failure::Usage)?;
     if let Some(events_per_sec) = args.events_per_sec {
+        if !args.yes {
+            consent::before_writes(&task.plan)?;
+        }
         note(&format!(
             "writing {} to the stream {stream} at {}, and to no other; the events stay until retention removes them",
             counted(units::count((events_per_sec * duration.as_secs_f64()) as u64), "event"),

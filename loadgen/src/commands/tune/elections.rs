@@ -1,38 +1,22 @@
 //! Trials of a cluster's leader: whether it keeps the lead under load, and how long writes wait when it fails.
 
-use std::{
-    thread,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value as Json, json};
 
-use crate::{block_on, engine::credentials, measure::server, nodes::Node};
+use crate::{
+    block_on,
+    engine::credentials,
+    measure::server,
+    nodes::{
+        Node,
+        faults::{ANSWER_TIME, FAILOVER_MAX, Fault, leader},
+    },
+};
 
 const LOOK_EVERY: Duration = Duration::from_millis(10);
-const ANSWER_TIME: Duration = Duration::from_secs(5);
-const FAILOVER_MAX: Duration = Duration::from_secs(120);
 /// A leader may hand over right after a load, so its hang is tried so often.
 const HANGS_MAX: usize = 3;
-
-/// The member that all others follow, once they agree.
-pub fn leader(group: &[Node]) -> Result<&Node, String> {
-    let began = Instant::now();
-    while began.elapsed() < FAILOVER_MAX {
-        let all: Vec<_> =
-            group.iter().map(|node| server::status(&node.url, ANSWER_TIME).unwrap_or_default()).collect();
-        let is_followed = |at: &usize| {
-            all[*at]["role"] == "leader"
-                && all.iter().all(|status| status["leader_id"] == all[*at]["node_id"])
-        };
-        if let Some(at) = (0..group.len()).find(is_followed) {
-            return Ok(&group[at]);
-        }
-        thread::sleep(LOOK_EVERY);
-    }
-    Err("the members agree on no leader".to_owned())
-}
 
 /// How many elections there have been, but for those that a leader has asked for. One whose seal lags under a saturating load hands
 /// over whatever the timeout is, and logs its `heir`.
@@ -52,25 +36,22 @@ fn term(group: &[Node]) -> Result<u64, String> {
 
 /// Milliseconds until another member takes a write after the leader hangs, and after the next leader's process has died.
 pub fn failover_ms(group: &[Node]) -> Result<[f64; 2], String> {
-    let hangs = (0..HANGS_MAX).find_map(|_| one_failover_ms(group, Signal::STOP).transpose()).transpose()?;
-    let times = hangs.zip(one_failover_ms(group, Signal::KILL)?);
+    let hangs = (0..HANGS_MAX).find_map(|_| one_failover_ms(group, Fault::Pause).transpose()).transpose()?;
+    let times = hangs.zip(one_failover_ms(group, Fault::Kill)?);
     times
         .map(<[f64; 2]>::from)
         .ok_or_else(|| "the leader handed over before it failed, so no failover was measured".to_owned())
 }
 
 /// `None` if there was no election, because the leader had just handed over.
-fn one_failover_ms(group: &[Node], fault: Signal) -> Result<Option<f64>, String> {
+fn one_failover_ms(group: &[Node], fault: Fault) -> Result<Option<f64>, String> {
     group.iter().try_for_each(write)?;
     let (elections_before, term_before, leader) = (count(group)?, term(group)?, leader(group)?);
     let other = group.iter().find(|node| node.pid != leader.pid).ok_or("a failover needs --spawn 3")?;
-    let pid = i32::try_from(leader.pid).ok().and_then(Pid::from_raw).ok_or("invalid process ID")?;
-    let signal =
-        |signal| kill_process(pid, signal).map_err(|error| format!("failed to signal the leader: {error}"));
     let began = Instant::now();
-    signal(fault)?;
+    fault.inject(leader)?;
     let written = write_after(term_before, other);
-    signal(Signal::CONT)?;
+    fault.lift(leader)?;
     let ms = (written? - began).as_secs_f64() * 1e3;
     Ok((count(group)? > elections_before).then_some(ms))
 }

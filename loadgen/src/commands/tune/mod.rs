@@ -228,10 +228,7 @@ pub fn tune(args: &TuneArgs) -> Result<ExitCode, Failure> {
     let _ = fs::remove_file(output);
     let bisects = goal == Goal::Failover && args.set.is_empty();
     let settings = if bisects { Vec::new() } else { settings(args).map_err(Failure::Usage)? };
-    let cluster = Cluster { members: args.spawn, round_trip: args.rtt.unwrap_or_default() };
-    if args.rtt.is_some() && cluster.members == 1 {
-        return Err(Failure::Usage("--rtt simulates latency between members and needs --spawn 3".to_owned()));
-    }
+    let cluster = Cluster::new(args.spawn, args.rtt).map_err(Failure::Usage)?;
     if goal == Goal::Failover && cluster.members == 1 {
         return Err(Failure::Usage("--goal failover needs --spawn 3".to_owned()));
     }

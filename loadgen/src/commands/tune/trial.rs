@@ -7,7 +7,7 @@ use types::plural::counted;
 
 use super::elections;
 use crate::{
-    args::{Cli, Command},
+    args::{Cli, Command, spawn::RTT_NEEDS_MEMBERS},
     engine::{
         corpus::Input,
         http::Target,
@@ -19,7 +19,7 @@ use crate::{
         measured::Measured,
         statistics::{Gain, spread},
     },
-    nodes::{Node, Nodes},
+    nodes::{Node, Nodes, faults},
     report::units,
 };
 
@@ -120,6 +120,14 @@ pub struct Cluster {
 
 impl Cluster {
     pub const ONE_NODE: Self = Self { members: 1, round_trip: Duration::ZERO };
+
+    /// What `--spawn` and `--rtt` ask for.
+    pub fn new(members: u16, rtt: Option<Duration>) -> Result<Self, String> {
+        match rtt {
+            Some(_) if members == 1 => Err(RTT_NEEDS_MEMBERS.to_owned()),
+            _ => Ok(Self { members, round_trip: rtt.unwrap_or_default() }),
+        }
+    }
 }
 
 /// A workload that is prepared once and run on many nodes.
@@ -142,7 +150,7 @@ impl Trial {
         let Command::Events(mut args) = command(&words)? else { unreachable!("the words begin with events") };
         args.input = load.input.clone();
         let (mut task, mut singles) =
-            (plan::events(&args)?, plan::task_of(&command("put --connections 1")?)?);
+            (plan::events(&args)?, plan::task_of(&command("put --connections 1 --prefix=")?)?);
         let corpus = task.plan.corpus.as_ref().ok_or("--file: the lines take more than 1 GiB; use fewer")?;
         let line_bytes = corpus.body_bytes(0, corpus.lines()) as u64 / corpus.lines();
         let count = |bytes: u64| Limit::Count(load.count.unwrap_or(bytes.div_ceil(line_bytes)));
@@ -181,7 +189,7 @@ impl Trial {
     pub fn run(&self, nodes: &Nodes, config: &str) -> Result<Figures, String> {
         let group = self.start(nodes, config)?;
         if self.goal != Goal::Failover {
-            let figures = elections::leader(&group).and_then(|leader| self.measure(leader));
+            let figures = faults::leader(&group).and_then(|leader| self.measure(leader));
             return nodes.discard(&group).and(figures);
         }
         let figures = self.load_without_election(&group).and_then(|load| {
@@ -194,14 +202,11 @@ impl Trial {
     }
 
     fn start(&self, nodes: &Nodes, config: &str) -> Result<Vec<Node>, String> {
-        match self.cluster {
-            Cluster { members: 1, .. } => Ok(vec![nodes.start_with(config)?]),
-            Cluster { members, round_trip } => nodes.start_cluster(members, Some(config), round_trip),
-        }
+        nodes.start_cluster(self.cluster.members, Some(config), self.cluster.round_trip)
     }
 
     fn load_without_election(&self, group: &[Node]) -> Result<Measured, String> {
-        let (leader, before) = (elections::leader(group)?, elections::count(group)?);
+        let (leader, before) = (faults::leader(group)?, elections::count(group)?);
         let load = run(&self.load, self.load.plan.limit, leader);
         match elections::count(group)?.saturating_sub(before) {
             0 => load,

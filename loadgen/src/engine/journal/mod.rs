@@ -126,7 +126,7 @@ impl Spec {
     pub fn records(&self) -> Result<Records, String> {
         Ok(Records {
             keys: Keys::new(self.key_bytes as usize, Some(self.key_space), self.order, self.seed)?
-                .after(Some(&self.prefix))?,
+                .after(&self.prefix)?,
             values: Values::new(self.seed, self.sizes, self.text),
         })
     }

@@ -150,6 +150,8 @@ pub fn task_of(args: &PeerArgs) -> Result<Task, String> {
         peer,
         targets: all.into_iter().map(|(_, target)| target).collect(),
         leader_aware: false,
+        fails_over: false,
+        drill: None,
         connections: connections.into(),
         threads: args.threads.into(),
         http,

@@ -158,6 +158,15 @@ impl Desk {
         }
     }
 
+    fn tell_drill(&self, flight: &Flight, done: Instant) {
+        if let Some(drill) = &self.shared.plan.drill
+            && drill.follows_reads == flight.asked.is_read()
+            && self.shared.measures(flight.since)
+        {
+            drill.acknowledged(flight.since, flight.sent, done);
+        }
+    }
+
     /// An answer has come.
     pub fn answered(&self, flight: &Flight, head: &Head, body: &[u8], done: Instant) -> Advice {
         self.shared.answered.fetch_add(1, Ordering::Relaxed);
@@ -181,6 +190,7 @@ impl Desk {
             // Nobody has said that every key is there.
             if self.shared.measures(since) {
                 self.split_time(flight, done);
+                self.tell_drill(flight, done);
                 let mut tally = self.tally();
                 tally.absent += 1;
                 tally.success(&Success::of(flight, bytes_of(head), 0, done));
@@ -235,6 +245,7 @@ impl Desk {
     fn done(&self, flight: &Flight, seq: u64, bytes_received: usize, done: Instant) {
         let Flight { asked, since, .. } = *flight;
         self.split_time(flight, done);
+        self.tell_drill(flight, done);
         let success = Success::of(flight, bytes_received, asked.writes().map_or(1, |(_, count)| count), done);
         let success = self.shared.measures(since).then_some(success);
         let Some((first, count)) = asked.writes() else {

@@ -61,22 +61,28 @@ impl Watched {
     }
 }
 
-/// Which server a connection goes to: always the same, or whichever leads.
+/// Which server a connection goes to: always the same, the next after each failure, or whichever leads.
 #[derive(Clone, Debug)]
 pub struct Way {
-    fixed: Target,
+    /// Which of the plan's targets, wrapping around.
+    place: usize,
     generation: u64,
 }
 
 impl Way {
-    pub fn new(fixed: Target) -> Self {
-        Self { fixed, generation: 0 }
+    pub const fn new(place: usize) -> Self {
+        Self { place, generation: 0 }
     }
 
     /// The target to connect to now.
     pub fn target(&mut self, desk: &Desk) -> Target {
         match &desk.shared.leader {
-            None => self.fixed.clone(),
+            None => {
+                let plan = &desk.shared.plan;
+                let target = plan.targets[self.place % plan.targets.len()].clone();
+                self.place += usize::from(plan.fails_over);
+                target
+            }
             Some(leader) => {
                 let (target, generation) = leader.get();
                 self.generation = generation;

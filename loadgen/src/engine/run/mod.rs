@@ -44,6 +44,7 @@ use self::{
 use crate::{
     engine::{
         corpus::Corpus,
+        drill::DrillWatch,
         http::{Patience, Target},
         journal::{Entry, OwnFile, Spec, writer::Writer},
         ledger::{self, Ledger},
@@ -91,6 +92,10 @@ impl Workload {
         }
     }
 
+    pub fn only_reads(self) -> bool {
+        [Self::Get, Self::Mixed { read_ratio: 1.0 }].contains(&self)
+    }
+
     /// Records of one request.
     pub const fn batch(self) -> u64 {
         match self {
@@ -133,9 +138,13 @@ pub struct Plan {
     pub workload: Workload,
     /// Another system is asked, not ours.
     pub peer: Option<Peer>,
-    /// At least one.
+    /// At least one by the time of the run.
     pub targets: Vec<Target>,
     pub leader_aware: bool,
+    /// A connection that ends goes on with the next server, as a real sender does.
+    pub fails_over: bool,
+    /// Who follows the run's recovery from a fault.
+    pub drill: Option<Arc<DrillWatch>>,
     pub connections: usize,
     pub threads: usize,
     pub http: Http,
@@ -317,12 +326,14 @@ pub fn run(plan: Plan, observer: &mut dyn Observer) -> Result<Outcome, String> {
     // Asking takes a moment in which a run that has no warm-up would already be under way.
     let servers = plan.warmup.is_zero().then(|| collect::watch_servers(plan));
     let clock = shared.start(Instant::now());
+    plan.drill.iter().for_each(|drill| drill.begin(clock.measure_from));
     for start in starts {
         let _ = start.send(clock);
     }
 
     let mut collector = Collector::new(Arc::clone(&shared), clock, tallies, servers);
     let End { failure, interrupted } = runtime.block_on(collector.watch(ends, threads, signals, observer));
+    plan.drill.iter().for_each(|drill| drill.end());
     shared.close_file();
     let mut failures = failure;
     let mut fail = |why: String| failures.get_or_insert(why).len();

@@ -76,7 +76,7 @@ async fn connect(desk: &Rc<Desk>, number: usize, threads: usize) -> Vec<Connecte
     let plan = &desk.shared.plan;
     let mut connecting = JoinSet::new();
     for connection in (number..plan.connections).step_by(threads) {
-        let way = Way::new(plan.targets[connection % plan.targets.len()].clone());
+        let way = Way::new(connection);
         let desk = Rc::clone(desk);
         connecting.spawn_local(async move {
             match desk.shared.plan.http {

@@ -85,8 +85,8 @@ impl Keys {
     }
 
     /// The same keys, each after this prefix.
-    pub fn after(self, prefix: Option<&str>) -> Result<Self, String> {
-        let keys = Self { prefix: prefix.unwrap_or_default().to_owned(), ..self };
+    pub fn after(self, prefix: &str) -> Result<Self, String> {
+        let keys = Self { prefix: prefix.to_owned(), ..self };
         if keys.key_bytes() > types::KEY_BYTES_MAX {
             return Err("--prefix and --key-bytes together must not exceed 1024 bytes".to_owned());
         }

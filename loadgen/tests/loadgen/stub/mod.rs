@@ -70,6 +70,9 @@ impl Stub {
         stub.ledger.lock().unwrap().faults.extend(faults);
         let app = Router::new()
             .route("/api/v1/batch", post(batch))
+            // A stub admits to no other data, so that no run has to ask.
+            .route("/api/v1/events", get(async || Json(json!({"streams": [], "next": null}))))
+            .route("/api/v1/kv", get(async || Json(json!({"items": [], "next_cursor": null}))))
             .route("/api/v1/kv/{key}", get(read_json))
             .route("/api/v1/kv/{key}/history", get(history))
             .route("/api/v1/records/{seq}", get(record))

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 pub fn command(arguments: &[&str]) -> Command {
     let mut command = Command::new(support::programs::path("scribe-loadgen"));
-    command.args(arguments).env_remove("SCRIBE_SERVER").env_remove("SCRIBE_API_KEY");
+    command.args(arguments).env_remove("SCRIBE_SERVER").env_remove("SCRIBE_API_KEY").stdin(Stdio::null());
     command
 }
 

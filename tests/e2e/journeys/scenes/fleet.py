@@ -32,7 +32,7 @@ STALL_SECS = 30
 def start_loadgen(cluster: Cluster, name: str, members: Sequence[Member], words: str) -> subprocess.Popen[bytes]:
     urls = ",".join(f"https://{member.address}" for member in members)
     command = [str(BIN / "scribe-loadgen"), *words.split(), "--json", f"--url={urls}", f"--cacert={cluster.ca}"]
-    return cluster.spawn(name, command, cluster.admin, subprocess.PIPE)
+    return cluster.spawn(name, [*command, "--yes"], cluster.admin, subprocess.PIPE)
 
 
 def report_of(loadgen: subprocess.Popen[bytes]) -> Any:
