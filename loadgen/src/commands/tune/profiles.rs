@@ -1,4 +1,4 @@
-//! `scribe-loadgen profiles`: each profile against `balanced`, on the workload that the profile is made for.
+//! `scribe-loadgen profiles`: each profile against a baseline, on the workload that the profile is made for.
 
 use std::{
     process::ExitCode,
@@ -11,10 +11,10 @@ use client::ClientError;
 use serde_json::{Value as Json, json};
 
 use super::{
-    OnNodes, TrialArgs, document, print_result,
+    OnNodes, TrialArgs, document, members, print_result,
     search::{self, Candidate},
     settings::{self, Setting, config},
-    trial::{Cluster, Goal, spread_text},
+    trial::{Cluster, Goal, Trial, spread_text},
 };
 use crate::{
     Failure,
@@ -27,8 +27,10 @@ use crate::{
     report::{Grid, units},
 };
 
-/// Each profile, what it is to be better at, and the senders and the batch of its load.
-const WORKLOADS: [(&str, Goal, u16, u32); 6] = [
+/// A profile, what it is to be better at, and the senders and the batch of its load.
+type Workload<'a> = (&'a str, Goal, u16, u32);
+
+const WORKLOADS: [Workload<'static>; 6] = [
     ("low-latency", Goal::Latency, 32, 100),
     ("high-throughput", Goal::Throughput, 32, 1000),
     ("low-disk", Goal::Disk, 4, 4096),
@@ -36,8 +38,9 @@ const WORKLOADS: [(&str, Goal, u16, u32); 6] = [
     (HIGH_DURABILITY, Goal::Throughput, 4, 4096),
     ("fast-failover", Goal::Failover, 4, 1000),
 ];
-/// This profile is measured once, between members that are so far apart. A cluster has so long to elect a leader.
+/// Without `--rtt`, this profile is measured once, between members that are so far apart. A cluster has so long to elect a leader.
 const MULTI_REGION: &str = "multi-region";
+const FAR_WORKLOAD: Workload<'static> = (MULTI_REGION, Goal::Throughput, 32, 100);
 const FAR: Duration = Duration::from_millis(400);
 const FAR_START_TIME: Duration = Duration::from_secs(30);
 /// This profile is also measured by how long a write to a quiet node stays out of the archive.
@@ -49,9 +52,24 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 #[derive(Debug, Args)]
 pub struct ProfilesArgs {
     /// Measure only these built-in profiles, or TOML files of your own.
-    #[arg(long, value_name = "NAME|FILE,…", value_delimiter = ',', value_parser = other_than_balanced)]
+    #[arg(long, value_name = "NAME|FILE,…", value_delimiter = ',', value_parser = text::profile)]
     only: Vec<String>,
-    /// Number of trials per profile, alternating with trials of `balanced`.
+    /// What the others are compared with: a built-in profile, or a TOML file of your own.
+    #[arg(long, value_name = "NAME|FILE", default_value = profile::BALANCED, value_parser = text::profile)]
+    baseline: String,
+    /// Number of concurrent senders [default: that of each profile's intended workload].
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=512), help_heading = "Trial options")]
+    connections: Option<u16>,
+    /// Records in one request [default: that of each profile's intended workload].
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100_000), help_heading = "Trial options")]
+    batch: Option<u32>,
+    /// Number of nodes per trial: 1 or 3; trials of a failover and of multi-region always have 3. The load goes to the leader.
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = members, help_heading = "Trial options")]
+    spawn: u16,
+    /// Simulated round-trip time between members, such as 5ms; requires --spawn 3.
+    #[arg(long, value_name = "TIME", value_parser = text::time_or_none, help_heading = "Trial options")]
+    rtt: Option<Duration>,
+    /// Number of trials per profile, alternating with trials of the baseline.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u16).range(ROUNDS_MIN as i64..=1000))]
     #[arg(help_heading = "Trial options")]
     rounds: u16,
@@ -59,22 +77,55 @@ pub struct ProfilesArgs {
     trials: TrialArgs,
 }
 
-fn other_than_balanced(asked: &str) -> Result<String, String> {
-    match asked {
-        profile::BALANCED => Err("balanced is what the others are compared with".to_owned()),
-        _ => text::profile(asked),
+impl ProfilesArgs {
+    fn is_chosen(&self, name: &str) -> bool {
+        name != self.baseline && (self.only.is_empty() || self.only.iter().any(|only| only == name))
+    }
+
+    /// Each profile to measure in rounds, with a workload.
+    fn workloads(&self) -> Result<Vec<Workload<'_>>, String> {
+        if self.only.contains(&self.baseline) {
+            return Err(format!(
+                "{} is what the others are compared with: name another --baseline",
+                self.baseline
+            ));
+        }
+        let mut workloads: Vec<Workload<'_>> =
+            WORKLOADS.into_iter().filter(|(name, ..)| self.is_chosen(name)).collect();
+        workloads.extend(self.rtt.filter(|_| self.is_chosen(MULTI_REGION)).map(|_| FAR_WORKLOAD));
+        for name in self.only.iter().filter(|name| profile::is_file(name) || *name == profile::BALANCED) {
+            workloads.extend(workloads_of(name, &self.baseline)?);
+        }
+        Ok(workloads)
+    }
+
+    fn prepare(
+        &self,
+        (_, goal, connections, batch): Workload<'_>,
+        cluster: Cluster,
+    ) -> Result<Trial, Failure> {
+        let cluster = if goal == Goal::Failover { Cluster { members: 3, ..cluster } } else { cluster };
+        self.trials.prepare(
+            goal,
+            self.connections.unwrap_or(connections),
+            self.batch.unwrap_or(batch),
+            cluster,
+        )
     }
 }
 
-/// The workloads for a user's file: those of throughput and latency, and those for which it changes a setting.
-fn workloads_of(file: &str) -> Result<Vec<(&str, Goal, u16, u32)>, String> {
-    let loaded = settings::loaded(file, &[])?;
-    let changed = Tuning::of(&loaded.config).settings;
+/// The workloads for a profile without one of its own: those of throughput and latency, and those for which a setting differs
+/// from the baseline's.
+fn workloads_of<'a>(file: &'a str, baseline: &str) -> Result<Vec<Workload<'a>>, String> {
+    let tuning = |name: &str| settings::loaded(name, &[]).map(|loaded| Tuning::of(&loaded.config).settings);
+    let (own, other) = (tuning(file)?, tuning(baseline)?);
+    let changed =
+        Vec::from_iter(own.keys().chain(other.keys()).filter(|key| own.get(*key) != other.get(*key)));
     if changed.is_empty() {
-        return Err(format!("{file} changes no setting, so there is nothing to compare"));
+        return Err(format!("{file} changes no setting of {baseline}, so there is nothing to compare"));
     }
     let changes =
-        |starts: &[&str]| changed.keys().any(|key| starts.iter().any(|start| key.starts_with(start)));
+        |starts: &[&str]| changed.iter().any(|key| starts.iter().any(|start| key.starts_with(start)));
     let is_wanted = |goal| match goal {
         Goal::Throughput | Goal::Latency => true,
         Goal::Disk => changes(&["storage.compression"]),
@@ -93,29 +144,21 @@ fn workloads_of(file: &str) -> Result<Vec<(&str, Goal, u16, u32)>, String> {
 /// # Errors
 /// A node does not start, or a request fails.
 pub fn compare(args: &ProfilesArgs) -> Result<ExitCode, Failure> {
-    let is_chosen = |name: &str| args.only.is_empty() || args.only.iter().any(|only| only == name);
-    let mut workloads = Vec::from_iter(WORKLOADS.into_iter().filter(|(name, ..)| is_chosen(name)));
-    for file in args.only.iter().filter(|asked| profile::is_file(asked)) {
-        workloads.extend(workloads_of(file).map_err(Failure::Usage)?);
-    }
+    let cluster = Cluster::new(args.spawn, args.rtt).map_err(Failure::Usage)?;
+    let (workloads, baseline_name) = (args.workloads().map_err(Failure::Usage)?, args.baseline.as_str());
     let (nodes, _stop_all) = nodes::supervised(args.trials.node_binary.as_deref(), None)?;
     let (mut rows, mut documents) = (Vec::new(), serde_json::Map::new());
     // These two nodes only wait, so the other profiles are measured meanwhile.
-    let quiet =
-        is_chosen(HIGH_DURABILITY).then(|| watch_lags(&nodes)).transpose().map_err(Failure::Failed)?;
-    for (name, goal, connections, batch) in workloads {
-        let cluster = Cluster { members: if goal == Goal::Failover { 3 } else { 1 }, ..Cluster::ONE_NODE };
-        let trial = args.trials.prepare(goal, connections, batch, cluster)?;
+    let quiet = args
+        .is_chosen(HIGH_DURABILITY)
+        .then(|| watch_lags(&nodes, baseline_name))
+        .transpose()
+        .map_err(Failure::Failed)?;
+    for workload @ (name, goal, ..) in workloads {
+        let trial = args.prepare(workload, cluster)?;
         let (began, time, longest) = (Instant::now(), Duration::MAX, Duration::ZERO);
-        let mut bench = OnNodes {
-            nodes: &nodes,
-            trial: &trial,
-            profile: profile::BALANCED,
-            began,
-            time,
-            longest,
-            trials: 0,
-        };
+        let mut bench =
+            OnNodes { nodes: &nodes, trial: &trial, profile: baseline_name, began, time, longest, trials: 0 };
         let mut candidate = Candidate::new(vec![Setting::new("profile", name)]);
         for number in 0..args.rounds.into() {
             search::round(vec![&mut candidate], number, |_| true, &mut bench).map_err(Failure::Failed)?;
@@ -123,9 +166,9 @@ pub fn compare(args: &ProfilesArgs) -> Result<ExitCode, Failure> {
                 return Err(Failure::Failed(format!("{name}: {why}")));
             }
         }
-        let of_file =
-            name.rsplit_once('/').map(|(_, file)| format!("{file}, {}", format!("{goal:?}").to_lowercase()));
-        rows.extend(rows_of(of_file.as_deref().unwrap_or(name), goal, &candidate));
+        let with_goal = (profile::is_file(name) || name == profile::BALANCED)
+            .then(|| format!("{}, {}", short(name), format!("{goal:?}").to_lowercase()));
+        rows.extend(rows_of(with_goal.as_deref().unwrap_or(name), goal, &candidate));
         let mut document = document(goal, &candidate);
         document["figures"] = json!(goal.figures());
         match documents.get_mut(name).and_then(|first| first["other_workloads"].as_array_mut()) {
@@ -136,15 +179,14 @@ pub fn compare(args: &ProfilesArgs) -> Result<ExitCode, Failure> {
             }
         }
     }
-    if is_chosen(MULTI_REGION) {
-        let trial =
-            args.trials.prepare(Goal::Throughput, 32, 100, Cluster { members: 3, round_trip: FAR })?;
-        let [own, baseline] = [MULTI_REGION, profile::BALANCED].map(|name| {
+    if args.is_chosen(MULTI_REGION) && args.rtt.is_none() {
+        let trial = args.prepare(FAR_WORKLOAD, Cluster { members: 3, round_trip: FAR })?;
+        let [own, baseline] = [MULTI_REGION, baseline_name].map(|name| {
             note(&format!("starting three members with {name}, {} ms apart", FAR.as_millis()));
             trial.run(&nodes.ready_within(FAR_START_TIME), &config(name, &[])).map(|figures| figures[0])
         });
         let own = own.map_err(|why| Failure::Failed(format!("{MULTI_REGION}: {why}")))?;
-        let baseline = baseline.inspect_err(|why| note(&format!("{}: {why}", profile::BALANCED))).ok();
+        let baseline = baseline.inspect_err(|why| note(&format!("{baseline_name}: {why}"))).ok();
         let figure = format!("records/s, {} ms apart", FAR.as_millis());
         rows.push(vec![
             MULTI_REGION.into(),
@@ -170,14 +212,23 @@ pub fn compare(args: &ProfilesArgs) -> Result<ExitCode, Failure> {
         (document["archived_secs"], document["baseline_archived_secs"]) = (json!(own), json!(baseline));
     }
     if args.trials.json {
-        print(&json!({"command": "profiles", "profiles": documents}).to_string())?;
+        let document = json!({
+            "command": "profiles", "baseline": baseline_name, "members": cluster.members,
+            "rtt_us": cluster.round_trip.as_micros() as u64, "profiles": documents,
+        });
+        print(&document.to_string())?;
     } else {
-        let head = ["profile", "figure", "median (range)", profile::BALANCED, "change (95% interval)"];
+        let head = ["profile", "figure", "median (range)", short(baseline_name), "change (95% interval)"];
         let table = Grid { title: String::new(), head: head.map(str::to_owned).into(), rows }.text("");
         let tried = Vec::from_iter(documents.keys().map(|name| Setting::new("profile", name)));
-        print_result(&table, profile::BALANCED, &Vec::from_iter(tried.iter().map(std::slice::from_ref)))?;
+        print_result(&table, baseline_name, &Vec::from_iter(tried.iter().map(std::slice::from_ref)))?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// A profile's name, or its file's without the directory.
+fn short(name: &str) -> &str {
+    name.rsplit_once('/').map_or(name, |(_, file)| file)
 }
 
 /// A row for each figure; the goal's own comes first, with the profile's name and its gain.
@@ -197,12 +248,15 @@ fn rows_of(name: &str, goal: Goal, candidate: &Candidate) -> Vec<Vec<String>> {
     figures.into_iter().map(row).collect()
 }
 
-/// The archive's lag in seconds with `high-durability` and with `balanced`; `None` beyond [`LAG_MAX`].
+/// The archive's lag in seconds with `high-durability` and with the baseline; `None` beyond [`LAG_MAX`].
 type Lags = [Option<f64>; 2];
 
-fn watch_lags(nodes: &Nodes) -> Result<std::thread::JoinHandle<Result<Lags, Failure>>, String> {
+fn watch_lags(
+    nodes: &Nodes,
+    baseline: &str,
+) -> Result<std::thread::JoinHandle<Result<Lags, Failure>>, String> {
     let own = nodes.start_with(&config(HIGH_DURABILITY, &[]))?;
-    let baseline = nodes.start_with(&config(profile::BALANCED, &[]))?;
+    let baseline = nodes.start_with(&config(baseline, &[]))?;
     Ok(std::thread::spawn(move || {
         block_on(async {
             let lags = tokio::try_join!(lag(&own), lag(&baseline));
@@ -228,7 +282,28 @@ async fn lag(node: &Node) -> Result<Option<f64>, String> {
 
 #[cfg(test)]
 mod tests {
+    use clap::Parser;
+
     use super::*;
+    use crate::args::{Cli, Command};
+
+    fn workloads(words: &str) -> Result<Vec<(String, Goal)>, String> {
+        let cli = Cli::try_parse_from(format!("scribe-loadgen profiles {words}").split_whitespace()).unwrap();
+        let Command::Profiles(args) = cli.command else { unreachable!() };
+        Ok(args.workloads()?.into_iter().map(|(name, goal, ..)| (name.to_owned(), goal)).collect())
+    }
+
+    #[test]
+    fn profiles_are_measured_by_what_sets_them_apart_from_the_baseline() {
+        let goals = |words| Vec::from_iter(workloads(words).unwrap().into_iter().map(|(_, goal)| goal));
+        assert_eq!(
+            goals("--only balanced --baseline fast-failover"),
+            [Goal::Latency, Goal::Throughput, Goal::Failover]
+        );
+        assert_eq!(goals("--only multi-region --spawn 3 --rtt 5ms"), [Goal::Throughput]);
+        assert!(workloads("--baseline low-disk").unwrap().iter().all(|(name, _)| name != "low-disk"));
+        assert!(workloads("--only balanced").unwrap_err().contains("--baseline"));
+    }
 
     #[test]
     fn every_profile_has_a_workload() {

@@ -119,8 +119,6 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    pub const ONE_NODE: Self = Self { members: 1, round_trip: Duration::ZERO };
-
     /// What `--spawn` and `--rtt` ask for.
     pub fn new(members: u16, rtt: Option<Duration>) -> Result<Self, String> {
         match rtt {
