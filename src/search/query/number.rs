@@ -41,25 +41,32 @@ impl Number {
         Self::parse_short(text).or_else(|| Self::parse_any(text))
     }
 
-    /// As [`Number::parse_any`], for up to 15 digits with a point. Those and their power of ten are exact as floats, so that one
-    /// division rounds correctly.
+    /// As [`Number::parse_any`], for up to eight bytes of digits and a point, which are read as one word. The digits and their power
+    /// of ten are exact as floats, so that one division rounds correctly.
     #[inline]
     fn parse_short(text: &[u8]) -> Option<Self> {
-        const POWERS: [f64; 15] =
-            [1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14];
-        (text.len() <= POWERS.len() && text.last()?.is_ascii_digit()).then_some(())?;
-        let (mut digits, mut point) = (0_i64, None);
-        for (at, byte) in text.iter().enumerate() {
-            match byte.wrapping_sub(b'0') {
-                digit @ 0..10 => digits = 10 * digits + i64::from(digit),
-                _ if *byte == b'.' && point.is_none() => point = Some(at),
-                _ => return None,
+        const POWERS: [f64; 7] = [1e7, 1e6, 1e5, 1e4, 1e3, 1e2, 1e1];
+        const ONES: u64 = u64::from_le_bytes([1; 8]);
+        let len = text.len();
+        let word = match len {
+            1..4 => [0, len / 2, len - 1].into_iter().fold(0, |word, at| word | u64::from(text[at]) << (8 * at)),
+            4..=8 => {
+                let [first, last] = [text.first_chunk()?, text.last_chunk()?].map(|it| u64::from(u32::from_le_bytes(*it)));
+                first | last << (8 * (len - 4))
             }
+            _ => return None,
+        };
+        // Each byte becomes its digit, and the last one becomes the highest byte.
+        let digits = (word ^ (ONES * u64::from(b'0'))) << (8 * (8 - len));
+        let others = (digits.wrapping_add(ONES * 0x76) | digits) & (ONES * 0x80);
+        if others == 0 {
+            return Some(Self::Integer(join_digits(digits).into()));
         }
-        Some(match point {
-            None => Self::Integer(digits.into()),
-            Some(point) => Self::Float(digits as f64 / POWERS[text.len() - 1 - point]),
-        })
+        let point = others.trailing_zeros() / 8;
+        let (power, before) = (POWERS.get(point as usize)?, (1_u64 << (8 * point)) - 1);
+        (others.is_power_of_two() && (digits >> (8 * point)) as u8 == b'.' ^ b'0').then_some(())?;
+        let digits = (digits & before) << 8 | digits & (!before << 8);
+        Some(Self::Float(f64::from(join_digits(digits)) / power))
     }
 
     fn parse_any(text: &[u8]) -> Option<Self> {
@@ -84,6 +91,14 @@ impl Number {
             _ => self.to_f64().partial_cmp(&other.to_f64()).unwrap_or(Ordering::Equal),
         }
     }
+}
+
+/// The number that has a decimal digit in each byte, with the most significant one in the lowest byte.
+#[inline]
+const fn join_digits(digits: u64) -> u32 {
+    let twos = (digits * 10 + (digits >> 8)) & 0x00ff_00ff_00ff_00ff;
+    let fours = (twos * 100 + (twos >> 16)) & 0x0000_ffff_0000_ffff;
+    fours.wrapping_mul(10_000).wrapping_add(fours >> 32) as u32
 }
 
 /// How a text is read as a number.
@@ -196,7 +211,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_short_number_is_read_as_the_library_reads_it(text in "[-+]?[0-9]{0,10}[.e]?[0-9]{0,10}\\.?") {
+        fn a_short_number_is_read_as_the_library_reads_it(text in "-?[0-9]{0,6}[.]?[0-9]{0,5}|[0-9./:eé]{0,9}") {
             let [quick, usual] = [Number::parse, Number::parse_any].map(|parse| format!("{:?}", parse(text.as_bytes())));
             prop_assert_eq!(quick, usual);
         }
