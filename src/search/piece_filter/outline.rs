@@ -249,6 +249,12 @@ impl Outline {
         Some(Seq(self.zones.first()?.positions.start)..Seq(self.zones.last()?.positions.end))
     }
 
+    /// About how much memory its label sets take.
+    #[must_use]
+    pub fn labels_bytes(&self) -> usize {
+        self.streams.iter().flat_map(|stream| &stream.sets).map(|set| size_of_val(set) + set.len()).sum()
+    }
+
     /// Whether one of the segment's streams may have events with labels or metadata.
     #[must_use]
     pub fn may_have_labels(&self, stream: &str) -> bool {

@@ -92,7 +92,10 @@ fn counts_from_columns_read_only_doubtful_events_and_change_no_answer() {
     assert!(scanned.iter().all(|(answer, _)| answer[1] != json!([])), "{scanned:?}");
     assert!(scanned[0].0[2].to_string().contains("without a readable time"), "{}", scanned[0].0);
     let counted = |node: &Node| metric(node, "scribe_search_column_events_total").unwrap();
-    assert_eq!(counted(&node), 0.0);
+    // The first megabyte is a full zone, whose columns the first count has made.
+    assert!(counted(&node) >= 2.0 * REAL_EVENTS as f64, "{}", counted(&node));
+    check(&node, &scanned, false);
+    let unsealed = counted(&node);
 
     let seal = |filters: f64| {
         node.post("/api/v1/seal", &json!({})).is(200);
@@ -102,7 +105,7 @@ fn counts_from_columns_read_only_doubtful_events_and_change_no_answer() {
     };
     seal(1.0);
     check(&node, &scanned, true);
-    assert!(counted(&node) >= 10.0 * REAL_EVENTS as f64, "{}", counted(&node));
+    assert!(counted(&node) - unsealed >= 10.0 * REAL_EVENTS as f64, "{}", counted(&node));
 
     let mut files = fs::read_dir(node.spec.dir.join("search")).unwrap();
     let file = files.next().unwrap().unwrap().path();

@@ -1,12 +1,18 @@
 //! The cells that a count reads of each event of a stream in a zone. Events that have the same cells are judged once.
 
+use std::sync::Arc;
+
 use hashbrown::HashMap;
 
-use super::{Column, StreamColumns};
-use crate::query::cells::Binding;
+use super::{Column, StreamColumns, numbers::put_bytes};
+use crate::query::cells::{Binding, Judge, Verdict};
 
 /// Where the columns allow more combinations, only those that occur get a number.
 const NUMBERS_MAX: u64 = 1 << 10;
+
+/// The memory of the verdicts that are kept from zone to zone, and what one takes beside its cells and labels.
+const KEPT_BYTES_MAX: usize = 128 << 10;
+const VERDICT_BYTES: usize = 128;
 
 pub(super) struct Combinations<'a> {
     columns: Vec<Option<Column<'a>>>,
@@ -57,5 +63,42 @@ impl<'a> Combinations<'a> {
             Some(values[code as usize])
         };
         self.columns.iter().map(cell).collect()
+    }
+}
+
+/// The verdicts of earlier zones, which mostly have the same combinations.
+#[derive(Debug, Default)]
+pub(super) struct KeptVerdicts {
+    /// By the name of the stream and the cells. A verdict holds only for the binding that it was given by.
+    verdicts: HashMap<Vec<u8>, (Arc<Binding>, Verdict)>,
+    bytes: usize,
+    key: Vec<u8>,
+}
+
+impl KeptVerdicts {
+    /// As [`Judge::judge`].
+    pub fn judge(
+        &mut self,
+        judge: &mut Judge,
+        (stream, binding): (&str, &Arc<Binding>),
+        cells: &[Option<&[u8]>],
+    ) -> Option<Verdict> {
+        self.key.clear();
+        put_bytes(&mut self.key, stream.as_bytes());
+        for cell in cells {
+            self.key.push(cell.is_some().into());
+            put_bytes(&mut self.key, cell.unwrap_or_default());
+        }
+        if let Some((_, verdict)) = self.verdicts.get(&self.key).filter(|(own, _)| Arc::ptr_eq(own, binding)) {
+            return Some(verdict.clone());
+        }
+        let verdict = judge.judge(stream, binding, cells)?;
+        if self.bytes > KEPT_BYTES_MAX {
+            (self.verdicts, self.bytes) = Default::default();
+        }
+        let labels_bytes = if let Verdict::Series(key) = &verdict { key.len() } else { 0 };
+        self.bytes += VERDICT_BYTES + self.key.len() + labels_bytes;
+        self.verdicts.insert(self.key.clone(), (Arc::clone(binding), verdict.clone()));
+        Some(verdict)
     }
 }

@@ -9,11 +9,11 @@ use hashbrown::HashMap;
 use memchr::memmem;
 use types::{Seq, error::Result};
 
-use super::{ColumnZone, StreamColumns, combinations::Combinations, streams_of};
+use super::{ColumnZone, StreamColumns, combinations::{Combinations, KeptVerdicts}, streams_of};
 use crate::{
-    piece_filter::{Outline, Zone},
+    piece_filter::{Outline, VERSION, Zone},
     query::{
-        Clock, Counter,
+        Clock, Counter, SettingsTable,
         cells::{Binding, Judge, Verdict},
     },
 };
@@ -31,6 +31,7 @@ const BYTE_WORK: u64 = 2;
 #[derive(Debug)]
 pub struct ColumnCount {
     judge: Judge,
+    kept: KeptVerdicts,
     /// None for a count by arrival.
     clock: Option<Clock>,
     /// Positions from here on are not counted.
@@ -127,7 +128,8 @@ impl Gaps<'_> {
 /// Counts the events of one stream in a zone into an array, by their combinations, for as long as their interval stays the same.
 struct Tally<'a, 'b> {
     judge: &'b mut Judge,
-    stream: (&'b str, &'b Binding),
+    kept: &'b mut KeptVerdicts,
+    stream: (&'b str, &'b Arc<Binding>),
     draft: &'b mut Draft,
     combinations: Combinations<'a>,
     /// For each combination, the place of its verdict in the draft.
@@ -175,9 +177,9 @@ impl Tally<'_, '_> {
         let verdict = if let Some(verdict) = self.verdicts[number] {
             verdict
         } else {
-            let (verdicts, (name, binding)) = (&mut self.draft.verdicts, self.stream);
+            let verdicts = &mut self.draft.verdicts;
             (verdicts.len() < VERDICTS_MAX).then_some(())?;
-            verdicts.push(self.judge.judge(name, binding, &self.combinations.cells(number))?);
+            verdicts.push(self.kept.judge(self.judge, self.stream, &self.combinations.cells(number))?);
             *self.verdicts[number].insert(verdicts.len() - 1)
         };
         if self.draft.verdicts[verdict] == Verdict::Doubtful {
@@ -200,7 +202,17 @@ impl ColumnCount {
     /// For the events before `end`, by a clock or else by arrival. None for a query that needs more of events than any columns have.
     #[must_use]
     pub fn new(counter: &Counter, clock: Option<&Clock>, end: Seq) -> Option<Self> {
-        Some(Self { judge: counter.judge()?, clock: clock.cloned(), end, work: 0 })
+        Some(Self { judge: counter.judge()?, kept: KeptVerdicts::default(), clock: clock.cloned(), end, work: 0 })
+    }
+
+    /// Whether columns that are made by these settings would serve the count, also for a stream without labels.
+    #[must_use]
+    pub fn may_serve(&self, stream: &str, settings: &SettingsTable) -> bool {
+        settings.of(stream).is_some_and(|(_, own)| {
+            own.has_columns()
+                && self.judge.agrees_with(stream, own)
+                && self.judge.bind_stored(own, VERSION, |_| false).is_some()
+        })
     }
 
     /// Those of a segment's wanted streams whose columns serve the count.
@@ -295,7 +307,8 @@ impl ColumnCount {
         let combinations = Combinations::of(stored, &stream.binding)?;
         let mut tally = Tally {
             judge: &mut self.judge,
-            stream: (name, &*stream.binding),
+            kept: &mut self.kept,
+            stream: (name, &stream.binding),
             draft,
             verdicts: vec![None; combinations.count],
             events: vec![0; combinations.count],

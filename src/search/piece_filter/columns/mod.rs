@@ -25,7 +25,7 @@ use types::{Seq, TimestampMs};
 pub use self::count::{ColumnCount, ColumnStreams, ZoneCount};
 use self::numbers::{code_bits, take, take_bytes, unzigzag};
 pub(super) use self::writer::ZoneWriter;
-use super::{format, outliner::ZONE_EVENTS_MAX};
+use super::{Outline, format, outliner::ZONE_EVENTS_MAX};
 
 /// Where a file has the columns of one zone.
 #[derive(Clone, Debug)]
@@ -58,6 +58,16 @@ impl ColumnZone {
     pub fn are_in(zones: &[Self], bytes: &[u8]) -> bool {
         let offset = Self::range_of(zones).start;
         zones.iter().all(|zone| zone.within(bytes, offset).is_some_and(|own| format::hash(own) == zone.hash))
+    }
+}
+
+impl Outline {
+    /// Takes the columns out of a new outline of the events at these positions. None unless those are one zone.
+    pub fn take_only_zone(&mut self, positions: Range<Seq>) -> Option<(ColumnZone, Vec<u8>)> {
+        let ([zone], false) = (&self.zones[..], self.columns.is_empty()) else { return None };
+        let (bytes, version, hash) = (0..self.columns.len() as u64, self.version(), zone.columns_hash);
+        self.columns.shrink_to_fit();
+        Some((ColumnZone { positions, bytes, version, hash }, std::mem::take(&mut self.columns)))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Counts what the columns of sealed segments tell, and says which positions are left to read.
+//! Counts what the columns of segments and of unsealed zones tell, and says which positions are left to read.
 //!
 //! Columns only spare reading. Where they are missing, damaged or out of reach, or there is no memory for them, their zones are
 //! scanned. `piece_filter` owns their format and what they mean.
@@ -11,7 +11,7 @@ use std::{
 
 use base::{
     access::ReadKind,
-    memory::{Reservation, Share},
+    memory::{Meter, Reservation, Share},
 };
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -20,9 +20,9 @@ use search::piece_filter::{ColumnCount, ColumnStreams, ColumnZone, ZoneCount};
 use store::sealed::{ListedSegment, search::Stored};
 use types::{Seq, error::Result};
 
-use super::{Samples, Tally, reserved_bytes, stretches::Stretch};
+use super::{Samples, Tally, reserved_bytes, stretches::Stretch, unsealed::ZoneColumns};
 use crate::read::search::{
-    Searcher, Source, overlap, plan::shared::Unfiltered, scan::driver::Shared, stream_name,
+    Searcher, Source, overlap, plan::{shared::Unfiltered, unsealed::FullZone}, scan::driver::Shared, stream_name,
 };
 
 /// The most segments whose columns are loaded at once, and the most bytes. Those of a usual segment are a tenth of that.
@@ -42,9 +42,15 @@ pub(in crate::read::search) struct Unread {
     pub counted: Option<Arc<ColumnStreams>>,
 }
 
-/// Zones of one segment whose columns are loaded as one range.
+/// Where the columns of a part are.
+enum Place {
+    Filter(Arc<ListedSegment>),
+    Memory(Bytes),
+}
+
+/// Zones of one segment whose columns are loaded as one range, or an unsealed zone.
 struct Part {
-    listed: Arc<ListedSegment>,
+    place: Place,
     zones: Vec<ColumnZone>,
     streams: Arc<ColumnStreams>,
     /// Whether the segment has further wanted streams.
@@ -72,6 +78,8 @@ pub(in crate::read::search) struct ColumnPass {
     plan: Arc<Plan>,
     /// The segments that are in no part yet.
     segments: VecDeque<Arc<ListedSegment>>,
+    /// Likewise, and behind all those segments.
+    unsealed: VecDeque<FullZone>,
     parts: VecDeque<Part>,
     /// Earlier positions are counted, or were given out to be read.
     next: Seq,
@@ -91,7 +99,7 @@ impl ColumnPass {
             Source::Stream(stream) => settings.of(stream.as_str()).is_some_and(|(_, own)| own.has_columns()),
             _ => settings.has_columns(),
         };
-        let mut segments = Vec::<Arc<ListedSegment>>::new();
+        let (mut segments, mut unsealed) = (Vec::<Arc<ListedSegment>>::new(), VecDeque::new());
         if has_columns && count.is_some() {
             for stretch in &stretches {
                 let last = segments.last().map(|listed| listed.summary().id());
@@ -99,6 +107,12 @@ impl ColumnPass {
                 segments.extend(within.filter(|listed| Some(listed.summary().id()) > last));
             }
             segments = searcher.unexpired(&source, segments).await?;
+            let (reader, end) = (searcher.reader.clone(), searcher.end);
+            if stretches.last().is_some_and(|last| last.positions.end > reader.state.sealed().end_seq()) {
+                let full = move || reader.caches.unsealed_zones.lock().full_from(reader.state.sealed().end_seq());
+                unsealed = searcher.caller.run(full).await?;
+                unsealed.retain(|zone| zone.positions().start < end);
+            }
         }
         let plan = Plan {
             searcher: searcher.clone(),
@@ -107,7 +121,7 @@ impl ColumnPass {
             reads_labelled,
             count: count.map(Mutex::new),
         };
-        Ok(Self { plan: Arc::new(plan), segments: segments.into(), parts: VecDeque::new(), next: Seq(0) })
+        Ok(Self { plan: Arc::new(plan), segments: segments.into(), unsealed, parts: VecDeque::new(), next: Seq(0) })
     }
 
     /// Counts some more zones into the sink of `scan`, and gives what has to be read up to their end. None after the last position.
@@ -122,6 +136,12 @@ impl ColumnPass {
             let some: Vec<_> = self.segments.drain(..LOADS_MAX.min(self.segments.len())).collect();
             let plan = Arc::clone(&plan);
             self.parts = searcher.read(move |_| plan.parts_of_all(&some)).await?;
+        }
+        while self.parts.is_empty() && !self.unsealed.is_empty() {
+            let (plan, zones) = (Arc::clone(&plan), self.unsealed.clone());
+            let (passed, parts) = searcher.read(move |meter| plan.unsealed_parts(&zones, meter)).await?;
+            self.unsealed.drain(..passed);
+            self.parts = parts;
         }
         if self.parts.is_empty() {
             let rest = std::mem::replace(&mut self.next, searcher.end)..searcher.end;
@@ -224,6 +244,49 @@ impl Plan {
         Ok(parts?.into_iter().flatten().collect())
     }
 
+    /// The parts of the first few zones, and how many zones those are. Ends with the first whose columns it had to make. Blocks.
+    fn unsealed_parts(&self, zones: &VecDeque<FullZone>, meter: Meter<'_>) -> Result<(usize, VecDeque<Part>)> {
+        let Some(count) = &self.count else { return Ok((zones.len(), VecDeque::new())) };
+        let (reader, mut passed, mut parts) = (&self.searcher.reader, 0, VecDeque::new());
+        for zone in zones {
+            passed += 1;
+            let (positions, wanted) = (zone.positions(), zone.streams_of(&self.source));
+            self.source.end_step();
+            let wanted = wanted?;
+            if wanted.is_empty() || self.stretches_at(positions).iter().all(|it| it.time_ns.is_some()) {
+                continue;
+            }
+            let (kept, has_room) = {
+                let known = reader.caches.unsealed_zones.lock();
+                (known.columns.get(positions, &wanted), known.columns.has_room())
+            };
+            let makes = kept.is_none()
+                && has_room
+                && wanted.iter().all(|stream| count.lock().may_serve(stream, &zone.settings));
+            let mut columns = kept.flatten();
+            if makes {
+                let settings = Arc::clone(&zone.settings);
+                columns = ZoneColumns::make(reader, settings, (positions, &wanted[..]), meter)?.map(Arc::new);
+                let mut known = reader.caches.unsealed_zones.lock();
+                if known.is_current(zone) {
+                    known.columns.keep(positions, &wanted, columns.clone());
+                }
+            }
+            if let Some(ZoneColumns { outline, zone, bytes }) = columns.as_deref() {
+                let streams = Arc::new(count.lock().streams(outline, &wanted));
+                // A walk cannot leave out streams that are counted already.
+                if streams.names().len() == wanted.len() {
+                    let (place, zones) = (Place::Memory(bytes.clone()), vec![zone.clone()]);
+                    parts.push_back(Part { place, zones, streams, has_others: false });
+                }
+            }
+            if makes {
+                break;
+            }
+        }
+        Ok((passed, parts))
+    }
+
     /// The zones of a segment that would be read, and whose columns may serve instead. Blocks.
     fn parts_of(&self, listed: &Arc<ListedSegment>) -> Result<Vec<Part>> {
         let (sealed, summary, flags) =
@@ -273,7 +336,7 @@ impl Plan {
             match parts.last_mut().filter(fits) {
                 Some(part) => part.zones.push(zone),
                 None => parts.push(Part {
-                    listed: Arc::clone(listed),
+                    place: Place::Filter(Arc::clone(listed)),
                     zones: vec![zone],
                     streams: Arc::clone(&streams),
                     has_others: served < wanted.len(),
@@ -319,7 +382,11 @@ impl Plan {
     }
 
     /// The checked bytes of a part, from this disk or else from the archive.
-    async fn load(&self, Part { listed, zones, .. }: &Part) -> Option<Bytes> {
+    async fn load(&self, Part { place, zones, .. }: &Part) -> Option<Bytes> {
+        let listed = match place {
+            Place::Filter(listed) => listed,
+            Place::Memory(bytes) => return Some(bytes.clone()),
+        };
         let Searcher { reader, caller, repairs, .. } = &self.searcher;
         let (sealed, own, own_zones) = (Arc::clone(reader.state.sealed()), Arc::clone(listed), zones.clone());
         match caller.run(move || sealed.search_filters().read_columns(&own, &own_zones)).await.ok()? {

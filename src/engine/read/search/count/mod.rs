@@ -2,6 +2,7 @@
 
 mod columns;
 mod stretches;
+pub(super) mod unsealed;
 
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
 

@@ -20,7 +20,7 @@ use types::{Seq, error::Result};
 use super::zones::readable;
 use crate::read::{
     Reader, Wanted,
-    search::{Searcher, Source, overlap, scan::event_prefix, stream_name},
+    search::{Searcher, Source, count::unsealed::UnsealedColumns, overlap, scan::event_prefix, stream_name},
 };
 
 /// A zone ends with the step of a walk that brings it to this size, or to this many positions.
@@ -119,9 +119,44 @@ impl UnsealedZone {
 pub(in crate::read) struct UnsealedZones {
     settings: Arc<SettingsTable>,
     zones: VecDeque<Arc<UnsealedZone>>,
+    pub(in crate::read::search) columns: UnsealedColumns,
+}
+
+/// A zone that grows no more.
+#[derive(Clone, Debug)]
+pub(in crate::read::search) struct FullZone {
+    zone: Arc<UnsealedZone>,
+    /// The settings that it was made by.
+    pub settings: Arc<SettingsTable>,
+}
+
+impl FullZone {
+    pub(in crate::read::search) fn positions(&self) -> &Range<Seq> {
+        &self.zone.positions
+    }
+
+    /// The names of its wanted streams, sorted. Empty also if it has too many streams to tell.
+    pub(in crate::read::search) fn streams_of(&self, source: &Source) -> Result<Vec<String>> {
+        let (streams, mut wanted) = (&self.zone.streams, Vec::new());
+        for name in streams.keys().filter(|_| !streams.contains_key(OTHER_STREAMS)) {
+            wanted.extend(source.has_stream(format!("{name}/").as_bytes())?.then(|| name.clone()));
+        }
+        Ok(wanted)
+    }
 }
 
 impl UnsealedZones {
+    /// The full zones from a position on.
+    pub(in crate::read::search) fn full_from(&self, start: Seq) -> VecDeque<FullZone> {
+        let full = self.zones.iter().filter(|zone| zone.is_full() && zone.positions.start >= start);
+        full.map(|zone| FullZone { zone: Arc::clone(zone), settings: Arc::clone(&self.settings) }).collect()
+    }
+
+    /// Whether a zone was made by the settings of the present ones.
+    pub(in crate::read::search) fn is_current(&self, zone: &FullZone) -> bool {
+        Arc::ptr_eq(&self.settings, &zone.settings)
+    }
+
     /// Forgets what is sealed or was made by other settings, and fills one zone. Says whether that was the last one before `end`.
     fn advance(
         &mut self,
@@ -132,6 +167,7 @@ impl UnsealedZones {
     ) -> Result<bool> {
         let (start, is_current) = (reader.state.sealed().end_seq(), Arc::ptr_eq(&self.settings, &settings));
         self.zones.retain(|zone| is_current && zone.positions.end > start);
+        self.columns.forget_before(if is_current { start } else { Seq(u64::MAX) });
         self.settings = Arc::clone(&settings);
         let next = self.zones.back().map_or(start, |last| last.positions.end);
         if next >= end {
