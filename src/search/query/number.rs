@@ -49,9 +49,12 @@ impl Number {
         const ONES: u64 = u64::from_le_bytes([1; 8]);
         let len = text.len();
         let word = match len {
-            1..4 => [0, len / 2, len - 1].into_iter().fold(0, |word, at| word | u64::from(text[at]) << (8 * at)),
+            1..4 => {
+                [0, len / 2, len - 1].into_iter().fold(0, |word, at| word | u64::from(text[at]) << (8 * at))
+            }
             4..=8 => {
-                let [first, last] = [text.first_chunk()?, text.last_chunk()?].map(|it| u64::from(u32::from_le_bytes(*it)));
+                let [first, last] =
+                    [text.first_chunk()?, text.last_chunk()?].map(|it| u64::from(u32::from_le_bytes(*it)));
                 first | last << (8 * (len - 4))
             }
             _ => return None,

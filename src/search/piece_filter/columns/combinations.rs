@@ -89,7 +89,8 @@ impl KeptVerdicts {
             self.key.push(cell.is_some().into());
             put_bytes(&mut self.key, cell.unwrap_or_default());
         }
-        if let Some((_, verdict)) = self.verdicts.get(&self.key).filter(|(own, _)| Arc::ptr_eq(own, binding)) {
+        if let Some((_, verdict)) = self.verdicts.get(&self.key).filter(|(own, _)| Arc::ptr_eq(own, binding))
+        {
             return Some(verdict.clone());
         }
         let verdict = judge.judge(stream, binding, cells)?;

@@ -9,7 +9,11 @@ use hashbrown::HashMap;
 use memchr::memmem;
 use types::{Seq, error::Result};
 
-use super::{ColumnZone, StreamColumns, combinations::{Combinations, KeptVerdicts}, streams_of};
+use super::{
+    ColumnZone, StreamColumns,
+    combinations::{Combinations, KeptVerdicts},
+    streams_of,
+};
 use crate::{
     piece_filter::{Outline, VERSION, Zone},
     query::{
@@ -202,7 +206,13 @@ impl ColumnCount {
     /// For the events before `end`, by a clock or else by arrival. None for a query that needs more of events than any columns have.
     #[must_use]
     pub fn new(counter: &Counter, clock: Option<&Clock>, end: Seq) -> Option<Self> {
-        Some(Self { judge: counter.judge()?, kept: KeptVerdicts::default(), clock: clock.cloned(), end, work: 0 })
+        Some(Self {
+            judge: counter.judge()?,
+            kept: KeptVerdicts::default(),
+            clock: clock.cloned(),
+            end,
+            work: 0,
+        })
     }
 
     /// Whether columns that are made by these settings would serve the count, also for a stream without labels.

@@ -22,7 +22,7 @@ use tokio::time::sleep;
 use self::{
     events::{send_batch, set_streams},
     questions::Question,
-    site::{Hidden, Site},
+    site::{Hidden, ROOT, Site},
 };
 
 const QUESTIONS: usize = 30;
@@ -71,10 +71,14 @@ async fn play(seed: u64, sabotage: Sabotage) -> Result<(), String> {
         set_streams(&site, &rng).await;
         send_batch(&site, &rng, real_events).await;
         answers = Answers::draw(&site, &rng).await;
+        let average = Question::average(site.now_ms());
+        let answer = average.ask(&site).await;
+        answers.0.push((average, answer));
         site.seal().await;
         answers.compare(&site, "sealed").await?;
         site.await_tables().await;
         answers.compare(&site, "as tables").await?;
+        assert!(site.get(ROOT, "/metrics", &[]).await["search"]["table_events_total"].as_u64() > Some(1_000));
     }
     site = site.restart(Hidden::Filters).await;
     answers.compare(&site, "sealed, without filters").await?;

@@ -83,12 +83,25 @@ fn metric(rng: &SimRng, log: &str, range_secs: u64) -> String {
         0 => format!("sum by ({group}) (bytes_over_time({log} {range}))"),
         1 => format!("topk(3, sum by ({group}) (count_over_time({log} {range})))"),
         2 => format!("sum by ({group}) (sum_over_time({log} | json | unwrap took {range}))"),
+        4 => {
+            let function = pick(rng, &["avg_over_time(", "quantile_over_time(0.99, ", "last_over_time("]);
+            let field = pick(rng, &["took", "responseStatus_code"]);
+            format!("{function}{log} | json | unwrap {field} {range}) by ({group})")
+        }
         3 => format!("absent_over_time({log} {range})"),
         _ => format!("sum by ({group}) (count_over_time({log} {range}))"),
     }
 }
 
 impl Question {
+    /// One that tables answer by the codes of their columns, whatever the settings are.
+    pub fn average(now_ms: u64) -> Self {
+        let query = r#"avg_over_time({stream=~".+"} | json | unwrap responseStatus_code [1d]) by (verb)"#;
+        let time = ((now_ms + 60_000) * 1_000_000).to_string();
+        let params = vec![("query", query.into()), ("time", time), ("by", "arrival".into())];
+        Self { key: ROOT, kind: Kind::Single("query"), params }
+    }
+
     pub fn draw(rng: &SimRng, now_ms: u64) -> Self {
         let selector = pick(rng, &SELECTORS);
         let stages = &STAGES[..pick(rng, &[10, STAGES.len()])];

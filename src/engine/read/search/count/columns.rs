@@ -22,7 +22,10 @@ use types::{Seq, error::Result};
 
 use super::{Samples, Tally, reserved_bytes, stretches::Stretch, unsealed::ZoneColumns};
 use crate::read::search::{
-    Searcher, Source, overlap, plan::{shared::Unfiltered, unsealed::FullZone}, scan::driver::Shared, stream_name,
+    Searcher, Source, overlap,
+    plan::{shared::Unfiltered, unsealed::FullZone},
+    scan::driver::Shared,
+    stream_name,
 };
 
 /// The most segments whose columns are loaded at once, and the most bytes. Those of a usual segment are a tenth of that.
@@ -109,7 +112,8 @@ impl ColumnPass {
             segments = searcher.unexpired(&source, segments).await?;
             let (reader, end) = (searcher.reader.clone(), searcher.end);
             if stretches.last().is_some_and(|last| last.positions.end > reader.state.sealed().end_seq()) {
-                let full = move || reader.caches.unsealed_zones.lock().full_from(reader.state.sealed().end_seq());
+                let full =
+                    move || reader.caches.unsealed_zones.lock().full_from(reader.state.sealed().end_seq());
                 unsealed = searcher.caller.run(full).await?;
                 unsealed.retain(|zone| zone.positions().start < end);
             }
@@ -121,7 +125,13 @@ impl ColumnPass {
             reads_labelled,
             count: count.map(Mutex::new),
         };
-        Ok(Self { plan: Arc::new(plan), segments: segments.into(), unsealed, parts: VecDeque::new(), next: Seq(0) })
+        Ok(Self {
+            plan: Arc::new(plan),
+            segments: segments.into(),
+            unsealed,
+            parts: VecDeque::new(),
+            next: Seq(0),
+        })
     }
 
     /// Counts some more zones into the sink of `scan`, and gives what has to be read up to their end. None after the last position.
@@ -245,7 +255,11 @@ impl Plan {
     }
 
     /// The parts of the first few zones, and how many zones those are. Ends with the first whose columns it had to make. Blocks.
-    fn unsealed_parts(&self, zones: &VecDeque<FullZone>, meter: Meter<'_>) -> Result<(usize, VecDeque<Part>)> {
+    fn unsealed_parts(
+        &self,
+        zones: &VecDeque<FullZone>,
+        meter: Meter<'_>,
+    ) -> Result<(usize, VecDeque<Part>)> {
         let Some(count) = &self.count else { return Ok((zones.len(), VecDeque::new())) };
         let (reader, mut passed, mut parts) = (&self.searcher.reader, 0, VecDeque::new());
         for zone in zones {

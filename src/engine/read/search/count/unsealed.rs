@@ -63,8 +63,14 @@ impl UnsealedColumns {
         self.bytes < KEPT_BYTES_MAX
     }
 
-    pub(super) fn keep(&mut self, positions: &Range<Seq>, streams: &[String], columns: Option<Arc<ZoneColumns>>) {
-        let own_bytes = columns.as_ref().map_or(0, |columns| columns.bytes.len() + columns.outline.labels_bytes());
+    pub(super) fn keep(
+        &mut self,
+        positions: &Range<Seq>,
+        streams: &[String],
+        columns: Option<Arc<ZoneColumns>>,
+    ) {
+        let own_bytes =
+            columns.as_ref().map_or(0, |columns| columns.bytes.len() + columns.outline.labels_bytes());
         let bytes = own_bytes + STREAM_BYTES * streams.len();
         let replaced = self.kept.insert((positions.start, positions.end, streams.to_vec()), (columns, bytes));
         self.bytes = self.bytes + bytes - replaced.map_or(0, |(_, bytes)| bytes);
@@ -79,20 +85,32 @@ impl ZoneColumns {
         (positions, streams): (&Range<Seq>, &[String]),
         meter: Meter<'_>,
     ) -> Result<Option<Self>> {
-        let (mut outliner, mut left, mut kept) = (Outliner::new(settings), positions.clone(), KeptBlocks::default());
+        let (mut outliner, mut left, mut kept) =
+            (Outliner::new(settings), positions.clone(), KeptBlocks::default());
         while !left.is_empty() {
             let mut records = Vec::new();
-            let next = reader.walk(Wanted::Prefix(b""), left.clone(), Caching::Bypass, &mut kept, meter, |record| {
-                let stream = event_prefix(record.op, record.key, record.seq).map(stream_name);
-                if stream.is_some_and(|stream| streams.binary_search_by(|own| own.as_str().cmp(stream)).is_ok()) {
-                    records.push(detached(record));
-                }
-                ControlFlow::Continue(())
-            })?;
+            let next = reader.walk(
+                Wanted::Prefix(b""),
+                left.clone(),
+                Caching::Bypass,
+                &mut kept,
+                meter,
+                |record| {
+                    let stream = event_prefix(record.op, record.key, record.seq).map(stream_name);
+                    if stream.is_some_and(|stream| {
+                        streams.binary_search_by(|own| own.as_str().cmp(stream)).is_ok()
+                    }) {
+                        records.push(detached(record));
+                    }
+                    ControlFlow::Continue(())
+                },
+            )?;
             if next <= std::mem::replace(&mut left.start, next) {
                 return Ok(None);
             }
-            let events = records.iter().filter_map(|it| Outlined::of(it.op, it.seq, it.timestamp_ms, &it.key, &it.value));
+            let events = records
+                .iter()
+                .filter_map(|it| Outlined::of(it.op, it.seq, it.timestamp_ms, &it.key, &it.value));
             outliner.add(&Vec::from_iter(events));
         }
         let mut outline = outliner.finish();
