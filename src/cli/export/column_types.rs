@@ -106,6 +106,35 @@ pub(super) struct Fixed {
     pub converts: bool,
 }
 
+/// What a column has held so far, as far as the advice on a misfit depends on it. A later kind includes the earlier ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Held {
+    Nulls,
+    Values,
+    /// Integers that a float may not hold.
+    LongIntegers,
+}
+
+impl Held {
+    #[inline]
+    pub(super) const fn of(value: &Value) -> Self {
+        match value {
+            Value::Null => Self::Nulls,
+            Value::Integer(number) if number.unsigned_abs() > 1 << f64::MANTISSA_DIGITS => Self::LongIntegers,
+            _ => Self::Values,
+        }
+    }
+}
+
+/// What a later run has to know of a column.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Written {
+    #[serde(flatten)]
+    pub fixed: Fixed,
+    pub held: Held,
+}
+
 /// What a value becomes in its column.
 #[derive(Debug, PartialEq)]
 pub(super) enum Fit {
@@ -144,11 +173,12 @@ impl Fixed {
         }))
     }
 
-    /// The type to name for a value that does not fit. It holds the column's earlier values, too, if it `has_values`.
-    pub(super) fn remedy(self, token: Token<'_>, has_values: bool, times: &mut TimeField) -> Type {
+    /// The type to name for a value that does not fit. It holds the column's earlier values, too.
+    pub(super) fn remedy(self, token: Token<'_>, held: Held, times: &mut TimeField) -> Type {
         let is_literal = matches!(token, Token::Literal(_));
         let candidates: &[Type] = match self.of {
-            Type::Text if !has_values && is_literal => &[Type::Integer, Type::Float, Type::Boolean],
+            Type::Text if held == Held::Nulls && is_literal => &[Type::Integer, Type::Float, Type::Boolean],
+            Type::Integer if held == Held::LongIntegers => &[Type::Integer],
             Type::Integer => &[Type::Integer, Type::Float],
             Type::Float => &[Type::Float],
             Type::Boolean => &[Type::Boolean],
@@ -299,19 +329,20 @@ mod tests {
 
     #[test]
     fn a_misfit_is_told_the_type_that_holds_it() {
-        for (of, has_values, json, remedy) in [
-            (Type::Integer, true, "1.5", Type::Float),
-            (Type::Integer, true, r#""12""#, Type::Integer),
-            (Type::Integer, true, r#""007""#, Type::Text),
-            (Type::Float, true, "9007199254740993", Type::Text),
-            (Type::Float, true, r#""NaN""#, Type::Float),
-            (Type::Text, true, "12", Type::Text),
-            (Type::Text, false, "12", Type::Integer),
-            (Type::Timestamp, true, r#""soon""#, Type::Text),
+        for (of, held, json, remedy) in [
+            (Type::Integer, Held::of(&Value::Integer((1 << 53) + 1)), "1.5", Type::Text),
+            (Type::Integer, Held::Values, "1.5", Type::Float),
+            (Type::Integer, Held::Values, r#""12""#, Type::Integer),
+            (Type::Integer, Held::Values, r#""007""#, Type::Text),
+            (Type::Float, Held::Values, "9007199254740993", Type::Text),
+            (Type::Float, Held::Values, r#""NaN""#, Type::Float),
+            (Type::Text, Held::Values, "12", Type::Text),
+            (Type::Text, Held::Nulls, "12", Type::Integer),
+            (Type::Timestamp, Held::Values, r#""soon""#, Type::Text),
         ] {
             let fixed = Fixed { of, converts: false };
             assert_eq!(fixed.fit(token(json), &mut times(), || 0), None, "{json}");
-            assert_eq!(fixed.remedy(token(json), has_values, &mut times()), remedy, "{json}");
+            assert_eq!(fixed.remedy(token(json), held, &mut times()), remedy, "{json}");
         }
     }
 

@@ -158,7 +158,18 @@ impl Run<'_> {
         loop {
             let step =
                 until_answered(async || self.client.consume_step(&self.query, cursor.as_deref()).await);
-            let step = step.await.map_err(|error| advise(error, &self.args.file))?;
+            let step = match step.await {
+                Ok(step) => step,
+                Err(error) => {
+                    // What has been read may have expired meanwhile, so the folder gets the only copy.
+                    let has_expired = error.history_lost().is_some_and(|lost| lost.reason == LossReason::Expired);
+                    if let Some(cursor) = cursor.filter(|_| has_expired) {
+                        self.release_pages()?;
+                        self.commit(&cursor).await?;
+                    }
+                    return Err(advise(error, &self.args.file));
+                }
+            };
             if !step.stream_exists && cursor.is_none() {
                 // A mistyped name must not become the folder's.
                 streams::warn_if_missing(&self.client, self.query.stream.as_str()).await;
@@ -166,7 +177,10 @@ impl Run<'_> {
             }
             warnings.say(&step.warnings);
             let is_last = step.next >= *end.get_or_insert(step.next.saturating_add(step.lag));
-            self.add(&step.content, is_last)?;
+            self.add(&step.content)?;
+            if is_last {
+                self.release_pages()?;
+            }
             if is_last || self.days.bytes >= BATCH_BYTES {
                 self.commit(&step.cursor).await?;
             }
@@ -178,7 +192,7 @@ impl Run<'_> {
     }
 
     /// Afterwards `days` has no row, or all rows up to the end of `content`.
-    fn add(&mut self, content: &StepContent, is_last: bool) -> Result<(), Failure> {
+    fn add(&mut self, content: &StepContent) -> Result<(), Failure> {
         match (content, &mut self.columns) {
             (StepContent::Events(events, senders), Columns::Records(columns)) => {
                 let width = columns.schema().fields.len();
@@ -189,14 +203,21 @@ impl Run<'_> {
                 })
             }
             (StepContent::Rows(rows), Columns::Typed(columns)) => {
-                let mut pages = columns.take(Some(rows))?;
-                // A run without rows leaves the types to the next one.
-                if is_last && columns.holds_pages() {
-                    pages = columns.take(None)?;
-                }
+                let pages = columns.take(Some(rows))?;
                 self.days.add_pages(columns, &pages)
             }
             _ => Err(Failure::Undecided("the export has read what its format cannot hold".to_owned())),
+        }
+    }
+
+    /// Adds the rows that wait for their types. A run without rows leaves the types to the next one.
+    fn release_pages(&mut self) -> Result<(), Failure> {
+        match &mut self.columns {
+            Columns::Typed(columns) if columns.holds_pages() => {
+                let pages = columns.take(None)?;
+                self.days.add_pages(columns, &pages)
+            }
+            _ => Ok(()),
         }
     }
 

@@ -13,7 +13,7 @@ use search::query::{FieldPath, StreamSettings, TimeField};
 use types::Record;
 
 use super::{
-    column_types::{Fit, Fixed, Guess, NamedType, Type},
+    column_types::{Fit, Fixed, Guess, Held, NamedType, Type, Written},
     own_time::OwnTimes,
     row_groups::{Field, GROUP_BYTES_MAX, GROUP_ROWS_MAX, Kind, RowGroup, Schema, Value},
     rows::Doubts,
@@ -122,7 +122,7 @@ struct Column {
     guess: Guess,
     /// Reads the column's values as times.
     times: TimeField,
-    has_values: bool,
+    held: Held,
     /// How many times have lost their nanoseconds.
     rounded: u64,
 }
@@ -164,7 +164,7 @@ impl TypedColumns {
                 guess: Guess::new(is_own_time || name == "arrived"),
                 // Only the text of a value is read, so any path does.
                 times: own.flatten().map_or_else(|| TimeField::parse("time"), Ok).map_err(invalid)?,
-                has_values: false,
+                held: Held::Nulls,
                 rounded: 0,
             });
         }
@@ -173,25 +173,25 @@ impl TypedColumns {
     }
 
     /// Takes the types of the files that earlier runs have written.
-    pub(super) fn continue_with(&mut self, earlier: &[Fixed]) {
-        for (column, earlier) in self.columns.iter_mut().zip(earlier) {
+    pub(super) fn continue_with(&mut self, earlier: &[Written]) {
+        for (column, Written { fixed: earlier, held }) in self.columns.iter_mut().zip(earlier) {
             let is_named = column.fixed.is_some_and(|fixed| fixed.converts);
-            (column.fixed, column.has_values) =
-                (Some(Fixed { converts: earlier.converts || is_named, ..*earlier }), true);
+            (column.fixed, column.held) =
+                (Some(Fixed { converts: earlier.converts || is_named, ..*earlier }), *held);
         }
         self.is_continued = true;
     }
 
     /// None until all are fixed.
-    pub(super) fn types(&self) -> Option<Vec<Fixed>> {
-        self.columns.iter().map(|column| column.fixed).collect()
+    pub(super) fn types(&self) -> Option<Vec<Written>> {
+        self.columns.iter().map(|column| Some(Written { fixed: column.fixed?, held: column.held })).collect()
     }
 
     /// None until all types are fixed.
     pub(super) fn schema(&self) -> Option<Schema> {
         let typed = self.doubts.table.names().iter().zip(self.types()?);
         let fields =
-            typed.map(|(name, fixed)| Field { name: name.clone(), kind: fixed.of.kind(), has_nulls: true });
+            typed.map(|(name, Written { fixed, .. })| Field { name: name.clone(), kind: fixed.of.kind(), has_nulls: true });
         Some(Schema { fields: fields.collect(), has_dictionaries: true })
     }
 
@@ -267,7 +267,7 @@ impl TypedColumns {
                 }
                 None => return Err(self.misfit(at, row, token)),
             };
-            column.has_values |= !matches!(token, Token::Null);
+            column.held = column.held.max(Held::of(&value));
             group.push(at, value);
         }
         group.end_row(row.bytes);
@@ -276,10 +276,10 @@ impl TypedColumns {
 
     #[cold]
     fn misfit(&mut self, at: usize, row: &TypedRow<'_>, token: Token<'_>) -> Failure {
-        let (name, Column { fixed, times, has_values, .. }) =
+        let (name, Column { fixed, times, held, .. }) =
             (&self.doubts.table.names()[at], &mut self.columns[at]);
         let fixed = fixed.unwrap_or(Fixed { of: Type::Text, converts: false });
-        let remedy = fixed.remedy(token, *has_values, times);
+        let remedy = fixed.remedy(token, *held, times);
         let again =
             if self.is_continued && remedy != fixed.of { "export to a new folder" } else { "export again" };
         Failure::Failed(format!(

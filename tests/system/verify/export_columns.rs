@@ -169,9 +169,15 @@ fn a_folder_gets_each_event_once_in_the_day_of_its_own_time() {
     assert!(stderr(&site.scribe(EXPORT, 2)).contains("the time field"));
     assert_eq!(by_day(&site.path("folder")), days);
 
+    // A column that has had no value is not told to take numbers as text.
+    site.scribe("export --stream other --partition day --columns late rare", 0);
+    site.append("other", b"{\"late\":120000}");
+    let refused = site.scribe("export --stream other --partition day --columns late rare", 1);
+    assert!(stderr(&refused).contains("to a new folder with --types late=integer"));
+
     // Without a time field, the day is that of the arrival.
     let arrived = stdout(&site.scribe("export --stream other --csv --columns arrived", 0));
     site.scribe("export --stream other --partition day whole", 0);
     let whole = by_day(&site.path("whole"));
-    assert!(whole.len() == 1 && arrived.contains(&whole[0]["date=".len()..][..10]), "{whole:?} {arrived}");
+    assert!(whole.len() == 2 && arrived.contains(&whole[0]["date=".len()..][..10]), "{whole:?} {arrived}");
 }

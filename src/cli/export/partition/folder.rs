@@ -16,7 +16,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use chrono::DateTime;
+use chrono::{DateTime, NaiveDate};
 use client::StepQuery;
 use scribe_verify::replace;
 use search::query::StreamSettings;
@@ -26,7 +26,7 @@ use serde_json::{Value as Json, json};
 use crate::{
     Failure,
     export::{
-        column_types::{Fixed, NamedType},
+        column_types::{NamedType, Written},
         output::{create_private_dir, unwritable},
     },
     guard,
@@ -79,7 +79,7 @@ struct State {
     #[serde(flatten)]
     definition: Definition,
     /// One for each column; none before the first row.
-    types: Option<Vec<Fixed>>,
+    types: Option<Vec<Written>>,
     /// The number of the last batch that has had rows.
     batch: u64,
     /// None only until the state is first saved.
@@ -107,6 +107,12 @@ fn names_in(dir: &Path) -> io::Result<Vec<String>> {
     fs::read_dir(dir)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
 }
 
+/// The batch and the date in a draft's name. None for any other file, which may be the user's.
+fn draft_of(name: &str) -> Option<(u64, &str)> {
+    let (batch, date) = name.strip_prefix(DRAFT)?.split_once('-')?;
+    date.parse::<NaiveDate>().ok().and(batch.parse().ok()).map(|batch| (batch, date))
+}
+
 impl Folder {
     /// Opens or begins a folder, and finishes the batch that an earlier run was interrupted in.
     ///
@@ -123,6 +129,7 @@ impl Folder {
         // A folder that is refused gets no lock file.
         read_state(dir).map_err(|why| refuse(&why))?;
         let lock = create_private(&dir.join(LOCK_FILE)).map_err(|error| unwritable(dir, &error))?;
+        replace::inherit(&lock, &dir.join(STATE_FILE));
         lock.try_lock().map_err(|_| {
             Failure::Undecided(format!(
                 "cannot add to {}: another export to it is in progress",
@@ -140,7 +147,7 @@ impl Folder {
             },
         };
         let other_type =
-            state.definition.columns.iter().zip(state.types.iter().flatten()).find_map(|(name, fixed)| {
+            state.definition.columns.iter().zip(state.types.iter().flatten()).find_map(|(name, Written { fixed, .. })| {
                 let named = named.iter().find(|named| named.column == *name && named.of != fixed.of)?;
                 Some(format!("the type {} for the column {name}, and this run has {}", fixed.of, named.of))
             });
@@ -160,7 +167,7 @@ impl Folder {
     }
 
     /// The types of the columns, once a file has them.
-    pub(super) fn types(&self) -> Option<&[Fixed]> {
+    pub(super) fn types(&self) -> Option<&[Written]> {
         self.state.types.as_deref()
     }
 
@@ -194,7 +201,7 @@ impl Folder {
     }
 
     /// Adds the drafts to the folder, and saves the cursor behind their rows.
-    pub(super) fn commit(&mut self, cursor: &str, types: Option<Vec<Fixed>>) -> Result<(), Failure> {
+    pub(super) fn commit(&mut self, cursor: &str, types: Option<Vec<Written>>) -> Result<(), Failure> {
         self.state.batch += u64::from(std::mem::take(&mut self.has_drafts));
         (self.state.cursor, self.state.types) = (Some(cursor.to_owned()), types.or(self.state.types.take()));
         let (next, path) = (self.dir.join(NEXT_STATE_FILE), self.dir.join(STATE_FILE));
@@ -215,19 +222,17 @@ impl Folder {
     fn settle_drafts(&self) -> Result<(), Failure> {
         let settle = || -> io::Result<()> {
             for name in names_in(&self.dir)? {
-                let Some((batch, date)) = name.strip_prefix(DRAFT).and_then(|rest| rest.split_once('-'))
-                else {
-                    continue;
-                };
-                if batch.parse() != Ok(self.state.batch) {
+                let Some((batch, date)) = draft_of(&name) else { continue };
+                if batch != self.state.batch {
                     fs::remove_file(self.dir.join(&name))?;
                     continue;
                 }
                 let (day, path) =
                     (self.dir.join(format!("{DAY}{date}")), self.path_of(self.state.batch, date));
                 if !day.exists() {
-                    // The folder's own mode decides who gets in.
                     fs::create_dir(&day)?;
+                    // After a run as root, the folder's owner can still add to this day.
+                    replace::inherit(&File::open(&day)?, &self.dir);
                     sync_dir(&self.dir)?;
                 }
                 fs::rename(self.dir.join(&name), path)?;
@@ -273,7 +278,7 @@ mod tests {
     use super::*;
 
     const FIRST_VERSION: &str = r#"{"version":1,"stream":"s","query":"","view":"stored","columns":["a"],"senders":false,
-        "time_field":null,"types":[{"type":"integer","converts":false}],"batch":2,"cursor":"c"}"#;
+        "time_field":null,"types":[{"type":"integer","converts":false,"held":"values"}],"batch":2,"cursor":"c"}"#;
 
     fn definition() -> Definition {
         serde_json::from_str(FIRST_VERSION).unwrap()
@@ -304,6 +309,26 @@ mod tests {
         let folder = open(home.path());
         assert_eq!(folder.cursor().as_deref(), Some("c"));
         assert!(refusal(definition(), &[]).contains("in progress"));
+    }
+
+    #[test]
+    fn a_file_that_only_begins_like_a_draft_stays() {
+        let home = tempfile::tempdir().unwrap();
+        let files = ["_draft-report-v2.md", "_draft-7-notes"].map(|name| home.path().join(name));
+        files.iter().for_each(|file| fs::write(file, "mine").unwrap());
+        open(home.path());
+        assert!(files.iter().all(|file| file.exists()));
+    }
+
+    #[test]
+    fn a_day_is_shared_like_its_folder() {
+        use std::os::unix::fs::PermissionsExt;
+        let home = tempfile::tempdir().unwrap();
+        fs::set_permissions(home.path(), fs::Permissions::from_mode(0o770)).unwrap();
+        let mut folder = open(home.path());
+        folder.write_draft(0, b"x").unwrap();
+        folder.commit("c", None).unwrap();
+        assert_eq!(home.path().join("date=1970-01-01").metadata().unwrap().permissions().mode() & 0o777, 0o770);
     }
 
     proptest! {
