@@ -9,7 +9,7 @@ use crate::{
     Failure, block_on,
     engine::{
         other_data::{self, OWN_PREFIX},
-        run::Plan,
+        run::{Plan, reach},
     },
     note,
 };
@@ -18,6 +18,7 @@ const SPAWN_INSTEAD: &str = "To try a throwaway cluster instead, run a workload 
 
 /// Says what other data the plan's ledger has, if it has any.
 pub fn other_data_of(plan: &Plan) -> Result<Option<String>, Failure> {
+    reach(plan).map_err(Failure::Failed)?;
     let found = block_on(async { Ok(other_data::find(&plan.targets, plan.timeout).await) })?;
     Ok(found.map(|(url, data)| data.text(&url)))
 }

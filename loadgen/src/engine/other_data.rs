@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::{Client, ClientError, ScanQuery, error::UNREACHABLE};
+use client::{Client, ClientError, ScanQuery};
 use tokio::task::JoinSet;
 
 use crate::engine::{credentials, http::Target};
@@ -59,7 +59,7 @@ pub async fn find(targets: &[Target], timeout: Duration) -> Option<(String, Othe
         let why = match answer {
             Ok(Ok(found)) => return found.map(|found| (url, found)),
             // This server takes no write either, and the run will say why.
-            Ok(Err(error)) if error.slug() == UNREACHABLE || error.status() == Some(401) => continue,
+            Ok(Err(error)) if error.status() == Some(401) => continue,
             Ok(Err(error)) => error.to_string().replace(char::is_control, " "),
             Err(_) => format!("no answer within {} s", time.as_secs_f64()),
         };

@@ -162,7 +162,8 @@ impl Run<'_> {
                 Ok(step) => step,
                 Err(error) => {
                     // What has been read may have expired meanwhile, so the folder gets the only copy.
-                    let has_expired = error.history_lost().is_some_and(|lost| lost.reason == LossReason::Expired);
+                    let has_expired =
+                        error.history_lost().is_some_and(|lost| lost.reason == LossReason::Expired);
                     if let Some(cursor) = cursor.filter(|_| has_expired) {
                         self.release_pages()?;
                         self.commit(&cursor).await?;

@@ -190,8 +190,11 @@ impl TypedColumns {
     /// None until all types are fixed.
     pub(super) fn schema(&self) -> Option<Schema> {
         let typed = self.doubts.table.names().iter().zip(self.types()?);
-        let fields =
-            typed.map(|(name, Written { fixed, .. })| Field { name: name.clone(), kind: fixed.of.kind(), has_nulls: true });
+        let fields = typed.map(|(name, Written { fixed, .. })| Field {
+            name: name.clone(),
+            kind: fixed.of.kind(),
+            has_nulls: true,
+        });
         Some(Schema { fields: fields.collect(), has_dictionaries: true })
     }
 

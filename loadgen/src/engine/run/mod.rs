@@ -351,7 +351,7 @@ pub fn run(plan: Plan, observer: &mut dyn Observer) -> Result<Outcome, String> {
 }
 
 /// At least one server has to be there.
-fn reach(plan: &Plan) -> Result<(), String> {
+pub fn reach(plan: &Plan) -> Result<(), String> {
     let mut first = None;
     for target in &plan.targets {
         // A client learns that its certificate is refused only when it reads.

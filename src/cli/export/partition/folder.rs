@@ -146,11 +146,12 @@ impl Folder {
                 cursor: None,
             },
         };
-        let other_type =
-            state.definition.columns.iter().zip(state.types.iter().flatten()).find_map(|(name, Written { fixed, .. })| {
+        let other_type = state.definition.columns.iter().zip(state.types.iter().flatten()).find_map(
+            |(name, Written { fixed, .. })| {
                 let named = named.iter().find(|named| named.column == *name && named.of != fixed.of)?;
                 Some(format!("the type {} for the column {name}, and this run has {}", fixed.of, named.of))
-            });
+            },
+        );
         if let Some(difference) = state.definition.difference(&definition).or(other_type) {
             return Err(refuse(&format!(
                 "its first run has fixed {difference}. Repeat that run, or export to a new folder"
@@ -328,7 +329,10 @@ mod tests {
         let mut folder = open(home.path());
         folder.write_draft(0, b"x").unwrap();
         folder.commit("c", None).unwrap();
-        assert_eq!(home.path().join("date=1970-01-01").metadata().unwrap().permissions().mode() & 0o777, 0o770);
+        assert_eq!(
+            home.path().join("date=1970-01-01").metadata().unwrap().permissions().mode() & 0o777,
+            0o770
+        );
     }
 
     proptest! {
