@@ -67,9 +67,9 @@ async fn leaders_are_killed_and_every_node_has_what_was_acknowledged() {
 /// Such a check once said "reached".
 #[tokio::test]
 async fn a_check_names_a_dead_member_and_blames_nothing_else() {
-    let trio = Trio::start(&[]);
+    let mut trio = Trio::start(&[]);
     let leader = find_leader(&trio);
-    let (url, dead) = (trio.nodes[leader].url(), &trio.nodes[(leader + 1) % 3]);
+    let (url, dead) = (trio.nodes[leader].url(), &mut trio.nodes[(leader + 1) % 3]);
     let name = format!("member {} ({}) was absent", dead.id(), dead.url());
     dead.kill();
     wait_until("the leader misses it", || {

@@ -8,7 +8,7 @@ use clap::Args;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
-use self::figures::{Row, has_figures, side_by_side, targets};
+use self::figures::{has_figures, side_by_side, targets};
 use crate::{
     Failure,
     args::text::percent,
