@@ -70,16 +70,17 @@ PARSED = """WITH JSONExtract(line, 'Tuple(
     responseStatus Tuple(code String)
 )') AS parsed"""
 PARSED_COLUMNS = "parsed.2.1, parsed.3, parsed.4.1, parsed.5.1"
+CSV_FROM_COLUMNS = """SELECT concat(replaceOne(toString(time), ' ', 'T'), 'Z'), username, verb, resource, code
+FROM fields ORDER BY seq"""
 
 
 def question(name: str, events: Events, chance: random.Random) -> dict[str, str]:
     """A question for each system that answers it. Ids and users change each time, so that no cache has the answer."""
     if name == "csv":
-        time_text = "concat(replaceOne(toString(time), ' ', 'T'), 'Z')"
         return {
             OURS: ",".join(CSV_COLUMNS),
             CLICKHOUSE: f"{PARSED} SELECT parsed.1, {PARSED_COLUMNS} FROM events ORDER BY seq",
-            WITH_COLUMNS: f"SELECT {time_text}, username, verb, resource, code FROM fields ORDER BY seq",
+            WITH_COLUMNS: CSV_FROM_COLUMNS,
         }
     if name == "histogram":
         hours = "SELECT toUnixTimestamp(toStartOfHour(time)) AS hour, count() FROM {} GROUP BY hour ORDER BY hour"

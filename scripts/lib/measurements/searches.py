@@ -269,7 +269,10 @@ def export_by_time(searches: Searches) -> None:
             hold(*searches.compare(f"an export of {name} events by time", systems), OURS, "by arrival", 2.5)
 
 
-def victorialogs(searches: Searches) -> None:
+def beside_victorialogs(
+    searches: Searches, repeats: dict[str, int], queries: Callable[[str], dict[str, str]], bound: float
+) -> None:
+    """Hold some of the published questions to a ratio."""
     system, place = LOG_STORES[VICTORIA_LOGS], Path(tempfile.gettempdir())
     if not (program := find(system.program)):
         print(f"NOT CHECKED: there is no {system.program} on PATH", flush=True)
@@ -285,15 +288,18 @@ def victorialogs(searches: Searches) -> None:
             OURS: peer_logs.timed(node, partial(peer_logs.fields_answer, node)),
             VICTORIA_LOGS: peer_logs.timed(peer, partial(peer_logs.logsql_answer, peer)),
         }
-
-        def queries(name: str) -> dict[str, str]:
-            # A count names no event.
-            anyone = (str(UUID(int=0)), "")
-            return {OURS: peer_logs.logql(name, SELECTOR, *anyone), VICTORIA_LOGS: peer_logs.logsql(name, [], *anyone)}
-
-        for name, times in measure(systems, {"other": 3, "histogram": 3}, queries, searches.run.rounds).items():
+        for name, times in measure(systems, repeats, queries, searches.run.rounds).items():
             figure = f"CPU ms for {peer_logs.QUESTIONS[name]}"
-            hold(shown({side: {figure: times[side]} for side in systems}), figure, OURS, VICTORIA_LOGS, 0.8)
+            hold(shown({side: {figure: times[side]} for side in systems}), figure, OURS, VICTORIA_LOGS, bound)
+
+
+def victorialogs(searches: Searches) -> None:
+    def queries(name: str) -> dict[str, str]:
+        # A count names no event.
+        anyone = (str(UUID(int=0)), "")
+        return {OURS: peer_logs.logql(name, SELECTOR, *anyone), VICTORIA_LOGS: peer_logs.logsql(name, [], *anyone)}
+
+    beside_victorialogs(searches, {"other": 3, "histogram": 3}, queries, 0.8)
 
 
 def panels(selector: str) -> dict[str, Answer]:
