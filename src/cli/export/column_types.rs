@@ -349,7 +349,7 @@ mod tests {
     fn any_json() -> impl Strategy<Value = String> {
         prop_oneof![
             any::<i64>().prop_map(|number| number.to_string()),
-            (-3..4_i128, 52..66).prop_map(|(near, bits)| ((1_i128 << bits) + near).to_string()),
+            (-3..4_i128, 52..66_u32).prop_map(|(near, bits)| ((1_i128 << bits) + near).to_string()),
             prop::num::f64::NORMAL.prop_map(|number| format!("{number:e}")),
             r"-?(0|[1-9][0-9]{0,20})(\.[0-9]{1,20})?",
             r#""[-+0]?[0-9]{0,3}(\.0)?"|true|false|"true"|null"#,
@@ -362,7 +362,7 @@ mod tests {
             let (text, fixed) = (json.trim_matches('"'), Fixed { of: Type::ALL[of], converts });
             let plain = |text: &str| {
                 let text = if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text };
-                if text == "-0" { "0" } else { text }.to_owned()
+                String::from(if text == "-0" { "0" } else { text })
             };
             let places = text.split_once('.').map_or(0, |(_, fraction)| fraction.trim_end_matches('0').len());
             match fixed.fit(token(&json), &mut times(), || 0) {
