@@ -9,6 +9,8 @@ use std::{
     thread::{self, Thread},
 };
 
+use tokio::task::coop::unconstrained;
+
 /// Wakes a thread that is parked.
 struct Unpark(Thread);
 
@@ -21,7 +23,8 @@ impl Wake for Unpark {
 /// Parks this thread until the future is done. A future that sets timers needs a runtime entered that other threads
 /// drive.
 pub fn wait<T>(future: impl Future<Output = T>) -> T {
-    let mut future = pin!(future);
+    // Within a task that has used up its budget, tokio would wake this thread only after the task has yielded, which is never.
+    let mut future = pin!(unconstrained(future));
     let waker = Waker::from(Arc::new(Unpark(thread::current())));
     let mut context = Context::from_waker(&waker);
     loop {
@@ -48,6 +51,15 @@ mod tests {
         let teller = thread::spawn(move || tell.send(7));
         assert_eq!(wait(told), Ok(7));
         teller.join().unwrap().unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_task_can_wait_more_often_than_its_budget_allows() {
+        for number in 0..1_000 {
+            let (tell, told) = tokio::sync::oneshot::channel();
+            tell.send(number).unwrap();
+            assert_eq!(wait(told), Ok(number));
+        }
     }
 
     #[tokio::test]
