@@ -348,7 +348,7 @@ impl Target {
             flag("duration", self.duration.map(|secs| secs.to_string()));
             flag("warmup", self.warmup.map(|secs| secs.to_string()));
         }
-        if self.kind != Kind::Events {
+        if !matches!(self.kind, Kind::Events | Kind::Age | Kind::Search) {
             arguments.push(BARE_KEYS.to_owned());
         }
         if self.fill {
