@@ -173,13 +173,15 @@ impl Plot {
         );
     }
 
-    /// An upright line through the plot, with a text above it.
+    /// An upright line through the plot, with a text beside its head.
     pub fn moment(&mut self, x: f64, text: &str) {
         let (x, bottom, text) = (self.at_x(x), self.height - BOTTOM, escape(text));
-        let (middle, y) = (x.clamp(self.left + 40.0, WIDTH - 44.0), TOP - 3.0);
+        // What follows the moment is what the reader looks for, so the text stands before it where there is room.
+        let (class, at) = if x > self.left + 120.0 { ("end note", x - 5.0) } else { ("note", x + 5.0) };
+        let y = TOP + 15.0;
         let _ = write!(
             self.body,
-            r#"<path class="moment" d="M{x:.1} {TOP:.1}V{bottom:.1}"/><text class="middle note" x="{middle:.1}" y="{y:.1}">{text}</text>"#
+            r#"<path class="moment" d="M{x:.1} {TOP:.1}V{bottom:.1}"/><text class="{class}" x="{at:.1}" y="{y:.1}">{text}</text>"#
         );
     }
 
