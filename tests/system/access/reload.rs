@@ -63,13 +63,13 @@ fn an_edited_profile_changes_the_batches_and_fails_no_write() {
         grown("log") / grown("records")
     };
     let single = "[pipeline]\nbatch_ops_max = 1\ninflight_entries_max = 1\n[wal]\ngroup_bytes_max = '4KiB'";
-    let lingering = "[pipeline]\nbatch_linger = '100ms'\n[consensus]\nelection_timeout_ms = 900";
+    let lingering = "[pipeline]\nbatch_linger = '100ms'\n[wal]\nkeep_bytes_for_followers = '3GiB'";
     node.put("k", "v");
     assert_eq!(apply(single, json!("1"))["changed"].as_array().unwrap().len(), 3);
     assert!(entries_per_record() >= 1.0);
-    assert_eq!(apply(lingering, json!(null))["after_restart"], json!(["consensus.election_timeout_ms"]));
+    assert_eq!(apply(lingering, json!(null))["after_restart"], json!(["wal.keep_bytes_for_followers"]));
     assert!(entries_per_record() < 0.75);
-    assert_eq!(status()["settings"]["consensus.election_timeout_ms"], json!(null), "not in force yet");
+    assert_eq!(status()["settings"]["wal.keep_bytes_for_followers"], json!(null), "not in force yet");
 
     let is_done = AtomicBool::new(false);
     std::thread::scope(|scope| {
