@@ -50,8 +50,10 @@ export function showDisconnected(error) {
   const isSilent = isSilence(error);
   if (isSilent) outage.abort();
   else if (outage.signal.aborted) outage = new AbortController();
-  const state = isSilent ? 'Not responding' : 'State unknown';
-  const why = isSilent ? 'The node is not responding.' : `The node’s status is unavailable: ${error instanceof ServerError ? error.detail : error.message}.`;
+  const detail = error instanceof ServerError ? error.detail : error.message;
+  const [state, why] = isSilent ? ['Not responding', 'The node is not responding.']
+    : error instanceof ServerError && error.status === 503 ? ['Not ready', `The node is not ready, and may lack the newest records: ${detail}.`]
+    : ['State unknown', `The node’s status is unavailable: ${detail}.`];
   const age = answeredAt === undefined ? '' : ` The data shown is at least ${duration(Math.floor((performance.now() - answeredAt) / 1_000) * 1_000)} old.`;
   say(part('state'), state);
   mark(part('state'), 'state', 'bad');

@@ -51,15 +51,15 @@ export async function watch(server, watcher) {
 }
 
 /**
- * As {@link watch}, for a user who may not see the status. Any answer will do, even a proxy's refusal of the path.
+ * As {@link watch}, for a user who may not see the status. A proxy's refusal of the path counts as an answer.
  *
  * @param {Server} server
  * @param {{ seen: () => void, failed: Watcher['failed'] }} watcher
  */
-export async function watchLiveness(server, { seen, failed }) {
+export async function watchReadiness(server, { seen, failed }) {
   for (;;) {
-    const error = await server.get('/livez', {}, AbortSignal.timeout(PROBE_PATIENCE_MS)).then(() => undefined, (why) => why);
-    if (isSilence(error)) failed(error);
+    const error = await server.get('/readyz', {}, AbortSignal.timeout(PROBE_PATIENCE_MS)).then(() => undefined, (why) => why);
+    if (isSilence(error) || (error instanceof ServerError && error.status === 503)) failed(error);
     else seen();
     await sleep(PAUSE_MS);
   }

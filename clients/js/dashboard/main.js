@@ -11,7 +11,7 @@ import { beginEvents, showEvents } from './events.js';
 import { showHour } from './hour.js';
 import { keepKey, takeKeyOfAddress } from './key.js';
 import { beginKeys, showKeys } from './keys.js';
-import { keepCurrent, pauseAfter, sleep, watch, watchLiveness } from './live.js';
+import { keepCurrent, pauseAfter, sleep, watch, watchReadiness } from './live.js';
 import { drawOverview, showOverview, showRefusal, showUnknown } from './overview.js';
 import { here, linkTo } from './place.js';
 import { beginRecord, showRecord } from './record.js';
@@ -170,7 +170,7 @@ async function start() {
   turn();
   offerRetention();
   if (mayMonitor) await Promise.all([watch(server, { seen, failed }), watchFigures()]);
-  else if (views.length > 0) await watchLiveness(server, { seen: showConnected, failed: showDisconnected });
+  else if (views.length > 0) await watchReadiness(server, { seen: showConnected, failed: showDisconnected });
 }
 
 drawOverview();

@@ -17,7 +17,7 @@ const COLUMNS = ['Node', 'Role', 'State', 'Last contact', 'Replication lag', 'Cl
 const CLOCK_RIGHT_MS = 100;
 
 /** @param {Status} status */
-export function showMembers({ members, node_id: me, leader_id: leader, feature_level: level }) {
+export function showMembers({ members, node_id: me, leader_id: leader, feature_level: level, log }) {
   const [table, body] = [part('members'), part('members-rows')];
   const ids = members.map((member) => member.node_id).join();
   if (table.getAttribute('data-ids') !== ids) {
@@ -30,7 +30,9 @@ export function showMembers({ members, node_id: me, leader_id: leader, feature_l
   say(part('feature-level'), level ? `· feature level ${level}` : '');
   members.forEach((member, at) => {
     const row = body.children[at];
-    const texts = textsOf(member, me, leader);
+    // A new leader that has never reached a member takes it to lack the whole log.
+    const isUnplaced = member.healthy === false && (member.lag ?? 0) > (log.committed ?? Infinity);
+    const texts = textsOf({ ...member, lag: isUnplaced ? null : member.lag }, me, leader);
     texts.forEach((text, column) => say(row.children[column].children[0], text));
     // Where it has a page of its own.
     row.children[texts.length - 1].children[0].setAttribute('href', `${location.protocol}//${member.http_addr}/ui`);

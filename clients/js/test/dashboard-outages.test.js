@@ -115,6 +115,11 @@ test('a member without a quorum says so, and still shows every screen', { skip }
     await go(page, place);
     await says(page, selector, text);
   }
+  // A reader has no status to go by.
+  await page.route('**/access/me', (route) => route.fulfill({ json: { authentication: true, name: 'support', grants: 'read-only' } }));
+  await page.reload();
+  await says(page, '#state', 'Not ready');
+  await says(page, '#trouble', 'may lack the newest records');
 });
 
 test('count, rows, pages and download end at one position, whatever is written between their requests', { skip }, async (t) => {
