@@ -94,7 +94,6 @@ const FILES: &[File] = files![
     "dashboard/server.js",
     "dashboard/sheet.js",
     "dashboard/snapshot.js",
-    "dashboard/status.js",
     "dashboard/steps.js",
     "dashboard/stream-settings.js",
     "dashboard/streams.js",
