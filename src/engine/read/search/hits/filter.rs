@@ -12,7 +12,7 @@ use proof::stream_name::{SEQ_DIGITS, seq_digits};
 use search::{
     piece_filter::Plan,
     query::{
-        Cells, Columns, Event, LogQuery, Matcher, Prefilter, Selector, SettingsTable, TimeField, Unreadable,
+        Cells, Columns, Event, LogQuery, Matcher, Prefilter, SettingsTable, TimeField, Unreadable,
         UnreadableNumber,
     },
 };
@@ -125,12 +125,6 @@ impl Filter {
     #[must_use]
     pub fn with_fields(self) -> Self {
         Self { fields: true, ..self }
-    }
-
-    /// The selector of the query.
-    #[must_use]
-    pub const fn selector(&self) -> &Selector {
-        self.query.selector()
     }
 
     pub(in crate::read::search) const fn has_columns(&self) -> bool {
