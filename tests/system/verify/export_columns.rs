@@ -112,23 +112,26 @@ fn own_times_come_last() {
 #[test]
 fn tables_give_the_rows_of_their_events() {
     let site = Site::start();
-    for batch in 0..12 {
-        let event = |n: usize| match n % 50 {
-            0 => "plain".to_owned(),
-            1 => json!({"user.name": "flat", "n": n}).to_string(),
-            _ => json!({"n": n, "user": {"name": format!("u\"{}", n % 7)}, "ok": n.is_multiple_of(2)})
-                .to_string(),
-        };
-        let events = Vec::from_iter((batch * 300..(batch + 1) * 300).map(event)).join("\n");
+    // Without the ids, the blocks would compress better than their tables, and so stay as they are.
+    let event = |n: usize| match (n % 50, blake3::hash(&n.to_le_bytes()).to_string()) {
+        (0, _) => "plain".to_owned(),
+        (1, _) => json!({"user.name": "flat", "n": n}).to_string(),
+        (_, id) => {
+            json!({"n": n, "id": id, "user": {"name": format!("u\"{}", n % 7)}, "ok": n.is_multiple_of(2)})
+                .to_string()
+        }
+    };
+    for batch in 0..6 {
+        let events = Vec::from_iter((batch * 150..(batch + 1) * 150).map(event)).join("\n");
         site.append(["a", "b", "a"][batch % 3], events.as_bytes());
     }
     let page = |range: &str| {
         let columns = "columns=seq,n,user.name,ok,stream,arrived";
         site.node.get(&format!("/api/v1/records?query=%7B%7D&format=rows&{columns}{range}")).is(200).json()["rows"].take()
     };
-    let ranges = ["", "&from=150&to=3000", "&order=desc", "&since=2020-01-01T00:00:00Z"];
+    let ranges = ["", "&from=150&to=700", "&order=desc", "&since=2020-01-01T00:00:00Z"];
     let unsealed = ranges.map(page);
-    assert_eq!(unsealed[0].as_array().unwrap().len(), 3_600);
+    assert_eq!(unsealed[0].as_array().unwrap().len(), 900);
     assert_eq!(unsealed[0][2].as_array().unwrap()[3..7], [json!(2), json!("u\"2"), json!(true), json!("a")]);
     site.scribe("seal", 0);
     wait_until("the events are tables", || {
