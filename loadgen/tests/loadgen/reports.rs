@@ -16,16 +16,14 @@ async fn loadgen(arguments: &[&str]) -> Output {
 async fn a_report_says_what_the_server_counted_from_the_first_request_on() {
     let (_stub, address) = Stub::start([], "127.0.0.1:0").await;
     let url = format!("http://{address}");
-    for run in 0..5 {
+    for _ in 0..5 {
         let output = loadgen(&["bulk", "--url", &url, "--count", "5000", "--batch", "100", "--json"]).await;
         let report: Value = serde_json::from_slice(&output.stdout).unwrap();
         let server = &report["servers"][0];
         assert_eq!((&report["records"], &server["records"]), (&5_000.into(), &5_000.into()), "{server}");
         assert_eq!((&server["syncs"], &server["stages"][0]["count"]), (&50.into(), &5_000.into()));
         assert_eq!(server["pid"], std::process::id());
-        // Later runs warn of the records of the earlier ones.
-        let said = crate::tool::stderr(&output);
-        assert_eq!(said.lines().count(), usize::from(run > 0), "{said}");
+        assert_eq!(crate::tool::stderr(&output), "", "the records of earlier runs are no other data");
     }
 }
 
