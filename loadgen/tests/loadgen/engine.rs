@@ -101,7 +101,7 @@ async fn every_carrier_carries_every_workload_and_all_of_it_is_there() {
 async fn conditions_that_do_not_hold_are_counted_apart_and_learnt_from() {
     let (stub, _, url) = stub([]).await;
     for key in 0..10 {
-        stub.put(format!("{key:016}").as_bytes(), b"from another time");
+        stub.put(format!("loadgen-{key:016}").as_bytes(), b"from another time");
     }
     let cas = "cas --count 200 --key-space 10 --connections 1";
     let report = run(cas, &url, &["--verify"]).await;
