@@ -58,7 +58,7 @@ export async function watch(server, watcher) {
  */
 export async function watchReadiness(server, { seen, failed }) {
   for (;;) {
-    const error = await server.get('/readyz', {}, AbortSignal.timeout(PROBE_PATIENCE_MS)).then(() => undefined, (why) => why);
+    const error = await server.probe().then(() => undefined, (why) => why);
     if (isSilence(error) || (error instanceof ServerError && error.status === 503)) failed(error);
     else seen();
     await sleep(PAUSE_MS);

@@ -102,6 +102,12 @@ export class Server {
     return this.#ask('GET', path, headers, signal);
   }
 
+  /** Throws as {@link get} does unless the node is ready. It sends no key, which the node would have to check each time. */
+  async probe() {
+    const response = await send('/readyz', {}, AbortSignal.timeout(PROBE_PATIENCE_MS));
+    if (!response.ok) throw refusal(response);
+  }
+
   /**
    * Asks the ledger for a stream's digest, which is all that the page ever has written. Throws as {@link get} does.
    *
@@ -148,19 +154,27 @@ export class Server {
    * @param {{ [name: string]: string }} headers
    * @param {AbortSignal} signal
    */
-  async #send(path, headers, signal, method = 'GET') {
-    // The first keeps the browser from asking for a password in a window of its own.
-    const sent = { 'x-requested-with': 'XMLHttpRequest', ...headers };
-    if (this.#key !== undefined) Object.assign(sent, { authorization: `Bearer ${this.#key}` });
-    try {
-      const response = await fetch(path, { method, headers: sent, cache: 'no-store', signal });
-      const body = new Uint8Array(await response.arrayBuffer());
-      // A newer request has overtaken this one, so its answer must not be shown.
-      signal.throwIfAborted();
-      return { ok: response.ok, status: response.status, headers: response.headers, body };
-    } catch (error) {
-      throw new NoAnswer('the node is not responding', { cause: error });
-    }
+  #send(path, headers, signal, method = 'GET') {
+    return send(path, this.#key === undefined ? headers : { ...headers, authorization: `Bearer ${this.#key}` }, signal, method);
+  }
+}
+
+/**
+ * @param {string} path
+ * @param {{ [name: string]: string }} headers
+ * @param {AbortSignal} signal
+ */
+async function send(path, headers, signal, method = 'GET') {
+  // The first keeps the browser from asking for a password in a window of its own.
+  const sent = { 'x-requested-with': 'XMLHttpRequest', ...headers };
+  try {
+    const response = await fetch(path, { method, headers: sent, cache: 'no-store', signal });
+    const body = new Uint8Array(await response.arrayBuffer());
+    // A newer request has overtaken this one, so its answer must not be shown.
+    signal.throwIfAborted();
+    return { ok: response.ok, status: response.status, headers: response.headers, body };
+  } catch (error) {
+    throw new NoAnswer('the node is not responding', { cause: error });
   }
 }
 
