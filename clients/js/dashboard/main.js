@@ -138,6 +138,7 @@ async function signIn() {
     } catch (error) {
       if (!(error instanceof ScribeError)) throw error;
       showDisconnected(error);
+      say(part('trouble'), `Cannot sign in: ${error.message}; retrying.`);
       await sleep(pauseAfter(error));
     }
   }
