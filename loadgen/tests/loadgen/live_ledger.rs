@@ -28,7 +28,7 @@ async fn no_workload_writes_beside_other_data_without_yes_and_none_replaces_it()
         "put --count 9",
         "bulk --count 9",
         "mixed --count 30 --key-space 9",
-        "cas --count 9 --create-only",
+        "cas --count 9 --create-only --key-bytes 5",
         "get --fill --key-space 9 --count 9",
         "events --count 9",
         "events --keyed --count 9",
