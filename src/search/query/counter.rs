@@ -19,7 +19,7 @@ use super::{
     row_plan::{RowPlan, RowPlans, Verdict},
     samples::{self, SERIES_MAX, Series},
     seen::Seen,
-    totals::Totals,
+    totals::{BATCH_KEYS, Totals},
     windows::Slider,
 };
 
@@ -351,6 +351,11 @@ impl Counter {
         self.unwrap.map_or(Unwrapped::Blank, |(_, unit)| unit.unwrap(value))
     }
 
+    /// Whether the query unwraps a field without a conversion.
+    pub(crate) const fn unwraps_plain_numbers(&self) -> bool {
+        matches!(self.unwrap, Some((_, Unit::None)))
+    }
+
     /// Whether an unreadable number at this position would not show in the warning.
     pub(crate) fn has_unreadable_before(&self, seq: u64) -> bool {
         self.unreadable.as_ref().is_some_and(|first| first.seq < seq)
@@ -359,12 +364,39 @@ impl Counter {
     /// The series that has these values for the names behind `by`. It may be new.
     #[inline]
     pub(crate) fn series_by<'a>(&mut self, values: impl Iterator<Item = &'a [u8]>) -> Result<usize> {
-        let (Grouping::By(names) | Grouping::Without(names)) = &self.grouping;
         self.key.clear();
+        self.push_key(values);
+        self.totals.series_of(&self.key)
+    }
+
+    #[inline(always)]
+    fn push_key<'a>(&mut self, values: impl Iterator<Item = &'a [u8]>) {
+        let (Grouping::By(names) | Grouping::Without(names)) = &self.grouping;
         for (name, value) in names.iter().zip(values) {
             samples::push_label(&mut self.key, name.as_bytes(), value);
         }
-        self.totals.series_of(&self.key)
+    }
+
+    /// Counts events in a wanted interval, each in [the series of its values](Self::series_by). Only for a counter that does not
+    /// [unwrap](Self::unwraps).
+    pub(crate) fn add_each<'a>(
+        &mut self,
+        interval: usize,
+        mut events: impl Iterator<Item = impl Iterator<Item = &'a [u8]>>,
+    ) -> Result<()> {
+        loop {
+            let (mut bounds, mut count) = ([0; BATCH_KEYS + 1], 0);
+            self.key.clear();
+            for values in events.by_ref().take(BATCH_KEYS) {
+                self.push_key(values);
+                count += 1;
+                bounds[count] = self.key.len();
+            }
+            if count == 0 {
+                return Ok(());
+            }
+            self.totals.add_each(interval, &self.key, &bounds[..=count])?;
+        }
     }
 
     /// Counts events in a wanted interval. Only for a counter that does not [unwrap](Self::unwraps).

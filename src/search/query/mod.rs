@@ -87,8 +87,8 @@ pub(crate) use self::{
     escapes::{find_pair, has_needless_escape, is_inner_escape},
     fields::Part,
     label_set::LabelReader,
-    number::Unwrapped,
-    row_plan::{HOLE, RowPlan, Source, Test, Verdict, is_plain, may_have_holes},
+    number::{ShortNumber, Unwrapped},
+    row_plan::{HOLE, RowPlan, Source, Test, Verdict, are_plain_numbers, is_plain, may_have_holes},
     seen::{LineTest, LineTests, Sight, TableTests},
 };
 

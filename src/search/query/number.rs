@@ -41,12 +41,9 @@ impl Number {
         Self::parse_short(text).or_else(|| Self::parse_any(text))
     }
 
-    /// As [`Number::parse_any`], for up to eight bytes of digits and a point, which are read as one word. The digits and their power
-    /// of ten are exact as floats, so that one division rounds correctly.
-    #[inline]
+    /// As [`Number::parse_any`], for a [`ShortNumber`].
+    #[inline(always)]
     fn parse_short(text: &[u8]) -> Option<Self> {
-        const POWERS: [f64; 7] = [1e7, 1e6, 1e5, 1e4, 1e3, 1e2, 1e1];
-        const ONES: u64 = u64::from_le_bytes([1; 8]);
         let len = text.len();
         let word = match len {
             1..4 => {
@@ -59,17 +56,8 @@ impl Number {
             }
             _ => return None,
         };
-        // Each byte becomes its digit, and the last one becomes the highest byte.
-        let digits = (word ^ (ONES * u64::from(b'0'))) << (8 * (8 - len));
-        let others = (digits.wrapping_add(ONES * 0x76) | digits) & (ONES * 0x80);
-        if others == 0 {
-            return Some(Self::Integer(join_digits(digits).into()));
-        }
-        let point = others.trailing_zeros() / 8;
-        let (power, before) = (POWERS.get(point as usize)?, (1_u64 << (8 * point)) - 1);
-        (others.is_power_of_two() && (digits >> (8 * point)) as u8 == b'.' ^ b'0').then_some(())?;
-        let digits = (digits & before) << 8 | digits & (!before << 8);
-        Some(Self::Float(f64::from(join_digits(digits)) / power))
+        let short = ShortNumber::of(word, len)?;
+        Some(if short.point == 8 { Self::Integer(short.digits.into()) } else { Self::Float(short.to_f64()) })
     }
 
     fn parse_any(text: &[u8]) -> Option<Self> {
@@ -93,6 +81,41 @@ impl Number {
             (Self::Integer(left), Self::Integer(right)) => left.cmp(&right),
             _ => self.to_f64().partial_cmp(&other.to_f64()).unwrap_or(Ordering::Equal),
         }
+    }
+}
+
+/// Up to eight bytes of digits with at most one point, which are read as one word.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ShortNumber {
+    digits: u32,
+    /// The byte of the word that had the point, when the last digit is in byte 7. Without a point, 8.
+    point: u32,
+}
+
+impl ShortNumber {
+    /// Reads the lowest `len` bytes of a word. No branch depends on the length or on the place of the point.
+    #[inline(always)]
+    pub fn of(word: u64, len: usize) -> Option<Self> {
+        const ONES: u64 = u64::from_le_bytes([1; 8]);
+        (1..=8).contains(&len).then_some(())?;
+        // Each byte becomes its digit, and the last one becomes the highest byte.
+        let digits = (word ^ (ONES * u64::from(b'0'))) << (8 * (8 - len));
+        let others = ((digits.wrapping_add(ONES * 0x76) | digits) >> 7) & ONES;
+        let (point, before, at_point) =
+            (others.trailing_zeros() / 8, others.saturating_sub(1), others * 0xff);
+        let is_number =
+            (others & before == 0) & (digits & at_point == others * u64::from(b'.' ^ b'0')) & (point != 7);
+        is_number.then(|| Self {
+            digits: join_digits((digits & before) << 8 | digits & !(before | at_point)),
+            point,
+        })
+    }
+
+    /// The digits and their power of ten are exact as floats, so one division rounds correctly.
+    #[inline(always)]
+    pub fn to_f64(self) -> f64 {
+        const POWERS: [f64; 9] = [1e7, 1e6, 1e5, 1e4, 1e3, 1e2, 1e1, 1.0, 1.0];
+        f64::from(self.digits) / POWERS[self.point as usize]
     }
 }
 
@@ -121,9 +144,10 @@ impl Unit {
     }
 
     /// What `unwrap` makes of a field.
-    #[inline]
+    #[inline(always)]
     pub fn unwrap(self, text: &[u8]) -> Unwrapped {
-        match self.parse(text) {
+        let short = if self == Self::None { Number::parse_short(text) } else { None };
+        match short.or_else(|| self.parse(text)) {
             Some(number) => Unwrapped::Number(number.to_f64()),
             None if is_blank(text) => Unwrapped::Blank,
             None => Unwrapped::Unreadable,
@@ -217,6 +241,13 @@ mod tests {
         fn a_short_number_is_read_as_the_library_reads_it(text in "-?[0-9]{0,6}[.]?[0-9]{0,5}|[0-9./:eé]{0,9}") {
             let [quick, usual] = [Number::parse, Number::parse_any].map(|parse| format!("{:?}", parse(text.as_bytes())));
             prop_assert_eq!(quick, usual);
+        }
+
+        #[test]
+        fn the_bytes_behind_a_short_number_do_not_matter(text in "[0-9]{0,7}[.]?[0-9]{0,4}|[0-9./:é]{0,9}", behind: [u8; 8]) {
+            let word = crate::bits::word_at(&[text.as_bytes(), &behind[..]].concat(), 0);
+            let short = ShortNumber::of(word, text.len()).map(ShortNumber::to_f64);
+            prop_assert_eq!(short, text.parse().ok().filter(|_| text.len() <= 8 && !text.ends_with('.')));
         }
     }
 }

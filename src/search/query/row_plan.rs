@@ -57,6 +57,15 @@ pub(crate) fn is_plain(text: &[u8]) -> bool {
     !matches!(text, [] | [b'{' | b'[' | b' ', ..] | [.., b' '] | b"null") && text.len() <= PLAIN_BYTES_MAX
 }
 
+/// Whether values have only digits, points and signs, and so [are plain](is_plain). `text` has them all, each with a zero behind it.
+pub(crate) fn are_plain_numbers(text: &[u8], lengths: impl Iterator<Item = usize>) -> bool {
+    // Without an early end, the compiler tests many bytes at once.
+    let has_digits = |some: &[u8]| some.iter().fold(true, |all, byte| all & matches!(byte, b'-'..=b'9' | 0));
+    const { assert!(PLAIN_BYTES_MAX.is_power_of_two()) };
+    text.chunks(256).all(has_digits)
+        && lengths.map(|bytes| bytes.wrapping_sub(1)).fold(0, |all, bits| all | bits) < PLAIN_BYTES_MAX
+}
+
 /// What filters say of an event. All of several give the least of their verdicts, and any of several the greatest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Verdict {

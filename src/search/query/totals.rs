@@ -18,6 +18,9 @@ const CELL_BYTES: usize = 80;
 /// What an unwrapped value takes, with spare capacity and its copy in a window.
 const VALUE_BYTES: usize = 32;
 
+/// The most keys that are looked up together.
+pub(super) const BATCH_KEYS: usize = 32;
+
 /// The interval of a series that has no cell yet.
 const NO_INTERVAL: u32 = u32::MAX;
 
@@ -127,6 +130,31 @@ impl Totals {
         Ok(cell as usize)
     }
 
+    /// Adds one event to the series of each key, in order. `bounds` cut `keys` into at most [`BATCH_KEYS`] of them.
+    ///
+    /// With many series, a lookup waits for memory at each of its steps. So all keys take one step before any takes the next, and
+    /// their waits overlap.
+    pub fn add_each(&mut self, interval: usize, keys: &[u8], bounds: &[usize]) -> Result<()> {
+        let each_key = || bounds.windows(2).map(|pair| &keys[pair[0]..pair[1]]);
+        let (mut hashes, mut found) = ([0; BATCH_KEYS], [None; BATCH_KEYS]);
+        for (hash, key) in hashes.iter_mut().zip(each_key()) {
+            *hash = self.hasher.hash_one(key);
+        }
+        for (found, hash) in found.iter_mut().zip(&hashes[..bounds.len() - 1]) {
+            *found = self.numbers.find(*hash, |_| true).map(|number| *number as usize);
+        }
+        let known = found.map(|found| found.map(|series| self.key(series)));
+        let firsts = known.map(|known| known.and_then(<[u8]>::first).copied());
+        for (at, key) in each_key().enumerate() {
+            found[at] = found[at].filter(|_| firsts[at] == key.first().copied() && known[at] == Some(key));
+        }
+        for (found, key) in found.into_iter().zip(each_key()) {
+            let series = found.map_or_else(|| self.series_of(key), Ok)?;
+            self.add(interval, series, 1)?;
+        }
+        Ok(())
+    }
+
     fn turn_to(&mut self, interval: u32, series: usize) -> Result<u32> {
         let (entry, place) = (&mut self.series[series], (interval, series as u32));
         let mut known = None;
@@ -230,5 +258,31 @@ impl Totals {
             values: values.next().unwrap_or_default(),
         });
         (cells.collect(), self.budget)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{collection::vec, prelude::*};
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn keys_that_are_added_together_count_as_one_by_one(
+            batches in vec((0..3_usize, vec("[ab]{0,7}", 1..=BATCH_KEYS)), 1..12),
+            series_max in 1..300_usize,
+        ) {
+            let [mut together, mut alone] = [(); 2].map(|()| Totals::new(usize::MAX, series_max));
+            for (interval, keys) in batches {
+                let bounds = Vec::from_iter((0..=keys.len()).map(|count| keys[..count].concat().len()));
+                let expected = keys.iter().try_for_each(|key| {
+                    let series = alone.series_of(key.as_bytes())?;
+                    alone.add(interval, series, 1).map(drop)
+                });
+                prop_assert_eq!(together.add_each(interval, keys.concat().as_bytes(), &bounds).is_ok(), expected.is_ok());
+            }
+            prop_assert_eq!((together.keys(), together.places, together.events), (alone.keys(), alone.places, alone.events));
+        }
     }
 }

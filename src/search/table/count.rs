@@ -25,6 +25,9 @@ const BOUND_BYTES: usize = 2 * size_of::<Bound<'static>>();
 /// The most rows that are compared at a time to find those of one group.
 const AHEAD_ROWS: usize = 32;
 
+/// The fewest rows for which a loop of their own pays.
+const LOOP_ROWS_MIN: usize = 8;
+
 /// The times at which some rows count.
 #[derive(Debug)]
 pub struct RowTimes<'a> {
@@ -128,6 +131,21 @@ enum Amount<'a> {
     Hole(Hole<'a>, Memo<Unwrapped>),
 }
 
+impl Amount<'_> {
+    /// None if nothing is unwrapped.
+    #[inline(always)]
+    fn of(&mut self, row: usize, counter: &Counter) -> Option<Unwrapped> {
+        match self {
+            Self::None => None,
+            Self::Known(amount) => Some(*amount),
+            Self::Hole(hole, amounts) => {
+                let code = hole.code(row);
+                amounts.get(code).or_else(|| Some(amounts.set(code, counter.unwrap_value(hole.text(code)))))
+            }
+        }
+    }
+}
+
 /// A plan on the columns of one table.
 #[derive(Debug)]
 struct Bound<'a> {
@@ -165,18 +183,93 @@ impl<'a> Bound<'a> {
         Some(Self { plan, holes, check, amount, time, digits, series })
     }
 
+    /// The place of a row in `series`.
     #[inline(always)]
-    fn series(&mut self, row: usize, counter: &mut Counter) -> Result<usize> {
-        let place = self.digits.iter().fold(0, |place, hole| place * hole.values() + hole.code(row));
-        if let Some(series) = self.series.get(place) {
-            return Ok(series as usize);
+    fn place(&self, row: usize) -> usize {
+        match &self.digits[..] {
+            [only] => only.code(row),
+            digits => digits.iter().fold(0, |place, hole| place * hole.values() + hole.code(row)),
         }
-        // The grouping has no name for an unwrapped value behind its labels, so that is never read.
-        let values = self.plan.fields.iter().map(|source| match source {
+    }
+
+    /// The grouping has no name for an unwrapped value behind its labels, so that is never read.
+    #[inline(always)]
+    fn labels(&self, row: usize) -> impl Iterator<Item = &[u8]> {
+        self.plan.fields.iter().map(move |source| match source {
             Source::Known(text) => &text[..],
             Source::Hole(hole) => self.holes[*hole].text(self.holes[*hole].code(row)),
-        });
-        Ok(self.series.set(place, counter.series_by(values)? as u32) as usize)
+        })
+    }
+
+    #[inline(always)]
+    fn series(&mut self, row: usize, counter: &mut Counter) -> Result<usize> {
+        let place = self.place(row);
+        match self.series.get(place) {
+            Some(series) => Ok(series as usize),
+            None => self.find_series((row, place), counter),
+        }
+    }
+
+    #[inline(never)]
+    fn find_series(&mut self, (row, place): (usize, usize), counter: &mut Counter) -> Result<usize> {
+        let series = counter.series_by(self.labels(row))?;
+        Ok(self.series.set(place, series as u32) as usize)
+    }
+
+    /// As [`Bound::add`]. Rows that all pass, and that share one time, take a shorter loop.
+    #[inline(always)]
+    fn add_all(&mut self, call: &mut Call<'_, '_>, mut rows: Range<usize>) -> Result<usize> {
+        let passes = matches!(self.check, Check::Known(Verdict::Passes)) && rows.len() >= LOOP_ROWS_MIN;
+        if let (true, Some((time_ns, Some(interval)))) = (passes, call.common) {
+            match self.amount {
+                Amount::None if self.series.0.is_empty() => {
+                    call.counter.add_each(interval, rows.clone().map(|row| self.labels(row)))?;
+                    return Ok(rows.end);
+                }
+                Amount::None => return self.add_events(call.counter, interval, rows),
+                Amount::Hole(hole, _) if call.counter.unwraps_plain_numbers() => {
+                    let first = (time_ns, call.row_zero_seq);
+                    rows.start = self.add_numbers(call.counter, (interval, first), hole, rows.clone())?;
+                }
+                _ => {}
+            }
+        }
+        self.add(call, rows)
+    }
+
+    /// Counts all of some rows, and gives their end.
+    #[inline(never)]
+    fn add_events(&mut self, counter: &mut Counter, interval: usize, rows: Range<usize>) -> Result<usize> {
+        // Without digits, all rows have one series.
+        let together = if self.digits.is_empty() { rows.len() } else { 1 };
+        for row in rows.clone().step_by(together) {
+            let series = self.series(row, counter)?;
+            counter.add_to_cell(interval, series, together as u64)?;
+        }
+        Ok(rows.end)
+    }
+
+    /// Adds rows until one has no number, and gives the end of those. `seq` is the position that row 0 would have.
+    #[inline(never)]
+    fn add_numbers(
+        &mut self,
+        counter: &mut Counter,
+        (interval, (time_ns, seq)): (usize, (i64, u64)),
+        hole: Hole<'_>,
+        rows: Range<usize>,
+    ) -> Result<usize> {
+        for row in rows.clone() {
+            let value = match hole.short_number(row) {
+                Some(number) => number.to_f64(),
+                None => match self.amount.of(row, counter) {
+                    Some(Unwrapped::Number(number)) => number,
+                    _ => return Ok(row),
+                },
+            };
+            let series = self.series(row, counter)?;
+            counter.add_value(interval, series, value, (time_ns, seq.wrapping_add(row as u64)))?;
+        }
+        Ok(rows.end)
     }
 
     /// Adds the first of some rows of the group, and gives the end of those.
@@ -195,19 +288,10 @@ impl<'a> Bound<'a> {
                 return Ok(row);
             };
             let Some(interval) = interval else { continue };
-            let amount = match &mut self.amount {
-                Amount::None => {
-                    let series = self.series(row, call.counter)?;
-                    call.counter.add_to_cell(interval, series, 1)?;
-                    continue;
-                }
-                Amount::Known(amount) => *amount,
-                Amount::Hole(hole, amounts) => {
-                    let code = hole.code(row);
-                    amounts
-                        .get(code)
-                        .unwrap_or_else(|| amounts.set(code, call.counter.unwrap_value(hole.text(code))))
-                }
+            let Some(amount) = self.amount.of(row, call.counter) else {
+                let series = self.series(row, call.counter)?;
+                call.counter.add_to_cell(interval, series, 1)?;
+                continue;
             };
             match amount {
                 Unwrapped::Number(value) => {
@@ -270,8 +354,12 @@ impl<'a> SlimCount<'a> {
     #[must_use]
     pub fn new(slim: &'a Slim<'a>) -> Self {
         let mut groups = Vec::from_iter(std::iter::repeat_with(Group::default).take(slim.groups));
-        for same in slim.group_of.chunk_by(|a, b| a == b) {
-            groups[usize::from(same[0])].rows += same.len() as u32;
+        if let [only] = &mut groups[..] {
+            only.rows = slim.group_of.len() as u32;
+        } else {
+            for same in slim.group_of.chunk_by(|a, b| a == b) {
+                groups[usize::from(same[0])].rows += same.len() as u32;
+            }
         }
         Self { slim, groups, bound_bytes: 0, stream: (1, String::new()), line: Vec::new() }
     }
@@ -319,7 +407,7 @@ impl<'a> SlimCount<'a> {
                 _ => rest.iter().take(AHEAD_ROWS).take_while(|next| **next == number).count(),
             };
             let end = row + 1 + same;
-            row = bound.add(&mut call, row..end)?;
+            row = bound.add_all(&mut call, row..end)?;
             if row < end {
                 break;
             }

@@ -129,7 +129,11 @@ impl<'a> Table<'a> {
         let text = &plain[column.text.range.clone()];
         let (mut counts, places) = (vec![0; column.values], places(text, column.values)?);
         self.shape_of = self.codes(SHAPES.into())?;
-        self.shape_of.iter().for_each(|shape| counts[usize::from(*shape)] += 1);
+        if let [only] = &mut counts[..] {
+            *only = rows;
+        } else {
+            self.shape_of.iter().for_each(|shape| counts[usize::from(*shape)] += 1);
+        }
         let mut last_shape = vec![usize::MAX; self.columns.len()];
         self.shape_columns.reserve(text.len());
         self.shape_ends.reserve(places.len());

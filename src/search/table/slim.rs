@@ -9,7 +9,10 @@ use hashbrown::HashMap;
 use super::{
     FIRST_MEMBER, Kind, Number, OTLP_PREFIX, PLAIN, PUSHED, SHAPES, Table, WHOLE, json, read::Column,
 };
-use crate::query::{HOLE, Part, Seen, Sight, is_plain, may_have_holes};
+use crate::{
+    bits::word_at,
+    query::{HOLE, Part, Seen, ShortNumber, Sight, are_plain_numbers, is_plain, may_have_holes},
+};
 
 /// What a push has in place of a member that is not seen, so that it stays a push.
 const ANY_TIME: &[u8] = br#"{"time":"2000-01-01T00:00:00.000000000Z""#;
@@ -64,6 +67,13 @@ impl<'a> Hole<'a> {
     pub fn text(&self, code: usize) -> &'a [u8] {
         unquoted(&self.text[self.places[code].clone()])
     }
+
+    /// The value of a row, if that is a short number without quotes.
+    #[inline(always)]
+    pub fn short_number(&self, row: usize) -> Option<ShortNumber> {
+        let place = &self.places[self.code(row)];
+        ShortNumber::of(word_at(self.text, place.start), place.end - place.start)
+    }
 }
 
 /// A value without its quotes, which are escaped within a string.
@@ -112,6 +122,10 @@ impl Cells<'_> {
         let (all, mut quotes) = (&self.text[..], 0);
         // In OpenTelemetry, zero stands for no time.
         let is_time = column.part == Some(Part::Time);
+        if !is_time && are_plain_numbers(all, self.places.iter().map(|place| place.end - place.start)) {
+            self.is_hole = vec![true; self.places.len()];
+            return;
+        }
         self.is_hole.extend(self.places.iter().map(|place| {
             let value = &all[place.clone()];
             let text = unquoted(value);
@@ -159,7 +173,10 @@ impl Table<'_> {
                 shapes.len() as u16 - 1
             })
         }));
-        let shape_of = Vec::from_iter(self.shape_of.iter().map(|shape| slim_shapes[usize::from(*shape)]));
+        let shape_of = match shapes.len() {
+            1 => vec![0; self.rows()],
+            _ => Vec::from_iter(self.shape_of.iter().map(|shape| slim_shapes[usize::from(*shape)])),
+        };
         let (cells, groups, group_of) = (Vec::with_capacity(keeps.len()), shapes.len(), shape_of.clone());
         let mut slim = Slim { table: self, keeps, cells, shapes, shape_of, group_of, groups };
         for (number, column) in self.columns.iter().enumerate() {

@@ -34,7 +34,10 @@ impl<'a> Combinations<'a> {
             let (next_weight, mut highest) = (weight.checked_mul(column.values.len() as u64)?, 0);
             numbers.resize(stored.events, 0_u64);
             column.visit_codes(&mut numbers, |number, code| {
-                *number = number.wrapping_add(u64::from(code).wrapping_mul(weight));
+                *number = match weight {
+                    1 => code.into(),
+                    _ => number.wrapping_add(u64::from(code).wrapping_mul(weight)),
+                };
                 highest = code.max(highest);
             });
             (usize::from(highest) < column.values.len()).then_some(())?;

@@ -28,6 +28,10 @@ const DOUBTFUL_RUNS_MAX: usize = 4;
 /// A zone with more combinations of values is scanned, so that a draft stays within what a count reserves.
 const VERDICTS_MAX: usize = 4_096;
 
+/// Events are counted before they are judged if there are at least so many, with at most so many combinations.
+const MANY_EVENTS: usize = 128;
+const FEW_COMBINATIONS: usize = 32;
+
 /// The work for each byte of a zone's columns.
 const BYTE_WORK: u64 = 2;
 
@@ -156,6 +160,12 @@ impl Tally<'_, '_> {
         if self.combinations.numbers.is_empty() {
             return self.add_alike(0, seq..seq + rows.len() as u64);
         }
+        if rows.len() >= MANY_EVENTS
+            && self.combinations.count <= FEW_COMBINATIONS
+            && self.add_many(rows.clone())?
+        {
+            return Some(());
+        }
         let mut row = rows.start;
         loop {
             let events = &mut self.events[..];
@@ -176,22 +186,57 @@ impl Tally<'_, '_> {
         }
     }
 
+    /// Takes events that have few combinations. False, with none taken, if one is doubtful.
+    fn add_many(&mut self, rows: Range<usize>) -> Option<bool> {
+        // Neighbours mostly have one combination. With a single array, each addition would wait for the one before.
+        let mut arrays = [[0_u32; FEW_COMBINATIONS]; 4];
+        let (fours, rest) = self.combinations.numbers.get(rows)?.as_chunks::<4>();
+        let mut count = |numbers: &[u64]| {
+            arrays
+                .iter_mut()
+                .zip(numbers)
+                .for_each(|(array, number)| array[*number as usize % FEW_COMBINATIONS] += 1);
+        };
+        fours.iter().for_each(|four| count(four));
+        count(rest);
+        let mut found = Vec::new();
+        for number in 0..self.combinations.count {
+            let events: u32 = arrays.iter().map(|array| array[number]).sum();
+            if events > 0 {
+                found.push((number, self.verdict_of(number)?, events));
+            }
+        }
+        if found.iter().any(|(_, verdict, _)| self.draft.verdicts[*verdict] == Verdict::Doubtful) {
+            return Some(false);
+        }
+        found.into_iter().for_each(|(number, verdict, events)| self.add_pending(number, verdict, events));
+        Some(true)
+    }
+
     /// Takes events that have one combination.
     fn add_alike(&mut self, number: usize, seqs: Range<u64>) -> Option<()> {
-        let verdict = if let Some(verdict) = self.verdicts[number] {
-            verdict
-        } else {
-            let verdicts = &mut self.draft.verdicts;
-            (verdicts.len() < VERDICTS_MAX).then_some(())?;
-            verdicts.push(self.kept.judge(self.judge, self.stream, &self.combinations.cells(number))?);
-            *self.verdicts[number].insert(verdicts.len() - 1)
-        };
+        let verdict = self.verdict_of(number)?;
         if self.draft.verdicts[verdict] == Verdict::Doubtful {
             return self.draft.doubt(seqs);
         }
-        self.pending.extend((self.events[number] == 0).then_some((number, verdict)));
-        self.events[number] += (seqs.end - seqs.start) as u32;
+        self.add_pending(number, verdict, (seqs.end - seqs.start) as u32);
         Some(())
+    }
+
+    /// The place of a combination's verdict in the draft.
+    fn verdict_of(&mut self, number: usize) -> Option<usize> {
+        if self.verdicts[number].is_none() {
+            let verdicts = &mut self.draft.verdicts;
+            (verdicts.len() < VERDICTS_MAX).then_some(())?;
+            verdicts.push(self.kept.judge(self.judge, self.stream, &self.combinations.cells(number))?);
+            self.verdicts[number] = Some(verdicts.len() - 1);
+        }
+        self.verdicts[number]
+    }
+
+    fn add_pending(&mut self, number: usize, verdict: usize, events: u32) {
+        self.pending.extend((self.events[number] == 0).then_some((number, verdict)));
+        self.events[number] += events;
     }
 
     fn flush(&mut self) {
