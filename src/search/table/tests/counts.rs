@@ -183,6 +183,8 @@ struct Count {
     counter: Counter,
     clock: Clock,
     without_time: Vec<u64>,
+    /// The time of all rows, where a filter has told that they lie within one step.
+    common_ns: Option<i64>,
 }
 
 fn stream_of(row: usize) -> (&'static str, usize) {
@@ -194,14 +196,14 @@ fn stream_of(row: usize) -> (&'static str, usize) {
 }
 
 impl Count {
-    fn new(query: &MetricQuery, settings: &Arc<SettingsTable>, memory_max: usize) -> Self {
+    fn new(query: &MetricQuery, settings: &Arc<SettingsTable>, (memory_max, common_ns): (usize, Option<i64>)) -> Self {
         let steps = Steps {
             start_ns: START_NS + 10 * SECOND_NS,
             end_ns: START_NS + 30 * SECOND_NS,
             step_ns: 10 * SECOND_NS,
         };
         let counter = Counter::new(query, steps, memory_max).unwrap();
-        Self { counter, clock: Clock::new(Arc::clone(settings)), without_time: Vec::new() }
+        Self { counter, clock: Clock::new(Arc::clone(settings)), without_time: Vec::new(), common_ns }
     }
 
     /// As a scan does.
@@ -210,6 +212,9 @@ impl Count {
             Event { stream: stream_of(row).0, seq: row as u64, sender: b"", line },
             START_NS + 7 * SECOND_NS,
         );
+        if let Some(time_ns) = self.common_ns {
+            return self.counter.add(time_ns, &event);
+        }
         let time = self.clock.time_ns(&event, arrival_ns);
         if time.is_err() && self.counter.matcher().unwrap().matches(&event)? {
             self.without_time.push(event.seq);
@@ -236,10 +241,10 @@ fn answers(
     events: &[Vec<u8>],
     query: &str,
     settings: &Arc<SettingsTable>,
-    memory_max: usize,
+    (memory_max, common_ns): (usize, Option<i64>),
 ) -> ([String; 2], usize) {
     let query = metric(query).with_settings(settings);
-    let [mut scanned, mut coded] = [(); 2].map(|()| Count::new(&query, settings, memory_max));
+    let [mut scanned, mut coded] = [(); 2].map(|()| Count::new(&query, settings, (memory_max, common_ns)));
     let added = events.iter().enumerate().try_for_each(|(row, line)| scanned.take(row, line));
     let expected = scanned.answer(added);
 
@@ -250,7 +255,7 @@ fn answers(
     let mut add_all = || -> types::error::Result<()> {
         while row < events.len() {
             let (stream, end) = stream_of(row);
-            let times = RowTimes { common_ns: None, clock: Some(&mut coded.clock), arrival_ms: 0 };
+            let times = RowTimes { common_ns, clock: Some(&mut coded.clock), arrival_ms: 0 };
             let rows = row as u32..end.min(events.len()) as u32;
             let done = count.add(&mut coded.counter, times, (stream, row as u64), rows)? as usize;
             if done == 0 {
@@ -275,7 +280,8 @@ fn compare(seed: u64, wrapping: Wrapping) -> f64 {
     let mut all_by_codes = 0;
     for _ in 0..QUERIES {
         let (query, memory_max) = (draw_query(&dice), dice.pick(&[3_000, 1 << 30, 1 << 30, 1 << 30]));
-        let ([expected, found], by_codes) = answers(&events, &query, &settings, memory_max);
+        let common_ns = dice.pick(&[None, Some(START_NS + 8 * SECOND_NS)]);
+        let ([expected, found], by_codes) = answers(&events, &query, &settings, (memory_max, common_ns));
         assert_eq!(found, expected, "seed {seed}, {wrapping:?}: {query}");
         all_by_codes += by_codes;
     }
@@ -310,7 +316,7 @@ fn the_panels_of_a_dashboard_parse_no_row() {
             "topk(5, sum by (user) (count_over_time({stream=`s`} | json [30s])))",
             "sum by (service) (rate({stream=`s`} | json | status>=500 or took>80 | user!=`u1` [10s]))",
         ] {
-            let ([expected, found], by_codes) = answers(&events, query, &settings, 1 << 30);
+            let ([expected, found], by_codes) = answers(&events, query, &settings, (1 << 30, None));
             assert!(expected.contains("samples"), "{expected}");
             assert_eq!((found, by_codes), (expected, ROWS), "{wrapping:?}: {query}");
         }
@@ -325,6 +331,6 @@ fn a_value_that_spells_a_marker_stays_itself() {
     };
     let events = Vec::from_iter((0..9).map(|n| event(n).into_bytes()));
     let query = "sum by (a, b) (count_over_time({stream=`s`} | json [10s]))";
-    let ([expected, found], _) = answers(&events, query, &settings(Wrapping::None, false), 1 << 30);
+    let ([expected, found], _) = answers(&events, query, &settings(Wrapping::None, false), (1 << 30, None));
     assert!(found == expected && found.contains("0001-01-01"), "{found}");
 }
