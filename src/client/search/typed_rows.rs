@@ -103,20 +103,28 @@ impl<'a> TypedRow<'a> {
     #[inline(always)]
     fn take(&mut self, json: &mut &'a str, width: usize) -> Option<()> {
         let before = json.len();
-        *json = json.strip_prefix("\n[")?;
+        skip(json, b'\n').and_then(|()| skip(json, b'['))?;
         self.seq = Seq(take_digits(json).parse().ok()?);
-        *json = json.strip_prefix(',')?;
+        skip(json, b',')?;
         self.arrived = take_digits(json);
         self.values.clear();
         for _ in 0..width {
-            *json = json.strip_prefix(',')?;
+            skip(json, b',')?;
             self.values.push(Token::take(json)?);
         }
-        *json = json.strip_prefix(']')?;
-        *json = json.strip_prefix(',').unwrap_or(json);
+        skip(json, b']')?;
+        // The last row has no comma.
+        let _ = skip(json, b',');
         self.bytes = before - json.len();
         Some(())
     }
+}
+
+/// Takes one ASCII byte, if the text begins with it. `strip_prefix` would call `memcmp` for that.
+#[inline(always)]
+fn skip(text: &mut &str, byte: u8) -> Option<()> {
+    *text = text.get(1..).filter(|_| text.as_bytes()[0] == byte)?;
+    Some(())
 }
 
 #[inline(always)]
