@@ -196,7 +196,11 @@ fn stream_of(row: usize) -> (&'static str, usize) {
 }
 
 impl Count {
-    fn new(query: &MetricQuery, settings: &Arc<SettingsTable>, (memory_max, common_ns): (usize, Option<i64>)) -> Self {
+    fn new(
+        query: &MetricQuery,
+        settings: &Arc<SettingsTable>,
+        (memory_max, common_ns): (usize, Option<i64>),
+    ) -> Self {
         let steps = Steps {
             start_ns: START_NS + 10 * SECOND_NS,
             end_ns: START_NS + 30 * SECOND_NS,
