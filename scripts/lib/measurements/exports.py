@@ -17,7 +17,7 @@ from peer_records import CLICKHOUSE
 from peer_search import COLUMNS_TABLE, CSV_FROM_COLUMNS, PARSED, PARSED_COLUMNS, Ask, csv_lines
 from peer_systems import OURS
 
-from measurements.comparing import chosen
+from measurements.comparing import Settings, chosen
 from measurements.ingestion import hold, new_run
 from measurements.searches import Searches, asked, beside_victorialogs, to_stream
 
@@ -50,7 +50,7 @@ def as_parquet(node: Node, name: str, flags: list[str], *_: str) -> tuple[list[s
 
 
 def with_nodes(measure: Callable[[Searches, dict[str, Node]], None], shared: Searches) -> None:
-    settings = {STREAM: {"time_field": TIME_FIELD, "columns": COLUMNS}}
+    settings: dict[str, Settings] = {STREAM: {"time_field": TIME_FIELD, "columns": COLUMNS}}
     with shared.nodes(settings, to_stream(STREAM, shared.audit())) as nodes:
         measure(shared, nodes)
 
