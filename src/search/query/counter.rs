@@ -405,17 +405,21 @@ impl Counter {
         self.totals.add(interval, series, events).map(drop)
     }
 
-    /// Counts an event in a wanted interval, with its unwrapped value. `place` is its time and position.
+    /// Counts consecutive events of one time in a wanted interval, each with its series and its unwrapped value. `seq` is the
+    /// position of the first. Only for a counter that [unwraps](Self::unwraps).
     #[inline(always)]
-    pub(crate) fn add_value(
+    pub(crate) fn add_values(
         &mut self,
         interval: usize,
-        series: usize,
-        value: f64,
-        place: (i64, u64),
+        events: &[(u32, f64)],
+        (time_ns, seq): (i64, u64),
     ) -> Result<()> {
-        let cell = self.totals.add(interval, series, 1)?;
-        self.unwrap.map_or(Ok(()), |(function, _)| self.totals.add_value(function, cell, value, place))
+        let Some((function, _)) = self.unwrap else { return Ok(()) };
+        for (at, &(series, value)) in events.iter().enumerate() {
+            let cell = self.totals.add(interval, series as usize, 1)?;
+            self.totals.add_value(function, cell, value, (time_ns, seq + at as u64))?;
+        }
+        Ok(())
     }
 
     /// The series that have samples, sorted by their labels. A large result takes long: call this where blocking is allowed.

@@ -28,6 +28,9 @@ const AHEAD_ROWS: usize = 32;
 /// The fewest rows for which a loop of their own pays.
 const LOOP_ROWS_MIN: usize = 8;
 
+/// The most numbers that are read before they are added.
+const BATCH_ROWS: usize = 64;
+
 /// The times at which some rows count.
 #[derive(Debug)]
 pub struct RowTimes<'a> {
@@ -258,16 +261,21 @@ impl<'a> Bound<'a> {
         hole: Hole<'_>,
         rows: Range<usize>,
     ) -> Result<usize> {
-        for row in rows.clone() {
-            let value = match hole.short_number(row) {
-                Some(number) => number.to_f64(),
-                None => match self.amount.of(row, counter) {
-                    Some(Unwrapped::Number(number)) => number,
-                    _ => return Ok(row),
-                },
-            };
-            let series = self.series(row, counter)?;
-            counter.add_value(interval, series, value, (time_ns, seq.wrapping_add(row as u64)))?;
+        // Numbers are read in a loop of their own, so that their divisions overlap.
+        let (mut row, mut read) = (rows.start, [(0, 0.0); BATCH_ROWS]);
+        while row < rows.end {
+            let mut count = 0;
+            for (slot, row) in read.iter_mut().zip(row..rows.end) {
+                let Some(number) = hole.short_number(row) else { break };
+                let Some(series) = self.series.get(self.place(row)) else { break };
+                (*slot, count) = ((series, number.to_f64()), count + 1);
+            }
+            if count == 0 {
+                let Some(Unwrapped::Number(value)) = self.amount.of(row, counter) else { return Ok(row) };
+                (read[0], count) = ((self.series(row, counter)? as u32, value), 1);
+            }
+            counter.add_values(interval, &read[..count], (time_ns, seq.wrapping_add(row as u64)))?;
+            row += count;
         }
         Ok(rows.end)
     }
@@ -295,8 +303,8 @@ impl<'a> Bound<'a> {
             };
             match amount {
                 Unwrapped::Number(value) => {
-                    let series = self.series(row, call.counter)?;
-                    call.counter.add_value(interval, series, value, (time_ns, seq))?;
+                    let series = self.series(row, call.counter)? as u32;
+                    call.counter.add_values(interval, &[(series, value)], (time_ns, seq))?;
                 }
                 Unwrapped::Unreadable if !call.counter.has_unreadable_before(seq) => return Ok(row),
                 Unwrapped::Unreadable | Unwrapped::Blank => {}
