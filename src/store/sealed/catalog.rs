@@ -9,7 +9,8 @@
 //! is set where a stub or an edition has dropped its idempotency outcomes, and the third where the conversion is done with a file.
 //! Such a row has its two [`EventBytes`] as `u64` right before the rkyv archive, where 0.1.5 passes over them. A row of 0.1.5 lacks
 //! them, and its file is due once more: that release gave up on blocks that can be tables now. The fourth bit is set where the
-//! conversion could cut OpenTelemetry records. That takes feature level 15, so 0.1.6 never meets the bit.
+//! conversion could cut OpenTelemetry records. That takes feature level 15, so 0.1.6 never meets the bit. It is flipped in the
+//! checksum too, so that damage to it shows.
 //!
 //! Rows are appended without a sync, and the last one of a segment counts. The file is derived and in no backup: a start reads
 //! the footer of every segment whose row is missing or stale, and then writes the file anew. So no failure in here is an error.
@@ -135,6 +136,10 @@ impl From<Stored> for Row {
     }
 }
 
+fn checksum_of(archive: &[u8], flags: u32) -> u64 {
+    xxh3_64(archive) ^ u64::from(flags & CUTS_RECORDS)
+}
+
 fn encode(row: &Row, out: &mut Vec<u8>) -> io::Result<()> {
     // No row can say that, so every start reads such a segment's footer.
     if row.flags.is_salvaged {
@@ -152,7 +157,7 @@ fn encode(row: &Row, out: &mut Vec<u8>) -> io::Result<()> {
     let archive = [edition, &converted, &archive].concat();
     out.extend((archive.len() as u32 | flag).to_le_bytes());
     out.extend_from_slice(&archive);
-    out.extend(xxh3_64(&archive).to_le_bytes());
+    out.extend(checksum_of(&archive, flag).to_le_bytes());
     Ok(())
 }
 
@@ -162,7 +167,8 @@ fn decode(bytes: &mut &[u8]) -> Option<Row> {
     let length = u32::from_le_bytes(*length);
     let (archive, rest) = rest.split_at_checked((length & !FLAGS) as usize)?;
     let (checksum, rest) = rest.split_first_chunk()?;
-    let archive = Some(archive).filter(|archive| xxh3_64(archive) == u64::from_le_bytes(*checksum))?;
+    let archive =
+        Some(archive).filter(|archive| checksum_of(archive, length) == u64::from_le_bytes(*checksum))?;
     let stored = rkyv::from_bytes::<Stored, rancor::Error>(archive).ok()?;
     let edition = if length & HAS_EDITION == 0 { 0 } else { u32::from_le_bytes(*archive.first_chunk()?) };
     *bytes = rest;
@@ -315,6 +321,16 @@ mod tests {
             encode(&row, &mut bytes).unwrap();
             bytes[3] |= IS_CONVERTED.to_le_bytes()[3];
             assert_eq!(decode(&mut &bytes[..]), Some(row));
+        }
+    }
+
+    #[test]
+    fn damage_to_the_flag_of_cut_records_shows() {
+        for number in 0..12 {
+            let mut bytes = Vec::new();
+            encode(&row(number), &mut bytes).unwrap();
+            bytes[3] ^= CUTS_RECORDS.to_le_bytes()[3];
+            assert_eq!(decode(&mut &bytes[..]), None);
         }
     }
 
