@@ -116,7 +116,8 @@ fn a_warning_that_ends_with_the_seal_is_found() {
 fn a_search_that_skips_by_own_times_alone_is_found() {
     let sabotage = Sabotage { skip_by_own_times_alone: true, ..Sabotage::default() };
     let found = (0..20).find_map(|seed| sim::runtime(seed).block_on(play(seed, sabotage)).err());
-    assert!(found.as_ref().is_some_and(|difference| difference.contains("\nsealed")), "{found:?}");
+    // It can show at any step from the first seal on.
+    assert!(found.as_ref().is_some_and(|difference| difference.contains(r#"("by", "time")"#)), "{found:?}");
 }
 
 #[test]
