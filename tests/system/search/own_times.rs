@@ -109,6 +109,10 @@ fn answers_follow_the_setting_wherever_the_events_are() {
     assert_eq!(node.get("/api/v1/streams/old").is(200).json()["time_field"], "t");
     set(&node, "n");
     node.stop();
+    // A write that was under way may have made the folder again. A mount would hide that, too.
+    if archive.exists() {
+        std::fs::rename(&archive, home.path().join("hidden")).unwrap();
+    }
     std::fs::rename(&away, &archive).unwrap();
     let node = spec.start_ready();
     assert!(by_records(&node, "asc").into_iter().eq(0..=EVENTS));
