@@ -4,6 +4,12 @@ use std::hint::select_unpredictable;
 
 use crate::bits::word_at;
 
+/// The most hits that are read at once. With the miss behind them, they fit into the 56 bits of one load.
+const RUN_MAX: usize = 32;
+
+/// With fewer codes for each miss, the runs of hits are too short for a loop over them to pay.
+const CODES_FOR_A_MISS_MIN: usize = 3;
+
 /// With a guess, one bit says whether a code is the expected one, and only other codes follow their bit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Guess {
@@ -59,19 +65,67 @@ pub fn unpack(packed: &[u8], guess: Guess, count: usize, values: usize) -> Optio
         let codes = (0..count as u16).map(|code| if values == 1 { 0 } else { code });
         return (packed.is_empty() && (values > 0 || count == 0)).then(|| codes.collect());
     }
-    let (width, mut codes) = (width(values), vec![0; count]);
-    let mask = (1 << width) - 1;
-    // One load gives at least 56 bits, which hold several codes.
-    let (mut bit, mut expected, per_word) = (0, 0, 56 / (1 + width));
-    for codes in codes.chunks_mut(per_word) {
-        let mut word = word_at(packed, bit / 8) >> (bit % 8);
-        if guess == Guess::None {
-            bit += codes.len() * width;
-            for code in codes {
-                (*code, word) = ((word & mask) as u16, word >> width);
-            }
-            continue;
+    let (width, mut codes) = (width(values), vec![0; count + RUN_MAX]);
+    // With a guess, each code has one bit, and only a miss has more.
+    let has_runs = (8 * packed.len()).saturating_sub(count) / width * CODES_FOR_A_MISS_MIN <= count;
+    // The compiler makes a loop of its own for each constant.
+    let bits = match (guess, width) {
+        (Guess::None, 1) => unpack_plain(packed, 1, &mut codes, count),
+        (Guess::None, 2) => unpack_plain(packed, 2, &mut codes, count),
+        (Guess::None, 3) => unpack_plain(packed, 3, &mut codes, count),
+        (Guess::None, 4) => unpack_plain(packed, 4, &mut codes, count),
+        (Guess::None, 5) => unpack_plain(packed, 5, &mut codes, count),
+        (Guess::None, _) => unpack_plain(packed, width, &mut codes, count),
+        (Guess::Same, _) if has_runs => unpack_runs(packed, (Guess::Same, width), &mut codes, count),
+        (Guess::New, _) if has_runs => unpack_runs(packed, (Guess::New, width), &mut codes, count),
+        _ => unpack_each(packed, (guess, width), &mut codes[..count]),
+    };
+    codes.truncate(count);
+    let highest = codes.iter().fold(0, |highest, code| highest.max(*code));
+    (bits.div_ceil(8) == packed.len() && usize::from(highest) < values).then_some(codes)
+}
+
+/// Reads codes without a guess, eight at a time, and gives their bits. `codes` has room for more than `count`.
+#[inline(always)]
+fn unpack_plain(packed: &[u8], width: usize, codes: &mut [u16], count: usize) -> usize {
+    let eights = codes[..count.next_multiple_of(8)].as_chunks_mut::<8>().0;
+    for (number, eight) in eights.iter_mut().enumerate() {
+        let at = number * width;
+        let words = [word_at(packed, at), word_at(packed, at + width / 2) >> (width % 2 * 4)];
+        for (place, code) in eight.iter_mut().enumerate() {
+            *code = (words[place / 4] >> (place % 4 * width) & ((1 << width) - 1)) as u16;
         }
+    }
+    count * width
+}
+
+/// Reads a run of hits and the miss behind it at a time, and gives the bits. `codes` has room for [`RUN_MAX`] more than `count`.
+#[inline(always)]
+fn unpack_runs(packed: &[u8], (guess, width): (Guess, usize), codes: &mut [u16], count: usize) -> usize {
+    let (step, mut bit, mut at, mut expected) = (u16::from(guess == Guess::New), 0, 0, 0_u16);
+    while at < count {
+        let word = word_at(packed, bit / 8) >> (bit % 8);
+        for (place, code) in codes[at..at + RUN_MAX].iter_mut().enumerate() {
+            *code = expected.wrapping_add(step * place as u16);
+        }
+        let hits_max = RUN_MAX.min(count - at);
+        let hits = (!word | 1 << hits_max).trailing_zeros() as usize;
+        (bit, at, expected) = (bit + hits, at + hits, expected.wrapping_add(step * hits as u16));
+        if hits < hits_max {
+            codes[at] = (word >> (hits + 1) & ((1 << width) - 1)) as u16;
+            (bit, expected) = (bit + 1 + width, guess.after(codes[at], expected));
+            at += 1;
+        }
+    }
+    bit
+}
+
+/// Reads codes with a guess one by one, and gives their bits.
+fn unpack_each(packed: &[u8], (guess, width): (Guess, usize), codes: &mut [u16]) -> usize {
+    let (mask, mut bit, mut expected) = ((1 << width) - 1, 0, 0);
+    // One load gives at least 56 bits, which hold several codes.
+    for codes in codes.chunks_mut(56 / (1 + width)) {
+        let mut word = word_at(packed, bit / 8) >> (bit % 8);
         for code in codes {
             let is_hit = word & 1 == 1;
             let bits = select_unpredictable(is_hit, 1, 1 + width);
@@ -79,6 +133,36 @@ pub fn unpack(packed: &[u8], guess: Guess, count: usize, values: usize) -> Optio
             (word, bit, expected) = (word >> bits, bit + bits, guess.after(*code, expected));
         }
     }
-    let highest = codes.iter().fold(0, |highest, code| highest.max(*code));
-    (bit.div_ceil(8) == packed.len() && usize::from(highest) < values).then_some(codes)
+    bit
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{collection::vec, prelude::*};
+
+    use super::*;
+
+    proptest! {
+        /// Damaged bytes too, so that the share of misses cannot decide what a table holds.
+        #[test]
+        fn runs_are_read_as_their_codes_are(
+            packed in vec(prop_oneof![3 => Just(0xff_u8), 1 => any::<u8>()], 0..80),
+            (is_new, width, count) in (any::<bool>(), 1..=16_usize, 1..500_usize),
+        ) {
+            let form = (if is_new { Guess::New } else { Guess::Same }, width);
+            let (mut by_runs, mut each) = (vec![0; count + RUN_MAX], vec![0; count]);
+            prop_assert_eq!(unpack_runs(&packed, form, &mut by_runs, count), unpack_each(&packed, form, &mut each));
+            prop_assert_eq!(&by_runs[..count], &each[..]);
+        }
+
+        #[test]
+        fn plain_codes_of_every_width_are_their_bits(packed in vec(any::<u8>(), 80), width in 1..=16_usize, count in 1..=40_usize) {
+            let mut codes = vec![0; count + RUN_MAX];
+            unpack_plain(&packed, width, &mut codes, count);
+            for (row, code) in codes[..count].iter().enumerate() {
+                let bits = (0..width).map(|bit| u16::from(packed[(row * width + bit) / 8] >> ((row * width + bit) % 8) & 1) << bit);
+                prop_assert_eq!(*code, bits.sum::<u16>());
+            }
+        }
+    }
 }
