@@ -405,28 +405,54 @@ impl Counter {
         self.totals.add(interval, series, events).map(drop)
     }
 
-    /// Counts consecutive events of one time in a wanted interval, each with its series and its unwrapped value. `seq` is the
-    /// position of the first. Only for a counter that [unwraps](Self::unwraps).
+    /// Counts an event with its unwrapped value in a wanted interval. `place` is its time and position. Only for a counter that
+    /// [unwraps](Self::unwraps).
     #[inline(always)]
+    pub(crate) fn add_value(
+        &mut self,
+        interval: usize,
+        series: usize,
+        value: f64,
+        place: (i64, u64),
+    ) -> Result<()> {
+        let Some((function, _)) = self.unwrap else { return Ok(()) };
+        let cell = self.totals.add(interval, series, 1)?;
+        self.totals.add_value(function, cell, value, place)
+    }
+
+    /// The same for consecutive events of one time, each with its series and its value. `first` is the place of the first.
     pub(crate) fn add_values(
         &mut self,
         interval: usize,
         events: &[(u32, f64)],
-        (time_ns, seq): (i64, u64),
+        first: (i64, u64),
     ) -> Result<()> {
         let Some((function, _)) = self.unwrap else { return Ok(()) };
-        for (at, &(series, value)) in events.iter().enumerate() {
-            let cell = self.totals.add(interval, series as usize, 1)?;
-            self.totals.add_value(function, cell, value, (time_ns, seq + at as u64))?;
+        // The compiler makes a loop of its own for each constant.
+        match function {
+            Function::Values(Reducer::Sum | Reducer::Avg) => {
+                self.totals.add_values(Function::Values(Reducer::Sum), interval, events, first)
+            }
+            Function::Quantile(share) => {
+                self.totals.add_values(Function::Quantile(share), interval, events, first)
+            }
+            _ => self.totals.add_values(function, interval, events, first),
         }
-        Ok(())
     }
 
     /// The series that have samples, sorted by their labels. A large result takes long: call this where blocking is allowed.
     ///
     /// # Errors
     /// As [`add`](Self::add), and for too many samples.
-    pub fn finish(self) -> Result<Vec<Series>> {
+    pub fn finish(mut self) -> Result<Vec<Series>> {
+        // A top list at one time needs few of its series, and sorting the others would be most of its work.
+        if let ([Operation::First { count, is_descending, grouping: Grouping::By(names) }], [_]) =
+            (&self.operations[..], &self.times[..])
+            && names.is_empty()
+            && matches!(&self.source, Source::Events(range) if range.function == Function::Count)
+        {
+            self.totals.keep_first(*count, *is_descending)?;
+        }
         let mut keys = self.totals.keys();
         keys.resize(keys.len().max(1), Vec::new());
         if let Source::Events(range) = &self.source

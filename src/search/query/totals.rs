@@ -32,6 +32,19 @@ struct Entry {
     cell: u32,
 }
 
+/// A series in the table of keys. With the hash at hand, the table grows without reading a key.
+#[derive(Clone, Copy, Debug)]
+struct Slot {
+    hash: u32,
+    series: u32,
+}
+
+/// The table reads both ends of a hash.
+#[inline(always)]
+const fn widened(hash: u32) -> u64 {
+    (hash as u64) << 32 | hash as u64
+}
+
 /// The unwrapped values of a cell.
 #[derive(Debug)]
 struct Values {
@@ -52,7 +65,7 @@ pub(super) struct Totals {
     keys: Vec<u8>,
     series: Vec<Entry>,
     /// The numbers of the series, by the hashes of their keys.
-    numbers: HashTable<u32>,
+    numbers: HashTable<Slot>,
     hasher: DefaultHashBuilder,
     /// The cells that a series has left for another, by interval and series.
     earlier: HashMap<(u32, u32), u32>,
@@ -62,11 +75,6 @@ pub(super) struct Totals {
     bytes: Vec<u64>,
     /// For each cell, if the query unwraps a field.
     values: Vec<Values>,
-}
-
-#[inline]
-fn key_of<'a>(keys: &'a [u8], series: &[Entry], number: usize) -> &'a [u8] {
-    &keys[number.checked_sub(1).map_or(0, |before| series[before].key_end)..series[number].key_end]
 }
 
 impl Totals {
@@ -91,33 +99,44 @@ impl Totals {
         (self.events.iter().sum(), self.bytes.iter().sum())
     }
 
+    #[inline]
     fn key(&self, series: usize) -> &[u8] {
-        key_of(&self.keys, &self.series, series)
+        let start = if series == 0 { 0 } else { self.series[series - 1].key_end };
+        &self.keys[start..self.series[series].key_end]
+    }
+
+    #[inline(always)]
+    fn hash(&self, key: &[u8]) -> u32 {
+        self.hasher.hash_one(key) as u32
     }
 
     #[inline]
-    fn find(&self, key: &[u8]) -> Option<usize> {
-        let found = self.numbers.find(self.hasher.hash_one(key), |number| self.key(*number as usize) == key);
-        found.map(|number| *number as usize)
+    fn find(&self, hash: u32, key: &[u8]) -> Option<usize> {
+        let is_it = |slot: &Slot| slot.hash == hash && self.key(slot.series as usize) == key;
+        self.numbers.find(widened(hash), is_it).map(|slot| slot.series as usize)
     }
 
     /// The series with these labels, which may be new.
     #[inline]
     pub fn series_of(&mut self, key: &[u8]) -> Result<usize> {
-        self.find(key).map_or_else(|| self.new_series(key), Ok)
+        self.series_with(self.hash(key), key)
     }
 
-    fn new_series(&mut self, key: &[u8]) -> Result<usize> {
+    #[inline]
+    fn series_with(&mut self, hash: u32, key: &[u8]) -> Result<usize> {
+        self.find(hash, key).map_or_else(|| self.new_series(hash, key), Ok)
+    }
+
+    fn new_series(&mut self, hash: u32, key: &[u8]) -> Result<usize> {
         let number = self.series.len();
         if number == self.series_max {
             return Err(samples::too_many_series());
         }
         self.budget.spend(SERIES_BYTES + key.len())?;
-        let Self { keys, series, numbers, hasher, .. } = self;
-        keys.extend_from_slice(key);
-        series.push(Entry { key_end: keys.len(), interval: NO_INTERVAL, cell: 0 });
-        let hash_of = |number: &u32| hasher.hash_one(key_of(keys, series, *number as usize));
-        numbers.insert_unique(hasher.hash_one(key), number as u32, hash_of);
+        self.keys.extend_from_slice(key);
+        self.series.push(Entry { key_end: self.keys.len(), interval: NO_INTERVAL, cell: 0 });
+        self.numbers
+            .insert_unique(widened(hash), Slot { hash, series: number as u32 }, |slot| widened(slot.hash));
         Ok(number)
     }
 
@@ -138,18 +157,24 @@ impl Totals {
         let each_key = || bounds.windows(2).map(|pair| &keys[pair[0]..pair[1]]);
         let (mut hashes, mut found) = ([0; BATCH_KEYS], [None; BATCH_KEYS]);
         for (hash, key) in hashes.iter_mut().zip(each_key()) {
-            *hash = self.hasher.hash_one(key);
+            *hash = self.hash(key);
         }
         for (found, hash) in found.iter_mut().zip(&hashes[..bounds.len() - 1]) {
-            *found = self.numbers.find(*hash, |_| true).map(|number| *number as usize);
+            *found =
+                self.numbers.find(widened(*hash), |slot| slot.hash == *hash).map(|slot| slot.series as usize);
         }
-        let known = found.map(|found| found.map(|series| self.key(series)));
-        let firsts = known.map(|known| known.and_then(<[u8]>::first).copied());
+        let (mut known, mut firsts) = ([&[][..]; BATCH_KEYS], [None; BATCH_KEYS]);
+        for (known, found) in known.iter_mut().zip(&found) {
+            *known = found.map(|series| self.key(series)).unwrap_or_default();
+        }
+        for (first, known) in firsts.iter_mut().zip(&known) {
+            *first = known.first().copied();
+        }
         for (at, key) in each_key().enumerate() {
-            found[at] = found[at].filter(|_| firsts[at] == key.first().copied() && known[at] == Some(key));
+            found[at] = found[at].filter(|_| firsts[at] == key.first().copied() && known[at] == key);
         }
-        for (found, key) in found.into_iter().zip(each_key()) {
-            let series = found.map_or_else(|| self.series_of(key), Ok)?;
+        for (at, key) in each_key().enumerate() {
+            let series = found[at].map_or_else(|| self.series_with(hashes[at], key), Ok)?;
             self.add(interval, series, 1)?;
         }
         Ok(())
@@ -201,6 +226,22 @@ impl Totals {
         Ok(())
     }
 
+    /// Adds consecutive events of one time, each with its series and its value. `seq` is the position of the first.
+    #[inline(always)]
+    pub fn add_values(
+        &mut self,
+        function: Function,
+        interval: usize,
+        events: &[(u32, f64)],
+        (time_ns, seq): (i64, u64),
+    ) -> Result<()> {
+        for (&(series, value), seq) in events.iter().zip(seq..) {
+            let cell = self.add(interval, series as usize, 1)?;
+            self.add_value(function, cell, value, (time_ns, seq))?;
+        }
+        Ok(())
+    }
+
     fn first_value(&mut self, function: Function, one: f64, place: (i64, u64)) -> Result<()> {
         let (cells, all) = match function {
             Function::Values(_) => (1, Vec::new()),
@@ -213,7 +254,9 @@ impl Totals {
 
     /// Adds other totals that have no values. False, with nothing added, where that would pass a limit.
     pub fn merge(&mut self, other: &Self) -> bool {
-        let known = Vec::from_iter((0..other.series.len()).map(|series| self.find(other.key(series))));
+        let known = Vec::from_iter(
+            (0..other.series.len()).map(|series| self.find(self.hash(other.key(series)), other.key(series))),
+        );
         let new_keys = || (0..known.len()).filter(|at| known[*at].is_none()).map(|at| other.key(at));
         let has_cell = |(interval, series): &&(u32, u32)| {
             known[*series as usize].is_some_and(|own| {
@@ -231,12 +274,33 @@ impl Totals {
     fn add_all(&mut self, other: &Self, known: &[Option<usize>]) -> Result<()> {
         let mut numbers = Vec::with_capacity(known.len());
         for (series, known) in known.iter().enumerate() {
-            numbers.push(known.map_or_else(|| self.new_series(other.key(series)), Ok)?);
+            numbers.push(known.map_or_else(|| self.series_of(other.key(series)), Ok)?);
         }
         for (at, (interval, series)) in other.places.iter().enumerate() {
             let cell = self.add(*interval as usize, numbers[*series as usize], other.events[at])?;
             self.add_bytes(cell, other.bytes[at]);
         }
+        Ok(())
+    }
+
+    /// May drop the series that are not among the `count` with the most or the fewest events, but none that ties with one of those.
+    /// Only for the counts of one interval.
+    pub fn keep_first(&mut self, count: usize, is_descending: bool) -> Result<()> {
+        let rank = |events: &u64| if is_descending { !events } else { *events };
+        let mut ranks = Vec::from_iter(self.events.iter().map(rank));
+        let Some(last) = count.checked_sub(1).filter(|last| *last < ranks.len()) else { return Ok(()) };
+        let rank_max = *ranks.select_nth_unstable(last).1;
+        if ranks.iter().filter(|rank| **rank <= rank_max).count() > ranks.len() / 2 {
+            return Ok(());
+        }
+        let all = std::mem::replace(self, Self::new(usize::MAX, usize::MAX));
+        for (&(interval, series), events) in all.places.iter().zip(&all.events) {
+            if rank(events) <= rank_max {
+                let series = self.series_of(all.key(series as usize))?;
+                self.add(interval as usize, series, *events)?;
+            }
+        }
+        self.budget = all.budget;
         Ok(())
     }
 
@@ -268,6 +332,25 @@ mod tests {
     use super::*;
 
     proptest! {
+        #[test]
+        fn the_first_series_and_their_ties_are_kept(
+            counts in vec(1..12_u64, 0..60),
+            count in 1..8_usize,
+            is_descending: bool,
+        ) {
+            let mut totals = Totals::new(usize::MAX, usize::MAX);
+            for (key, events) in counts.iter().enumerate() {
+                let series = totals.series_of(&[key as u8]).unwrap();
+                totals.add(0, series, *events).unwrap();
+            }
+            totals.keep_first(count, is_descending).unwrap();
+            for (key, own) in counts.iter().enumerate() {
+                let before = counts.iter().filter(|other| if is_descending { *other > own } else { *other < own });
+                let kept = totals.keys().iter().position(|kept| *kept == [key as u8]).map(|at| totals.events[at]);
+                prop_assert!(kept == Some(*own) || kept.is_none() && before.count() >= count);
+            }
+        }
+
         #[test]
         fn keys_that_are_added_together_count_as_one_by_one(
             batches in vec((0..3_usize, vec("[ab]{0,7}", 1..=BATCH_KEYS)), 1..12),

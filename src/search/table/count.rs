@@ -28,8 +28,11 @@ const AHEAD_ROWS: usize = 32;
 /// The fewest rows for which a loop of their own pays.
 const LOOP_ROWS_MIN: usize = 8;
 
-/// The most numbers that are read before they are added.
-const BATCH_ROWS: usize = 64;
+/// The most numbers that are added in one call.
+const BATCH_ROWS: usize = 128;
+
+/// Up to this many values, one pass over the codes for each is quicker than a lookup for each row.
+const FEW_VALUES: usize = u16::BITS as usize;
 
 /// The times at which some rows count.
 #[derive(Debug)]
@@ -243,6 +246,21 @@ impl<'a> Bound<'a> {
     /// Counts all of some rows, and gives their end.
     #[inline(never)]
     fn add_events(&mut self, counter: &mut Counter, interval: usize, rows: Range<usize>) -> Result<usize> {
+        if let [only] = self.digits[..]
+            && let Some(codes) = only.codes(rows.clone()).filter(|_| only.values() <= FEW_VALUES)
+        {
+            let (mut first, mut left, mut counted) = (0, codes.len(), 0_u16);
+            while left > 0 {
+                first += codes[first..].iter().take_while(|code| counted >> **code & 1 == 1).count();
+                let code = codes[first];
+                let events =
+                    codes[first..].iter().fold(0_u16, |sum, own| sum.wrapping_add((*own == code).into()));
+                let series = self.series(rows.start + first, counter)?;
+                counter.add_to_cell(interval, series, events.into())?;
+                (left, counted) = (left - usize::from(events), counted | 1 << code);
+            }
+            return Ok(rows.end);
+        }
         // Without digits, all rows have one series.
         let together = if self.digits.is_empty() { rows.len() } else { 1 };
         for row in rows.clone().step_by(together) {
@@ -261,18 +279,22 @@ impl<'a> Bound<'a> {
         hole: Hole<'_>,
         rows: Range<usize>,
     ) -> Result<usize> {
-        // Numbers are read in a loop of their own, so that their divisions overlap.
+        let numbers = hole.numbers(|text| counter.unwrap_value(text));
         let (mut row, mut read) = (rows.start, [(0, 0.0); BATCH_ROWS]);
         while row < rows.end {
-            let mut count = 0;
-            for (slot, row) in read.iter_mut().zip(row..rows.end) {
-                let Some(number) = hole.short_number(row) else { break };
-                let Some(series) = self.series.get(self.place(row)) else { break };
-                (*slot, count) = ((series, number.to_f64()), count + 1);
+            let number = numbers[hole.code(row)];
+            if number.is_nan() {
+                return Ok(row);
             }
-            if count == 0 {
-                let Some(Unwrapped::Number(value)) = self.amount.of(row, counter) else { return Ok(row) };
-                (read[0], count) = ((self.series(row, counter)? as u32, value), 1);
+            // Only the first row of a batch may have a new series, so that limits are met in the order of the rows.
+            read[0] = (self.series(row, counter)? as u32, number);
+            let mut count = 1;
+            for (slot, row) in read[1..].iter_mut().zip(row + 1..rows.end) {
+                let number = numbers[hole.code(row)];
+                let Some(series) = self.series.get(self.place(row)).filter(|_| !number.is_nan()) else {
+                    break;
+                };
+                (*slot, count) = ((series, number), count + 1);
             }
             counter.add_values(interval, &read[..count], (time_ns, seq.wrapping_add(row as u64)))?;
             row += count;
@@ -303,8 +325,8 @@ impl<'a> Bound<'a> {
             };
             match amount {
                 Unwrapped::Number(value) => {
-                    let series = self.series(row, call.counter)? as u32;
-                    call.counter.add_values(interval, &[(series, value)], (time_ns, seq))?;
+                    let series = self.series(row, call.counter)?;
+                    call.counter.add_value(interval, series, value, (time_ns, seq))?;
                 }
                 Unwrapped::Unreadable if !call.counter.has_unreadable_before(seq) => return Ok(row),
                 Unwrapped::Unreadable | Unwrapped::Blank => {}

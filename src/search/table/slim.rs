@@ -2,7 +2,7 @@
 //! what it says of the whole one. Rows with the same slim event form a group. For a count, plain values can be *holes*, in which
 //! the rows of a group may differ.
 
-use std::{borrow::Cow, ops::Range};
+use std::{borrow::Cow, cell::OnceCell, ops::Range};
 
 use hashbrown::HashMap;
 
@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     bits::word_at,
-    query::{HOLE, Part, Seen, ShortNumber, Sight, are_plain_numbers, is_plain, may_have_holes},
+    query::{HOLE, Part, Seen, ShortNumber, Sight, Unwrapped, are_plain_numbers, is_plain, may_have_holes},
 };
 
 /// What a push has in place of a member that is not seen, so that it stays a push.
@@ -41,6 +41,8 @@ struct Cells<'a> {
     codes: Vec<u16>,
     /// For each value, whether it is a hole. Empty if none is.
     is_hole: Vec<bool>,
+    /// See [`Hole::numbers`].
+    numbers: OnceCell<Vec<f64>>,
 }
 
 /// The column behind a hole.
@@ -49,6 +51,7 @@ pub(super) struct Hole<'a> {
     text: &'a [u8],
     places: &'a [Range<usize>],
     codes: &'a [u16],
+    numbers: &'a OnceCell<Vec<f64>>,
 }
 
 impl<'a> Hole<'a> {
@@ -62,17 +65,31 @@ impl<'a> Hole<'a> {
         self.codes.get(row).map_or(0, |code| usize::from(*code))
     }
 
+    /// The codes of some rows; none if there is one value.
+    #[inline(always)]
+    pub fn codes(&self, rows: Range<usize>) -> Option<&'a [u16]> {
+        self.codes.get(rows)
+    }
+
     /// A plain value as a field has it.
     #[inline(always)]
     pub fn text(&self, code: usize) -> &'a [u8] {
         unquoted(&self.text[self.places[code].clone()])
     }
 
-    /// The value of a row, if that is a short number without quotes.
-    #[inline(always)]
-    pub fn short_number(&self, row: usize) -> Option<ShortNumber> {
-        let place = &self.places[self.code(row)];
-        ShortNumber::of(word_at(self.text, place.start), place.end - place.start)
+    /// For each code its plain number, or NaN. The first call reads them all, by `unwrap` unless they are short.
+    pub fn numbers(&self, unwrap: impl Fn(&[u8]) -> Unwrapped) -> &'a [f64] {
+        let read = |place: &Range<usize>| match ShortNumber::of(
+            word_at(self.text, place.start),
+            place.end - place.start,
+        ) {
+            Some(short) => short.to_f64(),
+            None => match unwrap(unquoted(&self.text[place.clone()])) {
+                Unwrapped::Number(number) => number,
+                Unwrapped::Blank | Unwrapped::Unreadable => f64::NAN,
+            },
+        };
+        self.numbers.get_or_init(|| self.places.iter().map(read).collect())
     }
 }
 
@@ -207,10 +224,14 @@ impl Table<'_> {
         let mut sights = vec![(Sight::Part, None::<String>); self.columns.len()];
         for (number, column) in self.columns.iter().enumerate().skip(FIRST_MEMBER) {
             let (of_parent, parent_name) = &sights[usize::from(column.parent)];
+            if *of_parent != Sight::Part || column.kind == Kind::Close {
+                keeps[number] = if *of_parent == Sight::Nothing { Keep::Nothing } else { Keep::All };
+                sights[number].0 = *of_parent;
+                continue;
+            }
             let is_envelope = column.parent == PUSHED;
             let key = json::key_in(column.prefix, self.kind_around(column), column.is_in_string);
             let sight = match key {
-                _ if *of_parent != Sight::Part || column.kind == Kind::Close => *of_parent,
                 None => Sight::All,
                 // Labels can hide or rename any field.
                 Some("labels") if is_envelope => Sight::All,
@@ -243,7 +264,7 @@ impl<'a> Slim<'a> {
             let code = |shape: &u16| has[usize::from(*shape)].then(|| own.next()).flatten().unwrap_or(0);
             codes = self.shape_of.iter().map(code).collect();
         }
-        Some(Cells { text: text.into(), places, codes, is_hole: Vec::new() })
+        Some(Cells { text: text.into(), places, codes, is_hole: Vec::new(), numbers: OnceCell::new() })
     }
 
     fn split_groups(&mut self, cells: &Cells<'_>) {
@@ -306,8 +327,8 @@ impl<'a> Slim<'a> {
                     prefix.trim_ascii_start().get(usize::from(kind != Kind::Close)..).unwrap_or_default();
             }
             out.extend_from_slice(prefix);
-            if let Some(Cells { text, places, codes, is_hole }) = self.cells[number].as_deref() {
-                let hole = Hole { text, places, codes };
+            if let Some(Cells { text, places, codes, is_hole, numbers }) = self.cells[number].as_deref() {
+                let hole = Hole { text, places, codes, numbers };
                 let code = hole.code(row);
                 if is_hole.get(code) == Some(&true) && leaves(hole) {
                     let quote: &[u8] = if column.is_in_string { b"\\\"" } else { b"\"" };

@@ -43,8 +43,13 @@ fn rows(runs: &[EventRun]) -> u64 {
 fn passing(runs: &[EventRun], passes: &[bool]) -> Vec<EventRun> {
     let mut parts = Vec::new();
     for run in runs {
-        let mut first = run.first;
-        for part in passes[run.slots.start as usize..run.slots.end as usize].chunk_by(|a, b| a == b) {
+        let (mut first, passes) = (run.first, &passes[run.slots.start as usize..run.slots.end as usize]);
+        // Without an early end, the compiler tests many rows at once.
+        if passes.iter().map(|passes| u8::from(*passes)).min() == Some(1) {
+            parts.push(run.clone());
+            continue;
+        }
+        for part in passes.chunk_by(|a, b| a == b) {
             let end = first.plus(part.len() as u64);
             parts.extend(part[0].then(|| run.within(&(first..end))));
             first = end;
