@@ -64,7 +64,7 @@ async fn leaders_are_killed_and_every_node_has_what_was_acknowledged() {
     }
 }
 
-/// Such a check once said "reached".
+/// Such a check once said "reached". The check begins while the others still call the member healthy.
 #[tokio::test]
 async fn a_check_names_a_dead_member_and_blames_nothing_else() {
     let mut trio = Trio::start(&[]);
@@ -72,10 +72,6 @@ async fn a_check_names_a_dead_member_and_blames_nothing_else() {
     let (url, dead) = (trio.nodes[leader].url(), &mut trio.nodes[(leader + 1) % 3]);
     let name = format!("member {} ({}) was absent", dead.id(), dead.url());
     dead.kill();
-    wait_until("the leader misses it", || {
-        let status = trio.nodes[leader].status().unwrap_or_default();
-        status["members"].as_array().into_iter().flatten().any(|member| member["healthy"] == false)
-    });
     let output =
         loadgen(&["check", "--url", &url, "--events-per-sec", "50", "--duration", "1s", "--json"]).await;
     let found = document(&output);
