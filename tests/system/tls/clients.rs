@@ -54,9 +54,11 @@ fn a_need_is_checked_with_tls_and_a_key() {
             site.path("api-keys")
         ),
     );
-    let need = "--events-per-sec 100 --p99-max 60s --duration 1s --yes --cacert certs/ca.pem";
+    let need = "--events-per-sec 100 --batch 25 --p99-max 60s --duration 1s --yes --cacert certs/ca.pem";
     let check = format!("scribe-loadgen check {need} --url {}", https(&node, ""));
     site.says(&format!("{check} --api-key-file load.key"), 0, "(leader)");
+    // Four requests once opened a connection for each that could be sent in 60 s, and the handshakes timed out on a busy machine.
+    site.says(&format!("{check} --api-key-file load.key --json"), 0, r#""connections":4,"#);
     site.says(&check, 1, "--api-key-file");
 }
 

@@ -241,7 +241,8 @@ fn offer(
     (plan.pace, plan.limit) = (Some(Pace { rate, arrivals: Arrivals::Constant }), Limit::Time(need.duration));
     plan.allow_latency(need.p99_max);
     if args.connections.is_none() {
-        plan::add_connections(plan, rate, need.p99_max.max(LATENCY_MIN));
+        // More connections than the run has requests would carry nothing.
+        plan::add_connections(plan, rate, need.p99_max.max(LATENCY_MIN).min(need.duration));
     }
     task.about
         .extend([("rate".to_owned(), rate.into()), ("connections".to_owned(), plan.connections.into())]);
