@@ -32,6 +32,11 @@ const LOOK_EVERY: Duration = Duration::from_millis(10);
 /// Of a log, what is shown when something went wrong.
 const LOG_LINES: usize = 5;
 
+/// A member's port is free between its choice and the member's start, and is sometimes given to another socket then, such as
+/// another member's HTTP listener. The group then starts again on other ports.
+const PORT_TRIES: usize = 4;
+const PORT_IS_TAKEN: &str = "Address already in use";
+
 /// All nodes that run.
 #[derive(Clone)]
 pub struct Nodes {
@@ -150,12 +155,16 @@ impl Nodes {
     /// # Errors
     /// When it does not start or does not become ready; the message ends with what it said.
     pub fn start(&self) -> Result<Node, String> {
-        self.launch(&[], None, None).and_then(|launched| self.ready(launched))
+        self.start_alone(None)
     }
 
     /// As [`Nodes::start`], with this text as the node's configuration file.
     pub fn start_with(&self, config: &str) -> Result<Node, String> {
-        self.launch(&[], Some(config), None).and_then(|launched| self.ready(launched))
+        self.start_alone(Some(config))
+    }
+
+    fn start_alone(&self, config: Option<&str>) -> Result<Node, String> {
+        Ok(self.ready(vec![self.launch(&[], config, None)?])?.remove(0))
     }
 
     /// Starts nodes that form one ledger, and waits until all are ready.
@@ -174,8 +183,24 @@ impl Nodes {
         round_trip: Duration,
     ) -> Result<Vec<Node>, String> {
         if count <= 1 {
-            return Ok(vec![config.map_or_else(|| self.start(), |config| self.start_with(config))?]);
+            return Ok(vec![self.start_alone(config)?]);
         }
+        let start = || self.ready(self.launch_group(count, config, round_trip)?);
+        for _ in 1..PORT_TRIES {
+            match start() {
+                Err(why) if why.contains(PORT_IS_TAKEN) => {}
+                outcome => return outcome,
+            }
+        }
+        start()
+    }
+
+    fn launch_group(
+        &self,
+        count: u16,
+        config: Option<&str>,
+        round_trip: Duration,
+    ) -> Result<Vec<Launched>, String> {
         let failed = |error| format!("failed to allocate ports for the nodes: {error}");
         // All ports are held until all are known, so that they differ.
         let mut places = Vec::new();
@@ -195,16 +220,14 @@ impl Nodes {
                 ["--node-id", &id.to_string(), "--raft-addr", &address.to_string(), "--peers", &peers];
             self.launch(&flags.map(str::to_owned), config, relay)
         };
-        // None of them is ready before the others are there.
-        let launched = places.into_iter().zip(1..).map(launch).collect::<Result<Vec<_>, _>>()?;
-        let pids: Vec<u32> = launched.iter().map(|launched| launched.pid).collect();
-        let group: Result<Vec<Node>, String> =
-            launched.into_iter().map(|launched| self.ready(launched)).collect();
-        group.inspect_err(|_| pids.into_iter().for_each(|pid| self.kill(pid)))
+        places.into_iter().zip(1..).map(launch).collect()
     }
 
-    fn ready(&self, Launched { pid, dir, command }: Launched) -> Result<Node, String> {
-        Ok(Node { url: self.wait_until_ready(pid, &dir.join("log"))?, pid, dir, command })
+    fn ready(&self, group: Vec<Launched>) -> Result<Vec<Node>, String> {
+        let logs = Vec::from_iter(group.iter().map(|node| (node.pid, node.dir.join("log"))));
+        let urls = self.wait_until_ready(&logs)?;
+        let node = |(Launched { pid, dir, command }, url)| Node { url, pid, dir, command };
+        Ok(group.into_iter().zip(urls).map(node).collect())
     }
 
     fn launch(
@@ -289,28 +312,39 @@ impl Nodes {
             running.janitor.watch(Some(node.pid));
             began
         };
-        node.url = self.wait_until_ready(node.pid, &log)?;
+        node.url = self.wait_until_ready(&[(node.pid, log)])?.remove(0);
         Ok(began.elapsed())
     }
 
-    fn wait_until_ready(&self, pid: u32, log: &Path) -> Result<String, String> {
+    /// The URLs of the nodes with these process ids and logs. No member is ready without the others, so all are watched at once,
+    /// and all are removed if one fails.
+    fn wait_until_ready(&self, group: &[(u32, PathBuf)]) -> Result<Vec<String>, String> {
         let deadline = Instant::now() + self.ready_max;
-        loop {
-            let said = fs::read_to_string(log).unwrap_or_default();
-            if let Some(address) = said.lines().find_map(ready_address) {
-                return Ok(format!("http://{address}"));
+        let (at, why, said) = loop {
+            // The logs are read second, so that they have the last words of a node that has ended.
+            let ended = group.iter().enumerate().find_map(|(at, (pid, _))| Some((at, self.ended(*pid)?)));
+            let mut said =
+                Vec::from_iter(group.iter().map(|(_, log)| fs::read_to_string(log).unwrap_or_default()));
+            let addresses = Vec::from_iter(said.iter().map(|said| said.lines().find_map(ready_address)));
+            let Some(unready) = addresses.iter().position(Option::is_none) else {
+                return Ok(addresses
+                    .into_iter()
+                    .flatten()
+                    .map(|address| format!("http://{address}"))
+                    .collect());
+            };
+            if let Some((at, status)) = ended {
+                break (at, format!("exited before it was ready ({status})"), said.remove(at));
             }
-            let ended = self.ended(pid);
-            if ended.is_some() || Instant::now() >= deadline {
-                let why = ended.map_or_else(
-                    || format!("the node was not ready within {} s", self.ready_max.as_secs()),
-                    |status| format!("the node exited before it was ready ({status})"),
-                );
-                self.stop_one(pid);
-                return Err(format!("{why}{}", last_lines(&said)));
+            if Instant::now() >= deadline {
+                let why = format!("was not ready within {} s", self.ready_max.as_secs());
+                break (unready, why, said.remove(unready));
             }
             thread::sleep(LOOK_EVERY);
-        }
+        };
+        group.iter().for_each(|(pid, _)| self.kill(*pid));
+        let who = if group.len() > 1 { format!("member {}", at + 1) } else { "the node".to_owned() };
+        Err(format!("{who} {why}{}", last_lines(&said)))
     }
 
     /// How a node has ended, if it has by itself.
@@ -500,6 +534,33 @@ mod tests {
         let error = Nodes::new(&path, None).unwrap().start().unwrap_err();
         assert!(error.contains("before it was ready") && error.contains("no room at the inn"), "{error}");
         assert!(Nodes::new(Path::new("/no/such/node"), None).err().unwrap().contains("--node-binary"));
+    }
+
+    /// The first member was once waited for a whole minute, and only its log was shown.
+    #[test]
+    fn a_group_fails_with_the_log_of_the_member_that_has_exited() {
+        let (_dir, path) =
+            program(r#"case "$*" in *"--node-id 3"*) echo 'disk on fire'; exit 1;; esac; exec sleep 600"#);
+        let nodes = Nodes::new(&path, None).unwrap();
+        let error = nodes.start_group(3).unwrap_err();
+        assert!(error.starts_with("member 3 exited") && error.contains("disk on fire"), "{error}");
+        assert!(lock(&nodes.running).is_empty());
+    }
+
+    #[test]
+    fn a_group_starts_again_when_a_port_was_taken() {
+        let taken = "echo 'error binding the Raft listener: Address already in use (os error 98)'; exit 1";
+        let start = |condition: &str| {
+            let second = format!(r#"case "$*" in *"--node-id 2"*) if {condition}; then {taken}; fi;; esac"#);
+            let (_dir, path) = program(&format!("{second}; {READY}; exec sleep 600"));
+            let nodes = Nodes::new(&path, None).unwrap();
+            let started = nodes.start_group(3).map(|group| group.len());
+            let running = lock(&nodes.running).len();
+            (started, running)
+        };
+        assert_eq!(start(r#"mkdir "$0.once""#), (Ok(3), 3));
+        let (always, left) = start("true");
+        assert!(always.unwrap_err().contains(PORT_IS_TAKEN) && left == 0);
     }
 
     #[test]
