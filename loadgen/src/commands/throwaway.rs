@@ -23,6 +23,8 @@ use crate::{
 pub struct Throwaway {
     nodes: Nodes,
     group: Vec<Node>,
+    /// In the order of the members' ids, which count from 1.
+    urls: Vec<String>,
 }
 
 impl Throwaway {
@@ -32,7 +34,8 @@ impl Throwaway {
         note(&format!("starting {} in {}", counted(members, "member"), scratch::dir().display()));
         let group =
             nodes.start_cluster(members, None, spawn.rtt.unwrap_or_default()).map_err(Failure::Failed)?;
-        let mut cluster = Self { nodes, group };
+        let urls = group.iter().map(|node| node.url.clone()).collect();
+        let mut cluster = Self { nodes, group, urls };
         let leader = faults::leader(&cluster.group).map_err(Failure::Failed)?.pid;
         // The lasting rate and the storage are those of the first server.
         cluster.group.sort_by_key(|node| node.pid != leader);
@@ -62,6 +65,9 @@ impl Throwaway {
             (ran, injector.join().unwrap_or_else(|panic| resume_unwind(panic)))
         });
         let (mut measured, failure) = ran?;
+        for server in &mut measured.servers {
+            server.node_id = self.urls.iter().position(|url| *url == server.url).map(|at| at as u64 + 1);
+        }
         let why = match injected {
             Ok(drill) => {
                 let (outage, drain) =

@@ -178,6 +178,8 @@ pub struct Tick {
 #[derive(Clone, Debug, Default)]
 pub struct ServerCost {
     pub url: String,
+    /// Known in a drill, which speaks of members.
+    pub node_id: Option<u64>,
     pub pid: Option<u32>,
     /// It ended during the run, whether or not another one took its place: what it cost is not known.
     pub ended: bool,
@@ -475,7 +477,17 @@ impl Measured {
     }
 }
 
+/// A server's URL, behind its id if that is known.
+pub fn server_name(node_id: Option<u64>, url: &str) -> String {
+    node_id.map_or_else(|| url.to_owned(), |id| format!("member {id} ({url})"))
+}
+
 impl ServerCost {
+    #[must_use]
+    pub fn name(&self) -> String {
+        server_name(self.node_id, &self.url)
+    }
+
     /// Bytes sent to disk for each record applied.
     #[must_use]
     pub fn disk_bytes_per_record(&self) -> Option<f64> {

@@ -159,6 +159,7 @@ impl Watched {
                 .zip(after.scrape)
                 .map_or_else(Vec::new, |(before, after)| stages(&before, &after)),
             url,
+            node_id: None,
             storage: None,
         }
     }

@@ -37,6 +37,9 @@ pub use self::{
     table::table,
 };
 
+/// What is said of a server that has ended.
+const ENDED: &str = "exited during the run; resource usage is unknown";
+
 /// The percentiles that every form shows, by the names that they have in JSON and in tables.
 const SHOWN: [(f64, &str, &str); 4] =
     [(0.5, "p50", "p50"), (0.9, "p90", "p90"), (0.99, "p99", "p99"), (0.999, "p99_9", "p99.9")];
@@ -223,6 +226,7 @@ pub mod tests {
             client_cpu_cores: Some(0.25),
             timeline: vec![tick(0, 3_000), tick(1, 3_000)],
             servers: vec![ServerCost {
+                node_id: None,
                 ended: false,
                 storage: None,
                 url: "http://127.0.0.1:8001".to_owned(),

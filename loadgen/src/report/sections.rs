@@ -29,7 +29,7 @@ pub fn run(out: &mut String, measured: &Measured, machine: &Machine) {
     for server in &measured.servers {
         if let Some(mut chart) = stages::chart(&server.stages) {
             if measured.servers.len() > 1 {
-                chart.title = format!("{} of {}", chart.title, server.url);
+                chart.title = format!("{} of {}", chart.title, server.name());
             }
             figure(out, &chart);
         }
@@ -44,7 +44,7 @@ pub fn run(out: &mut String, measured: &Measured, machine: &Machine) {
         server_section(out, server, machine);
     }
     let members =
-        Vec::from_iter(measured.members.iter().map(|of| (format!("node {}", of.node_id), of.text())));
+        Vec::from_iter(measured.members.iter().map(|of| (format!("member {}", of.node_id), of.text())));
     if !members.is_empty() {
         out.push_str("<section>\n");
         facts(out, "Settings that differ from the defaults", &members);
@@ -55,9 +55,43 @@ pub fn run(out: &mut String, measured: &Measured, machine: &Machine) {
 /// What was to be done.
 pub fn plan(out: &mut String, measured: &Measured) {
     let set = measured.plan.iter().filter(|(_, value)| !value.is_null());
-    let rows: Vec<(String, String)> =
-        set.map(|(name, value)| (name.replace('_', " "), shown(value))).collect();
-    facts(out, "Plan", &rows);
+    facts(out, "Plan", &Vec::from_iter(set.map(|(key, value)| in_words(key, value))));
+}
+
+/// An entry of a plan, whose key is made for JSON, as a name and a value with its unit.
+fn in_words(key: &str, value: &Json) -> (String, String) {
+    let name = match key {
+        "url" => return ("servers".to_owned(), shown(value).replace(',', ", ")),
+        "spawn" => "members",
+        "rtt_us" => "round trip between members",
+        "http" => "HTTP version",
+        "rate" => "requests/s",
+        "query_rate" => "searches/s",
+        "batch" => "records a request",
+        "count" => "records",
+        "warmup_secs" => "warm-up",
+        "sent_late_us" => "generator's own delay",
+        "events_per_sec" => "events/s",
+        "page_latency_us" => "a page",
+        _ => key.trim_end_matches("_secs"),
+    };
+    (name.replace('_', " "), with_unit(key, value))
+}
+
+fn with_unit(key: &str, value: &Json) -> String {
+    match (value, value.as_f64()) {
+        (Json::Object(parts), _) => {
+            let part = |(name, value): (&String, &Json)| match in_words(name, value) {
+                (name, _) if key.ends_with("_us") => format!("{name} {}", with_unit(key, value)),
+                (name, text) => format!("{name} {text}"),
+            };
+            Vec::from_iter(parts.iter().map(part)).join(", ")
+        }
+        (Json::Bool(is), _) => if *is { "yes" } else { "no" }.to_owned(),
+        (_, Some(us)) if key.ends_with("_us") => units::seconds(us / 1e6),
+        (_, Some(secs)) if key.ends_with("_secs") => units::seconds(secs),
+        _ => shown(value),
+    }
 }
 
 /// A word of a plan.
@@ -233,6 +267,7 @@ fn server_section(out: &mut String, server: &ServerCost, machine: &Machine) {
     known("version", server.version.clone());
     known("profile", server.profile.clone());
     known("process", server.pid.map(|pid| pid.to_string()));
+    known("state", server.ended.then(|| super::ENDED.to_owned()));
     known("CPU", server.cpu_cores.map(|cores| format!("{cores:.2} of {}", counted(machine.cores, "core"))));
     known("memory at the end", server.rss_bytes.map(units::bytes));
     known("peak memory during the run", server.run_peak_rss_bytes.map(units::bytes));
@@ -254,7 +289,7 @@ fn server_section(out: &mut String, server: &ServerCost, machine: &Machine) {
     known("records per fsync", server.records_per_sync().map(units::rate));
     known("data on", server.file_system.clone());
     out.push_str("<section class=\"pair\">\n");
-    facts(out, &format!("Server {}", server.url), &rows);
+    facts(out, &format!("Server: {}", server.name()), &rows);
     stage_table(out, &server.stages);
     out.push_str("</section>\n");
 }
@@ -301,6 +336,23 @@ pub fn facts(out: &mut String, title: &str, rows: &[(String, String)]) {
 mod tests {
     use super::*;
     use crate::{measure::measured::NOT_CONNECTED, report::tests::measured};
+
+    #[test]
+    fn a_plan_is_shown_in_words_with_units() {
+        let said = |key, value| <[String; 2]>::from(in_words(key, &value)).join(": ");
+        assert_eq!(said("rtt_us", 5_000.into()), "round trip between members: 5.00 ms");
+        assert_eq!(said("duration_secs", 10.into()), "duration: 10.0 s");
+        let speed = serde_json::json!({"events_per_sec": 7, "page_latency_us": {"p50": 167_295}});
+        assert_eq!(said("read_back", speed), "read back: events/s 7, a page p50 167 ms");
+    }
+
+    #[test]
+    fn a_killed_server_is_named_as_the_drill_names_it() {
+        let (url, mut page) = ("http://db2".to_owned(), String::new());
+        let server = ServerCost { url, node_id: Some(2), ended: true, ..ServerCost::default() };
+        server_section(&mut page, &server, &Machine::default());
+        assert!(page.contains("member 2 (http://db2)") && page.contains("exited during the run"), "{page}");
+    }
 
     /// A flawless rolling restart once showed "458 failed requests" in red.
     #[test]

@@ -166,14 +166,14 @@ fn share(cores: f64, machine: &Machine) -> String {
 
 fn cost(out: &mut Lines, server: &ServerCost, machine: &Machine) {
     let about = [
-        Some(server.url.clone()),
+        Some(server.name()),
         server.version.as_ref().map(|version| format!("version {version}")),
         server.profile.as_ref().map(|profile| format!("profile {profile}")),
         server.pid.map(|pid| format!("pid {pid}")),
     ];
     out.row("server", &about.into_iter().flatten().collect::<Vec<_>>().join("   "));
     if server.ended {
-        out.row("", "exited during the run; resource usage is unknown");
+        out.row("", super::ENDED);
     }
     if let Some(cores) = server.cpu_cores {
         out.row("  CPU", &share(cores, machine));

@@ -16,6 +16,7 @@ use super::backlog::Backlogs;
 use crate::{
     engine::http::Target,
     measure::{
+        measured::server_name,
         scrape::Scrape,
         server::{all_at_once, ask, status},
     },
@@ -249,8 +250,8 @@ impl Members {
     fn silent_voters(&self, readings: &[Option<Reading>]) -> Vec<(u64, String)> {
         let silent =
             self.all.iter().zip(readings).filter(|(member, own)| own.is_none() && !member.is_learner);
-        let named = silent
-            .filter_map(|(Member { id, url, .. }, _)| id.map(|id| (id, format!("member {id} ({url})"))));
+        let named =
+            silent.filter_map(|(Member { id, url, .. }, _)| id.map(|id| (id, server_name(Some(id), url))));
         named.chain(self.without_address.iter().map(|id| (*id, format!("member {id}")))).collect()
     }
 
@@ -374,7 +375,7 @@ impl NodeLoad {
 
     /// The member's id and address.
     pub fn name(&self) -> String {
-        self.node_id.map_or_else(|| self.url.clone(), |id| format!("member {id} ({})", self.url))
+        server_name(self.node_id, &self.url)
     }
 
     /// Whether its log has a backlog.
