@@ -108,7 +108,9 @@ async fn profiles_are_compared_with_a_baseline_on_a_cluster() {
     let tmp = tempfile::tempdir().unwrap();
     let words = "profiles --only low-latency --baseline small-machine --spawn 3 --rtt 20ms --connections 2 --batch 5 \
                  --rounds 3 --trial 200ms";
-    let report = json(&end_of(generator(words, tmp.path()).spawn().unwrap()).await);
+    let ended = end_of(generator(words, tmp.path()).spawn().unwrap()).await;
+    let report = json(&ended);
+    assert!(stderr(&ended).contains("trial 6 of 6: "), "{}", stderr(&ended));
     assert_eq!((&report["baseline"], &report["members"]), (&"small-machine".into(), &3.into()));
     for side in ["rounds", "baseline_rounds"] {
         let p50_ms = report["profiles"]["low-latency"][side][0][0].as_f64();

@@ -182,6 +182,8 @@ struct OnNodes<'a> {
     time: Duration,
     longest: Duration,
     trials: u32,
+    /// How many trials there will be in all, if that is known.
+    planned: Option<usize>,
 }
 
 impl Bench for OnNodes<'_> {
@@ -191,6 +193,10 @@ impl Bench for OnNodes<'_> {
         self.longest = self.longest.max(began.elapsed());
         self.trials += 1;
         let name = if settings.is_empty() { self.profile.to_owned() } else { name(settings) };
+        let name = match self.planned {
+            Some(planned) => format!("trial {} of {planned}: {name}", self.trials),
+            None => name,
+        };
         note(&match &figures {
             Ok(figures) => {
                 format!(
@@ -239,8 +245,16 @@ pub fn tune(args: &TuneArgs) -> Result<ExitCode, Failure> {
         return failover::tune(args, &trial.lasting(time), &nodes);
     }
     let (profile, time) = (args.profile.as_str(), args.time);
-    let mut bench =
-        OnNodes { nodes: &nodes, trial: &trial, profile, began, time, longest: Duration::ZERO, trials: 0 };
+    let mut bench = OnNodes {
+        nodes: &nodes,
+        trial: &trial,
+        profile,
+        began,
+        time,
+        longest: Duration::ZERO,
+        trials: 0,
+        planned: None,
+    };
     let found = search::search(goal, settings, args.rounds.into(), &mut bench)
         .map_err(|why| Failure::Failed(format!("the baseline {profile} failed: {why}")))?;
 

@@ -154,11 +154,22 @@ pub fn compare(args: &ProfilesArgs) -> Result<ExitCode, Failure> {
         .then(|| watch_lags(&nodes, baseline_name))
         .transpose()
         .map_err(Failure::Failed)?;
+    let has_far_trials = args.is_chosen(MULTI_REGION) && args.rtt.is_none();
+    let (mut trials, planned) =
+        (0, 2 * (workloads.len() * usize::from(args.rounds) + usize::from(has_far_trials)));
     for workload @ (name, goal, ..) in workloads {
         let trial = args.prepare(workload, cluster)?;
         let (began, time, longest) = (Instant::now(), Duration::MAX, Duration::ZERO);
-        let mut bench =
-            OnNodes { nodes: &nodes, trial: &trial, profile: baseline_name, began, time, longest, trials: 0 };
+        let mut bench = OnNodes {
+            nodes: &nodes,
+            trial: &trial,
+            profile: baseline_name,
+            began,
+            time,
+            longest,
+            trials,
+            planned: Some(planned),
+        };
         let mut candidate = Candidate::new(vec![Setting::new("profile", name)]);
         for number in 0..args.rounds.into() {
             search::round(vec![&mut candidate], number, |_| true, &mut bench).map_err(Failure::Failed)?;
@@ -166,6 +177,7 @@ pub fn compare(args: &ProfilesArgs) -> Result<ExitCode, Failure> {
                 return Err(Failure::Failed(format!("{name}: {why}")));
             }
         }
+        trials = bench.trials;
         let with_goal = (profile::is_file(name) || name == profile::BALANCED)
             .then(|| format!("{}, {}", short(name), format!("{goal:?}").to_lowercase()));
         rows.extend(rows_of(with_goal.as_deref().unwrap_or(name), goal, &candidate));
@@ -179,10 +191,14 @@ pub fn compare(args: &ProfilesArgs) -> Result<ExitCode, Failure> {
             }
         }
     }
-    if args.is_chosen(MULTI_REGION) && args.rtt.is_none() {
+    if has_far_trials {
         let trial = args.prepare(FAR_WORKLOAD, Cluster { members: 3, round_trip: FAR })?;
         let [own, baseline] = [MULTI_REGION, baseline_name].map(|name| {
-            note(&format!("starting three members with {name}, {} ms apart", FAR.as_millis()));
+            trials += 1;
+            note(&format!(
+                "trial {trials} of {planned}: starting three members with {name}, {} ms apart",
+                FAR.as_millis()
+            ));
             trial.run(&nodes.ready_within(FAR_START_TIME), &config(name, &[])).map(|figures| figures[0])
         });
         let own = own.map_err(|why| Failure::Failed(format!("{MULTI_REGION}: {why}")))?;
