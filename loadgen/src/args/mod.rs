@@ -326,11 +326,27 @@ impl Consistency {
 }
 
 #[derive(Debug, Args)]
-pub struct PutArgs {
+pub struct Writing {
     #[command(flatten)]
     pub values: Values,
     #[command(flatten)]
     pub truthful: Truthful,
+}
+
+#[derive(Debug, Args)]
+pub struct Reading {
+    #[command(flatten)]
+    pub values: Values,
+    #[command(flatten)]
+    pub reads: Reads,
+    #[command(flatten)]
+    pub fill: Fill,
+}
+
+#[derive(Debug, Args)]
+pub struct PutArgs {
+    #[command(flatten)]
+    pub writing: Writing,
     #[command(flatten)]
     pub common: Common,
 }
@@ -338,9 +354,7 @@ pub struct PutArgs {
 #[derive(Debug, Args)]
 pub struct BulkArgs {
     #[command(flatten)]
-    pub values: Values,
-    #[command(flatten)]
-    pub truthful: Truthful,
+    pub writing: Writing,
     /// Records in one request.
     #[arg(long, default_value_t = 4096, value_parser = clap::value_parser!(u32).range(1..))]
     pub batch: u32,
@@ -416,11 +430,7 @@ pub struct Fill {
 #[derive(Debug, Args)]
 pub struct GetArgs {
     #[command(flatten)]
-    pub values: Values,
-    #[command(flatten)]
-    pub reads: Reads,
-    #[command(flatten)]
-    pub fill: Fill,
+    pub reading: Reading,
     #[command(flatten)]
     pub common: Common,
 }
@@ -428,11 +438,7 @@ pub struct GetArgs {
 #[derive(Debug, Args)]
 pub struct MixedArgs {
     #[command(flatten)]
-    pub values: Values,
-    #[command(flatten)]
-    pub reads: Reads,
-    #[command(flatten)]
-    pub fill: Fill,
+    pub reading: Reading,
     #[command(flatten)]
     pub truthful: Truthful,
     /// Fraction of requests that are reads, from 0 to 1.
@@ -445,9 +451,7 @@ pub struct MixedArgs {
 #[derive(Debug, Args)]
 pub struct CasArgs {
     #[command(flatten)]
-    pub values: Values,
-    #[command(flatten)]
-    pub truthful: Truthful,
+    pub writing: Writing,
     /// Only create new keys: send If-None-Match: * with every write.
     #[arg(long)]
     pub create_only: bool,
@@ -501,7 +505,7 @@ pub struct LoadArgs {
         value_name = "URL",
         env = "SCRIBE_SERVER",
         hide_env_values = true,
-        default_value = "http://127.0.0.1:8001"
+        default_value = URL_DEFAULT
     )]
     #[arg(help_heading = "Connection options")]
     pub url: String,

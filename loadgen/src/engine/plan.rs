@@ -11,7 +11,7 @@ use serde_json::{Map, Value as Json};
 use crate::{
     args::{
         BulkArgs, CasArgs, Command, Common, Consistency, EventsArgs, Footprint, GetArgs, MixedArgs, PutArgs,
-        Reads, Truthful, Values,
+        Reading, Reads, Truthful, Values, Writing,
     },
     commands::sweep::Search,
     engine::{
@@ -117,38 +117,49 @@ struct Parts<'a> {
     fill: bool,
 }
 
+impl<'a> Parts<'a> {
+    const fn writing(
+        name: &'static str,
+        workload: Workload,
+        Writing { values, truthful }: &'a Writing,
+    ) -> Self {
+        Self { name, workload, values, reads: None, truthful: Some(truthful), fill: false }
+    }
+
+    const fn reading(
+        name: &'static str,
+        workload: Workload,
+        Reading { values, reads, fill }: &'a Reading,
+    ) -> Self {
+        Self { name, workload, values, reads: Some(reads), truthful: None, fill: fill.fill }
+    }
+}
+
 fn put(args: &PutArgs) -> Result<Task, String> {
-    let (values, truthful) = (&args.values, Some(&args.truthful));
-    let parts = Parts { name: "put", workload: Workload::Put, values, reads: None, truthful, fill: false };
-    task(&args.common, &parts)
+    task(&args.common, &Parts::writing("put", Workload::Put, &args.writing))
 }
 
 fn get(args: &GetArgs) -> Result<Task, String> {
-    let (values, reads, fill) = (&args.values, Some(&args.reads), args.fill.fill);
     if args.common.leader_aware {
         return Err("--leader-aware is for writes: any node answers reads itself".to_owned());
     }
-    task(&args.common, &Parts { name: "get", workload: Workload::Get, values, reads, truthful: None, fill })
+    task(&args.common, &Parts::reading("get", Workload::Get, &args.reading))
 }
 
 fn mixed(args: &MixedArgs) -> Result<Task, String> {
-    let (values, reads, fill) = (&args.values, Some(&args.reads), args.fill.fill);
-    let workload = Workload::Mixed { read_ratio: args.read_ratio };
-    let truthful = Some(&args.truthful);
-    task(&args.common, &Parts { name: "mixed", workload, values, reads, truthful, fill })
+    let parts = Parts::reading("mixed", Workload::Mixed { read_ratio: args.read_ratio }, &args.reading);
+    task(&args.common, &Parts { truthful: Some(&args.truthful), ..parts })
 }
 
 fn cas(args: &CasArgs) -> Result<Task, String> {
-    let (values, truthful) = (&args.values, Some(&args.truthful));
     let workload = Workload::Cas { create_only: args.create_only };
-    task(&args.common, &Parts { name: "cas", workload, values, reads: None, truthful, fill: false })
+    task(&args.common, &Parts::writing("cas", workload, &args.writing))
 }
 
 fn bulk(args: &BulkArgs) -> Result<Task, String> {
-    let (values, truthful, common) = (&args.values, Some(&args.truthful), &args.common);
-    let records = u64::from(args.batch);
+    let (common, records) = (&args.common, u64::from(args.batch));
     let workload = Workload::Bulk { records, format: args.format.unwrap_or(Format::Binary) };
-    let parts = Parts { name: "bulk", workload, values, reads: None, truthful, fill: false };
+    let parts = Parts::writing("bulk", workload, &args.writing);
     let mut task = batch_task(common, parts, args.file.as_deref())?;
     add_footprint(&mut task, &args.footprint)?;
     if let Some(batches) = args.append {

@@ -86,19 +86,23 @@ pub mod tests {
     use super::*;
     use crate::engine::workload::random::Random;
 
-    /// The rates of so many runs, which scatter by this share around `rate`. The first ones are disturbed, to a quarter.
-    pub fn simulated(rng: &mut Random, runs: usize, rate: f64, noise: f64, disturbed: usize) -> Vec<f64> {
-        let run = |number| {
-            let normal = (0..12).map(|_| rng.unit()).sum::<f64>() - 6.0;
-            rate * (noise * normal).exp() * if number < disturbed { 0.25 } else { 1.0 }
-        };
-        (0..runs).map(run).collect()
-    }
-
-    /// In what percentage of 2,000 seeded experiments something happens.
-    pub fn percent_of(mut happens: impl FnMut(&mut Random) -> bool) -> f64 {
+    /// In what percentage of 2,000 seeded experiments something happens. Each has two sides with the rates of so many runs, which
+    /// scatter by the share `noise` around the side's rate. So many first runs of a side are disturbed, to a quarter.
+    pub fn percent_of(
+        runs: usize,
+        noise: f64,
+        sides: [(f64, usize); 2],
+        happens: impl Fn([Vec<f64>; 2]) -> bool,
+    ) -> f64 {
         let rng = &mut Random::new(1, 0);
-        (0..2_000).filter(|_| happens(rng)).count() as f64 / 20.0
+        let mut simulated = |(rate, disturbed): (f64, usize)| {
+            let run = |number| {
+                let normal = (0..12).map(|_| rng.unit()).sum::<f64>() - 6.0;
+                rate * (noise * normal).exp() * if number < disturbed { 0.25 } else { 1.0 }
+            };
+            Vec::from_iter((0..runs).map(run))
+        };
+        (0..2_000).filter(|_| happens(sides.map(&mut simulated))).count() as f64 / 20.0
     }
 
     #[test]
@@ -115,9 +119,7 @@ pub mod tests {
             (3, 1.2, 0.05, 0, 25.0..45.0),
             (3, 1.5, 0.05, 1, 99.0..101.0),
         ] {
-            let percent = percent_of(|rng| {
-                let (own, baseline) =
-                    (simulated(rng, rounds, ratio, noise, 0), simulated(rng, rounds, 1.0, noise, disturbed));
+            let percent = percent_of(rounds, noise, [(ratio, 0), (1.0, disturbed)], |[own, baseline]| {
                 let ratios = Vec::from_iter(own.iter().zip(baseline).map(|(own, baseline)| own / baseline));
                 Gain::of(&ratios).unwrap().is_real() != (ratio > 1.0)
             });
@@ -138,9 +140,7 @@ pub mod tests {
             (2.0, 0.1, 2, 0.1),
             (2.0, 0.2, 1, 0.5),
         ] {
-            let percent = percent_of(|rng| {
-                let (high, low) =
-                    (simulated(rng, 10, ratio, noise, disturbed), simulated(rng, 10, 1.0, noise, 0));
+            let percent = percent_of(10, noise, [(ratio, disturbed), (1.0, 0)], |[high, low]| {
                 is_above(&high, &low) != Some(ratio > 1.0)
             });
             assert!(percent <= wrong_max, "{ratio}, noise {noise}, {disturbed} disturbed: {percent}%");

@@ -196,7 +196,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::measure::statistics::tests::{percent_of, simulated};
+    use crate::measure::statistics::tests::percent_of;
 
     fn row(figure: &str, a: &[f64], b: &[f64]) -> Row {
         let run = |value: &f64| match figure {
@@ -238,9 +238,7 @@ mod tests {
             (5, 0.5, 0.1, 1, 0.0..0.01),
         ] {
             for figure in ["rate", "p99"] {
-                let percent = percent_of(|rng| {
-                    let sides =
-                        [simulated(rng, runs, 1.0, noise, disturbed), simulated(rng, runs, speed, noise, 0)];
+                let percent = percent_of(runs, noise, [(1.0, disturbed), (speed, 0)], |sides| {
                     let of = |rate: f64| if figure == "rate" { rate } else { rate.recip() };
                     let values = sides.map(|rates| rates.into_iter().map(of).collect::<Vec<_>>());
                     let row = Row { values, ..row(figure, &[1.0], &[]) };
