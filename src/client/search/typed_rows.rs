@@ -3,13 +3,13 @@
 //! ```text
 //! {"records":[],"rows":[
 //! [7,1772366400123,"007",120000,true,null],
-//! [8,1772366400123,"a\"b",-1.5,false,null]
+//! [8,1772366400123,"a\"b",-1.5,null,null,"invalid-json"]
 //! ],"next":9,"end":9}
 //! ```
 
 use std::borrow::Cow;
 
-use base::wire::json::{plain_bytes, write_string};
+use base::wire::{SCRIBE_EXPIRED_BEFORE, json::{plain_bytes, write_string}};
 use bytes::Bytes;
 use search::query::{Columns, unescape_line};
 use serde::de::DeserializeOwned;
@@ -89,6 +89,8 @@ pub struct TypedRow<'a> {
     pub values: Vec<Token<'a>>,
     /// The size of its JSON.
     pub bytes: usize,
+    /// Whether the event may have other values, which invalid JSON hides.
+    pub may_lack_values: bool,
     arrived: &'a str,
 }
 
@@ -112,7 +114,10 @@ impl<'a> TypedRow<'a> {
             skip(json, b',')?;
             self.values.push(Token::take(json)?);
         }
-        skip(json, b']')?;
+        self.may_lack_values = skip(json, b']').is_none();
+        if self.may_lack_values {
+            *json = json.strip_prefix(Columns::FLAW_MARK)?.strip_prefix(']')?;
+        }
         // The last row has no comma.
         let _ = skip(json, b',');
         self.bytes = before - json.len();
@@ -129,7 +134,14 @@ fn skip(text: &mut &str, byte: u8) -> Option<()> {
 
 #[inline(always)]
 fn take_digits<'a>(text: &mut &'a str) -> &'a str {
-    let (digits, rest) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
+    // The top bit of a byte is set if it is no digit. A carry only reaches bytes behind such a one.
+    let count = text.as_bytes().first_chunk::<16>().map_or(16, |chunk| {
+        let each = |byte: u8| u128::from_le_bytes([byte; 16]);
+        let distances = u128::from_le_bytes(*chunk) ^ each(b'0');
+        ((distances.wrapping_add(each(0x80 - 10)) | distances) & each(0x80)).trailing_zeros() as usize / 8
+    });
+    let count = if count < 16 { count } else { text.bytes().take_while(u8::is_ascii_digit).count() };
+    let (digits, rest) = text.split_at(count);
     *text = rest;
     digits
 }
@@ -194,7 +206,7 @@ impl TypedRows {
         mut take: impl FnMut(&TypedRow<'a>) -> Result<(), E>,
     ) -> Result<(), E> {
         let mut json = str::from_utf8(&self.json).map_err(|_| invalid())?;
-        let mut row = TypedRow { seq: Seq(0), values: Vec::with_capacity(self.width), bytes: 0, arrived: "" };
+        let mut row = TypedRow { seq: Seq(0), values: Vec::with_capacity(self.width), bytes: 0, may_lack_values: false, arrived: "" };
         while !json.is_empty() {
             row.take(&mut json, self.width).ok_or_else(invalid)?;
             take(&row)?;
@@ -231,6 +243,7 @@ impl Search {
         let path = self.path(self.positions(), None, Some(columns)) + "&format=rows";
         let answer = self.client.get_slow(&path).await?;
         self.check_end(&answer)?;
+        self.may_lack_expired = answer.header(&SCRIBE_EXPIRED_BEFORE).is_some();
         let (rows, page) = TypedRows::split::<RawPage<()>>(&answer.body, columns.names().len())?;
         let ends = if self.query.is_by_time() { Vec::new() } else { rows.ends()? };
         self.advance(page, PAGE_EVENTS_MAX, |()| None, &ends)?;
@@ -263,6 +276,7 @@ mod tests {
                 Token::Null | Token::Literal(_) => token.json().parse().unwrap_or_default(),
                 _ => Json::from(token.text()),
             });
+            let values = values.chain(row.may_lack_values.then(|| json!("invalid-json")));
             read.push([json!(row.seq.0), json!(row.timestamp_ms())].into_iter().chain(values).collect());
             Ok::<_, ClientError>(())
         })?;
@@ -272,10 +286,13 @@ mod tests {
     proptest! {
         #[test]
         fn rows_are_read_as_json_and_a_cut_page_is_refused(
-            rows in vec((any::<u64>(), any::<u64>(), any_value(), any_value(), any_value()), 0..6),
+            rows in vec(((any::<u64>(), 0..64_u32, any::<bool>()), any_value(), any_value(), any_value()), 0..6),
             cut: prop::sample::Index,
         ) {
-            let rows = Vec::from_iter(rows.into_iter().map(|row| json!(row)));
+            let rows = Vec::from_iter(rows.into_iter().map(|((number, shift, is_marked), a, b, c)| {
+                let values = [json!(number >> shift), json!(number >> (63 - shift)), a, b, c];
+                Json::from_iter(values.into_iter().chain(is_marked.then(|| json!("invalid-json"))))
+            }));
             let lines = Vec::from_iter(rows.iter().map(|row| format!("\n{row}")));
             let body = format!("{START}{}\n],\"next\":1}}", lines.join(","));
             prop_assert_eq!(read(body.as_bytes()).unwrap(), rows);

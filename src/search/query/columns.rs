@@ -1,8 +1,10 @@
 //! Chosen fields of events, as the cells of a table.
 //!
 //! One walk over an event finds all paths: the seal's for ordinary JSON, and otherwise that of `| json`. The query's stages run only
-//! for a column that this leaves empty. `rows` writes the cells as JSON that keeps their types.
+//! for a column that this leaves empty. `rows` writes the cells as JSON that keeps their types, and `flaws` tells where they may lack
+//! values.
 
+mod flaws;
 mod rows;
 
 use std::{borrow::Cow, fmt, mem::replace, ops::Range};
@@ -12,6 +14,7 @@ use serde::de::{Deserialize, DeserializeSeed, Deserializer, SeqAccess, Visitor};
 use smallvec::SmallVec;
 use types::{TimestampMs, error::Result, time::LastIso};
 
+use self::{flaws::Reading, rows::RowStart};
 use super::{
     Clock, Event, LINE, LogQuery, Matcher, Parsed, QUERY_BYTES_MAX,
     fields::{Fields, PATHS_MAX, Path, Targets, TimeSource, is_name, otlp_time, value_of},
@@ -204,10 +207,15 @@ pub struct Columns {
     by_name: Matcher,
     /// None unless a column is the line.
     of_line: Option<Matcher>,
+    /// None unless the query parses JSON in a line that it has made itself.
+    of_made_line: Option<Matcher>,
+    /// Whether the query has a parser for text, or a column is the line.
+    reads_text: bool,
     arrived: LastIso,
     /// Whether the cells of an event are a row of JSON, and what tells the own time that then ends the row.
     is_row: bool,
     clock: Option<Clock>,
+    row_start: Option<RowStart>,
 }
 
 impl Columns {
@@ -254,6 +262,9 @@ impl Columns {
         );
         let own =
             query.stages.iter().filter(|stage| !matches!(stage, Stage::Drop(_) | Stage::Keep(_))).cloned();
+        let of_made_line = flaws::parses_made_line(&query.stages).then(|| {
+            Matcher::new(&query.on_same_lines(own.clone().collect()), &Output::Only(vec![ERROR.to_owned()]))
+        });
         let stages =
             [Stage::Extract(Format::Json)].into_iter().chain(own).chain([Stage::Keep(names.clone())]);
         let by_name = query.on_same_lines(stages.collect()).matcher();
@@ -261,8 +272,9 @@ impl Columns {
             .iter()
             .any(|name| name == LINE)
             .then(|| Matcher::new(&query.on_same_lines(query.stages.clone()), &Output::Only(Vec::new())));
-        let (arrived, is_row, clock) = Default::default();
-        Ok(Self { names, sources, paths, targets, by_path, by_name, of_line, arrived, is_row, clock })
+        let reads_text = of_line.is_some() || flaws::parses_text(&query.stages);
+        let (arrived, is_row, clock, row_start) = Default::default();
+        Ok(Self { names, sources, paths, targets, by_path, by_name, of_line, of_made_line, reads_text, arrived, is_row, clock, row_start })
     }
 
     /// Takes the line fields that the query has been given since. Columns follow them in either view.
@@ -301,7 +313,7 @@ impl Columns {
         event: &Event<'_>,
         arrived: TimestampMs,
         mut take: impl FnMut(&Cell<'_>),
-    ) -> Result<()> {
+    ) -> Result<Reading> {
         let (names, sources) = (&self.names[columns.clone()], &self.sources[columns]);
         let (mut walked, mut fields) = (None, None);
         if sources.iter().any(|source| matches!(source, Source::Path { .. })) {
@@ -311,6 +323,12 @@ impl Columns {
                 fields = Some(self.by_path.fields_of_match(event)?);
             }
         }
+        let mut reading = Reading {
+            is_walked: walked.is_some(),
+            is_invalid: walked.as_ref().is_some_and(|walked| !walked.is_json) || fields.is_some_and(|fields| fields.has(ERROR)),
+            has_other_flaw: fields.is_some_and(|fields| fields.has_other_flaw),
+            lacks_value: false,
+        };
         let (mut bytes, mut has_names, mut digits) = (0, false, itoa::Buffer::new());
         for (name, source) in names.iter().zip(sources) {
             let cell = match source {
@@ -347,6 +365,7 @@ impl Columns {
                     {
                         cell = Cell::Text(String::from_utf8_lossy(&time).into_owned().into_bytes().into());
                     }
+                    reading.lacks_value |= matches!(cell, Cell::Missing);
                     cell
                 }
             };
@@ -357,7 +376,7 @@ impl Columns {
             }
             take(&cell);
         }
-        Ok(())
+        Ok(reading)
     }
 
     /// As [`Matcher::work`].
@@ -378,11 +397,11 @@ impl Columns {
     }
 
     fn matchers(&self) -> impl Iterator<Item = &Matcher> {
-        [&self.by_path, &self.by_name].into_iter().chain(&self.of_line)
+        [&self.by_path, &self.by_name].into_iter().chain(&self.of_line).chain(&self.of_made_line)
     }
 
     fn matchers_mut(&mut self) -> impl Iterator<Item = &mut Matcher> {
-        [&mut self.by_path, &mut self.by_name].into_iter().chain(&mut self.of_line)
+        [&mut self.by_path, &mut self.by_name].into_iter().chain(&mut self.of_line).chain(&mut self.of_made_line)
     }
 }
 

@@ -1,36 +1,43 @@
 //! A table can decode to the right bytes, and yet be cut in the wrong places or hide other bytes. This checks what the block's hash
 //! cannot.
 
-use super::{FIRST_MEMBER, Kind, Number, PLAIN, PUSHED, Table, WHOLE, json, read::Column};
+use super::{
+    FIRST_MEMBER, Kind, Number, PLAIN, PUSHED, Table, WHOLE, json,
+    read::Column,
+    unpack::{Ends, Unpacked},
+};
 use crate::query::Pushed;
 
 impl Table<'_> {
     /// Whether each column is one member of flawless JSON, each shape one object, and each value that of some event.
     #[must_use]
     pub fn is_sound(&self) -> bool {
-        (usize::from(WHOLE)..self.columns.len()).all(|number| self.check_column(number).is_some())
-            && self.shapes().all(|shape| *shape == [WHOLE] || self.is_object(shape))
-            && self.check_pushes().is_some()
+        self.unpack_if_sound().is_some()
     }
 
-    fn check_column(&self, number: usize) -> Option<()> {
-        let column = &self.columns[number];
-        if number >= FIRST_MEMBER {
-            let is_whole = match column.is_in_string {
-                true => self.has_prefix::<true>(column),
-                false => self.has_prefix::<false>(column),
-            };
-            (is_whole && column.rows > 0).then_some(())?;
-        }
-        if column.kind != Kind::Value {
-            return Some(());
-        }
-        let ((text, places), mut is_used) = (self.values(number)?, vec![false; column.values]);
-        self.codes(number)?.into_iter().for_each(|code| is_used[usize::from(code)] = true);
-        let end_of = if column.is_in_string { json::value::<true> } else { json::value::<false> };
-        let are_values =
-            number < FIRST_MEMBER || places.iter().all(|at| end_of(text, at.start) == Some(at.end));
-        (are_values && !is_used.contains(&false)).then_some(())
+    /// The columns of a table that [is sound](Table::is_sound).
+    pub(super) fn unpack_if_sound(&self) -> Option<Unpacked> {
+        let is_member = |column: &Column<'_>| match column.is_in_string {
+            true => self.has_prefix::<true>(column),
+            false => self.has_prefix::<false>(column),
+        };
+        let (unpacked, mut is_used) = (self.unpack(Ends::Json)?, Vec::new());
+        let uses_all = |number: usize| {
+            is_used.clear();
+            is_used.resize(unpacked.values(number).len(), false);
+            let (is_used, codes) = (&mut is_used[..], unpacked.codes(number));
+            // With one value, or a new one in each row, no codes are stored that could leave a value out.
+            if is_used.len() == 1 || is_used.len() == codes.len() {
+                return true;
+            }
+            codes.iter().for_each(|code| is_used[usize::from(*code)] = true);
+            is_used.iter().fold(true, |all, is_used| all & is_used)
+        };
+        let is_sound = self.columns[FIRST_MEMBER..].iter().all(|column| column.rows > 0 && is_member(column))
+            && (0..self.columns.len()).all(uses_all)
+            && self.shapes().all(|shape| *shape == [WHOLE] || self.is_object(shape))
+            && self.check_pushes(&unpacked).is_some();
+        is_sound.then_some(unpacked)
     }
 
     fn has_prefix<const IN_STRING: bool>(&self, column: &Column<'_>) -> bool {
@@ -69,11 +76,11 @@ impl Table<'_> {
     }
 
     /// Checks that exactly the pushes have the columns of a push. Other tables need not be decoded for that.
-    fn check_pushes(&self) -> Option<()> {
+    fn check_pushes(&self, unpacked: &Unpacked) -> Option<()> {
         if !self.columns.iter().any(|column| column.is_pushed || column.prefix == br#","labels":"#) {
             return Some(());
         }
-        let block = self.decode()?;
+        let block = self.join(unpacked)?;
         for (event, shape) in self.events(&block)?.into_iter().zip(&self.shape_of) {
             let first = *self.shape((*shape).into()).first()?;
             let is_pushed = self.columns[usize::from(first)].is_pushed;

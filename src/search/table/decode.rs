@@ -1,72 +1,65 @@
 //! Gives a table's block back.
 
-use std::{ops::Range, vec};
+use std::ops::Range;
 
-use super::{Kind, LENGTH_BYTES, Number, SHAPES, Table};
-
-/// A text up to this size is copied as this many bytes, which takes no call.
-const SHORT_BYTES: usize = 32;
+use super::{
+    LENGTH_BYTES, Number, SHAPES, Table,
+    unpack::{CHUNK_BYTES, Ends, Span, Unpacked},
+};
 
 /// A part of a shape: a text that all its events have, and then the next value of a column that varies.
 struct Step {
-    fixed: Range<usize>,
+    fixed: Span,
     column: usize,
 }
 
-/// The values of a column in the order of its rows.
-#[derive(Default)]
-struct Source<'a> {
-    text: &'a [u8],
-    places: Vec<Range<usize>>,
-    codes: vec::IntoIter<u16>,
-}
-
-/// Appends a part of a text, unless `out` would outgrow `bytes_max`.
+/// Copies a part of a text to `out[at..]`, and gives its end there. Both have a chunk to spare, so that most parts take no call.
 #[inline(always)]
-fn append(
-    out: &mut Vec<u8>,
-    text: &[u8],
-    Range { start, end }: Range<usize>,
-    bytes_max: usize,
-) -> Option<()> {
-    let len = Some(out.len() + (end - start)).filter(|len| *len <= bytes_max)?;
-    match text[start..].first_chunk::<SHORT_BYTES>() {
-        Some(chunk) if end - start <= SHORT_BYTES => {
-            out.extend_from_slice(chunk);
-            out.truncate(len);
-        }
-        _ => out.extend_from_slice(&text[start..end]),
+fn copy(text: &[u8], part: Span, out: &mut [u8], at: usize) -> Option<usize> {
+    let Range { start, end } = part.range();
+    let (from, to, bytes) = (text.get(start..)?, out.get_mut(at..)?, end - start);
+    *to.first_chunk_mut::<CHUNK_BYTES>()? = *from.first_chunk()?;
+    if bytes > CHUNK_BYTES {
+        to.get_mut(..bytes)?.copy_from_slice(from.get(..bytes)?);
     }
-    Some(())
+    Some(at + bytes)
 }
 
 impl Table<'_> {
     /// The block: its head, the low and the high bytes of the events' lengths, and the events. The caller checks its hash.
     #[must_use]
     pub fn decode(&self) -> Option<Vec<u8>> {
-        let mut sources: Vec<_> = (0..self.columns.len()).map(|at| self.source(at)).collect::<Option<_>>()?;
-        let mut fixed = Vec::with_capacity(4 << 10);
-        let steps = self.shapes().map(|shape| self.steps(shape, &sources, &mut fixed));
-        let steps: Vec<_> = steps.collect::<Option<_>>()?;
-        fixed.extend([0; SHORT_BYTES]);
+        self.join(&self.unpack(Ends::Zeros)?)
+    }
 
-        let (mut out, rows) = (Vec::with_capacity(self.block_bytes + SHORT_BYTES), self.rows());
-        out.extend_from_slice(self.head()?);
-        let lengths = out.len();
-        out.resize(lengths + LENGTH_BYTES * rows, 0);
-        for (row, shape) in self.shape_of.iter().enumerate() {
-            let start = out.len();
+    /// As [`Table::decode`], from columns that are unpacked already.
+    pub(super) fn join(&self, unpacked: &Unpacked) -> Option<Vec<u8>> {
+        let mut fixed = Vec::with_capacity(16 << 10);
+        let steps = self.shapes().map(|shape| self.steps(shape, unpacked, &mut fixed));
+        let steps: Vec<_> = steps.collect::<Option<_>>()?;
+        fixed.extend([0; CHUNK_BYTES]);
+        let sources = (0..self.columns.len()).map(|number| (unpacked.values(number), unpacked.codes(number).iter()));
+        let mut sources = Vec::from_iter(sources);
+
+        let (mut block, head, rows) = (vec![0; self.block_bytes + CHUNK_BYTES], self.head()?, self.rows());
+        let (front, out) = block.split_at_mut_checked(head.len() + LENGTH_BYTES * rows)?;
+        let (own_head, lengths) = front.split_at_mut(head.len());
+        own_head.copy_from_slice(head);
+        let (lows, highs) = lengths.split_at_mut(rows);
+        let (fixed, text, mut at) = (&fixed[..], &unpacked.text[..], 0);
+        for ((shape, low), high) in self.shape_of.iter().zip(lows).zip(highs) {
+            let start = at;
             for step in &steps[usize::from(*shape)] {
-                append(&mut out, &fixed, step.fixed.clone(), self.block_bytes)?;
-                let Source { text, places, codes } = &mut sources[step.column];
+                at = copy(fixed, step.fixed, out, at)?;
+                let (values, codes) = &mut sources[step.column];
                 if let Some(code) = codes.next() {
-                    append(&mut out, text, places[usize::from(code)].clone(), self.block_bytes)?;
+                    at = copy(text, values[usize::from(*code)], out, at)?;
                 }
             }
-            [out[lengths + row], out[lengths + rows + row]] =
-                u16::try_from(out.len() - start).ok()?.to_le_bytes();
+            [*low, *high] = u16::try_from(at - start).ok()?.to_le_bytes();
         }
-        (out.len() == self.block_bytes).then_some(out)
+        block.truncate(self.block_bytes);
+        (at == self.event_bytes()).then_some(block)
     }
 
     /// The events of the decoded `block`.
@@ -77,29 +70,22 @@ impl Table<'_> {
         (0..rows).map(|row| events.split_off(..length(row))).collect()
     }
 
-    fn source(&self, number: usize) -> Option<Source<'_>> {
-        if number == usize::from(SHAPES) || self.columns[number].kind != Kind::Value {
-            return Some(Source::default());
-        }
-        let (text, places) = self.values(number)?;
-        let codes = if places.len() == 1 { Vec::new() } else { self.codes(number)? };
-        Some(Source { text, places, codes: codes.into_iter() })
-    }
-
     /// The last step has no value. Each shape stands in some event, so the block's size bounds `fixed`.
-    fn steps(&self, shape: &[Number], sources: &[Source<'_>], fixed: &mut Vec<u8>) -> Option<Vec<Step>> {
+    fn steps(&self, shape: &[Number], unpacked: &Unpacked, fixed: &mut Vec<u8>) -> Option<Vec<Step>> {
         let (mut steps, mut start) = (Vec::with_capacity(shape.len() + 1), fixed.len());
         for column in shape.iter().map(|column| usize::from(*column)) {
-            let prefix = self.columns[column].prefix;
-            append(fixed, prefix, 0..prefix.len(), self.block_bytes)?;
-            match &sources[column].places[..] {
+            fixed.extend_from_slice(self.columns[column].prefix);
+            match unpacked.values(column) {
                 [] => {}
-                [only] => append(fixed, sources[column].text, only.clone(), self.block_bytes)?,
-                _ => steps
-                    .push(Step { fixed: std::mem::replace(&mut start, fixed.len())..fixed.len(), column }),
+                [only] => fixed.extend_from_slice(&unpacked.text[only.range()]),
+                _ => {
+                    steps.push(Step { fixed: Span::of(start..fixed.len()), column });
+                    start = fixed.len();
+                }
             }
+            (fixed.len() <= self.block_bytes).then_some(())?;
         }
-        steps.push(Step { fixed: start..fixed.len(), column: SHAPES.into() });
+        steps.push(Step { fixed: Span::of(start..fixed.len()), column: SHAPES.into() });
         Some(steps)
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! Each function takes an offset in a text, and gives the offset behind what it has passed.
 
+use std::ops::Range;
+
 use base::wire::json::plain_bytes;
 
 use super::Kind;
@@ -69,6 +71,16 @@ pub fn key_in(prefix: &[u8], parent: Kind, is_in_string: bool) -> Option<&str> {
     let key = prefix.split(|byte| *byte == b'"').nth(if parent == Kind::OpenPairs { 3 } else { 1 })?;
     let key = if is_in_string { key.strip_suffix(b"\\")? } else { key };
     str::from_utf8(key).ok().filter(|key| !key.contains('\\'))
+}
+
+/// The key and the value of the member behind the `{` or `,` at `at`, in flawless JSON. None for a key with escapes, or an empty object.
+#[inline(always)]
+pub fn member(text: &[u8], at: usize) -> Option<(&[u8], Range<usize>)> {
+    let quote = space::<false>(text, at + 1);
+    let rest = text.get(quote..)?.strip_prefix(b"\"")?;
+    let (key, [b'"', ..]) = rest.split_at(plain_bytes(rest)) else { return None };
+    let start = space::<false>(text, space::<false>(text, quote + key.len() + 2) + 1);
+    Some((key, start..value::<false>(text, start)?))
 }
 
 #[inline(always)]

@@ -16,9 +16,9 @@
 //!
 //! A block of many kinds of events gets the *wide* form, which has room for more columns and shapes, and compresses their list.
 //!
-//! `cut` makes columns of events, and `write` stores them. `read` opens a table and `decode` gives the block back. `check` proves
-//! that a table is cut where JSON's members end, which `slim`, `sieve`, `count` and `rows` rely on to answer queries.
-//! `docs/internals/segments.md` has the format. Checksums and compression are the store's.
+//! `cut` makes columns of events, and `write` stores them. `read` opens a table, `unpack` reads all its columns, and `decode` gives
+//! the block back. `check` proves that a table is cut where JSON's members end, which `slim`, `sieve`, `count` and `rows` rely
+//! on to answer queries. `docs/internals/segments.md` has the format. Checksums and compression are the store's.
 
 mod check;
 mod codes;
@@ -33,6 +33,7 @@ mod sieve;
 mod slim;
 #[cfg(test)]
 mod tests;
+mod unpack;
 mod write;
 
 pub use self::{

@@ -165,7 +165,8 @@ pub(super) fn extract(
     let (all, values_max) = (u64::MAX >> (PATHS_MAX - paths.len()), fields.values_left() + 1);
     let walk = find(line, paths, values_max, &mut fields.name);
     work.spend(walk.further_work(half_byte_work))?;
-    let Walk { mut found, is_json, .. } = walk;
+    let Walk { mut found, is_json, has_flawed_string, .. } = walk;
+    fields.has_other_flaw = has_flawed_string;
     if let Some(envelope) = envelope {
         let outer = taking(
             paths,
@@ -177,6 +178,7 @@ pub(super) fn extract(
         if lacks_any(outer) || lacks_any(all) && Pushed::of(envelope).is_none() {
             let outer = find(envelope, paths, values_max, &mut fields.name);
             work.spend(outer.further_work(half_byte_work))?;
+            fields.has_other_flaw |= !outer.is_json || outer.has_flawed_string;
             found
                 .iter_mut()
                 .zip(outer.found)
@@ -291,6 +293,7 @@ fn find<'a, 'b>(
         found,
         elements_left,
         is_json,
+        has_flawed_string: false,
         key,
         with_flat_keys,
         flat_keys_around,
@@ -328,6 +331,8 @@ struct Walk<'a, 'b> {
     /// How many more values are kept, beyond the first of each path.
     elements_left: usize,
     is_json: bool,
+    /// Whether a path has stepped into a string that begins like an object, and is none.
+    has_flawed_string: bool,
     /// Holds a key that had escapes.
     key: &'b mut Vec<u8>,
     /// The paths for which the line has a flat key.
@@ -393,7 +398,10 @@ impl<'a> Walk<'a, '_> {
         let decoded = Bytes::from(decoded);
         let keep = |json: &[u8]| (json != b"null").then(|| Value::InString(decoded.slice_ref(json)));
         let text = Text { strings_around: strings_around + 1, keep: &keep };
-        self.children(&mut Cursor::new(&decoded), &text, depth, set);
+        let mut cursor = Cursor::new(&decoded);
+        let is_object = cursor.peek() == Some(b'{');
+        let is_whole = self.children(&mut cursor, &text, depth, set).and_then(|()| cursor.end()).is_some();
+        self.has_flawed_string |= is_object && !is_whole;
     }
 
     fn children<'c>(

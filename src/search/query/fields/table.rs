@@ -68,6 +68,8 @@ pub(in crate::query) struct Fields {
     /// Whether the stored event is OpenTelemetry's, in the form that the server writes. Only then do the record's name and its
     /// arrays give fields, because the cells of version 4 tell only such events from other JSON.
     pub is_of_otlp: bool,
+    /// Whether the last stage of paths has met a flaw outside the line's own JSON: in a string of it, or in its envelope.
+    pub has_other_flaw: bool,
 }
 
 impl Fields {

@@ -56,7 +56,7 @@ proptest! {
             let cells = columns.cells(&event(&line), 0).unwrap();
             prop_assert_eq!(Vec::from_iter(cells.texts()), Vec::from_iter(expected));
             // A row is JSON, and has the same texts.
-            let row = row(&names, stages, &line);
+            let row = row(&names, stages, &line).replace(Columns::FLAW_MARK, "");
             let values: Vec<&RawValue> = serde_json::from_str(&row).unwrap();
             let texts = values.iter().map(|value| match value.get() {
                 "null" => String::new(),
@@ -84,6 +84,48 @@ fn a_row_has_the_types_of_the_tokens() {
     assert_eq!(row(&["s.n", "m"], r#"| json m="b.x""#, line), "[2,-1.50E3]");
     assert_eq!(row(&["a"], "| logfmt", b"a=1"), r#"["1"]"#);
     assert_eq!(row(&["a", "b"], "", br#"{"a":NaN,"b":"\ud83d\n"}"#), "[\"NaN\",\"\u{fffd}\\n\"]");
+}
+
+fn is_marked(names: &[&str], stages: &str, line: &[u8]) -> bool {
+    row(names, stages, line).ends_with(&format!("{}]", Columns::FLAW_MARK))
+}
+
+proptest! {
+    #[test]
+    fn a_row_of_json_that_is_cut_off_anywhere_says_so(names in vec(select(COLUMNS), 1..4), cut: prop::sample::Index, is_pushed: bool) {
+        let whole = r#"{"a":[{"a":1},22],"b":{"a":"x \"y\""},"a_b":true,"time":1772366400}"#.as_bytes();
+        let stored = |line: &[u8]| if is_pushed { pushed(line) } else { line.to_vec() };
+        prop_assert!(!is_marked(&names, "", &stored(whole)));
+        prop_assert!(is_marked(&names, "", &stored(&whole[..1 + cut.index(whole.len() - 1)])));
+    }
+}
+
+#[test]
+fn a_row_says_where_invalid_json_may_hide_a_value() {
+    let made = r#"| json | line_format "{{.log}}" | json"#;
+    for (names, stages, line, expected) in [
+        ("a", "", r#"{"a":1}{"a":2}"#, true),
+        ("a", "| logfmt", r#"{"b":1,"a"#, true),
+        ("[*]", "", "[1,2,", true),
+        ("a", "", "[1,2]", false),
+        ("a", "", "", false),
+        ("a", "", "a=1", true),
+        ("a", "", "[INFO] a=1", true),
+        ("seq", "", "a=1", false),
+        ("a,__line__", "", "[INFO] a=1", false),
+        ("a,b", "| logfmt", "a=1", false),
+        ("log.a", "", r#"{"log":"{\"b\":1,\"a"}"#, true),
+        ("log.a", "", r#"{"log":"{\"b\":1}\n"}"#, false),
+        ("log.a", "", r#"{"log":"[INFO] ready"}"#, false),
+        ("log", "", r#"{"log":"{\"b\":1,\"a"}"#, false),
+        ("a", made, r#"{"log":"{\"b\":1,\"a"}"#, true),
+        ("a", made, r#"{"log":"{\"b\":1}"}"#, false),
+    ] {
+        let names = Vec::from_iter(names.split(','));
+        assert_eq!(is_marked(&names, stages, line.as_bytes()), expected, "{names:?} {stages} {line}");
+    }
+    // A label of the push fills the only column.
+    assert!(!is_marked(&["app"], "", &pushed("ready")));
 }
 
 #[test]

@@ -229,7 +229,7 @@ fn a_table_that_is_cut_elsewhere_or_keeps_an_erased_value_is_not_sound() {
         let stored = store(HEAD, &cut, &mut |frame| Some(frame.to_vec())).unwrap();
         let table = open(&stored, &events).unwrap();
         assert!(table.decode() == Some(block_of(&events)) && !table.is_sound(), "{name}");
-        assert!(table.cut_rows(&mut rows::columns(&["a"]), "s").is_none(), "{name}");
+        assert!(table.cut_rows(&mut rows::columns(&["a"]), "s", Some).is_none(), "{name}");
     }
 }
 

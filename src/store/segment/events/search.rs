@@ -69,7 +69,12 @@ impl StoredTable {
 
     /// The events of the opened table, if they pass the block's hash.
     pub fn decode(&self, table: &Table<'_>) -> Option<Arc<EventBlock>> {
-        let block = table.decode().filter(|block| self.at.is(block))?;
+        self.check(table.decode()?)
+    }
+
+    /// As [`StoredTable::decode`], for a table that is decoded already.
+    pub fn check(&self, block: Vec<u8>) -> Option<Arc<EventBlock>> {
+        self.at.is(&block).then_some(())?;
         EventBlock::decode(block.into(), self.events).ok().map(Arc::new)
     }
 

@@ -35,6 +35,9 @@ use super::{
 /// The hits of one call take this much memory, and one hit more. A usual stripe fits.
 pub(super) const HITS_BYTES_MAX: usize = 6 << 20;
 
+/// The same for rows that are cut from tables. Larger pages would leave the processors' caches, and make both sides map fresh memory.
+const ROWS_BYTES_MAX: usize = 768 << 10;
+
 /// After a call with more hits than this, the next one reserves before it reads.
 const MANY_HITS_BYTES: usize = 1 << 20;
 
@@ -58,8 +61,12 @@ struct Collector {
 }
 
 impl Collector {
+    fn bytes_max(&self) -> usize {
+        if self.hits.last().is_some_and(|hit| hit.last_seq() > hit.record.seq) { ROWS_BYTES_MAX } else { HITS_BYTES_MAX }
+    }
+
     fn is_full(&self) -> bool {
-        self.hits.len() >= self.limit || self.bytes >= HITS_BYTES_MAX
+        self.hits.len() >= self.limit || self.bytes >= self.bytes_max()
     }
 
     fn sort(&mut self) {

@@ -41,8 +41,7 @@ impl Scan<dyn Sink> {
         let events: usize = wanted.runs.iter().map(|run| run.slots.len()).sum();
         let cut = stored.open().and_then(|(table, _)| {
             (events * WANTED_SHARE >= table.rows() && table.has_plain_events()).then_some(())?;
-            let block = stored.decode(&table)?;
-            Some((block, table.cut_rows(columns, stream_of(first))?))
+            table.cut_rows(columns, stream_of(first), |block| stored.check(block))
         });
         let Some((block, rows)) = cut else { return Ok(None) };
         let arrivals = self.arrivals(segment, first.first, block.times(), meter)?;
@@ -72,13 +71,14 @@ impl Scan<dyn Sink> {
         let Some(columns) = self.sink.columns() else { return Ok(run.slots.len() as u32) };
         let (first, mut done) = (run.slots.start, 0_u32);
         let mut out = Vec::with_capacity(HIT_BYTES.min(run.slots.len() * ROW_BYTES_GUESS));
+        let senders = self.senders.as_ref().filter(|_| columns.has_sender());
         for slot in run.slots.clone() {
             let (arrived, time_ns) = arrivals.at(slot);
             if !times.contains(&time_ns) || out.len() >= HIT_BYTES {
                 break;
             }
             let (seq, line) = (run.first.plus(done.into()), block.values(slot..slot + 1));
-            let sender = self.senders.as_ref().map_or(&[][..], |senders| senders.of(seq));
+            let sender = senders.map_or(&[][..], |senders| senders.of(seq));
             rows.write(slot, columns, (&Event { stream, seq: seq.0, sender, line }, arrived), &mut out)?;
             done += 1;
         }

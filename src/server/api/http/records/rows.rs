@@ -13,7 +13,7 @@ use crate::api::{
 };
 
 /// Without a limit, a page ends with the read that brings it to this size, or with so many hits.
-const PAGE_BYTES: usize = 1 << 20;
+const PAGE_BYTES: usize = 640 << 10;
 const PAGE_HITS: usize = 10_000;
 
 /// So much of a hit is written at a time.
