@@ -11,6 +11,7 @@ pub(super) struct Table {
     pub columns: Columns,
     /// For each column; empty before the first row.
     has_text: Vec<bool>,
+    are_all_filled: bool,
 }
 
 impl Table {
@@ -19,7 +20,7 @@ impl Table {
         let Some(query) = question.query.log().filter(|_| !names.is_empty()) else { return Ok(None) };
         let columns =
             Columns::new(names, query).map_err(|error| Failure::Usage(error.message().to_owned()))?;
-        Ok(Some(Self { columns, has_text: Vec::new() }))
+        Ok(Some(Self { columns, has_text: Vec::new(), are_all_filled: false }))
     }
 
     pub(super) fn names(&self) -> &[String] {
@@ -29,9 +30,10 @@ impl Table {
     /// Notes which columns a row fills.
     #[inline]
     pub(super) fn note(&mut self, are_filled: impl Iterator<Item = bool>) {
-        self.has_text.resize(self.names().len(), false);
-        if self.has_text.contains(&false) {
+        if !self.are_all_filled {
+            self.has_text.resize(self.names().len(), false);
             self.has_text.iter_mut().zip(are_filled).for_each(|(has_text, is_filled)| *has_text |= is_filled);
+            self.are_all_filled = !self.has_text.contains(&false);
         }
     }
 

@@ -9,12 +9,13 @@ use types::{Seq, TimestampMs};
 use super::{
     ExportArgs,
     format::Layout,
-    source::{Batch, Sender, read_cursor},
+    source::{Batch, Sender, read_cursor, warn_of_expired_among},
 };
 use crate::{
-    Failure,
+    Failure, bar,
     patience::until_answered,
     selection::{Warnings, warn_without_time},
+    streams,
     table::Table,
 };
 
@@ -68,10 +69,13 @@ pub(super) async fn fetch_matches(
     cursor: Option<String>,
     sender: &Sender,
 ) -> Result<(), Failure> {
-    let (mut query, mut without_time_before) = (args.selection()?.search(&args.question()?.logql), 0);
+    let selection = args.selection()?;
+    let (mut query, mut without_time_before) = (selection.search(&args.question()?.logql), 0);
+    // The positions that earlier pages have left, and the first such range in which events have expired before they were read.
+    let (mut left, mut overtaken) = (None, None);
     if let Some(cursor) = cursor {
         let Cursor { remaining, since_ms, until_ms, without_time, after } = read_cursor(args, &cursor)?;
-        query.cursor = after;
+        (query.cursor, left) = (after, Some(remaining.clone()));
         (query.from, query.to) = (Some(Seq(remaining.start)), Some(Seq(remaining.end)));
         (query.since_ms, query.until_ms, without_time_before) = (since_ms, until_ms, without_time);
     }
@@ -82,6 +86,8 @@ pub(super) async fn fetch_matches(
         until_answered(async || next_batch(&mut search, table.as_ref(), layout).await).await?
     {
         warnings.say(search.warnings());
+        overtaken = overtaken.or(left.filter(|_| search.may_lack_expired()));
+        left = search.remaining().map(|left| left.start.0..left.end.0);
         let without_time = without_time_before + search.without_time();
         let cursor = search.remaining().and_then(|Range { start, end }| {
             serde_json::to_string(&Cursor {
@@ -95,6 +101,17 @@ pub(super) async fn fetch_matches(
         });
         if sender.send((batch, cursor)).is_err() {
             return Ok(());
+        }
+    }
+    if let Some(range) = overtaken {
+        match streams::known(client).await {
+            Some(known) => warn_of_expired_among(known, &range, |stream| {
+                selection
+                    .selector
+                    .as_ref()
+                    .is_none_or(|selector| selector.matches(stream.as_str()) != Ok(false))
+            }),
+            None => bar::say("warning: events may have expired during the export, and are then left out"),
         }
     }
     warn_without_time(without_time_before + search.without_time(), args.time_field.as_deref());

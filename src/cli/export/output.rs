@@ -33,6 +33,9 @@ const BUFFER_BYTES: usize = 1 << 20;
 /// From this size on, lines that need no compression are written without gathering them.
 const DIRECT_BYTES_MIN: usize = 32 << 10;
 
+/// Rows that need no compression are written once this much has gathered, while the processor's cache has them.
+const ROWS_BYTES: usize = 60 << 10;
+
 /// Most buffers that are compressed at a time.
 const COMPRESSORS_MAX: usize = 8;
 
@@ -153,7 +156,7 @@ impl Content {
     pub(super) fn warn(&self) {
         let warnings = match self {
             Self::Lines(lines) => Vec::from_iter(lines.warning()),
-            Self::RowLines(lines) => lines.warnings(),
+            Self::RowLines(lines) => lines.doubts.warnings(),
             Self::Records(_) => Vec::new(),
             Self::Typed(columns) => columns.warnings(),
         };
@@ -205,8 +208,10 @@ impl<'a> Output<'a> {
             file_bytes: 0,
             records,
         };
-        if files.cursor().is_none() {
-            files.begin_file();
+        match (files.cursor(), &mut content) {
+            (None, _) => files.begin_file(),
+            (Some(place), Content::RowLines(lines)) => lines.doubts.differences = place.differences,
+            (Some(_), _) => {}
         }
         Self { content, files }
     }
@@ -229,7 +234,7 @@ impl<'a> Output<'a> {
     pub(super) fn add(&mut self, batch: &Batch, cursor: Option<Place>) -> Result<(), Failure> {
         let Self { content, files } = self;
         // Parquet cannot be resumed: the footer of the file is only in memory.
-        let cursor = cursor.filter(|_| files.format.layout != Layout::Parquet);
+        let mut cursor = cursor.filter(|_| files.format.layout != Layout::Parquet);
         match (batch, content) {
             (Batch::Records(records, senders), Content::Lines(lines)) => {
                 files.add_records(lines, records, senders)?
@@ -246,12 +251,20 @@ impl<'a> Output<'a> {
             }
             (Batch::Rows(rows), Content::RowLines(lines)) => {
                 lines.begin_page(rows)?;
+                let is_direct = files.format.compression == Compression::None;
                 rows.each(|row| {
+                    if is_direct && files.buffer.len() >= ROWS_BYTES {
+                        files.flush(None)?;
+                    }
                     files.add_rendered(|out| {
                         lines.add(row, out);
                         Ok(())
                     })
                 })?;
+                cursor = cursor.map(|place| Place { differences: lines.doubts.differences, ..place });
+                if is_direct && !rows.json().is_empty() {
+                    return Ok(files.flush(cursor.map(|cursor| (files.records, cursor)))?);
+                }
             }
             (Batch::Rows(rows), Content::Typed(columns)) => {
                 let pages = columns.take(Some(rows))?;

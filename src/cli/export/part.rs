@@ -16,7 +16,7 @@ use std::{
 use scribe_verify::replace;
 use serde::{Deserialize, Serialize};
 
-use super::job::Job;
+use super::{job::Job, rows::Differences};
 
 /// Progress is saved in steps of this size. A step is synced while the next one is written.
 const SAVED_EVERY_BYTES: u64 = 64 << 20;
@@ -27,6 +27,8 @@ pub(super) struct Place {
     pub(super) cursor: String,
     /// Lets the server check that the ledger still has the history that was exported.
     pub(super) seen: Option<String>,
+    /// Those of the rows so far.
+    pub(super) differences: Differences,
 }
 
 /// Where a later run resumes.
@@ -38,11 +40,13 @@ pub(super) struct Saved {
     pub(super) records: u64,
     cursor: Option<String>,
     seen: Option<String>,
+    #[serde(default)]
+    differences: Differences,
 }
 
 impl Saved {
     pub(super) fn place(&self) -> Option<Place> {
-        Some(Place { cursor: self.cursor.clone()?, seen: self.seen.clone() })
+        Some(Place { cursor: self.cursor.clone()?, seen: self.seen.clone(), differences: self.differences })
     }
 }
 
@@ -115,14 +119,24 @@ impl Part {
     }
 
     /// Notes, now and then, that the file holds `records` records and continues at a place.
-    pub(super) fn save(&mut self, records: u64, Place { cursor, seen }: Place) -> io::Result<()> {
+    pub(super) fn save(
+        &mut self,
+        records: u64,
+        Place { cursor, seen, differences }: Place,
+    ) -> io::Result<()> {
         if self.bytes - self.saving.as_ref().map_or(self.saved.bytes, |(_, bytes)| *bytes) < SAVED_EVERY_BYTES
         {
             return Ok(());
         }
         self.wait_until_saved()?;
-        let saved =
-            Saved { asked: self.saved.asked.clone(), bytes: self.bytes, records, cursor: Some(cursor), seen };
+        let saved = Saved {
+            asked: self.saved.asked.clone(),
+            bytes: self.bytes,
+            records,
+            cursor: Some(cursor),
+            seen,
+            differences,
+        };
         let (file, path) = (self.file.try_clone()?, self.path.clone());
         let job = Job::start(move || {
             file.sync_data()?;

@@ -149,6 +149,8 @@ struct Run<'a> {
     days: Days,
     /// The rows that this run has added to the folder.
     added: &'a AtomicU64,
+    /// The warnings that were printed before the end of the run.
+    said: Vec<String>,
 }
 
 impl Run<'_> {
@@ -183,12 +185,24 @@ impl Run<'_> {
                 self.release_pages()?;
             }
             if is_last || self.days.bytes >= BATCH_BYTES {
+                self.warn_early();
                 self.commit(&step.cursor).await?;
             }
             if is_last {
                 return Ok(());
             }
             cursor = Some(step.cursor);
+        }
+    }
+
+    /// Warns before the first batch that differs from its events. If the run is killed, no later one reads those again.
+    fn warn_early(&mut self) {
+        if let Columns::Typed(columns) = &self.columns
+            && self.said.is_empty()
+            && columns.has_differences()
+        {
+            self.said = columns.warnings();
+            self.said.iter().for_each(|warning| bar::say(warning));
         }
     }
 
@@ -272,8 +286,8 @@ pub(super) fn run<W: Write>(
         time_field: args.time_field.clone(),
         time_zone: args.time_zone.clone(),
     };
-    let folder =
-        Folder::open(&args.file, Definition::new(&query, args.senders, time_settings.clone()), &args.types)?;
+    let definition = Definition::new(&query, args.senders, time_settings.clone());
+    let folder = Folder::open(&args.file, definition, &args.types, asking.timeout)?;
     let columns = match table {
         None => Columns::Records(RecordColumns::new(args.senders, own_times).into()),
         Some(table) => {
@@ -285,15 +299,28 @@ pub(super) fn run<W: Write>(
         }
     };
     let added = AtomicU64::new(0);
-    let mut run =
-        Run { args, client, query, time_settings, folder, columns, days: Days::default(), added: &added };
+    let mut run = Run {
+        args,
+        client,
+        query,
+        time_settings,
+        folder,
+        columns,
+        days: Days::default(),
+        added: &added,
+        said: Vec::new(),
+    };
     let outcome = bar::watched(None, "records", &added, || runtime.block_on(run.catch_up()));
     // A failed run may have added batches, too.
     let (records, dir) = (added.load(Ordering::Relaxed), args.file.to_string_lossy());
     if let Columns::Typed(columns) = &run.columns
         && records > 0
     {
-        columns.warnings().iter().for_each(|warning| bar::say(warning));
+        columns
+            .warnings()
+            .iter()
+            .filter(|warning| !run.said.contains(warning))
+            .for_each(|warning| bar::say(warning));
     }
     outcome?;
     Ok(match printer.format() {

@@ -3,22 +3,60 @@
 use base::wire::{escape::write_csv, json::write_string, text::MARK};
 use client::{Token, TypedRow, TypedRows};
 use scribe_verify::sheet;
+use serde::{Deserialize, Serialize};
 use types::Seq;
 
 use super::format::{FileFormat, Layout};
 use crate::{Failure, table::Table};
 
+/// How often something has happened, and the position of its first row.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+struct Tally {
+    count: u64,
+    first: u64,
+}
+
+impl Tally {
+    #[cold]
+    const fn add(&mut self, seq: Seq) {
+        if self.count == 0 {
+            self.first = seq.0;
+        }
+        self.count += 1;
+    }
+
+    fn text(self) -> Option<String> {
+        (self.count > 0).then(|| format!("{}, the first at position {}", self.count, self.first))
+    }
+}
+
+/// Where the rows differ from their events. A resumed export goes on counting.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Differences {
+    /// Events that are not valid JSON.
+    flawed: Tally,
+    /// Cells with U+FFFD.
+    replaced: Tally,
+    /// Cells with an apostrophe.
+    marked: u64,
+}
+
+impl Differences {
+    pub(super) const fn is_empty(&self) -> bool {
+        self.flawed.count + self.replaced.count + self.marked == 0
+    }
+}
+
 /// Notes the columns that stay empty, and the values that the server could not give as they are stored.
 #[derive(Debug)]
 pub(super) struct Doubts {
     pub table: Table,
-    /// How many cells have U+FFFD, and the first such row.
-    replaced: Option<(u64, Seq)>,
+    pub differences: Differences,
 }
 
 impl Doubts {
-    pub(super) const fn new(table: Table) -> Self {
-        Self { table, replaced: None }
+    pub(super) fn new(table: Table) -> Self {
+        Self { table, differences: Differences::default() }
     }
 
     pub(super) fn note_page(&mut self, rows: &TypedRows) -> Result<(), Failure> {
@@ -27,7 +65,7 @@ impl Doubts {
         }
         rows.each(|row| {
             for _ in row.values.iter().filter(|token| token.json().contains('\u{fffd}')) {
-                self.replaced.get_or_insert((0, row.seq)).0 += 1;
+                self.differences.replaced.add(row.seq);
             }
             Ok(())
         })
@@ -35,17 +73,33 @@ impl Doubts {
 
     #[inline]
     pub(super) fn note(&mut self, row: &TypedRow<'_>) {
+        if row.may_lack_values {
+            self.differences.flawed.add(row.seq);
+        }
         self.table.note(row.values.iter().map(|token| !matches!(token, Token::Null | Token::Plain("\"\""))));
     }
 
     pub(super) fn warnings(&self) -> Vec<String> {
-        let replaced = self.replaced.map(|(cells, seq)| {
+        let Differences { flawed, replaced, marked } = self.differences;
+        let flawed = flawed.text().map(|events| {
             format!(
-                "warning: cells with U+FFFD, which replaces half of a surrogate pair and bytes that are not UTF-8: {cells}, the \
-                 first at position {seq}. An export without --columns has the stored bytes"
+                "warning: events with text or flawed JSON, whose columns may lack values: {events}. Add the column __line__, or \
+                 export without --columns, to get them whole"
             )
         });
-        self.table.warning().into_iter().chain(replaced).collect()
+        let replaced = replaced.text().map(|cells| {
+            format!(
+                "warning: cells with U+FFFD, which replaces half of a surrogate pair and bytes that are not UTF-8: {cells}. An \
+                 export without --columns has the stored bytes"
+            )
+        });
+        let marked = (marked > 0).then(|| {
+            format!(
+                "warning: cells that got an apostrophe, because a spreadsheet would run them as formulas: {marked}. NDJSON and \
+                 Parquet keep them unchanged"
+            )
+        });
+        [self.table.warning(), flawed, replaced, marked].into_iter().flatten().collect()
     }
 }
 
@@ -67,10 +121,9 @@ fn is_marked(cell: &str) -> bool {
 #[derive(Debug)]
 pub(super) struct RowLines {
     format: FileFormat,
-    doubts: Doubts,
+    pub doubts: Doubts,
     /// For each column, what precedes its value in NDJSON; nothing for a column that is named again.
     keys: Vec<Vec<u8>>,
-    marked_cells: u64,
 }
 
 impl RowLines {
@@ -85,7 +138,7 @@ impl RowLines {
             }
             key
         }));
-        Self { format, doubts: Doubts::new(table), keys, marked_cells: 0 }
+        Self { format, doubts: Doubts::new(table), keys }
     }
 
     /// What a file begins with.
@@ -126,6 +179,11 @@ impl RowLines {
                             out.extend_from_slice(json.as_bytes());
                         }
                         Token::Null => out.extend_from_slice(b"\"\""),
+                        Token::Literal(json) if json.bytes().all(|byte| byte.is_ascii_digit()) => {
+                            out.push(b'"');
+                            json.bytes().for_each(|digit| out.push(digit));
+                            out.push(b'"');
+                        }
                         token => self.add_cell(&token.text(), out),
                     }
                     out.push(delimiter);
@@ -146,23 +204,11 @@ impl RowLines {
     fn add_cell(&mut self, cell: &str, out: &mut Vec<u8>) {
         out.push(b'"');
         if is_marked(cell) {
-            self.marked_cells += 1;
+            self.doubts.differences.marked += 1;
             out.push(b'\'');
         }
         write_csv(out, cell);
         out.push(b'"');
-    }
-
-    pub(super) fn warnings(&self) -> Vec<String> {
-        let mut warnings = self.doubts.warnings();
-        warnings.extend((self.marked_cells > 0).then(|| {
-            format!(
-                "warning: cells that got an apostrophe, because a spreadsheet would run them as formulas: {}. NDJSON and \
-                 Parquet keep them unchanged",
-                self.marked_cells
-            )
-        }));
-        warnings
     }
 }
 

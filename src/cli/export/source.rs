@@ -4,12 +4,15 @@ use std::{ffi::OsString, ops::Range, os::unix::ffi::OsStringExt, sync::mpsc, thr
 
 use base::sender::SenderRuns;
 use bytes::Bytes;
-use client::{Client, RecordFilter, ScanQuery, TypedRows};
-use proof::evidence::Bound;
+use client::{Client, RecordFilter, ScanQuery, StreamInfo, TypedRows};
+use proof::{evidence::Bound, stream_name::StreamName};
 use serde::de::DeserializeOwned;
 use types::{Op, RESERVED_KEY_PREFIX, Record};
 
-use super::{ExportArgs, format::Layout, listed, matches::fetch_matches, parse::parse_records, part::Place};
+use super::{
+    ExportArgs, format::Layout, listed, matches::fetch_matches, parse::parse_records, part::Place,
+    rows::Differences,
+};
 use crate::{Failure, bar, patience::until_answered, runtime, streams};
 
 /// The server's own maximum.
@@ -57,7 +60,14 @@ pub(super) fn each_batch(
         });
         // Dropping the receiver after a failed write stops the other thread.
         let written = batches.into_iter().try_for_each(|(batch, cursor)| {
-            write(&batch, cursor.map(|cursor| Place { cursor, seen: client.seen() }))
+            write(
+                &batch,
+                cursor.map(|cursor| Place {
+                    cursor,
+                    seen: client.seen(),
+                    differences: Differences::default(),
+                }),
+            )
         });
         let fetched = fetching
             .join()
@@ -145,7 +155,7 @@ async fn fetch_records(
 
 /// Without `--stream`, `end` is the furthest horizon of any stream, so the warning says which streams it is about.
 async fn warn_of_expired_streams(client: &Client, filter: &RecordFilter, range: &Range<u64>, end: u64) {
-    let Some(mut known) = streams::known(client).await else { return warn_of_expiry("events", end) };
+    let Some(known) = streams::known(client).await else { return warn_of_expiry("events", end) };
     if let Some(stream) = &filter.stream {
         // A wider pattern's horizon also applies to a stream that began later, and lost nothing.
         if !known.iter().any(|info| info.stream == *stream && info.first_seq.0 >= end) {
@@ -153,11 +163,21 @@ async fn warn_of_expired_streams(client: &Client, filter: &RecordFilter, range: 
         }
         return;
     }
+    warn_of_expired_among(known, range, |stream| {
+        stream.prefix().starts_with(&filter.prefix) || filter.prefix.starts_with(stream.prefix())
+    });
+}
+
+/// Names the exported streams that have had events in `range` which have expired.
+pub(super) fn warn_of_expired_among(
+    mut known: Vec<StreamInfo>,
+    range: &Range<u64>,
+    is_exported: impl Fn(&StreamName) -> bool,
+) {
     known.retain(|info| {
-        let prefix = info.stream.prefix();
         info.first_seq.0.max(range.start) < info.expired_before.0.min(range.end)
             && range.start <= info.last_seq.0
-            && (prefix.starts_with(&filter.prefix) || filter.prefix.starts_with(prefix))
+            && is_exported(&info.stream)
     });
     if let Some(end) = known.iter().map(|info| info.expired_before.0).max() {
         warn_of_expiry(&format!("events of {}", listed(known.iter().map(|info| info.stream.as_str()))), end);

@@ -299,6 +299,11 @@ impl TypedColumns {
         self.is_continued = true;
     }
 
+    /// Whether any rows so far differ from their events.
+    pub(super) fn has_differences(&self) -> bool {
+        !self.doubts.differences.is_empty() || self.columns.iter().any(|column| column.rounded > 0)
+    }
+
     pub(super) fn warnings(&self) -> Vec<String> {
         let rounded =
             self.columns.iter().zip(self.doubts.table.names()).filter(|(column, _)| column.rounded > 0);

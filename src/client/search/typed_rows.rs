@@ -9,7 +9,10 @@
 
 use std::borrow::Cow;
 
-use base::wire::{SCRIBE_EXPIRED_BEFORE, json::{plain_bytes, write_string}};
+use base::wire::{
+    SCRIBE_EXPIRED_BEFORE,
+    json::{plain_bytes, write_string},
+};
 use bytes::Bytes;
 use search::query::{Columns, unescape_line};
 use serde::de::DeserializeOwned;
@@ -206,7 +209,13 @@ impl TypedRows {
         mut take: impl FnMut(&TypedRow<'a>) -> Result<(), E>,
     ) -> Result<(), E> {
         let mut json = str::from_utf8(&self.json).map_err(|_| invalid())?;
-        let mut row = TypedRow { seq: Seq(0), values: Vec::with_capacity(self.width), bytes: 0, may_lack_values: false, arrived: "" };
+        let mut row = TypedRow {
+            seq: Seq(0),
+            values: Vec::with_capacity(self.width),
+            bytes: 0,
+            may_lack_values: false,
+            arrived: "",
+        };
         while !json.is_empty() {
             row.take(&mut json, self.width).ok_or_else(invalid)?;
             take(&row)?;

@@ -274,7 +274,21 @@ impl Columns {
             .then(|| Matcher::new(&query.on_same_lines(query.stages.clone()), &Output::Only(Vec::new())));
         let reads_text = of_line.is_some() || flaws::parses_text(&query.stages);
         let (arrived, is_row, clock, row_start) = Default::default();
-        Ok(Self { names, sources, paths, targets, by_path, by_name, of_line, of_made_line, reads_text, arrived, is_row, clock, row_start })
+        Ok(Self {
+            names,
+            sources,
+            paths,
+            targets,
+            by_path,
+            by_name,
+            of_line,
+            of_made_line,
+            reads_text,
+            arrived,
+            is_row,
+            clock,
+            row_start,
+        })
     }
 
     /// Takes the line fields that the query has been given since. Columns follow them in either view.
@@ -325,7 +339,8 @@ impl Columns {
         }
         let mut reading = Reading {
             is_walked: walked.is_some(),
-            is_invalid: walked.as_ref().is_some_and(|walked| !walked.is_json) || fields.is_some_and(|fields| fields.has(ERROR)),
+            is_invalid: walked.as_ref().is_some_and(|walked| !walked.is_json)
+                || fields.is_some_and(|fields| fields.has(ERROR)),
             has_other_flaw: fields.is_some_and(|fields| fields.has_other_flaw),
             lacks_value: false,
         };
@@ -401,7 +416,10 @@ impl Columns {
     }
 
     fn matchers_mut(&mut self) -> impl Iterator<Item = &mut Matcher> {
-        [&mut self.by_path, &mut self.by_name].into_iter().chain(&mut self.of_line).chain(&mut self.of_made_line)
+        [&mut self.by_path, &mut self.by_name]
+            .into_iter()
+            .chain(&mut self.of_line)
+            .chain(&mut self.of_made_line)
     }
 }
 

@@ -38,7 +38,8 @@ impl Table<'_> {
         let steps = self.shapes().map(|shape| self.steps(shape, unpacked, &mut fixed));
         let steps: Vec<_> = steps.collect::<Option<_>>()?;
         fixed.extend([0; CHUNK_BYTES]);
-        let sources = (0..self.columns.len()).map(|number| (unpacked.values(number), unpacked.codes(number).iter()));
+        let sources =
+            (0..self.columns.len()).map(|number| (unpacked.values(number), unpacked.codes(number).iter()));
         let mut sources = Vec::from_iter(sources);
 
         let (mut block, head, rows) = (vec![0; self.block_bytes + CHUNK_BYTES], self.head()?, self.rows());

@@ -59,7 +59,8 @@ impl Unpacked {
 impl Table<'_> {
     /// None if a column is malformed.
     pub(super) fn unpack(&self, ends: Ends) -> Option<Unpacked> {
-        let has_values = |number: &usize| *number != usize::from(SHAPES) && self.columns[*number].kind == Kind::Value;
+        let has_values =
+            |number: &usize| *number != usize::from(SHAPES) && self.columns[*number].kind == Kind::Value;
         let numbers = (0..self.columns.len()).filter(has_values);
         let mut texts: Vec<&[u8]> = numbers.clone().map(|number| self.text(number)).collect::<Option<_>>()?;
         texts.push(&[0; CHUNK_BYTES]);
@@ -86,7 +87,12 @@ impl Table<'_> {
 }
 
 /// None unless `range` is exactly `count` values of flawless JSON, each with a zero behind it. Such JSON has no zero of its own.
-fn add_json<const IN_STRING: bool>(text: &[u8], range: Range<usize>, count: usize, values: &mut Vec<Span>) -> Option<()> {
+fn add_json<const IN_STRING: bool>(
+    text: &[u8],
+    range: Range<usize>,
+    count: usize,
+    values: &mut Vec<Span>,
+) -> Option<()> {
     let mut start = range.start;
     for _ in 0..count {
         let end = json::value::<IN_STRING>(text, start)?;

@@ -1,10 +1,19 @@
 //! `scribe export` for analysts: columns with types, own times, and a folder by day.
 
-use std::{fs, path::Path};
+use std::{
+    fs,
+    io::{self, Read, Write},
+    net::{TcpListener, TcpStream},
+    path::Path,
+    process::Stdio,
+    sync::{Arc, Mutex, mpsc},
+    thread,
+    time::Duration,
+};
 
 use parquet::{file::reader::SerializedFileReader, record::Field};
 use serde_json::{Value as Json, json};
-use support::wait::wait_until;
+use support::{programs::exits_with, wait::wait_until};
 
 use super::{
     built::{stderr, stdout},
@@ -138,6 +147,10 @@ fn tables_give_the_rows_of_their_events() {
         site.node.get("/metrics").json()["search"]["table_event_bytes"].as_u64() > Some(0)
     });
     assert!(ranges.map(page) == unsealed);
+    assert_eq!(
+        unsealed[0].as_array().unwrap().iter().filter(|row| row[8] == "invalid-json").count(),
+        900 / 50
+    );
     assert_eq!(page("&limit=3"), Json::from(&unsealed[0].as_array().unwrap()[..3]));
     site.node.get("/api/v1/records?stream=a&format=rows").is(400);
 }
@@ -183,4 +196,110 @@ fn a_folder_gets_each_event_once_in_the_day_of_its_own_time() {
     site.scribe("export --stream other --partition day whole", 0);
     let whole = by_day(&site.path("whole"));
     assert!(whole.len() == 2 && arrived.contains(&whole[0]["date=".len()..][..10]), "{whole:?} {arrived}");
+}
+
+#[test]
+fn every_format_counts_the_events_that_are_not_valid_json() {
+    let site = Site::start();
+    site.append("s", b"{\"a\":1,\"n\":1}\n{\"a\":2,\"n\":2\nplain n=3\n{\"a\":4}");
+    let second = site.node.get("/api/v1/records?stream=s").json()["records"][1]["seq"].take();
+    let export =
+        |options: &str| stderr(&site.scribe(&format!("export --stream s --columns a,n {options}"), 0));
+    for target in ["a.csv", "a.ndjson.gz", "a.parquet", "-", "--partition day folder"] {
+        let said = export(target);
+        assert_eq!(
+            said.matches(&format!("may lack values: 2, the first at position {second}.")).count(),
+            1,
+            "{target}: {said}"
+        );
+    }
+    assert_eq!(site.read("a.csv"), "\"a\",\"n\"\n\"1\",\"1\"\n\"2\",\"\"\n\"\",\"\"\n\"4\",\"\"\n");
+    assert!(export("--query |logfmt").contains("may lack values: 1,"));
+    let cells = site.node.get("/api/v1/records?stream=s&columns=a,n").json()["records"][1]["cells"].take();
+    assert_eq!(cells, json!(["2", ""]));
+}
+
+#[test]
+fn a_folder_that_another_run_holds_is_a_timeout() {
+    const EXPORT: &str = "export --stream s --partition day --columns n folder";
+    let site = Site::start();
+    site.append("s", br#"{"n":1}"#);
+    site.scribe(EXPORT, 0);
+    let lock = fs::File::open(site.path("folder/_lock")).unwrap();
+    lock.lock().unwrap();
+    assert!(stderr(&site.scribe(&format!("{EXPORT} --timeout 2"), 4)).contains("in progress"));
+}
+
+/// The URL of a proxy that holds back all requests for rows but the first. It reports each on `paused`, and lets them pass once the
+/// sender of `resume` is dropped.
+fn pausing_proxy(site: &Site, paused: mpsc::Sender<()>, resume: mpsc::Receiver<()>) -> String {
+    let (listener, target) = (TcpListener::bind("127.0.0.1:0").unwrap(), site.node.spec.http.to_string());
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    thread::spawn(move || {
+        let state = Arc::new(Mutex::new((false, resume)));
+        for mut client in listener.incoming().flatten() {
+            let mut server = TcpStream::connect(&target).unwrap();
+            let (mut requests, mut responses) = (client.try_clone().unwrap(), server.try_clone().unwrap());
+            let (state, paused) = (Arc::clone(&state), paused.clone());
+            thread::spawn(move || io::copy(&mut responses, &mut client));
+            thread::spawn(move || {
+                let (mut head, mut byte) = (Vec::new(), [0]);
+                while requests.read_exact(&mut byte).is_ok() {
+                    head.push(byte[0]);
+                    if head.ends_with(b"\r\n\r\n") {
+                        let (has_asked, resume) = &mut *state.lock().unwrap();
+                        if String::from_utf8_lossy(&head).contains("columns=")
+                            && std::mem::replace(has_asked, true)
+                        {
+                            let _ = (paused.send(()), resume.recv());
+                        }
+                        let _ = server.write_all(&std::mem::take(&mut head));
+                    }
+                }
+            });
+        }
+    });
+    url
+}
+
+#[test]
+fn an_export_that_expiry_overtakes_keeps_its_rows_and_says_so() {
+    let site = Site::with(&[
+        ("ledger.digest_secs", "1"),
+        ("ledger.retention", "true"),
+        ("ledger.retention_check_secs", "1"),
+        ("ledger.retention_notice_secs", "0"),
+    ]);
+    // A page of unsealed events has 10,000 rows.
+    site.append("s", String::from_iter((0..10_050).map(|n| format!("{{\"n\":{n}}}\n"))).as_bytes());
+    let runs = ["--partition day folder", "a.csv"].map(|target| {
+        let (pause, resume) = (mpsc::channel(), mpsc::channel());
+        let server = pausing_proxy(&site, pause.0, resume.1);
+        let mut command = site.command(&format!("export --server {server} --stream s --columns n {target}"));
+        let run = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+        pause.1.recv_timeout(Duration::from_secs(120)).unwrap();
+        (run, resume.0)
+    });
+    site.scribe("retention set s 1s --reason test", 0);
+    wait_until("the events have expired", || {
+        site.append("other", b"{}");
+        site.scribe("seal", 0);
+        site.node.get("/api/v1/records?stream=s&limit=1").json()["records"] == json!([])
+    });
+    let [folder, file] = runs.map(|(run, resume)| {
+        drop(resume);
+        run.wait_with_output().unwrap()
+    });
+
+    exits_with(&folder, 3);
+    assert!(stderr(&folder).contains("have expired before they were exported"), "{}", stderr(&folder));
+    let rows = by_day(&site.path("folder"));
+    let mut kept =
+        Vec::from_iter(rows.iter().map(|row| row.split_once(' ').unwrap().1.parse::<u32>().unwrap()));
+    kept.sort_unstable();
+    assert!(kept == Vec::from_iter(0..10_000), "{}", kept.len());
+
+    exits_with(&file, 0);
+    assert!(stderr(&file).contains("events of s before position"), "{}", stderr(&file));
+    assert_eq!(site.read("a.csv").lines().count(), 1 + 10_000);
 }

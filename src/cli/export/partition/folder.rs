@@ -10,18 +10,20 @@
 //! A batch counts once the state has its number. Its drafts are on disk by then, so a crash neither loses nor doubles a row.
 
 use std::{
-    fs::{self, File, OpenOptions},
+    fs::{self, File, OpenOptions, TryLockError},
     io::{self, ErrorKind, Write},
     os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use chrono::{DateTime, NaiveDate};
-use client::StepQuery;
+use client::{ClientError, StepQuery, error::TIMED_OUT};
 use scribe_verify::replace;
 use search::query::StreamSettings;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
+use tokio::time::{Instant, sleep};
 
 use crate::{
     Failure,
@@ -29,7 +31,7 @@ use crate::{
         column_types::{NamedType, Written},
         output::{create_private_dir, unwritable},
     },
-    guard,
+    guard, runtime,
 };
 
 pub(super) const STATE_FILE: &str = "_state.json";
@@ -37,6 +39,8 @@ const NEXT_STATE_FILE: &str = "_state.json.new";
 const LOCK_FILE: &str = "_lock";
 const DRAFT: &str = "_draft-";
 const DAY: &str = "date=";
+
+const LOCK_EVERY: Duration = Duration::from_millis(50);
 
 const VERSION: u64 = 1;
 
@@ -113,12 +117,37 @@ fn draft_of(name: &str) -> Option<(u64, &str)> {
     date.parse::<NaiveDate>().ok().and(batch.parse().ok()).map(|batch| (batch, date))
 }
 
+/// Locks a folder. The exit code of a timeout tells a timer that nothing is wrong with the folder or the ledger.
+async fn wait_for(lock: &File, dir: &Path, patience: Duration) -> Result<(), Failure> {
+    let began = Instant::now();
+    loop {
+        match lock.try_lock() {
+            Ok(()) => return Ok(()),
+            Err(TryLockError::Error(error)) => return Err(unwritable(&dir.join(LOCK_FILE), &error)),
+            Err(TryLockError::WouldBlock) if began.elapsed() < patience => sleep(LOCK_EVERY).await,
+            Err(TryLockError::WouldBlock) => {
+                let why = format!(
+                    "cannot add to {}: another export to it is still in progress; run this one later",
+                    dir.display()
+                );
+                return Err(Failure::Call(ClientError::local(TIMED_OUT, why)));
+            }
+        }
+    }
+}
+
 impl Folder {
     /// Opens or begins a folder, and finishes the batch that an earlier run was interrupted in.
     ///
     /// # Errors
-    /// [`Failure::Usage`] if the folder has another definition or other types, or files of another export.
-    pub(super) fn open(dir: &Path, definition: Definition, named: &[NamedType]) -> Result<Self, Failure> {
+    /// [`Failure::Usage`] if the folder has another definition or other types, or files of another export. A timeout if
+    /// another run holds it for longer than `patience`.
+    pub(super) fn open(
+        dir: &Path,
+        definition: Definition,
+        named: &[NamedType],
+        patience: Duration,
+    ) -> Result<Self, Failure> {
         let refuse = |why: &str| Failure::Usage(format!("cannot add to {}: {why}", dir.display()));
         guard::check_state(dir)?;
         guard::check_state(&dir.join(STATE_FILE))?;
@@ -130,12 +159,7 @@ impl Folder {
         read_state(dir).map_err(|why| refuse(&why))?;
         let lock = create_private(&dir.join(LOCK_FILE)).map_err(|error| unwritable(dir, &error))?;
         replace::inherit(&lock, &dir.join(STATE_FILE));
-        lock.try_lock().map_err(|_| {
-            Failure::Undecided(format!(
-                "cannot add to {}: another export to it is in progress",
-                dir.display()
-            ))
-        })?;
+        runtime()?.block_on(wait_for(&lock, dir, patience))?;
         let state = match read_state(dir).map_err(|why| refuse(&why))? {
             Some(state) => state,
             None => State {
@@ -286,7 +310,7 @@ mod tests {
     }
 
     fn open(dir: &Path) -> Folder {
-        Folder::open(dir, definition(), &[]).unwrap()
+        Folder::open(dir, definition(), &[], Duration::from_secs(10)).unwrap()
     }
 
     /// The contents of all files that a reader sees, sorted.
@@ -303,7 +327,7 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         fs::write(home.path().join(STATE_FILE), FIRST_VERSION).unwrap();
         let refusal = |definition, named: &[NamedType]| {
-            Folder::open(home.path(), definition, named).unwrap_err().message().unwrap()
+            Folder::open(home.path(), definition, named, Duration::ZERO).unwrap_err().message().unwrap()
         };
         assert!(refusal(Definition { senders: true, ..definition() }, &[]).contains("the senders false"));
         assert!(refusal(definition(), &["a=float".parse().unwrap()]).contains("the type integer"));

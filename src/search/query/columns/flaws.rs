@@ -21,7 +21,9 @@ pub(super) struct Reading {
 }
 
 pub(super) fn parses_text(stages: &[Stage]) -> bool {
-    stages.iter().any(|stage| matches!(stage, Stage::Extract(Format::Logfmt | Format::Shape(_) | Format::Groups(_))))
+    stages
+        .iter()
+        .any(|stage| matches!(stage, Stage::Extract(Format::Logfmt | Format::Shape(_) | Format::Groups(_))))
 }
 
 pub(super) fn parses_made_line(stages: &[Stage]) -> bool {

@@ -127,7 +127,13 @@ impl Columns {
     }
 
     #[inline]
-    pub(crate) fn end_row(&mut self, event: &Event<'_>, arrived: TimestampMs, may_lack_values: bool, out: &mut Vec<u8>) {
+    pub(crate) fn end_row(
+        &mut self,
+        event: &Event<'_>,
+        arrived: TimestampMs,
+        may_lack_values: bool,
+        out: &mut Vec<u8>,
+    ) {
         if let Some(clock) = &mut self.clock {
             let mut digits = itoa::Buffer::new();
             out.push(b',');

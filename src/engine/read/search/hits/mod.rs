@@ -62,7 +62,11 @@ struct Collector {
 
 impl Collector {
     fn bytes_max(&self) -> usize {
-        if self.hits.last().is_some_and(|hit| hit.last_seq() > hit.record.seq) { ROWS_BYTES_MAX } else { HITS_BYTES_MAX }
+        if self.hits.last().is_some_and(|hit| hit.last_seq() > hit.record.seq) {
+            ROWS_BYTES_MAX
+        } else {
+            HITS_BYTES_MAX
+        }
     }
 
     fn is_full(&self) -> bool {
