@@ -150,20 +150,11 @@ impl Nodes {
         Self { ready_max, ..self.clone() }
     }
 
-    /// Starts a node and waits until it is ready.
+    /// Starts a node, with this text as its configuration file, and waits until it is ready.
     ///
     /// # Errors
     /// When it does not start or does not become ready; the message ends with what it said.
-    pub fn start(&self) -> Result<Node, String> {
-        self.start_alone(None)
-    }
-
-    /// As [`Nodes::start`], with this text as the node's configuration file.
-    pub fn start_with(&self, config: &str) -> Result<Node, String> {
-        self.start_alone(Some(config))
-    }
-
-    fn start_alone(&self, config: Option<&str>) -> Result<Node, String> {
+    pub fn start(&self, config: Option<&str>) -> Result<Node, String> {
         Ok(self.ready(vec![self.launch(&[], config, None)?])?.remove(0))
     }
 
@@ -183,7 +174,7 @@ impl Nodes {
         round_trip: Duration,
     ) -> Result<Vec<Node>, String> {
         if count <= 1 {
-            return Ok(vec![self.start_alone(config)?]);
+            return Ok(vec![self.start(config)?]);
         }
         let start = || self.ready(self.launch_group(count, config, round_trip)?);
         for _ in 1..PORT_TRIES {
@@ -518,7 +509,7 @@ mod tests {
         let script = format!("echo starting; trap 'exit 0' TERM; {READY}; while :; do sleep 0.01; done");
         let (_dir, path) = program(&script);
         let nodes = Nodes::new(&path, Some("odd")).unwrap();
-        let node = nodes.start().unwrap();
+        let node = nodes.start(None).unwrap();
         assert_eq!(node.url, "http://127.0.0.1:7");
         assert!(node.command.ends_with(&["--profile".to_owned(), "odd".to_owned()]));
         let data = PathBuf::from(&node.command[2]);
@@ -531,7 +522,7 @@ mod tests {
     #[test]
     fn a_node_that_does_not_become_ready_says_why() {
         let (_dir, path) = program("echo 'no room at the inn'; exit 3");
-        let error = Nodes::new(&path, None).unwrap().start().unwrap_err();
+        let error = Nodes::new(&path, None).unwrap().start(None).unwrap_err();
         assert!(error.contains("before it was ready") && error.contains("no room at the inn"), "{error}");
         assert!(Nodes::new(Path::new("/no/such/node"), None).err().unwrap().contains("--node-binary"));
     }
@@ -567,7 +558,7 @@ mod tests {
     fn a_node_that_ends_by_itself_or_badly_is_noticed() {
         let (_dir, path) = program(&format!("{READY}; echo 'disk on fire' >&2; exit 4"));
         let nodes = Nodes::new(&path, None).unwrap();
-        let node = nodes.start().unwrap();
+        let node = nodes.start(None).unwrap();
         let deadline = Instant::now() + READY_MAX;
         while nodes.ended(node.pid).is_none() {
             assert!(Instant::now() < deadline);
@@ -578,7 +569,7 @@ mod tests {
 
         let (_dir, path) = program(&format!("trap 'exit 9' TERM; {READY}; while :; do sleep 0.01; done"));
         let nodes = Nodes::new(&path, None).unwrap();
-        let node = nodes.start().unwrap();
+        let node = nodes.start(None).unwrap();
         assert!(nodes.stop(&node).unwrap_err().contains("did not shut down cleanly"));
     }
 
@@ -586,7 +577,7 @@ mod tests {
     fn all_started_nodes_end_together() {
         let (_dir, path) = program(&format!("trap 'exit 0' TERM; {READY}; while :; do sleep 0.01; done"));
         let nodes = Nodes::new(&path, None).unwrap();
-        let pids = [nodes.start().unwrap().pid, nodes.start().unwrap().pid];
+        let pids = [nodes.start(None).unwrap().pid, nodes.start(None).unwrap().pid];
         nodes.clone().stop_all();
         assert!(pids.iter().all(|pid| !alive(*pid)));
     }

@@ -271,8 +271,8 @@ fn watch_lags(
     nodes: &Nodes,
     baseline: &str,
 ) -> Result<std::thread::JoinHandle<Result<Lags, Failure>>, String> {
-    let own = nodes.start_with(&config(HIGH_DURABILITY, &[]))?;
-    let baseline = nodes.start_with(&config(baseline, &[]))?;
+    let own = nodes.start(Some(&config(HIGH_DURABILITY, &[])))?;
+    let baseline = nodes.start(Some(&config(baseline, &[])))?;
     Ok(std::thread::spawn(move || {
         block_on(async {
             let lags = tokio::try_join!(lag(&own), lag(&baseline));
