@@ -278,7 +278,7 @@ impl Checks<'_> {
 
     /// Ages a node of its own, which has settings that no other target should inherit.
     fn age(&self, target: &Target) -> Result<Aged, String> {
-        let mut node = self.nodes.start_with(age::CONFIG)?;
+        let mut node = self.nodes.start(Some(age::CONFIG))?;
         let aged = Aged::run(&self.nodes, &mut node, target.count.unwrap_or_default(), self.args.quick);
         self.stop_after(aged, &node)
     }
