@@ -1,6 +1,6 @@
 //! The built program's engine against a stand-in for the server: pace, truth, and ways to carry requests.
 
-use std::{fs, net::SocketAddr, path::Path, process::Command};
+use std::{fs, net::SocketAddr, path::Path, process::Command, time::Instant};
 
 use serde_json::{Value, json as value};
 use support::{programs::signal, wait::wait_until_async};
@@ -55,18 +55,29 @@ async fn an_open_loop_shows_a_stall_that_a_closed_loop_hides() {
 async fn a_pace_is_kept_whatever_carries_it() {
     let (_stub, _, url) = stub([]).await;
     for carrier in ["", " --http 2 --streams 4", " --pipeline 4", " --arrivals poisson", " --threads 2"] {
-        let report = run(&format!("put --rate 800 --duration 1 --connections 4{carrier}"), &url, &[]).await;
-        // What a slow machine has not sent some seconds after the end is counted, and left out.
+        let words = format!("put --rate 800 --duration 1 --connections 4{carrier}");
+        let (began, report) = (Instant::now(), run(&words, &url, &["--failed-max", "100"]).await);
+        // What a slow machine has not sent two seconds after the end is counted, and left out. That may be most requests.
         let mut errors = report["errors"].as_object().unwrap().clone();
         let unsent =
             errors.remove("not sent: more was offered than was taken").map_or(0, |n| n.as_u64().unwrap());
-        assert!(unsent == 0 || report["seconds"].as_f64() > Some(2.0), "{report}");
+        assert!(unsent == 0 || began.elapsed().as_secs() >= 3, "{report}");
         let requests = report["requests"].as_u64().unwrap() + unsent;
         // Poisson's deviation is 28.
         let slack = if carrier.contains("poisson") { 200 } else { 0 };
         assert!(requests.abs_diff(800) <= slack, "{carrier}: {requests}");
-        assert!(report["sent_late_us"]["p50"].as_u64().is_some(), "{report}");
         assert!(errors.is_empty(), "{errors:?}");
+    }
+}
+
+/// The delay is measured only where a connection has waited for its turn, so there are more connections than requests.
+#[tokio::test]
+async fn the_generator_reports_its_own_delay() {
+    let (_stub, _, url) = stub([]).await;
+    let words = "put --rate 1 --count 3 --connections 4";
+    let (one, two) = tokio::join!(run(words, &url, &[]), run(words, &url, &["--http", "2"]));
+    for report in [one, two] {
+        assert!(report["sent_late_us"]["p50"].is_u64(), "{report}");
     }
 }
 
