@@ -36,7 +36,7 @@ fn a_reload_says_what_became_of_each_change() {
 fn an_edited_profile_changes_the_batches_and_fails_no_write() {
     use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-    use support::wait::wait_until;
+    use support::wait::{wait_for, wait_until};
 
     let home = tempfile::tempdir().unwrap();
     let edit = |text: &str| std::fs::write(home.path().join("mine.toml"), text).unwrap();
@@ -49,15 +49,21 @@ fn an_edited_profile_changes_the_batches_and_fails_no_write() {
         wait_until("the status shows it", || status()["settings"]["pipeline.batch_ops_max"] == ops_max);
         report
     };
+    // The log's positions are published a moment after a write is answered.
+    let settled = || {
+        wait_for("the log is applied", || {
+            Some(status()).filter(|now| now["log"]["applied"] == now["log"]["proposed"])
+        })
+    };
     // Eight writers at once make this many log entries for each record.
     let entries_per_record = || {
-        let before = status();
+        let before = settled();
         std::thread::scope(|scope| {
             for _ in 0..8 {
                 scope.spawn(|| (0..10).for_each(|_| drop(node.call("PUT", "/k", &[], b"v").is(201))));
             }
         });
-        let after = status();
+        let after = settled();
         let grown =
             |what: &str| after[what]["applied"].as_f64().unwrap() - before[what]["applied"].as_f64().unwrap();
         grown("log") / grown("records")
