@@ -153,6 +153,33 @@ fn the_newest_events_take_no_more_reading_beside_other_streams() {
     }
 }
 
+/// Each page read whole zones, so an export by time read most events two or three times.
+#[test]
+fn a_page_by_time_reads_few_events_beside_its_own() {
+    const LATE_EVENTS: u64 = 6_000;
+    let home = tempfile::tempdir().unwrap();
+    let node = Spec::new(home.path(), 1).start_ready();
+    node.call("PUT", "/api/v1/streams/old", &[], br#"{"time_field":"t"}"#).is(200);
+    let second = |seq: u64| EPOCH + seq + seq * 7 % 30;
+    let event = |seq: u64| format!("{{\"t\":{},\"pad\":\"{seq:0200}\"}}\n", second(seq));
+    append(&node, "old", &(0..LATE_EVENTS).map(event).collect::<String>());
+    node.post("/api/v1/seal", &json!({})).is(200);
+    let (start, end) = ((EPOCH + 2_000).to_string(), (EPOCH + 4_000).to_string());
+    let read = |direction: &str| {
+        let asked = [ALL, ("start", &start), ("end", &end), ("limit", "5"), ("direction", direction)];
+        data(node.get(&path("query_range", &asked)))["stats"]["summary"]["totalLinesProcessed"]
+            .as_u64()
+            .unwrap()
+    };
+    wait_until("the filter is built", || read("backward").max(read("forward")) < LATE_EVENTS / 3);
+    let (ascending, mut descending) = (by_records(&node, "asc"), by_records(&node, "desc"));
+    let first = *ascending.iter().min().unwrap();
+    let mut expected = Vec::from_iter(first..first + LATE_EVENTS);
+    expected.sort_by_key(|seq| second(seq - first));
+    descending.reverse();
+    assert!(ascending == expected && descending == expected);
+}
+
 #[test]
 fn the_command_line_goes_by_the_setting() {
     let site = Site::start();

@@ -14,6 +14,7 @@
 mod combinations;
 mod count;
 mod numbers;
+mod slices;
 #[cfg(test)]
 mod tests;
 mod writer;

@@ -13,7 +13,7 @@ use types::Seq;
 
 use super::{writer::STREAMS_MAX, *};
 use crate::{
-    piece_filter::{Builder, Head, Outlined, Outliner},
+    piece_filter::{Builder, Head, Outlined, Outliner, Zone},
     query::{Clock, Counter, Event, MetricQuery, Query, SettingsTable, Steps, View, cells},
 };
 
@@ -492,4 +492,50 @@ fn dictionary_values(file: &[u8]) -> Vec<Vec<u8>> {
         streams.filter_map(|(_, bytes)| StreamColumns::decode(bytes)).flat_map(|stream| stream.columns);
     let cells = columns.filter_map(Column::decode).flat_map(|column| column.values);
     cells.flat_map(cells::values_of).map(<[u8]>::to_vec).collect()
+}
+
+/// The slices of some positions and times for the stream `s`. An event has its stream and its second, or no readable time.
+fn slices_of(events: &[(&str, Option<i64>)], positions: Range<u64>, times: Range<i64>) -> Option<Vec<Zone>> {
+    let settings = table(json!({"*": {"time_field": "t"}}));
+    let event = |(stream, second): &(&str, Option<i64>)| {
+        sent(stream, json!({"t": second.map(|second| EPOCH + second)}).to_string())
+    };
+    let file = file_of(&settings, &Vec::from_iter(events.iter().map(event)), 500);
+    let head = Head::decode(&file, &DIGEST).unwrap();
+    let outline = head.outline().unwrap();
+    let columns = head.column_zones(&outline)[0].within(&file, 0).unwrap();
+    let zone = Zone { positions: Seq(positions.start)..Seq(positions.end), times, is_certain: false };
+    outline.slices((&zone, columns), &["s".to_owned()], &settings)
+}
+
+proptest! {
+    #![proptest_config(Config { cases: Config::default().cases / 8, ..Config::default() })]
+
+    #[test]
+    fn slices_have_each_wanted_event_and_no_wider_times(
+        drawn in vec((select(vec!["s", "s", "other"]), 0..40_i64), 900),
+        (start, end, since, until) in (0..400_u64, 400..900_u64, 0..60_i64, 60..140_i64),
+    ) {
+        let events = Vec::from_iter((0_i64..).zip(drawn).map(|(seq, (stream, late))| (stream, Some(seq / 10 + late))));
+        let ns = |second: i64| (EPOCH + second) * SECOND_NS;
+        let own = (0_u64..).zip(&events).filter(|(_, (stream, _))| *stream == "s");
+        let own = Vec::from_iter(own.map(|(seq, (_, second))| (Seq(seq), ns(second.unwrap()))));
+        let slices = slices_of(&events, start..end, ns(since)..ns(until)).unwrap();
+        for (seq, time) in &own {
+            let is_wanted = (start..end).contains(&seq.0) && (ns(since)..ns(until)).contains(time);
+            let has_it = |slice: &&Zone| slice.positions.contains(seq) && slice.times.contains(time);
+            prop_assert_eq!(slices.iter().filter(has_it).count(), usize::from(is_wanted));
+        }
+        for slice in &slices {
+            let times = || own.iter().filter(|(seq, _)| slice.positions.contains(seq)).map(|(_, time)| *time);
+            prop_assert!(times().min() <= Some(slice.times.start) && Some(slice.times.end - 1) <= times().max());
+        }
+    }
+}
+
+#[test]
+fn only_an_unreadable_time_of_a_wanted_stream_prevents_slices() {
+    let slices =
+        |stream| slices_of(&[("s", Some(1)), (stream, None)], 0..2, 0..i64::MAX).map(|all| all.len());
+    assert_eq!([slices("other"), slices("s")], [Some(1), None]);
 }

@@ -1,7 +1,7 @@
 //! The events that match, in the order of their own times.
 //!
 //! Each page visits the zones by their best time, until no other can compete with the hits that it has. Neighbours are read as
-//! one range, which ends as soon as its further zones cannot compete.
+//! one range, which ends as soon as its further zones cannot compete. [Slices](super::slices) make both ends of that range closer.
 
 use std::{
     collections::BTreeMap,
@@ -24,6 +24,7 @@ use types::{
 use super::{
     HITS_BYTES_MAX,
     filter::HitMaker,
+    ranked::{Rank, Ranked},
     ties::{Numbers, Ties, floor_ms},
 };
 use crate::read::search::{
@@ -41,9 +42,6 @@ use crate::read::search::{
 
 /// A place in the order of a search by time: nanoseconds since 1970, and a position.
 pub type TimeCursor = (i64, Seq);
-
-/// Sorts as the results do.
-type Rank = (i64, u64);
 
 /// What an entry of [`Ranking::below`] takes.
 const BELOW_BYTES: usize = 48;
@@ -74,11 +72,11 @@ struct Ranking {
     /// Only ranks between these are wanted.
     after: Option<Rank>,
     before: Option<Rank>,
-    /// The neighbouring zones that are being read, in the order of the scan.
+    /// The neighbouring zones or slices that are being read, in the order of the scan.
     zones: Vec<Zone>,
     /// Whether the scan was begun for more of them.
     has_dropped_zones: bool,
-    hits: BTreeMap<Rank, Hit>,
+    hits: Ranked<Hit>,
     bytes: usize,
     /// How many matches behind the hits have each time, within the millisecond of `before`. The [numbers](super::ties) of a
     /// page that goes backwards depend on those; none for any other page.
@@ -102,7 +100,7 @@ impl Ranking {
 
     /// Turns to a run of zones, and gives the positions to be read.
     fn begin(&mut self, zones: Vec<Zone>) -> Option<Range<Seq>> {
-        self.zones = zones;
+        self.zones = zones.into_iter().skip_while(|zone| !self.may_want(self.order.ranks(zone))).collect();
         let positions = self.wanted_positions();
         self.has_dropped_zones = false;
         positions
@@ -195,7 +193,7 @@ impl Sink for Ranking {
             self.pass(hit.time_ns);
         }
         if self.hits.len() == self.limit {
-            self.before = self.hits.keys().next_back().copied();
+            self.before = self.hits.last();
         }
         Ok(())
     }
@@ -287,7 +285,7 @@ impl ByTime {
             before: None,
             zones: Vec::new(),
             has_dropped_zones: false,
-            hits: BTreeMap::new(),
+            hits: Ranked::default(),
             bytes: 0,
             below: (clock.is_numbered() && order == Order::Descending).then(BTreeMap::new),
             first_unreadable: None,
@@ -328,7 +326,7 @@ impl ByTime {
         let read = match self.rank(searcher, order, limit, &mut memory).await {
             // Nothing is held during the wait, and it is all read again.
             Err(error) if error.code() == Code::Overloaded => {
-                self.scan.lock().sink.hits.clear();
+                self.scan.lock().sink.hits = Ranked::default();
                 memory.wait_for(SCAN_BYTES + HITS_BYTES_MAX).await?;
                 self.rank(searcher, order, limit, &mut memory).await?
             }
@@ -356,7 +354,7 @@ impl ByTime {
             let number =
                 sink.first_number.take().filter(|(rank, _)| sink.before.is_none_or(|before| *rank <= before));
             self.number = self.number.take().or(number.map(|(_, number)| number));
-            let hits = Vec::from_iter(std::mem::take(&mut sink.hits).into_values());
+            let hits = std::mem::take(&mut sink.hits).into_sorted();
             let cursor = hits.last().map(|hit| (hit.time_ns, hit.record.seq));
             Page { hits, is_last: sink.before.is_none(), next: Place { cursor, ..self.place } }
         };
@@ -429,8 +427,20 @@ impl ByTime {
         let (due, others) = self.scan.lock().sink.split_due(self.zones.as_deref().unwrap_or_default());
         let mut runs = self.scan.lock().sink.next_runs(&mut due.iter(), due.len());
         let (mut left, mut read) = (others.iter(), Vec::new());
+        let (source, settings) = {
+            let Scan { wants, sink, .. } = &*self.scan.lock();
+            (wants.source.clone(), Arc::clone(sink.clock.settings()))
+        };
         // More zones each time, so that a long search reads long ranges.
         for count in 1.. {
+            // The filters rule out most zones for a rare word, and that costs less than their slices.
+            let reads_much = {
+                let Scan { wants, sink, .. } = &*self.scan.lock();
+                wants.pieces.is_none() || sink.after.or(sink.hits.last()).is_some()
+            };
+            if reads_much {
+                runs = searcher.sliced(runs, (&source, &settings), order).await?;
+            }
             for zones in runs {
                 let Some(positions) = self.scan.lock().sink.begin(zones) else { continue };
                 searcher.tally(&self.scan, positions, memory).await?;

@@ -2,6 +2,8 @@
 
 pub(super) mod by_time;
 pub(super) mod filter;
+mod ranked;
+mod slices;
 mod ties;
 
 use std::{
