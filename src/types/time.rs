@@ -39,7 +39,7 @@ impl fmt::Display for Iso {
     }
 }
 
-/// Formats a time once for a run of equal ones, as the records of a batch have.
+/// Formats a date once for a run of times within one minute, as consecutive records have.
 #[derive(Clone, Debug, Default)]
 pub struct LastIso(Option<(TimestampMs, String)>);
 
@@ -47,8 +47,16 @@ impl LastIso {
     /// The time as [`Iso`] shows it.
     #[inline]
     pub fn text(&mut self, time: TimestampMs) -> &str {
-        self.0.take_if(|(last, _)| *last != time);
-        &self.0.get_or_insert_with(|| (time, Iso(time).to_string())).1
+        const MINUTE_MS: u64 = 60_000;
+        self.0.take_if(|(last, text)| *last / MINUTE_MS != time / MINUTE_MS || !text.ends_with('Z'));
+        let (last, text) = self.0.get_or_insert_with(|| (time, Iso(time).to_string()));
+        if std::mem::replace(last, time) != time {
+            let digit = |unit: u64| char::from(b'0' + (time % MINUTE_MS / unit % 10) as u8);
+            let seconds = [digit(10_000), digit(1_000), '.', digit(100), digit(10), digit(1), 'Z'];
+            text.truncate(text.len() - seconds.len());
+            text.extend(seconds);
+        }
+        text
     }
 }
 
@@ -84,6 +92,16 @@ pub fn apart_in_words(ahead_ms: i64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_time_has_the_same_text_after_any_other() {
+        let mut last = LastIso::default();
+        for start in [0, 1_767_225_540_000, 300_000_000_000_000, u64::MAX - 70_000] {
+            for time in [0, 0, 1, 12_345, 59_999, 7, 60_000, 69_870].map(|ms| start + ms) {
+                assert_eq!(last.text(time), Iso(time).to_string());
+            }
+        }
+    }
 
     #[test]
     fn distances_read_well() {

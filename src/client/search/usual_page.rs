@@ -28,7 +28,8 @@ pub(crate) fn split<P: DeserializeOwned>(body: &[u8]) -> Option<(&[u8], P)> {
 
 /// The events, and their own times if the search goes by those. `None` if any record is spelled otherwise.
 pub(crate) fn read(records: &[u8]) -> Option<(Events, Vec<TimestampMs>)> {
-    let mut reader = Reader { rest: records, scratch: vec![0; BUFFER_BYTES], buffer: BytesMut::new() };
+    let mut reader =
+        Reader { rest: records, scratch: vec![0; BUFFER_BYTES], buffer: BytesMut::new(), minute: None };
     let (mut events, mut senders, mut times) = (Vec::new(), Vec::new(), Vec::new());
     while !reader.rest.is_empty() {
         reader.skip(if events.is_empty() { "" } else { "," })?;
@@ -36,7 +37,7 @@ pub(crate) fn read(records: &[u8]) -> Option<(Events, Vec<TimestampMs>)> {
         let seq = Seq(reader.number(r#","op":"put","seq":"#)?);
         let timestamp_ms = reader.number(r#","timestamp_ms":"#)?;
         if reader.skip(r#","time":""#).is_some() {
-            times.push(parse_time(str::from_utf8(reader.plain()?).ok()?)?);
+            times.push(reader.time()?);
             reader.skip(r#","arrived":""#)?;
             reader.plain()?;
         }
@@ -56,6 +57,16 @@ struct Reader<'a> {
     rest: &'a [u8],
     scratch: Vec<u8>,
     buffer: BytesMut,
+    /// The text of the last time up to its seconds, and the start of that minute.
+    minute: Option<(&'a [u8], TimestampMs)>,
+}
+
+/// None without digits, for any other byte, and past the largest number.
+fn number_of(digits: &[u8]) -> Option<u64> {
+    digits.first()?;
+    digits.iter().try_fold(0_u64, |number, digit| {
+        number.checked_mul(10)?.checked_add(char::from(*digit).to_digit(10)?.into())
+    })
 }
 
 impl<'a> Reader<'a> {
@@ -97,7 +108,20 @@ impl<'a> Reader<'a> {
         let (digits, rest) =
             self.rest.split_at(self.rest.iter().take_while(|byte| byte.is_ascii_digit()).count());
         self.rest = rest;
-        str::from_utf8(digits).ok()?.parse().ok()
+        number_of(digits)
+    }
+
+    /// The rest of a string with a time in milliseconds. A date is parsed once for each minute.
+    fn time(&mut self) -> Option<TimestampMs> {
+        let text = self.plain()?;
+        let (minute, &[a @ b'0'..=b'5', b, b'.', c, d, e, b'Z']) = text.split_last_chunk::<7>()? else {
+            return None;
+        };
+        let ms = number_of(&[a, b, c, d, e])?;
+        if self.minute.is_none_or(|(last, _)| last != minute) {
+            self.minute = Some((minute, parse_time(str::from_utf8(text).ok()?)?.checked_sub(ms)?));
+        }
+        Some(self.minute?.1 + ms)
     }
 }
 
@@ -122,7 +146,7 @@ mod tests {
                 let value = value.repeat(repeats);
                 let mut record = json!({"key": "app/1", "value": value, "op": "put", "seq": seq, "timestamp_ms": 7});
                 if has_times {
-                    record["time"] = json!(Iso(seq).to_string());
+                    record["time"] = json!(Iso(seq * 23_456).to_string());
                     record["arrived"] = json!(Iso(7).to_string());
                 }
                 sender.iter().for_each(|sender| record["sender"] = json!(sender));
@@ -131,7 +155,7 @@ mod tests {
             let body = json!({"records": Vec::from_iter(records), "next": 3, "end": 9, "warnings": ["w"]}).to_string();
             let (text, page) = split::<RawPage<()>>(body.as_bytes()).unwrap();
             let ((events, senders), times) = read(text).unwrap();
-            prop_assert!(times.into_iter().eq((0..events.len() as u64).filter(|_| has_times)));
+            prop_assert!(times.into_iter().eq((0..events.len() as u64).filter(|_| has_times).map(|seq| seq * 23_456)));
             let found = events.into_iter().map(|event| {
                 let sender = senders.of(event.seq).text().map(Into::into);
                 (event, sender)
