@@ -2,9 +2,12 @@
 //!
 //! Without its other characters, a class such as `[^"]` or `\pL` takes one state. The pattern is then small enough for the
 //! engines that find a match first and its groups in one pass. Those cannot be stopped, so their worst case is paid beforehand.
+//! That payment also covers a [`Sequence`], which is quicker still.
 
 use regex_automata::{Anchored, Input, meta, nfa::thompson, util::captures::Captures};
 use regex_syntax::hir::{Capture, Class, ClassUnicode, ClassUnicodeRange, Hir, HirKind, Repetition};
+
+use super::sequence::{Found, Sequence};
 
 /// The most memory of each NFA, of the one-pass DFA, and of the states of each lazy DFA.
 const ENGINE_BYTES_MAX: usize = 64 << 10;
@@ -17,6 +20,7 @@ const LINE_WORK_MAX: usize = 2_000_000;
 
 #[derive(Debug)]
 pub(super) struct AsciiGroups {
+    sequence: Option<Sequence>,
     regex: meta::Regex,
     byte_work: usize,
     /// The named groups, with their numbers.
@@ -25,11 +29,11 @@ pub(super) struct AsciiGroups {
 
 /// What one thread needs for the matches of one pattern.
 #[derive(Clone, Debug)]
-pub(super) struct Cache(meta::Cache, Captures);
+pub(super) struct Cache(meta::Cache, Captures, Vec<usize>);
 
 impl Cache {
     pub fn memory_bytes(&self) -> usize {
-        self.0.memory_usage()
+        self.0.memory_usage() + size_of_val(&self.2[..])
     }
 }
 
@@ -47,6 +51,7 @@ impl AsciiGroups {
         let names =
             nfa.group_info().all_names().filter_map(|(_, number, name)| Some((number, name?.to_owned())));
         Some(Self {
+            sequence: Sequence::new(&tree),
             regex: meta::Builder::new().configure(config).build_from_hir(&tree).ok()?,
             byte_work: PASSES * super::groups::byte_work(&nfa),
             names: names.collect(),
@@ -54,11 +59,12 @@ impl AsciiGroups {
     }
 
     pub fn memory_bytes(&self) -> usize {
-        self.regex.memory_usage()
+        self.regex.memory_usage() + self.sequence.as_ref().map_or(0, Sequence::memory_bytes)
     }
 
     pub fn cache(&self) -> Cache {
-        Cache(self.regex.create_cache(), self.regex.create_captures())
+        let slots = vec![0; self.regex.group_info().slot_len()];
+        Cache(self.regex.create_cache(), self.regex.create_captures(), slots)
     }
 
     /// The most work for a line. None for a line that is too long, or is not ASCII.
@@ -72,9 +78,20 @@ impl AsciiGroups {
         &self,
         line: &[u8],
         start: usize,
-        Cache(cache, found): &mut Cache,
+        Cache(cache, found, slots): &mut Cache,
         mut visit: impl FnMut(&str, &[u8]),
     ) {
+        let outcome = self.sequence.as_ref().map(|sequence| sequence.find(line, start, slots));
+        let start = match outcome.unwrap_or(Found::NotBefore(start)) {
+            Found::NotBefore(start) => start,
+            Found::No => return,
+            Found::Yes => {
+                for (number, name) in &self.names {
+                    visit(name, &line[slots[2 * number]..slots[2 * number + 1]]);
+                }
+                return;
+            }
+        };
         // Most matches begin at the first place where they can, and then take one pass.
         for anchored in [Anchored::Yes, Anchored::No] {
             self.regex.search_captures_with(

@@ -4,6 +4,7 @@ mod ascii;
 mod automaton;
 mod classes;
 mod groups;
+mod sequence;
 mod translate;
 
 use std::sync::Arc;
