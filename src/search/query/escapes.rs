@@ -135,6 +135,12 @@ pub(crate) fn find_pair(text: &[u8], is_match: impl Fn(u8, u8) -> bool) -> Optio
     };
     let steps = text.as_chunks().0.iter().zip(seconds.as_chunks().0);
     let at = STEP * steps.take_while(|step| !has_match(*step)).count();
+    // One more step, which overlaps the last, mostly spares the loop over the rest.
+    if seconds.len() - at < STEP
+        && text[..seconds.len()].last_chunk().zip(seconds.last_chunk()).is_some_and(|last| !has_match(last))
+    {
+        return None;
+    }
     text[at..].windows(2).position(|pair| is_match(pair[0], pair[1])).map(|found| at + found)
 }
 

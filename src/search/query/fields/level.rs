@@ -64,6 +64,11 @@ pub(in crate::query) fn detect_level(fields: &Fields, line: &[u8], level: &mut V
 
 /// The level that the shipper has given. A label wins over metadata.
 fn given(fields: &Fields) -> Option<&[u8]> {
+    // Most events have none of the names, and each lookup goes through all fields.
+    let is_read = |name: &[u8]| {
+        NAMES.iter().chain(&[DETECTED_LEVEL, SEVERITY_NUMBER]).any(|own| own.as_bytes() == name)
+    };
+    fields.names().find(|(name, _)| is_read(name))?;
     let (labels, metadata) = (NAMES.map(|name| fields.label(name)), NAMES.map(|name| fields.get(name)));
     let mut named = [fields.get(DETECTED_LEVEL)].into_iter().chain(labels).chain(metadata);
     named.find(|value| !value.is_empty()).or_else(|| {

@@ -3,6 +3,7 @@
 use memchr::memchr2;
 
 use super::{Fields, Raw, Wanted};
+use crate::bits::word_at;
 
 pub(super) fn extract(line: &[u8], wanted: &Wanted, fields: &mut Fields) {
     visit_pairs(line, |key, value| {
@@ -15,14 +16,14 @@ pub(super) fn extract(line: &[u8], wanted: &Wanted, fields: &mut Fields) {
 #[inline]
 pub(super) fn visit_pairs<'a>(mut rest: &'a [u8], mut visit: impl FnMut(&'a [u8], Raw<'a>)) {
     while !rest.is_empty() {
-        let (key, after_key) = split_before(rest, |byte| byte <= b' ' || byte == b'=');
+        let (key, after_key) = split_before(rest, b'=');
         let (value, after) = match after_key {
             [b'=', b'"', text @ ..] => match closing_quote(text) {
                 Some(end) => (Raw::Escaped(&text[..end]), &text[end + 1..]),
                 None => return,
             },
             [b'=', text @ ..] => {
-                let (value, after) = split_before(text, |byte| byte <= b' ');
+                let (value, after) = split_before(text, b' ');
                 (Raw::Plain(value), after)
             }
             _ => {
@@ -37,8 +38,22 @@ pub(super) fn visit_pairs<'a>(mut rest: &'a [u8], mut visit: impl FnMut(&'a [u8]
     }
 }
 
-fn split_before(text: &[u8], is_end: impl Fn(u8) -> bool) -> (&[u8], &[u8]) {
-    text.split_at(text.iter().position(|byte| is_end(*byte)).unwrap_or(text.len()))
+/// Splits a text before its first space, control character or `end`. Tests eight bytes at a time.
+#[inline(always)]
+fn split_before(text: &[u8], end: u8) -> (&[u8], &[u8]) {
+    const ONES: u64 = u64::MAX / 0xff;
+    // The top bit of the first byte below the limit, and perhaps of later bytes.
+    let below = |word: u64, limit: u8| word.wrapping_sub(ONES * u64::from(limit)) & !word & (ONES << 7);
+    let mut at = 0;
+    loop {
+        // The zeros past the text end the loop.
+        let word = word_at(text, at);
+        let ends = below(word, b' ' + 1) | below(word ^ (ONES * u64::from(end)), 1);
+        if ends != 0 {
+            return text.split_at(at + ends.trailing_zeros() as usize / 8);
+        }
+        at += 8;
+    }
 }
 
 fn closing_quote(text: &[u8]) -> Option<usize> {
@@ -49,5 +64,20 @@ fn closing_quote(text: &[u8]) -> Option<usize> {
             return Some(at);
         }
         at += 2;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{collection::vec, prelude::*};
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn a_word_ends_at_its_first_space_or_end(text in vec(prop_oneof![4 => any::<u8>(), 4 => Just(b'!'), 1 => Just(b'=')], 0..40)) {
+            let at = text.iter().position(|byte| *byte <= b' ' || *byte == b'=').unwrap_or(text.len());
+            prop_assert_eq!(split_before(&text, b'='), text.split_at(at));
+        }
     }
 }

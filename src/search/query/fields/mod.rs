@@ -130,7 +130,11 @@ impl Wanted {
 
     fn has(&self, name: &[u8]) -> bool {
         let Self::Only { names, .. } = self else { return true };
-        names.binary_search_by(|own| own.as_slice().cmp(name)).is_ok()
+        match &names[..] {
+            // A test for equality looks at the lengths first, and so seldom compares bytes in vain.
+            few if few.len() <= 8 => few.iter().any(|own| own == name),
+            many => many.binary_search_by(|own| own.as_slice().cmp(name)).is_ok(),
+        }
     }
 
     fn has_prefix(&self, prefix: &[u8]) -> bool {

@@ -1,6 +1,6 @@
 //! `| pattern "<ip> - <_> [<time>]"`: fields between literal text.
 
-use memchr::memmem;
+use memchr::{memchr, memmem};
 
 use super::{Fields, Raw, Wanted, is_name};
 
@@ -43,7 +43,7 @@ impl Shape {
     pub(super) fn extract(&self, line: &[u8], wanted: &Wanted, fields: &mut Fields) {
         let Some(mut rest) = line.strip_prefix(self.start.as_bytes()) else { return };
         for (name, end) in &self.captures {
-            let len = memmem::find(rest, end.as_bytes()).filter(|_| !end.is_empty());
+            let len = find(rest, end.as_bytes());
             if name != "_" {
                 fields.set_key(
                     Raw::Plain(name.as_bytes()),
@@ -54,5 +54,15 @@ impl Shape {
             let Some(len) = len else { return };
             rest = &rest[len + end.len()..];
         }
+    }
+}
+
+/// None for an empty `end`. Most ends stand where their first byte does, which spares the setup of a search.
+fn find(text: &[u8], end: &[u8]) -> Option<usize> {
+    let first = memchr(*end.first()?, text)?;
+    if text[first..].starts_with(end) {
+        Some(first)
+    } else {
+        Some(first + memmem::find(&text[first..], end)?)
     }
 }

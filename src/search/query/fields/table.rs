@@ -357,6 +357,12 @@ impl Fields {
 
     /// Appends a key to the name. A character that no label can have becomes `_`, and no name begins with a digit.
     pub(super) fn extend_name(&mut self, key: Raw<'_>) {
+        let spelled = key.bytes();
+        if spelled.first().is_some_and(u8::is_ascii_alphabetic)
+            && spelled.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_')
+        {
+            return self.name.extend_from_slice(spelled);
+        }
         let start = self.text.len();
         key.push_to(&mut self.text);
         let key = &self.text[start..];
