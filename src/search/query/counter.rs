@@ -229,10 +229,11 @@ impl Counter {
         Some(if self.row_plans.allows_holes() && !self.is_by_row() { seen.with_holes() } else { seen })
     }
 
-    /// Whether the rows of a table have to be [added](Self::add) one by one, because the query reads their positions or senders.
+    /// Whether the rows of a table have to be [added](Self::add) one by one, because the query reads their positions, senders or texts.
     #[must_use]
     pub fn is_by_row(&self) -> bool {
-        self.uses_sender() || self.matcher.as_ref().is_some_and(|it| it.plan().reads_seq)
+        self.uses_sender()
+            || self.matcher.as_ref().is_some_and(|it| it.plan().reads_seq || it.plan().reads_text)
     }
 
     /// Ascending times in nanoseconds. Events of interval `i`, `[edges[i], edges[i + 1])`, are in the same samples.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::{
     fields::{DETECTED_LEVEL, EXTRACTED, LEVEL, LineField, Wanted, is_of_envelope, is_otlp_label},
     log::{ERROR, Format, SENDER, SEQ, STREAM, Stage, is_reserved},
+    seen::reads_text,
 };
 
 /// The labels that are read after the last stage.
@@ -35,6 +36,8 @@ pub(super) struct Plan {
     pub reads_labels: bool,
     /// Whether one that OpenTelemetry's events can have is read by its name.
     pub reads_otlp_labels: bool,
+    /// Whether a stage reads the event's line as text, and not as JSON.
+    pub reads_text: bool,
     pub reads_stream: bool,
     pub reads_seq: bool,
     pub reads_sender: bool,
@@ -108,6 +111,7 @@ impl Plan {
             after_json: after_json.into_iter().map(str::to_owned).collect(),
             line_field: None,
             reads_labels: reads_labels || reads_all || read.iter().any(|name| !is_reserved(name.as_bytes())),
+            reads_text: reads_text(stages),
             reads_stream: reads_all || read.contains(STREAM),
             reads_seq: read.contains(SEQ),
             reads_sender: read.contains(SENDER),

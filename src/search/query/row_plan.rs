@@ -162,6 +162,11 @@ impl Trace {
         Ok(may_pass)
     }
 
+    /// Takes the text that a template has made. Later stages may look into that, so it must have no marker.
+    pub fn note_formatted(&mut self, text: &[u8]) {
+        self.is_lost |= memmem::find(text, self.stem.as_bytes()).is_some();
+    }
+
     fn test_of(&mut self, filter: &LabelFilter, fields: &Fields, work: &mut Work) -> Result<Test, Excess> {
         let (decisive, parts) = match filter {
             LabelFilter::And(parts) => (Verdict::Fails, parts),

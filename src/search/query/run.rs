@@ -256,6 +256,9 @@ impl Run {
                 }
             }
         }
+        if let (Some(trace), Stage::LineFormat(_) | Stage::Set(..)) = (trace, stage) {
+            trace.note_formatted(next);
+        }
         if changes_line {
             std::mem::swap(&mut self.line.changed, next);
             self.line.is_changed = true;

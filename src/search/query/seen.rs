@@ -39,6 +39,10 @@ pub struct Seen {
     selected: Option<Vec<String>>,
     /// Whether plain values are holes: see [`row_plan`](super::row_plan).
     has_holes: bool,
+    /// What templates may read. A marker would get lost in their texts, so those values are no holes.
+    formatted: Option<Box<Seen>>,
+    /// Whether the line is read as text. Only a push then has members that can be left out.
+    needs_pushes: bool,
 }
 
 /// Appends a key as `| json` does.
@@ -64,14 +68,14 @@ fn sorted(names: impl Iterator<Item = String>) -> Vec<String> {
 }
 
 impl Seen {
-    /// For stages that [read only fields](reads_only_fields), and the names that are read after them.
+    /// The fields that some stages read, and the names that are read after them.
     fn new(stages: &[Stage], output: &[String], settings: Option<&SettingsTable>) -> Self {
         let paths = stages.iter().flat_map(|stage| match stage {
             Stage::Extract(Format::JsonPaths { paths, .. }) => &paths[..],
             _ => &[],
         });
         let read = stages.iter().flat_map(Stage::reads).map(str::to_owned);
-        let reads_line = stages.iter().any(|stage| matches!(stage, Stage::Extract(_)));
+        let reads_line = stages.iter().any(|stage| matches!(stage, Stage::Extract(_) | Stage::Unpack));
         let settings = settings.filter(|_| reads_line).into_iter().flat_map(|table| table.0.values());
         let line_fields = settings.filter_map(|settings| FieldPath::parse(settings.line_field.as_ref()?));
         Self {
@@ -80,8 +84,16 @@ impl Seen {
             reads_time: false,
             line_fields: sorted(line_fields.map(|path| name_of(&path))),
             selected: None,
-            has_holes: false,
+            ..Self::default()
         }
+    }
+
+    /// The same, and this name.
+    fn with_name(mut self, name: String) -> Self {
+        if let Err(at) = self.names.binary_search(&name) {
+            self.names.insert(at, name);
+        }
+        self
     }
 
     /// The same, with holes where they are exact. Whether a field takes a name with the suffix can depend on the field's value.
@@ -96,6 +108,14 @@ impl Seen {
 
     pub(crate) const fn has_holes(&self) -> bool {
         self.has_holes
+    }
+
+    pub(crate) fn formatted(&self) -> Option<&Self> {
+        self.formatted.as_deref()
+    }
+
+    pub(crate) const fn needs_pushes(&self) -> bool {
+        self.needs_pushes
     }
 
     /// Whether the query may read any label of a push. `service_name` can come from many.
@@ -154,10 +174,7 @@ impl Seen {
     #[must_use]
     pub fn with_time_of(mut self, clock: &Clock, stream: &str) -> Option<Self> {
         if let Some(field) = clock.field_of(stream) {
-            let name = name_of(field.path()?);
-            if let Err(at) = self.names.binary_search(&name) {
-                self.names.insert(at, name);
-            }
+            self = self.with_name(name_of(field.path()?));
             (self.reads_line, self.reads_time) = (true, true);
         }
         Some(self)
@@ -237,6 +254,19 @@ const fn reads_only_fields(stage: &Stage) -> bool {
     )
 }
 
+/// Whether stages read the event's own line as text. Those behind a `line_format` see only the line that it has made.
+pub(super) fn reads_text(stages: &[Stage]) -> bool {
+    for stage in stages {
+        match stage {
+            Stage::LineFormat(template) => return template.reads_line(),
+            Stage::Set(_, template) if !template.reads_line() => {}
+            _ if reads_only_fields(stage) => {}
+            _ => return true,
+        }
+    }
+    false
+}
+
 /// Conditions that every match of a query meets, and that a table can test without decoding its events.
 #[derive(Debug)]
 pub(crate) struct TableTests {
@@ -314,8 +344,22 @@ impl Matcher {
     pub(super) fn seen(&self, output: &[String]) -> Option<Seen> {
         let query = self.query();
         let selected = Some(query.selector.0.iter().map(|(name, _)| name.clone()).collect());
-        (query.stages.iter().all(reads_only_fields) && !self.detects_level())
-            .then(|| Seen { selected, ..Seen::new(&query.stages, output, query.line_settings()) })
+        let (stages, settings) = (&query.stages, query.line_settings());
+        (!self.detects_level()).then_some(())?;
+        let seen = Seen { selected, ..Seen::new(stages, output, settings) };
+        if self.plan().reads_text {
+            // With a literal, a scan of the decoded block parses only the events that have it.
+            let parses_all = query.line_filters.is_empty() && Prefilter::of(&query.required()).is_none();
+            return (query.view == View::Line && parses_all)
+                .then(|| Seen { needs_pushes: true, ..seen.with_name("line".to_owned()) });
+        }
+        let has_templates = stages.iter().any(|stage| matches!(stage, Stage::Set(..) | Stage::LineFormat(_)));
+        let formatted = has_templates.then(|| {
+            // A path or a new name can lead any of their values to a template.
+            let moving = stages.iter().filter(|stage| !matches!(stage, Stage::Filter(_)));
+            Box::new(Seen::new(&Vec::from_iter(moving.cloned()), &[], settings))
+        });
+        Some(Seen { formatted, ..seen })
     }
 
     pub(crate) fn table_tests(&self) -> TableTests {

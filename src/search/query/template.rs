@@ -47,6 +47,10 @@ impl Template {
         self.0.iter().filter_map(|part| if let Part::Field(name) = part { Some(name.as_str()) } else { None })
     }
 
+    pub fn reads_line(&self) -> bool {
+        self.0.iter().any(|part| matches!(part, Part::Line))
+    }
+
     /// Replaces `out` with the result, which may take as much memory as the fields have left.
     pub fn render(
         &self,

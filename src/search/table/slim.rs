@@ -176,9 +176,17 @@ impl Cells<'_> {
 }
 
 impl Table<'_> {
-    /// None if the table is malformed.
+    /// Whether its slim events show a query all that it sees.
+    #[must_use]
+    pub fn suits(&self, seen: &Seen) -> bool {
+        !seen.needs_pushes() || self.columns.iter().skip(FIRST_MEMBER).all(|column| column.is_pushed)
+    }
+
+    /// None if the table is malformed, or does not [suit](Self::suits) the query.
     #[must_use]
     pub fn slim(&self, seen: &Seen) -> Option<Slim<'_>> {
+        self.suits(seen).then_some(())?;
+        let formatted = seen.formatted().map(|formatted| self.keeps(formatted));
         let (keeps, has_whole_records) = (self.keeps(seen), seen.has_whole_records());
         let (mut shapes, mut known) = (Vec::new(), HashMap::<Vec<Number>, u16>::new());
         let mut kept = Vec::with_capacity(keeps.len());
@@ -209,7 +217,8 @@ impl Table<'_> {
             {
                 cells.shorten(|value, out| seen.write_attributes(part, value, out));
             }
-            if seen.has_holes() && number >= FIRST_MEMBER && may_have_holes(column.part) {
+            let is_formatted = formatted.as_ref().is_some_and(|keeps| keeps[number] == Keep::All);
+            if seen.has_holes() && number >= FIRST_MEMBER && may_have_holes(column.part) && !is_formatted {
                 cells.find_holes(column);
             }
             slim.split_groups(&cells);

@@ -120,7 +120,7 @@ const OF_RECORDS: Words = Words {
 
 fn stage(dice: &Dice, words: &Words) -> String {
     let name = dice.pick(words.names);
-    match dice.below(16) {
+    match dice.below(19) {
         0..4 => "| json".into(),
         4..6 => format!("| json {name}=`{}`", dice.pick(words.paths)),
         6..9 => format!("| {name}{}`{}`", dice.pick(&["=", "=", "!=", "=~"]), dice.pick(&LITERALS)),
@@ -132,6 +132,16 @@ fn stage(dice: &Dice, words: &Words) -> String {
         13 => dice
             .pick(&["| __error__=``", "| __error__!=``", "| seq>3", "| detected_level=`warn`", "| logfmt"])
             .into(),
+        14 => format!(
+            "| label_format {name}=`{{{{.{}}}}}{}`",
+            dice.pick(words.names),
+            dice.pick(&["", "-{{.b}}"])
+        ),
+        15 | 16 => {
+            let (text, next) =
+                (["", "a=", "{{__line__}}"], ["| json", "| logfmt", "| unpack", "!= `x`", "| z=``"]);
+            format!("| line_format `{}{{{{.{name}}}}}` {}", dice.pick(&text), dice.pick(&next))
+        }
         _ => format!("{} `{}`", dice.pick(&["|=", "|=", "!=", "|~ `(?i)X` or"]), dice.pick(&LITERALS)),
     }
 }
@@ -198,7 +208,7 @@ fn compare_matches(table: &Table<'_>, events: &[Vec<u8>], query: &MetricQuery) -
 
 fn compare_counts(table: &Table<'_>, events: &[Vec<u8>], query: &MetricQuery) -> Result<usize, String> {
     let (mut of_events, mut of_table, mut slim_records) = (counter(query), counter(query), 0);
-    let Some(seen) = of_table.seen() else { return Ok(0) };
+    let Some(seen) = of_table.seen().filter(|seen| table.suits(seen)) else { return Ok(0) };
     let (matcher, rows) = (of_table.matcher().unwrap(), events.len().min(table.rows()) as u32);
     let mut sieve = Sieve::new(matcher);
     if !sieve.decides_lines() {
@@ -236,7 +246,8 @@ fn compare_times(
     query: &MetricQuery,
     mut clock: Clock,
 ) -> Result<(), String> {
-    let Some(seen) = counter(query).seen().and_then(|seen| seen.with_time_of(&clock, "s")) else {
+    let seen = counter(query).seen().filter(|seen| table.suits(seen));
+    let Some(seen) = seen.and_then(|seen| seen.with_time_of(&clock, "s")) else {
         return Ok(());
     };
     let slim = table.slim(&seen).ok_or("malformed")?;
@@ -351,6 +362,8 @@ fn a_slim_event_has_only_what_the_query_can_see() {
         (r#"{"a":"{\"b\":1,\"c\":2}","d":3}"#, "x", "| json x=`a.c`", r#"{ "a":"{\"c\":2}"}"#.to_owned()),
         (r#"{"a":1}"#, "b", "| json", "{ }".to_owned()),
         (push, "k7", "| json", format!(r#"{TIME},"line":"{{\"k7\":2}}","metadata":{{}}}}"#)),
+        (push, "x", "| logfmt", format!(r#"{TIME},"line":"{{\"id\":1,\"k7\":2}}","metadata":{{}}}}"#)),
+        (r#"{"a":1,"b":2}"#, "x", "| json | label_format x=`{{.b}}`", r#"{ "b":2}"#.to_owned()),
         (push, "t", "", format!(r#"{TIME},"line":"","metadata":{{"t":"3"}}}}"#)),
     ] {
         let (events, query) =

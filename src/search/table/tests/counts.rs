@@ -121,6 +121,14 @@ fn event(dice: &Dice, wrapping: Wrapping, row: usize, oddity: usize) -> Vec<u8> 
     event.into_bytes()
 }
 
+const TEMPLATES: [&str; 5] = [
+    "| label_format z=`{{.service}}-{{.status}}`",
+    "| label_format a=`{{.z}}{{.a}}`",
+    "| line_format `{{.service}} {{.status}}` != `s1 2`",
+    "| line_format `z={{.a}} id={{.service_name}}` | logfmt",
+    "| line_format `{{.a}}` | json z=`b`",
+];
+
 fn draw_query(dice: &Dice) -> String {
     const NAMES: [&str; 12] = [
         "service",
@@ -148,6 +156,7 @@ fn draw_query(dice: &Dice) -> String {
             format!("| label_format {}={}", dice.pick(&["z", "a"]), dice.pick(&["service", "took", "status"]))
         }
         8 => format!("| drop {} | __error__=``", dice.pick(&NAMES)),
+        9 => dice.pick(&TEMPLATES).to_owned(),
         _ => String::new(),
     };
     let stages = Vec::from_iter((0..dice.below(4)).map(stage)).join(" ");
@@ -299,6 +308,29 @@ proptest! {
     fn codes_give_the_answer_of_a_scan(seed: u64, wrapping in prop::sample::select(&WRAPPINGS[..])) {
         compare(seed, wrapping);
     }
+
+    #[test]
+    fn slim_pushes_give_a_parser_of_text_the_answer_of_a_scan(seed: u64, is_json: bool) {
+        let dice = Dice::new(seed);
+        let push = |row: usize| {
+            let json = String::from_utf8(event(&dice, Wrapping::Push, row, 30)).unwrap();
+            let text = || json.replace(r#"{\""#, "").replace(r#",\""#, " ").replace(r#"\":"#, "=");
+            if is_json { json.clone() } else { text() }.into_bytes()
+        };
+        let stages = dice.pick(&[
+            "| logfmt",
+            "| logfmt | took>20",
+            "| regexp `service\\W+(?P<app>\\w+)`",
+            "| pattern `<_>status<status>a<_>`",
+            "| decolorize | json",
+            "| label_format service=`{{.id}}{{__line__}}`",
+        ]);
+        let by = dice.pick(&["service, status", "app, app_extracted", "id, service_name, __error__"]);
+        let query = format!("sum by ({by}) (count_over_time({{stream=~`.+`}} {stages} [10s]))");
+        let (events, settings) = (Vec::from_iter((0..ROWS).map(push)), settings(Wrapping::Push, false));
+        let ([expected, found], _) = answers(&events, &query, &settings, (1 << 30, None));
+        prop_assert_eq!(found, expected, "{}", query);
+    }
 }
 
 #[test]
@@ -319,6 +351,8 @@ fn the_panels_of_a_dashboard_parse_no_row() {
             "quantile_over_time(0.99, {stream=`s`} | json | unwrap took [10s]) by ()",
             "topk(5, sum by (user) (count_over_time({stream=`s`} | json [30s])))",
             "sum by (service) (rate({stream=`s`} | json | status>=500 or took>80 | user!=`u1` [10s]))",
+            "avg_over_time({stream=`s`} | json | label_format z=`in {{.service}}` | unwrap took [10s]) by (z)",
+            "sum by (user) (rate({stream=`s`} | json | line_format `in {{.service}}` != `s1` [10s]))",
         ] {
             let ([expected, found], by_codes) = answers(&events, query, &settings, (1 << 30, None));
             assert!(expected.contains("samples"), "{expected}");

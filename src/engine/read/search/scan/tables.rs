@@ -86,6 +86,7 @@ impl Scan<dyn Sink> {
         else {
             return Ok(FromTable::Nothing);
         };
+        let seen = seen.filter(|seen| table.suits(seen));
         let slots = Vec::from_iter(wanted.runs.iter().map(|run| (stream_of(run), run.slots.clone())));
         let Some(passes) = sieve.may_match(&table, &slots, seen.is_some()) else {
             return Ok(FromTable::Nothing);
