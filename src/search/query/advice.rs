@@ -198,12 +198,16 @@ impl Advisor {
     pub fn sample(&self) -> FieldSample {
         let mut log = self.log.clone();
         log.stages.retain(|stage| !matches!(stage, Stage::Drop(_) | Stage::Keep(_)));
-        let mut sample = FieldSample::new(&log);
-        // Beside a result, a parsed field that exists gets a warning only where a label or metadata hides it.
-        let is_plain = |used: &Use| used.is_parsed && !is_reserved(used.name.as_bytes());
-        sample.sufficient_names = (!self.is_empty && self.uses.iter().all(is_plain))
-            .then(|| self.uses.iter().map(|used| used.name.clone()).collect());
-        sample
+        // Beside a result, a label gets no warning, and a parsed field that exists only where a label or metadata hides it.
+        let is_plain =
+            |used: &Use| (used.is_parsed || log.view == View::Line) && !is_reserved(used.name.as_bytes());
+        if self.is_empty || !self.uses.iter().all(is_plain) {
+            return FieldSample::new(&log);
+        }
+        FieldSample::until_given(
+            &log,
+            self.uses.iter().map(|used| (used.name.clone(), !used.is_parsed)).collect(),
+        )
     }
 
     /// What the sample says about the query's fields.

@@ -9,9 +9,10 @@ use serde_json::Value;
 
 use super::{
     Event, LabelSet, LogQuery, Matcher, Origin, Pushed, SettingsTable,
-    fields::{LineField, NAME_BYTES_MAX, is_name, is_otlp},
+    fields::{EXTRACTED, LineField, NAME_BYTES_MAX, is_name, is_otlp},
     log::{Format, Stage, is_reserved},
     number::{Number, Unit},
+    plan::Output,
 };
 
 const FIELDS_MAX: usize = 1_000;
@@ -59,6 +60,16 @@ impl Field {
     }
 }
 
+/// What a sample has to show for a query that has a result. From then on, only a field that a shipper's has renamed can tell more.
+#[derive(Debug)]
+struct Sufficient {
+    /// The names that the query's stages have to give, and for each whether it has to be a label.
+    names: Vec<(String, bool)>,
+    /// The same names with the suffix, and the query as far as it gives those.
+    renamed: Vec<String>,
+    matcher: Matcher,
+}
+
 /// A sample while its events are added.
 #[derive(Debug)]
 pub struct FieldSample {
@@ -76,8 +87,8 @@ pub struct FieldSample {
     pub(super) in_strings: BTreeMap<String, String>,
     /// The paths with letters outside ASCII, by the name that `| json` gives them.
     pub(super) foreign_paths: BTreeMap<String, BTreeSet<String>>,
-    /// Once the query's stages have given all of these names, only a shipper's events can tell more. None if all fields count.
-    pub(super) sufficient_names: Option<Vec<String>>,
+    /// None if all fields count.
+    sufficient: Option<Box<Sufficient>>,
     /// The query, `| json` and `| logfmt`.
     matchers: [Matcher; 3],
     values_bytes: usize,
@@ -106,20 +117,31 @@ impl FieldSample {
             in_arrays,
             in_strings,
             foreign_paths: BTreeMap::new(),
-            sufficient_names: None,
+            sufficient: None,
             matchers: [query.matcher(), parser(Format::Json), parser(Format::Logfmt)],
             values_bytes: 0,
             events_bytes: 0,
         }
     }
 
+    /// As [`FieldSample::new`], for a query that has a result: see [`Sufficient::names`].
+    pub(super) fn until_given(query: &LogQuery, names: Vec<(String, bool)>) -> Self {
+        let renamed = Vec::from_iter(names.iter().map(|(name, _)| format!("{name}{EXTRACTED}")));
+        let matcher = Matcher::new(query, &Output::Only(renamed.clone()));
+        Self { sufficient: Some(Box::new(Sufficient { names, renamed, matcher })), ..Self::new(query) }
+    }
+
+    fn all_matchers(&mut self) -> impl Iterator<Item = &mut Matcher> {
+        self.matchers.iter_mut().chain(self.sufficient.as_mut().map(|sufficient| &mut sufficient.matcher))
+    }
+
     /// Adds events, and says whether more are of use.
     pub fn add<'a>(&mut self, events: impl Iterator<Item = Event<'a>>) -> bool {
         let wants_more = events.filter(|event| event.line.len() <= Self::EVENT_BYTES_MAX).all(|event| {
             self.add_event(&event);
-            self.matchers.iter().map(Matcher::work).sum::<u64>() < WORK_MAX
+            self.all_matchers().map(|matcher| matcher.work()).sum::<u64>() < WORK_MAX
         });
-        self.matchers.iter_mut().for_each(Matcher::end_step);
+        self.all_matchers().for_each(Matcher::end_step);
         wants_more
     }
 
@@ -130,10 +152,6 @@ impl FieldSample {
     }
 
     fn note_shipper(&mut self, event: &Event<'_>) {
-        // Without a line field, `| json` gives an OpenTelemetry event's labels again, as fields.
-        for (name, value) in LabelSet::of(event.line).unwrap_or_default().decode() {
-            self.note(name, &value).into_iter().for_each(|field| field.is_label = true);
-        }
         match self.settings.as_ref().and_then(|settings| LineField::of(settings.of(event.stream)?.1)) {
             Some(field) if !self.line_fields.contains(&field) => self.line_fields.push(field),
             None if self.otlp_stream.is_none() && is_otlp(event.line) => {
@@ -143,17 +161,34 @@ impl FieldSample {
         }
     }
 
-    fn is_sufficient(&self) -> bool {
-        let is_given = |name: &String| self.fields.get(name).is_some_and(|field| field.is_in_result);
-        self.events > 0
-            && self.line_fields.is_empty()
-            && self.sufficient_names.as_ref().is_some_and(|names| names.iter().all(is_given))
+    /// Whether an event can add nothing that the advice would show.
+    fn is_needless(&mut self, event: &Event<'_>) -> bool {
+        let Self { sufficient: Some(sufficient), fields, line_fields, events: 1.., .. } = self else {
+            return false;
+        };
+        let Sufficient { names, renamed, matcher } = &mut **sufficient;
+        let is_given = |(name, is_label): &(String, bool)| {
+            fields.get(name).is_some_and(|field| field.is_in_result && (field.is_label || !is_label))
+        };
+        if !names.iter().all(is_given) {
+            return false;
+        }
+        let is_plain = line_fields.is_empty() && Pushed::of(event.line).is_none() && !is_otlp(event.line);
+        is_plain
+            || !renamed.iter().any(|name| fields.contains_key(name))
+                && matcher
+                    .fields_of_match(event)
+                    .is_ok_and(|own| renamed.iter().all(|name| own.get(name).is_empty()))
     }
 
     fn add_event(&mut self, event: &Event<'_>) {
         self.note_shipper(event);
-        if self.is_sufficient() && Pushed::of(event.line).is_none() && !is_otlp(event.line) {
+        if self.is_needless(event) {
             return;
+        }
+        // Without a line field, `| json` gives an OpenTelemetry event's labels again, as fields.
+        for (name, value) in LabelSet::of(event.line).unwrap_or_default().decode() {
+            self.note(name, &value).into_iter().for_each(|field| field.is_label = true);
         }
         let [query, json, logfmt] = &mut self.matchers;
         let (Ok(result), Ok(of_json)) = (query.labels(event), json.labels_by_origin(event)) else { return };

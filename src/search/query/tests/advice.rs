@@ -79,6 +79,23 @@ fn plain_events_that_have_the_field_hide_no_warning_about_later_ones() {
     assert!(!sample.fields.contains_key("unread"));
 }
 
+/// Each count of pushed entries parsed 200 of them in full, which took longer than the count.
+#[test]
+fn further_pushes_are_sampled_only_where_a_label_hides_a_field_of_the_query() {
+    let pushes = [r#"{"verb":"get"}"#, r#"{"unread":1}"#, r#"{"app":"own"}"#].map(pushed);
+    for (by, stages, words) in
+        [("verb", "| json", ""), ("app", "", ""), ("app", "| json", "use app_extracted")]
+    {
+        let query = Query::parse(&format!("sum by ({by}) (rate({{}} {stages} [1d]))")).unwrap();
+        let advisor = query.with_view(View::Line).advisor(false).unwrap();
+        let mut sample = advisor.sample();
+        sample.add(pushes.iter().map(|push| event(push)));
+        let said = advisor.warnings(&sample).concat();
+        assert!(said.contains(words) && said.is_empty() == words.is_empty(), "{by} {stages}: {said}");
+        assert!(!sample.fields.contains_key("unread"), "{by} {stages}");
+    }
+}
+
 #[test]
 fn names_outside_ascii_get_a_spelling_that_works_and_a_warning_of_collisions() {
     let said = Query::parse(r#"{} | json | Имя="ann""#).unwrap_err().to_string();
