@@ -127,7 +127,7 @@ pub fn find(
     p99_max: Duration,
     stream: &str,
 ) -> Result<Verdict, Failure> {
-    if let Some(absence) = absence(&members.roll_call().1) {
+    if let Some(absence) = absence(&members.roll_call()) {
         return Err(Failure::Failed(format!("{absence}, so nothing was sent: see `scribe health`")));
     }
     let (bytes_max, began) = (announce(args, task, members, stream)? as f64, Instant::now());

@@ -206,6 +206,7 @@ impl Members {
     }
 
     /// Reads the metrics now and then for the `duration` of a load, or until it `has_ended`, and then once more while it still lasts.
+    /// Returns only after the load has ended.
     pub fn watch(
         &self,
         before: Vec<Option<Reading>>,
@@ -226,8 +227,11 @@ impl Members {
                 series.extend(reading.map(|Reading(_, scrape)| scrape));
             }
         }
-        let (after, absent_at_end) = self.roll_call();
-        absent.extend(absent_at_end);
+        let after = self.read();
+        absent.extend(self.absent(&after));
+        // The load outlasts its `duration` by the time that it took to connect, and by its last answers.
+        let _ = has_ended.recv();
+        absent.extend(self.roll_call());
         let readings = self
             .all
             .iter()
@@ -269,9 +273,9 @@ impl Members {
         absent.collect()
     }
 
-    /// Reads the metrics, and names the voters that are absent now. Where a voter gives none, this waits until another member has
+    /// The voters that are absent now. Where a voter gives no metrics, this waits until another member has
     /// heard from it since, or all have missed it.
-    pub fn roll_call(&self) -> (Vec<Option<Reading>>, BTreeSet<String>) {
+    pub fn roll_call(&self) -> BTreeSet<String> {
         let (called, readings) = (Instant::now(), self.read());
         let answering =
             self.all.iter().zip(&readings).filter_map(|(member, own)| own.as_ref().map(|_| member));
@@ -291,7 +295,7 @@ impl Members {
                 is_present.is_none()
             });
         }
-        (readings, absent)
+        absent
     }
 
     /// A warning for each member that is not among the loads.
