@@ -160,7 +160,7 @@ fn cards(out: &mut String, measured: &Measured, machine: &Machine) {
 }
 
 fn results(out: &mut String, measured: &Measured) {
-    out.push_str("<section><h2>Results</h2><div class=\"wide\"><table><thead><tr><th><th class=\"n\">requests<th class=\"n\">records");
+    out.push_str("<section><h2>Results</h2><div class=\"wide\"><table class=\"results\"><thead><tr><th><th class=\"n\">requests<th class=\"n\">records");
     for (.., name) in SHOWN {
         let _ = write!(out, "<th class=\"n\">{name}");
     }
