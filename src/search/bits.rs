@@ -35,11 +35,15 @@ pub fn places_of(byte: u8, chunk: &[u8; 64]) -> u64 {
 /// Eight bytes from `at` on, with zeros past the end.
 #[inline(always)]
 pub fn word_at(packed: &[u8], at: usize) -> u64 {
-    let rest = packed.get(at..).unwrap_or_default();
-    match rest.first_chunk() {
+    match packed.get(at..).and_then(<[u8]>::first_chunk) {
         Some(bytes) => u64::from_le_bytes(*bytes),
-        None => rest.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte)),
+        None => last_word_at(packed, at),
     }
+}
+
+#[cold]
+fn last_word_at(packed: &[u8], at: usize) -> u64 {
+    packed.iter().skip(at).rev().fold(0, |word, byte| word << 8 | u64::from(*byte))
 }
 
 #[cfg(test)]

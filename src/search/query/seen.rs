@@ -194,6 +194,15 @@ impl Seen {
         roots.map(|root| self.sight_from(root, name)).fold(self.sight_of(name), Sight::max)
     }
 
+    /// True only if no member of a plain event is seen whose key begins with this byte. That is quicker to tell than its sight.
+    #[inline]
+    pub(crate) fn ignores_initial(&self, initial: u8) -> bool {
+        let mut names = self.names.iter().chain(&self.line_fields).map(String::as_bytes);
+        initial.is_ascii_alphabetic()
+            && initial != RESOURCE_LOGS.as_bytes()[0]
+            && names.all(|name| name.first() != Some(&initial))
+    }
+
     /// Whether a path leads into the lists of an OpenTelemetry event, and so may read any part of it.
     pub(crate) fn has_whole_records(&self) -> bool {
         self.sight_of(RESOURCE_LOGS) != Sight::Nothing

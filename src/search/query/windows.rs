@@ -62,31 +62,41 @@ impl Slider {
     }
 
     /// Replaces `vector` with the values of the current window. Returns the work, in samples.
-    pub fn read(&self, range: &LogRange, vector: &mut Vector) -> usize {
+    pub fn read(&mut self, range: &LogRange, vector: &mut Vector) -> usize {
         vector.clear();
         if range.function == Function::Absent {
             vector.extend(self.present.is_empty().then_some((0, 1.0)));
             return 0;
         }
-        let (mut values, mut work) = (BTreeMap::<usize, Vec<f64>>::new(), 0);
+        let (mut cells_of, mut work) = (BTreeMap::<usize, Vec<&mut Vec<f64>>>::new(), 0);
         if range.unwrap.is_some() {
-            for cell in &self.cells[self.inside.clone()] {
-                values.entry(cell.series).or_default().extend(&cell.values);
+            for cell in &mut self.cells[self.inside.clone()] {
                 work += CELL_WORK + cell.values.len();
+                cells_of.entry(cell.series).or_default().push(&mut cell.values);
             }
         }
         let seconds = if range.is_per_second { range.range_ns as f64 / 1e9 } else { 1.0 };
         for &series in &self.present {
             let (events, bytes) = self.totals[series];
-            let mut values = values.remove(&series).unwrap_or_default();
+            let (mut cells, mut joined) = (cells_of.remove(&series).unwrap_or_default(), Vec::new());
+            // Only a quantile reorders the values, and it does not depend on their order.
+            let values: &mut [f64] = match &mut cells[..] {
+                [only] => only,
+                several => {
+                    several.iter().for_each(|cell| joined.extend_from_slice(cell));
+                    &mut joined
+                }
+            };
             let value = match range.function {
                 Function::Count | Function::Absent => events as f64,
                 Function::Bytes => bytes as f64,
-                Function::Values(reducer) => reducer
-                    .finish(values.into_iter().reduce(|a, b| reducer.fold(a, b)).unwrap_or_default(), events),
+                Function::Values(reducer) => reducer.finish(
+                    values.iter().copied().reduce(|a, b| reducer.fold(a, b)).unwrap_or_default(),
+                    events,
+                ),
                 Function::First => values.first().copied().unwrap_or_default(),
                 Function::Last => values.last().copied().unwrap_or_default(),
-                Function::Quantile(share) => quantile(&mut values, share),
+                Function::Quantile(share) => quantile(values, share),
             };
             vector.push((series, value / seconds));
         }

@@ -288,14 +288,16 @@ impl<'a> Bound<'a> {
             }
             // Only the first row of a batch may have a new series, so that limits are met in the order of the rows.
             read[0] = (self.series(row, counter)? as u32, number);
-            let mut count = 1;
-            for (slot, row) in read[1..].iter_mut().zip(row + 1..rows.end) {
-                let number = numbers[hole.code(row)];
-                let Some(series) = self.series.get(self.place(row)).filter(|_| !number.is_nan()) else {
-                    break;
-                };
-                (*slot, count) = ((series, number), count + 1);
-            }
+            let later = row + 1..rows.end;
+            let (slots, series) = (&mut read[1..], &self.series);
+            let count = 1 + match (&self.digits[..], hole.codes(later.clone())) {
+                ([only], Some(codes)) if let Some(places) = only.codes(later.clone()) => {
+                    let rows =
+                        places.iter().zip(codes).map(|(place, code)| ((*place).into(), (*code).into()));
+                    fill_batch(slots, rows, series, numbers)
+                }
+                _ => fill_batch(slots, later.map(|row| (self.place(row), hole.code(row))), series, numbers),
+            };
             counter.add_values(interval, &read[..count], (time_ns, seq.wrapping_add(row as u64)))?;
             row += count;
         }
@@ -334,6 +336,26 @@ impl<'a> Bound<'a> {
         }
         Ok(rows.end)
     }
+}
+
+/// Notes the series and the number of rows, given the place of the one and the code of the other, until a row lacks either. Says
+/// how many it has noted.
+#[inline(always)]
+fn fill_batch(
+    slots: &mut [(u32, f64)],
+    rows: impl Iterator<Item = (usize, usize)>,
+    series: &Memo<u32>,
+    numbers: &[f64],
+) -> usize {
+    let mut count = 0;
+    for (slot, (place, code)) in slots.iter_mut().zip(rows) {
+        let (Some(series), number) = (series.get(place), numbers[code]) else { break };
+        if number.is_nan() {
+            break;
+        }
+        (*slot, count) = ((series, number), count + 1);
+    }
+    count
 }
 
 /// A time, and its interval if a sample covers it.

@@ -161,9 +161,10 @@ impl Cells<'_> {
 
     /// For each row a number that tells its value unless that is a hole, and how many numbers there are.
     fn classes(&self) -> (Cow<'_, [u16]>, usize) {
-        if !self.is_hole.contains(&true) {
+        let holes = self.is_hole.iter().map(|is_hole| u32::from(*is_hole)).sum::<u32>() as usize;
+        if holes == 0 {
             return (Cow::Borrowed(&self.codes), self.places.len());
-        } else if !self.is_hole.contains(&false) {
+        } else if holes == self.is_hole.len() {
             return (Cow::Borrowed(&[]), 1);
         }
         let mut last = 0;
@@ -236,6 +237,13 @@ impl Table<'_> {
             if *of_parent != Sight::Part || column.kind == Kind::Close {
                 keeps[number] = if *of_parent == Sight::Nothing { Keep::Nothing } else { Keep::All };
                 sights[number].0 = *of_parent;
+                continue;
+            }
+            if let (PLAIN, [b'{' | b',', b'"', initial, rest @ ..]) = (column.parent, column.prefix)
+                && seen.ignores_initial(*initial)
+                && rest.iter().all(|byte| byte.is_ascii() && *byte != b'\\')
+            {
+                (sights[number].0, keeps[number]) = (Sight::Nothing, Keep::Nothing);
                 continue;
             }
             let is_envelope = column.parent == PUSHED;
