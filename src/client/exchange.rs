@@ -15,6 +15,7 @@ use super::{
     ANSWER_BYTES_MAX, Answer, Client, ClientError,
     error::{BAD_CALL, BROKEN, MAYBE_WRITTEN, TIMED_OUT, UNREACHABLE},
     grpc,
+    spare::Spare,
 };
 
 impl Client {
@@ -112,7 +113,8 @@ impl Client {
 
     /// The whole body of an answer.
     pub(super) async fn whole(&self, body: Incoming, bytes_max: usize) -> Result<Bytes, ClientError> {
-        let (mut body, mut whole) = (Limited::new(body, bytes_max), Vec::new());
+        let mut body = Limited::new(body, bytes_max);
+        let mut whole = self.spare.as_ref().map(Spare::take).unwrap_or_default();
         // Each frame is copied as it arrives, so hyper reuses its read buffer. `collect` would hold the answer twice.
         while let Some(frame) = body.frame().await {
             let frame = frame.map_err(|error| {
@@ -125,7 +127,9 @@ impl Client {
                 whole.extend_from_slice(data);
             }
         }
-        Ok(whole.into())
+        let whole = Bytes::from(whole);
+        self.spare.iter().for_each(|spare| spare.keep(&whole));
+        Ok(whole)
     }
 
     /// Waits for an answer as long as this client does; `writes` says whether it is one to a write.

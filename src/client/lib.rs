@@ -43,6 +43,7 @@ mod records;
 mod retention;
 mod search;
 mod slow;
+mod spare;
 mod stream;
 mod stream_settings;
 mod url;
@@ -133,6 +134,8 @@ pub struct Client {
     headers: Vec<(header::HeaderName, HeaderValue)>,
     /// What its reads have seen, if they are [in one history](Client::in_one_history).
     seen: Option<history::Seen>,
+    /// None unless it is [reusing buffers](Client::reusing_buffers).
+    spare: Option<spare::Spare>,
     /// The last `Scribe-Lost-Records` that an answer had.
     lost_records: Arc<AtomicU64>,
     /// Number the writes that have no idempotency key.
@@ -191,6 +194,7 @@ impl Client {
             is_grpc: false,
             headers: Vec::new(),
             seen: None,
+            spare: None,
             lost_records: Arc::default(),
             writers: Arc::default(),
         })

@@ -251,18 +251,18 @@ impl<'a> Output<'a> {
             }
             (Batch::Rows(rows), Content::RowLines(lines)) => {
                 lines.begin_page(rows)?;
-                let is_direct = files.format.compression == Compression::None;
+                let (page, is_direct) = (&rows.json()[..], files.format.compression == Compression::None);
                 rows.each(|row| {
                     if is_direct && files.buffer.len() >= ROWS_BYTES {
                         files.flush(None)?;
                     }
                     files.add_rendered(|out| {
-                        lines.add(row, out);
+                        lines.add(page, row, out);
                         Ok(())
                     })
                 })?;
                 cursor = cursor.map(|place| Place { differences: lines.doubts.differences, ..place });
-                if is_direct && !rows.json().is_empty() {
+                if is_direct && !page.is_empty() {
                     return Ok(files.flush(cursor.map(|cursor| (files.records, cursor)))?);
                 }
             }

@@ -65,7 +65,7 @@ impl Doubts {
         }
         rows.each(|row| {
             for _ in row.values.iter().filter(|token| token.json().contains('\u{fffd}')) {
-                self.differences.replaced.add(row.seq);
+                self.differences.replaced.add(row.seq());
             }
             Ok(())
         })
@@ -74,7 +74,7 @@ impl Doubts {
     #[inline]
     pub(super) fn note(&mut self, row: &TypedRow<'_>) {
         if row.may_lack_values {
-            self.differences.flawed.add(row.seq);
+            self.differences.flawed.add(row.seq());
         }
         self.table.note(row.values.iter().map(|token| !matches!(token, Token::Null | Token::Plain("\"\""))));
     }
@@ -114,6 +114,19 @@ fn is_marked(cell: &str) -> bool {
             false
         }
         _ => sheet::is_formula(cell),
+    }
+}
+
+/// Appends a token. A short one of `page` is copied with what follows it there, which takes no call.
+#[inline(always)]
+fn copy(page: &[u8], token: &str, out: &mut Vec<u8>) {
+    let (start, end) = (token.as_ptr().addr().wrapping_sub(page.as_ptr().addr()), out.len() + token.len());
+    match page.get(start..).and_then(<[u8]>::first_chunk::<48>) {
+        Some(chunk) if token.len() <= chunk.len() => {
+            out.extend_from_slice(chunk);
+            out.truncate(end);
+        }
+        _ => out.extend_from_slice(token.as_bytes()),
     }
 }
 
@@ -162,9 +175,9 @@ impl RowLines {
         self.doubts.note_page(rows)
     }
 
-    /// Appends the line of a row.
+    /// Appends the line of a row of `page`.
     #[inline]
-    pub(super) fn add(&mut self, row: &TypedRow<'_>, out: &mut Vec<u8>) {
+    pub(super) fn add(&mut self, page: &[u8], row: &TypedRow<'_>, out: &mut Vec<u8>) {
         self.doubts.note(row);
         match self.format.layout {
             Layout::Delimited(delimiter) if self.format.is_spreadsheet => {
@@ -176,12 +189,12 @@ impl RowLines {
                     match *token {
                         // Such a string of JSON is a quoted cell as it is.
                         Token::Plain(json) if json.as_bytes()[1].is_ascii_alphanumeric() => {
-                            out.extend_from_slice(json.as_bytes());
+                            copy(page, json, out);
                         }
                         Token::Null => out.extend_from_slice(b"\"\""),
                         Token::Literal(json) if json.bytes().all(|byte| byte.is_ascii_digit()) => {
                             out.push(b'"');
-                            json.bytes().for_each(|digit| out.push(digit));
+                            copy(page, json, out);
                             out.push(b'"');
                         }
                         token => self.add_cell(&token.text(), out),
@@ -194,7 +207,7 @@ impl RowLines {
             _ => {
                 for (key, token) in self.keys.iter().zip(&row.values).filter(|(key, _)| !key.is_empty()) {
                     out.extend_from_slice(key);
-                    out.extend_from_slice(token.json().as_bytes());
+                    copy(page, token.json(), out);
                 }
                 out.extend_from_slice(b"}\n");
             }

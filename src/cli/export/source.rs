@@ -44,7 +44,8 @@ pub(super) fn each_batch(
     mut write: impl FnMut(&Batch, Option<Place>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let (cursor, seen) = start.map(|place| (place.cursor, place.seen)).unzip();
-    let client = &client.in_one_history(seen.flatten());
+    let client = client.in_one_history(seen.flatten());
+    let client = &if args.columns.is_empty() { client } else { client.reusing_buffers() };
     thread::scope(|scope| {
         let (sender, batches) = mpsc::sync_channel(if args.is_records() && args.columns.is_empty() {
             BATCHES_AHEAD

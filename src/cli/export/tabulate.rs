@@ -287,7 +287,7 @@ impl TypedColumns {
             if self.is_continued && remedy != fixed.of { "export to a new folder" } else { "export again" };
         Failure::Failed(format!(
             "the event at position {} has {} in the column {name}, whose type is {}: {again} with --types {}",
-            row.seq,
+            row.seq(),
             printable(token.json().as_bytes(), SHOWN_BYTES),
             fixed.of,
             shell_word(&format!("{name}={remedy}")),

@@ -64,89 +64,97 @@ impl<'a> Token<'a> {
         }
     }
 
-    /// Takes the token that `json` begins with.
+    /// The token that begins at `start`, and its end.
     #[inline(always)]
-    fn take(json: &mut &'a str) -> Option<Self> {
-        let bytes = json.as_bytes();
+    fn at(page: &'a str, start: usize) -> Option<(Self, usize)> {
+        let bytes = page.as_bytes().get(start..)?;
         if *bytes.first()? != b'"' {
-            let end = bytes.iter().position(|byte| matches!(byte, b',' | b']')).filter(|end| *end > 0)?;
-            let (literal, rest) = json.split_at_checked(end)?;
-            *json = rest;
-            return Some(if literal == "null" { Self::Null } else { Self::Literal(literal) });
+            if let [b'n', b'u', b'l', b'l', ..] = bytes {
+                return Some((Self::Null, start + 4));
+            }
+            let end =
+                start + bytes.iter().position(|byte| matches!(byte, b',' | b']')).filter(|end| *end > 0)?;
+            return Some((Self::Literal(page.get(start..end)?), end));
         }
-        let (mut end, mut is_plain) = (1 + plain_bytes(&bytes[1..]), true);
-        while *bytes.get(end)? != b'"' {
-            (bytes[end] == b'\\').then_some(())?;
-            (end, is_plain) = (end + 2 + plain_bytes(bytes.get(end + 2..)?), false);
+        let (mut last, mut is_plain) = (1 + plain_bytes(&bytes[1..]), true);
+        while *bytes.get(last)? != b'"' {
+            (bytes[last] == b'\\').then_some(())?;
+            (last, is_plain) = (last + 2 + plain_bytes(bytes.get(last + 2..)?), false);
         }
-        let (string, rest) = json.split_at_checked(end + 1)?;
-        *json = rest;
-        Some(if is_plain { Self::Plain(string) } else { Self::Escaped(string) })
+        let string = page.get(start..start + last + 1)?;
+        Some((if is_plain { Self::Plain(string) } else { Self::Escaped(string) }, start + last + 1))
     }
 }
 
 /// The columns of one match.
 #[derive(Debug)]
 pub struct TypedRow<'a> {
-    pub seq: Seq,
     pub values: Vec<Token<'a>>,
     /// The size of its JSON.
     pub bytes: usize,
     /// Whether the event may have other values, which invalid JSON hides.
     pub may_lack_values: bool,
-    arrived: &'a str,
+    /// The digits of its position and of its arrival, which most exports never read.
+    numbers: [&'a [u8]; 2],
 }
 
 impl<'a> TypedRow<'a> {
+    /// The event's position.
+    #[must_use]
+    pub fn seq(&self) -> Seq {
+        Seq(number_of(self.numbers[0]))
+    }
+
     /// When the event arrived.
     #[must_use]
     pub fn timestamp_ms(&self) -> TimestampMs {
-        self.arrived.parse().unwrap_or_default()
+        number_of(self.numbers[1])
     }
 
-    /// Becomes the row that `json` begins with.
+    /// Becomes the row that begins at `start`, with as many values as it has now.
     #[inline(always)]
-    fn take(&mut self, json: &mut &'a str, width: usize) -> Option<()> {
-        let before = json.len();
-        skip(json, b'\n').and_then(|()| skip(json, b'['))?;
-        self.seq = Seq(take_digits(json).parse().ok()?);
-        skip(json, b',')?;
-        self.arrived = take_digits(json);
-        self.values.clear();
-        for _ in 0..width {
-            skip(json, b',')?;
-            self.values.push(Token::take(json)?);
+    fn take(&mut self, page: &'a str, start: usize) -> Option<()> {
+        let bytes = page.as_bytes();
+        let [b'\n', b'[', rest @ ..] = bytes.get(start..)? else { return None };
+        let (seq @ [_, ..], [b',', rest @ ..]) = split_digits(rest) else { return None };
+        let (arrived, rest) = split_digits(rest);
+        self.numbers = [seq, arrived];
+        let mut at = bytes.len() - rest.len();
+        for value in &mut self.values {
+            (*bytes.get(at)? == b',').then_some(())?;
+            (*value, at) = Token::at(page, at + 1)?;
         }
-        self.may_lack_values = skip(json, b']').is_none();
+        self.may_lack_values = *bytes.get(at)? != b']';
         if self.may_lack_values {
-            *json = json.strip_prefix(Columns::FLAW_MARK)?.strip_prefix(']')?;
+            page.get(at..)?.strip_prefix(Columns::FLAW_MARK).filter(|rest| rest.starts_with(']'))?;
+            at += Columns::FLAW_MARK.len();
         }
         // The last row has no comma.
-        let _ = skip(json, b',');
-        self.bytes = before - json.len();
+        self.bytes = at + 1 + usize::from(bytes.get(at + 1) == Some(&b',')) - start;
         Some(())
     }
 }
 
-/// Takes one ASCII byte, if the text begins with it. `strip_prefix` would call `memcmp` for that.
-#[inline(always)]
-fn skip(text: &mut &str, byte: u8) -> Option<()> {
-    *text = text.get(1..).filter(|_| text.as_bytes()[0] == byte)?;
-    Some(())
+fn number_of(digits: &[u8]) -> u64 {
+    digits
+        .iter()
+        .fold(0, |number: u64, digit| number.saturating_mul(10).saturating_add((digit - b'0').into()))
 }
 
+/// The digits that a text begins with, and the rest.
 #[inline(always)]
-fn take_digits<'a>(text: &mut &'a str) -> &'a str {
+fn split_digits(text: &[u8]) -> (&[u8], &[u8]) {
     // The top bit of a byte is set if it is no digit. A carry only reaches bytes behind such a one.
-    let count = text.as_bytes().first_chunk::<16>().map_or(16, |chunk| {
+    let count = text.first_chunk::<16>().map_or(16, |chunk| {
         let each = |byte: u8| u128::from_le_bytes([byte; 16]);
         let distances = u128::from_le_bytes(*chunk) ^ each(b'0');
         ((distances.wrapping_add(each(0x80 - 10)) | distances) & each(0x80)).trailing_zeros() as usize / 8
     });
-    let count = if count < 16 { count } else { text.bytes().take_while(u8::is_ascii_digit).count() };
-    let (digits, rest) = text.split_at(count);
-    *text = rest;
-    digits
+    text.split_at(if count < 16 {
+        count
+    } else {
+        text.iter().take_while(|byte| byte.is_ascii_digit()).count()
+    })
 }
 
 /// The rows of one page. Cheap to clone.
@@ -208,16 +216,16 @@ impl TypedRows {
         &'a self,
         mut take: impl FnMut(&TypedRow<'a>) -> Result<(), E>,
     ) -> Result<(), E> {
-        let mut json = str::from_utf8(&self.json).map_err(|_| invalid())?;
+        let (page, mut at) = (str::from_utf8(&self.json).map_err(|_| invalid())?, 0);
         let mut row = TypedRow {
-            seq: Seq(0),
-            values: Vec::with_capacity(self.width),
+            values: vec![Token::Null; self.width],
             bytes: 0,
             may_lack_values: false,
-            arrived: "",
+            numbers: [&[]; 2],
         };
-        while !json.is_empty() {
-            row.take(&mut json, self.width).ok_or_else(invalid)?;
+        while at < page.len() {
+            row.take(page, at).ok_or_else(invalid)?;
+            at += row.bytes;
             take(&row)?;
         }
         Ok(())
@@ -286,7 +294,7 @@ mod tests {
                 _ => Json::from(token.text()),
             });
             let values = values.chain(row.may_lack_values.then(|| json!("invalid-json")));
-            read.push([json!(row.seq.0), json!(row.timestamp_ms())].into_iter().chain(values).collect());
+            read.push([json!(row.seq().0), json!(row.timestamp_ms())].into_iter().chain(values).collect());
             Ok::<_, ClientError>(())
         })?;
         Ok(read)

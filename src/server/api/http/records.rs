@@ -246,6 +246,10 @@ impl Page {
 }
 
 impl Document for Page {
+    fn take_ready(&mut self) -> Option<Bytes> {
+        self.rows.as_mut()?.take_ready()
+    }
+
     fn write(&mut self, out: &mut Vec<u8>) -> Next {
         if let Some(rows) = &mut self.rows {
             return if rows.write(out) { Next::More } else { self.write_end(out) };

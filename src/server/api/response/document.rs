@@ -56,6 +56,11 @@ pub(crate) fn is_utf8(bytes: &[u8]) -> bool {
 pub(crate) trait Document: Send + Unpin + 'static {
     /// Appends the next few hundred bytes, values apart.
     fn write(&mut self, out: &mut Vec<u8>) -> Next;
+
+    /// Takes its next bytes, if it has them ready and they are worth sending without a copy.
+    fn take_ready(&mut self) -> Option<Bytes> {
+        None
+    }
 }
 
 impl<F: FnMut(&mut Vec<u8>) -> Next + Send + Unpin + 'static> Document for F {
@@ -184,11 +189,14 @@ impl<D: Document> hyper::body::Body for Pieces<D> {
         _: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         let piece = match self.first.take() {
-            Some(first) => first,
+            Some(first) => first.into(),
             None if self.over => return Poll::Ready(None),
-            None => self.next(PIECE_BYTES, usize::MAX),
+            None => {
+                let ready = if matches!(self.value, Value::None) { self.document.take_ready() } else { None };
+                ready.unwrap_or_else(|| self.next(PIECE_BYTES, usize::MAX).into())
+            }
         };
-        Poll::Ready(Some(Ok(Frame::data(piece.into()))))
+        Poll::Ready(Some(Ok(Frame::<Bytes>::data(piece))))
     }
 
     fn is_end_stream(&self) -> bool {

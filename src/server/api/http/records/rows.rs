@@ -1,6 +1,6 @@
 //! Pages that have rows of JSON with types in place of records: `format=rows`, and a consumer with `columns`. Each row has a line of its own.
 
-use std::{collections::VecDeque, mem::take};
+use std::{collections::VecDeque, mem::take, ops::Range};
 
 use ::search::query::{Clock, Columns};
 use bytes::{Buf, Bytes};
@@ -18,6 +18,9 @@ const PAGE_HITS: usize = 10_000;
 
 /// So much of a hit is written at a time.
 const STEP_BYTES: usize = 16 << 10;
+
+/// A hit of these sizes is sent as it is. A larger one could stay in the connection's buffer after its page has given its memory back.
+const READY_BYTES: Range<usize> = 2 << 10..160 << 10;
 
 /// Reads `limit`.
 pub fn page_size(query: &Query<'_>) -> Result<PageSize, Problem> {
@@ -47,6 +50,11 @@ impl Rows {
         left.push_front(Bytes::from_static(br#"{"records":[],"rows":["#));
         left.push_back(Bytes::from_static(b"\n"));
         Self { left }
+    }
+
+    /// See [`Document::take_ready`](crate::api::response::document::Document::take_ready).
+    pub fn take_ready(&mut self) -> Option<Bytes> {
+        READY_BYTES.contains(&self.left.front()?.len()).then(|| self.left.pop_front())?
     }
 
     /// Writes the next part of the page, up to the end of its last row. False if nothing was left.
