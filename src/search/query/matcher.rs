@@ -205,6 +205,7 @@ impl Matcher {
         stages.is_empty() && line_filters.is_empty() && !selector.has_labels() && !selector.uses_sender()
     }
 
+    #[inline]
     fn extract_labels(&mut self, event: &Event<'_>, is_match: bool) -> Result<bool> {
         self.plan_for(event.stream);
         let Self { for_labels, query, run, work, output_names, .. } = self;
@@ -273,6 +274,7 @@ impl Matcher {
         self.for_labels.reads_sender || self.query.selector.uses_sender()
     }
 
+    #[inline]
     fn is_selected(&mut self, event: &Event<'_>) -> Result<bool> {
         self.run.unreadable = None;
         Ok(match &self.selected {

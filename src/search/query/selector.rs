@@ -141,6 +141,7 @@ impl Selector {
     }
 
     /// Whether an event of a chosen stream is chosen.
+    #[inline]
     pub(super) fn passes(&self, labels: &Fields, event: &Event<'_>, work: &mut Work) -> Result<bool, Excess> {
         for (name, test) in self.0.iter().filter(|(name, _)| name != STREAM) {
             work.spend(10 + 2 * labels.count())?;

@@ -202,8 +202,9 @@ impl Fields {
     }
 
     /// Whether the name that was built is among sorted `names`.
+    #[inline(always)]
     fn is_among(&self, names: &[Range<usize>]) -> bool {
-        names.binary_search_by(|name| self.text[name.clone()].cmp(&self.name)).is_ok()
+        !names.is_empty() && names.binary_search_by(|name| self.text[name.clone()].cmp(&self.name)).is_ok()
     }
 
     /// Has those fields listed like all others.

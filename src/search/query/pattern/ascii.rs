@@ -70,7 +70,7 @@ impl AsciiGroups {
     /// The most work for a line. None for a line that is too long, or is not ASCII.
     pub fn work_for(&self, line: &[u8]) -> Option<usize> {
         Some((line.len() + 1).saturating_mul(self.byte_work))
-            .filter(|work| *work <= LINE_WORK_MAX && line.is_ascii())
+            .filter(|work| *work <= LINE_WORK_MAX && is_ascii(line))
     }
 
     /// Gives the name and text of each group of the first match to `visit`. No match begins before `start`.
@@ -109,6 +109,14 @@ impl AsciiGroups {
     }
 }
 
+/// As `<[u8]>::is_ascii`, which takes the end of a line byte by byte. Here the last chunk overlaps the one before it.
+fn is_ascii(line: &[u8]) -> bool {
+    let Some(last) = line.last_chunk::<16>() else { return line.is_ascii() };
+    let chunks = line.as_chunks::<16>().0.iter();
+    let all = chunks.fold(u128::from_ne_bytes(*last), |all, chunk| all | u128::from_ne_bytes(*chunk));
+    all & u128::from_ne_bytes([0x80; 16]) == 0
+}
+
 /// A pattern with the same matches and groups in any text of ASCII.
 fn for_ascii(tree: &Hir) -> Hir {
     match tree.kind() {
@@ -130,6 +138,19 @@ fn for_ascii(tree: &Hir) -> Hir {
         HirKind::Alternation(parts) => Hir::alternation(parts.iter().map(for_ascii).collect()),
         HirKind::Empty | HirKind::Literal(_) | HirKind::Look(_) | HirKind::Class(Class::Bytes(_)) => {
             tree.clone()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_byte_outside_ascii_is_found_at_any_place() {
+        for (bytes, at) in (0..50).flat_map(|bytes| (0..=bytes).map(move |at| (bytes, at))) {
+            let line = Vec::from_iter((0..bytes).map(|own| if own == at { 0x80 } else { 0x7f }));
+            assert_eq!(is_ascii(&line), at == bytes, "{at} of {bytes}");
         }
     }
 }

@@ -95,6 +95,7 @@ struct Compiled {
 pub(super) struct GroupCaches(Vec<(Pattern, ascii::Cache)>);
 
 impl GroupCaches {
+    #[inline]
     fn of(&mut self, pattern: &Pattern, ascii: &AsciiGroups) -> &mut ascii::Cache {
         let at = self.0.iter().position(|(own, _)| Arc::ptr_eq(&own.0, &pattern.0)).unwrap_or_else(|| {
             self.0.push((pattern.clone(), ascii.cache()));

@@ -144,7 +144,7 @@ impl Sequence {
     }
 
     /// The error is the place at which the match has failed.
-    #[inline]
+    #[inline(always)]
     fn match_at(&self, line: &[u8], mut at: usize, slots: &mut [usize]) -> Result<(), usize> {
         for step in &self.steps {
             let rest = &line[at..];
