@@ -265,10 +265,10 @@ fn pausing_proxy(site: &Site, paused: mpsc::Sender<()>, resume: mpsc::Receiver<(
 #[test]
 fn an_export_that_expiry_overtakes_keeps_its_rows_and_says_so() {
     let site = Site::with(&[
-        ("ledger.digest_secs", "1"),
-        ("ledger.retention", "true"),
-        ("ledger.retention_check_secs", "1"),
-        ("ledger.retention_notice_secs", "0"),
+        ("LEDGER_DIGEST_SECS", "1"),
+        ("LEDGER_RETENTION", "true"),
+        ("LEDGER_RETENTION_CHECK_SECS", "1"),
+        ("LEDGER_RETENTION_NOTICE_SECS", "0"),
     ]);
     // A page of unsealed events has 10,000 rows.
     site.append("s", String::from_iter((0..10_050).map(|n| format!("{{\"n\":{n}}}\n"))).as_bytes());
