@@ -179,6 +179,8 @@ pub struct Hit {
     pub cells: Cells,
     /// How many events behind the record have their rows in `cells`, too: see [`Filter::with_joined_rows`].
     pub(super) joined: u32,
+    /// When the last of its events has arrived.
+    pub(super) last_ms: TimestampMs,
 }
 
 impl Hit {
@@ -187,10 +189,16 @@ impl Hit {
         (stream, seq): (&str, Seq),
         (timestamp_ms, time_ns): (TimestampMs, i64),
         rows: Vec<u8>,
-        joined: u32,
+        (joined, last_ms): (u32, TimestampMs),
     ) -> Self {
         let record = Record { seq, op: Op::Put, timestamp_ms, key: key_of(stream, seq), value: Bytes::new() };
-        Self { record, time_ns, sender: Bytes::new(), cells: Cells::of_json(rows), joined }
+        Self { record, time_ns, sender: Bytes::new(), cells: Cells::of_json(rows), joined, last_ms }
+    }
+
+    /// Takes its rows. The record then has the position and the arrival of the last of them, which a cursor behind the rows needs.
+    pub fn take_rows(&mut self) -> Bytes {
+        (self.record.seq, self.record.timestamp_ms, self.joined) = (self.last_seq(), self.last_ms, 0);
+        std::mem::take(&mut self.cells).into_json()
     }
 
     /// The position of its last event.
@@ -296,6 +304,13 @@ impl HitMaker {
             self.last_sender = Bytes::copy_from_slice(sender);
         }
         let cells = if *fields { self.matcher.parsed_fields(event)? } else { cells.unwrap_or_default() };
-        Ok(Some(Hit { record, time_ns, sender: self.last_sender.clone(), cells, joined: 0 }))
+        Ok(Some(Hit {
+            record,
+            time_ns,
+            sender: self.last_sender.clone(),
+            cells,
+            joined: 0,
+            last_ms: timestamp_ms,
+        }))
     }
 }

@@ -87,7 +87,8 @@ impl Scan<dyn Sink> {
         self.stats.add(matched);
         if done > 0 {
             out.shrink_to_fit();
-            self.sink.take_run(Hit::of_rows((stream, run.first), arrivals.at(first), out, done - 1), matched);
+            let joined = (done - 1, arrivals.at(first + done - 1).0);
+            self.sink.take_run(Hit::of_rows((stream, run.first), arrivals.at(first), out, joined), matched);
         }
         Ok(passed)
     }

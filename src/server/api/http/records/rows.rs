@@ -1,6 +1,6 @@
 //! Pages that have rows of JSON with types in place of records: `format=rows`, and a consumer with `columns`. Each row has a line of its own.
 
-use std::{collections::VecDeque, mem::take, ops::Range};
+use std::{collections::VecDeque, ops::Range};
 
 use ::search::query::{Clock, Columns};
 use bytes::{Buf, Bytes};
@@ -44,7 +44,7 @@ pub struct Rows {
 impl Rows {
     /// Takes the rows out of their hits.
     pub fn take(hits: &mut [Hit]) -> Self {
-        let mut left = VecDeque::from_iter(hits.iter_mut().map(|hit| take(&mut hit.cells).into_json()));
+        let mut left = VecDeque::from_iter(hits.iter_mut().map(Hit::take_rows));
         // Each row begins with a comma.
         left.front_mut().into_iter().for_each(|first| first.advance(1));
         left.push_front(Bytes::from_static(br#"{"records":[],"rows":["#));
