@@ -28,6 +28,8 @@ struct Cursor {
     without_time: u64,
     /// Of a search by time.
     after: Option<String>,
+    /// The first range in which events have expired before they were read. A later run no longer meets it, and has to warn of it.
+    overtaken: Option<Range<u64>>,
 }
 
 /// Whether a member of 0.1.6 has refused `format=rows`.
@@ -74,8 +76,9 @@ pub(super) async fn fetch_matches(
     // The positions that earlier pages have left, and the first such range in which events have expired before they were read.
     let (mut left, mut overtaken) = (None, None);
     if let Some(cursor) = cursor {
-        let Cursor { remaining, since_ms, until_ms, without_time, after } = read_cursor(args, &cursor)?;
-        (query.cursor, left) = (after, Some(remaining.clone()));
+        let Cursor { remaining, since_ms, until_ms, without_time, after, overtaken: earlier } =
+            read_cursor(args, &cursor)?;
+        (query.cursor, left, overtaken) = (after, Some(remaining.clone()), earlier);
         (query.from, query.to) = (Some(Seq(remaining.start)), Some(Seq(remaining.end)));
         (query.since_ms, query.until_ms, without_time_before) = (since_ms, until_ms, without_time);
     }
@@ -96,6 +99,7 @@ pub(super) async fn fetch_matches(
                 until_ms,
                 without_time,
                 after: search.cursor().map(Into::into),
+                overtaken: overtaken.clone(),
             })
             .ok()
         });
@@ -116,4 +120,19 @@ pub(super) async fn fetch_matches(
     }
     warn_without_time(without_time_before + search.without_time(), args.time_field.as_deref());
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A resumed export once ended without the warning that its first run owed.
+    #[test]
+    fn a_cursor_keeps_the_range_that_expiry_has_overtaken() {
+        let overtaken = |more: &str| {
+            let text = format!(r#"{{"remaining":{{"start":7,"end":9}},"without_time":0{more}}}"#);
+            serde_json::from_str::<Cursor>(&text).unwrap().overtaken
+        };
+        assert_eq!([overtaken(""), overtaken(r#","overtaken":{"start":3,"end":9}"#)], [None, Some(3..9)]);
+    }
 }
