@@ -81,11 +81,12 @@ impl Doubts {
 
     pub(super) fn warnings(&self) -> Vec<String> {
         let Differences { flawed, replaced, marked } = self.differences;
+        let remedy = match self.table.names().iter().any(|name| name == search::query::LINE) {
+            true => "The column __line__ has their whole text",
+            false => "A new export with the column __line__, or without --columns, has them whole",
+        };
         let flawed = flawed.text().map(|events| {
-            format!(
-                "warning: events with text or flawed JSON, whose columns may lack values: {events}. Add the column __line__, or \
-                 export without --columns, to get them whole"
-            )
+            format!("warning: events with text, or with flawed JSON or logfmt, whose columns may lack values: {events}. {remedy}")
         });
         let replaced = replaced.text().map(|cells| {
             format!(

@@ -211,6 +211,7 @@ pub struct Columns {
     of_made_line: Option<Matcher>,
     /// Whether the query has a parser for text, or a column is the line.
     reads_text: bool,
+    parses_logfmt: bool,
     arrived: LastIso,
     /// Whether the cells of an event are a row of JSON, and what tells the own time that then ends the row.
     is_row: bool,
@@ -284,6 +285,7 @@ impl Columns {
             of_line,
             of_made_line,
             reads_text,
+            parses_logfmt: query.stages.iter().any(|stage| matches!(stage, Stage::Extract(Format::Logfmt))),
             arrived,
             is_row,
             clock,

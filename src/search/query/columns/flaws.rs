@@ -1,10 +1,11 @@
-//! Tells the events whose cells may lack a value because their JSON is not valid, so that an export can say so.
+//! Tells the events whose cells may lack a value because their JSON or logfmt is not valid, so that an export can say so.
 
 use types::error::Result;
 
 use super::Columns;
 use crate::query::{
     Event,
+    fields::is_cut_logfmt,
     log::{ERROR, Format, Stage},
 };
 
@@ -35,7 +36,7 @@ impl Columns {
     /// Whether the event that was just read may have a value that its cells lack.
     ///
     /// Flawed JSON always may, since a list can be cut short, and the last of duplicate keys counts. Text may if a path has found
-    /// nothing, unless the query or a column reads it as text.
+    /// nothing, unless a column has the text, or the query parses it to its end.
     pub(super) fn may_lack_values(&mut self, event: &Event<'_>, reading: Reading) -> Result<bool> {
         let line = if reading.is_walked { event.line } else { self.by_path.line(event) };
         let first = if reading.is_invalid { line.trim_ascii_start().first().copied() } else { None };
@@ -45,8 +46,9 @@ impl Columns {
             Some(b'[') => self.paths.iter().any(|path| path.keys_from(0).next().is_none()),
             _ => false,
         };
+        let is_cut = first.is_some() && reading.lacks_value && self.parses_logfmt && is_cut_logfmt(line);
         Ok(match &mut self.of_made_line {
-            _ if is_flawed || reading.has_other_flaw => true,
+            _ if is_flawed || is_cut || reading.has_other_flaw => true,
             _ if !reading.lacks_value => false,
             Some(matcher) => matcher.fields_of_match(event)?.has(ERROR),
             None => first.is_some() && !self.reads_text,

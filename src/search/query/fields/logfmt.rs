@@ -13,14 +13,20 @@ pub(super) fn extract(line: &[u8], wanted: &Wanted, fields: &mut Fields) {
     });
 }
 
+/// Whether a line ends within a quoted value, which then gives no field.
+pub(in crate::query) fn is_cut_logfmt(line: &[u8]) -> bool {
+    !visit_pairs(line, |_, _| {})
+}
+
+/// False if the line ends within a quoted value.
 #[inline]
-pub(super) fn visit_pairs<'a>(mut rest: &'a [u8], mut visit: impl FnMut(&'a [u8], Raw<'a>)) {
+pub(super) fn visit_pairs<'a>(mut rest: &'a [u8], mut visit: impl FnMut(&'a [u8], Raw<'a>)) -> bool {
     while !rest.is_empty() {
         let (key, after_key) = split_before(rest, b'=');
         let (value, after) = match after_key {
             [b'=', b'"', text @ ..] => match closing_quote(text) {
                 Some(end) => (Raw::Escaped(&text[..end]), &text[end + 1..]),
-                None => return,
+                None => return false,
             },
             [b'=', text @ ..] => {
                 let (value, after) = split_before(text, b' ');
@@ -36,6 +42,7 @@ pub(super) fn visit_pairs<'a>(mut rest: &'a [u8], mut visit: impl FnMut(&'a [u8]
         }
         rest = after;
     }
+    true
 }
 
 /// Splits a text before its first space, control character or `end`. Tests eight bytes at a time.

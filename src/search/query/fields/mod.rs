@@ -20,6 +20,7 @@ pub(super) use self::{
     json::unpack,
     level::{DETECTED_LEVEL, LEVEL, detect_level},
     line::LineField,
+    logfmt::is_cut_logfmt,
     otlp::{
         OTLP_TIME, OtlpHead, SEVERITY_NUMBER, TimeSource, field_at, is_new_in_version_4, is_of_request,
         is_same_in_version_4, otlp_time, resource_labels,

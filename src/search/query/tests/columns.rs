@@ -114,6 +114,8 @@ fn a_row_says_where_invalid_json_may_hide_a_value() {
         ("seq", "", "a=1", false),
         ("a,__line__", "", "[INFO] a=1", false),
         ("a,b", "| logfmt", "a=1", false),
+        ("a,b", "| logfmt", r#"a=1 b="cut"#, true),
+        ("a", "| logfmt", r#"a=1 b="cut"#, false),
         ("log.a", "", r#"{"log":"{\"b\":1,\"a"}"#, true),
         ("log.a", "", r#"{"log":"{\"b\":1}\n"}"#, false),
         ("log.a", "", r#"{"log":"[INFO] ready"}"#, false),
