@@ -20,9 +20,23 @@ const LISTS: [(&str, &str); 4] = [
 /// Reloads every node that `--server` names, and stops at the first that refuses.
 pub(super) fn run<W: Write>(asking: &Asking, printer: &mut Printer<W>) -> Result<(), Failure> {
     let runtime = runtime()?;
-    for url in asking.server.split(',') {
-        let client = asking.client_of_one(url)?;
-        let report = runtime.block_on(client.post_json("/api/v1/config/reload", &json!({})))?;
+    let clients =
+        asking.server.split(',').map(|url| asking.client_of_one(url)).collect::<Result<Vec<_>, _>>()?;
+    for (done, client) in clients.iter().enumerate() {
+        let report =
+            runtime.block_on(client.post_json("/api/v1/config/reload", &json!({}))).map_err(|error| {
+                let later = clients[done + 1..]
+                    .iter()
+                    .map(|later| format!(", and {} was not asked", later.authority()));
+                match clients.len() {
+                    1 => error,
+                    _ => error.with_advice(&format!(
+                        "the reload failed at {}{}",
+                        client.authority(),
+                        String::from_iter(later)
+                    )),
+                }
+            })?;
         match printer.format() {
             Format::Json => printer.document(&report)?,
             Format::Table => printer.text(&format!(

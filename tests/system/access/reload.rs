@@ -4,6 +4,20 @@ use serde_json::json;
 
 use crate::access::{ROOT, Watch, call, configured, me, scribe, scribe_json, write_config};
 
+/// The error once named no server, and did not say that the reload had stopped.
+#[test]
+fn a_reload_of_several_nodes_says_where_it_has_stopped() {
+    let homes = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let nodes = homes.each_ref().map(|home| configured(home.path(), "").start_ready());
+    write_config(homes[0].path(), "[limits");
+    let [first, second] = nodes.each_ref().map(|node| node.url().replace("http://", ""));
+    let servers = format!("http://{first},http://{second}");
+    let output = support::programs::scribe().args(["--server", &servers, "reload"]).output().unwrap();
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(2), "{said}");
+    assert!(said.contains(&format!("failed at {first}, and {second} was not asked")), "{said}");
+}
+
 #[test]
 fn a_reload_says_what_became_of_each_change() {
     let home = tempfile::tempdir().unwrap();
