@@ -27,12 +27,11 @@ impl Spare {
     /// An empty buffer; that of the newest answer which nobody has any more, if there is one.
     pub(super) fn take(&self) -> Vec<u8> {
         let mut answers = self.lock();
-        let Some(mut answer) = answers.iter().rposition(Bytes::is_unique).and_then(|at| answers.remove(at))
-        else {
-            return Vec::new();
-        };
-        answer.clear();
-        answer.into()
+        let answer = answers.iter().rposition(Bytes::is_unique).and_then(|at| answers.remove(at));
+        // `Bytes::clear` would free a buffer that its answer has filled.
+        let mut buffer = answer.map(Vec::from).unwrap_or_default();
+        buffer.clear();
+        buffer
     }
 
     pub(super) fn keep(&self, answer: &Bytes) {
