@@ -14,7 +14,7 @@ labels:
 images:
   - name: scribe-ledger
     # Never `latest`: any restart could then upgrade a pod, and there is no downgrade.
-    newTag: 0.1.6
+    newTag: 0.2.0
 
 replicas:
   - name: scribe-ledger
