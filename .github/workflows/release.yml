@@ -14,11 +14,12 @@ jobs:
     # The programs need at least this distribution's C library.
     container: rust:1.95-bookworm
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v7
         with:
+          # The oldest major version that the JavaScript client supports.
           node-version: 20
       - run: apt-get update && apt-get install --yes gh lintian python3-venv
       - run: git config --global --add safe.directory "$PWD"
