@@ -19,6 +19,8 @@ use super::{
 
 pub(super) const PATH: &str = "/api/v1/retention";
 
+const MONTH_DAYS_MAX: u64 = 31;
+
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
     /// Show the policy, the streams it covers, what expires next, and pending changes.
@@ -29,7 +31,7 @@ pub(super) enum Command {
         /// the longest prefix.
         #[arg(value_parser = pattern)]
         streams: String,
-        /// How long to keep events, such as 30m (minutes), 12h, 30d, 7y or forever.
+        /// How long to keep events, such as 12h, 30d, 7y or forever.
         #[arg(value_parser = age)]
         age: Age,
         #[command(flatten)]
@@ -42,7 +44,7 @@ pub(super) enum Command {
         #[command(flatten)]
         change: ChangeArgs,
     },
-    /// Put streams on legal hold immediately: their events cannot expire or be erased.
+    /// Put streams on legal hold immediately: their events cannot expire or be erased. Exits with 1 if no stream matches yet.
     Hold {
         /// A name for the hold, such as case-17.
         name: String,
@@ -75,12 +77,21 @@ pub(super) struct ChangeArgs {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Age(Option<u64>);
 
-fn age(text: &str) -> Result<Age, &'static str> {
+fn age(text: &str) -> Result<Age, String> {
     // A bare 30 could mean days, so it is refused.
     let secs = parse_duration(text).map(|age| age.as_secs()).filter(|secs| *secs > 0);
-    (secs.is_some() || text == "forever")
-        .then_some(Age(secs))
-        .ok_or("expected a duration of at least 1s, such as 30d, or \"forever\"")
+    let is_only_minutes =
+        text.trim().strip_suffix('m').is_some_and(|number| number.trim_end().parse::<f64>().is_ok());
+    match secs {
+        Some(secs) if is_only_minutes => Err(format!(
+            "m could mean months or minutes: write {}d for months, or {secs}s for minutes",
+            secs.saturating_mul(MONTH_DAYS_MAX).div_ceil(60)
+        )),
+        None if text != "forever" => {
+            Err("expected a duration of at least 1s, such as 30d, or \"forever\"".to_owned())
+        }
+        secs => Ok(Age(secs)),
+    }
 }
 
 fn pattern(text: &str) -> Result<String, String> {
@@ -189,7 +200,23 @@ pub(super) async fn run<W: Write>(
     };
     let printed = printed.and_then(|()| printer.flush());
     warn(&answer);
+    check_hold(&command, &answer["coverage"], is_dry_run)?;
     Ok(printed?)
+}
+
+/// Fails if a new hold protects nothing. The hold stays, because its stream may be about to begin.
+fn check_hold(command: &Command, coverage: &Json, is_dry_run: bool) -> Result<(), Failure> {
+    let Command::Hold { streams, .. } = command else { return Ok(()) };
+    let mut holds = coverage["holds"].as_array().into_iter().flatten();
+    let is_empty = holds.any(|hold| hold["streams"] == **streams && hold["stream_count"] == 0);
+    // A hold on `*` also covers keyed records.
+    if !is_empty || streams == "*" || coverage["complete"] != true {
+        return Ok(());
+    }
+    let state = if is_dry_run { "would protect" } else { "is set, but protects" };
+    Err(Failure::Failed(format!(
+        "the hold {state} nothing until a stream matches {streams}: if that is misspelt, repeat the command with the right name"
+    )))
 }
 
 /// Prints the warnings of an answer on standard error.
@@ -280,7 +307,14 @@ fn describe(status: &Json) -> Result<String, Failure> {
     }
     items("open_erasures")
         .for_each(|id| line("erasure", format!("request {} is open: see scribe erase --list", text(id))));
-    line("state", text(&status["state"]));
+    // The server's `done` speaks only of what has been removed so far.
+    let state = match text(&status["state"]) {
+        state if state != "done" => state,
+        _ if items("open_erasures").next().is_some() => "waiting to erase".to_owned(),
+        _ if !status["notice_until"].is_null() => "waiting for the notice to end".to_owned(),
+        done => done,
+    };
+    line("state", state);
     if let Some(secs @ 1..) = status["overdue_secs"].as_u64() {
         line("overdue", format!("for {}", spelled(secs)));
     }

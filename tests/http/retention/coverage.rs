@@ -9,7 +9,12 @@ use super::{run, send, start, start_without_notice, wait_until_done};
 
 #[track_caller]
 fn says(node: &Node, arguments: &str, parts: &[&str]) {
-    let said = exits_with(&run(node, arguments), 0);
+    exits_and_says(node, arguments, 0, parts);
+}
+
+#[track_caller]
+fn exits_and_says(node: &Node, arguments: &str, code: i32, parts: &[&str]) {
+    let said = exits_with(&run(node, arguments), code);
     assert!(parts.iter().all(|part| said.contains(part)), "{said}");
 }
 
@@ -26,23 +31,43 @@ fn a_mistyped_hold_or_age_shows_at_once() {
     for stream in ["billing", "pay-eu", "pay-us", "trail"] {
         send(&node, stream, "unsealed");
     }
+    exits_and_says(
+        &node,
+        "retention set trail 12m --reason test",
+        2,
+        &["372d for months, or 720s for minutes"],
+    );
     // A change would seal them.
     says(
         &node,
-        "retention set trail 12m --dry-run",
+        "retention set trail 0h12m --dry-run",
         &["trail for 12 minutes: 1 event in trail", " 1 event of about 8 bytes"],
     );
-    says(
+    exits_and_says(
         &node,
         "retention hold case-18 Billing --reason test",
-        &["on Billing: no matching streams", "did you mean billing?"],
+        1,
+        &["on Billing: no matching streams", "did you mean billing?", "is set, but protects nothing"],
     );
-    says(&node, "retention hold case-18 pay- --dry-run", &["did you mean pay-*?"]);
+    exits_and_says(&node, "retention hold case-18 pay- --dry-run", 1, &["did you mean pay-*?"]);
     says(&node, "retention hold case-18 pay-* --reason test", &["on pay-*: 2 events in pay-eu, pay-us"]);
     says(&node, "retention set * 36h --dry-run", &[" 4 events of"]);
     says(&node, "retention set billing 36h --reason test", &["for 1 day 12 hours: 3 events in billing"]);
     seal(&node);
     says(&node, "retention show", &["3 events in billing", "warning: the hold case-18 on Billing"]);
+}
+
+#[test]
+fn the_state_is_not_done_while_a_removal_waits() {
+    let home = tempfile::tempdir().unwrap();
+    let node = start(home.path(), &[]);
+    says(&node, "retention hold case * --dry-run", &["and all keyed records"]);
+    let seq = send(&node, "logs", "one");
+    says(&node, "retention set logs forever --reason test", &["state    done"]);
+    says(&node, "retention set logs 1d --reason test", &["state    waiting for the notice"]);
+    says(&node, "retention set logs forever --reason test", &["state    done"]);
+    says(&node, &format!("erase {seq} --reason test"), &[]);
+    says(&node, "retention show", &["state    waiting to erase"]);
 }
 
 #[test]

@@ -211,7 +211,7 @@ fn tiering_goes_on_while_only_the_oldest_entry_is_tried() {
         site.seal();
     }
     wait_until("the events expire", || site.node.get("/api/v1/retention").json()["next"] == json!([]));
-    site.run("retention hold case other --reason test");
+    site.run("retention set other forever --reason test");
     wait_until("the files leave", || site.local_files() <= 2);
     let [oldest] = site.with_editions()[..] else { panic!("editions of {:?}", site.with_editions()) };
 
