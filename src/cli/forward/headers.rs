@@ -8,7 +8,7 @@ use std::{
 use base::wire::text::as_utf8;
 use hyper::{
     HeaderMap,
-    header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue, TRANSFER_ENCODING},
+    header::{ACCEPT, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue, TRANSFER_ENCODING},
 };
 
 use super::envelope::Layout;
@@ -48,6 +48,12 @@ impl Headers {
         let text =
             words.fold(String::from_utf8_lossy(response).into_owned(), |text, word| text.replace(word, "…"));
         text.trim().chars().take(SHOWN_CHARS_MAX).collect()
+    }
+
+    /// Whether the file asks for answers in HTML.
+    pub fn accept_html(&self) -> bool {
+        let mut values = self.of_file.get_all(ACCEPT).iter();
+        values.any(|value| value.to_str().is_ok_and(|types| types.contains("text/html")))
     }
 
     pub fn for_request(&self) -> HeaderMap {

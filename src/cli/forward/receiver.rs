@@ -10,6 +10,7 @@ use client::{
 };
 use hyper::Method;
 use serde::Deserialize;
+use serde_json::Value as Json;
 use tokio::{
     sync::{mpsc, watch},
     time::{Instant, timeout},
@@ -109,8 +110,18 @@ impl Destination for Http {
             }
         };
         let (status, why) = (head.status.as_u16(), format!("{} returned {}", self.endpoint, head.status));
-        if head.status.is_success() && reports_errors(&body) {
-            return Outcome { why: why + r#" with "errors":true"#, ..Outcome::of(Response::Refused(status)) };
+        if head.status.is_success() {
+            if let Some(report) = reported_failure(&body) {
+                return Outcome {
+                    why: format!("{why} with {report}"),
+                    ..Outcome::of(Response::Refused(status))
+                };
+            }
+            if is_web_page(&body) && !self.headers.accept_html() {
+                let advice = " with a web page, such as one to sign in; check --to and the credentials. If the receiver \
+                              confirms events with a page, put \"Accept: text/html\" into --header-file";
+                return Outcome { why: why + advice, ..Outcome::of(Response::Unavailable) };
+            }
         }
         let outcome = Outcome::of(Response::of_status(status));
         let advice = match status {
@@ -138,14 +149,29 @@ impl Destination for Http {
     }
 }
 
-/// Whether a body says that some events were not stored, as Elasticsearch's `_bulk` does with the status 200.
-fn reports_errors(body: &[u8]) -> bool {
-    #[derive(Deserialize)]
+/// The field by which a body says that events were not stored, as Elasticsearch's `_bulk` does with the status 200.
+fn reported_failure(body: &[u8]) -> Option<&'static str> {
+    #[derive(Default, Deserialize)]
+    #[serde(default)]
     struct Answer {
-        errors: bool,
+        errors: Json,
+        ok: Json,
+        success: Json,
     }
-    body.trim_ascii_start().starts_with(b"{")
-        && serde_json::from_slice(body).is_ok_and(|Answer { errors }| errors)
+    let object = Some(body).filter(|body| body.trim_ascii_start().starts_with(b"{"))?;
+    match serde_json::from_slice::<Answer>(object).ok()? {
+        Answer { errors: Json::Bool(true), .. } => Some(r#""errors":true"#),
+        Answer { ok: Json::Bool(false), .. } => Some(r#""ok":false"#),
+        Answer { success: Json::Bool(false), .. } => Some(r#""success":false"#),
+        _ => None,
+    }
+}
+
+/// Whether a body is a whole HTML document. Its media type does not tell: many frameworks label a plain "OK" as HTML.
+fn is_web_page(body: &[u8]) -> bool {
+    let start = String::from_utf8_lossy(&body[..body.len().min(REASON_BYTES_MAX)]).to_ascii_lowercase();
+    start.trim_start_matches('\u{feff}').trim_start().starts_with('<')
+        && (start.contains("<!doctype html") || start.contains("<html"))
 }
 
 pub(super) struct Receiver<D = Http> {
@@ -436,6 +462,28 @@ mod tests {
         let page = Page { envelopes, range: 32..44, seen: None, read_at: Instant::now(), caught_up_at: None };
         assert_eq!(receiver.send_page(&page, &mut stopped).await, Err(Ended::Stale(40)));
         assert_eq!(receiver.send_page(&page, &mut stopped).await, Err(Ended::Stale(33)));
+    }
+
+    #[test]
+    fn a_page_or_a_reported_failure_is_no_confirmation() {
+        for page in ["\u{feff}\n<!DOCTYPE html><title>Sign in</title>", "<!-- proxy --><HTML lang=en>"] {
+            assert!(is_web_page(page.as_bytes()), "{page}");
+        }
+        for failure in [r#"{"errors":true}"#, r#"{"ok":false,"errors":["full"]}"#, r#" {"success":false}"#] {
+            assert!(reported_failure(failure.as_bytes()).is_some(), "{failure}");
+        }
+        // The last two repeat an event.
+        for confirmation in [
+            "",
+            "OK",
+            "<result>ok</result>",
+            r#"{"errors":false,"ok":true,"success":0}"#,
+            r#"{"line":"<html>"}"#,
+            r#"{"event":{"success":false}}"#,
+        ] {
+            let body = confirmation.as_bytes();
+            assert!(!is_web_page(body) && reported_failure(body).is_none(), "{confirmation}");
+        }
     }
 
     #[test]

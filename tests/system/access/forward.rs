@@ -112,6 +112,25 @@ fn once_fails_when_the_receiver_refuses_an_event_by_its_status_or_in_a_200() {
 }
 
 #[test]
+fn a_sign_in_page_does_not_move_the_position() {
+    let (home, (siem, received)) = (tempfile::tempdir().unwrap(), receiver());
+    let node = configured(home.path(), &settings("read-only@app/")).start_ready();
+    let page = Service::start(|_: &str, _: &str, _: String| (200, "<!DOCTYPE html>Sign in".to_owned()));
+    let once = |to: &str, options: &[&str], code| {
+        exits_with(&forward(&node, home.path(), to).arg("--once").args(options).output().unwrap(), code)
+    };
+    call(&node, ROOT, "POST", "/api/v1/events/app", "first").is(200);
+    once(&page.url, &["--timeout", "2"], 4);
+    once(&format!("{}/in", siem.url), &[], 0);
+    assert_eq!(received.lock().lines().count(), 1);
+
+    call(&node, ROOT, "POST", "/api/v1/events/app", "second").is(200);
+    fs::write(home.path().join("headers"), "Accept: text/html").unwrap();
+    let said = once(&page.url, &["--header-file", "headers"], 0);
+    assert!(said.contains("forwarded 1 event"), "{said}");
+}
+
+#[test]
 fn a_second_signal_stops_the_forwarder_while_the_receiver_holds_a_request() {
     let (home, (siem, received)) = (tempfile::tempdir().unwrap(), receiver());
     let node = configured(home.path(), &settings("read-only@app/")).start_ready();
