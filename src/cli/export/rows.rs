@@ -86,7 +86,7 @@ impl Doubts {
             false => "A new export with the column __line__, or without --columns, has them whole",
         };
         let flawed = flawed.text().map(|events| {
-            format!("warning: events with text, or with flawed JSON or logfmt, whose columns may lack values: {events}. {remedy}")
+            format!("warning: events with text that no parser has matched, or with flawed JSON or logfmt, whose columns may lack values: {events}. {remedy}")
         });
         let replaced = replaced.text().map(|cells| {
             format!(

@@ -192,6 +192,8 @@ enum Source {
         is_name: bool,
         /// Whether the path stands for the timestamp of an OpenTelemetry record.
         is_otlp_time: bool,
+        /// Whether a `pattern` or `regexp` of the query has a capture of this name.
+        is_capture: bool,
     },
 }
 
@@ -248,7 +250,8 @@ impl Columns {
                     let is_otlp_time = matches!(TimeSource::of(&path), Some(TimeSource::Stamp(_)));
                     paths.push(path);
                     labels.push(label.clone());
-                    Source::Path { at, label, is_name: is_name(name), is_otlp_time }
+                    let is_capture = flaws::captures(&query.stages, name);
+                    Source::Path { at, label, is_name: is_name(name), is_otlp_time, is_capture }
                 }
             });
         }
@@ -345,6 +348,7 @@ impl Columns {
                 || fields.is_some_and(|fields| fields.has(ERROR)),
             has_other_flaw: fields.is_some_and(|fields| fields.has_other_flaw),
             lacks_value: false,
+            lacks_capture: false,
         };
         let (mut bytes, mut has_names, mut digits) = (0, false, itoa::Buffer::new());
         for (name, source) in names.iter().zip(sources) {
@@ -361,7 +365,7 @@ impl Columns {
                     }
                     None => Cell::Missing,
                 },
-                Source::Path { at, label, is_name, is_otlp_time } => {
+                Source::Path { at, label, is_name, is_otlp_time, is_capture } => {
                     let mut cell = match fields {
                         Some(fields) => Cell::of_label(fields, label),
                         None => Cell::of_json(walked.as_ref().and_then(|walked| walked.found[*at].by_path)),
@@ -383,6 +387,7 @@ impl Columns {
                         cell = Cell::Text(String::from_utf8_lossy(&time).into_owned().into_bytes().into());
                     }
                     reading.lacks_value |= matches!(cell, Cell::Missing);
+                    reading.lacks_capture |= *is_capture && matches!(cell, Cell::Missing);
                     cell
                 }
             };

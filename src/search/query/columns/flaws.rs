@@ -1,4 +1,4 @@
-//! Tells the events whose cells may lack a value because their JSON or logfmt is not valid, so that an export can say so.
+//! Tells the events whose cells may lack a value because no parser could read all of them, so that an export can say so.
 
 use types::error::Result;
 
@@ -19,12 +19,22 @@ pub(super) struct Reading {
     /// Whether the line's envelope has a flaw, or the JSON in a string that a path steps into.
     pub has_other_flaw: bool,
     pub lacks_value: bool,
+    /// Whether a `pattern` or `regexp` has not filled a column that it names.
+    pub lacks_capture: bool,
 }
 
 pub(super) fn parses_text(stages: &[Stage]) -> bool {
     stages
         .iter()
         .any(|stage| matches!(stage, Stage::Extract(Format::Logfmt | Format::Shape(_) | Format::Groups(_))))
+}
+
+pub(super) fn captures(stages: &[Stage], name: &str) -> bool {
+    stages.iter().any(|stage| match stage {
+        Stage::Extract(Format::Shape(shape)) => shape.names().any(|own| own == name),
+        Stage::Extract(Format::Groups(pattern)) => pattern.group_names().any(|own| own == name),
+        _ => false,
+    })
 }
 
 pub(super) fn parses_made_line(stages: &[Stage]) -> bool {
@@ -49,6 +59,7 @@ impl Columns {
         let is_cut = first.is_some() && reading.lacks_value && self.parses_logfmt && is_cut_logfmt(line);
         Ok(match &mut self.of_made_line {
             _ if is_flawed || is_cut || reading.has_other_flaw => true,
+            _ if reading.lacks_capture && self.of_line.is_none() => true,
             _ if !reading.lacks_value => false,
             Some(matcher) => matcher.fields_of_match(event)?.has(ERROR),
             None => first.is_some() && !self.reads_text,
