@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from journeys.report import expect, wait_for
 from journeys.web import RECORDS, url
-from local_nodes import Cluster, Node, call_once, leader_first, scribe
+from local_nodes import BIN, Cluster, Node, call_once, leader_first, scribe
 
 # For whatever has to happen. Only a failure waits so long, also on an overloaded machine.
 PATIENCE_SECS = 150
@@ -55,12 +55,14 @@ class Member(Node):
 class Ledger(Cluster[Member]):
     """Runs once it is made. Only a single node can be restored or rolled back."""
 
-    def __init__(self, stack: ExitStack, home: Path, size: int, settings: Mapping[str, object]) -> None:
+    def __init__(
+        self, stack: ExitStack, home: Path, size: int, settings: Mapping[str, object], programs: Path = BIN
+    ) -> None:
         members = [Member(home, number + 1) for number in range(size)]
         admin = scribe("access", "generate", "ops", "admin", "--key-file", home / "ops.key")
         self.key, self._copy = (home / "ops.key").read_text().strip(), home / "copy"
         for member in members:
-            member.api_key = self.key
+            member.api_key, member.programs = self.key, programs
         super().__init__(stack, members, {"security.auth.enabled": True, "security.auth.api_keys": [admin], **settings})
         self._requests = itertools.count()
         self.start()

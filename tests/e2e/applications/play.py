@@ -6,14 +6,15 @@
     scripts/applications --service [--minutes 10]  three gunicorn workers and a service with pino, through faults
     scripts/applications --speed                   the Rust producer from one thread, against the node's lasting rate
 
-docs/internals/testing.md has the properties. BIN is the directory of the programs (default target/release). Needs
-Linux, Node.js and Python's `cryptography`; --service also needs the registries of pip and npm. Exits with 1 after a
-failure, and keeps that run's files.
+docs/internals/testing.md has the properties. BIN is the directory of the programs (default target/release). With
+OLD_BIN, the last scene upgrades three members from that release. Needs Linux, Node.js and Python's `cryptography`;
+--service also needs the registries of pip and npm. Exits with 1 after a failure, and keeps that run's files.
 """
 
 from __future__ import annotations
 
 import argparse
+import os
 import sys
 from functools import partial
 
@@ -50,9 +51,8 @@ def main() -> None:
     elif args.speed:
         play_all({"speed": Speed.play}, Speed)
     else:
-        play = partial(
-            Director.play, is_short=args.short, scenes=args.scenes or SCENES, players=args.players or PLAYERS
-        )
+        scenes = args.scenes or [name for name in SCENES if name != "rolling_upgrade" or "OLD_BIN" in os.environ]
+        play = partial(Director.play, is_short=args.short, scenes=scenes, players=args.players or PLAYERS)
         play_all({f"seed {seed}": partial(play, seed=seed) for seed in args.seeds}, Director)
 
 

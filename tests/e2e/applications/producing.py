@@ -23,15 +23,15 @@ from applications.stage import ALARMS, Act, Acts, Stage, Wrong
 
 
 @contextmanager
-def feeding(producers: Sequence[Producer]) -> Iterator[None]:
+def feeding(producers: Sequence[Producer], rounds: int = 300, pause_secs: float = 0.01) -> Iterator[None]:
     """Keep offering events. The limit spares a machine on which the rest of the scene is slow."""
     is_over = threading.Event()
 
     def feed() -> None:
-        for _ in range(300):
+        for _ in range(rounds):
             for producer in producers:
                 producer.offer(3)
-            if is_over.wait(0.01):
+            if is_over.wait(pause_secs):
                 return
 
     thread = threading.Thread(target=feed)

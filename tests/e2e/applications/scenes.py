@@ -18,6 +18,7 @@ from applications import consuming, producing
 from applications.ledger import REQUEST_BYTES_MAX, Ledger
 from applications.players import COMMAND_LINE, PLAYERS
 from applications.stage import Act, Acts, Stage
+from applications.upgrading import OldLedger, rolling_upgrade
 
 Scene = Callable[[Stage], Optional[Acts]]
 # So many scenes work at a time.
@@ -33,6 +34,7 @@ class Setup:
     size: int
     scenes: Sequence[dict[str, Scene]]
     settings: dict[str, object] = field(default_factory=dict)
+    is_old: bool = False
 
 
 def named(*scenes: Scene) -> dict[str, Scene]:
@@ -79,6 +81,7 @@ SETUPS = [
     Setup(1, [going_back("restore", lambda ledger: (ledger.back_up, ledger.restore))]),
     Setup(1, [going_back("rollback", lambda ledger: (ledger.snapshot, ledger.roll_back))]),
     Setup(1, [named(consuming.removals)], QUICK_REMOVALS),
+    Setup(3, [named(rolling_upgrade)], is_old=True),
 ]
 SCENES = list(dict.fromkeys(name.split()[0] for setup in SETUPS for scenes in setup.scenes for name in scenes))
 
@@ -103,7 +106,9 @@ class Director:
             if not any(casts):
                 continue
             with self._stack.enter_context(ExitStack()) as stack:
-                ledger = Ledger(stack, home := self._home / f"ledger{number}", setup.size, SETTINGS | setup.settings)
+                home = self._home / f"ledger{number}"
+                given = (stack, home, setup.size, SETTINGS | setup.settings)
+                ledger = OldLedger(*given, seed) if setup.is_old else Ledger(*given)
                 for cast in casts:
                     performances = []
                     for name, scene, player in cast:
