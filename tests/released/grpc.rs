@@ -6,7 +6,7 @@ use prost_reflect::DescriptorPool;
 use scribe_ledger::wire::grpc::DESCRIPTORS;
 use support::unpacked::file_of;
 
-use crate::released::surface::LAST_RELEASE;
+use crate::released::surface::whole_surfaces;
 
 /// A line for everything that shows on the wire or in generated code.
 fn declarations(descriptors: &[u8]) -> BTreeSet<String> {
@@ -40,8 +40,10 @@ fn declarations(descriptors: &[u8]) -> BTreeSet<String> {
 
 #[test]
 fn methods_fields_and_enum_values_are_as_they_were() {
-    let then = declarations(&std::fs::read(file_of(LAST_RELEASE, "surface/descriptors.bin")).unwrap());
-    assert!(then.len() > 300);
-    let missing = &then - &declarations(DESCRIPTORS);
-    assert!(missing.is_empty(), "gone or changed since {LAST_RELEASE}: {missing:#?}");
+    for release in whole_surfaces() {
+        let then = declarations(&std::fs::read(file_of(release, "surface/descriptors.bin")).unwrap());
+        assert!(then.len() > 300);
+        let missing = &then - &declarations(DESCRIPTORS);
+        assert!(missing.is_empty(), "gone or changed since {release}: {missing:#?}");
+    }
 }

@@ -15,6 +15,7 @@ mod stubs;
 mod surface;
 mod tables;
 mod times;
+mod writers;
 
 /// The commits whose programs wrote the data of these releases.
 const V0_1_1: &str = "30fef74";
@@ -23,3 +24,4 @@ const V0_1_3: &str = "12fe995";
 const V0_1_4: &str = "09cedf05";
 const V0_1_5: &str = "5b870250";
 const V0_1_6: &str = "d04b71ab";
+const V0_2_0: &str = "29e5048f";

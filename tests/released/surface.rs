@@ -9,18 +9,24 @@ use support::{
     unpacked::file_of,
 };
 
-use crate::released::{V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6};
+use crate::released::{V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, V0_2_0};
 
-const RELEASES: [&str; 9] = ["0e96a9c", "a0b798a", "7e6f873", V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6];
+const RELEASES: [&str; 10] =
+    ["0e96a9c", "a0b798a", "7e6f873", V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, V0_2_0];
 
-pub const LAST_RELEASE: &str = RELEASES[RELEASES.len() - 1];
+/// The last release, and the next one while it is being made.
+pub fn whole_surfaces() -> Vec<&'static str> {
+    let found = Vec::from_iter(RELEASES.into_iter().filter(|it| file_of(it, "surface/flags.txt").exists()));
+    assert_eq!(found.last(), RELEASES.last());
+    found
+}
 
 fn text(release: &str, name: &str) -> String {
     std::fs::read_to_string(file_of(release, "surface").join(name)).unwrap()
 }
 
-fn document(name: &str) -> Value {
-    serde_json::from_str(&text(LAST_RELEASE, name)).unwrap()
+fn document(release: &str, name: &str) -> Value {
+    serde_json::from_str(&text(release, name)).unwrap()
 }
 
 fn node(home: &tempfile::TempDir) -> Node {
@@ -57,6 +63,10 @@ fn has_all_fields(now: &Value, then: &Value, what: &str) {
 
 #[test]
 fn documents_have_the_fields_of_then() {
+    whole_surfaces().into_iter().for_each(has_fields_of);
+}
+
+fn has_fields_of(release: &str) {
     let home = tempfile::tempdir().unwrap();
     // The status lists the settings that are set, and `common.sh` has this one.
     let node = Spec::new(home.path(), 1).with(&[("WAL_KEEP_BYTES", "0")]).start_ready();
@@ -66,11 +76,11 @@ fn documents_have_the_fields_of_then() {
         ("/metrics", "metrics.json"),
         ("/cluster/status", "cluster-status.json"),
     ] {
-        has_all_fields(&node.get(path).is(200).json(), &document(then), path);
+        has_all_fields(&node.get(path).is(200).json(), &document(release, then), path);
     }
     let metrics = String::from_utf8(node.get("/metrics/prometheus").is(200).body).unwrap();
     let now: BTreeSet<&str> = metrics.lines().filter_map(|line| line.split(['{', ' ']).next()).collect();
-    for name in text(LAST_RELEASE, "metrics-prometheus.txt").lines() {
+    for name in text(release, "metrics-prometheus.txt").lines() {
         assert!(now.contains(name), "the metric {name} is gone");
     }
 }
@@ -78,6 +88,10 @@ fn documents_have_the_fields_of_then() {
 /// Routes with their methods, parameters and answers, as the release described itself.
 #[test]
 fn routes_are_described_as_they_were() {
+    whole_surfaces().into_iter().for_each(has_routes_of);
+}
+
+fn has_routes_of(release: &str) {
     let home = tempfile::tempdir().unwrap();
     let now = node(&home).get("/openapi.json").is(200).json();
     let names = |operation: &Value| -> BTreeSet<String> {
@@ -86,7 +100,7 @@ fn routes_are_described_as_they_were() {
             .map(|parameter| parameter["$ref"].as_str().or(parameter["name"].as_str()).unwrap().to_owned())
             .collect()
     };
-    let described = document("openapi.json");
+    let described = document(release, "openapi.json");
     for (path, methods) in described["paths"].as_object().unwrap() {
         for (method, then) in methods.as_object().unwrap() {
             let operation = &now["paths"][path][method];
@@ -133,11 +147,15 @@ fn takes_settings_of(release: &str) {
 
 #[test]
 fn flags_are_there() {
+    whole_surfaces().into_iter().for_each(has_flags_of);
+}
+
+fn has_flags_of(release: &str) {
     let programs = [
         ("scribe", support::programs::path("scribe")),
         ("scribe-node", support::programs::path("scribe-node")),
     ];
-    let flags = text(LAST_RELEASE, "flags.txt");
+    let flags = text(release, "flags.txt");
     assert!(flags.contains("scribe get --help"), "make-surface has missed the subcommands");
     for (name, program) in programs {
         let ours = flags.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix(' '));

@@ -18,16 +18,16 @@ use support::{
 };
 
 use crate::released::{
-    V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, names::count, removals::run, stored::text,
+    V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, V0_2_0, names::count, removals::run, stored::text,
 };
 
-fn segment_files(dir: &Path) -> Vec<PathBuf> {
+pub fn segment_files(dir: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     let within = |path: PathBuf| if path.is_dir() { segment_files(&path) } else { vec![path] };
     paths.flat_map(within).filter(|path| path.extension().is_some_and(|it| it == "seg")).collect()
 }
 
-fn open(path: &Path) -> Segment {
+pub fn open(path: &Path) -> Segment {
     Segment::open(&RealIo::new(), path, BlockCache::scratch()).unwrap()
 }
 
@@ -55,6 +55,7 @@ fn the_objects_of_each_release_are_made_again_from_converted_files() {
         ("14615525", "times"),
         (V0_1_5, "tables"),
         (V0_1_6, "wide"),
+        (V0_2_0, "writers"),
     ] {
         let home = tempfile::tempdir().unwrap();
         let mut objects = segment_files(&unpack_of(commit, name, home.path()));
@@ -78,7 +79,7 @@ fn the_objects_of_each_release_are_made_again_from_converted_files() {
 }
 
 /// Verifies the unpacked data, starts its node, and compares the events of streams with those that were sent.
-fn start_whole(dir: &Path, streams: &[&str]) -> Node {
+pub fn start_whole(dir: &Path, streams: &[&str]) -> Node {
     run(dir, "verify node1", 0);
     let node = Spec::new(dir, 1).with(&[("STORAGE_ARCHIVE_DIR", text(&dir.join("archive")))]).start_ready();
     for stream in streams {

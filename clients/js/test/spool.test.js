@@ -1,7 +1,7 @@
 // A spool's files: torn, damaged, left by others, removed, and in awkward places.
 
 import assert from 'node:assert/strict';
-import { mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { crc32 } from 'node:zlib';
@@ -133,6 +133,18 @@ test('what dead producers have left goes first, oldest first, and a numbered bat
   const keys = requests.map(({ writer, number, keep }) => `${writer === OLD_WRITER ? 'old' : 'new'} ${number}${keep ? '' : ' closes'}`);
   assert.deepEqual(keys, ['old 5', 'old 6 closes', 'new 1', 'new 2', 'new 3', 'new 4 closes']);
   assert.deepEqual([reports, readdirSync(spool)], [[], []]);
+});
+
+test('the spools that the producers of 0.2.0 have left are sent whole', { timeout }, async (t) => {
+  for (const language of ['rust', 'python', 'javascript']) {
+    const { url, spool, requests, stored } = await begin(t);
+    cpSync(new URL(`../../../tests/released/29e5048f/spools/${language}`, import.meta.url), spool, { recursive: true });
+    const [, writer] = filesIn(spool).find((file) => file.endsWith('.batch')).split('/').at(-1).split('.');
+    // The numbered batch is so old that it is reported as possibly doubled.
+    await new Client(url).producer(language, { spool, onError: () => {} }).close();
+    assert.deepEqual(stored, ['{"n":1}', '{"n":2}', '{"n":"drei, größer"}']);
+    assert.deepEqual([requests[0].key, readdirSync(spool)], [`scribe-writer/${writer}/1/keep`, []]);
+  }
 });
 
 test('a found writer is closed only after its last batch, even if another batch comes between', { timeout }, async (t) => {

@@ -20,7 +20,7 @@ import pytest
 from conftest import Connect, texts
 from lies.answers import Answer
 from lies.relay import Relay, Request
-from nodes import Node, wait_for
+from nodes import ROOT, Node, wait_for
 
 from scribe_ledger import (
     AsyncClient,
@@ -441,3 +441,13 @@ def test_a_handler_counts_and_reports_what_it_drops_and_never_logs_through_itsel
     first, rest = capfd.readouterr().err.splitlines()
     assert "dropped 1 record, 1 in all: TypeError" in first
     assert re.search("dropped 3 records, 4 in all: .* max_bytes", rest)
+
+
+@pytest.mark.parametrize("language", ["rust", "python", "javascript"])
+def test_a_spool_that_a_producer_of_0_2_0_has_left_is_sent_whole(node: Node, tmp_path: Path, language: str) -> None:
+    spool = shutil.copytree(ROOT / "tests/released/29e5048f/spools" / language, tmp_path / "spool")
+    with Client(node.url) as ledger:
+        # The numbered batch is so old that it is reported as possibly doubled.
+        ledger.producer(language, spool=spool, on_error=lambda _: None).close()
+    assert texts(node, language) == ['{"n":1}', '{"n":2}', '{"n":"drei, größer"}']
+    assert os.listdir(spool) == []
